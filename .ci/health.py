@@ -96,7 +96,8 @@ class Handler(http.server.BaseHTTPRequestHandler):
             return time.sleep(5)
         self.send_response(fault)
         self.send_header("Content-Length", "0")
-        self.end_headers()
+        with contextlib.suppress(ConnectionError):
+            self.end_headers()
 
     def log_message(self, *_):
         pass

@@ -14,6 +14,8 @@ const TICK: Duration = Duration::from_secs(1);
 /// In ticks: how often a report is repeated unless it changes, and after how long results count half.
 const INTERVAL: u64 = 5;
 const INSTANCES_MAX: usize = 200;
+/// Up to this number, each further instance that serves is reported at once. The first may be on this node.
+const SERVING_MAX: usize = 3;
 
 /// Never returns. In the mesh, the local service is no upstream.
 pub(crate) async fn send(agent: &impl Agent, registry: &Registry, is_mesh: bool) {
@@ -30,7 +32,7 @@ pub(crate) async fn send(agent: &impl Agent, registry: &Registry, is_mesh: bool)
             }
             let results = upstream.results();
             let failing = results.iter().filter(|(_, results)| results.successes == 0).count();
-            let summary = (failing, results.len() > failing);
+            let summary = (failing, (results.len() - failing).min(SERVING_MAX));
             let is_sent = |(_, last): &(u64, Option<_>)| last.is_none_or(|last| last == summary);
             if failing == 0 || sent.get(&upstream.spec).is_some_and(is_sent) {
                 continue;

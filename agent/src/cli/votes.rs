@@ -62,7 +62,7 @@ pub(super) fn of_service(client: &Client, service: &str) -> Result<Vec<Monitored
     Ok(checks)
 }
 
-/// The instances that fail for callers, and are not removed.
+/// The instances that fail for callers. The removed ones are listed only for a service.
 pub(super) fn reported(client: &Client, service: Option<&str>) -> Result<Vec<WireTrouble>, ClientError> {
     list(client, reports::PATH, service)
 }

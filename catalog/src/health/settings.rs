@@ -50,7 +50,7 @@ impl ConfigEntry {
     #[doc(hidden)]
     pub fn ensure_known_settings(&self) -> Result<(), Invalid> {
         let Self::ServiceDefaults(entry) = self else { return Ok(()) };
-        if let Some(name) = self.reporters().find(|name| name.is_empty() || name.contains(['*', ' '])) {
+        if let Some(name) = self.reporters().find(|name| name.is_empty() || name.contains(['*', ' ', ';'])) {
             return Err(Invalid(format!(r#"Meta {REPORTERS} has the name {name:?}: list services, as in "web,api""#)));
         }
         // Keys with a colon hold the entry's own newer fields.

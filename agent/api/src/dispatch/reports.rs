@@ -14,7 +14,8 @@ use crate::state::monitoring::{Reporter, Tally};
 use crate::state::signal::Signal;
 use crate::wan::ORIGIN;
 use lictor_catalog::acl::{Access, Noting, Resource};
-use lictor_catalog::{Authorizer as _, Check, Service, Store};
+use lictor_catalog::health::Target;
+use lictor_catalog::{Authorizer as _, Service, Store};
 use lictor_core::unserved::Unserved;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -59,20 +60,25 @@ fn list<H: Host>(host: &H, store: &Store, tally: &Tally, call: &Call, caller: &C
     let permissions = Noting::new(&caller.may);
     let selected: Option<BTreeSet<_>> =
         call.params.get("service").map(|name| store.endpoints_of(name).map(|one| one.name.folded()).collect());
-    let is_selected = |check: &Check| {
-        selected.as_ref().is_none_or(|names| names.contains(&check.service_name.folded()))
+    let is_selected = |target: &Target| {
+        let check = target.check();
+        // The catalog's own troubles have the removed ones, but a proxy only under its own name.
+        selected
+            .as_ref()
+            .map_or_else(|| target.status().is_none(), |names| names.contains(&check.service_name.folded()))
             && permissions.service_read(&check.service_name)
             && permissions.node_read(&check.node)
     };
     let mut sizes = BTreeMap::new();
-    let trouble = |(check, description): (&Check, String)| {
+    let trouble = |(target, description): (&Target, String)| {
+        let check = target.check();
         let name = check.service_name.folded();
         let is_peer = |peer: &&Arc<Service>| peer.name.folded() == name && caller.may.node_read(&peer.node);
         let size = *sizes.entry(name.clone()).or_insert_with(|| store.endpoints_of(&name).filter(is_peer).count());
         let instance = store.service(&check.node, &check.service_id)?;
         Some(WireTrouble::of_callers(store.node(&check.node)?, instance, size, &description))
     };
-    let mut failures = tally.callers.failures(is_selected);
+    let mut failures = tally.callers.failures(is_selected, host.now());
     let mut troubles = Vec::from_iter(failures.by_ref().take(LISTED_MAX).filter_map(trouble));
     troubles.sort_by(|one, other| (&one.service, &one.instances).cmp(&(&other.service, &other.instances)));
     if failures.next().is_some() {

@@ -11,7 +11,7 @@ const INSTANCES_MAX: usize = 1000;
 
 /// A caller's recent results with the instances of one service.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(default, rename_all = "PascalCase")]
+#[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
 pub(crate) struct CallerReport {
     pub(crate) service: String,
     /// The failing instances, and those that have served the caller since these began to fail.
@@ -19,7 +19,7 @@ pub(crate) struct CallerReport {
 }
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
-#[serde(default, rename_all = "PascalCase")]
+#[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
 pub(crate) struct InstanceResults {
     /// As the catalog has it: that of the instance, or else of its node.
     pub(crate) address: String,
@@ -42,8 +42,8 @@ pub(crate) fn parse(call: &Call) -> Result<CallerReport, Reply> {
         "Missing service name".to_owned()
     } else if report.instances.len() > INSTANCES_MAX {
         format!("A report has at most {INSTANCES_MAX} instances: leave out some that do not fail")
-    } else if report.instances.iter().any(|instance| instance.address.is_empty()) {
-        "Each instance needs its Address".to_owned()
+    } else if report.instances.iter().any(|instance| instance.address.is_empty() || instance.port == 0) {
+        "Each instance needs its Address and Port".to_owned()
     } else {
         return Ok(report);
     };

@@ -18,8 +18,10 @@ const FAILURE_LIMIT: u32 = 5;
 const HANG_WEIGHT: u32 = 2;
 /// The share of a new sample in the error rate.
 const ERROR_SMOOTHING: f64 = 0.0625;
-pub(super) const FIRST_EJECTION: Duration = Duration::from_secs(5);
+const FIRST_EJECTION: Duration = Duration::from_secs(5);
 const LONGEST_EJECTION: Duration = Duration::from_secs(60);
+/// How long failures are reported without a new one.
+pub(super) const FAILURE_MEMORY: Duration = Duration::from_secs(10);
 /// The share of its weight with which an instance begins to ramp up.
 const RAMP_START: f64 = 0.1;
 /// Weights are scaled so that a fraction of weight 1 is a whole number.
@@ -153,9 +155,13 @@ impl<T> Member<T> {
         self.ejection.is_some_and(|(end, _)| now < end)
     }
 
-    /// Since when it is ejected, or would be if the limit of ejections allowed that.
+    /// Since when it is ejected, or would be if the limit of ejections allowed that. With little traffic, it takes a while
+    /// after an ejection to find out whether it still fails.
     pub(super) fn failing_since(&self, now: Instant) -> Option<Instant> {
-        let is_failing = self.is_ejected(now) || (self.is_outlier() && now.since(self.failed_at) < FIRST_EJECTION);
+        let is_unproven = |(end, _)| now.since(end) < FAILURE_MEMORY && self.results.succeeded_at < self.outlier_at;
+        let is_failing = self.is_ejected(now)
+            || self.ejection.is_some_and(is_unproven)
+            || (self.is_outlier() && now.since(self.failed_at) < FIRST_EJECTION);
         is_failing.then_some(self.outlier_at)
     }
 

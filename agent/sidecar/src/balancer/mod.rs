@@ -17,7 +17,7 @@ pub(crate) use results::{Fault, Results};
 
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-use member::{FIRST_EJECTION, Member};
+use member::{FAILURE_MEMORY, Member};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -223,7 +223,7 @@ impl<T> Balancer<T> {
         let entry = |member: &Member<T>| {
             let Results { successes, mut failures, succeeded_at, failures_at_onset, .. } = member.results;
             // A brief outage of all instances is soon forgotten at the others, but not at one that it has ejected.
-            if now.since(since) < FIRST_EJECTION {
+            if now.since(since) < FAILURE_MEMORY {
                 failures = failures.max(failures_at_onset);
             }
             let results = match member.failing_since(now) {

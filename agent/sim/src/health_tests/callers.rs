@@ -122,7 +122,7 @@ fn a_removal_needs_the_setting_doubles_and_ends_when_other_instances_fail() {
         assert!(world.report(rng, &callers, 30, |count| count == 5));
         let removed = world.now;
         assert!(world.report(rng, &callers, 400, |count| count == 6));
-        assert_eq!((world.now - removed) / SECOND, expected);
+        assert_eq!((world.now - removed + SECOND / 2) / SECOND, expected);
     }
     assert!(world.report(rng, &callers, 30, |count| count == 5));
     assert!(!world.newest_store().has_had_monitors());
@@ -130,6 +130,29 @@ fn a_removal_needs_the_setting_doubles_and_ends_when_other_instances_fail() {
     world.crash(8, false);
     world.start(8);
     assert!(!world.run_until(20 * SECOND, |world| world.offered().contains(&address(8))));
+    let listed = world.read(3, Token::Management, "/v1/health/reports?service=web", "").body;
+    assert!(String::from_utf8_lossy(&listed).contains("is removed for another 2"), "{listed:?}");
     (3..8).for_each(|node| world.serve_web(node, crate::net::Endpoint::Status(500)));
     assert!(world.run_until(10 * SECOND, |world| world.offered() == [address(8)]));
+}
+
+#[test]
+fn votes_and_removals_do_not_outlive_a_restart_or_a_move_of_their_instance() {
+    let mut world = cluster(lictor_consensus::Algorithm::Raft, 1, false);
+    let rng = &mut Rng::new(1);
+    let callers: [Caller; 2] = [(3, "db", last_fails), (4, "db", last_fails)];
+    world.configure_web(json!({"lictor-reporters": "db"}));
+    assert!(!world.report(rng, &callers[..1], 6, |count| count < 6));
+    for (endpoint, count) in [(crate::net::Endpoint::Refuses, 5), (crate::net::Endpoint::Open, 6)] {
+        world.serve_web(8, endpoint);
+        assert!(world.run_until(3 * SECOND, |world| world.offered().len() == count));
+        world.run(SECOND);
+    }
+    assert!(!world.report(rng, &callers[1..], 6, |count| count < 6));
+
+    assert!(world.report(rng, &callers, 10, |count| count == 5));
+    world.run(SECOND);
+    let moved = json!({"Name": "web", "Address": "10.9.0.8", "Port": 81}).to_string();
+    world.answer(8, Method::Put, "/v1/agent/service/register", &moved, 10 * SECOND).unwrap();
+    assert!(world.run_until(3 * SECOND, |world| world.offered().len() == 6));
 }

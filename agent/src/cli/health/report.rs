@@ -20,7 +20,7 @@ pub(super) struct Report<'a> {
     pub(super) selection: &'a Selection,
     pub(super) instances: Vec<Instance>,
     pub(super) votes: Vec<MonitoredCheck>,
-    /// The instances that fail for callers, and are not removed.
+    /// The instances that fail for callers.
     pub(super) reported: Vec<WireTrouble>,
     /// Whether it is certain that ACLs hide no instance.
     pub(super) is_complete: bool,

@@ -229,7 +229,8 @@ pub(crate) const TARGETS: &[Param] = &[
     Param::new("service", Text, "Only the checks of this service and its nodes."),
     Param::new("node", Text, "Only the checks on this node."),
 ];
-pub(crate) const REPORTED: &[Param] = &[Param::new("service", Text, "Only the instances and proxies of this service.")];
+pub(crate) const REPORTED: &[Param] =
+    &[Param::new("service", Text, "Only the instances and proxies of this service, also the removed ones.")];
 /// Filters the journal of changes.
 pub const CHANGES: &[Param] = &[
     Param::new("since", Duration, "Only what has changed in this time, as in `10m`.").invalid_status(400),

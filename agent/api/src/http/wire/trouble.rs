@@ -104,7 +104,7 @@ impl WireTrouble {
             instances: instances(&[(Arc::clone(node), Arc::clone(instance))]),
             of,
             condition: Self::CALLER_REPORTS.to_owned(),
-            remedy: "Repair the instance, or take it out with `lictor maint`. `lictor check votes` shows what each caller sees.".to_owned(),
+            remedy: "`lictor check votes` shows what each caller sees. If the fault is the instance's, repair it, or take it out with `lictor maint`.".to_owned(),
             ..Self::default()
         }
     }

@@ -10,7 +10,7 @@ use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::command::LIVENESS_LEVEL;
 use lictor_catalog::health::{Contact, Decision, Target, Test, Verdict};
 use lictor_catalog::mesh::or;
-use lictor_catalog::{Authorizer as _, Check, Service, Status, Store};
+use lictor_catalog::{Authorizer as _, Service, Status, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,12 +46,16 @@ pub(crate) struct Callers {
     /// When this leader began to count, and when it last searched the catalog for verdicts.
     started: Option<Instant>,
     searched: Option<Instant>,
+    /// The last restore by then.
+    restore: Option<u64>,
 }
 
 #[derive(Debug)]
 struct ReportedInstance {
     /// Its ballots are sorted by node.
     poll: Poll,
+    /// The address and the port that the votes are about.
+    endpoint: (String, u16),
     /// The end and the length of its last removal.
     removal: Option<(Instant, Duration)>,
     is_removed: bool,
@@ -69,7 +73,7 @@ impl InstanceResults {
     }
 
     fn finding(&self) -> Finding {
-        let reason = &self.reason[..self.reason.floor_char_boundary(REASON_MAX)];
+        let reason = self.reason[..self.reason.floor_char_boundary(REASON_MAX)].replace(char::is_control, " ");
         let count = format!("{} of {} requests failed", self.failures, self.requests());
         Finding {
             status: Some(if self.has_failed() { Status::Critical } else { Status::Passing }),
@@ -138,16 +142,17 @@ impl Callers {
                 duration: Duration::ZERO,
             };
             let ballot = Ballot { monitor: Arc::clone(&reporter.node), vote: Some(vote), reached };
-            if self.instance(target, store, now).cast(ballot) {
+            if self.instance(target, instance, store, now).cast(ballot) {
                 *self.charges.entry(reporter.token).or_default() += 1;
             }
         }
         Ok(())
     }
 
-    fn instance(&mut self, target: Target, store: &Store, now: Instant) -> &mut ReportedInstance {
+    fn instance(&mut self, target: Target, instance: &Service, store: &Store, now: Instant) -> &mut ReportedInstance {
         self.instances.entry(target.id()).or_insert_with(|| ReportedInstance {
             poll: Poll::new(target, store, now),
+            endpoint: (instance.address.clone(), instance.port),
             removal: None,
             is_removed: false,
             obstacle: "",
@@ -174,11 +179,15 @@ impl Callers {
     /// Drops what has expired, and returns the next verdicts: at most one for each service, since they affect each other.
     pub(crate) fn decide(&mut self, store: &Store, now: Instant) -> Vec<Verdict> {
         let (interval, _) = Test::Reports.timing();
+        if self.restore != store.last_restore() {
+            *self = Self { restore: store.last_restore(), ..Self::default() };
+        }
         // An earlier leader or a restore may have left verdicts.
         if self.searched.is_none_or(|searched| now.since(searched) >= interval) {
             self.searched = Some(now);
-            for target in store.removed_by_callers().filter_map(|instance| store.caller_target(instance)) {
-                let reported = self.instance(target.clone(), store, now);
+            for instance in store.removed_by_callers() {
+                let Some(target) = store.caller_target(instance) else { continue };
+                let reported = self.instance(target.clone(), instance, store, now);
                 reported.poll.target = target;
             }
         }
@@ -219,22 +228,33 @@ impl Callers {
         self.instances.values().filter(|instance| instance.is_suspected()).map(|one| (&one.poll, one.obstacle))
     }
 
-    /// The selected instances that fail for a caller and are not removed, each with a description. Of those whose callers
-    /// fail everywhere, one stands for its service.
-    pub(crate) fn failures(&self, is_selected: impl Fn(&Check) -> bool) -> impl Iterator<Item = (&Check, String)> {
+    /// The selected instances that fail for a caller, each with a description. Of those whose callers fail everywhere, one
+    /// stands for its service.
+    pub(crate) fn failures(
+        &self,
+        is_selected: impl Fn(&Target) -> bool,
+        now: Instant,
+    ) -> impl Iterator<Item = (&Target, String)> {
         let mut services = BTreeSet::new();
         let listed = self.instances.values().filter(move |one| {
-            let check = one.poll.target.check();
+            let target = &one.poll.target;
             one.is_suspected()
-                && one.poll.target.status().is_none()
-                && is_selected(check)
-                && (one.fails_a_served_caller() || services.insert(check.service_name.folded()))
+                && is_selected(target)
+                && (one.is_removed
+                    || one.fails_a_served_caller()
+                    || services.insert(target.check().service_name.folded()))
         });
-        listed.map(|one| {
+        listed.map(move |one| {
             let votes = one.poll.ballots.iter().flat_map(|ballot| &ballot.vote);
-            let description = describe(votes.clone().filter(|vote| is_failure(vote)), votes.count());
-            let obstacle = if one.obstacle.is_empty() { "" } else { "; it stays, as " };
-            (one.poll.target.check(), format!("{description}{obstacle}{}", one.obstacle))
+            let failures = || describe(votes.clone().filter(|vote| is_failure(vote)), votes.clone().count());
+            let description = match one.removal.filter(|_| one.is_removed) {
+                Some((end, _)) => {
+                    format!("has failed its callers, and is removed for another {} s", end.since(now).as_secs())
+                }
+                None if one.obstacle.is_empty() => failures(),
+                None => format!("{}; it stays, as {}", failures(), one.obstacle),
+            };
+            (&one.poll.target, description)
         })
     }
 }
@@ -279,9 +299,14 @@ impl ReportedInstance {
             let Some(instance) = store.service(&check.node, &check.service_id) else { return false };
             let target = store.caller_target(instance).filter(|target| target.id() == self.poll.target.id());
             let Some(target) = target else { return false };
-            // The votes say nothing about an instance that has restarted since.
-            if target.status().is_none() && store.is_critical(instance) {
+            // The votes say nothing about an instance that has restarted or moved since.
+            let has_moved = self.endpoint.0 != instance.address || self.endpoint.1 != instance.port;
+            if has_moved || (target.status().is_none() && store.is_critical(instance)) {
                 self.poll.ballots.clear();
+            }
+            if has_moved {
+                self.endpoint = (instance.address.clone(), instance.port);
+                self.removal = None;
             }
             self.poll.target = target;
         }
@@ -316,12 +341,14 @@ impl ReportedInstance {
         }
         let choices = self.poll.ballots.iter().map(|ballot| self.poll.choice(ballot, now));
         let voters = choices.filter(|choice| matches!(choice, Choice::Status(_))).count();
+        let is_listed = self.poll.ballots.iter().flat_map(|ballot| &ballot.vote).any(|vote| vote.is_allowed);
         let majority = self.poll.majority(now).filter(|(choice, _)| *choice == Choice::Status(Status::Critical));
         let obstacle = match majority.filter(|_| voters >= VOTERS_MIN) {
             _ if !self.fails_a_served_caller() => "these callers succeed at no other instance",
             _ if store.reporters_of(instance).next().is_none() => "the service has no lictor-reporters",
             _ if store.feature_level() < LIVENESS_LEVEL => "the upgrade of the servers has not finished",
-            None => "a removal needs a majority of at least two listed nodes",
+            None if !is_listed => "no token of these callers may write a service in lictor-reporters",
+            None => "too few votes count; `lictor check votes` shows them",
             Some(_) if removals_left() <= 0 => "the service would lose more than a third, or fall below its minimum",
             Some((_, votes)) => {
                 return Some(Decision::Status(Status::Critical, format!("It {}", describe(votes, voters))));
