@@ -14,7 +14,7 @@ use crate::host::{Attempt, Host, Operation, await_store, sleep, unless};
 use crate::http::Context;
 use crate::state::admission::Class;
 use crate::state::bridge::SendError;
-use home::{CA, Home, SEQUENCER};
+use home::{CA, Home, Rows, SEQUENCER};
 use lictor_catalog::bridge::{MIRROR, Phase};
 use lictor_catalog::mesh::Kind;
 use lictor_catalog::model::{CheckId, SERF_HEALTH, Sequencer};
@@ -38,12 +38,15 @@ const NOT_UNDERSTOOD: &str = "Consul's response is not understood";
 
 /// One attempt at a server, while Consul owns some of the data.
 pub(super) async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Reply> {
+    let current = phase(&host.view().store);
     let forwarded = match home::of(host, request) {
         Home::Lictor => None,
         Home::Consul => forward(host, request, false).await,
         Home::Copied => forward(host, request, true).await,
         // A stopped bridge leaves only the copies.
-        Home::Originals(_) if phase(&host.view().store) == Some(Phase::Stopped) => None,
+        Home::Originals(_) if current == Some(Phase::Stopped) => None,
+        // Proxies read config entries, and must not wait for the import.
+        Home::Originals(Rows::IfAvailable) if current != Some(Phase::Running) => None,
         Home::Originals(rows) => Some(originals::read(host, request, rows).await),
         Home::Divided => Some(Attempt::Done(Reply::text(400, DIVIDED))),
     };
