@@ -3,15 +3,18 @@
 use crate::call::{Method, Reply};
 use crate::forward::consul::{Consul, ConsulError, connection_limit};
 use crate::forward::{RequestContext, confirmed_view, proposal_attempt, servers};
-use crate::host::{Attempt, Host};
+use crate::host::{Attempt, Host, sleep};
 use crate::http::bridge::{self, Connection, Status};
 use crate::http::{self, refusal, wire};
 use crate::state::bridge::{Findings, Link};
 use lictor_base::time::Instant;
 use lictor_catalog::bridge::{Bridge, BridgeCommand, Phase};
 use lictor_catalog::{Command, Outcome, Store};
+use std::time::Duration;
 
 const ADDRESSES_MAX: usize = 9;
+/// How long a follower of Consul may take to learn of a token that its leader has confirmed.
+const REPLICATION_DELAY: Duration = Duration::from_secs(1);
 
 #[derive(Debug, thiserror::Error)]
 enum BridgeError {
@@ -150,7 +153,12 @@ async fn verify_server<H: Host>(host: &H, connection: Connection, is_running: bo
     let consul = Consul::trial(host, connection, &link).ok_or(BridgeError::NotRunning)?;
     consul.verify_access().await.map_err(failed)?;
     // The address must be a server's: a client agent filters its member list by cached permissions.
-    let (agent, _) = consul.get("agent/self", 0).await.map_err(failed)?;
+    let mut agent = consul.get("agent/self", 0).await;
+    if matches!(agent, Err(ConsulError::Token)) {
+        sleep(host, REPLICATION_DELAY).await;
+        agent = consul.get("agent/self", 0).await;
+    }
+    let (agent, _) = agent.map_err(failed)?;
     let (leader, _) = consul.get("status/leader", 0).await.map_err(failed)?;
     let is_own = host.view().leader.as_ref().is_some_and(|own| leader == own.rpc.to_string());
     if agent["Config"]["Server"] != true || agent["Config"]["Datacenter"] != **datacenter || is_own {
