@@ -22,7 +22,8 @@ export function voteSection(kind, name) {
     return null;
   }
   const shown = checks.toSorted((left, right) => concerns(right) - concerns(left)).slice(0, MAX_CHECKS);
-  return section('Votes of monitors and callers', html('ul.cards', shown.map(checkItem)), overflowNote(checks, MAX_CHECKS));
+  const list = html('ul.cards', shown.map(checkItem));
+  return section('Votes of monitors and callers', list, overflowNote(checks, MAX_CHECKS));
 }
 
 /** @param {MonitoredCheck} check */
