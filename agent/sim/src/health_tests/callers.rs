@@ -122,7 +122,9 @@ fn a_removal_needs_the_setting_doubles_and_ends_when_other_instances_fail() {
         assert!(world.report(rng, &callers, 30, |count| count == 5));
         let removed = world.now;
         assert!(world.report(rng, &callers, 400, |count| count == 6));
-        assert_eq!((world.now - removed + SECOND / 2) / SECOND, expected);
+        // The leader's clock drifts.
+        let length = world.now - removed;
+        assert!(length.abs_diff(expected * SECOND) < 2 * SECOND, "{length} instead of {expected} s");
     }
     assert!(world.report(rng, &callers, 30, |count| count == 5));
     assert!(!world.newest_store().has_had_monitors());
