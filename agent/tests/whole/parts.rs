@@ -128,6 +128,8 @@ async fn an_agent_at_rest_has_one_connection_and_opens_another_for_a_large_view(
     let servers = cluster.three().await;
     let client = cluster.client(4);
     cluster.up(&client).await;
+    // A second after its start, the agent examines every server once. That must not fall between the counts below.
+    until("a connection to each server", async || (server_connections(&client) >= servers.len()).then_some(())).await;
     let meta = json!({"padding": "x".repeat(500)});
     for node in 0..100 {
         let service = json!({"Service": "web", "Port": 80, "Meta": meta});
