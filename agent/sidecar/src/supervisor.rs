@@ -2,7 +2,7 @@
 
 use crate::error::Error;
 use crate::options::Options;
-use crate::program::{Child, Program};
+use crate::os::program::{Child, Program};
 use crate::proxy::{Proxy, Registry};
 use crate::registration::Phase;
 use crate::settings::Settings;

@@ -2,4 +2,5 @@
 
 pub(crate) mod executable;
 pub(crate) mod process;
+pub(crate) mod program;
 pub(crate) mod tcp;
