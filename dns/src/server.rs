@@ -80,7 +80,8 @@ pub fn bind(address: SocketAddr, sockets: usize) -> io::Result<(Vec<UdpSocket>, 
 fn bind_once(address: SocketAddr, sockets: usize) -> io::Result<(Vec<UdpSocket>, TcpListener)> {
     let listener = os::listen_tcp(address)?;
     let address = listener.local_addr()?;
-    let udp = (0..sockets.max(1)).map(|_| os::bind_udp(address, sockets > 1)).collect::<io::Result<_>>()?;
+    let sockets = sockets.clamp(1, os::UDP_SOCKETS_MAX);
+    let udp = (0..sockets).map(|_| os::bind_udp(address, sockets > 1)).collect::<io::Result<_>>()?;
     Ok((udp, listener))
 }
 

@@ -141,8 +141,7 @@ async fn stop_after_exit(agent: ManagedAgent, exit_reason: Option<ExitReason>, m
         }
         Some(ExitReason::Fatal(problem)) => {
             tracing::error!("{problem}");
-            console::write(LogLevel::Error, &format!("==> lictor stops: {problem}"));
-            ExitCode::FAILURE
+            report_failure(&format!("==> lictor stops: {problem}"))
         }
         None => ExitCode::SUCCESS,
     };
@@ -166,6 +165,11 @@ async fn drain(agent: &ManagedAgent, stop_signals: &mut Signals) {
 }
 
 fn report_start_error(error: &StartError) -> ExitCode {
-    console::write(LogLevel::Error, &format!("==> lictor does not start: {error}"));
+    report_failure(&format!("==> lictor does not start: {error}"))
+}
+
+fn report_failure(text: &str) -> ExitCode {
+    console::write(LogLevel::Error, text);
+    service_manager::report_failure(text);
     ExitCode::FAILURE
 }

@@ -86,7 +86,7 @@ impl Net {
             }
             Probe::Ping { host, timeout } => (host, *timeout),
             Probe::Alias { .. } => return (quick, Outcome::Lacking("no server was asked".to_owned())),
-            Probe::Script { timeout, .. } | Probe::Docker { timeout, .. } => {
+            Probe::Script { timeout, .. } | Probe::Docker { timeout, .. } | Probe::WindowsService { timeout, .. } => {
                 return (quick.min(*timeout), Outcome::Exited { code: Some(0), output: CapturedOutput::default() });
             }
         };

@@ -16,7 +16,11 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     if let Err(error) = signals::survive_harmless() {
         return Output::stderr_line(format!("==> signals cannot be handled: {error}"), 1).print();
     }
-    let refuse = |problem: CommandError| Output::stderr_line(format!("==> {problem}"), 1).print();
+    let refuse = |problem: CommandError| {
+        let text = format!("==> {problem}");
+        service_manager::report_failure(&text);
+        Output::stderr_line(text, 1).print()
+    };
     let args = match flags::read(matches) {
         Ok(args) => args,
         Err(error) => return refuse(error.into()),

@@ -2,13 +2,13 @@
 
 use super::os;
 use lictor_base::cause::cause;
-use lictor_runtime::os::process::{self, Pid};
+use lictor_runtime::os::process::{self, Process};
 use lictor_runtime::os::signals::{Signal, Signals};
 use std::io;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
-use tokio::process::{Child, Command};
+use tokio::process::Command;
 
 /// The program to run, as words of the command line.
 pub(crate) struct Program {
@@ -52,13 +52,13 @@ impl Program {
         match input {
             Input::Pipe => command.stdin(Stdio::piped()),
             Input::Inherit => command.stdin(Stdio::inherit()),
-            Input::Null => process::use_own_group(command.stdin(Stdio::null())),
+            Input::Null => command.stdin(Stdio::null()),
         };
         let program = command.as_std().get_program().to_owned();
         let named = |error: io::Error| io::Error::new(error.kind(), format!("{program:?}: {}", cause(&error)));
-        let child = command.spawn().map_err(named)?;
-        let pid = process::pid(&child);
-        Ok(RunningProgram { child, pid, leads_group: input == Input::Null })
+        let leads_group = input == Input::Null;
+        let process = Process::spawn(command, leads_group).map_err(named)?;
+        Ok(RunningProgram { process, leads_group })
     }
 
     /// Runs the program until it ends, with this input. Signals are passed on to it meanwhile.
@@ -67,7 +67,7 @@ impl Program {
     /// When it cannot be started or waited for.
     pub(crate) async fn run(&self, variable: (&str, &str), input: &[u8], signals: &mut Signals) -> io::Result<Exit> {
         let mut running = self.start(&[variable], Input::Pipe)?;
-        let stdin = running.child.stdin.take();
+        let stdin = running.process.take_stdin();
         let feed = async move {
             if let Some(mut stdin) = stdin {
                 // A program need not read its input.
@@ -100,42 +100,31 @@ pub(crate) struct Exit {
 
 /// A running program.
 pub(crate) struct RunningProgram {
-    child: Child,
-    /// `None` once it has ended.
-    pid: Option<Pid>,
+    process: Process,
     leads_group: bool,
 }
 
 impl RunningProgram {
     /// Waits until the program ends.
     pub(crate) async fn wait(&mut self) -> io::Result<ExitStatus> {
-        let status = self.child.wait().await;
-        self.pid = None;
-        status
+        self.process.wait().await
     }
 
-    pub(crate) fn signal(&self, signal: Signal) {
-        if let Some(pid) = self.pid {
-            // It may have ended meanwhile, and then needs no signal.
-            if self.leads_group {
-                process::signal_group(pid, Some(signal));
-            } else {
-                process::signal(pid, Some(signal));
-            }
-        }
+    pub(crate) fn signal(&mut self, signal: Signal) {
+        self.process.signal(signal);
     }
 
     /// Stops the program with this signal, or with SIGKILL once `grace` is over. If it has its own process group,
     /// everything it started is killed too.
     pub(crate) async fn stop(&mut self, first: Signal, grace: Duration) -> io::Result<ExitStatus> {
         self.signal(first);
-        let ended = tokio::time::timeout(grace, self.child.wait()).await;
+        let ended = tokio::time::timeout(grace, self.wait()).await;
         if ended.is_err() || self.leads_group {
             self.signal(Signal::SIGKILL);
         }
         match ended {
             Ok(status) => status,
-            Err(_over) => self.child.wait().await,
+            Err(_over) => self.wait().await,
         }
     }
 }

@@ -65,7 +65,7 @@ mod watches;
 
 use clap::{ArgMatches, Command};
 use explain::explain;
-use lictor_runtime::os::init;
+use lictor_runtime::os::{init, service_manager};
 use std::io::IsTerminal;
 use std::path::Path;
 use std::process::ExitCode;
@@ -450,10 +450,12 @@ pub fn main() -> ExitCode {
         return code;
     }
     if let Some(("agent", matches)) = matches.subcommand() {
-        return agent::run(matches);
+        return service_manager::run(|| agent::run(matches));
     }
-    let bold = std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
-    let consul = std::env::args_os().next().is_some_and(|name| Path::new(&name).file_name() == Some("consul".as_ref()));
+    let bold = std::io::stdout().is_terminal()
+        && os::terminal_has_styles()
+        && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+    let consul = std::env::args_os().next().is_some_and(|path| os::is_program_named(Path::new(&path), "consul"));
     let world = Environment { env: |name| std::env::var(name).ok(), bold, consul };
     let result = dispatch(VERBS, &matches, &world);
     lictor_runtime::telemetry::queue::flush();

@@ -64,8 +64,8 @@ const LAYERS: [(&str, &[&[&str]]); 3] = [
 /// All its log lines have one module.
 const RUNTIME: &str = "agent/runtime/src/";
 
-/// What names an interface that Windows lacks.
-const UNIX_INTERFACES: &[&str] = &[
+/// What names an interface that only some systems have.
+const SYSTEM_INTERFACES: &[&str] = &[
     "nix::",
     "std::os::",
     "rlimit::",
@@ -75,6 +75,11 @@ const UNIX_INTERFACES: &[&str] = &[
     "net::unix",
     "net::Unix",
     "systemctl\"",
+    "(unix)",
+    "(windows)",
+    "::windows",
+    "winsafe::",
+    "windows_service::",
 ];
 
 /// The modules of `api` and `core` that log. Scripts filter by a line's module, so a line that moves names a `target`.
@@ -127,11 +132,11 @@ fn modules_use_only_lower_layers() {
 }
 
 #[test]
-fn unix_interfaces_are_only_in_os_modules() {
+fn system_interfaces_are_only_in_os_modules() {
     let mut complaints = Vec::new();
     for (path, text) in sources().iter().filter(|(path, _)| is_product(path) && path.contains("/src/")) {
         if !path.contains("/os/") && !path.ends_with("/os.rs") {
-            let lines = code(text).filter(|line| UNIX_INTERFACES.iter().any(|name| line.contains(name)));
+            let lines = code(text).filter(|line| SYSTEM_INTERFACES.iter().any(|name| line.contains(name)));
             complaints.extend(lines.map(|line| format!("{path}: {}", line.trim())));
         }
     }

@@ -240,7 +240,7 @@ impl Kind {
             Self::Docker { container, args, .. } => {
                 Some(Probe::Docker { container: container.clone(), args: args.clone(), timeout, output_max })
             }
-            Self::OsService(unit) => Some(Probe::Script { args: os::service_state_command(unit), timeout, output_max }),
+            Self::OsService(unit) => Some(os::service_probe(unit, timeout, output_max)),
             Self::Expect { check, pattern } => {
                 Some(Probe::Expect { probe: Box::new(check.probe(timeout, output_max)?), pattern: pattern.clone() })
             }
@@ -275,6 +275,7 @@ impl Kind {
                     let status = if *code == Some(0) && is_active { Status::Passing } else { Status::Critical };
                     Verdict::of(status, format!("Service {unit:?} is {}", state.trim()))
                 }
+                Outcome::Followed { status, output } => Verdict::of(*status, format!("Service {unit:?} is {output}")),
                 other => ScriptCheck::judge(other, timeout),
             }),
             Self::Grpc { target, .. } => Some(judge_connection(outcome, || format!("gRPC check {target}: success"))),

@@ -89,6 +89,11 @@ pub enum Probe {
         probe: Box<Self>,
         service: Arc<str>,
     },
+    /// Asks the service control manager of Windows for the state of a service.
+    WindowsService {
+        name: String,
+        timeout: Duration,
+    },
 }
 
 /// The result of a probe.
@@ -108,7 +113,7 @@ pub enum Outcome {
     /// The agent lacked a resource for the probe, such as file descriptors or processes. That says nothing about the
     /// target.
     Lacking(String),
-    /// The checks that an alias follows have this status.
+    /// The checks that an alias follows, or a Windows service, have this status.
     Followed { status: Status, output: String },
     /// The run was cancelled; it says nothing.
     Stopped,

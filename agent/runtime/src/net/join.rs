@@ -3,7 +3,7 @@
 use super::lookup::lookup;
 use super::mdns::{MdnsDiscovery, MdnsError};
 use crate::os::clock;
-use crate::os::process::Group;
+use crate::os::group::Group;
 use futures_util::future::join_all;
 use lictor_base::redact;
 use lictor_base::rng::Rng;
@@ -110,7 +110,9 @@ async fn discover_one(entry: &str, facts: &Arc<Facts>, mdns: &MdnsDiscovery) -> 
     if let Some(command) = entry.strip_prefix("exec=") {
         let mut words = command.split_whitespace();
         let program = words.next().ok_or(EntryError::NoProgram)?;
-        let hosts = run_program(Command::new(program).args(words)).await;
+        let mut command = Command::new(program);
+        command.args(words);
+        let hosts = run_program(command).await;
         hosts.map_err(|cause| EntryError::Program { program: program.to_owned(), cause })
     } else if entry.split_whitespace().any(|word| word == "provider=mdns") {
         Ok(mdns.discover(entry, facts).await?.iter().map(SocketAddr::to_string).collect())
@@ -124,15 +126,15 @@ async fn discover_one(entry: &str, facts: &Arc<Facts>, mdns: &MdnsDiscovery) -> 
 }
 
 /// The hosts that a program prints, separated by blanks or commas.
-async fn run_program(command: &mut Command) -> Result<Vec<String>, ProgramError> {
+async fn run_program(mut command: Command) -> Result<Vec<String>, ProgramError> {
     command.stdin(Stdio::null()).stdout(Stdio::piped());
-    let (mut child, group) = Group::spawn(command).map_err(ProgramError::Start)?;
+    let mut group = Group::spawn(command).map_err(ProgramError::Start)?;
     let mut printed = Vec::new();
     let ended = async {
-        if let Some(output) = child.stdout.take() {
+        if let Some(output) = group.leader.take_stdout() {
             output.take(PROGRAM_OUTPUT_MAX).read_to_end(&mut printed).await?;
         }
-        child.wait().await
+        group.leader.wait().await
     };
     match timeout(PROGRAM_TIMEOUT, ended).await {
         Ok(Ok(status)) if status.success() => group.release(),

@@ -1,8 +1,8 @@
 //! All sockets of an agent, bound before anything else starts, so that a taken port is reported at once.
 
+use crate::os::socket::{allow_rebinding, set_keepalive};
 use crate::os::unix_socket::{self, StdUnixListener};
 use lictor_config::{HttpAddr, Resolved};
-use socket2::TcpKeepalive;
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
@@ -12,9 +12,6 @@ use std::time::Duration;
 const DNS_SOCKETS: usize = 2;
 /// Requested size of the receive buffer, in which bursts of packets wait.
 const GOSSIP_BUFFER: usize = 2 << 20;
-/// Closes the connections of a vanished machine after 90 s, so that they no longer count against its limit.
-const KEEPALIVE: TcpKeepalive =
-    TcpKeepalive::new().with_time(Duration::from_secs(30)).with_interval(Duration::from_secs(10)).with_retries(6);
 
 /// Why a socket cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -136,10 +133,9 @@ fn tcp(what: &'static str, address: SocketAddr, keys: Keys) -> Result<TcpListene
             Some(socket2::Protocol::TCP),
         )?;
         set_dual_stack(&socket, address)?;
-        // A restarted agent must not wait until the connections of its previous run have timed out.
-        socket.set_reuse_address(true)?;
-        // Accepted connections inherit it.
-        socket.set_tcp_keepalive(&KEEPALIVE)?;
+        allow_rebinding(&socket)?;
+        // Accepted connections inherit it. Those of a vanished machine close after 90 s, and no longer count against its limit.
+        set_keepalive(&socket, Duration::from_secs(30), Duration::from_secs(10), 6)?;
         socket.bind(&address.into())?;
         socket.listen(4096)?;
         socket.set_nonblocking(true)?;

@@ -1,10 +1,12 @@
 //! The only place that reads a clock.
 
 use lictor_base::time::Instant;
+#[cfg(unix)]
 use nix::time::{ClockId, clock_gettime};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Now, on the clock that keeps running while the machine is suspended: a lease must expire even then.
+#[cfg(unix)]
 pub fn now() -> Instant {
     #[cfg(target_os = "linux")]
     let id = ClockId::CLOCK_BOOTTIME;
@@ -17,9 +19,30 @@ pub fn now() -> Instant {
     })
 }
 
+/// Now, on a clock that keeps running while the machine is suspended.
+#[cfg(windows)]
+#[expect(clippy::disallowed_methods, reason = "this is the one place that reads the clock")]
+pub fn now() -> Instant {
+    // The tick count starts at the boot, but only the performance counter is precise.
+    static START: std::sync::LazyLock<(Instant, std::time::Instant)> = std::sync::LazyLock::new(|| {
+        (Instant::BOOT + Duration::from_millis(winsafe::GetTickCount64()), std::time::Instant::now())
+    });
+    START.0 + START.1.elapsed()
+}
+
 /// The CPU time that this thread has used. Unlike [`now`], it costs a system call.
+#[cfg(unix)]
 pub(crate) fn thread_time() -> Duration {
     clock_gettime(ClockId::CLOCK_THREAD_CPUTIME_ID).map_or(Duration::ZERO, Duration::from)
+}
+
+#[cfg(windows)]
+pub(crate) fn thread_time() -> Duration {
+    let duration = |time: winsafe::FILETIME| {
+        Duration::from_nanos((u64::from(time.dwHighDateTime) << 32 | u64::from(time.dwLowDateTime)) * 100)
+    };
+    let times = winsafe::HTHREAD::GetCurrentThread().GetThreadTimes();
+    times.map_or(Duration::ZERO, |(_, _, kernel, user)| duration(kernel) + duration(user))
 }
 
 /// The Unix time of `Instant(0)` in ms.

@@ -2,28 +2,59 @@
 
 use super::clock;
 use super::throttle::Throttle;
+#[cfg(unix)]
 use nix::errno::Errno;
 use std::error::Error;
 use std::io;
 
 /// The resource that the agent lacks according to an error, and the remedy. `None` when the error is of another kind.
 pub fn of(error: &(dyn Error + 'static)) -> Option<&'static str> {
-    let resource =
-        error.downcast_ref().and_then(io::Error::raw_os_error).and_then(|code| match Errno::from_raw(code) {
-            Errno::EMFILE => Some("open files: raise its limit (LimitNOFILE, ulimit -Hn)"),
-            Errno::ENFILE => Some("open files, of which the machine has no more: raise fs.file-max"),
-            Errno::EAGAIN => {
-                Some("processes or threads: raise its limit (TasksMax, ulimit -u), unless name servers hold them up")
-            }
-            Errno::ENOMEM | Errno::ENOBUFS => Some("memory"),
-            _ => None,
-        });
-    resource.or_else(|| of(error.source()?))
+    let code = error.downcast_ref().and_then(io::Error::raw_os_error);
+    code.and_then(resource).or_else(|| of(error.source()?))
+}
+
+#[cfg(unix)]
+fn resource(code: i32) -> Option<&'static str> {
+    match Errno::from_raw(code) {
+        Errno::EMFILE => Some("open files: raise its limit (LimitNOFILE, ulimit -Hn)"),
+        Errno::ENFILE => Some("open files, of which the machine has no more: raise fs.file-max"),
+        Errno::EAGAIN => {
+            Some("processes or threads: raise its limit (TasksMax, ulimit -u), unless name servers hold them up")
+        }
+        Errno::ENOMEM | Errno::ENOBUFS => Some("memory"),
+        _ => None,
+    }
+}
+
+#[cfg(windows)]
+fn resource(code: i32) -> Option<&'static str> {
+    use winsafe::co::ERROR;
+    const WSAEMFILE: i32 = 10024;
+    const WSAENOBUFS: i32 = 10055;
+    let is_any = |errors: &[ERROR]| errors.iter().any(|error| error.raw().cast_signed() == code);
+    if matches!(code, WSAEMFILE | WSAENOBUFS) {
+        Some("sockets or free ports")
+    } else if is_any(&[ERROR::MAX_THRDS_REACHED]) {
+        Some("threads: name servers may hold them up")
+    } else if is_any(&[
+        ERROR::NOT_ENOUGH_MEMORY,
+        ERROR::OUTOFMEMORY,
+        ERROR::NO_SYSTEM_RESOURCES,
+        ERROR::COMMITMENT_LIMIT,
+    ]) {
+        Some("memory")
+    } else {
+        None
+    }
 }
 
 /// The error that the system reports when it has no thread to spare.
 pub(crate) fn out_of_threads() -> io::Error {
-    Errno::EAGAIN.into()
+    #[cfg(unix)]
+    let code = Errno::EAGAIN as i32;
+    #[cfg(windows)]
+    let code = winsafe::co::ERROR::MAX_THRDS_REACHED.raw().cast_signed();
+    io::Error::from_raw_os_error(code)
 }
 
 /// Lets one log line per minute through, for events that may happen thousands of times.

@@ -1,11 +1,10 @@
 //! Permissions of log files, and free space.
 
-use lictor_base::os::options_with_mode;
-use std::fs::OpenOptions;
+use lictor_base::os::{FileOptions, options_with_mode};
 use std::path::Path;
 
 /// Options that create a file which the owner's group may read too, as log collectors need.
-pub(crate) fn group_readable_file() -> OpenOptions {
+pub(crate) fn group_readable_file() -> FileOptions {
     options_with_mode(0o640)
 }
 
@@ -17,6 +16,14 @@ pub(crate) struct DiskSpace {
 }
 
 impl DiskSpace {
+    #[cfg(windows)]
+    pub(crate) fn of(path: &Path) -> Option<Self> {
+        let (mut free_bytes, mut total_bytes) = (0, 0);
+        winsafe::GetDiskFreeSpaceEx(Some(path.to_str()?), Some(&mut free_bytes), Some(&mut total_bytes), None).ok()?;
+        Some(Self { free_bytes, total_bytes, has_inodes: true })
+    }
+
+    #[cfg(unix)]
     pub(crate) fn of(path: &Path) -> Option<Self> {
         let stats = nix::sys::statvfs::statvfs(path).ok()?;
         let bytes = |blocks| u64::try_from(u128::from(blocks) * u128::from(stats.fragment_size())).ok();

@@ -26,6 +26,11 @@ pub fn own_memory() -> Option<OwnMemory> {
     Some(OwnMemory { heap: *sizes.get("RssAnon")?, resident: *sizes.get("VmRSS")? })
 }
 
+/// Empty if it cannot be determined.
+pub fn host_name() -> String {
+    nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
+}
+
 /// Changes with each boot of the machine. Empty where the system does not provide it.
 pub(crate) fn boot_id() -> String {
     // Read once: on macOS it takes a child process, which would block an async thread at each reload.
@@ -224,7 +229,7 @@ fn system() -> Value {
         |name: std::ffi::OsString| name.to_str().is_some_and(|name| name.bytes().all(|b| b.is_ascii_digit()));
     let ids = ["/sys/class/dmi/id/product_uuid", "/etc/machine-id", "/proc/sys/kernel/random/boot_id"].map(line);
     json!({
-        "hostname": nix::unistd::gethostname().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default(),
+        "hostname": host_name(),
         "uptime": uptime, "bootTime": if uptime == 0 { 0 } else { (clock::unix_ms() / 1000).saturating_sub(uptime) },
         "procs": processes.filter(|entry| numbered(entry.file_name())).count(),
         "os": if cfg!(target_os = "macos") { "darwin" } else { std::env::consts::OS },

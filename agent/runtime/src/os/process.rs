@@ -8,7 +8,8 @@ use nix::sys::signal::{Signal, kill, killpg};
 use std::fs::File;
 use std::io::{self, PipeWriter};
 use std::os::fd::AsFd as _;
-use tokio::process::{Child, Command};
+use std::process::ExitStatus;
+use tokio::process::{Child, ChildStdin, ChildStdout, Command};
 
 /// Keeps a child of the agent from reporting to the service manager in the agent's name.
 pub fn hide_manager(command: &mut Command) {
@@ -38,7 +39,7 @@ pub fn signal_group(leader: Pid, signal: Option<Signal>) -> bool {
 }
 
 /// A pipe for a child's output, which the agent reads without blocking.
-pub(crate) fn output_pipe() -> io::Result<(OutputPipe, PipeWriter)> {
+pub(crate) async fn output_pipe() -> io::Result<(OutputPipe, PipeWriter)> {
     let (reader, writer) = io::pipe()?;
     Ok((OutputPipe::from_owned_fd(reader.into())?, writer))
 }
@@ -48,28 +49,42 @@ pub(crate) fn unlocked_stderr() -> io::Result<File> {
     Ok(File::from(io::stderr().as_fd().try_clone_to_owned()?))
 }
 
-/// A process group that is killed when this value is dropped, unless it is released.
-pub(crate) struct Group(Option<Pid>);
-
-impl Group {
-    /// Starts a child of the agent as the leader of a new group.
-    pub(crate) fn spawn(command: &mut Command) -> io::Result<(Child, Self)> {
-        hide_manager(command);
-        let child = use_own_group(command).kill_on_drop(true).spawn()?;
-        let group = Self(pid(&child));
-        Ok((child, group))
-    }
-
-    pub(crate) fn release(mut self) {
-        self.0 = None;
-    }
+/// A child, and with its own group also the processes that it starts.
+pub struct Process {
+    child: Child,
+    /// Unlike the child's id, this outlasts its exit.
+    group: Option<Pid>,
 }
 
-impl Drop for Group {
-    fn drop(&mut self) {
-        if let Some(group) = self.0 {
-            // The whole group may have ended already.
-            signal_group(group, Some(Signal::SIGKILL));
+impl Process {
+    pub fn spawn(mut command: Command, has_own_group: bool) -> io::Result<Self> {
+        if has_own_group {
+            use_own_group(&mut command);
+        }
+        let child = command.spawn()?;
+        let group = pid(&child).filter(|_| has_own_group);
+        Ok(Self { child, group })
+    }
+
+    pub const fn take_stdin(&mut self) -> Option<ChildStdin> {
+        self.child.stdin.take()
+    }
+
+    pub(crate) const fn take_stdout(&mut self) -> Option<ChildStdout> {
+        self.child.stdout.take()
+    }
+
+    /// Waits for the child, but not for the processes that it has started.
+    pub async fn wait(&mut self) -> io::Result<ExitStatus> {
+        self.child.wait().await
+    }
+
+    /// Processes that have ended meanwhile need no signal, so this cannot fail.
+    pub fn signal(&mut self, signal: Signal) {
+        if let Some(group) = self.group {
+            signal_group(group, Some(signal));
+        } else if let Some(pid) = pid(&self.child) {
+            self::signal(pid, Some(signal));
         }
     }
 }

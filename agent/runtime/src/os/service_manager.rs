@@ -1,9 +1,11 @@
 //! Reports the state of this process to a service manager such as systemd (`Type=notify`), if one asks for it.
 
+use lictor_catalog::Status;
 use sd_notify::NotifyState;
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
@@ -19,6 +21,19 @@ const MISSING_ADDRESS_DELAY: Duration = Duration::from_secs(5);
 
 /// Whether the agent is only a part of this process, and so must not speak for it.
 static IS_EMBEDDED: AtomicBool = AtomicBool::new(false);
+
+/// Runs the agent of this process. Only Windows needs more for that.
+pub fn run(agent: impl FnOnce() -> ExitCode) -> ExitCode {
+    agent()
+}
+
+/// The manager collects the standard error, which has the same text.
+pub const fn report_failure(_text: &str) {}
+
+/// The state of a Windows service.
+pub(crate) fn state_of(_service: &str) -> io::Result<(Status, &'static str)> {
+    Err(io::ErrorKind::Unsupported.into())
+}
 
 pub(crate) fn silence_agent() {
     IS_EMBEDDED.store(true, Relaxed);

@@ -1,6 +1,7 @@
 //! Scripts inside containers, by Docker's API.
 
 use super::failed;
+use crate::os::docker::{DEFAULT_PATH, SCHEME, connect_to};
 use http::{Method, Uri};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::{Body, Bytes};
@@ -25,7 +26,7 @@ type DockerError = Box<dyn Error + Send + Sync>;
 /// Where Docker listens: `DOCKER_HOST`, or its default.
 pub(super) fn host() -> String {
     let host = std::env::var("DOCKER_HOST").ok().filter(|host| !matches!(host.as_str(), "" | "unix://"));
-    host.unwrap_or_else(|| "unix:///var/run/docker.sock".to_owned())
+    host.unwrap_or_else(|| format!("{SCHEME}://{DEFAULT_PATH}"))
 }
 
 /// Programs that outlived their check, oldest first: Docker does not end one when its client hangs up. The check stays
@@ -125,9 +126,9 @@ impl Docker {
         lictor_pki::install_provider();
         let client = Client::builder().tls_certs_only([]).no_proxy().redirect(Policy::none()).pool_max_idle_per_host(0);
         let (client, base) = match with_host(host).split_once("://") {
-            Some(("unix", path)) => (client.unix_socket(path), "http://docker".to_owned()),
+            Some((SCHEME, path)) => (connect_to(client, path), "http://docker".to_owned()),
             Some(("tcp" | "http", address)) => (client, format!("http://{}", address.trim_end_matches('/'))),
-            _ => return Err("DOCKER_HOST must be unix:///path or tcp://host:port".into()),
+            _ => return Err(format!("DOCKER_HOST must be {SCHEME}:///path or tcp://host:port").into()),
         };
         Ok(Self { client: client.build()?, base })
     }

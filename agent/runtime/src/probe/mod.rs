@@ -26,11 +26,12 @@ use crate::net::dial;
 use crate::net::lookup::lookup_address;
 use crate::os::exhaustion::{self, OncePerMinute};
 use crate::os::open_files::{self, OpenFiles};
-use crate::os::{clock, task};
+use crate::os::{clock, service_manager, task};
 use crate::tls::Tls;
 use lictor_base::cause::cause;
 use lictor_base::sync::lock;
 use lictor_base::time::format_duration;
+use lictor_catalog::Status;
 use lictor_catalog::health::Contact;
 use lictor_config::MonitorConfig;
 use lictor_local::checks::database::Database;
@@ -241,11 +242,17 @@ impl Shared {
 impl Execution<'_> {
     async fn execute(&self, probe: Probe, stopped: oneshot::Receiver<()>) -> Outcome {
         match probe {
-            Probe::Script { .. } | Probe::Docker { .. } | Probe::Udp { .. } if self.monitor.is_some() => {
+            Probe::Script { .. } | Probe::Docker { .. } | Probe::Udp { .. } | Probe::WindowsService { .. }
+                if self.monitor.is_some() =>
+            {
                 Outcome::Forbidden(Unsupported::Kind.to_string())
             }
             Probe::Script { args, timeout, output_max } => {
                 Box::pin(script::run(&args, timeout, output_max, stopped, self.shared.original_limits)).await
+            }
+            Probe::WindowsService { name, timeout } => {
+                run_with_timeout(timeout, timed_out("the service's state", timeout), stopped, windows_service(name))
+                    .await
             }
             Probe::Tcp { address, tls, timeout } => {
                 let on_timeout = timed_out(&format!("dial tcp {address}"), timeout);
@@ -332,6 +339,17 @@ impl Execution<'_> {
 }
 
 /// The outcome of a probe that failed before there was a response, in Go's words. Only the innermost cause is shown.
+async fn windows_service(name: String) -> Outcome {
+    let state = tokio::task::spawn_blocking(move || service_manager::state_of(&name)).await;
+    match state.map_err(io::Error::from).flatten() {
+        Ok((status, state)) => Outcome::Followed { status, output: state.to_owned() },
+        // As in Consul: the service may well be running.
+        Err(error) => {
+            Outcome::Followed { status: Status::Warning, output: format!("in an unknown state: {}", cause(&error)) }
+        }
+    }
+}
+
 /// `call` names the system call, and is added to `what` if the system reported the error.
 fn failed(what: &str, call: &str, error: &(dyn Error + 'static)) -> Outcome {
     if let Some(not_allowed) =

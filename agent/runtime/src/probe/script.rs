@@ -3,8 +3,9 @@
 
 use super::failed;
 use crate::os::exec::ExecErrorPipe;
+use crate::os::group::Group;
 use crate::os::open_files::OpenFiles;
-use crate::os::process::{Group, OutputPipe, output_pipe};
+use crate::os::process::{OutputPipe, output_pipe};
 use lictor_local::checks::{CapturedOutput, Outcome, Tail};
 use std::process::Stdio;
 use std::time::Duration;
@@ -25,11 +26,11 @@ pub(super) async fn run(
 ) -> Outcome {
     let Some((program, rest)) = args.split_first() else { return Outcome::Failed("no program is named".to_owned()) };
     let not_started = |error: std::io::Error| failed(&format!("fork/exec {program}"), "", &error);
-    let (child, group, output, error_pipe) = match spawn(program, rest, original_limits) {
+    let (group, output, error_pipe) = match spawn(program, rest, original_limits).await {
         Ok(started) => started,
         Err(error) => return not_started(error),
     };
-    let outcome = supervise(child, group, output, limit, output_max, stopped).await;
+    let outcome = supervise(group, output, limit, output_max, stopped).await;
     // The helper that execs the program exits if it cannot, and leaves the reason in the pipe.
     if matches!(outcome, Outcome::Exited { .. })
         && let Some(error) = error_pipe.and_then(ExecErrorPipe::read)
@@ -39,10 +40,10 @@ pub(super) async fn run(
     outcome
 }
 
-type Started = (tokio::process::Child, Group, OutputPipe, Option<ExecErrorPipe>);
+type Started = (Group, OutputPipe, Option<ExecErrorPipe>);
 
 /// Starts a program with its output and its errors in one pipe, in the order in which it writes them.
-fn spawn(program: &str, args: &[String], original_limits: Option<OpenFiles>) -> std::io::Result<Started> {
+async fn spawn(program: &str, args: &[String], original_limits: Option<OpenFiles>) -> std::io::Result<Started> {
     let (command, error_pipe) = match original_limits {
         Some(original_limits) => {
             original_limits.start(program, args).map(|(command, error_pipe)| (command, Some(error_pipe)))?
@@ -53,10 +54,10 @@ fn spawn(program: &str, args: &[String], original_limits: Option<OpenFiles>) -> 
             (command, None)
         }
     };
-    let (reader, writer) = output_pipe()?;
+    let (reader, writer) = output_pipe().await?;
     let mut command = tokio::process::Command::from(command);
-    let (child, group) = Group::spawn(command.stdout(writer.try_clone()?).stderr(writer))?;
-    Ok((child, group, reader, error_pipe))
+    command.stdout(writer.try_clone()?).stderr(writer);
+    Ok((Group::spawn(command)?, reader, error_pipe))
 }
 
 /// How a program ended.
@@ -67,8 +68,7 @@ enum End {
 }
 
 async fn supervise(
-    mut child: tokio::process::Child,
-    group: Group,
+    mut group: Group,
     mut output: OutputPipe,
     limit: Duration,
     output_max: usize,
@@ -86,7 +86,7 @@ async fn supervise(
                 Ok(0) | Err(_) => open = false,
                 Ok(size) => tail.push(&buffer[..size]),
             },
-            status = child.wait() => break End::Exited(status.ok().and_then(|status| status.code())),
+            status = group.leader.wait() => break End::Exited(status.ok().and_then(|status| status.code())),
             () = &mut deadline => break End::TimedOut,
             call = &mut stopped, if stoppable => match call {
                 Ok(()) => break End::Stopped,
@@ -98,11 +98,11 @@ async fn supervise(
     if exited {
         group.release()
     } else {
-        drop(group)
+        group.kill()
     }
     let rest = async {
         if !exited {
-            let _reaped = child.wait().await;
+            let _reaped = group.leader.wait().await;
         }
         while let Ok(size @ 1..) = output.read(&mut buffer).await {
             tail.push(&buffer[..size]);

@@ -1,6 +1,9 @@
 //! The sidecar's direct use of the operating system, one file for each subject. The rest of the crate is portable.
 
-pub(crate) mod executable;
-pub(crate) mod process;
+#[cfg(unix)]
+mod executable;
+#[cfg(unix)]
+mod process;
+#[cfg_attr(windows, path = "no_program.rs")]
 pub(crate) mod program;
 pub(crate) mod tcp;

@@ -76,7 +76,7 @@ impl Client {
             .redirect(reqwest::redirect::Policy::none())
             .user_agent(concat!("lictor/", env!("CARGO_PKG_VERSION")));
         if let Some(path) = &options.unix {
-            builder = os::net::use_unix_socket(builder, path);
+            builder = os::net::use_unix_socket(builder, path).map_err(broken)?;
         }
 
         if let Some(options::NameOverride { base, name, addresses }) = name_override(&options)? {

@@ -2,9 +2,9 @@
 
 use super::envoy::{setting, sidecar_of};
 use crate::cli::args::{flag_value, flag_values, is_on, text, texts};
-use crate::cli::client;
 use crate::cli::sidecar::{self, Flags};
 use crate::cli::verb::{CommandError, Environment, Output};
+use crate::cli::{client, os};
 use clap::{ArgMatches, Command};
 use lictor_catalog::mesh::{Proxy, Upstream};
 use lictor_config::flags::switch;
@@ -41,6 +41,7 @@ pub(super) fn arguments(command: Command) -> Command {
 }
 
 pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    os::require_unix("connect proxy")?;
     let flags = Flags { matches, env: |_| None };
     let settings = flags.proxy_settings()?;
     let log_config = flags.log()?;

@@ -12,16 +12,13 @@ mod service;
 
 use super::client::{self, Client, ClientError, Options};
 use super::format::{self, Format};
+use super::os::fs::installed_config_dir;
 use super::verb::{CommandError, Environment, Output};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 use lictor_config::{AgentArgs, HttpAddr, Resolved, flags};
 use report::Report;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::path::Path;
-
-/// Where the package keeps the configuration.
-const PACKAGE_CONFIG: &str = "/etc/lictor.d";
 
 const AFTER_HELP: &str = "To examine the configuration, give the flags that the agent is started with: all of `lictor agent` are \
 accepted. Without them, /etc/lictor.d is examined if no agent responds.\n\nExit codes: 0 no problem, 1 wrong usage, 2 problems \
@@ -50,8 +47,8 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let mut config = if is_given { machine::load(args, &mut report) } else { None };
     let mut client = connect(matches, environment, config.as_ref())?;
     let mut troubles = agent::troubles(&client);
-    if agent::is_absent(&troubles) && !is_given && Path::new(PACKAGE_CONFIG).is_dir() {
-        config = machine::load(AgentArgs { paths: vec![PACKAGE_CONFIG.into()], ..AgentArgs::default() }, &mut report);
+    if agent::is_absent(&troubles) && !is_given && installed_config_dir().is_dir() {
+        config = machine::load(AgentArgs { paths: vec![installed_config_dir()], ..AgentArgs::default() }, &mut report);
         client = connect(matches, environment, config.as_ref())?;
         troubles = agent::troubles(&client);
     }

@@ -1,5 +1,6 @@
 //! File permissions and ownership, and files without a name. Modes are Unix permission bits.
 
+use super::{PACKAGE_CONFIG_DIR, PACKAGE_DATA_DIR};
 use lictor_base::os::private_file_options;
 use nix::fcntl::{FcntlArg, FdFlag, fcntl};
 use nix::unistd::{AccessFlags, access};
@@ -11,6 +12,21 @@ use std::path::{Path, PathBuf};
 
 /// The file that discards what is written to it.
 pub(crate) const NULL_DEVICE: &str = "/dev/null";
+
+/// Where the installed agent has its configuration.
+pub(crate) fn installed_config_dir() -> PathBuf {
+    PACKAGE_CONFIG_DIR.into()
+}
+
+/// Where the configuration of a new agent goes.
+pub(crate) fn new_config_dir() -> PathBuf {
+    Some(installed_config_dir()).filter(|installed| installed.is_dir()).unwrap_or_else(|| "/etc/lictor".into())
+}
+
+/// Where it has its data.
+pub(crate) fn data_dir() -> PathBuf {
+    PACKAGE_DATA_DIR.into()
+}
 
 /// Fails unless this user may create files in the directory.
 pub(crate) fn check_writable(directory: &Path) -> io::Result<()> {

@@ -1,10 +1,9 @@
 //! Facts about this machine that the configuration needs.
 
-use ipnet::IpNet;
-use lictor_config::{Flag, Host, Interface};
-use nix::ifaddrs::{InterfaceAddress, getifaddrs};
-use nix::net::if_::InterfaceFlags;
-use nix::sys::socket::SockaddrStorage;
+pub(crate) use lictor_runtime::os::machine::host_name as name;
+
+use super::interfaces::interfaces;
+use lictor_config::{Host, Interface};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 
 /// An address that is reserved for documentation (RFC 5737), so that only the default route leads to it.
@@ -25,16 +24,6 @@ pub(crate) fn gather() -> Host {
     Host { hostname: name(), interfaces }
 }
 
-/// The host's name, or an empty string if it cannot be determined.
-pub(crate) fn name() -> String {
-    nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned()
-}
-
-/// One element for each address. None is marked as the default yet.
-fn interfaces() -> Vec<Interface> {
-    getifaddrs().into_iter().flatten().filter_map(interface).collect()
-}
-
 /// The name of the interface whose address the system would use to reach `destination`. Connecting a UDP socket
 /// selects a route, but sends nothing.
 fn interface_towards(destination: SocketAddr, interfaces: &[Interface]) -> Option<String> {
@@ -43,27 +32,6 @@ fn interface_towards(destination: SocketAddr, interfaces: &[Interface]) -> Optio
     let source = socket.local_addr().ok()?.ip();
     let interface = interfaces.iter().find(|interface| interface.network.addr() == source)?;
     Some(interface.name.clone())
-}
-
-fn interface(found: InterfaceAddress) -> Option<Interface> {
-    let address = ip(found.address.as_ref()?)?;
-    let netmask = found.netmask.as_ref().and_then(ip);
-    let network =
-        netmask.and_then(|netmask| IpNet::with_netmask(address, netmask).ok()).unwrap_or_else(|| address.into());
-    let flags = [
-        (InterfaceFlags::IFF_UP, Flag::Up),
-        (InterfaceFlags::IFF_BROADCAST, Flag::Broadcast),
-        (InterfaceFlags::IFF_LOOPBACK, Flag::Loopback),
-        (InterfaceFlags::IFF_POINTOPOINT, Flag::PointToPoint),
-        (InterfaceFlags::IFF_MULTICAST, Flag::Multicast),
-    ];
-    let flags = flags.into_iter().filter(|(bit, _)| found.flags.contains(*bit)).map(|(_, flag)| flag).collect();
-    Some(Interface { name: found.interface_name, network, flags, default: false })
-}
-
-fn ip(address: &SockaddrStorage) -> Option<IpAddr> {
-    let v4 = address.as_sockaddr_in().map(|address| IpAddr::from(address.ip()));
-    v4.or_else(|| address.as_sockaddr_in6().map(|address| IpAddr::from(address.ip())))
 }
 
 /// The interface of the default route with the lowest metric. Linux lists routes as interface, destination, gateway,
@@ -82,6 +50,7 @@ fn default_interface(routes: &str) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use lictor_config::Flag;
 
     #[test]
     fn the_default_route_is_the_one_to_anywhere_that_costs_least() {

@@ -1,8 +1,15 @@
 //! Connections over Unix sockets.
 
+use reqwest::ClientBuilder;
 use std::path::Path;
 
 /// Makes an HTTP client connect to this Unix socket, whatever the host of a URL.
-pub(crate) fn use_unix_socket(builder: reqwest::ClientBuilder, path: &Path) -> reqwest::ClientBuilder {
-    builder.unix_socket(path)
+#[cfg(unix)]
+pub(crate) fn use_unix_socket(builder: ClientBuilder, path: &Path) -> Result<ClientBuilder, String> {
+    Ok(builder.unix_socket(path))
+}
+
+#[cfg(windows)]
+pub(crate) fn use_unix_socket(_builder: ClientBuilder, _path: &Path) -> Result<ClientBuilder, String> {
+    Err("unix sockets are not available on Windows; give a host and a port".to_owned())
 }

@@ -3,8 +3,9 @@
 use super::address::Address;
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
 use super::folder::{Cluster, Folder, INVITATION_KEY, MANAGEMENT_TOKEN, SERVER_DAYS};
-use super::{DATA_DIR, HTTPS_PORT, ISSUER, addresses, no_randomness, random, random_uuid, secret, server_steps};
+use super::{HTTPS_PORT, ISSUER, addresses, no_randomness, random, random_uuid, secret, server_steps};
 use crate::cli::args::{flag_value, required, text, texts};
+use crate::cli::os::PACKAGE_DATA_DIR;
 use crate::cli::tls::{create, now, refused};
 use crate::cli::verb::{CommandError, Environment, Output};
 use base64::Engine as _;
@@ -128,7 +129,7 @@ pub(super) fn machine_settings(config: &mut Value, cluster: &Cluster, address: &
     let others: Vec<&Address> = cluster.servers.iter().filter(|server| *server != address).collect();
     let bind = if let Address::Ip(ip) = address { *ip } else { Ipv4Addr::UNSPECIFIED.into() };
     let settings = json!({
-        "data_dir": config["data_dir"].as_str().unwrap_or(DATA_DIR),
+        "data_dir": config["data_dir"].as_str().unwrap_or(PACKAGE_DATA_DIR),
         "bind_addr": bind, "retry_join": others, "addresses": {"https": bind},
         "tls": {"defaults": {"ca_file": file(CA), "cert_file": file(CERTIFICATE), "key_file": file(KEY)}},
     });

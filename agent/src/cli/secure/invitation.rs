@@ -2,8 +2,9 @@
 
 use super::files::{self, CA, CONFIG, PRIVATE, PUBLIC};
 use super::folder::{self, Cluster, INVITATION_KEY};
-use super::{DATA_DIR, ISSUER, PACKAGE_CONFIG_DIR, connection, no_randomness, random_uuid, start_command};
+use super::{ISSUER, connection, no_randomness, random_uuid, start_command};
 use crate::cli::args::{flag_value, required, text};
+use crate::cli::os;
 use crate::cli::tls::now;
 use crate::cli::verb::{CommandError, Environment, Output};
 use base64::Engine as _;
@@ -59,7 +60,7 @@ pub(crate) fn join_arguments(command: Command) -> Command {
             text(
                 "folder",
                 "PATH",
-                "Where the agent's files go [default: /etc/lictor.d if it exists, else /etc/lictor]",
+                "Where the agent's files go [default: /etc/lictor.d if it exists, else /etc/lictor; on Windows, %ProgramData%\\lictor\\config]",
             ),
         ])
         .after_help(
@@ -69,8 +70,8 @@ pub(crate) fn join_arguments(command: Command) -> Command {
 
 pub(crate) fn join(matches: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {
     let invitation = Invitation::decode(&required(matches, "invitation")?)?;
-    let default = if Path::new(PACKAGE_CONFIG_DIR).is_dir() { PACKAGE_CONFIG_DIR } else { "/etc/lictor" };
-    let dir = files::absolute(flag_value(matches, "folder").as_deref().unwrap_or(default))?;
+    let dir =
+        flag_value(matches, "folder").map_or_else(|| Ok(os::fs::new_config_dir()), |path| files::absolute(&path))?;
     if let Some(existing) = [CONFIG, CA].map(|name| dir.join(name)).iter().find(|path| path.exists()) {
         return Err(CommandError::Refused(format!("{} already exists.", existing.display())));
     }
@@ -91,7 +92,7 @@ impl Invitation {
         let Self { node, token, cluster } = self;
         let authority = dir.join(CA).display().to_string();
         let settings = json!({
-            "node_name": node, "datacenter": cluster.datacenter, "domain": cluster.domain, "data_dir": DATA_DIR,
+            "node_name": node, "datacenter": cluster.datacenter, "domain": cluster.domain, "data_dir": os::fs::data_dir().display().to_string(),
             "tls": {"defaults": {"ca_file": authority}, "internal_rpc": {"verify_server_hostname": true}},
             "auto_config": {"enabled": true, "intro_token": token, "server_addresses": cluster.servers},
         });

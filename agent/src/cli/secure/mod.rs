@@ -14,6 +14,7 @@ pub(super) mod revoke;
 mod secret;
 
 use super::args::flag_values;
+use super::os::{self, PACKAGE_CONFIG_DIR};
 use super::verb::CommandError;
 use address::Address;
 use clap::ArgMatches;
@@ -23,9 +24,6 @@ use std::path::Path;
 /// Issuer of invitations, and their audience in the primary datacenter.
 const ISSUER: &str = "lictor";
 const HTTPS_PORT: u16 = 8501;
-/// The directories of the packaged systemd unit.
-const PACKAGE_CONFIG_DIR: &str = "/etc/lictor.d";
-const DATA_DIR: &str = "/var/lib/lictor";
 
 /// The values of `-server`.
 fn addresses(matches: &ArgMatches) -> Result<Vec<Address>, CommandError> {
@@ -39,7 +37,9 @@ fn start_command(config_dir: &Path) -> String {
     if config_dir == Path::new(PACKAGE_CONFIG_DIR) {
         return "systemctl enable --now lictor".to_owned();
     }
-    format!("lictor agent -config-dir={} -data-dir=PATH", config_dir.display())
+    // The data of an installed agent must be where its service will look for it.
+    let data_dir = if config_dir == os::fs::installed_config_dir() { "" } else { " -data-dir=PATH" };
+    format!("lictor agent -config-dir={}{data_dir}", config_dir.display())
 }
 
 /// How to install and start the server whose files are in `dir`.

@@ -215,7 +215,7 @@ impl Flags<'_> {
         use Signal::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGWINCH};
         self.parsed("stop-signal", "write TERM, INT, QUIT, HUP, USR1, USR2 or WINCH", |text| {
             let name = format!("SIG{}", text.to_uppercase().trim_start_matches("SIG"));
-            let is_named = |signal: &Signal| signal.as_str() == name || text.parse() == Ok(*signal as i32);
+            let is_named = |signal: &Signal| signal.to_string() == name || text.parse() == Ok(*signal as i32);
             [SIGTERM, SIGINT, SIGQUIT, SIGHUP, SIGUSR1, SIGUSR2, SIGWINCH].into_iter().find(is_named)
         })
     }

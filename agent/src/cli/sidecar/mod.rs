@@ -24,6 +24,7 @@ use tokio::sync::Notify;
 const TOKEN_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    super::os::require_unix("sidecar")?;
     let flags = Flags { matches, env: environment.env };
     let file = flags.service_file()?;
     let mut options = environment.client_options(matches)?;

@@ -1,6 +1,4 @@
-//! The crate's only use of Unix interfaces: opening sockets, and receiving and sending datagrams.
-//!
-//! A port to another system provides the `pub(crate)` items of this file.
+//! Datagrams on Unix.
 
 #[cfg(target_os = "linux")]
 mod mmsg;
@@ -17,46 +15,22 @@ pub(crate) use single::BatchIo;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::socket::{MsgFlags, RecvMsg, SockaddrStorage, sendmsg};
 use packet_info::SourceAddress;
-use socket2::{Domain, Socket, Type};
+use socket2::Socket;
 use std::io;
-use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::os::fd::{AsFd as _, AsRawFd as _};
 
-/// Requested size of a UDP socket's receive buffer, so that a burst of queries waits in the kernel.
-const RECEIVE_BUFFER: usize = 1 << 20;
-const TCP_BACKLOG: i32 = 1024;
+/// With `SO_REUSEPORT`, the kernel spreads queries over any number of sockets.
+pub(crate) const UDP_SOCKETS_MAX: usize = usize::MAX;
 
-/// Listens on `address`. Fails if another process listens there.
-pub(crate) fn listen_tcp(address: SocketAddr) -> io::Result<TcpListener> {
-    let socket = open(address, Type::STREAM)?;
-    socket.set_reuse_address(true)?;
-    socket.bind(&address.into())?;
-    socket.listen(TCP_BACKLOG)?;
-    Ok(socket.into())
-}
-
-/// Binds a UDP socket. With `share_port`, further sockets can be bound to the same address.
-pub(crate) fn bind_udp(address: SocketAddr, share_port: bool) -> io::Result<UdpSocket> {
-    let socket = open(address, Type::DGRAM)?;
+pub(super) fn prepare_udp(socket: &Socket, address: SocketAddr, share_port: bool) -> io::Result<()> {
     if share_port {
         socket.set_reuse_port(true)?;
     }
-    // The kernel may grant less or refuse; its default size also works.
-    let _ = socket.set_recv_buffer_size(RECEIVE_BUFFER);
     if address.ip().is_unspecified() {
-        packet_info::enable(&socket, address.ip())?;
+        packet_info::enable(socket, address.ip())?;
     }
-    socket.bind(&address.into())?;
-    Ok(socket.into())
-}
-
-/// `Socket::new` sets close-on-exec, so that a child of a check's script cannot hold the port.
-fn open(address: SocketAddr, kind: Type) -> io::Result<Socket> {
-    let socket = Socket::new(Domain::for_address(address), kind, None)?;
-    if address.is_ipv6() {
-        socket.set_only_v6(false)?;
-    }
-    Ok(socket)
+    Ok(())
 }
 
 /// The sender of a datagram, and the local address that it was sent to.
@@ -121,7 +95,7 @@ mod tests {
     fn without_batches_a_wildcard_socket_replies_from_the_queried_address() {
         // Only Linux has more than one loopback address by default.
         let queried = if cfg!(target_os = "linux") { Ipv4Addr::new(127, 0, 0, 2) } else { Ipv4Addr::LOCALHOST };
-        let server = bind_udp((Ipv4Addr::UNSPECIFIED, 0).into(), false).expect("binds");
+        let server = crate::os::bind_udp((Ipv4Addr::UNSPECIFIED, 0).into(), false).expect("binds");
         let queried = SocketAddr::from((queried, server.local_addr().expect("bound").port()));
         let client = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("binds");
         for socket in [&server, &client] {

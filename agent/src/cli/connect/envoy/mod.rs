@@ -98,6 +98,9 @@ pub(super) fn arguments(command: Command) -> Command {
 }
 
 pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    if !is_on(matches, "bootstrap") {
+        os::require_unix("connect envoy")?;
+    }
     let options = environment.client_options(matches)?;
     let client = Client::new(options.clone())?;
     let id = proxy_id(matches, environment, &client)?;

@@ -1,0 +1,26 @@
+//! What depends on the operating system and is needed by several crates: private files, durable directories, error texts.
+
+#[cfg_attr(unix, path = "unix.rs")]
+#[cfg_attr(windows, path = "windows.rs")]
+mod system;
+
+pub(crate) use system::error_text;
+pub use system::{FileOptions, create_private_dir, create_private_dir_all, options_with_mode};
+
+use std::io;
+use std::path::Path;
+
+/// Options with which a new file is accessible only to its owner.
+pub fn private_file_options() -> FileOptions {
+    options_with_mode(0o600)
+}
+
+/// Makes the creation and renaming of a directory's entries durable.
+pub fn sync_directory(path: &Path) -> io::Result<()> {
+    system::sync(&system::open_directory(path)?)
+}
+
+/// As [`sync_directory`], but skips a directory that cannot be opened, such as one that may only be written.
+pub fn sync_directory_if_readable(path: &Path) -> io::Result<()> {
+    system::open_directory(path).map_or(Ok(()), |directory| system::sync(&directory))
+}

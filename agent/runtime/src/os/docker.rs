@@ -1,0 +1,14 @@
+//! Where Docker listens on this machine: a unix socket, or on Windows a named pipe.
+
+use reqwest::ClientBuilder;
+
+pub(crate) const SCHEME: &str = if cfg!(windows) { "npipe" } else { "unix" };
+pub(crate) const DEFAULT_PATH: &str = if cfg!(windows) { "//./pipe/docker_engine" } else { "/var/run/docker.sock" };
+
+/// Makes a client connect to this path, whatever the host of a URL.
+pub(crate) fn connect_to(builder: ClientBuilder, path: &str) -> ClientBuilder {
+    #[cfg(unix)]
+    return builder.unix_socket(path);
+    #[cfg(windows)]
+    return builder.windows_named_pipe(path.replace('/', "\\"));
+}

@@ -1,0 +1,38 @@
+//! A child of the agent, with the processes that it starts.
+
+use super::process::{Process, hide_manager};
+use super::signals::Signal;
+use std::io;
+use tokio::process::Command;
+
+/// All of its processes are killed when this value is dropped, unless it is released.
+pub(crate) struct Group {
+    pub(crate) leader: Process,
+    is_released: bool,
+}
+
+impl Group {
+    pub(crate) fn spawn(mut command: Command) -> io::Result<Self> {
+        hide_manager(&mut command);
+        command.kill_on_drop(true);
+        Ok(Self { leader: Process::spawn(command, true)?, is_released: false })
+    }
+
+    /// Lets the processes that the leader has left behind go on.
+    pub(crate) const fn release(&mut self) {
+        self.is_released = true;
+    }
+
+    /// Does nothing after a release.
+    pub(crate) fn kill(&mut self) {
+        if !std::mem::replace(&mut self.is_released, true) {
+            self.leader.signal(Signal::SIGKILL);
+        }
+    }
+}
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        self.kill();
+    }
+}
