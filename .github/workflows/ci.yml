@@ -17,3 +17,18 @@ jobs:
       - name: Allow the user namespaces of the tests and of Chromium's sandbox
         run: sudo sysctl --ignore kernel.apparmor_restrict_unprivileged_userns=0
       - run: .ci/run
+  # The gate's clusters need Linux. Elsewhere, a development agent registers, checks and resolves a service.
+  dev-agent:
+    strategy:
+      fail-fast: false
+      matrix:
+        system: [windows-latest, macos-latest]
+    runs-on: ${{ matrix.system }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - uses: actions/setup-python@v5
+        with:
+          python-version: "3.12"
+      - run: cargo build --profile quick --locked --package lictor-agent
+      - run: python .ci/dev_agent.py target/quick/lictor

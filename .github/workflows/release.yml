@@ -6,10 +6,26 @@ permissions:
   contents: write
   packages: write
 jobs:
+  macos:
+    runs-on: macos-14
+    timeout-minutes: 90
+    permissions:
+      contents: read
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: cargo build --release --locked --package lictor-agent --config profile.release.strip=true
+      - run: python3 .ci/dev_agent.py target/release/lictor
+      - uses: actions/upload-artifact@v4
+        with:
+          name: macos
+          path: target/release/lictor
   release:
+    needs: macos
     # The programs need the glibc of this system or a later one.
     runs-on: ubuntu-22.04
-    timeout-minutes: 150
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v4
         with:
@@ -24,10 +40,15 @@ jobs:
       - name: Install the tools
         run: |
           sudo apt-get update -q
-          sudo apt-get install -qy buildah dnsutils gcc-aarch64-linux-gnu libc6-dev-arm64-cross lintian musl-tools qemu-user-static
-          rustup target add x86_64-unknown-linux-musl aarch64-unknown-linux-gnu
+          sudo apt-get install -qy buildah dnsutils gcc-aarch64-linux-gnu libc6-dev-arm64-cross lintian musl-tools qemu-user-static \
+            gcc-mingw-w64-x86-64-win32 zip
+          rustup target add x86_64-unknown-linux-musl aarch64-unknown-linux-gnu x86_64-pc-windows-gnu
           helm version
-      - run: dist/build x86_64 aarch64
+      - uses: actions/download-artifact@v4
+        with:
+          name: macos
+          path: target/macos
+      - run: LICTOR_MACOS=target/macos/lictor dist/build x86_64 aarch64 windows
       - run: dist/check target/x86_64-unknown-linux-gnu/release
       - run: qemu-aarch64-static -L /usr/aarch64-linux-gnu target/aarch64-unknown-linux-gnu/release/lictor version
       - run: lintian --fail-on error target/dist/*.deb
