@@ -35,7 +35,7 @@ impl FileOptions {
     pub fn open(&self, path: impl AsRef<Path>) -> io::Result<File> {
         let path = path.as_ref();
         let mut options = self.options.clone();
-        // Without sharing, nobody can open the file while it has its directory's permissions.
+        // Without sharing, no other process can open the file while it has its directory's permissions.
         if self.is_private
             && let Ok(new) = OpenOptions::new().write(true).create_new(true).share_mode(0).open(path)
         {

@@ -18,7 +18,8 @@ pub(crate) struct DiskSpace {
 impl DiskSpace {
     #[cfg(windows)]
     pub(crate) fn of(path: &Path) -> Option<Self> {
-        let (mut free_bytes, mut total_bytes) = (0, 0);
+        let mut free_bytes = 0;
+        let mut total_bytes = 0;
         winsafe::GetDiskFreeSpaceEx(Some(path.to_str()?), Some(&mut free_bytes), Some(&mut total_bytes), None).ok()?;
         Some(Self { free_bytes, total_bytes, has_inodes: true })
     }

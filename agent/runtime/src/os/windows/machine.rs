@@ -52,7 +52,9 @@ fn registry(key: &str, name: &str) -> Option<String> {
 
 /// The response of `agent/host`.
 pub fn host() -> Value {
-    let (memory, cpu, disk) = (memory(), processors(), disk());
+    let memory = memory();
+    let cpu = processors();
+    let disk = disk();
     let missing = [("memory", &memory), ("cpu", &cpu), ("disk", &disk)].into_iter().filter(|(_, part)| part.is_none());
     let errors = Vec::from_iter(missing.map(|(name, _)| format!("{name}: the system does not report it")));
     let host = json!({

@@ -48,7 +48,6 @@ impl Service {
         self.state = state;
         let controls = ServiceControlAccept::STOP | ServiceControlAccept::SHUTDOWN | ServiceControlAccept::PARAM_CHANGE;
         let is_pending = matches!(state, StartPending | StopPending);
-        // If this fails, there is nobody else to tell.
         let _ = self.handle.set_service_status(ServiceStatus {
             service_type: ServiceType::OWN_PROCESS,
             current_state: state,
