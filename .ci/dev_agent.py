@@ -11,6 +11,7 @@ import socket
 import struct
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 import urllib.request
@@ -91,6 +92,10 @@ def test(agent):
     second = subprocess.run([*LICTOR, "agent", "-dev"], capture_output=True, text=True, timeout=60, check=False)
     assert second.returncode == 1 and "holds the port" in second.stderr, second
     print("ok: a second agent is refused the ports")
+    with tempfile.TemporaryDirectory() as directory:
+        for verb in ["save", "save", "inspect"]:
+            subprocess.run([*LICTOR, "snapshot", verb, os.path.join(directory, "backup")], timeout=60, check=True, stdout=subprocess.DEVNULL)
+    print("ok: a private file is written and replaced")
     subprocess.run([*LICTOR, "leave"], timeout=60, check=True)
     assert agent.wait(60) == 0
     print("ok: the agent leaves")

@@ -68,9 +68,7 @@ pub fn bind(address: SocketAddr, sockets: usize) -> io::Result<(Vec<UdpSocket>, 
             "another DNS server (perhaps another agent) holds the port: stop it, or set `ports.dns` or `addresses.dns`"
         }
         io::ErrorKind::AddrNotAvailable => "this machine has no such address: set `addresses.dns` or `client_addr`",
-        io::ErrorKind::PermissionDenied => {
-            "ports below 1024 need CAP_NET_BIND_SERVICE: grant it, or set `ports.dns` to a higher port"
-        }
+        io::ErrorKind::PermissionDenied => os::PORT_DENIED,
         _ => "set `ports.dns` or `addresses.dns` to an address that can be bound",
     };
     Err(io::Error::new(last_error.kind(), format!("cannot serve DNS on {address}: {last_error}; {remedy}")))

@@ -16,11 +16,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     if let Err(error) = signals::survive_harmless() {
         return Output::stderr_line(format!("==> signals cannot be handled: {error}"), 1).print();
     }
-    let refuse = |problem: CommandError| {
-        let text = format!("==> {problem}");
-        service_manager::report_failure(&text);
-        Output::stderr_line(text, 1).print()
-    };
+    let refuse = |problem: CommandError| refuse(&Output::stderr_line(format!("==> {problem}"), 1));
     let args = match flags::read(matches) {
         Ok(args) => args,
         Err(error) => return refuse(error.into()),
@@ -42,6 +38,12 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
             code
         }
     }
+}
+
+/// Reports why the agent does not start.
+pub(super) fn refuse(output: &Output) -> ExitCode {
+    service_manager::report_failure(&output.stderr);
+    output.print()
 }
 
 /// Reads the configuration that the arguments and the environment name.

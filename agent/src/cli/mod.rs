@@ -444,6 +444,9 @@ pub fn main() -> ExitCode {
     json_log::apply(&argv);
     let matches = match parse(&root, &argv) {
         Ok(matches) => matches,
+        Err(error) if error.use_stderr() && argv.first().is_some_and(|word| word == "agent") => {
+            return service_manager::run(|| agent::refuse(&explain(&root, &argv, &error)));
+        }
         Err(error) => return explain(&root, &argv, &error).print(),
     };
     if let Some(code) = matches!(matches.subcommand_name(), Some("agent" | "sidecar")).then(init::run).flatten() {

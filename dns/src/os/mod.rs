@@ -4,7 +4,7 @@
 #[cfg_attr(windows, path = "windows.rs")]
 mod system;
 
-pub(crate) use system::{BatchIo, Peer, UDP_SOCKETS_MAX, try_send, wait_readable};
+pub(crate) use system::{BatchIo, PORT_DENIED, Peer, UDP_SOCKETS_MAX, try_send, wait_readable};
 
 use socket2::{Domain, Socket, Type};
 use std::io;

@@ -7,7 +7,10 @@ use std::net::{SocketAddr, UdpSocket};
 
 /// Sockets cannot share the queries of one port.
 pub(crate) const UDP_SOCKETS_MAX: usize = 1;
-const WSAEMSGSIZE: i32 = 10040;
+pub(crate) const PORT_DENIED: &str =
+    "Windows reserves the port (see `netsh int ipv4 show excludedportrange tcp`): set `ports.dns`";
+/// `WSAEMSGSIZE`, `WSAENETRESET` and `WSAECONNRESET`: a query was too large, or an earlier reply has not arrived.
+const PEER_ERRORS: [i32; 3] = [10040, 10052, 10054];
 
 pub(super) const fn prepare_udp(_socket: &Socket, _address: SocketAddr, _share_port: bool) -> io::Result<()> {
     Ok(())
@@ -39,14 +42,15 @@ impl BatchIo {
         received: &mut Vec<(usize, Peer)>,
     ) -> io::Result<()> {
         // A receive that times out can lose the datagram that arrives just then. A peek cannot.
-        let peeked = match socket.peek_from(&mut buffers[0]) {
-            Err(error) if !is_oversized(&error) => Err(error),
-            _ => Ok(()),
-        };
-        match peeked.and_then(|()| socket.recv_from(&mut buffers[0])) {
+        if let Err(error) = socket.peek_from(&mut buffers[0])
+            && matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock)
+        {
+            return Err(error);
+        }
+        // Only a receive clears an error.
+        match socket.recv_from(&mut buffers[0]) {
             Ok((length, sender)) => received.push((length, Peer(sender))),
-            // A reset reports that the client of an earlier reply has gone. Neither says anything about this socket.
-            Err(error) if is_oversized(&error) || error.kind() == io::ErrorKind::ConnectionReset => {}
+            Err(error) if error.raw_os_error().is_some_and(|code| PEER_ERRORS.contains(&code)) => {}
             Err(error) => return Err(error),
         }
         Ok(())
@@ -57,10 +61,6 @@ impl BatchIo {
             try_send(socket, reply, peer);
         }
     }
-}
-
-fn is_oversized(error: &io::Error) -> bool {
-    error.raw_os_error() == Some(WSAEMSGSIZE)
 }
 
 /// A reply that cannot be sent is dropped; the client retries.

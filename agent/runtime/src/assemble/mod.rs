@@ -23,7 +23,7 @@ use crate::driver::gossip::PendingResponses;
 use crate::driver::hub::Hub;
 use crate::handle::Handle;
 use crate::os::open_files::OpenFiles;
-use crate::os::service_manager;
+use crate::os::{service_manager, socket};
 use crate::probe::Prober;
 use crate::reload::Reloadable;
 use crate::remote::consul::ConsulTransport;
@@ -107,7 +107,7 @@ pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) 
         hub,
         client,
         dispatcher: Arc::clone(&dispatcher),
-        packets: sockets.gossip_udp.try_clone().map_err(StartError::Socket)?,
+        packets: socket::duplicate((&sockets.gossip_udp).into()).map_err(StartError::Socket)?,
         answers: Arc::clone(&gossip_responses),
         prober: Prober::new(original_limits, config.check_config.agent_tls.then(|| Arc::clone(&tls))),
         disk: None,

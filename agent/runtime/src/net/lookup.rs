@@ -3,7 +3,7 @@
 //! A look-up blocks a thread, and cannot be cancelled. So callers share the one that runs for their name, and names that
 //! failed slowly the last time leave half of the threads to the others.
 
-use crate::os::{clock, exhaustion};
+use crate::os::{clock, exhaustion, socket};
 use lictor_base::sync::lock;
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -28,7 +28,7 @@ type Lookup = watch::Receiver<Option<Addresses>>;
 pub(crate) async fn lookup(host: &str, port: u16, wait: Duration) -> Addresses {
     let host = if host.is_empty() { "127.0.0.1" } else { host };
     if let Ok(ip) = host.parse() {
-        return Ok(vec![SocketAddr::new(ip, port)]);
+        return Ok(vec![SocketAddr::new(socket::destination(ip), port)]);
     }
     let mut found = Box::pin(SYSTEM.resolve(host, wait)).await?;
     for address in &mut found {

@@ -1,6 +1,6 @@
 //! All sockets of an agent, bound before anything else starts, so that a taken port is reported at once.
 
-use crate::os::socket::{allow_rebinding, set_keepalive};
+use crate::os::socket::{PORT_DENIED, allow_rebinding, set_keepalive};
 use crate::os::unix_socket::{self, StdUnixListener};
 use lictor_config::{HttpAddr, Resolved};
 use std::io;
@@ -111,7 +111,7 @@ fn remedy(cause: &io::Error, at: SocketAddr, Keys { port, address }: Keys) -> St
         }
         io::ErrorKind::AddrNotAvailable => format!("this machine does not have that address: correct {address}"),
         io::ErrorKind::PermissionDenied => {
-            format!("ports below 1024 need a privilege: run with CAP_NET_BIND_SERVICE, or set {port}")
+            format!("{PORT_DENIED}, or set {port}")
         }
         _ => format!("correct {port} or {address}"),
     }

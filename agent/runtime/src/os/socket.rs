@@ -1,11 +1,50 @@
 //! What not every system can do with sockets.
 
-use socket2::{Socket, TcpKeepalive};
+use socket2::{SockRef, Socket, TcpKeepalive};
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 #[cfg(unix)]
 use tokio::io::{Interest, unix::AsyncFd};
+
+/// Why a port is denied, and the remedy.
+pub(crate) const PORT_DENIED: &str = if cfg!(windows) {
+    "Windows reserves the port: release its range (`netsh int ipv4 show excludedportrange tcp`)"
+} else {
+    "ports below 1024 need a privilege: run with CAP_NET_BIND_SERVICE"
+};
+/// The remedy if a socket for ICMP is denied.
+pub(crate) const PING_DENIED: &str = if cfg!(windows) {
+    "run it as an administrator"
+} else {
+    "add its group to net.ipv4.ping_group_range, or give it CAP_NET_RAW"
+};
+
+/// Another descriptor of a socket, which no child inherits: one that outlives the agent would keep the port.
+pub(crate) fn duplicate<S: From<Socket>>(socket: SockRef<'_>) -> io::Result<S> {
+    let copy = socket.try_clone()?;
+    #[cfg(windows)]
+    copy.set_no_inherit(true)?;
+    Ok(copy.into())
+}
+
+/// The address to connect to. Unix takes the wildcard address for this machine, whereas Windows refuses it.
+pub(crate) fn destination(ip: IpAddr) -> IpAddr {
+    match ip {
+        _ if cfg!(unix) || !ip.is_unspecified() => ip,
+        IpAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(_) => Ipv6Addr::LOCALHOST.into(),
+    }
+}
+
+/// Receives the start of a datagram, and returns the length of that. Windows reports a longer datagram as an error.
+pub(crate) async fn receive_start(socket: &tokio::net::UdpSocket, buffer: &mut [u8]) -> io::Result<usize> {
+    const WSAEMSGSIZE: i32 = 10040;
+    match socket.recv(buffer).await {
+        Err(error) if cfg!(windows) && error.raw_os_error() == Some(WSAEMSGSIZE) => Ok(buffer.len()),
+        result => result,
+    }
+}
 
 /// Has the kernel probe an `idle` connection, and close one whose peer does not respond. This wakes no process.
 pub(crate) fn keep_alive(socket: &Socket, idle: Duration, interval: Duration, probes: u32) -> io::Result<()> {

@@ -26,6 +26,7 @@ use crate::net::dial;
 use crate::net::lookup::lookup_address;
 use crate::os::exhaustion::{self, OncePerMinute};
 use crate::os::open_files::{self, OpenFiles};
+use crate::os::socket::receive_start;
 use crate::os::{clock, service_manager, task};
 use crate::tls::Tls;
 use lictor_base::cause::cause;
@@ -331,14 +332,13 @@ impl Execution<'_> {
         };
         let check = async {
             socket.send(&[]).await?;
-            socket.recv(&mut [0]).await
+            receive_start(&socket, &mut [0]).await
         };
         let refused = |error| failed(&format!("read udp {local}->{peer}"), ": read", &error as &io::Error);
         check.await.map_or_else(refused, |_| Outcome::Connected)
     }
 }
 
-/// The outcome of a probe that failed before there was a response, in Go's words. Only the innermost cause is shown.
 async fn windows_service(name: String) -> Outcome {
     let state = tokio::task::spawn_blocking(move || service_manager::state_of(&name)).await;
     match state.map_err(io::Error::from).flatten() {
@@ -350,6 +350,7 @@ async fn windows_service(name: String) -> Outcome {
     }
 }
 
+/// The outcome of a probe that failed before there was a response, in Go's words. Only the innermost cause is shown.
 /// `call` names the system call, and is added to `what` if the system reported the error.
 fn failed(what: &str, call: &str, error: &(dyn Error + 'static)) -> Outcome {
     if let Some(not_allowed) =

@@ -3,6 +3,7 @@
 use super::{Execution, failed};
 use crate::net::lookup::lookup;
 use crate::os::clock;
+use crate::os::socket::{PING_DENIED, receive_start};
 use lictor_local::checks::Outcome;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io;
@@ -11,7 +12,6 @@ use std::time::Duration;
 use tokio::net::UdpSocket;
 
 const ADDRESSES_MAX: usize = 4;
-const REMEDY: &str = "add its group to net.ipv4.ping_group_range, or give it CAP_NET_RAW";
 /// A header of 8 bytes, and a payload that identifies the request.
 const ECHO_SIZE: usize = 16;
 
@@ -29,7 +29,7 @@ impl Execution<'_> {
                 }
             }
             if echoes.is_empty() {
-                return Ok(Outcome::Forbidden(format!("the agent cannot ping: {problem}; {REMEDY}")));
+                return Ok(Outcome::Forbidden(format!("the agent cannot ping: {problem}; {PING_DENIED}")));
             }
             futures_util::future::select_ok(echoes).await.map(|_| Outcome::Connected)
         };
@@ -54,7 +54,7 @@ async fn echo(socket: Socket, peer: SocketAddr) -> io::Result<()> {
     loop {
         // The IP header may come first.
         let mut packet = [0; 128];
-        let size = socket.recv(&mut packet).await?;
+        let size = receive_start(&socket, &mut packet).await?;
         if packet[..size]
             .last_chunk::<ECHO_SIZE>()
             .is_some_and(|reply| reply[0] == reply_type && reply.ends_with(&payload))

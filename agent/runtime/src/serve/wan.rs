@@ -4,6 +4,7 @@ use super::gossip;
 use crate::driver::dispatch::Dispatcher;
 use crate::driver::gossip::{PendingResponses, Pool};
 use crate::net::sockets::{self, BindError};
+use crate::os::socket::duplicate;
 use lictor_api::tasks::join;
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
@@ -35,7 +36,7 @@ impl WanListener {
         if self.has_lost_peers {
             dispatcher.state.federation().lose_peers();
         }
-        let _ = handle.wan_socket.set(self.udp.try_clone()?);
+        let _ = handle.wan_socket.set(duplicate((&self.udp).into())?);
         let udp = tokio::net::UdpSocket::from_std(self.udp)?;
         let tcp = tokio::net::TcpListener::from_std(self.tcp)?;
         tasks.spawn(gossip::receive_in(Pool::Wan, udp, Arc::clone(handle)));

@@ -1,6 +1,7 @@
 //! File permissions and ownership, and files without a name. Modes are Unix permission bits.
 
 use super::{PACKAGE_CONFIG_DIR, PACKAGE_DATA_DIR};
+use crate::cli::verb::CommandError;
 use lictor_base::os::private_file_options;
 use nix::fcntl::{FcntlArg, FdFlag, fcntl};
 use nix::unistd::{AccessFlags, access};
@@ -19,8 +20,9 @@ pub(crate) fn installed_config_dir() -> PathBuf {
 }
 
 /// Where the configuration of a new agent goes.
-pub(crate) fn new_config_dir() -> PathBuf {
-    Some(installed_config_dir()).filter(|installed| installed.is_dir()).unwrap_or_else(|| "/etc/lictor".into())
+pub(crate) fn new_config_dir() -> Result<PathBuf, CommandError> {
+    let installed = installed_config_dir();
+    Ok(if installed.is_dir() { installed } else { "/etc/lictor".into() })
 }
 
 /// Where it has its data.

@@ -70,8 +70,7 @@ pub(crate) fn join_arguments(command: Command) -> Command {
 
 pub(crate) fn join(matches: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {
     let invitation = Invitation::decode(&required(matches, "invitation")?)?;
-    let dir =
-        flag_value(matches, "folder").map_or_else(|| Ok(os::fs::new_config_dir()), |path| files::absolute(&path))?;
+    let dir = flag_value(matches, "folder").map_or_else(os::fs::new_config_dir, |path| files::absolute(&path))?;
     if let Some(existing) = [CONFIG, CA].map(|name| dir.join(name)).iter().find(|path| path.exists()) {
         return Err(CommandError::Refused(format!("{} already exists.", existing.display())));
     }

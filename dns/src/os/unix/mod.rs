@@ -22,6 +22,8 @@ use std::os::fd::{AsFd as _, AsRawFd as _};
 
 /// With `SO_REUSEPORT`, the kernel spreads queries over any number of sockets.
 pub(crate) const UDP_SOCKETS_MAX: usize = usize::MAX;
+pub(crate) const PORT_DENIED: &str =
+    "ports below 1024 need CAP_NET_BIND_SERVICE: grant it, or set `ports.dns` to a higher port";
 
 pub(super) fn prepare_udp(socket: &Socket, address: SocketAddr, share_port: bool) -> io::Result<()> {
     if share_port {

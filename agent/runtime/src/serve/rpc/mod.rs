@@ -14,7 +14,7 @@ use crate::handle::mailbox::Lane;
 use crate::limits::pacing::{self, PacedBody, Pacer};
 use crate::net::idle::unless_silent;
 use crate::net::listener;
-use crate::os::socket::keep_alive;
+use crate::os::socket::{duplicate, keep_alive};
 use crate::os::throttle::throttled;
 use crate::os::{clock, task};
 use crate::rpc::backup::DENIED;
@@ -148,7 +148,7 @@ async fn connection(
     mut stopping: watch::Receiver<()>,
 ) {
     let _ = stream.set_nodelay(true);
-    let socket = ArcSwapOption::<Socket>::from_pointee(SockRef::from(&stream).try_clone().ok());
+    let socket = ArcSwapOption::<Socket>::from_pointee(duplicate(SockRef::from(&stream)).ok());
     // Connections that do not greet must not occupy the reserve for long.
     let greeting_timeout = if slot.is_reserved { RESERVE_GREETING_TIMEOUT } else { GREETING_TIMEOUT };
     let Some((stream, session)) = tls.admit_session(stream, greeting_timeout).await else { return };

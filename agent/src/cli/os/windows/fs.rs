@@ -1,9 +1,14 @@
 //! File permissions, and the usual directories.
 
+use crate::cli::verb::CommandError;
+use lictor_base::cause::cause;
 use lictor_base::os::private_file_options;
 use std::fs::{self, Metadata};
 use std::io;
 use std::path::{Path, PathBuf};
+use windows_permissions::constants::{SeObjectType, SecurityInformation};
+use windows_permissions::utilities::current_process_sid;
+use windows_permissions::wrappers::GetNamedSecurityInfo;
 
 /// The file that discards what is written to it.
 pub(crate) const NULL_DEVICE: &str = "NUL";
@@ -17,7 +22,26 @@ pub(crate) fn installed_config_dir() -> PathBuf {
     program_data().join("config")
 }
 
-pub(crate) use installed_config_dir as new_config_dir;
+/// Where the configuration of a new agent goes. Any user can create that directory, and could then configure a service.
+pub(crate) fn new_config_dir() -> Result<PathBuf, CommandError> {
+    for path in [program_data(), installed_config_dir(), data_dir()].iter().filter(|path| path.exists()) {
+        let problem = match has_trusted_owner(path) {
+            Ok(true) => continue,
+            Ok(false) => "belongs to another user".to_owned(),
+            Err(error) => format!("has an unknown owner: {}", cause(&error)),
+        };
+        return Err(CommandError::Refused(format!("{} {problem}; remove it, or give -folder", path.display())));
+    }
+    Ok(installed_config_dir())
+}
+
+fn has_trusted_owner(path: &Path) -> io::Result<bool> {
+    const SYSTEM: &str = "S-1-5-18";
+    const ADMINISTRATORS: &str = "S-1-5-32-544";
+    let user = current_process_sid()?.to_string();
+    let descriptor = GetNamedSecurityInfo(path, SeObjectType::SE_FILE_OBJECT, SecurityInformation::Owner)?;
+    Ok(descriptor.owner().is_some_and(|owner| [SYSTEM, ADMINISTRATORS, &user].contains(&owner.to_string().as_str())))
+}
 
 /// Where it has its data.
 pub(crate) fn data_dir() -> PathBuf {
