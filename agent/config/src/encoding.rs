@@ -4,6 +4,8 @@
 use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
 use base64::{DecodeError, Engine as _, alphabet};
 use std::char::decode_utf16;
+use std::io;
+use std::path::Path;
 
 /// The bytes are not valid text. Lines count from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -26,6 +28,15 @@ pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
         [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest),
         _ => utf8(bytes),
     }
+}
+
+/// A file's text, as [`decode`] gives it.
+///
+/// # Errors
+/// When the file cannot be read, or holds no text.
+#[doc(hidden)]
+pub fn read_text(path: &Path) -> io::Result<String> {
+    decode(&std::fs::read(path)?).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 /// Decodes standard base64. Line breaks are skipped, and unused bits at the end need not be zero.

@@ -6,6 +6,7 @@ use super::client;
 use super::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_base::cause::cause;
+use lictor_config::encoding::read_text;
 use lictor_runtime::storage::datadir;
 use serde_json::{Map, Value, json};
 use std::path::Path;
@@ -31,8 +32,8 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         meta.insert(key.to_owned(), Value::from(value));
     }
     let path = required(matches, "bearer-token-file")?;
-    let proof = std::fs::read_to_string(&path)
-        .map_err(|error| CommandError::Usage(format!("open {path}: {}", cause(&error))))?;
+    let proof =
+        read_text(Path::new(&path)).map_err(|error| CommandError::Usage(format!("open {path}: {}", cause(&error))))?;
     let body = json!({ "AuthMethod": method, "BearerToken": proof.trim(), "Meta": meta });
     let token: Token = acl::send(&environment.client(matches)?, reqwest::Method::POST, "/v1/acl/login", &body)
         .map_err(CommandError::context("Error logging in"))?;

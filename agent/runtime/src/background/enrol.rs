@@ -14,6 +14,7 @@ use lictor_api::tasks;
 use lictor_api::tasks::enrol::{AgentCertificate, Retry, first_response, obtain};
 use lictor_base::rng::Rng;
 use lictor_config::dial::split;
+use lictor_config::encoding::read_text;
 use lictor_config::facts::Facts;
 use lictor_config::{AgentTokens, Introduction, Resolved};
 use rustls::pki_types::pem::PemObject as _;
@@ -91,8 +92,7 @@ fn read_settings(path: &Path) -> Result<Option<String>, AutoConfigError> {
 async fn request_settings(config: &Resolved, introduction: &Introduction) -> Result<String, AutoConfigError> {
     let token = match &introduction.token_file {
         Some(path) if introduction.token.reveal().is_empty() => {
-            let text =
-                std::fs::read_to_string(path).map_err(|cause| AutoConfigError::Read { path: path.clone(), cause })?;
+            let text = read_text(path).map_err(|cause| AutoConfigError::Read { path: path.clone(), cause })?;
             text.trim().to_owned()
         }
         _ => introduction.token.reveal().to_owned(),

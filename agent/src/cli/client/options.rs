@@ -6,6 +6,7 @@ use lictor_api::http::bridge::Connection;
 use lictor_base::boolean::parse_bool;
 use lictor_base::cause::cause;
 use lictor_config::dial::with_host;
+use lictor_config::encoding::read_text;
 use lictor_config::flags::switch;
 use lictor_pki::{ServerTrust, TrustStore};
 use lictor_runtime::tls;
@@ -265,7 +266,7 @@ fn without_port(name: String) -> String {
 }
 
 pub(crate) fn read_token(option: &'static str, path: &Path) -> Result<String, ClientError> {
-    let token = String::from_utf8_lossy(&read_file(option, path)?).trim().to_owned();
+    let token = read_text(path).map_err(|error| unreadable(option, path, &error))?.trim().to_owned();
     let problem = format!("{} must hold only the token, on one line", path.display());
     (!token.contains(['\r', '\n', '\0'])).then_some(token).ok_or(ClientError::Option { option, problem })
 }
@@ -376,5 +377,15 @@ pub(super) mod tests {
         let options = options_of(&[], &[("CONSUL_HTTP_SSL", "no")]).expect("options");
         assert_eq!(options.address(), "http://127.0.0.1:8500");
         assert_eq!(options.warnings, ["CONSUL_HTTP_SSL=no is ignored: write true or false"]);
+    }
+
+    #[test]
+    fn a_token_file_may_be_as_powershell_writes_it() {
+        let path = std::env::temp_dir().join(format!("lictor-token-{}", std::process::id()));
+        for saved in [&b"ab\n"[..], b"\xef\xbb\xbfab\r\n", b"\xff\xfea\0b\0\r\0\n\0"] {
+            std::fs::write(&path, saved).unwrap();
+            assert_eq!(read_token("-token-file", &path).unwrap(), "ab");
+        }
+        std::fs::remove_file(path).unwrap();
     }
 }
