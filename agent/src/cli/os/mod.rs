@@ -26,6 +26,11 @@ pub(super) fn require_unix(command: &str) -> Result<(), CommandError> {
     )))
 }
 
+/// A path for the configuration of a server, which runs on Linux wherever its files are made.
+pub(super) fn server_path(path: &Path) -> String {
+    path.display().to_string().replace(std::path::MAIN_SEPARATOR, "/")
+}
+
 /// Whether this path names that program.
 pub(super) fn is_program_named(path: &Path, name: &str) -> bool {
     let found = if cfg!(windows) { path.file_stem() } else { path.file_name() };

@@ -5,7 +5,7 @@ use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
 use super::folder::{Cluster, Folder, INVITATION_KEY, MANAGEMENT_TOKEN, SERVER_DAYS};
 use super::{HTTPS_PORT, ISSUER, addresses, no_randomness, random, random_uuid, secret, server_steps};
 use crate::cli::args::{flag_value, required, text, texts};
-use crate::cli::os::PACKAGE_DATA_DIR;
+use crate::cli::os::{PACKAGE_DATA_DIR, server_path};
 use crate::cli::tls::{create, now, refused};
 use crate::cli::verb::{CommandError, Environment, Output};
 use base64::Engine as _;
@@ -125,7 +125,7 @@ pub(super) fn bootstrap_settings(config: &mut Value, cluster: &Cluster) {
 
 /// Sets the addresses and paths of one server.
 pub(super) fn machine_settings(config: &mut Value, cluster: &Cluster, address: &Address, installed: &Path) {
-    let file = |name: &str| installed.join(name).display().to_string();
+    let file = |name: &str| server_path(&installed.join(name));
     let others: Vec<&Address> = cluster.servers.iter().filter(|server| *server != address).collect();
     let bind = if let Address::Ip(ip) = address { *ip } else { Ipv4Addr::UNSPECIFIED.into() };
     let settings = json!({

@@ -146,12 +146,15 @@ pub(super) fn subscribe(signal: Signal) -> mpsc::Receiver<()> {
     receiver
 }
 
-/// A service has no standard error, so the reason for its end goes to the event log.
+/// A service has no standard error, so the reason for its end goes to the event log, and to its own if that has started.
 pub fn report_failure(text: &str) {
-    if is_service()
-        && let Ok(log) = HEVENTLOG::RegisterEventSource(None, NAME)
-    {
-        let _ = log.ReportEvent(co::EVENTLOG::ERROR_TYPE, 0, 1, None, &[lictor_base::redact::urls(text)], &[]);
+    if !is_service() {
+        return;
+    }
+    let text = lictor_base::redact::urls(text);
+    tracing::error!("{text}");
+    if let Ok(log) = HEVENTLOG::RegisterEventSource(None, NAME) {
+        let _ = log.ReportEvent(co::EVENTLOG::ERROR_TYPE, 0, 1, None, &[text], &[]);
     }
 }
 
