@@ -92,6 +92,8 @@ fn is_product(path: &str) -> bool {
 /// The lines of a file without its comments and tests.
 fn code(text: &str) -> impl Iterator<Item = &str> {
     let product = text.split("\n#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+    // That attribute belongs to the tests.
+    let product = product.trim_end_matches("#[cfg(unix)]");
     product.lines().filter(|line| !line.trim_start().starts_with("//"))
 }
 
