@@ -43,7 +43,7 @@ impl Program {
 
     /// # Errors
     /// When it cannot be started; the error names the program.
-    pub(crate) fn start(&self, variables: &[(&str, &str)], input: Input) -> io::Result<RunningProgram> {
+    pub(crate) fn start(&self, variables: &[(&str, &str)], input: Input) -> io::Result<Process> {
         let mut command = self.command();
         if self.in_agent {
             process::hide_manager(&mut command);
@@ -56,9 +56,7 @@ impl Program {
         };
         let program = command.as_std().get_program().to_owned();
         let named = |error: io::Error| io::Error::new(error.kind(), format!("{program:?}: {}", cause(&error)));
-        let leads_group = input == Input::Null;
-        let process = Process::spawn(command, leads_group).map_err(named)?;
-        Ok(RunningProgram { process, leads_group })
+        Process::spawn(command, input == Input::Null).map_err(named)
     }
 
     /// Runs the program until it ends, with this input. Signals are passed on to it meanwhile.
@@ -67,7 +65,7 @@ impl Program {
     /// When it cannot be started or waited for.
     pub(crate) async fn run(&self, variable: (&str, &str), input: &[u8], signals: &mut Signals) -> io::Result<Exit> {
         let mut running = self.start(&[variable], Input::Pipe)?;
-        let stdin = running.process.take_stdin();
+        let stdin = running.take_stdin();
         let feed = async move {
             if let Some(mut stdin) = stdin {
                 // A program need not read its input.
@@ -98,34 +96,17 @@ pub(crate) struct Exit {
     pub(crate) stop_requested: bool,
 }
 
-/// A running program.
-pub(crate) struct RunningProgram {
-    process: Process,
-    leads_group: bool,
-}
-
-impl RunningProgram {
-    /// Waits until the program ends.
-    pub(crate) async fn wait(&mut self) -> io::Result<ExitStatus> {
-        self.process.wait().await
+/// Stops a program with this signal, or with SIGKILL once `grace` is over. If it has its own process group, everything it
+/// started is killed too.
+pub(crate) async fn stop(process: &mut Process, first: Signal, grace: Duration) -> io::Result<ExitStatus> {
+    process.signal(first);
+    let ended = tokio::time::timeout(grace, process.wait()).await;
+    if ended.is_err() || process.has_own_group() {
+        process.signal(Signal::SIGKILL);
     }
-
-    pub(crate) fn signal(&mut self, signal: Signal) {
-        self.process.signal(signal);
-    }
-
-    /// Stops the program with this signal, or with SIGKILL once `grace` is over. If it has its own process group,
-    /// everything it started is killed too.
-    pub(crate) async fn stop(&mut self, first: Signal, grace: Duration) -> io::Result<ExitStatus> {
-        self.signal(first);
-        let ended = tokio::time::timeout(grace, self.wait()).await;
-        if ended.is_err() || self.leads_group {
-            self.signal(Signal::SIGKILL);
-        }
-        match ended {
-            Ok(status) => status,
-            Err(_over) => self.wait().await,
-        }
+    match ended {
+        Ok(status) => status,
+        Err(_over) => process.wait().await,
     }
 }
 

@@ -66,6 +66,10 @@ impl Process {
         Ok(Self { child, group })
     }
 
+    pub const fn has_own_group(&self) -> bool {
+        self.group.is_some()
+    }
+
     pub const fn take_stdin(&mut self) -> Option<ChildStdin> {
         self.child.stdin.take()
     }

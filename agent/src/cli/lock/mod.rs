@@ -3,7 +3,7 @@
 pub(super) mod holder;
 pub(super) mod slots;
 
-use super::child::{self, Input, Program, RunningProgram};
+use super::child::{self, Input, Program};
 use super::client;
 use super::client::{Client, ClientError};
 use super::os::process::describe_exit;
@@ -14,8 +14,8 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 use holder::{LockError, LockHolder};
 use lictor_base::time::parse_duration;
 use lictor_config::flags::switch;
-use lictor_runtime::os::signals::Signal;
-use lictor_runtime::os::signals::Signals;
+use lictor_runtime::os::process::Process;
+use lictor_runtime::os::signals::{Signal, Signals};
 use slots::Slots;
 use std::fmt::Display;
 use std::future::Future;
@@ -210,10 +210,10 @@ async fn hold_for(
 
 async fn stop(
     settings: &Settings,
-    running: &mut RunningProgram,
+    running: &mut Process,
     signal: Signal,
 ) -> Result<std::process::ExitStatus, CommandError> {
-    let status = running.stop(signal, GRACE).await.map_err(failed("Error running handler"))?;
+    let status = child::stop(running, signal, GRACE).await.map_err(failed("Error running handler"))?;
     settings.log(format_args!("Child terminated: {}", describe_exit(status)));
     Ok(status)
 }

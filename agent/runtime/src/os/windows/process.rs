@@ -47,6 +47,10 @@ impl Process {
         Ok(Self { job, has_own_group })
     }
 
+    pub const fn has_own_group(&self) -> bool {
+        self.has_own_group
+    }
+
     pub fn take_stdin(&mut self) -> Option<ChildStdin> {
         self.job.stdin().take()
     }
