@@ -8,24 +8,24 @@ use tokio::process::Command;
 /// All of its processes are killed when this value is dropped, unless it is released.
 pub(crate) struct Group {
     pub(crate) leader: Process,
-    is_released: bool,
+    needs_kill: bool,
 }
 
 impl Group {
     pub(crate) fn spawn(mut command: Command) -> io::Result<Self> {
         hide_manager(&mut command);
         command.kill_on_drop(true);
-        Ok(Self { leader: Process::spawn(command, true)?, is_released: false })
+        Ok(Self { leader: Process::spawn(command, true)?, needs_kill: true })
     }
 
     /// Lets the processes that the leader has left behind go on.
     pub(crate) const fn release(&mut self) {
-        self.is_released = true;
+        self.needs_kill = false;
     }
 
     /// Does nothing after a release.
     pub(crate) fn kill(&mut self) {
-        if !std::mem::replace(&mut self.is_released, true) {
+        if std::mem::take(&mut self.needs_kill) {
             self.leader.signal(Signal::SIGKILL);
         }
     }
