@@ -3,7 +3,7 @@
 use crate::assemble::{STOP_TIMEOUT, StartError};
 use crate::lifecycle::{FLUSH_DELAY, ManagedAgent, Wakeup, new_runtime};
 use crate::net::address;
-use crate::os::signals::{self, Signals};
+use crate::os::signals::{Signal, Signals};
 use crate::os::{clock, service_manager};
 use crate::reload::ConfigSource;
 use crate::serve::http::metrics;
@@ -50,10 +50,10 @@ async fn start_and_serve(
     log: LogHandle,
 ) -> Result<ExitCode, StartError> {
     // Caught before the start: by default these end the process. A reload that is requested meanwhile runs afterwards.
-    let control_signals = Signals::new(&[signals::RELOAD, signals::DUMP_METRICS]).map_err(StartError::Signals)?;
+    let control_signals = Signals::new(&[Signal::SIGHUP, Signal::SIGUSR1]).map_err(StartError::Signals)?;
     let agent = ManagedAgent::start(config, sources, log).await?;
     // Caught only after the start, so that Ctrl-C still ends an agent that waits for an address or for servers.
-    let stop_signals = Signals::new(&[signals::INTERRUPT, signals::TERMINATE]).map_err(StartError::Signals)?;
+    let stop_signals = Signals::new(&[Signal::SIGINT, Signal::SIGTERM]).map_err(StartError::Signals)?;
     announce(&agent);
     Ok(handle_signals(agent, control_signals, stop_signals).await)
 }
@@ -82,11 +82,9 @@ async fn handle_signals(mut agent: ManagedAgent, mut control_signals: Signals, m
             }
         };
         match agent.run_until(signal).await {
-            Wakeup::External(signals::RELOAD) => agent.reload().await,
-            Wakeup::External(signals::DUMP_METRICS) => {
-                console::write(LogLevel::Info, &metrics::dump(&agent.running.handle))
-            }
-            Wakeup::External(signals::INTERRUPT) => break !agent.config.leave.skip_leave_on_interrupt,
+            Wakeup::External(Signal::SIGHUP) => agent.reload().await,
+            Wakeup::External(Signal::SIGUSR1) => console::write(LogLevel::Info, &metrics::dump(&agent.running.handle)),
+            Wakeup::External(Signal::SIGINT) => break !agent.config.leave.skip_leave_on_interrupt,
             Wakeup::External(_) => break agent.config.leave.leave_on_terminate,
             Wakeup::Exited(exit_reason) => {
                 service_manager::stopping();
@@ -165,7 +163,11 @@ async fn drain(agent: &ManagedAgent, stop_signals: &mut Signals) {
 }
 
 fn report_start_error(error: &StartError) -> ExitCode {
-    report_failure(&format!("==> lictor does not start: {error}"))
+    let text = format!("==> lictor does not start: {error}");
+    if !service_manager::has_stderr() {
+        tracing::error!("{text}");
+    }
+    report_failure(&text)
 }
 
 fn report_failure(text: &str) -> ExitCode {

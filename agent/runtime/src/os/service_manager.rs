@@ -30,6 +30,10 @@ pub fn run(agent: impl FnOnce() -> ExitCode) -> ExitCode {
 /// The manager collects the standard error, which has the same text.
 pub const fn report_failure(_text: &str) {}
 
+pub(crate) const fn has_stderr() -> bool {
+    true
+}
+
 /// The state of a Windows service.
 pub(crate) fn state_of(_service: &str) -> io::Result<(Status, &'static str)> {
     Err(io::ErrorKind::Unsupported.into())

@@ -7,12 +7,6 @@ use std::io;
 use std::task::Poll;
 use tokio::signal::unix::{self, SignalKind};
 
-/// What an agent does on a signal.
-pub(crate) const RELOAD: Signal = Signal::SIGHUP;
-pub(crate) const DUMP_METRICS: Signal = Signal::SIGUSR1;
-pub(crate) const INTERRUPT: Signal = Signal::SIGINT;
-pub(crate) const TERMINATE: Signal = Signal::SIGTERM;
-
 /// Whether this process ignores a signal. Always false without Linux's `/proc`.
 pub fn is_ignored(signal: Signal) -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();

@@ -1,6 +1,6 @@
 //! Runs the agent as a Windows service, if the service control manager has started this process.
 
-use super::signals::{self, Signal};
+use super::signals::Signal;
 use lictor_base::sync::lock;
 use lictor_catalog::Status;
 use std::io;
@@ -119,14 +119,14 @@ fn handle_control(control: ServiceControl) -> ServiceControlHandlerResult {
             service.is_stop_requested = true;
             service.report(ServiceState::StopPending, ServiceExitCode::NO_ERROR);
             // As Ctrl-C does, this ends an agent that still waits for an address or for servers.
-            if !service.send(signals::INTERRUPT) {
+            if !service.send(Signal::SIGINT) {
                 std::thread::spawn(|| {
                     report(ServiceState::Stopped);
                     std::process::exit(1)
                 });
             }
         }
-        ServiceControl::ParamChange => _ = service.send(signals::RELOAD),
+        ServiceControl::ParamChange => _ = service.send(Signal::SIGHUP),
         ServiceControl::Interrogate => {}
         _ => return ServiceControlHandlerResult::NotImplemented,
     }
@@ -146,13 +146,16 @@ pub(super) fn subscribe(signal: Signal) -> mpsc::Receiver<()> {
     receiver
 }
 
-/// A service has no standard error, so the reason for its end goes to the event log, and to its own if that has started.
+pub(crate) fn has_stderr() -> bool {
+    !is_service()
+}
+
+/// A service has no standard error, so the reason for its end goes to the event log.
 pub fn report_failure(text: &str) {
     if !is_service() {
         return;
     }
     let text = lictor_base::redact::urls(text);
-    tracing::error!("{text}");
     if let Ok(log) = HEVENTLOG::RegisterEventSource(None, NAME) {
         let _ = log.ReportEvent(co::EVENTLOG::ERROR_TYPE, 0, 1, None, &[text], &[]);
     }

@@ -28,12 +28,6 @@ impl std::fmt::Display for Signal {
     }
 }
 
-/// What an agent does on a signal.
-pub(crate) const RELOAD: Signal = Signal::SIGHUP;
-pub(crate) const DUMP_METRICS: Signal = Signal::SIGUSR1;
-pub(crate) const INTERRUPT: Signal = Signal::SIGINT;
-pub(crate) const TERMINATE: Signal = Signal::SIGTERM;
-
 pub const fn is_ignored(_signal: Signal) -> bool {
     false
 }
@@ -67,11 +61,11 @@ impl Signals {
             match signal {
                 // At a shutdown, a service also gets the console's event, which would count as a second request.
                 _ if service_manager::is_service() => add!(signal, service_manager::subscribe(signal)),
-                INTERRUPT => {
+                Signal::SIGINT => {
                     add!(signal, ctrl_c()?);
                     add!(signal, ctrl_break()?);
                 }
-                TERMINATE => {
+                Signal::SIGTERM => {
                     add!(signal, ctrl_close()?);
                     add!(signal, ctrl_shutdown()?);
                 }
