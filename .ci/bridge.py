@@ -168,7 +168,11 @@ def group_is_replaced():
     for one in old:
         one.process.terminate()
     until("the old group to leave", lambda: len(consul.passing("batch")) == len(new))
-    took = until("only the new group", lambda: is_served(new), 10)
+    took = until("the same in lictor", lambda: machines[0].passing("batch") == consul.passing("batch"), 10)
+    # A Consul agent can register again while it leaves. Consul's leader removes it within a minute.
+    for one in old:
+        one.process.wait(30)
+    until("only the new group", lambda: is_served(new))
     assert not status()["Problems"]
     print(f"ok: six machines that leave Consul are gone from lictor {took:.1f} s later, without a confirmation")
     for one in new:
