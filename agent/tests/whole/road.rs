@@ -227,9 +227,10 @@ async fn copies_of_most_directories_bring_a_lost_cluster_back() {
     let cluster = Cluster::new();
     let mut servers = cluster.three().await;
     assert_eq!(cluster.put(&servers[0], "/v1/kv/color", "red").await.unwrap().0, 200);
-    // One after the other, while the others keep running.
+    // One after the other, while the others keep running. A kill could leave an incomplete write, and such a copy would
+    // wait for the third server's log.
     for place in 0..2 {
-        servers[place].kill();
+        servers[place].stop().await;
         copy(&servers[place].dir, &servers[place].dir.with_extension("copy"));
         servers[place].start();
         cluster.leader(&servers).await;

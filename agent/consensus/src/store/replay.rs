@@ -80,6 +80,7 @@ impl LogStore {
                 "it is valid up to byte {valid}, but by the file watermark more was synced; removing that file accepts the loss"
             )
         } else {
+            // Also for a valid provisional frame: the database may have lost its checkpoint.
             return Ok(if discarded > 0 { Integrity::Torn } else { Integrity::Intact });
         };
         if has_peers { Ok(Integrity::Shortened) } else { Err(self.segment_damaged(number, what)) }

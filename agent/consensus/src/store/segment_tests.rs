@@ -242,3 +242,16 @@ fn frames_that_became_zeros_are_missed() {
         assert_eq!(scratch.open().unwrap().0.integrity(), expected, "{kept} bytes");
     }
 }
+
+#[test]
+fn a_provisional_frame_without_its_checkpoint_makes_the_log_unconfirmed() {
+    let scratch = Scratch::new("checkpoint");
+    let mut store = scratch.migrated();
+    let outdated = fs::read(scratch.database()).unwrap();
+    write(&mut store, &[records(5..6, 2), Write::Vote { record: "term".into(), guard: true }]);
+    store.has_failed = true;
+    drop(store);
+    fs::write(scratch.database(), outdated).unwrap();
+    let (store, found) = scratch.open().unwrap();
+    assert_eq!((store.integrity(), found.log.len(), found.vote), (Integrity::Torn, 4, None));
+}
