@@ -6,7 +6,7 @@
 #![expect(clippy::print_stdout, reason = "a program to watch")]
 #![expect(clippy::disallowed_methods, reason = "a stopwatch asks the clock")]
 
-use lictor_examples::cluster::{Agent, Cluster, Result, until};
+use lictor_harness::cluster::{Agent, Cluster, Result, until};
 use serde_json::{Value, json};
 use std::time::Instant;
 

@@ -86,7 +86,8 @@ const SYSTEM_INTERFACES: &[&str] = &[
 const LOGGING: &[&str] = &["agent", "conditions", "forward", "http", "owned", "server", "state", "tasks", "wan"];
 
 fn is_product(path: &str) -> bool {
-    !path.contains("/tests/") && !path.ends_with("tests.rs") && !path.starts_with("examples/")
+    let is_test = path.contains("/tests/") || path.ends_with("tests.rs");
+    !is_test && !path.starts_with("examples/") && !path.starts_with("agent/harness/")
 }
 
 /// The lines of a file without its comments and tests.

@@ -73,7 +73,7 @@ fn paths(text: &str) -> impl Iterator<Item = &str> {
 
 /// Every page for readers, as (path from the top, text).
 fn pages() -> Vec<(String, String)> {
-    let folders = ["", ".github/", "docs/", "examples/"];
+    let folders = ["", ".github/", "agent/harness/", "docs/", "examples/"];
     let names = folders.into_iter().flat_map(|folder| {
         let entries = fs::read_dir(root().join(folder)).unwrap();
         entries.map(move |entry| format!("{folder}{}", entry.unwrap().file_name().to_str().unwrap()))

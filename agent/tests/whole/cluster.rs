@@ -1,7 +1,7 @@
-//! Real agents with real sockets and disks: the harness of `examples/cluster.rs`, with panics in place of errors. Each
+//! Real agents with real sockets and disks: `agent/harness/src/cluster.rs`, with panics in place of errors. Each
 //! test gets its own network 127.a.b.0/24, in which default ports are free.
 
-use lictor_examples::cluster as harness;
+use lictor_harness::cluster as harness;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::fs;
@@ -43,7 +43,7 @@ wraps!(Cluster);
 wraps!(Agent);
 
 /// Maximum time for any expected state, even on a busy machine. Speed is measured by the simulator and by
-/// `examples/benchmarks/figures.rs`.
+/// `agent/harness/benchmarks/figures.rs`.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Cluster {

@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 use std::time::Duration;
 
 /// The clients of the example, which is not a library.
-#[path = "../../../examples/faults/client.rs"]
+#[path = "../../harness/faults/client.rs"]
 mod client;
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,7 +4,7 @@
 //! [`Secure::service_token`].
 
 use crate::cluster::{Agent, Cluster, LICTOR, send_request, until, write};
-use lictor_examples::production::{self, Folder};
+use lictor_harness::production::{self, Folder};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -3,7 +3,7 @@
 
 mod recipes;
 
-use lictor_examples::cluster::{Agent, Cluster, TIMEOUT, lictor, until};
+use lictor_harness::cluster::{Agent, Cluster, TIMEOUT, lictor, until};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};

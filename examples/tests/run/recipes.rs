@@ -1,7 +1,7 @@
 //! Twenty clients of each recipe, some of which are killed. The others must not be affected.
 
 use super::{check, example, output};
-use lictor_examples::cluster::{Agent, Cluster, TIMEOUT, until};
+use lictor_harness::cluster::{Agent, Cluster, TIMEOUT, until};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rand::RngExt as _;

@@ -1,4 +1,4 @@
-//! The invariants of every simulation run, one file each. The tests and `examples/simulate.rs` check the same ones.
+//! The invariants of every simulation run, one file each. The tests and the program `simulate` check the same ones.
 
 mod acknowledged;
 mod answers;

@@ -1,0 +1,134 @@
+//! Which steps there are, and which of them may follow each other. This starts no process.
+
+use lictor_harness::cluster::Result;
+use rand::rngs::SmallRng;
+use rand::seq::IndexedRandom as _;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Step {
+    Add,
+    Remove,
+    RemoveLost,
+    ReplaceLost,
+    ReplaceThree,
+    Restore,
+    Rebuild,
+    RebuildElsewhere,
+    Recover,
+    Upgrade,
+    RollBack,
+    Finish,
+    RotateKey,
+    RenewCertificates,
+    ReplaceCa,
+    RestartAll,
+}
+
+const STEPS: [(Step, &str); 16] = [
+    (Step::Add, "add"),
+    (Step::Remove, "remove"),
+    (Step::RemoveLost, "remove-lost"),
+    (Step::ReplaceLost, "replace-lost"),
+    (Step::ReplaceThree, "replace-three"),
+    (Step::Restore, "restore"),
+    (Step::Rebuild, "rebuild"),
+    (Step::RebuildElsewhere, "rebuild-elsewhere"),
+    (Step::Recover, "recover"),
+    (Step::Upgrade, "upgrade"),
+    (Step::RollBack, "roll-back"),
+    (Step::Finish, "finish"),
+    (Step::RotateKey, "rotate-key"),
+    (Step::RenewCertificates, "renew-certificates"),
+    (Step::ReplaceCa, "replace-ca"),
+    (Step::RestartAll, "restart-all"),
+];
+
+impl Step {
+    pub fn named(name: &str) -> Result<Self> {
+        let found = STEPS.iter().find(|(_, known)| *known == name);
+        let all = || STEPS.map(|(_, name)| name).join(", ");
+        Ok(found.ok_or_else(|| format!("{name} is no step; there are {}", all()))?.0)
+    }
+
+    pub fn name(self) -> &'static str {
+        STEPS.iter().find(|(step, _)| *step == self).expect("the table has every step").1
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Release {
+    Previous,
+    /// The release under test, while the way back is open.
+    Upgraded,
+    Final,
+}
+
+#[derive(Clone, Copy)]
+struct State {
+    release: Release,
+    servers: u8,
+    /// The spare addresses have been taken.
+    moved: bool,
+}
+
+impl State {
+    fn first(previous: bool) -> Self {
+        Self { release: if previous { Release::Previous } else { Release::Final }, servers: 3, moved: false }
+    }
+
+    /// `None` if the step is not possible now.
+    fn after(self, step: Step) -> Option<Self> {
+        let Self { release, servers, moved } = self;
+        // The previous release loses its leader when three servers are replaced, and its caches in a rebuild.
+        let tested = release != Release::Previous;
+        match step {
+            Step::Add => (servers < 5).then_some(Self { servers: servers + 1, ..self }),
+            Step::Remove | Step::RemoveLost => (servers > 3).then_some(Self { servers: servers - 1, ..self }),
+            Step::ReplaceThree => tested.then_some(self),
+            Step::Rebuild => tested.then_some(Self { release: Release::Final, ..self }),
+            Step::RebuildElsewhere => {
+                (tested && !moved).then_some(Self { release: Release::Final, servers: 3, moved: true })
+            }
+            Step::Recover => Some(Self { servers: 3, ..self }),
+            Step::Upgrade => (!tested).then_some(Self { release: Release::Upgraded, ..self }),
+            Step::RollBack => (release == Release::Upgraded).then_some(Self { release: Release::Previous, ..self }),
+            Step::Finish => (release == Release::Upgraded).then_some(Self { release: Release::Final, ..self }),
+            Step::ReplaceLost
+            | Step::Restore
+            | Step::RotateKey
+            | Step::RenewCertificates
+            | Step::ReplaceCa
+            | Step::RestartAll => Some(self),
+        }
+    }
+}
+
+/// Steps that are seldom possible are preferred, and little time is spent on the previous release.
+fn weight(step: Step) -> usize {
+    match step {
+        Step::Upgrade => 16,
+        Step::Remove | Step::RemoveLost => 3,
+        Step::Add | Step::RollBack | Step::Finish => 2,
+        _ => 1,
+    }
+}
+
+pub fn draw(rng: &mut SmallRng, count: usize, previous: bool) -> Vec<Step> {
+    let mut state = State::first(previous);
+    let next = || {
+        let possible = STEPS.iter().filter_map(|(step, _)| Some((*step, state.after(*step)?)));
+        let lots: Vec<_> = possible.flat_map(|lot| std::iter::repeat_n(lot, weight(lot.0))).collect();
+        let (step, after) = *lots.choose(rng)?;
+        state = after;
+        Some(step)
+    };
+    std::iter::from_fn(next).take(count).collect()
+}
+
+pub fn check(steps: &[Step], previous: bool) -> Result<()> {
+    let mut state = State::first(previous);
+    for (number, step) in (1..).zip(steps) {
+        state = state.after(*step).ok_or_else(|| format!("{} is not possible as step {number}", step.name()))?;
+    }
+    Ok(())
+}
