@@ -82,7 +82,7 @@ debian() {
 # block PAGE HEADING: prints the first fenced block below that heading of the manual.
 block() {
   awk -v heading="$2" '/^#+ / && substr($0, index($0, " ") + 1) == heading { found = 1 }
-    found && /^```/ { if (inside) exit; inside = 1; next } inside' "$(dirname "${BASH_SOURCE[0]}")/../docs/$1" | grep .
+    found && /^```/ { if (inside) exit; inside = 1; next } inside' "$(dirname "${BASH_SOURCE[0]}")/../../docs/$1" | grep .
 }
 
 # expect WHAT COMMAND...: runs a command once, and fails if it does.
