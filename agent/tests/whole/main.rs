@@ -48,6 +48,8 @@ mod limits;
 mod lock_command;
 mod locks;
 mod login;
+#[cfg(target_os = "linux")]
+mod manual;
 mod mesh;
 mod mesh_wan;
 mod migrate;

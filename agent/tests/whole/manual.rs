@@ -4,10 +4,8 @@
 //! The commands use 127.0.0.1:8500 and other fixed ports, so they run in a network namespace if the system allows one (`unshare`),
 //! and otherwise on the machine's own ports if these are free. If neither is possible, or `curl`, `dig` or `python3` is missing, the
 //! test reports that it was not run; `.ci/run` installs what it needs. Linux only, because the tour uses all of 127.0.0.0/8.
-#![cfg(target_os = "linux")]
-#![expect(clippy::unwrap_used, reason = "tests")]
 
-use lictor_harness::cluster::lictor;
+use crate::cluster::LICTOR;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use std::collections::BTreeSet;
@@ -240,8 +238,7 @@ async fn paste(folder: &Path, network: &Network, blocks: &[Block]) -> String {
     }
     let mut command = network.command();
     fs::write(folder.join("pasted"), script).unwrap();
-    let lictor = lictor().unwrap();
-    let programs = [folder, lictor.parent().unwrap()].map(|folder| folder.display().to_string()).join(":");
+    let programs = [folder, Path::new(LICTOR).parent().unwrap()].map(|folder| folder.display().to_string()).join(":");
     let path = format!("{programs}:{}", std::env::var("PATH").unwrap());
     command.current_dir(folder).env("PATH", path).env("TMPDIR", folder).env_remove("CONSUL_HTTP_ADDR");
     // What is printed goes to a file, as something left running would hold a pipe open.
@@ -387,7 +384,7 @@ fn the_configurations_are_valid() {
         let entry = configuration.starts_with("Kind = ");
         let entry = entry.then(|| format!("config_entries {{\nbootstrap {{\n{configuration}\n}}\n}}"));
         fs::write(&file, entry.as_deref().unwrap_or(configuration)).unwrap();
-        let output = Command::new(lictor().unwrap()).arg("validate").args([&around, &file]).output().unwrap();
+        let output = Command::new(LICTOR).arg("validate").args([&around, &file]).output().unwrap();
         assert!(output.status.success(), "{configuration}\n{}", String::from_utf8_lossy(&output.stderr));
     }
 }
