@@ -157,10 +157,9 @@ fn the_top_level_holds_only_what_was_agreed() {
 }
 
 #[test]
-fn nothing_is_left_undone_or_switched_off() {
+fn nothing_is_left_undone() {
     // Put together here, so that this file does not accuse itself.
-    let banned = ["todo", "unimplemented"].into_iter().map(|name| format!("{name}!("));
-    let banned: Vec<String> = banned.chain([format!("#[{}", "ignore")]).collect();
+    let banned = ["todo", "unimplemented"].map(|name| format!("{name}!("));
     let found: Vec<String> = sources()
         .iter()
         .flat_map(|(name, text)| {
@@ -168,6 +167,23 @@ fn nothing_is_left_undone_or_switched_off() {
         })
         .collect();
     check("finish it, file it, or take it out:", &found);
+}
+
+/// `.ci/run` reads these reasons from the tests of the whole binary, and runs each test whose needs it can meet.
+#[test]
+fn a_test_is_ignored_only_for_what_it_needs() {
+    let attribute = format!("#[{}", "ignore");
+    let with_need = format!("{attribute} = \"needs ");
+    let mut complaints = Vec::new();
+    for (name, text) in sources() {
+        for line in text.lines().filter(|line| line.contains(&attribute)) {
+            let is_explained = line.contains(&with_need) && line.contains("pass --ignored");
+            if !is_explained || !name.starts_with("agent/tests/whole/") {
+                complaints.push(format!("{name}: {line}"));
+            }
+        }
+    }
+    check("only a test in agent/tests/whole may be ignored, with what it needs and how to run it:", &complaints);
 }
 
 #[test]

@@ -38,9 +38,8 @@ fn program() -> Option<PathBuf> {
 }
 
 impl Browser {
-    /// Starts it; `None`: there is none.
-    pub fn start(profile: &Path) -> Option<Self> {
-        let program = program()?;
+    pub fn start(profile: &Path) -> Self {
+        let program = program().expect("Chromium is on PATH");
         // The browser reads orders at 3 and answers at 4.
         let mut command = Command::new("sh");
         command.args(["-c", "exec \"$0\" \"$@\" 3<&0 4>&1 </dev/null >/dev/null 2>&1"]).arg(program).args([
@@ -82,7 +81,7 @@ impl Browser {
         let mut browser = Self { child, commands, answers, session, next: 0, clicks: 0, messages: Vec::new(), profile };
         let page = browser.command("Target.createTarget", json!({"url": "about:blank"}));
         browser.attach(&page["targetId"]);
-        Some(browser)
+        browser
     }
 
     /// Makes this tab the visible one, and the one that is driven.

@@ -1,6 +1,6 @@
 //! Certificates and keys as other tools write them.
 
-use crate::cluster::{Agent, Cluster, LICTOR, lictor, skipped, until, write};
+use crate::cluster::{Agent, Cluster, LICTOR, lictor, until, write};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -83,12 +83,8 @@ const CHAINS: &[&str] = &[
     "plain; cp cert.pem ca.pem",
 ];
 
-/// Runs a script in a new directory; `None` without openssl.
-fn generate(cluster: &Cluster, script: &str) -> Option<PathBuf> {
-    if Command::new("openssl").arg("version").output().is_err() {
-        skipped("openssl is missing");
-        return None;
-    }
+/// Runs a script in a new directory.
+fn generate(cluster: &Cluster, script: &str) -> PathBuf {
     let folder = cluster.dir.join("certificates");
     std::fs::create_dir_all(&folder).unwrap();
     let mut shell = Command::new("sh");
@@ -96,7 +92,7 @@ fn generate(cluster: &Cluster, script: &str) -> Option<PathBuf> {
         shell.args(["-c", &format!("{FUNCTIONS}{script}")]).env("LICTOR", LICTOR).current_dir(&folder).output();
     let output = output.unwrap();
     assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
-    Some(folder)
+    folder
 }
 
 /// The name of the setting for the trusted certificates, and their path.
@@ -144,7 +140,7 @@ async fn pair(cluster: &Cluster, settings: &str, script: &str) -> (Agent, Agent)
 async fn accepted(scripts: &[&str]) {
     for script in scripts {
         let cluster = Cluster::new();
-        let Some(folder) = generate(&cluster, script) else { return };
+        let folder = generate(&cluster, script);
         let (server, client) = pair(&cluster, &settings(&folder, true), script).await;
         let (kind, ca) = trusted(&folder);
         let url = format!("https://{}:8501", server.ip);
@@ -170,30 +166,35 @@ async fn accepted(scripts: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl: install it, and pass --ignored"]
 async fn curves_and_hashes() {
     accepted(ALGORITHMS).await;
 }
 
 #[tokio::test]
+#[ignore = "needs openssl: install it, and pass --ignored"]
 async fn key_encodings_and_files() {
     accepted(ENCODINGS).await;
 }
 
 #[tokio::test]
+#[ignore = "needs openssl: install it, and pass --ignored"]
 async fn extensions_and_names() {
     accepted(EXTENSIONS).await;
 }
 
 #[tokio::test]
+#[ignore = "needs openssl: install it, and pass --ignored"]
 async fn chains_and_pinned_certificates() {
     accepted(CHAINS).await;
 }
 
 #[tokio::test]
+#[ignore = "needs openssl: install it, and pass --ignored"]
 async fn version_1_works_where_no_name_is_verified() {
     let cluster = Cluster::new();
     let script = "plain; openssl x509 -req -in request -CA ca.pem -CAkey ca.key -out cert.pem";
-    let Some(folder) = generate(&cluster, script) else { return };
+    let folder = generate(&cluster, script);
     let (server, client) = pair(&cluster, &settings(&folder, false), script).await;
     let definition = |skip| json!({"TCP": format!("{}:8501", server.ip), "TCPUseTLS": true, "TLSSkipVerify": skip});
     assert_eq!(check(&cluster, &client, definition(true)).await.0, "passing");
@@ -202,11 +203,10 @@ async fn version_1_works_where_no_name_is_verified() {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl: install it, and pass --ignored"]
 async fn a_check_reaches_openssl_on_p_521_with_either_version() {
     let cluster = Cluster::new();
-    let Some(folder) = generate(&cluster, "ca P-521; NAMES='subjectAltName=DNS:*.internal'; leaf P-521 ''") else {
-        return;
-    };
+    let folder = generate(&cluster, "ca P-521; NAMES='subjectAltName=DNS:*.internal'; leaf P-521 ''");
     let agent = cluster.agent(1, "agent", &["-dev", &format!("-hcl={}", settings(&folder, false))]);
     cluster.up(&agent).await;
     for (port, version) in [(9002, "-tls1_2"), (9003, "-tls1_3")] {
@@ -223,6 +223,7 @@ async fn a_check_reaches_openssl_on_p_521_with_either_version() {
 }
 
 #[test]
+#[ignore = "needs openssl: install it, and pass --ignored"]
 fn validate_names_the_cause_and_the_remedy() {
     for (script, expected) in [
         ("plain; rewrite key.pem openssl pkcs8 -topk8 -passout pass:secret", "passphrase; decrypt it"),
@@ -236,7 +237,7 @@ fn validate_names_the_cause_and_the_remedy() {
         ("plain; key key.pem P-521", "the key is not that of the certificate"),
     ] {
         let cluster = Cluster::new();
-        let Some(folder) = generate(&cluster, script) else { return };
+        let folder = generate(&cluster, script);
         let file = folder.join("agent.hcl");
         write(&file, &format!("data_dir = \"/d\"\n{}", settings(&folder, true)));
         let (_, _, warnings) = lictor(None, &["validate", file.to_str().unwrap()]);
@@ -245,6 +246,7 @@ fn validate_names_the_cause_and_the_remedy() {
 }
 
 #[test]
+#[ignore = "needs openssl: install it, and pass --ignored"]
 fn cert_create_signs_with_any_ca() {
     let sign =
         "$LICTOR tls cert create -server -ca=ca.pem -key=ca.key; openssl verify -CAfile ca.pem dc1-server-consul-0.pem";

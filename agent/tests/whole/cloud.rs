@@ -3,7 +3,7 @@
 //! No test may reach a real cloud or a metadata address. Each runs in a network namespace with only loopback, and its
 //! agents have an empty environment in which every endpoint is the stand-in.
 
-use crate::cluster::{Agent, Cluster, LICTOR, skipped, until, write};
+use crate::cluster::{Agent, Cluster, LICTOR, until, write};
 use crate::stand_in::{Request, StandIn};
 use serde_json::json;
 use std::fs::{self, File};
@@ -18,22 +18,16 @@ fn is_isolated() -> bool {
     if std::env::var_os(MARK).is_some() {
         return true;
     }
-    let isolated = || {
-        let mut command = std::process::Command::new("unshare");
-        // The entry point would read the configuration of an installed package.
-        let script = r#"{ [ ! -d /etc/lictor.d ] || mount -t tmpfs none /etc/lictor.d; } &&
-            ip address add 127.9.9.9/8 dev lo && ip link set lo up && exec "$@""#;
-        command.args(["--map-root-user", "--net", "--mount", "sh", "-c", script, "sh"]).env(MARK, "1");
-        command
-    };
-    if !isolated().arg("true").output().is_ok_and(|output| output.status.success()) {
-        skipped("it needs `unshare`, `ip` and the right to create a network namespace");
-        return false;
-    }
+    let mut command = std::process::Command::new("unshare");
+    // The entry point would read the configuration of an installed package.
+    let script = r#"{ [ ! -d /etc/lictor.d ] || mount -t tmpfs none /etc/lictor.d; } &&
+        ip address add 127.9.9.9/8 dev lo && ip link set lo up && exec "$@""#;
+    command.args(["--map-root-user", "--net", "--mount", "sh", "-c", script, "sh"]).env(MARK, "1");
     let test = std::thread::current().name().unwrap().to_owned();
-    let output = isolated().arg(std::env::current_exe().unwrap()).args(["--exact", &test]).output().unwrap();
+    let output = command.arg(std::env::current_exe().unwrap()).args(["--ignored", "--exact", &test]).output().unwrap();
+    let errors = String::from_utf8_lossy(&output.stderr);
     let report = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && report.contains("1 passed"), "{report}");
+    assert!(output.status.success() && report.contains("1 passed"), "{report}{errors}");
     false
 }
 
@@ -129,6 +123,7 @@ fn aws(request: &Request, server: &str, token: &str) -> (u16, String) {
 }
 
 #[tokio::test]
+#[ignore = "needs namespaces: install ip, allow `unshare --map-root-user`, and pass --ignored"]
 async fn aws_finds_instances_with_each_source_of_credentials() {
     if !is_isolated() {
         return;
@@ -161,6 +156,7 @@ async fn aws_finds_instances_with_each_source_of_credentials() {
 }
 
 #[tokio::test]
+#[ignore = "needs namespaces: install ip, allow `unshare --map-root-user`, and pass --ignored"]
 async fn aws_assumes_the_role_of_a_profile_without_imdsv2_and_while_it_is_throttled() {
     if !is_isolated() {
         return;
@@ -193,6 +189,7 @@ async fn aws_assumes_the_role_of_a_profile_without_imdsv2_and_while_it_is_thrott
 }
 
 #[tokio::test]
+#[ignore = "needs namespaces: install ip, allow `unshare --map-root-user`, and pass --ignored"]
 async fn k8s_finds_pods_by_a_token_or_a_plugin() {
     if !is_isolated() {
         return;
@@ -234,6 +231,7 @@ async fn k8s_finds_pods_by_a_token_or_a_plugin() {
 }
 
 #[tokio::test]
+#[ignore = "needs namespaces: install ip, allow `unshare --map-root-user`, and pass --ignored"]
 async fn gce_finds_instances_by_tag_or_label() {
     if !is_isolated() {
         return;
@@ -271,6 +269,7 @@ async fn gce_finds_instances_by_tag_or_label() {
 }
 
 #[tokio::test]
+#[ignore = "needs namespaces: install ip, allow `unshare --map-root-user`, and pass --ignored"]
 async fn the_entry_point_reads_the_variables_of_consuls_image() {
     if !is_isolated() {
         return;

@@ -230,9 +230,3 @@ pub fn lictor(http: Option<&Agent>, args: &[&str]) -> (i32, String, String) {
 pub fn write(path: &Path, text: &str) {
     fs::write(path, text).expect("the test's directory is writable");
 }
-
-/// Reports a test that this machine cannot run. It writes past the harness, which hides the output of passing tests.
-pub fn skipped(reason: &str) {
-    use std::io::Write as _;
-    let _ = writeln!(std::io::stderr(), "NOT RUN: {}: {reason}", std::thread::current().name().unwrap_or_default());
-}

@@ -1,6 +1,6 @@
 //! `lictor doctor` and `lictor troubles` name everyday mistakes on a production cluster, and nothing on a healthy one.
 
-use crate::cluster::{Agent, Cluster, lictor, skipped, until, write};
+use crate::cluster::{Agent, Cluster, lictor, until, write};
 use crate::production::Secure;
 use crate::relay::relay;
 use base64::Engine as _;
@@ -94,6 +94,15 @@ impl Site {
         agent
     }
 
+    /// Whether the third server lists this condition among the troubles.
+    async fn lists(&self, node: &str, condition: &str) -> bool {
+        let secure = &self.secure;
+        let (_, body) =
+            secure.send_request(&secure.servers[2], &secure.root, "GET", "/v1/health/troubles", Value::Null).await;
+        let troubles: Vec<Value> = serde_json::from_str(&body).unwrap();
+        troubles.iter().any(|trouble| trouble["Node"] == node && trouble["Condition"] == condition)
+    }
+
     fn expired_certificate(&self) -> PathBuf {
         let mut params = rcgen::CertificateParams::default();
         params.not_before = rcgen::date_time_ymd(2020, 1, 1);
@@ -113,22 +122,34 @@ async fn listens(agent: &Agent) {
 }
 
 /// An agent whose data directory is a small file system of its own, and the path of a file on that.
-fn on_small_disk(site: &Site, host: u8) -> Option<(Agent, PathBuf)> {
+fn on_small_disk(site: &Site, host: u8) -> (Agent, PathBuf) {
     let dir = site.secure.cluster.dir.join("small");
     std::fs::create_dir_all(&dir).unwrap();
     let mount = ["sh", "-c", "mount -t tmpfs -o size=16m none \"$0\" && exec \"$@\"", dir.to_str().unwrap()];
     let works = |wrapper: &Vec<&str>| {
         Command::new(wrapper[0]).args(&wrapper[1..]).arg("true").output().is_ok_and(|output| output.status.success())
     };
-    let wrapper =
-        [&["unshare", "-m"][..], &["unshare", "-r", "-m"]].map(|way| [way, &mount].concat()).into_iter().find(works)?;
+    let wrappers = [&["unshare", "-m"][..], &["unshare", "-r", "-m"]].map(|way| [way, &mount].concat());
+    let wrapper = wrappers.into_iter().find(works).expect("this user may create a mount namespace");
     let agent = site.secure.cluster.agent_within(&wrapper, host, "small", &[&site.config(host, |_| {})]);
     let ballast = format!("/proc/{}/root{}/ballast", agent.pid(), dir.display());
-    Some((agent, ballast.into()))
+    (agent, ballast.into())
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_everyday_mistakes_are_named() {
+#[ignore = "needs namespaces: install ip, allow `unshare --map-root-user`, and pass --ignored"]
+async fn a_full_disk_is_named() {
+    let site = Site::new(3).await;
+    let (agent, ballast) = on_small_disk(&site, 20);
+    site.secure.joined(&agent).await;
+    assert!(std::fs::write(ballast, vec![1; 17 << 20]).is_err());
+    assert!(named(&agent, &[&site.token], "disk-full").await.contains("has no space left"));
+    until("the condition at another agent", async || site.lists("small", "disk-full").await.then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs namespaces: install ip, allow `unshare --map-root-user`, and pass --ignored"]
+async fn everyday_mistakes_are_named() {
     let site = Site::new(3).await;
     let cluster = &site.secure.cluster;
     let token = &[site.token.as_str()];
@@ -151,7 +172,6 @@ async fn ten_everyday_mistakes_are_named() {
     let join = format!("-retry-join={}", cluster.ip(18));
     let _two = cluster.agent(18, "two", &["-server", "-bootstrap-expect=2"]);
     let three = cluster.agent(19, "three", &["-server", "-bootstrap-expect=3", &join]);
-    let small = on_small_disk(&site, 20);
 
     // An agent without servers cannot verify a token, so it names the kind alone. With the files, doctor finds the cause.
     assert!(!named(&key, token, "gossip-key").await.contains(&server.ip.to_string()));
@@ -170,31 +190,18 @@ async fn ten_everyday_mistakes_are_named() {
     assert!(named(&udp, token, "udp-blocked").await.contains("not over UDP"));
     assert!(named(&address, token, "unreachable").await.contains(&cluster.ip(112).to_string()));
     until("the warning in the log", async || udp.log().contains("UDP blocked: ").then_some(())).await;
-    let mut reported = vec![("udp", "udp-blocked"), ("address", "unreachable"), ("no-dns", "dns-token")];
-    reported.extend([
+
+    // Any other agent lists those of agents that reach the cluster.
+    let reported = [
+        ("udp", "udp-blocked"),
+        ("address", "unreachable"),
+        ("no-dns", "dns-token"),
         ("no-agent", "agent-token"),
         ("server1", "joiner-refused"),
         ("certificate", "certificate-invalid"),
-    ]);
-    if let Some((agent, ballast)) = &small {
-        site.secure.joined(agent).await;
-        assert!(std::fs::write(ballast, vec![1; 17 << 20]).is_err());
-        assert!(named(agent, token, "disk-full").await.contains("has no space left"));
-        reported.push(("small", "disk-full"));
-    } else {
-        skipped("the full disk needs `unshare` and the right to create a mount namespace");
-    }
-
-    // Any other agent lists those of agents that reach the cluster.
-    let other = &site.secure.servers[2];
-    let listed = async |node: &str, condition: &str| {
-        let (_, body) =
-            site.secure.send_request(other, &site.secure.root, "GET", "/v1/health/troubles", Value::Null).await;
-        let troubles: Vec<Value> = serde_json::from_str(&body).unwrap();
-        troubles.iter().any(|trouble| trouble["Node"] == node && trouble["Condition"] == condition)
-    };
+    ];
     for (node, condition) in reported {
-        until(&format!("{condition} of {node}"), async || listed(node, condition).await.then_some(())).await;
+        until(&format!("{condition} of {node}"), async || site.lists(node, condition).await.then_some(())).await;
     }
     let narrow = format!("-token={}", site.secure.token("one", r#"node "server3" { policy = "read" }"#).await);
     assert_eq!(doctor(Some(&no_agent), &[&narrow]).0, 3, "its own condition is hidden");
@@ -203,7 +210,7 @@ async fn ten_everyday_mistakes_are_named() {
 
     let dns = site.client["acl"]["tokens"]["dns"].clone();
     site.secure.put(&no_dns, &site.secure.root, "/v1/agent/token/dns", json!({"Token": dns})).await;
-    until("the end of the condition", async || (!listed("no-dns", "dns-token").await).then_some(())).await;
+    until("the end of the condition", async || (!site.lists("no-dns", "dns-token").await).then_some(())).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

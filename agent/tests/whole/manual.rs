@@ -2,15 +2,13 @@
 //! page shows below them; blocks of `bash` are not run. Blocks of `hcl` must be valid, and every metric must be described.
 //!
 //! The commands use 127.0.0.1:8500 and other fixed ports, so they run in a network namespace if the system allows one (`unshare`),
-//! and otherwise on the machine's own ports if these are free. If neither is possible, or `curl`, `dig` or `python3` is missing, the
-//! test reports that it was not run; `.ci/run` installs what it needs. Linux only, because the tour uses all of 127.0.0.0/8.
+//! and otherwise on the machine's own ports if these are free. Linux only, because the tour uses all of 127.0.0.0/8.
 
 use crate::cluster::LICTOR;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::Write as _;
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -183,14 +181,7 @@ impl Network {
 /// Pastes blocks into one shell in this directory; each must print what is shown below it.
 async fn check(folder: &Path, blocks: &[Block]) {
     let turn = TURN.lock().await;
-    let network = match Network::find() {
-        Ok(network) => network,
-        Err(reason) => {
-            // Past the test harness, which keeps what passing tests print to itself.
-            let _ = writeln!(std::io::stderr(), "NOT RUN: {reason}");
-            return;
-        }
-    };
+    let network = Network::find().unwrap();
     let _turn = matches!(network, Network::Shared).then_some(turn);
     let printed = paste(folder, &network, blocks).await;
     // bash's notes on jobs are no command's.
@@ -256,6 +247,7 @@ async fn paste(folder: &Path, network: &Network, blocks: &[Block]) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs curl, dig and python3: install them, and pass --ignored"]
 async fn the_tour_does_what_it_says() {
     let folder = Folder::new("tour");
     let mut blocks = blocks(&page("docs/tour.md"));
@@ -268,6 +260,7 @@ async fn the_tour_does_what_it_says() {
 }
 
 #[tokio::test]
+#[ignore = "needs curl, dig and python3: install them, and pass --ignored"]
 async fn the_mesh_tour_leads_from_secure_init_to_a_request() {
     let blocks = blocks(&page("docs/mesh-tour.md"));
     assert!(blocks.len() > 5, "the tour has its commands");
@@ -275,6 +268,7 @@ async fn the_mesh_tour_leads_from_secure_init_to_a_request() {
 }
 
 #[tokio::test]
+#[ignore = "needs curl, dig and python3: install them, and pass --ignored"]
 async fn the_commands_of_other_pages_work() {
     // These have a test of their own.
     let own = ["docs/tour.md", "docs/mesh-tour.md", "docs/migration.md"];
@@ -296,6 +290,7 @@ async fn the_commands_of_other_pages_work() {
 }
 
 #[tokio::test]
+#[ignore = "needs curl, dig and python3: install them, and pass --ignored"]
 async fn all_metrics_are_described() {
     let folder = Folder::new("metrics");
     let certificate = Block::new("(lictor tls ca create && lictor tls cert create -server) > made", &[]);
@@ -305,8 +300,7 @@ async fn all_metrics_are_described() {
     );
     let ask = Block::new("curl -s 'http://127.0.0.1:8500/v1/agent/metrics?format=prometheus' > metrics", &[]);
     check(&folder.0, &[certificate, agent, ask]).await;
-    // There is none where commands cannot run.
-    let Ok(shown) = fs::read_to_string(folder.0.join("metrics")) else { return };
+    let shown = fs::read_to_string(folder.0.join("metrics")).unwrap();
     let shown: BTreeSet<&str> =
         shown.lines().filter_map(|line| line.strip_prefix("# TYPE consul_")?.split(' ').next()).collect();
     assert!(shown.len() > 30, "the agent has metrics: {shown:?}");
@@ -345,6 +339,7 @@ END
 "#;
 
 #[tokio::test]
+#[ignore = "needs curl, dig and python3: install them, and pass --ignored"]
 async fn keys_move_over_from_consul() {
     let folder = Folder::new("move");
     let consul = folder.0.join("consul");

@@ -208,8 +208,9 @@ fn upstreams(list: Value) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy: name it in ENVOY, and pass --ignored"]
 async fn mesh_gateways_carry_traffic_in_both_directions_and_through_a_new_root() {
-    let Some(program) = envoy::program() else { return };
+    let program = envoy::program();
     let wan = Federation::new().await;
     let envoy = Some(&*program);
     let Federation { dc1, dc2, cluster } = &wan;
@@ -334,8 +335,9 @@ async fn a_sidecar_in_the_mesh_fails_over_when_a_service_dies_behind_its_proxy()
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy: name it in ENVOY, and pass --ignored"]
 async fn envoy_fails_over_to_a_datacenter_whose_servers_are_lost() {
-    let Some(program) = envoy::program() else { return };
+    let program = envoy::program();
     fails_over_in_the_mesh(Some(&program)).await;
 }
 

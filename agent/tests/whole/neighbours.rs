@@ -26,6 +26,7 @@ exit 1
 "#;
 
 #[test]
+#[ignore = "needs namespaces: install ip, allow `unshare --map-root-user`, and pass --ignored"]
 fn agents_of_one_network_find_each_other() {
     let cluster = Cluster::new();
     let script = cluster.dir.join("neighbours.sh");
@@ -40,10 +41,8 @@ fn agents_of_one_network_find_each_other() {
         let tried = Command::new("unshare").args(root).args(["--net", "--pid", "--fork", "true"]).output();
         tried.is_ok_and(|tried| tried.status.success())
     };
-    let Some(root) = [&["--map-root-user"][..], &[]].into_iter().find(|root| allowed(root)) else {
-        return crate::cluster::skipped("this user may not create a network namespace");
-    };
-    let ended = way(root).unwrap();
+    let root = [&["--map-root-user"][..], &[]].into_iter().find(|root| allowed(root));
+    let ended = way(root.expect("this user may create a network namespace")).unwrap();
     let out = String::from_utf8_lossy(&ended.stdout);
     let err = String::from_utf8_lossy(&ended.stderr);
     assert!(out.contains("found"), "{out}{err}");

@@ -1,6 +1,6 @@
 //! A cluster made by `lictor secure`, which reveals nothing to outsiders.
 
-use crate::cluster::until;
+use crate::cluster::{Agent, until};
 use crate::production::Secure;
 use serde_json::{Value, json};
 use socket2::{Domain, Protocol, Socket, Type};
@@ -10,6 +10,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+/// The name of a service and of an event, which no packet may show.
+const NAME: &str = "web-7c41e0";
+
 /// What passes the ports of some agents on this machine.
 struct Capture {
     over: Arc<AtomicBool>,
@@ -17,11 +20,10 @@ struct Capture {
 }
 
 impl Capture {
-    /// `None` where the system does not allow it.
-    fn begin(network: Ipv4Addr) -> Option<Self> {
+    fn begin(network: Ipv4Addr) -> Self {
         /// `ETH_P_ALL`, in the order of the network.
         const EVERYTHING: i32 = 0x0300;
-        let socket = Socket::new(Domain::PACKET, Type::RAW, Some(Protocol::from(EVERYTHING))).ok()?;
+        let socket = Socket::new(Domain::PACKET, Type::RAW, Some(Protocol::from(EVERYTHING))).expect("it runs as root");
         socket.set_recv_buffer_size(64 << 20).unwrap();
         socket.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
         let over = Arc::new(AtomicBool::new(false));
@@ -47,7 +49,7 @@ impl Capture {
                 found
             }
         });
-        Some(Self { over, packets })
+        Self { over, packets }
     }
 
     /// Number of packets at these ports, and how many of them have this text.
@@ -63,11 +65,8 @@ impl Capture {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn one_command_makes_a_cluster_that_tells_strangers_nothing() {
-    const NAME: &str = "web-7c41e0";
-    let secure = Secure::new(3).await;
-    let capture = Capture::begin(secure.cluster.ip(0));
+/// Joins two client agents, and spreads [`NAME`] from one of them.
+async fn spread_name(secure: &Secure) -> [Agent; 2] {
     let agents = [secure.client(4, "web1").await, secure.client(5, "web2").await];
     for agent in &agents {
         let (_, nodes) = secure.send_request(agent, "", "GET", "/v1/catalog/nodes", Value::Null).await;
@@ -96,15 +95,25 @@ async fn one_command_makes_a_cluster_that_tells_strangers_nothing() {
         })
         .await;
     }
-    if capture.is_none() {
-        crate::cluster::skipped("this system lets no program see packets: that they are encrypted is not tested");
-    }
-    if let Some(capture) = capture {
-        let seen = capture.end(NAME);
-        let (packets, open) = seen(&[8300, 8301, 8501]);
-        assert!(packets > 100 && open == 0, "{open} of {packets} packets show the name");
-        assert!(seen(&[8500]).1 > 0, "where nothing is encrypted the name is found");
-    }
+    agents
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs root, to capture packets: pass --ignored as root"]
+async fn packets_between_agents_are_encrypted() {
+    let secure = Secure::new(3).await;
+    let capture = Capture::begin(secure.cluster.ip(0));
+    let _agents = spread_name(&secure).await;
+    let seen = capture.end(NAME);
+    let (packets, open) = seen(&[8300, 8301, 8501]);
+    assert!(packets > 100 && open == 0, "{open} of {packets} packets show the name");
+    assert!(seen(&[8500]).1 > 0, "where nothing is encrypted the name is found");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn one_command_makes_a_cluster_that_tells_strangers_nothing() {
+    let secure = Secure::new(3).await;
+    let _agents = spread_name(&secure).await;
 
     // Another name than the one that was invited gets nothing, and neither does an agent without an invitation.
     let other = secure.agent(6, "web3", &secure.config_dir("web1"), &["-node=web3"]);

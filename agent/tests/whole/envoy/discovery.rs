@@ -1,7 +1,7 @@
 //! grpcio and a plain Envoy find services by xDS, outside the mesh. `GRPC_PYTHON` names a Python that has grpcio.
 
 use super::{Envoy, Mesh, UPSTREAM, program};
-use crate::cluster::{Agent, lictor, skipped, until, write};
+use crate::cluster::{Agent, lictor, until, write};
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use http_body_util::{BodyExt as _, Full};
@@ -154,14 +154,15 @@ impl Mesh {
     }
 }
 
-fn programs() -> Option<(String, String)> {
-    let python = std::env::var("GRPC_PYTHON").inspect_err(|_| skipped("GRPC_PYTHON names no Python with grpcio"));
-    program().zip(python.ok())
+fn python() -> String {
+    std::env::var("GRPC_PYTHON").expect("GRPC_PYTHON names a Python with grpcio")
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy and grpcio: name them in ENVOY and GRPC_PYTHON, and pass --ignored"]
 async fn calls_follow_weights_and_drains_and_outlast_outages() {
-    let Some((program, python)) = programs() else { return };
+    let program = program();
+    let python = python();
     let (mut mesh, mut client) = Mesh::with_client(program, 3).await;
     let host = mesh.secure.client(11, "host").await;
     mesh.instance(&host, 20, "web1", 9).await;
@@ -211,8 +212,10 @@ async fn calls_follow_weights_and_drains_and_outlast_outages() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy and grpcio: name them in ENVOY and GRPC_PYTHON, and pass --ignored"]
 async fn clients_see_what_their_token_and_the_dns_settings_allow() {
-    let Some((program, python)) = programs() else { return };
+    let program = program();
+    let python = python();
     let (mesh, mut client) = Mesh::with_client(program, 1).await;
     let server = &mesh.secure.servers[0];
     mesh.instance(server, 20, "web1", 1).await;

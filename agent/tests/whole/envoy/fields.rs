@@ -72,9 +72,9 @@ async fn check_rows(program: String) {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy: name it in ENVOY, and pass --ignored"]
 async fn envoy_enforces_or_denies() {
-    let Some(program) = program() else { return };
-    check_rows(program).await;
+    check_rows(program()).await;
 }
 
 #[tokio::test]

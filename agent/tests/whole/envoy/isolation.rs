@@ -3,8 +3,9 @@
 use super::*;
 
 #[tokio::test]
+#[ignore = "needs Envoy: name it in ENVOY, and pass --ignored"]
 async fn a_bad_route_or_a_missing_file_breaks_one_service_of_a_gateway() {
-    let Some(program) = program() else { return };
+    let program = program();
     let (mesh, client) = Mesh::with_client(program, 1).await;
     for (host, name) in [(20, "shop"), (21, "mail")] {
         let ip = mesh.secure.cluster.ip(host);
@@ -55,8 +56,9 @@ async fn a_bad_route_or_a_missing_file_breaks_one_service_of_a_gateway() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy: name it in ENVOY, and pass --ignored"]
 async fn ext_authz_follows_its_server_and_denies_without_it() {
-    let Some(program) = program() else { return };
+    let program = program();
     let (mesh, client) = Mesh::with_client(program, 1).await;
     let guard = mesh.service(&client, 22, "guard", &[]).await;
     let api = mesh.service(&client, 20, "api", &["guard"]).await;
@@ -81,8 +83,9 @@ async fn ext_authz_follows_its_server_and_denies_without_it() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy: name it in ENVOY, and pass --ignored"]
 async fn a_deregistered_proxy_without_a_token_loses_its_old_intentions() {
-    let Some(program) = program() else { return };
+    let program = program();
     let (mesh, client) = Mesh::with_client(program, 1).await;
     let api = mesh.service(&client, 20, "api", &[]).await;
     let is_open = async || mesh.fetch(&api, 19000, "/listeners").await.contains("public_listener");

@@ -7,7 +7,7 @@ mod isolation;
 mod overrides;
 mod vault;
 
-use crate::cluster::{Agent, Cluster, LICTOR, lictor, raw, skipped, until};
+use crate::cluster::{Agent, Cluster, LICTOR, lictor, raw, until};
 use crate::production::Secure;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
@@ -23,12 +23,8 @@ use tokio::net::TcpListener;
 
 const UPSTREAM: u16 = 5000;
 
-pub fn program() -> Option<String> {
-    let program = std::env::var("ENVOY").ok();
-    if program.is_none() {
-        skipped("ENVOY names no Envoy");
-    }
-    program
+pub fn program() -> String {
+    std::env::var("ENVOY").expect("ENVOY names Envoy")
 }
 
 /// Responds to every request with its name.
@@ -194,8 +190,9 @@ async fn sidecars(program: String) -> (Mesh, Agent, Envoy, Envoy) {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy: name it in ENVOY, and pass --ignored"]
 async fn sidecars_follow_intentions_routes_and_health() {
-    let Some(program) = program() else { return };
+    let program = program();
     let (mesh, client, web, api) = sidecars(program).await;
     mesh.expect(&api, 21500, "/health", "api").await;
     assert_eq!(mesh.fetch(&api, 21500, "/").await, "", "only the exposed path is served");
@@ -247,8 +244,9 @@ async fn sidecars_follow_intentions_routes_and_health() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy: name it in ENVOY, and pass --ignored"]
 async fn a_listener_that_envoy_rejects_does_not_keep_its_old_intentions() {
-    let Some(program) = program() else { return };
+    let program = program();
     let (mesh, _client, web, _api) = sidecars(program).await;
     let defaults = |logs: Value| json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}, "AccessLogs": logs});
     mesh.entry(defaults(json!({"Enabled": true, "TextFormat": "%BOGUS%"}))).await;
@@ -270,8 +268,9 @@ async fn a_listener_that_envoy_rejects_does_not_keep_its_old_intentions() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy: name it in ENVOY, and pass --ignored"]
 async fn a_new_root_a_restart_and_the_loss_of_all_servers_fail_no_request() {
-    let Some(program) = program() else { return };
+    let program = program();
     let (mut mesh, mut client, web, api) = sidecars(program).await;
     let mut servers = std::mem::take(&mut mesh.secure.servers);
 
@@ -316,8 +315,9 @@ async fn a_new_root_a_restart_and_the_loss_of_all_servers_fail_no_request() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy: name it in ENVOY, and pass --ignored"]
 async fn gateways_lead_into_and_out_of_the_mesh_with_xds_over_tls() {
-    let Some(program) = program() else { return };
+    let program = program();
     let secure = Secure::new(1).await;
     let ca = secure.folder.join("operator/consul-agent-ca.pem");
     let grpc = [format!("-grpc-addr=https://{}:8503", secure.servers[0].ip), format!("-grpc-ca-file={}", ca.display())];
@@ -375,8 +375,9 @@ async fn grpc_health(ip: Ipv4Addr) {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy: name it in ENVOY, and pass --ignored"]
 async fn exposed_checks_go_through_the_sidecar() {
-    let Some(program) = program() else { return };
+    let program = program();
     let (mesh, client) = Mesh::with_client(program, 1).await;
     let api = mesh.service(&client, 20, "api", &[]).await;
     grpc_health(api.ip).await;
@@ -410,8 +411,9 @@ async fn exposed_checks_go_through_the_sidecar() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy: name it in ENVOY, and pass --ignored"]
 async fn an_ingress_gateway_shows_a_certificate_for_its_hosts() {
-    let Some(program) = program() else { return };
+    let program = program();
     let (mesh, client) = Mesh::with_client(program, 1).await;
     let _shop = mesh.service(&client, 20, "shop", &[]).await;
     mesh.intention("in", "shop", json!({"Action": "allow"})).await;
@@ -450,8 +452,9 @@ async fn an_ingress_gateway_shows_a_certificate_for_its_hosts() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy: name it in ENVOY, and pass --ignored"]
 async fn the_stats_listener_serves_nothing_else_of_the_admin_api() {
-    let Some(program) = program() else { return };
+    let program = program();
     let (mesh, client) = Mesh::with_client(program, 1).await;
     let ip = mesh.secure.cluster.ip(20);
     let config = json!({"envoy_stats_bind_addr": format!("{ip}:9102")});
@@ -466,8 +469,9 @@ async fn the_stats_listener_serves_nothing_else_of_the_admin_api() {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy: name it in ENVOY, and pass --ignored"]
 async fn a_terminating_gateway_drops_the_key_that_its_token_has_lost() {
-    let Some(program) = program() else { return };
+    let program = program();
     let (mesh, client) = Mesh::with_client(program, 1).await;
     mesh.entry(json!({"Kind": "terminating-gateway", "Name": "out", "Services": [{"Name": "shop"}, {"Name": "db"}]}))
         .await;

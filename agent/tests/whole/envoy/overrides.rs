@@ -22,8 +22,9 @@ fn tcp_proxy(cluster: &str) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy: name it in ENVOY, and pass --ignored"]
 async fn overrides_apply_with_tls_and_intentions() {
-    let Some(program) = program() else { return };
+    let program = program();
     let (mesh, client) = Mesh::with_client(program, 1).await;
     let api = mesh.service(&client, 20, "api", &[]).await;
     let web = mesh.service(&client, 21, "web", &["api"]).await;

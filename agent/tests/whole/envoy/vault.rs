@@ -26,8 +26,8 @@ impl Drop for Vault {
 
 impl Vault {
     /// It has the policy of the manual, as `lictor`.
-    async fn start(cluster: &Cluster) -> Option<Self> {
-        let program = std::env::var("VAULT").inspect_err(|_| skipped("VAULT names no Vault")).ok()?;
+    async fn start(cluster: &Cluster) -> Self {
+        let program = std::env::var("VAULT").expect("VAULT names Vault");
         let address = format!("{}:8200", cluster.ip(30));
         let dir = cluster.dir.join("vault");
         std::fs::create_dir_all(&dir).unwrap();
@@ -49,7 +49,7 @@ impl Vault {
         until("Vault", async || vault.unseal_key()).await;
         let policy = include_str!("../../../../docs/mesh.md").split("```vault\n").nth(1).unwrap().split("```").next();
         vault.post("sys/policies/acl/lictor", json!({"policy": policy})).await;
-        Some(vault)
+        vault
     }
 
     fn unseal_key(&self) -> Option<String> {
@@ -109,10 +109,11 @@ async fn grpc_stream(ip: Ipv4Addr, port: u16) -> Option<impl AsyncFnMut()> {
 }
 
 #[tokio::test]
+#[ignore = "needs Envoy and Vault: name them in ENVOY and VAULT, and pass --ignored"]
 async fn connections_survive_new_roots_a_move_to_vault_and_a_restart_of_the_agent() {
-    let Some(program) = program() else { return };
+    let program = program();
     let (mesh, mut client) = Mesh::with_client(program, 3).await;
-    let Some(vault) = Vault::start(&mesh.secure.cluster).await else { return };
+    let vault = Vault::start(&mesh.secure.cluster).await;
     for (name, protocol) in [("api", "tcp"), ("echo", "grpc")] {
         mesh.entry(json!({"Kind": "service-defaults", "Name": name, "Protocol": protocol})).await;
     }
@@ -167,9 +168,10 @@ async fn connections_survive_new_roots_a_move_to_vault_and_a_restart_of_the_agen
 }
 
 #[tokio::test]
+#[ignore = "needs Vault: name it in VAULT, and pass --ignored"]
 async fn a_new_federation_logs_in_renews_its_intermediates_and_outlasts_a_sealed_vault() {
     let cluster = Cluster::new();
-    let Some(vault) = Vault::start(&cluster).await else { return };
+    let vault = Vault::start(&cluster).await;
     vault.post("sys/auth/approle", json!({"type": "approle"})).await;
     vault
         .post(

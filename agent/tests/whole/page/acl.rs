@@ -8,9 +8,10 @@ use serde_json::{Value, json};
 const RULES: &str = "service \"web\" {\n  policy = \"read\"\n}";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
 async fn acl_objects_are_written_only_with_permission() {
     let cluster = Cluster::new();
-    let Some(mut browser) = browser(&cluster) else { return };
+    let mut browser = browser(&cluster);
     let site = Site::with_acls(&cluster, 1).await;
     site.sign_in(&mut browser, MANAGEMENT);
 

@@ -27,9 +27,10 @@ async fn shop(cluster: &Cluster) -> Site<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
 async fn readers_find_what_they_came_for() {
     let cluster = Cluster::new();
-    let Some(mut browser) = browser(&cluster) else { return };
+    let mut browser = browser(&cluster);
     let mut site = shop(&cluster).await;
 
     // What is failing, why, since when, which server leads, and what has changed: without a click.

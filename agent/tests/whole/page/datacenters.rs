@@ -20,9 +20,10 @@ fn lacks(browser: &mut Browser, text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
 async fn reads_and_writes_go_to_the_selected_datacenter() {
     let cluster = Cluster::new();
-    let Some(mut browser) = browser(&cluster) else { return };
+    let mut browser = browser(&cluster);
     let browser = &mut browser;
     let site = Site::new(&cluster, 1, &[]).await;
     site.register("billing", "shop-1", "passing", "").await;

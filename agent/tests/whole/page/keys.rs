@@ -9,9 +9,10 @@ use serde_json::{Value, json};
 const FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
 async fn keys_and_sessions_are_written_only_with_permission() {
     let cluster = Cluster::new();
-    let Some(mut browser) = browser(&cluster) else { return };
+    let mut browser = browser(&cluster);
     let site = Site::with_acls(&cluster, 1).await;
     site.put(&format!("kv/config/web/workers?flags={FLAGS}"), json!("8")).await;
     for name in ["backup", "nightly", "report"] {

@@ -44,9 +44,10 @@ fn count_rows(browser: &mut Browser, total: usize) -> usize {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
 async fn every_row_of_a_long_list_is_reachable() {
     let cluster = Cluster::new();
-    let Some(mut browser) = browser(&cluster) else { return };
+    let mut browser = browser(&cluster);
     let site = Site::new(&cluster, 1, &[]).await;
     for batch in operations().chunks(64) {
         site.put("txn", json!(batch)).await;

@@ -15,9 +15,10 @@ fn choose(browser: &mut Browser, selector: &str, value: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
 async fn intentions_are_edited_and_routes_are_drawn() {
     let cluster = Cluster::new();
-    let Some(mut browser) = browser(&cluster) else { return };
+    let mut browser = browser(&cluster);
     let site = Site::with_acls(&cluster, 1).await;
     site.register("api", "n1", "passing", "").await;
     site.put("config", json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http"}})).await;

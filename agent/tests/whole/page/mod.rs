@@ -11,7 +11,7 @@ mod sign_in;
 mod troubles;
 
 use crate::browser::Browser;
-use crate::cluster::{Agent, Cluster, skipped, until};
+use crate::cluster::{Agent, Cluster, until};
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -24,22 +24,15 @@ const AUDIT: &str = "axe.run({ resultTypes: ['violations'], preload: false }).th
     .filter(({ impact }) => impact === 'serious' || impact === 'critical')
     .map(({ id, nodes }) => `${id}: ${nodes[0].html}: ${nodes[0].failureSummary}`))";
 
-/// `.ci/ui` installs it.
-fn axe() -> Option<String> {
+fn axe() -> String {
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../ui-tools/node_modules/axe-core/axe.min.js");
-    std::fs::read_to_string(path).ok()
+    std::fs::read_to_string(path).expect(".ci/ui has installed axe-core")
 }
 
-fn browser(cluster: &Cluster) -> Option<Browser> {
-    let Some(mut browser) = Browser::start(&cluster.dir.join("browser")) else {
-        skipped("there is no Chromium on PATH");
-        return None;
-    };
-    if axe().is_none() {
-        skipped("the accessibility audit: axe-core is not installed; run .ci/ui");
-    }
+fn browser(cluster: &Cluster) -> Browser {
+    let mut browser = Browser::start(&cluster.dir.join("browser"));
     browser.set_viewport(DESKTOP_SIZE, false);
-    Some(browser)
+    browser
 }
 
 /// Waits for a text, checks the rules that hold for all views, and saves screenshots in the target directory.
@@ -47,11 +40,8 @@ fn inspect(browser: &mut Browser, name: &str, text: &str) {
     browser.shows(text);
     browser.until("document.querySelectorAll('h1').length === 1 && !document.querySelector('.bone')");
     assert_eq!(browser.value("document.querySelectorAll('img, i, td b').length"), 0, "{name}: text stays text");
-    let axe = axe();
-    if let Some(source) = &axe
-        && browser.value("!window.axe") == true
-    {
-        browser.value(&format!("{source}\n;0"));
+    if browser.value("!window.axe") == true {
+        browser.value(&format!("{}\n;0", axe()));
     }
     let pictures = Path::new(env!("CARGO_TARGET_TMPDIR")).join("page");
     std::fs::create_dir_all(&pictures).unwrap();
@@ -61,7 +51,7 @@ fn inspect(browser: &mut Browser, name: &str, text: &str) {
         browser.set_viewport(size, dark);
         browser.screenshot(&pictures.join(format!("{name}-{look}.png")));
         browser.until(&format!("document.documentElement.scrollWidth <= {}", size.0));
-        if axe.is_some() && size == DESKTOP_SIZE {
+        if size == DESKTOP_SIZE {
             assert_eq!(browser.value(AUDIT), json!([]), "{name}, {look}");
         }
     }

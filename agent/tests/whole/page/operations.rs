@@ -9,9 +9,10 @@ const LOCAL: &str = "services/web/instances/atlas/web%201";
 const REMOTE: &str = "services/web/instances/boreas/web%202";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
 async fn operations_are_offered_only_with_permission() {
     let cluster = Cluster::new();
-    let Some(mut browser) = browser(&cluster) else { return };
+    let mut browser = browser(&cluster);
     let mut site = Site::with_acls(&cluster, 3).await;
     for (server, id) in site.servers.iter().zip(["web 1", "web 2"]) {
         let path = format!("/v1/agent/service/register?token={MANAGEMENT}");

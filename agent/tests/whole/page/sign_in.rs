@@ -5,9 +5,10 @@ use crate::cluster::Cluster;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
 async fn a_tab_sees_what_its_token_may() {
     let cluster = Cluster::new();
-    let Some(mut browser) = browser(&cluster) else { return };
+    let mut browser = browser(&cluster);
     let site = Site::with_acls(&cluster, 1).await;
     let rules = "service \"web\" { policy = \"read\" }\nnode_prefix \"\" { policy = \"read\" }";
     site.put("acl/policy", json!({"Name": "web-reader", "Rules": rules})).await;

@@ -25,11 +25,12 @@ fn headline(browser: &mut Browser, text: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
 async fn all_is_well_only_without_troubles_and_with_a_current_leader() {
     const LEADERLESS: &str = "window.state = { LeaderlessSince: new Date().toISOString(), Missing: 1, Servers: [] }";
     const LED: &str = "window.state = { Leader: 'atlas', Servers: [] }";
     let cluster = Cluster::new();
-    let Some(mut browser) = browser(&cluster) else { return };
+    let mut browser = browser(&cluster);
     let site = Site::new(&cluster, 1, &[]).await;
     site.register("web", "shop-1", "passing", "").await;
     browser.inject(MOCK);

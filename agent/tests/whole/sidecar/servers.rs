@@ -2,7 +2,7 @@
 
 use super::Sidecar;
 use super::traffic::{Load, RULES, at, web_becomes};
-use crate::cluster::{skipped, write};
+use crate::cluster::write;
 use crate::production::Secure;
 use nix::sys::signal::Signal::SIGTERM;
 use serde_json::{Value, json};
@@ -33,9 +33,10 @@ fn server(secure: &Secure, agent_flags: &str, host: u8) -> Sidecar {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs nginx and gunicorn: install them, and pass --ignored"]
 async fn no_get_or_post_fails_while_nginx_gunicorn_and_their_token_are_replaced() {
-    if ["nginx", "gunicorn"].iter().any(|name| Command::new(name).arg("-v").output().is_err()) {
-        return skipped("nginx or gunicorn is not installed");
+    for name in ["nginx", "gunicorn"] {
+        Command::new(name).arg("-v").output().unwrap_or_else(|error| panic!("cannot run {name}: {error}"));
     }
     let secure = Secure::new(3).await;
     let agent = secure.client(11, "a").await;

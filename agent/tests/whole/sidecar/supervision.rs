@@ -1,7 +1,7 @@
 //! The program's life and its registration, beside one agent.
 
 use super::{Sidecar, states};
-use crate::cluster::{Agent, Cluster, LICTOR, lictor, skipped, until, write};
+use crate::cluster::{Agent, Cluster, LICTOR, lictor, until, write};
 use nix::sys::signal::Signal::{SIGHUP, SIGINT, SIGKILL, SIGPROF, SIGTERM, SIGTTIN};
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
@@ -201,6 +201,7 @@ async fn a_killed_sidecar_fails_and_its_successor_starts_afresh() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
+#[ignore = "needs namespaces: install ip, allow `unshare --map-root-user`, and pass --ignored"]
 async fn as_pid_1_sidecar_and_agent_reap_orphans() {
     // The orphan's entry in /proc stays until it is reaped.
     const ORPHAN: &str =
@@ -210,9 +211,7 @@ async fn as_pid_1_sidecar_and_agent_reap_orphans() {
         command.args(["--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"]);
         command
     };
-    if !unshare().arg("true").output().is_ok_and(|output| output.status.success()) {
-        return skipped("this machine allows no PID namespace");
-    }
+    assert!(unshare().arg("true").status().unwrap().success(), "this user may create a PID namespace");
     let cluster = Cluster::new();
     let ip = cluster.ip(1);
     let reaped = cluster.dir.join("reaped");

@@ -51,8 +51,9 @@ async fn check_traffic(mesh: &Mesh) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Envoy: name it in ENVOY, and pass --ignored"]
 async fn envoy_connects_to_the_built_in_proxy() {
-    let Some(program) = program() else { return };
+    let program = program();
     let mesh = Mesh::new(1).await;
     let mut proxies = Vec::new();
     configure(&mesh).await;
@@ -68,8 +69,9 @@ async fn envoy_connects_to_the_built_in_proxy() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Envoy: name it in ENVOY, and pass --ignored"]
 async fn the_built_in_proxy_connects_to_envoy_sidecars_and_gateways() {
-    let Some(program) = program() else { return };
+    let program = program();
     let mesh = Mesh::new(1).await;
     let mut proxies = Vec::new();
     configure(&mesh).await;
