@@ -1,16 +1,82 @@
 # Publishes what dist/build and dist/image make, for a tag such as v0.2.0.
+# The previews for Windows and macOS are added afterwards, so that neither can block a release.
 on:
   push:
     tags: ["v*"]
 permissions:
-  contents: write
-  packages: write
+  contents: read
 jobs:
-  macos:
-    runs-on: macos-14
-    timeout-minutes: 90
+  linux:
+    runs-on: ubuntu-latest
+    # The programs need the glibc of this system or a later one. Unlike a runner, a container is not retired.
+    container: ubuntu:22.04
+    timeout-minutes: 180
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - name: Install the tools
+        env:
+          DEBIAN_FRONTEND: noninteractive
+        run: |
+          apt-get update -q
+          apt-get install -qy build-essential ca-certificates curl dnsutils gcc-aarch64-linux-gnu git libc6-dev-arm64-cross lintian \
+            musl-tools qemu-user-static
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - name: Check that the tag is the version of the program and of the chart
+        run: |
+          grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
+          grep -Fx "version: ${GITHUB_REF_NAME#v}" dist/chart/Chart.yaml
+          grep -Fx "appVersion: ${GITHUB_REF_NAME#v}" dist/chart/Chart.yaml
+      - uses: dtolnay/rust-toolchain@stable
+        with:
+          targets: x86_64-unknown-linux-musl, aarch64-unknown-linux-gnu
+      - uses: azure/setup-helm@v4
+      - run: LICTOR_IMAGE=ghcr.io/${GITHUB_REPOSITORY,,} dist/build x86_64 aarch64
+      - run: dist/check target/x86_64-unknown-linux-gnu/release
+      - run: qemu-aarch64-static -L /usr/aarch64-linux-gnu target/aarch64-unknown-linux-gnu/release/lictor version
+      - run: lintian --fail-on error target/dist/*.deb
+      - uses: actions/upload-artifact@v4
+        with:
+          name: linux
+          path: target/dist
+  release:
+    needs: linux
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
     permissions:
-      contents: read
+      contents: write
+      packages: write
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v4
+        with:
+          name: linux
+          path: target/dist
+      - name: Build the image
+        run: |
+          sudo apt-get update -q
+          sudo apt-get install -qy buildah qemu-user-static
+          # An artifact does not keep the modes of its files.
+          chmod 755 target/dist/entrypoint
+          dist/image "ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}"
+      - name: Publish
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          image=ghcr.io/${GITHUB_REPOSITORY,,}:${GITHUB_REF_NAME#v}
+          buildah login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$GH_TOKEN"
+          buildah manifest push --all "$image" "docker://$image"
+          gh release create "$GITHUB_REF_NAME" --verify-tag target/dist/lictor* target/dist/SHA256SUMS \
+            --notes "See the [changelog]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md). The image is \`$image\`."
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v4
         with:
@@ -21,44 +87,37 @@ jobs:
         with:
           name: macos
           path: target/release/lictor
-  release:
-    needs: macos
-    # The programs need the glibc of this system or a later one.
-    runs-on: ubuntu-22.04
-    timeout-minutes: 180
+  previews:
+    needs: [release, macos]
+    if: ${{ !cancelled() && needs.release.result == 'success' }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 120
+    permissions:
+      contents: write
     steps:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - name: Check that the tag is the version of the program and of the chart
-        run: |
-          grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
-          grep -Fx "version: ${GITHUB_REF_NAME#v}" dist/chart/Chart.yaml
-          grep -Fx "appVersion: ${GITHUB_REF_NAME#v}" dist/chart/Chart.yaml
-      - name: Name the image
-        run: echo "LICTOR_IMAGE=ghcr.io/${GITHUB_REPOSITORY,,}" >>"$GITHUB_ENV"
       - name: Install the tools
         run: |
           sudo apt-get update -q
-          sudo apt-get install -qy buildah dnsutils gcc-aarch64-linux-gnu libc6-dev-arm64-cross lintian musl-tools qemu-user-static \
-            gcc-mingw-w64-x86-64-win32 zip
-          rustup target add x86_64-unknown-linux-musl aarch64-unknown-linux-gnu x86_64-pc-windows-gnu
-          helm version
-      - uses: actions/download-artifact@v4
+          sudo apt-get install -qy gcc-mingw-w64-x86-64-win32 zip
+          rustup target add x86_64-pc-windows-gnu
+      - if: needs.macos.result == 'success'
+        uses: actions/download-artifact@v4
         with:
           name: macos
           path: target/macos
-      - run: LICTOR_MACOS=target/macos/lictor dist/build x86_64 aarch64 windows
-      - run: dist/check target/x86_64-unknown-linux-gnu/release
-      - run: qemu-aarch64-static -L /usr/aarch64-linux-gnu target/aarch64-unknown-linux-gnu/release/lictor version
-      - run: lintian --fail-on error target/dist/*.deb
-      - run: dist/image "$LICTOR_IMAGE:${GITHUB_REF_NAME#v}"
+      - run: dist/build windows
+        env:
+          LICTOR_MACOS: ${{ needs.macos.result == 'success' && 'target/macos/lictor' || '' }}
       - name: Publish
         env:
           GH_TOKEN: ${{ github.token }}
         run: |
-          image=$LICTOR_IMAGE:${GITHUB_REF_NAME#v}
-          buildah login --username "$GITHUB_ACTOR" --password-stdin ghcr.io <<<"$GH_TOKEN"
-          buildah manifest push --all "$image" "docker://$image"
-          gh release create "$GITHUB_REF_NAME" --verify-tag target/dist/lictor* target/dist/SHA256SUMS \
-            --notes "See the [changelog]($GITHUB_SERVER_URL/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md). The image is \`$image\`."
+          cd target/dist
+          shopt -s nullglob
+          archives=(lictor-*-windows-* lictor-*-apple-*)
+          gh release download "$GITHUB_REF_NAME" --pattern SHA256SUMS --output published
+          { grep -v -e -windows- -e -apple- published; sha256sum "${archives[@]}"; } >SHA256SUMS
+          gh release upload "$GITHUB_REF_NAME" --clobber "${archives[@]}" SHA256SUMS
