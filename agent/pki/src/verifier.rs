@@ -2,11 +2,11 @@
 
 use crate::normalize::Normalized;
 use crate::provider::ALGORITHMS;
-use crate::{TrustStore, Usage, verify_name};
+use crate::{TrustStore, Usage, os, verify_name};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme, crypto};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme, crypto};
 use std::sync::OnceLock;
 
 /// Which servers a client accepts. In every case the server must hold the key of its certificate.
@@ -79,7 +79,12 @@ impl ServerCertVerifier for ServerTrust {
             Self::System => system()?,
             Self::Named(store) | Self::AnyName(store) => store,
         };
-        store.verify(certificate, intermediates, Usage::Server, now)?;
+        match store.verify(certificate, intermediates, Usage::Server, now) {
+            Ok(()) => {}
+            Err(Error::InvalidCertificate(CertificateError::UnknownIssuer))
+                if matches!(self, Self::System) && os::verifier_accepts(certificate, intermediates, name, now) => {}
+            Err(error) => return Err(error),
+        }
         if !matches!(self, Self::AnyName(_)) {
             verify_name(certificate, name)?;
         }
