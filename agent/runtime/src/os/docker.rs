@@ -1,6 +1,7 @@
 //! Where Docker listens on this machine: a unix socket, or on Windows a named pipe.
 
 use reqwest::ClientBuilder;
+use std::io;
 
 pub(crate) const SCHEME: &str = if cfg!(windows) { "npipe" } else { "unix" };
 pub(crate) const DEFAULT_PATH: &str = if cfg!(windows) { "//./pipe/docker_engine" } else { "/var/run/docker.sock" };
@@ -11,4 +12,14 @@ pub(crate) fn connect_to(builder: ClientBuilder, path: &str) -> ClientBuilder {
     return builder.unix_socket(path);
     #[cfg(windows)]
     return builder.windows_named_pipe(path.replace('/', "\\"));
+}
+
+/// Whether a connection has failed only because Docker has not yet accepted earlier ones.
+pub(crate) fn is_busy(error: &io::Error) -> bool {
+    const ERROR_PIPE_BUSY: i32 = 231;
+    if cfg!(windows) {
+        error.raw_os_error() == Some(ERROR_PIPE_BUSY)
+    } else {
+        error.kind() == io::ErrorKind::WouldBlock
+    }
 }

@@ -1,7 +1,7 @@
 //! Scripts inside containers, by Docker's API.
 
 use super::failed;
-use crate::os::docker::{DEFAULT_PATH, SCHEME, connect_to};
+use crate::os::docker::{DEFAULT_PATH, SCHEME, connect_to, is_busy};
 use http::{Method, Uri};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::{Body, Bytes};
@@ -14,12 +14,14 @@ use serde_json::{Value, json};
 use std::collections::VecDeque;
 use std::error::Error;
 use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
 
 /// Maximum size of a response about a program in bytes.
 const RESPONSE_SIZE_MAX: usize = 1 << 20;
 /// Length of the header before each part of an output: the stream, three zeros, and the length of the part.
 const HEADER: usize = 8;
 const UNFINISHED_MAX: usize = 1024;
+const BUSY_DELAY: Duration = Duration::from_millis(50);
 
 type DockerError = Box<dyn Error + Send + Sync>;
 
@@ -140,8 +142,20 @@ impl Docker {
         if url.path() != text.parse::<Uri>()?.path() {
             return Err("the container's name is invalid".into());
         }
-        Ok(self.client.request(method, url).json(body).send().await?)
+        // The check's timeout ends the retries.
+        loop {
+            match self.client.request(method.clone(), url.clone()).json(body).send().await {
+                Err(error) if found_busy(&error) => tokio::time::sleep(BUSY_DELAY).await,
+                response => return Ok(response?),
+            }
+        }
     }
+}
+
+/// Whether a request was not sent because Docker's socket or pipe was busy.
+fn found_busy(error: &reqwest::Error) -> bool {
+    let causes = std::iter::successors(error.source(), |&cause| cause.source());
+    error.is_connect() && causes.filter_map(|cause| cause.downcast_ref()).any(is_busy)
 }
 
 /// The JSON of a response, or the message of a refusal.
@@ -238,6 +252,30 @@ mod tests {
             panic!("not supported")
         };
         assert!(why.contains("DOCKER_HOST must be"), "{why}");
+    }
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn a_busy_docker_is_waited_for() {
+        let path = std::env::temp_dir().join(format!("lictor-docker-busy-{}.sock", std::process::id()));
+        let host = format!("unix://{}", path.display());
+        let socket = tokio::net::UnixSocket::new_stream().unwrap();
+        socket.bind(&path).unwrap();
+        let listener = socket.listen(0).unwrap();
+        // This fills the backlog.
+        let _earlier = tokio::net::UnixStream::connect(&path).await.unwrap();
+        let unfinished = UnfinishedPrograms::default();
+        let args = ["check".to_owned(), "it".to_owned()];
+        let mut check = std::pin::pin!(run(&unfinished, &host, "web", &args, 100));
+        assert!(tokio::time::timeout(BUSY_DELAY * 3, &mut check).await.is_err(), "it has not failed");
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let connection = hyper::server::conn::http1::Builder::new();
+                tokio::spawn(connection.serve_connection(TokioIo::new(stream), service_fn(docker)));
+            }
+        });
+        assert!(matches!(check.await, Outcome::Exited { code: Some(1), .. }));
+        std::fs::remove_file(path).unwrap();
     }
 
     #[tokio::test]
