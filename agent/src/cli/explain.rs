@@ -8,6 +8,7 @@ use lictor_base::nearest::nearest;
 
 /// The help, or what is wrong with the command line. Without a known command: the list of commands, and exit code 127.
 pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> Output {
+    let quoting = quoting_hint(argv).unwrap_or_default();
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => text.as_str(),
         _ => "",
@@ -46,7 +47,7 @@ pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> O
                 }
                 None => format!("{path} takes no argument {word:?}."),
             };
-            Output::stderr_line(format!("{fault} All are listed by: {path} -h"), 1)
+            Output::stderr_line(format!("{fault}{quoting} All are listed by: {path} -h"), 1)
         }
         ErrorKind::InvalidValue | ErrorKind::ValueValidation => {
             let (_, path) = named(root, argv);
@@ -61,7 +62,7 @@ pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> O
                 (value, Some(cause)) => format!("-{flag}={value}: {cause}."),
                 (value, None) => format!("-{flag}={value} is not possible."),
             };
-            Output::stderr_line(format!("{fault} What it takes is told by: {path} -h"), 1)
+            Output::stderr_line(format!("{fault}{quoting} What it takes is told by: {path} -h"), 1)
         }
         // Only the usage is printed, without the command's description, as other programs do.
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
@@ -71,6 +72,17 @@ pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> O
         }
         _ => Output::stderr_line(error.to_string().trim_end(), 1),
     }
+}
+
+/// PowerShell splits `-bind=10.0.0.5` at the first dot, so the rest arrives as the first positional argument.
+fn quoting_hint(argv: &[String]) -> Option<String> {
+    let start = argv.iter().position(|word| word == "--")?;
+    let flag = argv[..start].last()?.strip_prefix("--")?;
+    let rest = argv.get(start + 1)?;
+    if !flag.contains('=') || flag.contains('.') || !rest.starts_with('.') {
+        return None;
+    }
+    Some(format!(" In PowerShell, a flag with a dot needs quotes: '-{flag}{rest}'."))
 }
 
 /// The command named by the first words, and its full name.

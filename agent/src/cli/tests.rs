@@ -56,6 +56,9 @@ fn help_unknown_commands_and_wrong_flags() {
     check("kv delete -recurse=y k", 1, "", "-recurse=y: \"y\" is neither true nor false.");
     check("snapshot save f -stale", 1, "", "flags go before arguments. All");
     check("info web", 1, "", "lictor info takes no argument \"web\". All");
+    check("info -http-addr=10 .0.0.5", 1, "", "a flag with a dot needs quotes: '-http-addr=10.0.0.5'. All");
+    check("kv get -ca-file= ./ca.pem key", 1, "", "needs quotes: '-ca-file=./ca.pem'.");
+    check("info -http-addr=10.0.0.5 .x", 1, "", "takes no argument \".x\". All");
     check("version", 0, "lictor v", "");
     check("-version", 0, "lictor v", "");
     check("version -format=json", 0, "{", "");

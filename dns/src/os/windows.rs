@@ -7,8 +7,8 @@ use std::net::{SocketAddr, UdpSocket};
 
 /// Sockets cannot share the queries of one port.
 pub(crate) const UDP_SOCKETS_MAX: usize = 1;
-pub(crate) const PORT_DENIED: &str =
-    "Windows reserves the port (see `netsh int ipv4 show excludedportrange tcp`): set `ports.dns`";
+pub(crate) const PORT_DENIED: &str = "a process of another account holds the port (`netstat -ano`), or Windows reserves it \
+     (`netsh int ipv4 show excludedportrange tcp`): release it, or set `ports.dns`";
 /// `WSAEMSGSIZE`, `WSAENETRESET` and `WSAECONNRESET`: a query was too large, or an earlier reply has not arrived.
 const PEER_ERRORS: [i32; 3] = [10040, 10052, 10054];
 

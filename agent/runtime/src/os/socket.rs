@@ -9,7 +9,8 @@ use tokio::io::{Interest, unix::AsyncFd};
 
 /// Why a port is denied, and the remedy.
 pub(crate) const PORT_DENIED: &str = if cfg!(windows) {
-    "Windows reserves the port: release its range (`netsh int ipv4 show excludedportrange tcp`)"
+    "a process of another account holds the port (`netstat -ano`), or Windows reserves it \
+     (`netsh int ipv4 show excludedportrange tcp`): release it"
 } else {
     "ports below 1024 need a privilege: run with CAP_NET_BIND_SERVICE"
 };
