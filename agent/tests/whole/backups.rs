@@ -142,45 +142,65 @@ async fn a_take_over_and_a_restart_keep_the_schedule() {
     assert_eq!((snapshots(&first.dir), snapshots(&second.dir)), (saved, Vec::new()), "none was due");
 }
 
+/// Two savers on two client agents. The first has the lock, and saves every second.
+struct Pair {
+    first: Saver,
+    second: Saver,
+    a: Agent,
+    b: Agent,
+    token: String,
+    secure: Secure,
+}
+
+impl Pair {
+    async fn new() -> Self {
+        let secure = Secure::new(3).await;
+        let a = secure.client(4, "a").await;
+        let b = secure.client(5, "b").await;
+        let token = secure.token("backup", RULES).await;
+        let first = Saver::start(&a, &token, "1s");
+        saves_go_on(&[&first]).await;
+        let second = Saver::start(&b, &token, "1s");
+        saves_go_on(&[&first]).await;
+        until("retention", async || (snapshots(&first.dir).len() == 2).then_some(())).await;
+        assert_eq!(snapshots(&second.dir).len(), 0);
+        Self { first, second, a, b, token, secure }
+    }
+}
+
 #[cfg(target_os = "linux")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn backups_go_on_through_faults_and_a_failing_saver_is_a_trouble() {
-    let mut secure = Secure::new(3).await;
-    let a = secure.client(4, "a").await;
-    let mut b = secure.client(5, "b").await;
-    let token = secure.token("backup", RULES).await;
-    let first = Saver::start(&a, &token, "1s");
-    saves_go_on(&[&first]).await;
-    let second = Saver::start(&b, &token, "1s");
-    saves_go_on(&[&first]).await;
-    until("retention", async || (snapshots(&first.dir).len() == 2).then_some(())).await;
-    assert_eq!(snapshots(&second.dir).len(), 0);
-
+async fn a_saver_with_a_full_disk_is_a_trouble_and_its_last_backup_restores() {
+    let Pair { first, second, a, token, secure, .. } = &Pair::new().await;
     // A limit on the size of files stands in for a full disk.
     let limit = |bytes| rlimit::prlimit(first.pid(), rlimit::Resource::FSIZE, Some((bytes, rlimit::INFINITY)), None);
     limit(1).unwrap();
-    troubles(&secure, &a, "the full disk", |outputs| outputs.contains("cannot save backups")).await;
+    troubles(secure, a, "the full disk", |outputs| outputs.contains("cannot save backups")).await;
     let kept = snapshots(&first.dir);
-    saves_go_on(&[&second]).await;
-    troubles(&secure, &a, "the directory", |outputs| outputs.contains("cannot write to")).await;
+    saves_go_on(&[second]).await;
+    troubles(secure, a, "the directory", |outputs| outputs.contains("cannot write to")).await;
     assert_eq!((snapshots(&first.dir), kept.len()), (kept.clone(), 2));
     limit(rlimit::INFINITY).unwrap();
-    troubles(&secure, &a, "no trouble", str::is_empty).await;
+    troubles(secure, a, "no trouble", str::is_empty).await;
 
     // The snapshot has the lock under a session that has ended since.
-    let (code, _, error) = lictor(Some(&a), &["snapshot", "restore", "-token", &token, kept[1].to_str().unwrap()]);
+    let (code, _, error) = lictor(Some(a), &["snapshot", "restore", "-token", token, kept[1].to_str().unwrap()]);
     assert_eq!(code, 0, "{error}");
-    saves_go_on(&[&first, &second]).await;
+    saves_go_on(&[first, second]).await;
+}
 
-    let leader = secure.cluster.leader(&secure.servers).await;
-    secure.servers[leader].kill();
-    saves_go_on(&[&first, &second]).await;
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backups_go_on_after_the_loss_of_the_leader_and_of_a_saver_which_is_a_trouble() {
+    let mut pair = Pair::new().await;
+    let leader = pair.secure.cluster.leader(&pair.secure.servers).await;
+    pair.secure.servers[leader].kill();
+    saves_go_on(&[&pair.first, &pair.second]).await;
 
-    drop(first);
-    b.kill();
-    b.start();
-    saves_go_on(&[&second]).await;
-    troubles(&secure, &a, "the killed saver", |outputs| {
+    pair.first.child.kill().unwrap();
+    pair.b.kill();
+    pair.b.start();
+    saves_go_on(&[&pair.second]).await;
+    troubles(&pair.secure, &pair.a, "the killed saver", |outputs| {
         outputs.contains("TTL expired") && outputs.contains("a-backups")
     })
     .await;

@@ -214,8 +214,8 @@ async fn everyday_mistakes_are_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_healthy_cluster_reports_and_writes_nothing_and_a_lost_majority_is_named() {
-    let mut site = Site::new(3).await;
+async fn a_healthy_cluster_reports_and_writes_nothing() {
+    let site = Site::new(3).await;
     let client = site.secure.client(4, "client4").await;
     let token = site.token.clone();
     let files = format!("-config-dir={}", site.secure.config_dir("client4").display());
@@ -233,6 +233,16 @@ async fn a_healthy_cluster_reports_and_writes_nothing_and_a_lost_majority_is_nam
     assert_eq!(lictor(Some(&client), &["snapshot", "save", &token, &backup]).0, 0);
     let saved = lictor(None, &["snapshot", "inspect", &backup]).1;
     assert!(saved.contains("Node") && !saved.contains("AgentCondition"), "{saved}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hidden_troubles_a_refused_file_and_a_lost_majority_are_named() {
+    let mut site = Site::new(3).await;
+    let client = site.secure.client(4, "client4").await;
+    let token = site.token.clone();
+    for agent in site.secure.servers.iter().chain([&client]) {
+        healthy(agent, &[&token]).await;
+    }
 
     // Neither command claims to know what it may not see.
     assert_eq!((doctor(Some(&client), &[]).0, lictor(Some(&client), &["troubles"]).0), (3, 2));

@@ -7,7 +7,7 @@ use crate::plain;
 use crate::provoke::{self, ScenarioResult, Violation};
 use crate::replay;
 use lictor_consensus::Algorithm;
-use lictor_sim::{Bug, World, violated_invariants};
+use lictor_sim::{Bug, INVARIANTS, World};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 type Situation = fn(u64, Option<Bug>) -> ScenarioResult;
@@ -61,7 +61,8 @@ struct Outcome {
 fn outcome(situation: Situation, seed: u64, bug: Option<Bug>) -> Outcome {
     match catch_unwind(AssertUnwindSafe(|| situation(seed, bug))) {
         Ok(ScenarioResult { sim, violated }) => {
-            let general = violated_invariants(&sim).into_iter().filter(|(name, _)| !RANDOM_RUNS_ONLY.contains(name));
+            let general = INVARIANTS.iter().filter(|invariant| !RANDOM_RUNS_ONLY.contains(&invariant.name));
+            let general = general.filter_map(|invariant| Some((invariant.name, (invariant.check)(&sim).err()?)));
             let plain = PLAIN.iter().filter_map(|(name, holds)| Some((*name, holds(&sim.world).err()?)));
             let violations = violated.into_iter().chain(general).chain(plain).collect();
             Outcome { trace: sim.world.trace.hash(), violations, plan: sim.plan }

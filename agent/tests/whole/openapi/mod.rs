@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const SEED: u64 = 5;
 /// Minimum number of valid requests for each operation.
 const ROUNDS: usize = 60;
-/// Maximum number of rounds until every operation was served. Some need what others have created.
+/// Maximum number of rounds until every operation was served. Some need what others with their tag have created.
 const MOST_ROUNDS: usize = 2000;
 /// Sizes in bytes of a value that exceeds the limit of a request's head, and of one that is accepted.
 const LONG: [usize; 2] = [64 << 10, 8 << 10];
@@ -220,7 +220,7 @@ async fn what_the_document_offers_is_served_as_it_says() {
     let world = World::new().await;
     // In the order in which they appeared: ids are random, so sorting them would make runs differ.
     let mut ids: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    let operations: Vec<_> =
+    let mut operations: Vec<_> =
         world.document.operations().filter(|operation| !DISRUPTIVE.contains(&operation.id())).collect();
     // Operations that always refuse are documented with 401.
     let served_by_all = operations.iter().filter(|operation| !operation.declares(401)).map(Operation::id);
@@ -229,8 +229,10 @@ async fn what_the_document_offers_is_served_as_it_says() {
     let mut rng = Rng::new(world.seed);
     let mut failures = Failures::default();
     for round in 0..MOST_ROUNDS {
-        if round >= ROUNDS && missing.is_empty() {
-            break;
+        if round >= ROUNDS {
+            let unserved = operations.iter().filter(|operation| missing.contains(operation.id()));
+            let tags: BTreeSet<_> = unserved.map(Operation::tag).collect();
+            operations.retain(|operation| tags.contains(operation.tag()));
         }
         for &operation in &operations {
             let known = ids.entry(operation.tag()).or_default();
@@ -266,7 +268,7 @@ async fn what_is_against_the_document_is_refused_and_nothing_is_done() {
     let mut writes = 0;
     let mut failures = Failures::default();
     for operation in world.document.operations() {
-        let before = (operation.method != "get").then_some(world.state().await);
+        let before = if operation.method == "get" { None } else { Some(world.state().await) };
         for (what, request, status) in invalid_requests(&world, operation) {
             let answer = world.send(&what, &request).await;
             let message = || format!("{}: {what}: {} {}", world.describe(&request), answer.status, answer.text());
