@@ -2,4 +2,5 @@
 //! makes the files of a secure one. Each program of this package is run by its name: `cargo run --example drills`.
 
 pub mod cluster;
+pub mod example;
 pub mod production;

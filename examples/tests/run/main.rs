@@ -1,49 +1,17 @@
-//! Runs each example as a program against real agents, and checks its output.
+//! Runs each sample as a program against real agents, and checks its output.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
 mod recipes;
 
-use lictor_harness::cluster::{Agent, Cluster, TIMEOUT, lictor, until};
+use lictor_harness::cluster::{Agent, Cluster, TIMEOUT, until};
+use lictor_harness::example::{check, example, output};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::{Value, json};
-use std::path::PathBuf;
 use std::process::Stdio;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 use tokio::net::TcpListener;
-use tokio::process::{Child, Command};
-
-/// The example of this name, ready to run with this agent, or with its own cluster.
-fn example(name: &str, agent: Option<&Agent>, args: &[&str]) -> Command {
-    // <target>/<profile>/deps/<this test>
-    let program: PathBuf = std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("examples").join(name);
-    assert!(program.exists(), "{} is not built: `cargo build --workspace --examples`", program.display());
-    let mut command = Command::new(program);
-    command.args(args).env("LICTOR", lictor().unwrap()).env_remove("CONSUL_HTTP_ADDR");
-    if let Some(agent) = agent {
-        command.env("CONSUL_HTTP_ADDR", format!("{}:8500", agent.ip));
-    }
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::inherit()).kill_on_drop(true);
-    command
-}
-
-/// The output of an example, which must end successfully and in time. `clusters` multiplies the timeout for examples
-/// that start several clusters in turn.
-async fn output(mut command: Command, clusters: u32) -> String {
-    let output = tokio::time::timeout(TIMEOUT * clusters, command.output()).await.expect("it ends in time").unwrap();
-    let text = String::from_utf8(output.stdout).unwrap();
-    assert!(output.status.success(), "{}:\n{text}", output.status);
-    text
-}
-
-#[track_caller]
-fn check(text: &str, expected: &[&str]) {
-    let mut rest = text;
-    for line in expected {
-        let Some((_, after)) = rest.split_once(line) else { panic!("no {line:?} in what is left of\n{text}") };
-        rest = after;
-    }
-}
+use tokio::process::Child;
 
 /// One durable server.
 async fn one() -> (Cluster, Agent) {
@@ -150,26 +118,6 @@ async fn sidecar_finds_its_upstream_and_leaves_on_sigterm() {
 }
 
 #[tokio::test]
-async fn proxies_get_only_the_endpoints_that_change() {
-    let text = output(example("proxies", None, &["--streams", "20"]), 2).await;
-    assert!(text.contains("one change to the last of 20 streams"), "{text}");
-}
-
-#[tokio::test]
-async fn watchers_are_woken_by_what_they_watch_alone() {
-    let text = output(example("watchers", None, &["--queries", "100", "--services", "50"]), 2).await;
-    check(
-        &text,
-        &[
-            "answers encoded for that change                            1\n",
-            "2000 watchers of a, 1000 writes to b: early answers        0\n",
-            "evaluations for them meanwhile                             0\n",
-            "one flap in a service of 1,000 instances, on the stream",
-        ],
-    );
-}
-
-#[tokio::test]
 async fn three_servers_shows_a_failover() {
     let text = output(example("three_servers", None, &[]), 2).await;
     check(
@@ -186,38 +134,4 @@ async fn three_servers_shows_a_failover() {
             "it knows: color = blue",
         ],
     );
-}
-
-#[tokio::test]
-async fn growth_prints_a_line_for_each_watcher() {
-    let text = output(example("growth", None, &["200", "2"]), 2).await;
-    check(&text, &["200 nodes", "full reads", "no watcher", "everywhere?passing, gzip", "asked by DNS"]);
-}
-
-#[tokio::test]
-async fn load_prints_a_rate_for_each_kind() {
-    let text = output(example("load", None, &["--seconds", "1", "--connections", "4"]), 2).await;
-    for kind in ["GET /v1/health", "PUT /v1/kv", "GET /v1/kv", "DNS SRV"] {
-        let line = text.lines().find(|line| line.starts_with(kind)).unwrap_or_else(|| panic!("no {kind} in\n{text}"));
-        let rate = line.split("/s ").next().unwrap().split_whitespace().last().unwrap();
-        assert!(rate.parse::<u32>().unwrap() > 0, "{line}");
-        check(line, &["p50", "p99", "p99.9"]);
-    }
-    let wrong = example("load", None, &["--seconds", "0"]).stderr(Stdio::null()).output().await.unwrap();
-    assert!(!wrong.status.success(), "no load is no measurement");
-}
-
-#[tokio::test]
-async fn figures_are_measured() {
-    let text = output(example("figures", None, &["1"]), 6).await;
-    let lines: Vec<&str> = text.lines().collect();
-    assert_eq!(lines.len(), 8, "{text}");
-    assert!(lines[..6].iter().all(|line| line.contains(" median ")), "{text}");
-    assert!(lines[6..].iter().all(|line| line.ends_with(" MiB")), "{text}");
-}
-
-#[tokio::test]
-async fn a_short_drill_passes() {
-    let text = output(example("drills", None, &["--steps", "rotate-key,restore,recover,restart-all"]), 10).await;
-    check(&text, &["seed 1: rotate-key,restore,recover,restart-all: passed", "1 of 1 drills passed"]);
 }

@@ -1,7 +1,7 @@
 //! Twenty clients of each recipe, some of which are killed. The others must not be affected.
 
-use super::{check, example, output};
 use lictor_harness::cluster::{Agent, Cluster, TIMEOUT, until};
+use lictor_harness::example::{example, output};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use rand::RngExt as _;
@@ -261,21 +261,4 @@ async fn taken(cluster: &Cluster, crowd: &mut Crowd, count: usize) -> Vec<Value>
             crowd.kill(number).await;
         }
     }
-}
-
-#[tokio::test]
-async fn all_recipes_hold_while_servers_are_killed() {
-    let text = output(example("coordination", None, &["10", "8"]), 4).await;
-    check(
-        &text,
-        &[
-            "kill -9 server",
-            "the lock of a lost agent has passed on",
-            " kills in ",
-            "lock: increments",
-            "election: leaders",
-            "barrier: passes",
-            "queue: items taken",
-        ],
-    );
 }
