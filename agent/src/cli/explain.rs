@@ -8,7 +8,7 @@ use lictor_base::nearest::nearest;
 
 /// The help, or what is wrong with the command line. Without a known command: the list of commands, and exit code 127.
 pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> Output {
-    let quoting = quoting_hint(argv).unwrap_or_default();
+    let quoting = quoting_hint(argv).map(|hint| format!(" {hint}")).unwrap_or_default();
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => text.as_str(),
         _ => "",
@@ -75,14 +75,14 @@ pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> O
 }
 
 /// PowerShell splits `-bind=10.0.0.5` at the first dot, so the rest arrives as the first positional argument.
-fn quoting_hint(argv: &[String]) -> Option<String> {
+pub(super) fn quoting_hint(argv: &[String]) -> Option<String> {
     let start = argv.iter().position(|word| word == "--")?;
     let flag = argv[..start].last()?.strip_prefix("--")?;
     let rest = argv.get(start + 1)?;
     if !flag.contains('=') || flag.contains('.') || !rest.starts_with('.') {
         return None;
     }
-    Some(format!(" In PowerShell, a flag with a dot needs quotes: '-{flag}{rest}'."))
+    Some(format!("In PowerShell, a flag with a dot needs quotes: '-{flag}{rest}'."))
 }
 
 /// The command named by the first words, and its full name.

@@ -6,9 +6,7 @@ fn check(line: &str, code: u8, stdout: &str, stderr: &str) {
     let argv = argv::normalise(&root, spelled_out(line.split_whitespace().map(str::to_owned).collect()));
     let environment = Environment { env: |_| None, bold: false, consul: false };
     let output = match parse(&root, &argv) {
-        Ok(matches) => {
-            dispatch(VERBS, &matches, &environment).unwrap_or_else(|failure| Output::stderr_line(failure, 1))
-        }
+        Ok(matches) => dispatch(VERBS, &matches, &environment).unwrap_or_else(|failure| failed(&failure, &argv)),
         Err(error) => explain(&root, &argv, &error),
     };
     let out = String::from_utf8_lossy(&output.stdout);
