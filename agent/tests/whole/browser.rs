@@ -178,6 +178,15 @@ impl Browser {
         self.click_with(text, 0);
     }
 
+    /// Clicks on a button and on its confirmation. That expires after a few seconds, so the page's date stands still
+    /// meanwhile.
+    pub fn confirm(&mut self, label: &str, confirmation: &str) {
+        self.value("window.realNow = Date.now; (now => { Date.now = () => now; })(Date.now())");
+        self.click(label);
+        self.click(confirmation);
+        self.value("Date.now = window.realNow ?? Date.now; 0");
+    }
+
     /// Clicks on a link with Ctrl, and continues in the tab that opens.
     pub fn click_into_new_tab(&mut self, text: &str) {
         let before = self.tabs();
@@ -199,23 +208,36 @@ impl Browser {
             "[...document.querySelectorAll('a, button:enabled')].find(e => e.textContent.trim().startsWith({}) && e.offsetParent)",
             Value::from(text)
         );
-        let mut pointed = || {
-            self.until(&format!("window.aim = {found}"));
-            self.value("aim.scrollIntoView({ block: 'center' })");
-            let place = self.value("(b => [b.x + b.width / 2, b.y + b.height / 2])(aim.getBoundingClientRect())");
-            self.command("Input.dispatchMouseEvent", json!({"type": "mouseMoved", "x": place[0], "y": place[1]}));
-            // What the page has heard meanwhile may have moved it.
-            (self.value(&format!("{found}?.matches(':hover')")) == true).then_some(place)
-        };
-        let place = (0..ROUNDS_MAX).find_map(|_| pointed()).unwrap_or_else(|| panic!("{text} is covered"));
+        (0..ROUNDS_MAX).find(|_| self.try_click(&found, modifiers)).unwrap_or_else(|| panic!("{text} is covered"));
+        self.clicks += 1;
+        // Away again, as rows do not move under a pointer.
+        self.command("Input.dispatchMouseEvent", json!({"type": "mouseMoved", "x": 1, "y": 1}));
+    }
+
+    /// Whether a click has reached the element that an expression finds. An update of the page can move it at any time,
+    /// so a click that lands elsewhere is cancelled.
+    fn try_click(&mut self, found: &str, modifiers: u8) -> bool {
+        self.until(&format!("window.aim = {found}"));
+        let place = self.value(&format!(
+            "window.missed = true;
+            window.guard?.abort();
+            window.guard = new AbortController();
+            addEventListener('click', event => {{
+                missed = !{found}?.contains(event.target);
+                if (missed) {{ event.preventDefault(); event.stopImmediatePropagation(); }}
+            }}, {{ capture: true, once: true, signal: guard.signal }});
+            aim.scrollIntoView({{ block: 'center' }});
+            (b => [b.x + b.width / 2, b.y + b.height / 2])(aim.getBoundingClientRect())"
+        ));
+        self.command("Input.dispatchMouseEvent", json!({"type": "mouseMoved", "x": place[0], "y": place[1]}));
         for kind in ["mousePressed", "mouseReleased"] {
             let mut event = json!({"type": kind, "x": place[0], "y": place[1], "button": "left", "clickCount": 1});
             event["modifiers"] = modifiers.into();
             self.command("Input.dispatchMouseEvent", event);
         }
-        self.clicks += 1;
-        // Away again, as rows do not move under a pointer.
-        self.command("Input.dispatchMouseEvent", json!({"type": "mouseMoved", "x": 1, "y": 1}));
+        // This fails if the click is loading another page.
+        let missed = self.try_command("Runtime.evaluate", json!({"expression": "window.missed"}));
+        missed["result"]["result"]["value"] != true
     }
 
     /// Presses a key: a character, or `Enter`; with Ctrl if it begins with `Ctrl `.

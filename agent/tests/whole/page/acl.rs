@@ -47,8 +47,7 @@ async fn acl_objects_are_written_only_with_permission() {
     disabled(&mut browser, &["Delete"], "A built-in policy cannot be deleted.");
     for path in &paths {
         site.open(&mut browser, &format!("access/{path}"));
-        browser.click("Delete");
-        browser.click("Yes, delete this");
+        browser.confirm("Delete", "Yes, delete this");
         browser.shows(" deleted.");
         assert_eq!(site.get(&format!("acl/{path}")).await, Value::Null, "{path}");
     }

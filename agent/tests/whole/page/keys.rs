@@ -80,8 +80,7 @@ async fn a_key_is_created_and_deleted(site: &Site<'_>, browser: &mut Browser) {
     browser.click("Save");
     browser.until("document.querySelector('.value').innerText === 'on'");
     assert_eq!(site.get("kv/flags/checkout?raw").await, "on");
-    browser.click("Delete");
-    browser.click("Yes, delete it");
+    browser.confirm("Delete", "Yes, delete it");
     browser.shows("1 of 1 key deleted");
     assert_eq!(site.get("kv/flags/checkout").await, Value::Null);
 }
@@ -92,8 +91,7 @@ async fn a_folder_is_deleted_and_restored(site: &Site<'_>, browser: &mut Browser
     site.put("kv/config/web/large", large.clone()).await;
     browser.click("config/web/");
     browser.shows("2 keys");
-    browser.click("Delete all");
-    browser.click("Yes, delete 2 keys");
+    browser.confirm("Delete all", "Yes, delete 2 keys");
     browser.shows("2 of 2 keys deleted");
     assert_eq!(site.get("kv/?keys").await, json!(["locks/backup", "locks/nightly", "locks/report"]));
     browser.press("u");
@@ -111,8 +109,7 @@ async fn sessions_are_ended(site: &Site<'_>, browser: &mut Browser) {
         inspect(browser, &format!("end-session-{name}"), name);
         assert!(holder().await.is_string(), "the first click only asks");
         site.open(browser, path);
-        browser.click("End session");
-        browser.click("Yes, release its locks");
+        browser.confirm("End session", "Yes, release its locks");
         browser.shows("Session ended.");
         assert_eq!(holder().await, Value::Null, "{name}");
     }

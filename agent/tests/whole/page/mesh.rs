@@ -37,8 +37,7 @@ async fn intentions_are_edited_and_routes_are_drawn() {
     site.sign_in(&mut browser, MANAGEMENT);
     site.open(&mut browser, "services/api");
     browser.click("web → api");
-    browser.click("Delete");
-    browser.click("Yes, delete this intention");
+    browser.confirm("Delete", "Yes, delete this intention");
     rows_begin_with(&mut browser, &["all services → all services"]);
     assert_eq!(site.get(EXACT).await, Value::Null);
     assert_eq!(browser.messages, [""; 0], "no request was refused");

@@ -55,15 +55,13 @@ async fn operations_are_offered_only_with_permission() {
     end_maintenance(&site, &mut browser).await;
 
     site.open(&mut browser, REMOTE);
-    browser.click("Deregister");
-    browser.click("Yes, deregister it");
+    browser.confirm("Deregister", "Yes, deregister it");
     browser.shows("Instance deregistered.");
     assert_eq!(site.get("catalog/service/web").await.as_array().map(Vec::len), Some(1));
 
     let leader = cluster.leader(&site.servers).await;
     browser.click("Cluster");
-    browser.click("Transfer leadership");
-    browser.click("Yes, pause writes");
+    browser.confirm("Transfer leadership", "Yes, pause writes");
     until("another leader", async || (cluster.leader(&site.servers).await != leader).then_some(())).await;
 
     // A member that has left is not counted as missing.
@@ -74,13 +72,11 @@ async fn operations_are_offered_only_with_permission() {
 }
 
 fn drain(browser: &mut Browser) {
-    browser.click("Drain");
-    browser.click("Yes, drain it");
+    browser.confirm("Drain", "Yes, drain it");
 }
 
 async fn end_maintenance(site: &Site<'_>, browser: &mut Browser) {
-    browser.click("End maintenance");
-    browser.click("Yes, return to service");
+    browser.confirm("End maintenance", "Yes, return to service");
     browser.shows("Maintenance ended.");
     assert_eq!(site.get("agent/checks").await, json!({}));
 }
