@@ -64,7 +64,7 @@ fn the_fixed_set_holds_large_storms_and_every_fault() {
     if std::env::var("LICTOR_SEED").is_ok() || std::env::var("LICTOR_SEEDS").is_ok() {
         return;
     }
-    let large = replay::seeds(replay::DEFAULT_RUNS)
+    let large = replay::run_seeds()
         .into_iter()
         .map(|seed| Plan::of(replay::algorithm(), seed))
         .any(|plan| plan.servers >= 5 && plan.clients >= 20);

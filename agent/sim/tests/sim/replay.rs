@@ -6,15 +6,14 @@ use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, OnceLock};
 
-/// Seeds of simulation runs that once found a bug: a stale answer reported as fresh (162, 185, 382, 776), a name taken
-/// over and given up (19), a deposed leader that returned a value that its successor had not applied (608), a snapshot
-/// that arrived while another was being written (67). And simulation runs in which a server leaves (38) or joins (76),
-/// which does not happen in the first twenty. With Paxos, only seed 47 has a client agent that returns, and only 22
-/// a damaged disk.
-const REGRESSION_SEEDS: [u64; 10] = [22, 47, 38, 67, 76, 162, 185, 382, 608, 776];
+/// The fixed set of simulation runs. With each engine it has every kind of fault, and one large cluster. Only in the
+/// later seeds does a server leave (12) or join (16), a sync fail (13), or a disk get damaged (20, 22).
+const FIXED_SEEDS: [u64; 14] = [1, 2, 3, 4, 5, 6, 7, 8, 9, 12, 13, 16, 20, 22];
 
-/// Number of simulation runs by default.
-pub(crate) const DEFAULT_RUNS: u64 = 20;
+/// Seeds that `LICTOR_SEEDS` adds to its own. Some once found a bug: a stale answer reported as fresh (162, 185, 382,
+/// 776), a name taken over and given up (19), a deposed leader that returned a value that its successor had not applied
+/// (608), a snapshot that arrived while another was being written (67). The others have rare faults.
+const REGRESSION_SEEDS: [u64; 11] = [19, 22, 38, 47, 67, 76, 162, 185, 382, 608, 776];
 
 /// The engine given by `LICTOR_CONSENSUS`, or Raft.
 pub(crate) fn algorithm() -> Algorithm {
@@ -77,17 +76,22 @@ fn run(seed: u64) -> RunResult {
     catch_unwind(|| result(Plan::of(algorithm(), seed).run())).unwrap_or_else(panicked)
 }
 
+/// The seeds of the simulation runs: the fixed set, unless the environment names others.
+pub(crate) fn run_seeds() -> BTreeSet<u64> {
+    match seeds(0)[..] {
+        [] => FIXED_SEEDS.into(),
+        [seed] => [seed].into(),
+        ref first => first.iter().copied().chain(REGRESSION_SEEDS).collect(),
+    }
+}
+
 /// The results of all simulation runs, which are executed once for all invariants.
 fn results() -> &'static [RunResult] {
     static RUN: OnceLock<Vec<RunResult>> = OnceLock::new();
     RUN.get_or_init(|| {
         log();
         // Large simulation runs first, so that the threads finish at about the same time.
-        let mut seeds = seeds(DEFAULT_RUNS);
-        if seeds.len() > 1 {
-            let run = 1..=seeds.len() as u64;
-            seeds.extend(REGRESSION_SEEDS.into_iter().filter(|seed| !run.contains(seed)));
-        }
+        let mut seeds = Vec::from_iter(run_seeds());
         seeds.sort_by_key(|seed| std::cmp::Reverse(Plan::of(algorithm(), *seed).clients));
         let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get).min(8);
         let todo = Mutex::new(seeds.into_iter());
