@@ -148,7 +148,6 @@ async fn a_full_disk_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs namespaces: install ip, allow `unshare --map-root-user`, and pass --ignored"]
 async fn everyday_mistakes_are_named() {
     let site = Site::new(3).await;
     let cluster = &site.secure.cluster;

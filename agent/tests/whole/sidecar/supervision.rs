@@ -201,7 +201,7 @@ async fn a_killed_sidecar_fails_and_its_successor_starts_afresh() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-#[ignore = "needs namespaces: install ip, allow `unshare --map-root-user`, and pass --ignored"]
+#[ignore = "needs its own /proc: allow `unshare --map-root-user --pid --mount-proc`, and pass --ignored"]
 async fn as_pid_1_sidecar_and_agent_reap_orphans() {
     // The orphan's entry in /proc stays until it is reaped.
     const ORPHAN: &str =
