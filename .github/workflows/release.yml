@@ -45,7 +45,8 @@ jobs:
           path: target/dist
   release:
     needs: linux
-    runs-on: ubuntu-latest
+    # Later versions have no qemu-user-static.
+    runs-on: ubuntu-24.04
     timeout-minutes: 60
     permissions:
       contents: write
@@ -90,6 +91,12 @@ jobs:
   previews:
     needs: [release, macos]
     if: ${{ !cancelled() && needs.release.result == 'success' }}
+    strategy:
+      fail-fast: false
+      # Each rewrites the checksums.
+      max-parallel: 1
+      matrix:
+        system: [apple, windows]
     runs-on: ubuntu-latest
     timeout-minutes: 120
     permissions:
@@ -98,26 +105,28 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - name: Install the tools
-        run: |
-          sudo apt-get update -q
-          sudo apt-get install -qy gcc-mingw-w64-x86-64-win32 zip
-          rustup target add x86_64-pc-windows-gnu
-      - if: needs.macos.result == 'success'
+      - if: matrix.system == 'apple'
         uses: actions/download-artifact@v4
         with:
           name: macos
           path: target/macos
-      - run: dist/build windows
-        env:
-          LICTOR_MACOS: ${{ needs.macos.result == 'success' && 'target/macos/lictor' || '' }}
+      - if: matrix.system == 'apple'
+        run: |
+          mkdir target/dist
+          cargo fetch --locked
+          dist/archive aarch64-apple-darwin target/macos/lictor target/dist
+      - if: matrix.system == 'windows'
+        run: |
+          sudo apt-get update -q
+          sudo apt-get install -qy gcc-mingw-w64-x86-64-win32 zip
+          rustup target add x86_64-pc-windows-gnu
+          dist/build windows
       - name: Publish
         env:
           GH_TOKEN: ${{ github.token }}
+          SYSTEM: ${{ matrix.system }}
         run: |
           cd target/dist
-          shopt -s nullglob
-          archives=(lictor-*-windows-* lictor-*-apple-*)
           gh release download "$GITHUB_REF_NAME" --pattern SHA256SUMS --output published
-          { grep -v -e -windows- -e -apple- published; sha256sum "${archives[@]}"; } >SHA256SUMS
-          gh release upload "$GITHUB_REF_NAME" --clobber "${archives[@]}" SHA256SUMS
+          { grep -v -e "-$SYSTEM-" published; sha256sum lictor-*-"$SYSTEM"-*; } >SHA256SUMS
+          gh release upload "$GITHUB_REF_NAME" --clobber lictor-*-"$SYSTEM"-* SHA256SUMS
