@@ -3,7 +3,7 @@
 //! [`provider`] is the cryptography of every TLS connection. [`PrivateKey`] and [`certificates`] read PEM, and an
 //! [`Issuer`] signs certificates. [`ServerTrust`] and [`ClientTrust`] verify a peer against a [`TrustStore`], and
 //! [`client::config`] configures a client. [`describe`] puts the errors into words. The only I/O is that
-//! [`ServerTrust::System`] reads the machine's certificates, and on Windows asks the system about those that it lacks.
+//! [`ServerTrust::System`] reads the machine's certificates.
 //!
 //! The aim is to accept what Go accepts. Paths are validated by webpki, and signatures by ring or RustCrypto.
 

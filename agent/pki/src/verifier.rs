@@ -6,7 +6,7 @@ use crate::{TrustStore, Usage, os, verify_name};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme, crypto};
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme, crypto};
 use std::sync::OnceLock;
 
 /// Which servers a client accepts. In every case the server must hold the key of its certificate.
@@ -28,7 +28,7 @@ fn system() -> Result<&'static TrustStore, Error> {
         return Ok(store);
     }
     let found = rustls_native_certs::load_native_certs();
-    let store = TrustStore::new(&found.certs);
+    let store = TrustStore::new(found.certs.iter().chain(os::implied_roots()));
     if store.is_empty() {
         let cause = found.errors.first().map(|error| format!(" ({error})")).unwrap_or_default();
         return Err(Error::General(format!(
@@ -79,12 +79,7 @@ impl ServerCertVerifier for ServerTrust {
             Self::System => system()?,
             Self::Named(store) | Self::AnyName(store) => store,
         };
-        match store.verify(certificate, intermediates, Usage::Server, now) {
-            Ok(()) => {}
-            Err(Error::InvalidCertificate(CertificateError::UnknownIssuer))
-                if matches!(self, Self::System) && os::verifier_accepts(certificate, intermediates, name, now) => {}
-            Err(error) => return Err(error),
-        }
+        store.verify(certificate, intermediates, Usage::Server, now)?;
         if !matches!(self, Self::AnyName(_)) {
             verify_name(certificate, name)?;
         }
