@@ -1,6 +1,6 @@
 """Lists what a program that uses a released Rust API would miss in a later version.
 
-Usage: api.py RELEASED CURRENT CRATE..., where the first two are directories with rustdoc's JSON for all crates of the workspace.
+Usage: api.py RELEASED CURRENT CRATE..., where the first two are directories that describe-api.sh has written.
 
 An item is known by the paths at which the named crates export it, so it may move to any module or crate. Each version is
 reduced to facts about these paths, and every released fact must still hold. Signatures are compared as they are written,
@@ -151,6 +151,11 @@ class Facts:
                 self.places[Fact(path, "re-export", item.path)] = ""
             else:
                 self.describe(path, item)
+        # An implementation may be in the crate of its type, of its trait, or of one of their arguments.
+        for crate in api.crates.values():
+            for item in (Item(crate, number) for number in crate.json["index"]):
+                if item.kind == "impl" and item.inner["trait"]:
+                    self.describe_implementation(item)
 
     def add(self, path: str, item: Item, aspect: str, value: Json = None) -> None:
         self.places[Fact(path, aspect, self.text(item.crate, value))] = item.place
@@ -188,7 +193,7 @@ class Facts:
                 if item.kind == "struct":
                     self.describe_fields(path, item)
                 self.describe_members(path, item, inner.get("variants", []))
-                self.describe_implementations(path, item, inner["impls"])
+                self.describe_methods(path, item)
             case "variant":
                 self.add(path, item, "variant", inner["discriminant"])
                 self.describe_fields(path, item)
@@ -202,7 +207,6 @@ class Facts:
                 if inner["is_dyn_compatible"]:
                     self.add(path, item, "use with dyn")
                 self.describe_members(path, item, inner["items"])
-                self.describe_implementations(path, item, inner["implementations"])
             case "constant" | "static" | "assoc_const":
                 self.add(path, item, "type", inner["type"])
             case "type_alias" | "assoc_type":
@@ -227,21 +231,28 @@ class Facts:
         if all(field.is_public for field in fields) and "non_exhaustive" not in item.json["attrs"]:
             self.add(path, item, "complete list of fields", [shape, sorted(field.name for field in fields)])
 
-    def describe_implementations(self, path: str, owner: Item, numbers: list[int]) -> None:
-        for block in owner.members(numbers):
-            inner = block.inner
-            if block.is_hidden or inner["is_negative"] or inner["blanket_impl"]:
+    def describe_methods(self, path: str, owner: Item) -> None:
+        for block in owner.members(owner.inner["impls"]):
+            if block.is_hidden or block.inner["trait"]:
                 continue
-            if inner["trait"] is None:
-                self.describe_members(path, block, inner["items"])
-                continue
-            trait = self.name(block.crate, inner["trait"])
-            subject = [inner["trait"], inner["for"]]
-            if trait.endswith(UNSTABLE_TRAITS) or f'"{INTERNAL}' in self.text(block.crate, subject):
-                continue
-            types = [member for member in block.members(inner["items"]) if member.kind == "assoc_type"]
-            associated = {member.name: member.inner["type"] for member in types}
-            self.add(path, block, f"implementation of {trait}", [subject, inner["generics"], associated])
+            self.describe_members(path, block, block.inner["items"])
+            for member in block.members(block.inner["items"]):
+                if member.is_public:
+                    self.add(f"{path}::{member.name}", block, "impl header", [block.inner["for"], block.inner["generics"]])
+
+    def describe_implementation(self, block: Item) -> None:
+        inner = block.inner
+        if block.is_hidden or inner["is_negative"] or inner["blanket_impl"]:
+            return
+        trait = self.name(block.crate, inner["trait"])
+        subject = [inner["for"], inner["trait"]]
+        words = self.text(block.crate, subject).split('"')
+        exported = [word for word in words if (word, False) in self.api.exports]
+        if not exported or trait.endswith(UNSTABLE_TRAITS) or any(word.startswith(INTERNAL) for word in words):
+            return
+        types = [member for member in block.members(inner["items"]) if member.kind == "assoc_type"]
+        associated = {member.name: member.inner["type"] for member in types}
+        self.add(exported[0], block, f"implementation of {trait}", [subject, inner["generics"], associated])
 
 
 def is_required(member: Item) -> bool:
@@ -270,13 +281,18 @@ def find_breaks(released: Facts, current: Facts) -> set[str]:
 
 
 def main() -> None:
-    released = Api(Path(sys.argv[1]), sys.argv[3:])
-    current = Api(Path(sys.argv[2]), sys.argv[3:])
-    before = Facts(released, released)
-    breaks = find_breaks(before, Facts(current, released))
-    for line in sorted(breaks):
-        print(line)
-    print(f"{len({fact.path for fact in before.places})} released paths, {len(breaks)} breaking changes")
+    breaks: dict[str, str] = {}
+    paths = set()
+    for features, remark in (("all-features", ""), ("no-default-features", " (without default features)")):
+        released = Api(Path(sys.argv[1], features), sys.argv[3:])
+        current = Api(Path(sys.argv[2], features), sys.argv[3:])
+        before = Facts(released, released)
+        paths |= {fact.path for fact in before.places}
+        for line in find_breaks(before, Facts(current, released)):
+            breaks.setdefault(line, remark)
+    for line, remark in sorted(breaks.items()):
+        print(line + remark)
+    print(f"{len(paths)} released paths, {len(breaks)} breaking changes")
     sys.exit(1 if breaks else 0)
 
 

@@ -7,8 +7,11 @@ import unittest
 from pathlib import Path
 
 HERE = Path(__file__).parent
+STAYING = "pub struct Lower; pub trait Base {}"
+SPLIT = "pub struct Upper; impl Base for Upper {} impl From<Lower> for Upper { fn from(_: Lower) -> Self { Self } }"
 
-# (released, current, what is reported). All released items are in `first`, and all current ones in `second`.
+# (released, current, what is reported). All released items are in `first`. The current ones are in `second`,
+# except for `STAYING`.
 CASES = [
     ("pub struct Moved; pub fn moved(a: Moved) {}", "mod m { pub struct N; } pub use m::N as Moved; pub fn moved(b: m::N) {}", None),
     ("pub enum Grows { A }", "pub enum Grows { A, B(u8) }", None),
@@ -16,6 +19,7 @@ CASES = [
     ("pub trait Optional { fn a(); }", "pub trait Optional { fn a() {} fn b() {} }", None),
     ("#[doc(hidden)] pub fn internal() {}", "", None),
     ("pub fn gains_const() {}", "pub const fn gains_const() {}", None),
+    (SPLIT, SPLIT, None),
     ("pub fn removed() {}", "", "removed is removed or hidden"),
     ("pub fn hidden() {}", "#[doc(hidden)] pub fn hidden() {}", "hidden is removed or hidden"),
     ("pub mod module { pub fn a() {} }", "", "module is removed or hidden"),
@@ -31,29 +35,35 @@ CASES = [
     ("pub enum Payload { A(u8) }", "pub enum Payload { A(u16) }", "Payload::A::0 has another type"),
     ("#[derive(Clone)] pub struct Derive;", "pub struct Derive;", "Derive has lost its implementation of core::clone::Clone"),
     ("pub struct Local(u8);", "pub struct Local(std::marker::PhantomPinned);", "Local has lost its implementation of core::marker::Unpin"),
+    ("pub struct Bound<T>(T); impl<T> Bound<T> { pub fn a() {} }", "pub struct Bound<T>(T); impl<T: Copy> Bound<T> { pub fn a() {} }", "Bound::a has another impl header"),
+    ("pub fn optional() {}", '#[cfg(feature = "extra")] pub fn optional() {}', "optional is removed or hidden (without default features)"),
     ("pub trait Demands {}", "pub trait Demands { fn a(&self); }", "Demands has the new required item a"),
 ]
 
 
-def describe(root, owner, items):
-    sources = {"first": "", "second": "", "top": f"pub use {owner}::inner as api;"}
-    sources[owner] = "pub mod inner { pub use crate::items::*; }\nmod items {\n" + "\n".join(items) + "\n}"
+def describe(root, first, second):
+    sources = {
+        "first": "pub mod inner { pub use crate::items::*; }\nmod items {\n" + "\n".join([STAYING, *first]) + "\n}",
+        "second": "pub mod outer { pub use first::inner::*;\n" + "\n".join(second) + "\n}",
+        "top": "pub use second::outer as api;",
+    }
+    dependencies = {"first": "", "second": 'first.path = "../first"', "top": 'second.path = "../second"'}
     for name, source in sources.items():
         (root / name / "src").mkdir(parents=True)
         (root / name / "src/lib.rs").write_text("#![allow(warnings)]\n" + source)
-        dependencies = f'{owner}.path = "../{owner}"' if name == "top" else ""
-        (root / name / "Cargo.toml").write_text(f'[package]\nname = "{name}"\nedition = "2024"\n[dependencies]\n{dependencies}')
+        manifest = f'[package]\nname = "{name}"\nedition = "2024"\n[features]\nextra = []\n[dependencies]\n{dependencies[name]}'
+        (root / name / "Cargo.toml").write_text(manifest)
     (root / "Cargo.toml").write_text('[workspace]\nresolver = "3"\nmembers = ["first", "second", "top"]')
     subprocess.run(["cargo", "generate-lockfile", "--quiet", "--offline"], cwd=root, check=True)
     subprocess.run([HERE / "describe-api.sh", root, root / "target"], check=True)
-    return root / "target/doc"
+    return root / "target/api"
 
 
 class ApiTest(unittest.TestCase):
     def test_only_breaking_changes_are_reported(self):
         with tempfile.TemporaryDirectory() as directory:
-            released = describe(Path(directory, "released"), "first", [case[0] for case in CASES])
-            current = describe(Path(directory, "current"), "second", [case[1] for case in CASES])
+            released = describe(Path(directory, "released"), [case[0] for case in CASES], [])
+            current = describe(Path(directory, "current"), [], [case[1] for case in CASES])
             command = [sys.executable, HERE / "api.py", released, current, "top"]
             result = subprocess.run(command, capture_output=True, text=True, check=False)
         expected = sorted(f"top::api::{case[2]}" for case in CASES if case[2])
