@@ -1,18 +1,17 @@
 //! For tests that run an example as a program. A failure is a panic.
-#![expect(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::cluster::{Agent, TIMEOUT, lictor};
-use std::path::PathBuf;
 use std::process::Stdio;
 use tokio::process::Command;
 
 /// The example of this name, ready to run with this agent, or with its own cluster.
 pub fn example(name: &str, agent: Option<&Agent>, args: &[&str]) -> Command {
     // <target>/<profile>/deps/<this test>
-    let program: PathBuf = std::env::current_exe().unwrap().ancestors().nth(2).unwrap().join("examples").join(name);
+    let test = std::env::current_exe().expect("a test has a path");
+    let program = test.ancestors().nth(2).expect("cargo has built the test").join("examples").join(name);
     assert!(program.exists(), "{} is not built: `cargo build --workspace --examples`", program.display());
     let mut command = Command::new(program);
-    command.args(args).env("LICTOR", lictor().unwrap()).env_remove("CONSUL_HTTP_ADDR");
+    command.args(args).env("LICTOR", lictor().expect("lictor is built")).env_remove("CONSUL_HTTP_ADDR");
     if let Some(agent) = agent {
         command.env("CONSUL_HTTP_ADDR", format!("{}:8500", agent.ip));
     }
@@ -23,8 +22,9 @@ pub fn example(name: &str, agent: Option<&Agent>, args: &[&str]) -> Command {
 /// The output of an example, which must end successfully and in time. `clusters` multiplies the timeout for examples
 /// that start several clusters in turn.
 pub async fn output(mut command: Command, clusters: u32) -> String {
-    let output = tokio::time::timeout(TIMEOUT * clusters, command.output()).await.expect("it ends in time").unwrap();
-    let text = String::from_utf8(output.stdout).unwrap();
+    let ended = tokio::time::timeout(TIMEOUT * clusters, command.output()).await.expect("it ends in time");
+    let output = ended.expect("it starts");
+    let text = String::from_utf8(output.stdout).expect("its output is text");
     assert!(output.status.success(), "{}:\n{text}", output.status);
     text
 }
