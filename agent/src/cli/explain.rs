@@ -45,9 +45,9 @@ pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> O
                 None if word.starts_with('-') => {
                     format!("{path} takes no argument {word:?} here: flags go before arguments.")
                 }
-                None => format!("{path} takes no argument {word:?}."),
+                None => format!("{path} takes no argument {word:?}.{quoting}"),
             };
-            Output::stderr_line(format!("{fault}{quoting} All are listed by: {path} -h"), 1)
+            Output::stderr_line(format!("{fault} All are listed by: {path} -h"), 1)
         }
         ErrorKind::InvalidValue | ErrorKind::ValueValidation => {
             let (_, path) = named(root, argv);
@@ -77,12 +77,14 @@ pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> O
 /// PowerShell splits `-bind=10.0.0.5` at the first dot, so the rest arrives as the first positional argument.
 pub(super) fn quoting_hint(argv: &[String]) -> Option<String> {
     let start = argv.iter().position(|word| word == "--")?;
-    let flag = argv[..start].last()?.strip_prefix("--")?;
+    let (name, value) = argv[..start].last()?.strip_prefix("--")?.split_once('=')?;
     let rest = argv.get(start + 1)?;
-    if !flag.contains('=') || flag.contains('.') || !rest.starts_with('.') {
+    // After a value, `./x` is rather an argument of its own.
+    let continues = value.is_empty() || rest.chars().nth(1).is_some_and(char::is_alphanumeric);
+    if value.contains('.') || !rest.starts_with('.') || !continues {
         return None;
     }
-    Some(format!("In PowerShell, a flag with a dot needs quotes: '-{flag}{rest}'."))
+    Some(format!("In PowerShell, a flag with a dot needs quotes: '-{name}={value}{rest}'."))
 }
 
 /// The command named by the first words, and its full name.

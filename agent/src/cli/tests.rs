@@ -57,6 +57,8 @@ fn help_unknown_commands_and_wrong_flags() {
     check("info -http-addr=10 .0.0.5", 1, "", "a flag with a dot needs quotes: '-http-addr=10.0.0.5'. All");
     check("kv get -ca-file= ./ca.pem key", 1, "", "needs quotes: '-ca-file=./ca.pem'.");
     check("info -http-addr=10.0.0.5 .x", 1, "", "takes no argument \".x\". All");
+    check("info -token=a ./x", 1, "", "takes no argument \"./x\". All");
+    check("info -zzz=10 .0.0.5", 1, "", "has no flag -zzz. All");
     check("version", 0, "lictor v", "");
     check("-version", 0, "lictor v", "");
     check("version -format=json", 0, "{", "");
