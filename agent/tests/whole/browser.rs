@@ -39,7 +39,7 @@ fn program() -> Option<PathBuf> {
 
 impl Browser {
     pub fn start(profile: &Path) -> Self {
-        let program = program().expect("Chromium is on PATH");
+        let program = program().expect("Chromium must be on PATH");
         // The browser reads orders at 3 and answers at 4.
         let mut command = Command::new("sh");
         command.args(["-c", "exec \"$0\" \"$@\" 3<&0 4>&1 </dev/null >/dev/null 2>&1"]).arg(program).args([

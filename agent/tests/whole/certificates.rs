@@ -1,6 +1,6 @@
 //! Certificates and keys as other tools write them.
 
-use crate::cluster::{Agent, Cluster, LICTOR, lictor, until, write};
+use crate::cluster::{Agent, Cluster, LICTOR, lictor, require, until, write};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -85,6 +85,7 @@ const CHAINS: &[&str] = &[
 
 /// Runs a script in a new directory.
 fn generate(cluster: &Cluster, script: &str) -> PathBuf {
+    require("openssl");
     let folder = cluster.dir.join("certificates");
     std::fs::create_dir_all(&folder).unwrap();
     let mut shell = Command::new("sh");

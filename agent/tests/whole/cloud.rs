@@ -3,7 +3,7 @@
 //! No test may reach a real cloud or a metadata address. Each runs in a network namespace with only loopback, and its
 //! agents have an empty environment in which every endpoint is the stand-in.
 
-use crate::cluster::{Agent, Cluster, LICTOR, until, write};
+use crate::cluster::{Agent, Cluster, LICTOR, require, until, write};
 use crate::stand_in::{Request, StandIn};
 use serde_json::json;
 use std::fs::{self, File};
@@ -18,6 +18,7 @@ fn is_isolated() -> bool {
     if std::env::var_os(MARK).is_some() {
         return true;
     }
+    require("unshare");
     let mut command = std::process::Command::new("unshare");
     // The entry point would read the configuration of an installed package.
     let script = r#"{ [ ! -d /etc/lictor.d ] || mount -t tmpfs none /etc/lictor.d; } &&

@@ -230,3 +230,9 @@ pub fn lictor(http: Option<&Agent>, args: &[&str]) -> (i32, String, String) {
 pub fn write(path: &Path, text: &str) {
     fs::write(path, text).expect("the test's directory is writable");
 }
+
+/// Panics with the name of a program if it cannot be run.
+pub fn require(program: &str) {
+    let output = Command::new(program).arg("--version").stdin(Stdio::null()).output();
+    output.unwrap_or_else(|error| panic!("cannot run {program}: {error}"));
+}

@@ -130,7 +130,7 @@ fn on_small_disk(site: &Site, host: u8) -> (Agent, PathBuf) {
         Command::new(wrapper[0]).args(&wrapper[1..]).arg("true").output().is_ok_and(|output| output.status.success())
     };
     let wrappers = [&["unshare", "-m"][..], &["unshare", "-r", "-m"]].map(|way| [way, &mount].concat());
-    let wrapper = wrappers.into_iter().find(works).expect("this user may create a mount namespace");
+    let wrapper = wrappers.into_iter().find(works).expect("this user must be allowed to create a mount namespace");
     let agent = site.secure.cluster.agent_within(&wrapper, host, "small", &[&site.config(host, |_| {})]);
     let ballast = format!("/proc/{}/root{}/ballast", agent.pid(), dir.display());
     (agent, ballast.into())

@@ -42,7 +42,7 @@ fn agents_of_one_network_find_each_other() {
         tried.is_ok_and(|tried| tried.status.success())
     };
     let root = [&["--map-root-user"][..], &[]].into_iter().find(|root| allowed(root));
-    let ended = way(root.expect("this user may create a network namespace")).unwrap();
+    let ended = way(root.expect("this user must be allowed to create a network namespace")).unwrap();
     let out = String::from_utf8_lossy(&ended.stdout);
     let err = String::from_utf8_lossy(&ended.stderr);
     assert!(out.contains("found"), "{out}{err}");

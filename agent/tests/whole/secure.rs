@@ -23,7 +23,8 @@ impl Capture {
     fn begin(network: Ipv4Addr) -> Self {
         /// `ETH_P_ALL`, in the order of the network.
         const EVERYTHING: i32 = 0x0300;
-        let socket = Socket::new(Domain::PACKET, Type::RAW, Some(Protocol::from(EVERYTHING))).expect("it runs as root");
+        let socket =
+            Socket::new(Domain::PACKET, Type::RAW, Some(Protocol::from(EVERYTHING))).expect("capturing needs root");
         socket.set_recv_buffer_size(64 << 20).unwrap();
         socket.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
         let over = Arc::new(AtomicBool::new(false));

@@ -155,7 +155,7 @@ impl Mesh {
 }
 
 fn python() -> String {
-    std::env::var("GRPC_PYTHON").expect("GRPC_PYTHON names a Python with grpcio")
+    std::env::var("GRPC_PYTHON").expect("GRPC_PYTHON must name a Python with grpcio")
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ mod isolation;
 mod overrides;
 mod vault;
 
-use crate::cluster::{Agent, Cluster, LICTOR, lictor, raw, until};
+use crate::cluster::{Agent, Cluster, LICTOR, lictor, raw, require, until};
 use crate::production::Secure;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
@@ -24,7 +24,9 @@ use tokio::net::TcpListener;
 const UPSTREAM: u16 = 5000;
 
 pub fn program() -> String {
-    std::env::var("ENVOY").expect("ENVOY names Envoy")
+    let program = std::env::var("ENVOY").expect("ENVOY must name Envoy");
+    require(&program);
+    program
 }
 
 /// Responds to every request with its name.

@@ -27,7 +27,8 @@ impl Drop for Vault {
 impl Vault {
     /// It has the policy of the manual, as `lictor`.
     async fn start(cluster: &Cluster) -> Self {
-        let program = std::env::var("VAULT").expect("VAULT names Vault");
+        let program = std::env::var("VAULT").expect("VAULT must name Vault");
+        require(&program);
         let address = format!("{}:8200", cluster.ip(30));
         let dir = cluster.dir.join("vault");
         std::fs::create_dir_all(&dir).unwrap();

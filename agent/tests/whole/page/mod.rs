@@ -26,7 +26,7 @@ const AUDIT: &str = "axe.run({ resultTypes: ['violations'], preload: false }).th
 
 fn axe() -> String {
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../ui-tools/node_modules/axe-core/axe.min.js");
-    std::fs::read_to_string(path).expect(".ci/ui has installed axe-core")
+    std::fs::read_to_string(path).expect("axe-core must be installed: run .ci/ui")
 }
 
 fn browser(cluster: &Cluster) -> Browser {

@@ -2,11 +2,10 @@
 
 use super::Sidecar;
 use super::traffic::{Load, RULES, at, web_becomes};
-use crate::cluster::write;
+use crate::cluster::{require, write};
 use crate::production::Secure;
 use nix::sys::signal::Signal::SIGTERM;
 use serde_json::{Value, json};
-use std::process::Command;
 
 const APPLICATION: &str = "
 def application(request, respond):
@@ -35,9 +34,8 @@ fn server(secure: &Secure, agent_flags: &str, host: u8) -> Sidecar {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs nginx and gunicorn: install them, and pass --ignored"]
 async fn no_get_or_post_fails_while_nginx_gunicorn_and_their_token_are_replaced() {
-    for name in ["nginx", "gunicorn"] {
-        Command::new(name).arg("-v").output().unwrap_or_else(|error| panic!("cannot run {name}: {error}"));
-    }
+    require("nginx");
+    require("gunicorn");
     let secure = Secure::new(3).await;
     let agent = secure.client(11, "a").await;
     let reader = secure.token("reader", RULES).await;

@@ -1,7 +1,7 @@
 //! The program's life and its registration, beside one agent.
 
 use super::{Sidecar, states};
-use crate::cluster::{Agent, Cluster, LICTOR, lictor, until, write};
+use crate::cluster::{Agent, Cluster, LICTOR, lictor, require, until, write};
 use nix::sys::signal::Signal::{SIGHUP, SIGINT, SIGKILL, SIGPROF, SIGTERM, SIGTTIN};
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
@@ -211,7 +211,8 @@ async fn as_pid_1_sidecar_and_agent_reap_orphans() {
         command.args(["--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"]);
         command
     };
-    assert!(unshare().arg("true").status().unwrap().success(), "this user may create a PID namespace");
+    require("unshare");
+    assert!(unshare().arg("true").status().unwrap().success(), "this user must be allowed to create a PID namespace");
     let cluster = Cluster::new();
     let ip = cluster.ip(1);
     let reaped = cluster.dir.join("reaped");
