@@ -299,6 +299,16 @@ async fn a_new_root_a_restart_and_the_loss_of_all_servers_fail_no_request() {
     };
     mesh.without_failure(&web, "a restart", restart(&mut client)).await;
     mesh.without_failure(&web, "the reconnection", streams()).await;
+    // Envoy also counts as connected while its token is being refused. Only an update shows that the agent watches.
+    let intention = "/v1/connect/intentions/exact?source=latecomer&destination=api";
+    let allow = json!({"Action": "allow"});
+    until("the intention", async || {
+        let (status, _) = mesh.secure.send_request(&client, &mesh.secure.root, "PUT", intention, allow.clone()).await;
+        (status == 200).then_some(())
+    })
+    .await;
+    until("its update", async || mesh.fetch(&api, 19000, "/config_dump").await.contains("latecomer").then_some(()))
+        .await;
 
     let outage = async {
         let errors = |client: &Agent| client.log().matches("fails and is retried").count();
