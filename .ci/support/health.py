@@ -70,8 +70,7 @@ def dropped(*rules):
 def start(host):
     config = f"secure/server{host - 10}" if host in SERVERS else f"etc{host}"
     flags = [f"-config-dir={config}", f"-node=n{host}", f"-bind={ip(host)}", f"-client={ip(host)}", f"-data-dir=data{host}"]
-    # The brake would spare the agents that lose gossip, so that the minimum had nothing to do.
-    flags += ["-grpc-port=8502", '-hcl=check_flap_half_life="10s"', "-hcl=mass_failure_brake=false"]
+    flags += ["-grpc-port=8502", '-hcl=check_flap_half_life="10s"']
     agents[host] = spawn(host, "lictor", "agent", *flags, group=host)
 
 

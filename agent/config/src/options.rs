@@ -73,7 +73,7 @@ impl Options {
             },
             discovery_max_stale: duration("discovery_max_stale").unwrap_or_default(),
             use_cache: flag("http_config.use_cache", true),
-            mass_failure_brake: flag("mass_failure_brake", true),
+            mass_failure_brake: flag("mass_failure_brake", false),
             has_connection_limit: value("limits.http_max_conns_per_client").is_some(),
             default_deregister_after: duration("default_deregister_critical_service_after")
                 .filter(|span| !span.is_zero()),

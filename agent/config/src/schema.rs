@@ -303,7 +303,7 @@ const TABLE: &[Row] = rows! {
     "log_rotate_bytes" Number Works("0") "Size at which the log is rotated; 0 is no limit.";
     "log_rotate_duration" Duration Works("24h") "Age at which the log is rotated.";
     "log_rotate_max_files" Number Works("0") "Rotated log files to keep; 0 keeps all, -1 none.";
-    "mass_failure_brake" Boolean Works("true") "Whether a leader keeps agents that still reach a server when [many fail in gossip](health.md#mass-failures).";
+    "mass_failure_brake" Boolean Works("false") "Whether a leader keeps agents that still reach a server when [many fail in gossip](health.md#mass-failures).";
     "max_query_time" Duration Works("10m") "Maximum `wait` of a blocking query.";
     "monitor.allow" Texts Works("") "Makes the agent a [monitor](health.md#monitors) of these networks and ports.";
     "monitor.critical_threshold" Number Works("0") "Further failures in a row before a monitor votes critical on an external check.";

@@ -49,6 +49,7 @@ pub struct Setup {
     pub hash_every: u64,
     /// Whether sessions end after their TTL. Otherwise they may live twice as long.
     pub session_ttl_exact: bool,
+    pub mass_failure_brake: bool,
     /// A known bug to inject into every node.
     pub bug: Option<Bug>,
 }
@@ -64,6 +65,7 @@ impl Setup {
             drift: 5_000_000,
             hash_every: 4,
             session_ttl_exact: false,
+            mass_failure_brake: false,
             bug: None,
         }
     }
@@ -415,6 +417,9 @@ impl World {
         }
         self.trace.mix(&[now, node as u64, 100]);
         let mut facts = self.nodes[node].facts(node, self.production);
+        if self.setup.mass_failure_brake {
+            facts.config.debug = with_brake(&facts.config.debug);
+        }
         facts.config.join.retry_join =
             self.nodes[node].retry_join.clone().unwrap_or_else(|| self.default_retry_join(node));
         if let Err(problem) = self.nodes[node].start(facts, now, rng, &mut self.logs, node) {
@@ -566,6 +571,13 @@ impl World {
             self.start_later(node, 2 * SECOND);
         }
     }
+}
+
+/// A simulated agent reads its options from the JSON form of its configuration.
+fn with_brake(config: &str) -> Arc<str> {
+    let mut config: serde_json::Value = serde_json::from_str(config).expect("the agent's own JSON");
+    config["MassFailureBrake"] = true.into();
+    config.to_string().into()
 }
 
 pub(super) fn new_node(setup: &Setup, at: usize, server: bool, expect: usize, rng: &mut Rng) -> Node {

@@ -1,4 +1,4 @@
-//! Many agents fail in gossip at once: those that still reach a server stay, and the others go.
+//! Many agents fail in gossip at once. With the brake, those that still reach a server stay, and the others go.
 
 use crate::cluster::settled;
 use crate::conditions::conditions;
@@ -15,7 +15,8 @@ const LOST: Range<usize> = 3..9;
 const DETECTION: u64 = 8 * SECOND;
 
 fn fleet(seed: u64) -> World {
-    let mut world = settled(Setup::new(replay::algorithm(), seed, 3, CLIENTS.len()));
+    let setup = Setup::new(replay::algorithm(), seed, 3, CLIENTS.len());
+    let mut world = settled(Setup { mass_failure_brake: true, ..setup });
     world.run(10 * SECOND);
     world
 }
@@ -121,5 +122,17 @@ fn a_leader_that_has_never_seen_the_agents_in_gossip_protects_them() {
         }
         (0..3).for_each(|server| world.start(server));
         assert_none_is_marked(&mut world, 90 * SECOND);
+    });
+}
+
+#[test]
+fn by_default_machines_that_accept_no_traffic_are_marked() {
+    replay::each(2, "brake::by_default", |seed| {
+        let mut world = settled(Setup::new(replay::algorithm(), seed, 3, CLIENTS.len()));
+        world.run(10 * SECOND);
+        LOST.for_each(|node| world.block_inbound(node, true));
+        let expected = Vec::from_iter(LOST);
+        assert!(world.run_until(3 * DETECTION, |world| marked(world) == expected), "{:?}", marked(&world));
+        assert!(!world.run_until(60 * SECOND, |world| marked(world) != expected), "{:?}", marked(&world));
     });
 }
