@@ -190,11 +190,13 @@ impl Local {
             self.stale_alias_targets.insert(Arc::clone(&target));
             self.aliases.insert((target, Arc::clone(&key)));
         }
-        // Registering an unchanged check again must not make it run more often than its interval.
-        if !same_spec || matches!(spec.kind, Kind::Ttl(_)) {
+        // Registering an unchanged check again must not make it run more often than its interval. A registration
+        // shows that its program lives, and so renews a TTL; a reload does not.
+        if !same_spec || (origin == Origin::Api && matches!(spec.kind, Kind::Ttl(_))) {
             self.contacts.stale.insert(service);
             effects.extend(self.scheduler.begin_for(service_name, now, &key, spec, None).map(Effect::Stop));
             self.scheduler.start_from(&key, status);
+            self.persist_first_status(&key, effects);
         }
         true
     }

@@ -6,6 +6,7 @@
 
 mod alias;
 mod change;
+mod check_state;
 pub mod checks;
 mod commit;
 mod contact;

@@ -104,7 +104,7 @@ pub(super) struct State {
     pub(super) id: String,
     pub(super) status: Status,
     pub(super) output: String,
-    /// Unix time until which the last report of a TTL check is valid.
+    /// Unix time until which the last report of a TTL check is valid; `None` once it has expired.
     pub(super) expires_ms: Option<u64>,
     /// The boot in which the status was seen: after a reboot, results of probes mean nothing.
     pub(super) boot: String,

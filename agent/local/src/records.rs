@@ -41,6 +41,6 @@ pub fn ttl_state(id: String, status: Status, output: String, expires_ms: u64) ->
     put(RecordKind::CheckState, &id, &Record::State(state))
 }
 
-fn put(kind: RecordKind, id: &str, record: &Record) -> Write {
+pub(super) fn put(kind: RecordKind, id: &str, record: &Record) -> Write {
     Write::Put { key: RecordKey::new(kind, id), content: record.encode() }
 }

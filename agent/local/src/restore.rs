@@ -2,18 +2,16 @@
 
 use super::change::Refused;
 use super::effect::{Effect, Write};
-use super::record::{Record, RecordKey, RecordKind, State};
+use super::record::{Record, RecordKey, RecordKind};
 use super::sidecar::is_sidecar;
 use super::spec::ServiceSpec;
 use super::state::{Key, Local};
 use super::validate::{Origin, check_removal};
-use crate::checks::{CheckSpec, Kind, Placement};
+use crate::checks::{CheckSpec, Placement};
 use lictor_base::time::Instant;
-use lictor_catalog::Status;
 use lictor_catalog::model::{CheckId, ServiceId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 impl Local {
     /// Applies the definitions of the configuration files. When called again, definitions that no longer exist are
@@ -93,6 +91,9 @@ impl Local {
             .map(|(key, _)| Arc::clone(key))
             .collect();
         for key in &undefined {
+            if self.options.persist {
+                effects.push(Effect::Persist { ticket: None, writes: check_removal(key).into() });
+            }
             self.remove_check(key, effects);
         }
     }
@@ -159,7 +160,9 @@ impl Local {
             }
         }
         for state in states {
-            self.restore_state(now, state, &mut orphans);
+            if !self.restore_status(now, &state) {
+                orphans.push(Write::Remove(RecordKey::new(RecordKind::CheckState, &state.id)));
+            }
         }
         // A record without a service may belong to a damaged one.
         if !damaged {
@@ -168,7 +171,11 @@ impl Local {
         if self.options.persist && !writes.is_empty() {
             effects.push(Effect::Persist { ticket: None, writes });
         }
-        self.settle(now, effects);
+        self.is_restored = true;
+        for key in self.checks.keys() {
+            self.persist_first_status(key, effects);
+        }
+        self.timer(now, effects);
     }
 
     fn restore_check(
@@ -193,41 +200,6 @@ impl Local {
         }
         if !self.put_check(now, Arc::new(spec), placement, Origin::Api, effects) {
             orphans.extend(check_removal(&id));
-        }
-    }
-
-    /// Restores the status of a check while it is still valid: that of a TTL check until its deadline, that of a probe
-    /// within the same boot, where the first run corrects it at once.
-    fn restore_state(&mut self, now: Instant, state: State, writes: &mut Vec<Write>) {
-        let key = Key::from(lictor_catalog::model::folded(&state.id).as_ref());
-        let now_ms = self.unix_ms(now);
-        let is_same_boot = self.options.boot == state.boot;
-        let Some((check, spec)) =
-            self.checks.get_mut(&key).and_then(|check| check.spec.clone().map(|spec| (check, spec)))
-        else {
-            writes.push(Write::Remove(RecordKey::new(RecordKind::CheckState, &state.id)));
-            return;
-        };
-        let remaining = match (&spec.kind, state.expires_ms) {
-            // A deadline further away than the TTL means that the clock was set back: ignore the status.
-            (Kind::Ttl(ttl), Some(expires)) => Some(Duration::from_millis(expires.saturating_sub(now_ms)))
-                .filter(|remaining| !remaining.is_zero() && remaining <= ttl),
-            (Kind::Ttl(_), None) => None,
-            _ => is_same_boot.then_some(Duration::ZERO),
-        };
-        let Some(remaining) = remaining else {
-            writes.push(Write::Remove(RecordKey::new(RecordKind::CheckState, &state.id)));
-            return;
-        };
-        let status = state.status;
-        let output = state.output;
-        check.critical_since = (status == Status::Critical).then_some(now);
-        check.row = Arc::new(lictor_catalog::Check { status, output, ..(*check.row).clone() });
-        let row = Arc::clone(&check.row);
-        self.touch_check(&row);
-        self.scheduler.start_from(&key, status);
-        if matches!(spec.kind, Kind::Ttl(_)) {
-            self.scheduler.begin(now, &key, spec, Some(remaining));
         }
     }
 }

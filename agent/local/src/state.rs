@@ -10,11 +10,10 @@
 
 use super::change::{Change, Refused};
 use super::contact::{Contacts, LastContact};
-use super::effect::{Effect, Ticket, Write};
+use super::effect::{Effect, Ticket};
 use super::expose::Exposure;
 use super::ports::Ports;
 use super::publisher::Publisher;
-use super::record::{Record, RecordKey, RecordKind, State};
 use super::validate::ChangePlan;
 use crate::checks::{CheckResult, CheckSpec, Checks, Flaps, Kind, Outcome, Run, head};
 use lictor_base::time::Instant;
@@ -141,6 +140,8 @@ pub struct Local {
     /// The services that are exempt from `deregister_critical_service_after`.
     pub(super) protected: BTreeSet<Key>,
     pub(super) default_deregister_after: Option<Duration>,
+    /// Until the records are restored, an initial status must not replace a stored one.
+    pub(super) is_restored: bool,
 }
 
 /// The maps that readers have, reused until something in them changes.
@@ -174,6 +175,7 @@ impl Local {
             reap_at: None,
             protected: BTreeSet::new(),
             default_deregister_after: None,
+            is_restored: false,
         }
     }
 
@@ -501,29 +503,6 @@ impl Local {
         if has_new_status {
             self.persist_status(key, effects);
         }
-    }
-
-    /// Stores the status of a check, so that a restart does not look like a flap.
-    fn persist_status(&self, key: &Key, effects: &mut Vec<Effect>) {
-        let Some(check) = self.checks.get(key).filter(|check| self.options.persist && check.spec.is_some()) else {
-            return;
-        };
-        let state = State {
-            id: check.row.id.to_string(),
-            status: check.row.status,
-            output: check.row.output.clone(),
-            expires_ms: self.scheduler.ttl_deadline(key).map(|at| self.unix_ms(at)),
-            boot: self.options.boot.clone(),
-        };
-        let ttl_ran_out =
-            matches!(&check.spec, Some(spec) if matches!(spec.kind, Kind::Ttl(_))) && state.expires_ms.is_none();
-        let record_key = RecordKey::new(RecordKind::CheckState, key);
-        let write = if ttl_ran_out {
-            Write::Remove(record_key)
-        } else {
-            Write::Put { key: record_key, content: Record::State(state).encode() }
-        };
-        effects.push(Effect::Persist { ticket: None, writes: vec![write] });
     }
 
     pub(super) fn unix_ms(&self, at: Instant) -> u64 {

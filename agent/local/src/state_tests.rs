@@ -10,6 +10,7 @@ use std::time::Duration;
 
 mod contact;
 mod mesh;
+mod restart;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -24,7 +25,9 @@ struct Bench {
 
 impl Bench {
     fn new() -> Self {
-        Self::with(LocalOptions { persist: true, boot: "b1".into(), ..LocalOptions::default() })
+        let mut bench = Self::with(LocalOptions { persist: true, boot: "b1".into(), ..LocalOptions::default() });
+        bench.local.restore(bench.now, Vec::new(), &mut bench.effects);
+        bench
     }
 
     fn with(options: LocalOptions) -> Self {
@@ -232,7 +235,9 @@ fn registering_again_keeps_the_status_and_does_not_run_early() {
         let disk = bench.disk.clone();
         let accepted = bench.local.apply(bench.now, service(&body), &mut bench.effects);
         assert_eq!((accepted, bench.disk == disk), (Ok(Acceptance::Done), true), "nothing new to write");
-        assert_eq!(bench.effects, [], "nothing changed, nothing runs");
+        let [Effect::Persist { ticket: None, writes }] = &bench.effects[..] else { panic!("{:?}", bench.effects) };
+        assert_eq!(writes[0].key().name(), "state/x", "only the deadline has changed, and nothing runs");
+        bench.obey();
     }
     let mut other = body.clone();
     other["Tags"] = json!(["new"]);

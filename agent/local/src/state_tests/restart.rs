@@ -1,0 +1,107 @@
+//! A restart or a reload changes nothing by itself.
+
+use super::*;
+
+const CHECK: &str = "service:web";
+
+fn initially_passing() -> Value {
+    json!({"Name": "web", "Check": {"TTL": "10s", "Status": "passing"}})
+}
+
+fn files(definition: &Value) -> Vec<ServiceSpec> {
+    vec![ServiceSpec::parse(definition).unwrap()]
+}
+
+/// An agent that got the service over HTTP, one that started with it in a file, and one that loaded that file later;
+/// each with its files.
+fn from_each_source(definition: &Value) -> [(Bench, Vec<ServiceSpec>); 3] {
+    let mut registered = Bench::new();
+    let started = registered.restart(Duration::ZERO, registered.options(), files(definition));
+    registered.apply(service(definition)).unwrap();
+    let mut reloaded = Bench::new();
+    reloaded.reload(files(definition));
+    [(registered, Vec::new()), (started, files(definition)), (reloaded, files(definition))]
+}
+
+impl Bench {
+    fn reload(&mut self, files: Vec<ServiceSpec>) {
+        assert_eq!(self.local.define(self.now, files, Vec::new(), &mut self.effects), []);
+        self.obey();
+    }
+
+    fn restart_after(&self, seconds: u32, files: &[ServiceSpec]) -> Self {
+        self.restart(SECOND * seconds, self.options(), files.to_vec())
+    }
+
+    fn next_boot(&self) -> LocalOptions {
+        LocalOptions { boot: "b2".into(), ..self.options() }
+    }
+}
+
+#[test]
+fn an_initial_status_lasts_for_one_ttl() {
+    let expired = (Status::Critical, "TTL expired".to_owned());
+    for (bench, files) in from_each_source(&initially_passing()) {
+        assert_eq!(bench.restart_after(10, &files).check(CHECK), expired);
+        let mut bench = bench.restart_after(4, &files).restart_after(5, &files);
+        bench.reload(files.clone());
+        assert_eq!(bench.check(CHECK).0, Status::Passing);
+        bench.after(SECOND);
+        assert_eq!(bench.check(CHECK), expired);
+        bench.reload(files.clone());
+        assert_eq!(bench.restart_after(1, &files).restart_after(1, &files).check(CHECK), expired);
+        assert_eq!(bench.restart(SECOND, bench.next_boot(), files).check(CHECK), expired);
+    }
+}
+
+#[test]
+fn a_reported_failure_outlasts_its_ttl() {
+    for (mut bench, files) in from_each_source(&initially_passing()) {
+        bench.report(CHECK, Status::Critical, "broken");
+        assert_eq!(bench.restart_after(60, &files).check(CHECK).0, Status::Critical);
+    }
+}
+
+#[test]
+fn a_check_that_was_stored_without_a_status_gets_the_initial_one_once() {
+    for (mut bench, files) in from_each_source(&initially_passing()) {
+        bench.disk.remove("state/service:web").unwrap();
+        let mut upgraded = bench.restart_after(60, &files);
+        assert_eq!(upgraded.check(CHECK).0, Status::Passing);
+        assert_eq!(upgraded.restart_after(10, &files).check(CHECK).0, Status::Critical);
+    }
+}
+
+#[test]
+fn a_repeated_registration_moves_the_stored_deadline() {
+    let mut bench = Bench::new();
+    for _ in 0..2 {
+        bench.apply(service(&initially_passing())).unwrap();
+        bench.after(SECOND * 8);
+    }
+    assert_eq!(bench.restart_after(1, &[]).check(CHECK).0, Status::Passing);
+}
+
+#[test]
+fn an_earlier_date_does_not_extend_a_ttl() {
+    let mut bench = Bench::new();
+    bench.local.set_wall_clock(3_600_000);
+    bench.apply(service(&initially_passing())).unwrap();
+    bench.local.set_wall_clock(0);
+    let mut next = bench.restart_after(1, &[]);
+    assert_eq!(next.check(CHECK).0, Status::Passing);
+    assert_eq!(next.restart_after(10, &[]).check(CHECK).0, Status::Critical);
+    assert_eq!(bench.restart(SECOND, bench.next_boot(), Vec::new()).check(CHECK).0, Status::Critical);
+}
+
+#[test]
+fn a_reboot_does_not_give_a_failed_probe_its_initial_status() {
+    let mut bench = Bench::new();
+    let check = lone_check(&json!({"Name": "t", "TCP": "a:1", "Interval": "10s", "Status": "passing"}));
+    bench.local.apply(bench.now, check, &mut bench.effects).unwrap();
+    let run = bench.obey()[0];
+    assert_eq!(bench.restart(SECOND, bench.next_boot(), Vec::new()).check("t").0, Status::Passing);
+    bench.local.outcome(bench.now, run, &Outcome::Failed("refused".to_owned()), &mut bench.effects);
+    bench.obey();
+    assert_eq!(bench.restart(SECOND, bench.next_boot(), Vec::new()).check("t").0, Status::Critical);
+}
