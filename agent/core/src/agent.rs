@@ -36,6 +36,8 @@ use uuid::Uuid;
 pub const TURN_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// Maximum time for leaving the cluster; then the agent stops anyway.
 pub const LEAVE_TIMEOUT: Duration = Duration::from_secs(15);
+/// Maximum time that a leave waits to read the tags that the catalog owns.
+const TAGS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a leaving leader offers leadership again. If no other server takes it before the leave ends, the others
 /// elect.
 const TRANSFER_INTERVAL: Duration = Duration::from_secs(1);
@@ -91,6 +93,7 @@ struct PendingLeave {
     deadline: Instant,
     /// When leadership is offered next; an offer that was not taken is repeated.
     next_transfer: Instant,
+    tags_deadline: Instant,
 }
 
 /// The components of an agent.
@@ -332,12 +335,12 @@ impl Agent {
     fn leave(&mut self, now: Instant, ticket: Ticket, effects: &mut Vec<Effect>) {
         if self.leaving.is_none() {
             tracing::info!("leaving the cluster");
+            self.registry.resync(now);
         }
         let deadline = now + LEAVE_TIMEOUT;
-        let leaving = PendingLeave { tickets: Vec::new(), deadline, next_transfer: now };
+        let leaving =
+            PendingLeave { tickets: Vec::new(), deadline, tags_deadline: now + TAGS_TIMEOUT, next_transfer: now };
         self.leaving.get_or_insert(leaving).tickets.push(ticket);
-        // The leader is about to remove this node from the catalog: nothing may register it again.
-        self.registry.stop_syncing();
         self.continue_leave(now, effects);
     }
 
@@ -345,6 +348,11 @@ impl Agent {
     /// voters first, so that the others keep a quorum.
     fn continue_leave(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let Some(leaving) = &mut self.leaving else { return };
+        // The leader is about to remove this node from the catalog, and its tags with it. Nothing may register it again.
+        if now < leaving.tags_deadline && self.registry.awaits_tags() {
+            return;
+        }
+        self.registry.stop_syncing();
         let may_transfer = now >= leaving.next_transfer;
         if may_transfer {
             leaving.next_transfer = now + TRANSFER_INTERVAL;

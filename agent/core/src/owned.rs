@@ -360,6 +360,8 @@ impl LocalRegistry {
             PushResult::Failed => Err(SyncError::Failed("no server took it".to_owned())),
         };
         self.sync.pushed(now, ticket, result, &mut self.local, &mut self.rng, &mut self.sync_effects);
+        // Stores a denial, or its end.
+        self.local.settle(now, &mut self.local_effects);
     }
 
     pub(crate) fn conditions(&self) -> Vec<lictor_catalog::model::Condition> {
@@ -389,6 +391,11 @@ impl LocalRegistry {
     /// Begins a full sync at once: a token has changed, or the catalog may have lost rows of this node.
     pub fn resync(&mut self, now: Instant) {
         self.sync.resync(now);
+    }
+
+    /// Whether the catalog may have tags that this agent has not adopted yet, and is about to read.
+    pub(crate) fn awaits_tags(&self) -> bool {
+        self.servers == ServerReachability::Reachable && self.sync.needs_read() && self.local.allows_tag_override()
     }
 
     /// From now on the catalog is neither read nor written.

@@ -11,7 +11,7 @@ use super::validate::{Origin, check_removal};
 use crate::checks::{CheckSpec, Flaps, Kind, Placement};
 use lictor_base::time::Instant;
 use lictor_catalog::model::{CheckId, ServiceId};
-use lictor_catalog::{Check, Service, Status};
+use lictor_catalog::{Check, Status};
 use std::sync::Arc;
 
 impl Local {
@@ -103,17 +103,30 @@ impl Local {
         }
         service.node = self.node.name.clone();
         let key = service.id.folded();
+        let from_file = origin == Origin::File;
+        let mut defined_tags = None;
+        if let Some(LocalService { row, defined_tags: Some(defined), .. }) = self.services.get(&key) {
+            // A registration says which tags apply now. A file does so only when it changes them.
+            if from_file && service.enable_tag_override && service.tags == *defined {
+                defined_tags = Some(std::mem::replace(&mut service.tags, row.tags.clone()));
+            } else {
+                self.unsaved_services.insert(Arc::clone(&key));
+            }
+        }
         let old = self.services.get(&key).map(|entry| Arc::clone(&entry.row));
         let is_unchanged = old.as_ref().is_some_and(|old| **old == service);
         // The id may be spelled in another case now, and readers have it under its exact spelling.
         let ids = [old.as_ref().map(|old| old.id.clone()), Some(service.id.clone())];
         let row = old.filter(|_| is_unchanged).unwrap_or_else(|| Arc::new(service));
         self.exposure.define(&key, Some(&row));
-        let from_file = origin == Origin::File;
         let old_credential = self.credential_of(&key);
-        self.services.insert(Arc::clone(&key), LocalService { row, token, from_file, is_sidecar: false });
+        self.services.insert(Arc::clone(&key), LocalService { row, token, from_file, is_sidecar: false, defined_tags });
         // Another token may be allowed to write what was denied.
-        if !is_unchanged || self.credential_of(&key) != old_credential {
+        let has_new_token = self.credential_of(&key) != old_credential;
+        if has_new_token {
+            self.set_denied(&key, false);
+        }
+        if !is_unchanged || has_new_token {
             for id in ids.iter().flatten() {
                 self.touch_service(id);
             }
@@ -249,6 +262,10 @@ impl Local {
             self.remove_check(check, effects);
         }
         if let Some(old) = self.services.remove(key) {
+            if old.defined_tags.is_some() {
+                self.unsaved_services.insert(Arc::clone(key));
+            }
+            self.set_denied(key, false);
             self.exposure.define(key, None);
             self.touch_service(&old.row.id);
         }
@@ -279,15 +296,6 @@ impl Local {
                 self.touch_check(&old);
             }
         }
-    }
-
-    /// Takes over the catalog's tags, for services with `EnableTagOverride`.
-    pub(super) fn adopt_tags(&mut self, key: &Key, tags: &[String]) {
-        let Some(entry) = self.services.get_mut(key).filter(|entry| entry.row.tags != tags) else { return };
-        entry.row = Arc::new(Service { tags: tags.to_vec(), ..(*entry.row).clone() });
-        let id = entry.row.id.clone();
-        self.touch_service(&id);
-        self.relabel_checks(key);
     }
 
     /// The check with the node's name, and the name and tags of its service.

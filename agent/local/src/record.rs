@@ -4,6 +4,7 @@
 //! atomically and durably.
 
 use super::ports::AssignedPorts;
+use super::service_state::ServiceState;
 use crate::checks::{CheckSpec, Placement};
 use lictor_catalog::model::folded;
 use lictor_catalog::{Service, Status};
@@ -21,6 +22,8 @@ pub enum RecordKind {
     CheckState,
     /// The ports that the agent has assigned.
     Ports,
+    /// What the servers last said about a service.
+    ServiceState,
 }
 
 /// Identifies a record by its kind and id.
@@ -43,6 +46,7 @@ impl RecordKey {
             RecordKind::Check => "check",
             RecordKind::CheckState => "state",
             RecordKind::Ports => "ports",
+            RecordKind::ServiceState => "service-state",
         };
         format!("{kind}/{}", self.id)
     }
@@ -76,6 +80,7 @@ pub(super) enum Record {
     State(State),
     /// Earlier releases skip it with a warning.
     Ports(AssignedPorts),
+    ServiceState(ServiceState),
 }
 
 /// When a drain ends.

@@ -103,7 +103,7 @@ impl Local {
         let persisted = match kind {
             RecordKind::Service => self.services.get(key).is_some_and(|entry| !entry.from_file),
             RecordKind::Check | RecordKind::CheckState => self.checks.get(key).is_some_and(|entry| !entry.from_file),
-            RecordKind::Ports => false,
+            RecordKind::Ports | RecordKind::ServiceState => false,
         };
         if persisted && self.options.persist {
             let writes = vec![Write::Remove(RecordKey::new(kind, key))];
@@ -117,6 +117,7 @@ impl Local {
     pub fn restore(&mut self, now: Instant, records: Vec<(String, Vec<u8>)>, effects: &mut Vec<Effect>) {
         let mut checks = Vec::new();
         let mut states = Vec::new();
+        let mut service_states = Vec::new();
         let mut maintenance_records = Vec::new();
         let mut writes = Vec::new();
         let mut orphans = Vec::new();
@@ -140,6 +141,7 @@ impl Local {
                     maintenance_records.push((service_id, reason, drain))
                 }
                 Ok(Record::State(state)) => states.push(state),
+                Ok(Record::ServiceState(state)) => service_states.push(state),
                 // `set_ports` has read it.
                 Ok(Record::Ports(_)) => {}
                 Err(bad) => {
@@ -150,6 +152,9 @@ impl Local {
         }
         self.ports.reserved = None;
         self.exposure.is_stale = true;
+        for state in service_states {
+            self.restore_service_state(state);
+        }
         for (spec, placement) in checks {
             self.restore_check(now, spec, placement, &mut writes, &mut orphans, effects);
         }

@@ -14,6 +14,7 @@ use super::effect::{Effect, Ticket};
 use super::expose::Exposure;
 use super::ports::Ports;
 use super::publisher::Publisher;
+use super::service_state::DeniedServices;
 use super::validate::ChangePlan;
 use crate::checks::{CheckResult, CheckSpec, Checks, Flaps, Kind, Outcome, Run, head};
 use lictor_base::time::Instant;
@@ -94,6 +95,8 @@ pub(super) struct LocalService {
     pub(super) from_file: bool,
     /// Registered with its service, and deregistered with it.
     pub(super) is_sidecar: bool,
+    /// The tags of its definition, if `row` has those of the catalog instead.
+    pub(super) defined_tags: Option<Vec<String>>,
 }
 
 #[derive(Clone, Debug)]
@@ -131,6 +134,9 @@ pub struct Local {
     pub(super) flapping: BTreeSet<Key>,
     /// The maintenance checks that are drains, and when each ends by itself.
     pub(super) drains: BTreeMap<Key, Option<Instant>>,
+    pub(super) denied: DeniedServices,
+    /// Services whose adopted tags or denial have changed since they were stored.
+    pub(super) unsaved_services: BTreeSet<Key>,
     pub(super) ports: Ports,
     pub(super) exposure: Exposure,
     pub(super) contacts: Contacts,
@@ -167,6 +173,8 @@ impl Local {
             stale_alias_targets: BTreeSet::new(),
             flapping: BTreeSet::new(),
             drains: BTreeMap::new(),
+            denied: DeniedServices::default(),
+            unsaved_services: BTreeSet::new(),
             ports: Ports::default(),
             exposure: Exposure::default(),
             contacts: Contacts::default(),
@@ -361,6 +369,7 @@ impl Local {
         self.route_checks(effects);
         self.update_aliases(now, effects);
         self.update_contacts(now, effects);
+        self.persist_service_states(effects);
         for start in self.scheduler.start_due(now, self.options.output_max) {
             let check = self.checks.get(&start.key).map_or_else(CheckId::default, |check| check.row.id.clone());
             effects.push(Effect::Start { run: start.run, check, probe: start.probe });

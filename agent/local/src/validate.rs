@@ -122,7 +122,11 @@ impl Local {
     fn has_same_service(&self, spec: &ServiceSpec, is_sidecar: bool) -> bool {
         self.services.get(&spec.service.id.folded()).is_some_and(|entry| {
             let given = Service { node: entry.row.node.clone(), ..spec.service.clone() };
-            *entry.row == given && entry.token == spec.token && entry.is_sidecar == is_sidecar
+            // With adopted tags, the row differs from the record.
+            entry.defined_tags.is_none()
+                && *entry.row == given
+                && entry.token == spec.token
+                && entry.is_sidecar == is_sidecar
         }) && spec.checks.iter().all(|check| self.has_same_check(check, Placement::Embedded))
     }
 

@@ -105,3 +105,68 @@ fn a_reboot_does_not_give_a_failed_probe_its_initial_status() {
     bench.obey();
     assert_eq!(bench.restart(SECOND, bench.next_boot(), Vec::new()).check("t").0, Status::Critical);
 }
+
+fn with_role(tag: &str) -> Value {
+    json!({"Name": "web", "Tags": [tag], "EnableTagOverride": true})
+}
+
+impl Bench {
+    fn demote(&mut self) {
+        self.local.adopt_tags(&"web".into(), &["replica".to_owned()]);
+        self.local.settle(self.now, &mut self.effects);
+        self.obey();
+    }
+
+    fn tags(&mut self) -> String {
+        self.local.view().0["web"].tags.join(",")
+    }
+}
+
+#[test]
+fn adopted_tags_stay_until_a_registration_sets_others() {
+    for (mut bench, files) in from_each_source(&with_role("primary")) {
+        bench.demote();
+        bench.reload(files.clone());
+        let mut bench = bench.restart_after(1, &files).restart_after(1, &files);
+        assert_eq!(bench.tags(), "replica");
+        bench.apply(service(&with_role("primary"))).unwrap();
+        assert_eq!(bench.restart_after(1, &files).tags(), "primary");
+        bench.demote();
+        bench.apply(service(&with_role("replica"))).unwrap();
+        assert_eq!(bench.restart_after(1, &[]).tags(), "replica");
+    }
+}
+
+#[test]
+fn a_file_replaces_adopted_tags_only_by_changing_its_own() {
+    for (field, value, expected) in [
+        ("Port", json!(81), "replica"),
+        ("Tags", json!(["new"]), "new"),
+        ("EnableTagOverride", json!(false), "primary"),
+    ] {
+        let mut definition = with_role("primary");
+        let mut bench = Bench::new();
+        bench.reload(files(&definition));
+        bench.demote();
+        definition[field] = value;
+        assert_eq!(bench.restart_after(1, &files(&definition)).tags(), expected, "{field}");
+        bench.reload(files(&definition));
+        assert_eq!(bench.tags(), expected, "{field}");
+        assert_eq!(bench.restart_after(1, &[]).disk, BTreeMap::new());
+        bench.reload(Vec::new());
+        assert_eq!(bench.disk, BTreeMap::new());
+    }
+}
+
+#[test]
+fn a_stored_service_state_still_reads() {
+    let body =
+        r#"{"ServiceState":{"key":"web","tags":{"defined":["primary"],"adopted":["replica"]},"is_denied":true}}"#;
+    let record = format!("lictor-record 1 {:08x}\n{body}\n", crc32c::crc32c(body.as_bytes()));
+    let mut bench = Bench::new();
+    bench.disk.insert("service-state/web".to_owned(), record.into_bytes());
+    let mut next = bench.restart_after(1, &files(&with_role("primary")));
+    assert_eq!(next.tags(), "replica");
+    assert!(next.local.denied().contains("web"));
+    assert_eq!(next.disk, bench.disk);
+}

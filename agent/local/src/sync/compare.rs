@@ -26,7 +26,7 @@ impl Sync {
         &mut self,
         now: Instant,
         unit: &Unit,
-        local: &Local,
+        local: &mut Local,
         remote: &RemoteState,
         rng: &mut Rng,
     ) -> Option<(Command, Credential)> {
@@ -65,7 +65,13 @@ impl Sync {
                     }
                 }
                 let denied = self.denied.get(unit).map(Vec::as_slice).unwrap_or_default();
-                return ServiceDiff { key, local, remote, changed_checks: &changed_checks, denied }.next_write();
+                let diff = ServiceDiff { key, local, remote, changed_checks: &changed_checks, denied };
+                let write = diff.next_write();
+                if write.is_none() {
+                    let is_denied = !denied.is_empty() && diff.lacks_rows();
+                    local.set_denied(key, is_denied);
+                }
+                return write;
             }
         };
         (!self.denied.contains_key(unit)).then_some((command, Credential::Agent))

@@ -55,6 +55,11 @@ impl ServiceDiff<'_> {
         write.or_else(|| self.remove_moved_check())
     }
 
+    /// Whether the catalog lacks the present state of the service or of a check.
+    pub(super) fn lacks_rows(&self) -> bool {
+        matches!(Self { denied: &[], ..*self }.next_write(), Some((Command::Register(_), _)))
+    }
+
     fn usable(&self, candidates: impl IntoIterator<Item = Credential>) -> Option<Credential> {
         candidates.into_iter().find(|credential| !self.denied.contains(credential))
     }

@@ -20,6 +20,12 @@ impl Sync {
         self.fetch.is_some_and(|(awaited, _)| awaited == ticket)
     }
 
+    /// Whether the catalog has yet to be read since the start, a refusal or [`Sync::resync`].
+    #[doc(hidden)]
+    pub const fn needs_read(&self) -> bool {
+        self.needs_read
+    }
+
     /// Takes the rows of this node, or the reason why they could not be read.
     pub fn fetched(
         &mut self,
@@ -83,9 +89,7 @@ impl Sync {
     /// A fresh read replaces the believed state, and everything is compared with it.
     fn replace_remote(&mut self, fresh: RemoteState, local: &mut Local) {
         for (key, remote_row) in &fresh.services {
-            if local.services.get(key).is_some_and(|entry| entry.row.enable_tag_override) {
-                local.adopt_tags(key, &remote_row.tags);
-            }
+            local.adopt_tags(key, &remote_row.tags);
         }
         let keys = local.services.keys().chain(fresh.services.keys()).cloned();
         let of_checks = fresh.checks.keys().map(|(service, _)| Arc::clone(service));

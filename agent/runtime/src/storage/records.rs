@@ -12,13 +12,15 @@ use super::datadir::{self, has_content};
 use lictor_base::os::private_file_options;
 use lictor_consensus::file::FileBackend;
 use lictor_consensus::store::{FailureRecorder, OpenError, open_database};
-use lictor_local::Write;
+use lictor_local::{RecordKind, Write};
 use redb::{Database, ReadableDatabase as _, ReadableTable as _, TableDefinition};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 /// Records by name.
 const RECORDS: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("records");
+/// Those of [`RecordKind::ServiceState`]. Among the others, earlier releases would report them as damaged.
+const SERVICE_STATES: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("service-states");
 /// The number of batches so far.
 const COMMITS: TableDefinition<'static, (), u64> = TableDefinition::new("commits");
 /// Cache size in bytes. Records are read only once, at the start; only the upper pages of the tree are worth caching.
@@ -132,16 +134,20 @@ fn damaged(path: &Path, what: String) -> RecordsError {
 
 /// `None` if nothing was ever stored.
 fn read_all(database: &Database) -> Result<Option<StoredRecords>, redb::Error> {
-    let table = match database.begin_read()?.open_table(RECORDS) {
-        Err(redb::TableError::TableDoesNotExist(_)) => return Ok(None),
-        table => table?,
-    };
-    let mut records = Vec::new();
-    for row in table.iter()? {
-        let (name, content) = row?;
-        records.push((name.value().to_owned(), content.value().to_owned()));
+    let transaction = database.begin_read()?;
+    let mut all: Option<StoredRecords> = None;
+    for definition in [RECORDS, SERVICE_STATES] {
+        let table = match transaction.open_table(definition) {
+            Err(redb::TableError::TableDoesNotExist(_)) => continue,
+            table => table?,
+        };
+        let records = all.get_or_insert_default();
+        for row in table.iter()? {
+            let (name, content) = row?;
+            records.push((name.value().to_owned(), content.value().to_owned()));
+        }
     }
-    Ok(Some(records))
+    Ok(all)
 }
 
 fn read_commits(database: &Database) -> Result<u64, redb::Error> {
@@ -171,8 +177,10 @@ fn write_copy(database: &Path, commits: u64) {
 fn transact<'w>(database: &Database, writes: impl Iterator<Item = &'w Write>, commits: u64) -> Result<(), redb::Error> {
     let transaction = database.begin_write()?;
     {
-        let mut table = transaction.open_table(RECORDS)?;
+        let mut records = transaction.open_table(RECORDS)?;
+        let mut service_states = transaction.open_table(SERVICE_STATES)?;
         for write in writes {
+            let table = if write.key().kind == RecordKind::ServiceState { &mut service_states } else { &mut records };
             match write {
                 Write::Put { key, content } => table.insert(key.name().as_str(), content.as_slice())?,
                 Write::Remove(key) => table.remove(key.name().as_str())?,
