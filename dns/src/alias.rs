@@ -57,8 +57,11 @@ impl<'a> PartialAnswer<'a> {
         rng: &mut impl FnMut(u64) -> u64,
     ) -> Self {
         let aliases = RefCell::default();
-        let answer = Context { row_origin, ..question.context(store, settings, now_unix, &aliases) }
+        let mut answer = Context { row_origin, ..question.context(store, settings, now_unix, &aliases) }
             .answer(&question.asked, rng);
+        if row_origin.is_incomplete {
+            answer.forbid_caching();
+        }
         let aliases = locate(aliases.into_inner(), &answer);
         Self { question, settings, now_unix, aliases, answer, stale: question.stale }
     }
@@ -131,7 +134,7 @@ impl<'a> PartialAnswer<'a> {
         let nested = RefCell::default();
         let context = self.question.context(rows, self.settings, self.now_unix, &nested);
         let records = Context { depth: alias.depth, row_origin: alias.key.row_origin(source, rows), ..context }
-            .follow(&alias.target, alias.ttl);
+            .follow(&alias.target, if source.is_incomplete(rows) { 0 } else { alias.ttl });
         let is_used = |alias: &Alias| records.iter().any(|record| points_to(&record.data) == Some(&alias.target));
         self.aliases.extend(nested.into_inner().into_iter().filter(is_used).map(|alias| (alias, section)));
         match section {

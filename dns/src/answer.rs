@@ -43,6 +43,13 @@ impl Answer {
             remark: None,
         }
     }
+
+    /// Sets every TTL to 0. That of the SOA record limits how long a negative answer is cached.
+    pub(crate) fn forbid_caching(&mut self) {
+        for record in self.answers.iter_mut().chain(&mut self.authorities).chain(&mut self.additionals) {
+            record.ttl = 0;
+        }
+    }
 }
 
 /// The limits of a reply, so that no more records are built than can be sent.

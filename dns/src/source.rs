@@ -49,7 +49,8 @@ pub trait Source: Send + Sync + 'static {
         false
     }
 
-    /// Whether the catalog may have rows of the scope that a store lacks. What it does not have then gets SERVFAIL.
+    /// Whether the catalog may have rows of the scope that a store lacks. What it does not have then gets SERVFAIL,
+    /// and the rest the TTL 0.
     fn is_incomplete(&self, _held: &Self::Held) -> bool {
         false
     }

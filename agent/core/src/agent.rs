@@ -635,6 +635,12 @@ impl Agent {
         }
     }
 
+    /// As [`Effect::PublishDenied`], for readers that start before the first turn.
+    #[doc(hidden)]
+    pub fn denied_services(&self) -> lictor_local::DeniedServices {
+        self.registry.denied()
+    }
+
     /// Counters since the start.
     pub fn counts(&self) -> Counts {
         let GossipCounts { packets_refused, packets_malformed, requests_refused, dials_dropped, unhealthy } =

@@ -162,6 +162,9 @@ pub enum Effect {
     ListJob(Box<ListJob>),
     /// The live servers differ in the local view that was published last.
     ServersChanged,
+    /// Show readers which of the agent's services the servers have denied.
+    #[doc(hidden)]
+    PublishDenied(lictor_local::DeniedServices),
 }
 
 /// The effects of gossip, for the WAN pool and its port.

@@ -11,8 +11,8 @@ use lictor_catalog::model::{CheckId, ServiceId};
 use lictor_catalog::{Check, Command, Coordinate, Node, Outcome as Applied, Refusal, Service, Store};
 use lictor_local::checks::{CheckSpec, Outcome, Run};
 use lictor_local::{
-    Acceptance, Change, Credential, Effect as LocalEffect, FetchResult, Key, Local, LocalOptions, Refused, ServiceSpec,
-    Sync, SyncEffect, SyncError, SyncOptions, SyncTicket,
+    Acceptance, Change, Credential, DeniedServices, Effect as LocalEffect, FetchResult, Key, Local, LocalOptions,
+    Refused, ServiceSpec, Sync, SyncEffect, SyncError, SyncOptions, SyncTicket,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -82,6 +82,7 @@ pub struct LocalRegistry {
     answers: Vec<(Ticket, Result<(), Refused>)>,
     /// The services or checks have changed in this turn.
     changed: bool,
+    published_denied: DeniedServices,
     /// Responses wait for the catalog only while a server may be reachable.
     servers: ServerReachability,
     /// The agent is leaving: nothing more is written to the catalog.
@@ -128,6 +129,7 @@ impl LocalRegistry {
             sync_effects: Vec::new(),
             answers: Vec::new(),
             changed: true,
+            published_denied: DeniedServices::default(),
             servers: ServerReachability::Unknown(now + SYNC_TIMEOUT),
             is_sync_stopped: false,
         };
@@ -174,6 +176,10 @@ impl LocalRegistry {
     /// The services and checks as readers see them.
     pub fn view(&mut self) -> Rows {
         self.local.view()
+    }
+
+    pub(crate) fn denied(&self) -> DeniedServices {
+        Arc::clone(self.local.denied())
     }
 
     pub fn node(&self) -> Arc<Node> {
@@ -429,6 +435,10 @@ impl LocalRegistry {
                 LocalEffect::Changed => self.changed = true,
                 LocalEffect::Warn(text) => tracing::warn!(target: LOG_TARGET, "{text}"),
             }
+        }
+        if self.published_denied != *self.local.denied() {
+            self.published_denied = self.denied();
+            effects.push(Effect::PublishDenied(self.denied()));
         }
         let changed = std::mem::take(&mut self.changed);
         if self.is_sync_stopped {

@@ -51,7 +51,6 @@ impl Local {
         self.unsaved_services.insert(Arc::clone(key));
     }
 
-    /// The same `Arc` until the set changes.
     #[doc(hidden)]
     pub const fn denied(&self) -> &DeniedServices {
         &self.denied

@@ -32,7 +32,7 @@ pub(super) enum Basis {
     Current,
     /// An older one, with the agent's own registrations as they are now.
     Stale,
-    /// Only some instances.
+    /// Only the agent's own instances.
     Incomplete,
 }
 

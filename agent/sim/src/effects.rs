@@ -113,6 +113,11 @@ impl World {
             Effect::Answer { ticket, answer } => self.complete_request(node, ticket, TaskResponse::Answer(answer)),
             Effect::Fetch { ticket, known } => self.fetch(node, ticket, known),
             Effect::Push { ticket, command, credential } => self.push(node, ticket, command, credential),
+            Effect::PublishDenied(denied) => {
+                if let Some(process) = self.process(node) {
+                    process.host.state.set_denied_services(denied);
+                }
+            }
             Effect::Conditions(found) => {
                 if let Some(host) = self.process(node).map(|process| &process.host) {
                     host.state.conditions().set(Source::StateMachine, found, self.nodes[node].local_now(self.now));

@@ -245,6 +245,7 @@ impl Node {
         let view = Arc::new(View::default());
         let thresholds = hub::thresholds(seed[0]);
         let host = Arc::new(SimHost::new(Arc::clone(&facts), thresholds, rng));
+        host.state.set_denied_services(agent.denied_services());
         let mut process = Process {
             local: Arc::new(agent.local_view()),
             engine: agent.role().map(|role| role.tags().engine),

@@ -40,10 +40,9 @@ impl World {
 }
 
 #[test]
-fn rows_of_any_view_answer_and_prove_no_absence() {
+fn the_views_of_other_names_answer_only_for_nodes() {
     let mut world = cluster(0);
     world.instance("mail", "b", "passing");
-    world.instance("cache", "b", "critical");
     world.instance("hidden", "c", "passing");
     world.manage(Method::Post, "/v1/query", &json!({"Name": "geo", "Service": {"Service": "hidden"}}).to_string());
     for name in ["web.service", "b.node", "geo.query"] {
@@ -53,16 +52,12 @@ fn rows_of_any_view_answer_and_prove_no_absence() {
     for (name, expected) in [
         ("a.node.dc1", Ok(1)),
         ("c.node", Ok(1)),
-        ("mail.service", Ok(1)),
-        ("v1.mail.service", Err(ResponseCode::ServFail)),
-        ("cache.service", Err(ResponseCode::ServFail)),
-        // The query may have a token of its own.
+        ("mail.service", Err(ResponseCode::ServFail)),
         ("hidden.service", Err(ResponseCode::ServFail)),
         ("d.node", Err(ResponseCode::ServFail)),
     ] {
         assert_eq!(world.addresses(CLIENT, name), expected, "{name}");
     }
-    assert_eq!(world.dig(CLIENT, "mail.service.consul.", RecordType::AAAA), Ok(0));
     assert_eq!(world.dig(CLIENT, "1.0.9.10.in-addr.arpa.", RecordType::PTR), Ok(1));
 }
 

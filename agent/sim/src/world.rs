@@ -696,5 +696,6 @@ pub(super) const fn effect_number(effect: &Effect) -> u64 {
         Effect::MarkDuplicate(_) => 28,
         Effect::ListJob(_) => 29,
         Effect::ServersChanged => 30,
+        Effect::PublishDenied(_) => 31,
     }
 }

@@ -3,8 +3,8 @@
 use super::nodes::NodeRow;
 use super::{Scope, Store};
 use crate::acl::Authorizer;
-use crate::model::{Check, CheckDefinition, Node, Service, folded};
-use crate::query::{self, HIDDEN, Instance};
+use crate::model::{Check, CheckDefinition, Node, SERF_HEALTH, Service, folded};
+use crate::query::{self, HIDDEN};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -12,18 +12,6 @@ use std::sync::Arc;
 impl Store {
     pub fn add_node(&mut self, node: &Arc<Node>) {
         self.nodes.insert(NodeRow { node: Arc::clone(node), index: node.modify_index });
-    }
-
-    /// Adds an instance with its node and the checks of both, in place of older rows of these.
-    pub fn add_instance(&mut self, instance: &Instance) {
-        let node = instance.node.name.folded();
-        self.drop_checks(&node, "", |_| true);
-        self.drop_checks(&node, &instance.service.id.folded(), |_| true);
-        self.add_node(&instance.node);
-        self.services.insert(Arc::clone(&instance.service));
-        for check in &instance.checks {
-            self.checks.insert(Arc::clone(check));
-        }
     }
 
     /// Removes everything on the node with this folded name.
@@ -47,13 +35,15 @@ impl Store {
     }
 
     /// This store with what an agent itself knows about its node in a scope; `None` if that is nothing. The permissions
-    /// decide about rows that the store does not show already.
+    /// decide about rows that the store does not show already. The instances with the folded IDs in `denied` stay as
+    /// they are, and with the empty ID the checks of the node.
     pub fn with_own_rows<'a>(
         &self,
         scope: &Scope,
         node: &Arc<Node>,
         services: impl Iterator<Item = &'a Arc<Service>>,
         checks: impl Iterator<Item = &'a Arc<Check>>,
+        denied: &BTreeSet<Arc<str>>,
         permissions: &dyn Authorizer,
     ) -> Option<Self> {
         let key = node.name.folded();
@@ -71,7 +61,8 @@ impl Store {
             return Some(store);
         }
 
-        let is_selected = self.selector(scope)?;
+        let is_in_scope = self.selector(scope)?;
+        let is_selected = |service: &Service| is_in_scope(service) && !denied.contains(&service.id.folded());
         let is_visible = |service: &Service| {
             permissions.service_read(&service.name)
                 || self.services.get(&key, &service.id.folded()).is_some_and(|shown| shown.name == service.name)
@@ -84,19 +75,28 @@ impl Store {
 
         let mut store = self.clone();
         store.add_node(node);
-        // This includes `serfHealth`: the agent is alive, whatever the servers thought.
-        store.drop_checks(&key, "", |_| true);
+        let takes_node_checks = !denied.contains("");
+        // The agent is alive, whatever the servers thought.
+        store.drop_checks(&key, "", |check| takes_node_checks || *check.id == *SERF_HEALTH);
         for service in listed {
             store.services.remove(&key, &service.id.folded());
             // The agent cannot know what the leader and the voters have decided.
             store.drop_checks(&key, &service.id.folded(), |check| !check.is_marker() && !check.is_verdict());
         }
         let ids: BTreeSet<_> = own.iter().map(|service| &service.id).collect();
-        for check in checks.filter(|check| check.service_id.is_empty() || ids.contains(&check.service_id)) {
+        for check in
+            checks.filter(|check| (takes_node_checks && check.service_id.is_empty()) || ids.contains(&check.service_id))
+        {
             store.checks.insert(Arc::clone(check));
         }
         for service in own {
-            store.services.insert(Arc::clone(service));
+            store.services.insert(match self.services.get(&key, &service.id.folded()) {
+                // The catalog owns these tags.
+                Some(listed) if service.enable_tag_override => {
+                    Arc::new(Service { tags: listed.tags.clone(), ..Service::clone(service) })
+                }
+                _ => Arc::clone(service),
+            });
         }
         Some(store)
     }

@@ -1,7 +1,7 @@
 //! The rows behind DNS answers, as the agent's DNS token may see them.
 //!
 //! A server uses its own state, and confirms it with a quorum when it is too old. A client agent uses the client cache.
-//! Rows that no leader has confirmed lately are completed by what else the agent knows.
+//! Rows that no leader has confirmed lately get the agent's own registrations as they are now.
 
 use super::outage::{self, KnownRows};
 use super::{remote, rows};

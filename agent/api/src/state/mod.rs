@@ -23,9 +23,11 @@ use admission::Admission;
 use cache::ClientCache;
 use federation::Federation;
 use leaves::LeafCache;
+use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_catalog::Index;
 use lictor_config::Options;
+use lictor_local::DeniedServices;
 use monitoring::Monitoring;
 use server_views::ServerViews;
 use servers::KnownServers;
@@ -53,6 +55,7 @@ pub struct State {
     pub(crate) has_seen_leader: AtomicBool,
     /// Whether this agent has lost the leader or its rows since it last examined the servers.
     pub(crate) is_examination_due: AtomicBool,
+    denied_services: Mutex<DeniedServices>,
     options: Options,
     admission: Admission,
     servers: KnownServers,
@@ -84,6 +87,7 @@ impl State {
             last_handover: Mutex::new(None),
             date: date::DateMonitor::default(),
             server_views: ServerViews::default(),
+            denied_services: Mutex::default(),
             options,
             admission: Admission::default(),
             servers: KnownServers::default(),
@@ -115,6 +119,15 @@ impl State {
 
     pub(crate) fn note_hub_passed(&self, applied: Index) {
         self.hub_index.store(applied.0, Ordering::Release);
+    }
+
+    pub(crate) fn denied_services(&self) -> DeniedServices {
+        DeniedServices::clone(&lock(&self.denied_services))
+    }
+
+    #[doc(hidden)]
+    pub fn set_denied_services(&self, denied: DeniedServices) {
+        *lock(&self.denied_services) = denied;
     }
 
     pub const fn bridge(&self) -> Option<&bridge::BridgeState> {

@@ -96,6 +96,7 @@ pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) 
         tokens: identity.tokens,
         audit: Audit::create(&config.audit)?,
     }));
+    dispatcher.state.set_denied_services(agent.denied_services());
     let reloadable = Reloadable::with_options(&dispatcher, config, options, log.set_level, Arc::clone(&tls))?;
 
     // The effect runner, with the threads and channels that it sends work to.

@@ -91,6 +91,7 @@ impl EffectRunner {
             Effect::Report { address, report } => self.report(address, &report),
             Effect::Digest(store) => self.digest(store),
             Effect::ListJob(job) => self.run_list_job(*job),
+            Effect::PublishDenied(denied) => self.dispatcher.state.set_denied_services(denied),
             Effect::ServersChanged => {
                 self.persist_peers(&self.handle.local.load_full());
                 self.handle.leadership.send_modify(|changes| *changes += 1);

@@ -1,6 +1,6 @@
 //! Each DNS answer is a state that the catalog had, is within `max_stale`, and is current once faults end. The answers
 //! of one client agent process never go back in time. An answer in an outage may differ in the agent's own instances, and
-//! may have only some of the others.
+//! an incomplete one has no others.
 
 use crate::discovery::{Period, Probe, ProbeResult, SERVICES};
 use crate::dns::{self, Basis, Instances, Resolution};
@@ -47,7 +47,7 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
             let explains = |state: &Instances| match resolution.basis {
                 Basis::Current => *state == resolution.instances,
                 Basis::Stale => others(state) == others(&resolution.instances),
-                Basis::Incomplete => others(state).is_superset(&others(&resolution.instances)),
+                Basis::Incomplete => others(&resolution.instances).is_empty(),
             };
             let period = locate(known, explains, probe, earlier.unwrap_or(0), max_age);
             given.push((*ended, period.map_err(|problem| format!("an answer {problem}: {probe:?}"))?));

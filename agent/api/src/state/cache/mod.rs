@@ -5,12 +5,12 @@
 //! `Entries::admit`, from fetches and subscriptions alike, and older content never replaces newer.
 
 mod budget;
-mod combined;
 mod compat;
 pub(crate) mod fetches;
 mod file;
 mod handle;
 mod history;
+mod nodes;
 pub(crate) mod remote;
 pub(crate) mod responses;
 #[cfg(test)]
@@ -35,6 +35,7 @@ use lictor_catalog::{Index, Store};
 use lictor_config::DnsConfig;
 use lictor_dns::Near;
 use lictor_gossip::{ClusterHistory, Lineage};
+use nodes::NodeIndex;
 use remote::{RemoteKey, RemoteView};
 use responses::{CachedResponse, ReadKey, Refreshes};
 use std::collections::BTreeSet;
@@ -79,6 +80,8 @@ impl CachedRows {
 pub struct Entries {
     views: Table<Scope, CachedView>,
     remote: Table<RemoteKey, RemoteView>,
+    nodes: Option<NodeIndex<Scope>>,
+    remote_nodes: Option<NodeIndex<RemoteKey>>,
     responses: Table<ReadKey, CachedResponse>,
     refreshes: Refreshes,
     pub(crate) fetches: Fetches,
@@ -175,6 +178,11 @@ impl Entries {
         self.offline && (!has_servers || self.silence(now).is_some_and(|silence| silence >= STALE))
     }
 
+    /// The time since a leader last confirmed any state.
+    pub(crate) fn silence(&self, now: Instant) -> Option<Duration> {
+        (self.position.confirmed != Confirmation::default()).then(|| self.position.confirmed.age(now))
+    }
+
     pub(crate) const fn is_offline(&self) -> bool {
         self.offline
     }
@@ -260,6 +268,7 @@ impl Entries {
         let is_applicable = watched || is_whole || rows.is_none();
         if is_current(view.index) && is_applicable {
             let before = view.version();
+            let had_rows = view.size() > 0;
             if view.replace_rows(rows) {
                 if is_whole {
                     view.coordinates_sent = view.is_sorted(&scope, self.sorts_by_distance).then_some(now);
@@ -271,6 +280,9 @@ impl Entries {
                 }
             }
             self.has_unsaved_changes |= view.is_subscribed() && view.version() != before;
+            if had_rows || view.size() > 0 {
+                self.nodes = None;
+            }
             if view.is_subscribed() {
                 self.unwatched.insert(scope.clone());
             }
@@ -287,6 +299,7 @@ impl Entries {
 
     /// Confirms the watched views that `covers` selects, by the time of their watch and their index.
     fn confirm(&mut self, index: Option<Index>, confirmed: Confirmation, covers: impl Fn(u64, Index) -> bool) {
+        self.nodes = None;
         for (scope, view) in self.views.iter_mut() {
             match view.watch {
                 Watch::Open(sent) if covers(sent, view.index) && view.rows.is_some() && !view.needs_full_update => {
@@ -333,6 +346,8 @@ impl Entries {
     /// Drops all views.
     pub fn forget(&mut self) {
         self.views = Table::default();
+        self.nodes = None;
+        self.remote_nodes = None;
         self.has_unsaved_changes |= !std::mem::take(&mut self.remote).is_empty();
         self.fetches.service_names = None;
         self.unwatched.clear();

@@ -137,23 +137,16 @@ impl Entries {
         Some((view.rows.clone(), view.requested.age(now)))
     }
 
-    /// As [`Self::remote`], for a node, from the newest view that has its row.
-    pub(crate) fn remote_node(&self, (datacenter, scope): &RemoteKey, now: Instant) -> Option<(RemoteRows, Duration)> {
-        let Scope::Node(name) = scope else { return None };
-        let views = self.remote.values().filter(|view| view.rows.datacenter.eq_ignore_ascii_case(datacenter));
-        let found = views.filter_map(|view| Some((view, view.rows.store.node(name)?)));
-        let (view, node) = found.min_by_key(|(view, _)| view.rows.age_after(view.requested.age(now)))?;
-        let mut store = Store::default().part(scope);
-        store.add_node(node);
-        let rows = RemoteRows { store: Arc::new(store), duration: Duration::ZERO, ..view.rows.clone() };
-        Some((rows, view.requested.age(now)))
-    }
-
     /// Caches the response to a request. `None` removes the view.
     pub(crate) fn admit_remote(&mut self, key: RemoteKey, rows: Option<RemoteRows>, requested: Instant) {
         let saved = |rows: &RemoteRows| (row_count(&rows.store) > 0).then(|| rows.store.fingerprint());
-        self.has_unsaved_changes |=
-            self.remote.get(&key).and_then(|view| saved(&view.rows)) != rows.as_ref().and_then(saved);
+        if self.remote.get(&key).and_then(|view| saved(&view.rows)) != rows.as_ref().and_then(saved) {
+            self.has_unsaved_changes = true;
+            // A node's own view is not indexed, so that its first look-up does not cost a new index.
+            if !matches!(key.1, Scope::Node(_)) {
+                self.remote_nodes = None;
+            }
+        }
         let view = rows.map(|rows| RemoteView {
             rows,
             requested: Confirmation::new(requested, Duration::ZERO),
