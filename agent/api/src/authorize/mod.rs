@@ -97,13 +97,18 @@ pub async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Opt
         }
         return found.map(Some);
     }
-    let requested = host.now();
-    if let Some((caller, true)) = resolver.told(secret, requested, host.unix_ms()) {
+    if let Some((caller, true)) = resolver.told(secret, host.now(), host.unix_ms()) {
         return Ok(Some(caller));
     }
     // Boxed, so that a cache miss does not make every waiting query larger.
-    let response = Box::pin(freshest_identity(host, servers_from_home(host), secret)).await;
-    response.and_then(|(response, age)| resolver.admit(secret, response, requested, age, host.unix_ms())).transpose()
+    Box::pin(refresh(host, secret)).await.transpose()
+}
+
+/// On a client agent: resolves a token at a server, and caches the result.
+pub(crate) async fn refresh<H: Host>(host: &H, secret: &str) -> Option<Result<Arc<Caller>, TokenError>> {
+    let requested = host.now();
+    let (response, age) = freshest_identity(host, servers_from_home(host), secret).await?;
+    host.speakers().admit(secret, response, requested, age, host.unix_ms())
 }
 
 /// Resolves a token at the presumed leader, unless that is this server.

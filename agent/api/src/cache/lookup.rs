@@ -1,6 +1,7 @@
 //! How a client agent gets a view: from its cache, or from the first server whose state is fresh enough.
 
 use super::missing::{self, Admission, MISSING_TTL};
+use super::outage::with_own_rows;
 use super::rows::PART_TIMEOUT;
 use crate::authorize;
 use crate::forward::servers_from_home;
@@ -219,7 +220,18 @@ impl ClientCache {
         if !entries.is_for(token) {
             return None;
         }
-        entries.admit(update, rows, host.now())
+        let scope = match &update.content {
+            Content::Rows { scope, .. } | Content::Delta { scope, .. } => scope.clone(),
+            _ => return entries.admit(update, rows, host.now()),
+        };
+        let view = entries.admit(update, rows, host.now())?;
+        if let Some(permissions) = entries.permissions()
+            && view.store.node(&host.facts().node_name).is_none()
+            && with_own_rows(host, &view.store, &scope, permissions).is_some()
+        {
+            entries.may_have_lost_permission = true;
+        }
+        Some(view)
     }
 }
 

@@ -227,6 +227,13 @@ async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
         return Some(found);
     }
     let secret = resolver.secret_for_dns();
+    if let Some(state) = host.state() {
+        // In an outage, outdated permissions would bring back an instance that the servers have hidden.
+        let is_suspect = std::mem::take(&mut state.cache().lock().may_have_lost_permission);
+        if is_suspect && !config.server {
+            authorize::refresh(host, &secret).await;
+        }
+    }
     let caller = authorize::resolve(host, &view, &secret).await.transpose()?.ok();
     if let Some(state) = host.state() {
         state.cache().lock().set_permissions(&secret, caller.as_ref().map(|caller| caller.may.clone()));

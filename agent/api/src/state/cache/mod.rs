@@ -107,6 +107,8 @@ pub struct Entries {
     token_expires_ms: Option<u64>,
     /// What that token was last known to permit.
     permissions: Option<Permissions>,
+    /// Whether a view has lacked an instance of this agent that these permissions would show.
+    pub(crate) may_have_lost_permission: bool,
     /// When this agent last wrote to the catalog.
     own_write: Option<Instant>,
     last_request: u64,
