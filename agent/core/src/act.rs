@@ -78,4 +78,7 @@ pub enum AgentAction {
     },
     /// On a server: tells whether it could take over from a leader that lacks CPU time.
     CheckPromptness,
+    /// Returns the tokens with which a check was registered.
+    #[doc(hidden)]
+    ListCredentials(CheckId),
 }

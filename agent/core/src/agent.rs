@@ -295,6 +295,9 @@ impl Agent {
                 let doubted = self.role.as_mut().map(|role| role.report_contacts(collected_at, &contacts, now));
                 effects.push(Effect::Answer { ticket, answer: Answer::Doubted(doubted.unwrap_or_default()) });
             }
+            AgentAction::ListCredentials(check) => {
+                effects.push(Effect::Answer { ticket, answer: Answer::Credentials(self.registry.credentials(&check)) });
+            }
             AgentAction::CheckPromptness => {
                 let answer = Answer::Prompt(self.role.as_ref().is_some_and(Role::is_prompt));
                 effects.push(Effect::Answer { ticket, answer });

@@ -227,6 +227,8 @@ pub enum Answer {
     Doubted(Vec<Uuid>),
     /// Whether this server's ticks are on time, and it is fit to lead.
     Prompt(bool),
+    #[doc(hidden)]
+    Credentials(Vec<Credential>),
 }
 
 /// A member's response to a keyring operation.

@@ -182,6 +182,10 @@ impl LocalRegistry {
         Arc::clone(self.local.denied())
     }
 
+    pub(crate) fn credentials(&self, check: &CheckId) -> Vec<Credential> {
+        self.local.registered_credentials(&check.folded())
+    }
+
     pub fn node(&self) -> Arc<Node> {
         Arc::clone(self.local.node())
     }

@@ -44,6 +44,18 @@ impl Local {
         let inherited = (!service.is_empty() || own.is_none()).then(|| self.credential_of(&service));
         inherited.into_iter().chain(own)
     }
+
+    /// The tokens with which a check and its service were registered, unless the servers have denied them.
+    #[doc(hidden)]
+    pub fn registered_credentials(&self, check: &Key) -> Vec<Credential> {
+        let Some(check) = self.checks.get(check) else { return Vec::new() };
+        if self.denied.contains(&check.row.service_id.folded()) {
+            return Vec::new();
+        }
+        // The fallback of a check without a token is a default of the agent, which the servers may never have judged.
+        let has_token = check.spec.as_ref().is_some_and(|spec| !spec.token.is_empty());
+        self.credentials_of_check(check).take(if has_token { 2 } else { 1 }).collect()
+    }
 }
 
 impl LocalCheck {

@@ -140,7 +140,10 @@ impl<'a, A: Agent> Registration<'a, A> {
                 Ok(())
             }
             Phase::Serving => {
-                self.register().await?;
+                // An agent without servers may accept nothing but heartbeats, so these come first if they can.
+                if !self.is_current || self.is_waiting != Some(false) {
+                    self.register().await?;
+                }
                 if !self.heartbeat().await? {
                     tracing::warn!("the agent has lost the service {:?}", self.service.id);
                     self.is_current = false;
@@ -149,7 +152,10 @@ impl<'a, A: Agent> Registration<'a, A> {
                 }
                 // The heartbeat may have found a new token.
                 self.register().await?;
-                self.log_health().await
+                match self.log_health().await {
+                    Err(AgentError::Denied { .. }) => Ok(()),
+                    result => result,
+                }
             }
             // The id may belong to another sidecar.
             Phase::Draining if !self.was_sent || self.is_replaced().await? => Ok(()),

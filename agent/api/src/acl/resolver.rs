@@ -249,6 +249,12 @@ impl TokenResolver {
         Some((caller, fresh))
     }
 
+    /// Whether this client agent has a token's permissions, or has learnt that it is gone.
+    pub(crate) fn knows(&self, secret: &str) -> bool {
+        let cache = read(&self.cache);
+        cache.callers.contains_key(secret) || cache.deleted.contains_key(&digest(secret))
+    }
+
     /// When a leader last confirmed a token.
     pub(crate) fn confirmed(&self, secret: &str) -> Option<Instant> {
         read(&self.cache).callers.get(secret).map(|(_, at)| *at)
@@ -306,11 +312,15 @@ impl TokenResolver {
 
     /// Drops the cached tokens that have expired, and returns their secrets.
     pub(crate) fn remove_expired(&self, now_ms: u64) -> std::collections::HashSet<String> {
-        let callers = &mut write(&self.cache).callers;
-        callers
+        let mut cache = write(&self.cache);
+        let expired: HashMap<_, _> = cache
+            .callers
             .extract_if(|_, (caller, _)| caller.expires_ms.is_some_and(|expiry| expiry < now_ms))
-            .map(|(secret, _)| secret)
-            .collect()
+            .collect();
+        for (secret, (_, confirmed)) in &expired {
+            let _ = cache.insert(secret, Err(TokenError::Unknown), *confirmed);
+        }
+        expired.into_keys().collect()
     }
 
     /// Drops all cached tokens, because a state that was confirmed at this time has replaced the catalog.

@@ -16,7 +16,7 @@ pub use submit::{Submitter, submit, submit_forwarded};
 use crate::acl::{self, Caller, Permissions, TokenError};
 use crate::call::{AgentAction, Read, Reply, Subject};
 use crate::forward::{
-    RequestContext, confirmed_view, consul, forwarding_targets, place_write, servers, servers_from_home,
+    CALL_TIMEOUT, RequestContext, confirmed_view, consul, forwarding_targets, place_write, servers, servers_from_home,
 };
 use crate::host::{Attempt, Host, sleep, unless};
 use crate::http::acl::{MISSING_RULE, denied, token_error};
@@ -26,7 +26,10 @@ use crate::rpc::views::IDENTIFY;
 use crate::rpc::{self, Told};
 use lictor_catalog::acl::{Access, Denied, Resource, Right};
 use lictor_catalog::{AclCommand, Authorizer as _, Index, Query, Scope, Store, query};
+use lictor_config::DownPolicy;
+use lictor_core::effect::Answer;
 use lictor_core::view::View;
+use lictor_local::Change;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -323,9 +326,33 @@ pub(crate) fn act<H: Host>(host: &H, act: &AgentAction, caller: &Caller, permiss
         | AgentAction::SetMinimums(_)
         | AgentAction::ReportContacts { .. }
         | AgentAction::CheckPromptness
+        | AgentAction::ListCredentials(_)
         | AgentAction::AnnounceConditions(_)
         | AgentAction::EndSearch
         | AgentAction::Turn => Ok(()),
     };
     permitted.map_err(|right| denied(caller, &right, permission))
+}
+
+/// Whether a request updates a TTL check with the token of its registration, which no server could resolve. A restart
+/// empties the cache of tokens, and must not make healthy instances expire.
+pub(crate) async fn is_own_update_without_servers<H: Host>(
+    host: &H,
+    actions: &[AgentAction],
+    request: &RequestContext<'_>,
+) -> bool {
+    let [AgentAction::Local(change)] = actions else { return false };
+    let Change::UpdateCheck { id, .. } = &**change else { return false };
+    let resolver = host.speakers();
+    let secret = &request.secret;
+    if secret.is_empty()
+        || host.facts().config.server
+        || resolver.config().down == DownPolicy::Deny
+        || resolver.knows(secret)
+    {
+        return false;
+    }
+    let answer = host.act(AgentAction::ListCredentials(id.clone()), host.now() + CALL_TIMEOUT).await;
+    let Answer::Credentials(credentials) = answer else { return false };
+    credentials.iter().any(|credential| acl::digest(&resolver.credential(credential)) == acl::digest(secret))
 }

@@ -26,6 +26,7 @@ pub(super) async fn act<H: Host>(
     request: &RequestContext<'_>,
 ) -> Attempt<Reply> {
     if let Err(refusal) = actions.iter().try_for_each(|act| authorize::act(host, act, caller, request.route.permission))
+        && !authorize::is_own_update_without_servers(host, &actions, request).await
     {
         return Attempt::Done(refusal);
     }
@@ -50,7 +51,7 @@ pub fn action_response(answer: Answer, facts: &Facts, call: &Call) -> Attempt<Re
         Answer::Joined(result) => answer::act_reply(result.map(drop)),
         Answer::Reloaded { reloaded, report } => answer::reloaded(&reloaded, report, pretty),
         Answer::Fired(result) => answer::fired(result, pretty),
-        Answer::Done | Answer::Doubted(_) | Answer::Prompt(_) => Reply::empty(200),
+        Answer::Done | Answer::Doubted(_) | Answer::Prompt(_) | Answer::Credentials(_) => Reply::empty(200),
         Answer::Transferred => Reply::json(r#"{"Success":true}"#),
         Answer::CannotOperate(reason) => Reply::text(500, reason.to_string()),
         Answer::Recovery(Ok(prospect)) => answer::recovery(&prospect, pretty),
