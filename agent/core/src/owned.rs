@@ -344,7 +344,10 @@ impl LocalRegistry {
     /// Deregisters the services that a client has asked for through another agent, or tells it why not.
     fn answer_removal_requests(&mut self, now: Instant, store: &Store) {
         for request in store.removal_requests(&self.local.node().name) {
-            if let Some((refusal, credential)) = self.local.remove_on_request(now, request, &mut self.local_effects) {
+            let Some(listed) = store.service(&request.node, &request.service_id) else { continue };
+            if let Some((refusal, credential)) =
+                self.local.remove_on_request(now, request, listed, &mut self.local_effects)
+            {
                 self.sync.submit(now, request.service_id.folded(), refusal, credential);
             }
         }

@@ -119,8 +119,12 @@ impl Local {
         let ids = [old.as_ref().map(|old| old.id.clone()), Some(service.id.clone())];
         let row = old.filter(|_| is_unchanged).unwrap_or_else(|| Arc::new(service));
         self.exposure.define(&key, Some(&row));
+        let repeated_at = is_unchanged.then_some(now);
         let old_credential = self.credential_of(&key);
-        self.services.insert(Arc::clone(&key), LocalService { row, token, from_file, is_sidecar: false, defined_tags });
+        self.services.insert(
+            Arc::clone(&key),
+            LocalService { row, token, from_file, is_sidecar: false, defined_tags, repeated_at },
+        );
         // Another token may be allowed to write what was denied.
         let has_new_token = self.credential_of(&key) != old_credential;
         if has_new_token {

@@ -45,6 +45,7 @@ pub use maintenance::Drain;
 pub use ports::PortRanges;
 pub use record::{RecordDecodeError, RecordKey, RecordKind};
 pub use service_state::DeniedServices;
+pub use sidecar::is_sidecar_of;
 pub use spec::ServiceSpec;
 pub use spec::tagged_addresses;
 pub use state::Key;

@@ -4,12 +4,14 @@
 use super::change::Change;
 use super::credential::Credential;
 use super::effect::Effect;
-use super::state::{Key, Local, LocalCheck};
+use super::maintenance;
+use super::state::{Key, Local, LocalCheck, LocalService};
+use super::sync::same_service;
 use crate::checks::{DEREGISTER_AFTER_MIN, Kind};
 use lictor_base::time::Instant;
 use lictor_catalog::command::{Command, Register};
 use lictor_catalog::model::{ServiceId, folded};
-use lictor_catalog::{Check, Index, Node};
+use lictor_catalog::{Check, Index, Node, Service};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -20,6 +22,7 @@ const REQUEST_AGE_MAX: Duration = Duration::from_secs(60);
 const EXPIRED: &str =
     "by its clock, the request is over a minute old; check the clocks of that machine and of the leader";
 const OTHER_SERVICE: &str = "it has another service under this ID";
+const REGISTERED_AGAIN: &str = "it was registered again after this request";
 const FROM_FILE: &str = "it is defined in a configuration file; remove it there, and run `lictor reload`";
 
 impl Local {
@@ -41,7 +44,10 @@ impl Local {
             |check: &Key| self.checks[check].spec.as_ref().is_some_and(|spec| spec.deregister_after.is_some());
         // A proxy goes with its service, and an alias is also critical during maintenance.
         let is_independent = !service.is_sidecar && !matches!(spec.kind, Kind::Alias { .. });
-        let takes_default = || is_independent && !service.from_file && !self.checks_of(&key).any(has_limit);
+        // Its operator has stopped it on purpose, and the mark must still be there when it returns.
+        let is_in_maintenance = || [&*key, ""].into_iter().any(|id| self.checks.contains_key(&maintenance::key(id)));
+        let takes_default =
+            || is_independent && !service.from_file && !is_in_maintenance() && !self.checks_of(&key).any(has_limit);
         spec.deregister_after.or_else(|| self.default_deregister_after.filter(|_| takes_default()))
     }
 
@@ -82,15 +88,18 @@ impl Local {
     }
 
     /// Deregisters the service of a [request](Check::removal_request). If it stays, returns the write that says why.
+    /// `listed` is the service's row in the catalog.
     #[doc(hidden)]
     pub fn remove_on_request(
         &mut self,
         now: Instant,
         request: &Check,
+        listed: &Service,
         effects: &mut Vec<Effect>,
     ) -> Option<(Command, Credential)> {
         let id = &request.service_id;
         let key = id.folded();
+        self.adopt_tags(&key, &listed.tags);
         // Anti-entropy removes an instance that only the catalog has.
         let service = self.services.get(&key).filter(|_| self.service_expected(&key))?;
         let age = request.removal_requested_ms().map(|sent| Duration::from_millis(sent.abs_diff(self.unix_ms(now))));
@@ -101,12 +110,28 @@ impl Local {
             FROM_FILE.to_owned()
         } else if age.is_none_or(|age| age > REQUEST_AGE_MAX) {
             EXPIRED.to_owned()
+        } else if self.was_registered_after(service, request, listed) {
+            REGISTERED_AGAIN.to_owned()
         } else {
             effects.push(Effect::Warn(format!("deregistering service {id:?}, as requested through the catalog")));
             self.apply(now, Change::DeregisterService(id.clone()), effects).err()?.to_string()
         };
+        effects.push(Effect::Warn(format!(
+            "service {id:?} is not deregistered as requested through the catalog: {output}"
+        )));
         let checks = vec![Check { output, modify_index: Index(0), ..request.clone() }];
         let register = Register { node: Node::clone(&self.node), skip_node_update: true, service: None, checks };
         Some((Command::Register(Box::new(register)), self.credential_of(&key)))
+    }
+
+    /// Whether the catalog lacked the latest registration when it got the request. Only a registration that changes
+    /// nothing has to be judged by the dates of two machines.
+    fn was_registered_after(&self, service: &LocalService, request: &Check, listed: &Service) -> bool {
+        let key = listed.id.folded();
+        let is_staged =
+            self.staged.values().filter_map(Change::service_spec).any(|spec| spec.service.id.folded() == key);
+        let is_unsynced = !same_service(&service.row, listed) && !self.denied.contains(&key);
+        let is_repeated = service.repeated_at.map(|at| self.unix_ms(at)) > request.removal_requested_ms();
+        is_staged || is_unsynced || is_repeated || listed.modify_index > request.create_index
     }
 }

@@ -139,6 +139,13 @@ pub(super) fn is_sidecar(service: &Service) -> bool {
     Proxy::of(service).is_some_and(|proxy| *sidecar_key(&folded(&proxy.destination_service_id)) == *service.id.folded())
 }
 
+/// Whether a row in the catalog is that of the sidecar which is registered and deregistered with this instance.
+pub fn is_sidecar_of(proxy: &Service, instance: &Service) -> bool {
+    proxy.id.folded() == sidecar_key(&instance.id.folded())
+        && is_sidecar(proxy)
+        && Proxy::destination_of(proxy).is_some_and(|name| *name == *instance.name)
+}
+
 impl Local {
     /// Gives a sidecar the port that it has already or had before a restart, or else the lowest free one.
     pub(super) fn assign_port(&self, sidecar: &mut ServiceSpec) -> Result<(), Refused> {

@@ -97,6 +97,8 @@ pub(super) struct LocalService {
     pub(super) is_sidecar: bool,
     /// The tags of its definition, if `row` has those of the catalog instead.
     pub(super) defined_tags: Option<Vec<String>>,
+    /// When it was last registered again without a change, which the catalog does not show.
+    pub(super) repeated_at: Option<Instant>,
 }
 
 #[derive(Clone, Debug)]

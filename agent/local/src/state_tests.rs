@@ -364,13 +364,31 @@ fn a_removal_request_applies_only_to_its_service_and_only_for_a_minute() {
     bench.apply(service(&web())).unwrap();
     bench.now = bench.now + SECOND * 100;
     for (name, age, expected) in [("other", 0, "another service"), ("web", 61, "a minute old"), ("web", 59, "")] {
-        let instance = lictor_catalog::Service { id: "web".into(), name: name.into(), ..Default::default() };
+        let instance = lictor_catalog::Service { name: name.into(), ..(*bench.local.view().0["web"]).clone() };
         let sent = bench.local.unix_ms(bench.now - SECOND * age);
         let request = lictor_catalog::Check::removal_request(&instance, sent, Default::default());
-        let refusal = bench.local.remove_on_request(bench.now, &request, &mut bench.effects);
+        let refusal = bench.local.remove_on_request(bench.now, &request, &instance, &mut bench.effects);
         bench.obey();
         assert!(format!("{refusal:?}").contains(expected), "{refusal:?}");
         assert_eq!((refusal.is_none(), bench.ids().0.is_empty()), (expected.is_empty(), expected.is_empty()));
+    }
+}
+
+#[test]
+fn the_default_limit_waits_for_the_end_of_maintenance() {
+    for (begin, end) in [
+        (drain(None), Change::EndDrain("web".into())),
+        (Change::NodeMaintenance(Some(String::new())), Change::NodeMaintenance(None)),
+    ] {
+        let mut bench = Bench::new();
+        bench.local.set_default_deregister_after(bench.now, Some(SECOND));
+        bench.apply(service(&web())).unwrap();
+        bench.apply(begin).unwrap();
+        bench.after(SECOND * 600);
+        assert_eq!(bench.ids().0, ["web"]);
+        bench.apply(end).unwrap();
+        bench.after(SECOND * 120);
+        assert_eq!(bench.ids().0, [""; 0]);
     }
 }
 

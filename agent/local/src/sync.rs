@@ -27,6 +27,7 @@ use lictor_base::time::Instant;
 use lictor_catalog::command::Command;
 use lictor_catalog::{Coordinate, Refusal, Store};
 use remote::RemoteState;
+pub(super) use remote::same_service;
 use retry::{FailedPushes, FailureLog, Retries};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

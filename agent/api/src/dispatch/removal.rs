@@ -11,6 +11,7 @@ use crate::host::{Attempt, Host, await_store, sleep, unless};
 use lictor_catalog::command::Register;
 use lictor_catalog::model::SERF_HEALTH;
 use lictor_catalog::{Check, Command, Deregister, Node, Service, Status, Store};
+use lictor_local::is_sidecar_of;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use std::time::Duration;
@@ -20,6 +21,9 @@ const AGENT_TIMEOUT: Duration = Duration::from_secs(20);
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 const NAMED_NODES_MAX: usize = 5;
 const AT_AGENT: &str = "/v1/agent/service/deregister/{id}";
+/// For an agent that has only withdrawn the request, as when the instance's token is gone.
+const UNWRITTEN_REASON: &str = "it could not report why; see its log. If the instance is defined in a configuration file, \
+                                remove it there, and run `lictor reload`";
 
 fn has_live_agent(store: &Store, node: &str) -> bool {
     store.check(node, SERF_HEALTH).is_some_and(|check| check.status == Status::Passing)
@@ -33,9 +37,8 @@ pub(super) async fn remove<H: Host>(
 ) -> Attempt<Reply> {
     let Service { node, id, .. } = instance;
     let write = |command| write(host, command, Grant::Token, WriteAnswer::Boolean, caller, request);
-    let removal = Command::Deregister(Deregister::Service(node.clone(), id.clone()));
     if !has_live_agent(&host.view().store, node) {
-        return write(removal).await;
+        return remove_from_catalog(host, request, caller, instance).await;
     }
 
     let check = Check::removal_request(instance, host.unix_ms(), host.secret());
@@ -54,9 +57,13 @@ pub(super) async fn remove<H: Host>(
     if view.store.service(node, id).is_none_or(|now| now.create_index != instance.create_index) {
         return Attempt::Done(success);
     }
-    let reason = view.store.check(node, &check_id).map(|check| check.output.clone()).filter(|text| !text.is_empty());
+    let mut reason =
+        view.store.check(node, &check_id).map(|check| check.output.clone()).filter(|text| !text.is_empty());
     if reason.is_none() && !has_live_agent(&view.store, node) {
-        return write(removal).await;
+        return remove_from_catalog(host, request, caller, instance).await;
+    }
+    if view.store.check(node, &check_id).is_none() {
+        reason = Some(UNWRITTEN_REASON.to_owned());
     }
     // If this fails, the request expires, and the agent removes it.
     write(Command::Deregister(Deregister::Check(node.clone(), check_id))).await;
@@ -70,6 +77,25 @@ pub(super) async fn remove<H: Host>(
             ),
         ),
     })
+}
+
+/// Removes an instance, and then its sidecar. As at an agent, the permission for the instance covers both.
+async fn remove_from_catalog<H: Host>(
+    host: &H,
+    request: &RequestContext<'_>,
+    caller: &Caller,
+    instance: &Service,
+) -> Attempt<Reply> {
+    let remove = |service: &Service, grant| {
+        let command = Command::Deregister(Deregister::Service(service.node.clone(), service.id.clone()));
+        write(host, command, grant, WriteAnswer::Boolean, caller, request)
+    };
+    let result = remove(instance, Grant::Token).await;
+    let sidecar = host.view().store.services_of(&instance.node).find(|other| is_sidecar_of(other, instance)).cloned();
+    match (result, sidecar) {
+        (Attempt::Done(reply), Some(sidecar)) if reply.status == 200 => remove(&sidecar, Grant::Handler).await,
+        (result, _) => result,
+    }
 }
 
 #[derive(Deserialize)]

@@ -142,6 +142,13 @@ impl Sync {
             }
             SyncError::Denied(_) => {
                 let message = format!("{unit}: {error}; the token is set by {}", credential.source());
+                // The sender of a removal request waits for this refusal. The agent's token can only withdraw the request.
+                if let Command::Register(register) = &command
+                    && let Some(request) = register.checks.iter().find(|check| check.is_removal_request())
+                {
+                    let withdrawal = Command::Deregister(Deregister::Check(request.node.clone(), request.id.clone()));
+                    self.submit(now, request.service_id.folded(), withdrawal, Credential::Agent);
+                }
                 // Another token may be able to write some of it.
                 self.denied.entry(unit.clone()).or_default().push(credential);
                 self.refusals.insert(unit.clone(), LastRefusal { message: message.clone(), has_recurred: true });

@@ -150,7 +150,7 @@ pub(super) fn same_node(local_row: &Node, remote_row: &Node) -> bool {
         && *meta == remote_row.meta
 }
 
-pub(super) fn same_service(local_row: &Service, remote_row: &Service) -> bool {
+pub(crate) fn same_service(local_row: &Service, remote_row: &Service) -> bool {
     let Service {
         node: _,
         id: _,

@@ -19,6 +19,9 @@ const ENTERPRISE_SCOPES: [(&str, &str, &str); 4] = [
     ("x-consul-partition", "header: \"X-Consul-Partition\"", "Partitions"),
 ];
 
+const REMOVAL_PATHS: [&str; 3] =
+    ["/v1/agent/service/deregister/", "/v1/agent/check/deregister/", "/v1/catalog/instances/"];
+
 /// The result of looking up a request.
 #[derive(Debug)]
 pub enum Found<'c> {
@@ -34,7 +37,9 @@ pub fn find<'c>(facts: &Facts, call: &'c Call) -> Found<'c> {
     let Some(decoded) = decode(path) else {
         return Found::Answer(Reply::text(400, format!("invalid URL escape or encoding in {path:?}")));
     };
-    if !facts.config.http_config.unprintable_paths && !printable(&decoded) {
+    // A body can register any ID, so its removal must accept any too.
+    let is_removal = || REMOVAL_PATHS.iter().any(|prefix| path.starts_with(prefix));
+    if !facts.config.http_config.unprintable_paths && !printable(&decoded) && !is_removal() {
         return Found::Answer(Reply::empty(400));
     }
     if let Cow::Owned(clean) = clean(path) {
