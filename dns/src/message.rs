@@ -9,7 +9,7 @@ use crate::rows::{Key, Loaded, RowOrigin};
 use crate::settings::Settings;
 use crate::source::{Source, Unavailable};
 use crate::trim::SizeLimits;
-use crate::wire;
+use crate::{selection, wire};
 use hickory_proto::op::{Edns, Header, HeaderCounts, Message, MessageType, Metadata, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::opt::{EdnsCode, EdnsOption, NSIDPayload};
 use hickory_proto::rr::{Name, Record};
@@ -461,7 +461,12 @@ impl Question {
 
     /// Writes an answer, truncated to the size that the client accepts.
     fn write(&self, answer: Answer, settings: &Settings, out: &mut Vec<u8>) {
-        self.size_limits(settings).write(self.reply(answer), out);
+        let mut limits = self.size_limits(settings);
+        // Clients of this form, such as MongoDB's, take the answer for the whole list of servers.
+        if let Subject::Service { tag: Some(prefix), .. } = &self.asked.subject {
+            limits.always_set_tc |= selection::port_form(prefix).is_some();
+        }
+        limits.write(self.reply(answer), out);
     }
 
     /// Writes an answer, together with the records that recursors have returned for the host names in it.

@@ -23,6 +23,8 @@ pub(crate) struct RowOrigin<'a> {
     pub(crate) provenance: Option<Provenance<'a>>,
     /// See [`Source::is_incomplete`].
     pub(crate) is_incomplete: bool,
+    /// See [`Source::requires_port_name`].
+    pub(crate) requires_port_name: bool,
 }
 
 /// The result of looking for rows without waiting.
@@ -40,6 +42,7 @@ impl Key {
             requested: self.datacenter.as_deref(),
             provenance: source.provenance(rows),
             is_incomplete: source.is_incomplete(rows),
+            requires_port_name: source.requires_port_name(),
         }
     }
 

@@ -9,7 +9,7 @@ const PROTOCOLS: [&str; 2] = ["_tcp", "_udp"];
 pub(crate) struct Selection<'a> {
     /// An instance must have all of them.
     tags: Vec<&'a str>,
-    /// The port in the form of RFC 2782. An instance without one of this name has its default port selected.
+    /// The port in the form of RFC 2782. See [`Self::includes`].
     pub(crate) port: Option<&'a str>,
 }
 
@@ -20,24 +20,46 @@ impl<'a> Selection<'a> {
         if !prefix.contains('.') || instances.any(|instance| has_tag(&instance, prefix)) {
             return Self { tags: vec![prefix], port: None };
         }
-        let labels: Vec<&str> = prefix.split('.').collect();
-        match &labels[..] {
-            [port, protocol, tags @ ..] if port.starts_with('_') && PROTOCOLS.contains(protocol) => {
-                Self { tags: tags.to_vec(), port: port.strip_prefix('_') }
-            }
-            _ => Self { tags: labels, port: None },
+        match port_form(prefix) {
+            Some((port, rest)) => Self { tags: tags(rest), port: Some(port) },
+            None => Self { tags: tags(prefix), port: None },
         }
     }
 
     /// For labels that begin with a protocol: the selection of the names below them, which add a port.
     pub(crate) fn below(prefix: &'a str) -> Option<Self> {
-        let mut labels = prefix.split('.');
-        PROTOCOLS.contains(&labels.next()?).then(|| Self { tags: labels.collect(), port: None })
+        Some(Self { tags: tags(after_protocol(prefix)?), port: None })
     }
 
-    pub(crate) fn includes(&self, instance: &Instance) -> bool {
-        self.tags.iter().all(|tag| has_tag(instance, tag))
+    /// An instance without a port of the selected name gives its default port. If `is_strict`, it then needs a tag or a
+    /// service of that name.
+    pub(crate) fn includes(&self, instance: &Instance, is_strict: bool) -> bool {
+        let is_named = |name: &str| {
+            port(instance, Some(name), None).is_some()
+                || has_tag(instance, name)
+                || instance.service.name.eq_ignore_ascii_case(name)
+        };
+        let offers = |name| port(instance, None, Some(name)) != Some(0) && (!is_strict || is_named(name));
+        self.tags.iter().all(|tag| has_tag(instance, tag)) && self.port.is_none_or(offers)
     }
+}
+
+/// For labels that begin with `_PORT._PROTOCOL`: the port's name, and the remaining labels.
+pub(crate) fn port_form(prefix: &str) -> Option<(&str, &str)> {
+    let (port, rest) = prefix.strip_prefix('_')?.split_once('.')?;
+    Some((port, after_protocol(rest)?))
+}
+
+fn after_protocol(labels: &str) -> Option<&str> {
+    let (protocol, rest) = labels.split_once('.').unwrap_or((labels, ""));
+    PROTOCOLS.contains(&protocol).then_some(rest)
+}
+
+/// A list of tags names none twice, so labels such as `1.1` are one tag.
+fn tags(labels: &str) -> Vec<&str> {
+    let tags = Vec::from_iter(labels.split_terminator('.'));
+    let has_repetition = tags.iter().enumerate().any(|(at, tag)| tags[..at].contains(tag));
+    if has_repetition { vec![labels] } else { tags }
 }
 
 /// Tags are compared case-insensitively, as in Consul.

@@ -24,7 +24,8 @@ pub(crate) fn service(
     let has_port = |instance: &Instance| port(instance, context.port, None).is_some();
     let instances = || query::instances(context.store, name).filter(has_port);
     let selection = Selection::of(prefix, instances());
-    let candidates = instances().filter(|instance| selection.includes(instance));
+    let is_strict = context.row_origin.requires_port_name;
+    let candidates = instances().filter(|instance| selection.includes(instance, is_strict));
     let Some(prefix) = prefix else { return answer_with_healthy(context, name, candidates, rng) };
 
     let port_form = selection.port.map(|port| PortForm { port, prefix_labels: prefix.split('.').count() });
@@ -41,7 +42,7 @@ pub(crate) fn service(
     // If `a.b.<service>` exists, then `b.<service>` is an empty non-terminal, which must not get NXDOMAIN (RFC 8020).
     let below = Selection::below(prefix);
     let is_above = instances().filter(|instance| is_included(context.settings, instance)).any(|instance| {
-        below.as_ref().is_some_and(|below| below.includes(&instance))
+        below.as_ref().is_some_and(|below| below.includes(&instance, is_strict))
             || instance.service.tags.iter().any(|tag| is_below(tag, prefix))
     });
     if is_above { context.no_data() } else { answer }

@@ -55,6 +55,13 @@ pub trait Source: Send + Sync + 'static {
         false
     }
 
+    /// Whether `_PORT._tcp.NAME` selects only instances with a port, a tag or a service of that name. It is no field of
+    /// the settings, since a new one would break programs that build them.
+    #[doc(hidden)]
+    fn requires_port_name(&self) -> bool {
+        false
+    }
+
     /// Whether clients should connect anew, because another server may have a more recent catalog.
     fn should_reconnect(&self) -> bool {
         false

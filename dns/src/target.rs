@@ -57,7 +57,7 @@ impl Target {
         })
     }
 
-    /// Those of the service's instances that an SRV answer would list, with their ports.
+    /// Those of the service's instances that an SRV answer would list by default, with their ports.
     pub fn select(&self, instances: impl Iterator<Item = Instance>, settings: &Settings) -> Vec<(Instance, u16)> {
         let instances: Vec<_> = instances.collect();
         let selection = Selection::of(self.tag.as_deref(), instances.iter().cloned());
@@ -65,7 +65,7 @@ impl Target {
             selection::port(instance, self.port.as_deref(), selection.port.or_else(|| self.numbered_port(instance)))
         };
         let candidates =
-            instances.into_iter().filter(|instance| port(instance).is_some() && selection.includes(instance));
+            instances.into_iter().filter(|instance| port(instance).is_some() && selection.includes(instance, false));
         let (chosen, _) = service::select_instances(settings, &self.service, candidates);
         chosen.into_iter().filter_map(|instance| port(&instance).map(|port| (instance, port))).collect()
     }

@@ -30,7 +30,7 @@ pub(crate) struct SizeLimits {
     /// Whether the client can retry over TCP to get the rest.
     can_retry_by_tcp: bool,
     /// Whether the TC bit is set whenever answers were dropped, and not only when none is left.
-    always_set_tc: bool,
+    pub(crate) always_set_tc: bool,
     compress: bool,
 }
 

@@ -132,6 +132,7 @@ pub(crate) const AS_WRITTEN: &[(&str, &str)] = &[
     ("DNSDomain", "domain"),
     ("DNSRecursorStrategy", "dns_config.recursor_strategy"),
     ("DNSRecursorTimeout", "dns_config.recursor_timeout"),
+    ("DNSSRVDefaultPort", "dns_config.srv_default_port"),
     ("DNSUseCache", "dns_config.use_cache"),
     ("DefaultIntentionPolicy", "default_intention_policy"),
     ("DisableAnonymousSignature", "disable_anonymous_signature"),

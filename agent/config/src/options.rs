@@ -23,6 +23,7 @@ pub struct Options {
     gossip_plaintext: Plaintext,
     discovery_max_stale: Duration,
     use_cache: bool,
+    srv_default_port: bool,
     mass_failure_brake: bool,
     has_connection_limit: bool,
     default_deregister_after: Option<Duration>,
@@ -73,6 +74,7 @@ impl Options {
             },
             discovery_max_stale: duration("discovery_max_stale").unwrap_or_default(),
             use_cache: flag("http_config.use_cache", true),
+            srv_default_port: flag("dns_config.srv_default_port", true),
             mass_failure_brake: flag("mass_failure_brake", false),
             has_connection_limit: value("limits.http_max_conns_per_client").is_some(),
             default_deregister_after: duration("default_deregister_critical_service_after")
@@ -126,6 +128,12 @@ impl Options {
     /// Whether `?cached` has an effect.
     pub const fn use_cache(&self) -> bool {
         self.use_cache
+    }
+
+    /// `dns_config.srv_default_port`
+    #[doc(hidden)]
+    pub const fn srv_default_port(&self) -> bool {
+        self.srv_default_port
     }
 
     /// Whether a leader looks for other evidence when many agents fail in gossip at once.

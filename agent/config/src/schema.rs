@@ -246,6 +246,7 @@ const TABLE: &[Row] = rows! {
     "dns_config.soa.min_ttl" Number Works("0") "Field of the SOA record, in seconds; also how long NXDOMAIN may be cached.";
     "dns_config.soa.refresh" Number Works("3600") "Field of the SOA record, in seconds.";
     "dns_config.soa.retry" Number Works("600") "Field of the SOA record, in seconds.";
+    "dns_config.srv_default_port" Boolean Works("true") "Answers [`_PORT._tcp` names](dns.md#srv-names-of-standard-clients) for any port name, with the default port. Not in Consul.";
     "dns_config.udp_answer_limit" Number Works("3") "Maximum number of records for UDP clients without EDNS.";
     "dns_config.unhealthy" TextMap Works("") "Response for services [without a healthy instance](dns.md#response-codes), by name or prefix: `nxdomain`, `nodata` or `all`. Not in Consul.";
     "dns_config.use_cache" Boolean Irrelevant("false") "Serves DNS from the cache, as client agents [always do](dns.md#without-servers).";

@@ -14,6 +14,7 @@ const CATALOG: &str = "
     service n3 db db 3 tags=v1.2 check=critical
     service n1 odd odd 4 tags=_admin._tcp
     service n2 odd odd 5
+    service n1 job job 0
     service n3 dual dual 6
     service n1 far far 7 addr=n2.node.consul";
 
@@ -36,6 +37,8 @@ fn labels_select_a_port_and_tags_unless_they_are_one_tag() {
         ("_admin._tcp.db.service.consul. A", "NoError, 10.0.0.1, 10.0.0.2"),
         ("_admin._tcp.odd.service.consul. SRV", "NoError, 4 n1.node.dc1.consul."),
         ("_admin._tcp.none.service.consul. SRV", "NXDomain"),
+        ("_admin._tcp.job.service.consul. SRV", "NXDomain"),
+        ("2.2.db.service.consul. A", "NXDomain"),
         ("_tcp.db.service.consul. A", "NoError"),
         ("_tcp.b.db.service.consul. A", "NoError"),
         ("_tcp.c.db.service.consul. A", "NXDomain"),
@@ -59,6 +62,16 @@ fn every_target_below_a_service_resolves() {
         let target = srv.rsplit(' ').next().unwrap();
         assert!(target.ends_with(&format!(".{service}.service.consul.")), "{srv}");
         assert!(answers(&store, &format!("{target} A")).ends_with(address), "{target}");
+    }
+}
+
+#[test]
+fn only_the_port_form_always_sets_the_tc_flag() {
+    let store = catalog(CATALOG);
+    let settings = Settings { udp_answer_limit: 1, ..Settings::default() };
+    for (prefix, is_set) in [("_mongodb._tcp", true), ("_mongodb._tcp.b", false), ("a", false)] {
+        let (_, reply) = ask(&store, &settings, &question(&format!("{prefix}.db.service.consul. SRV")), Transport::Udp);
+        assert_eq!((reply.answers.len(), reply.metadata.truncation), (1, is_set), "{prefix}");
     }
 }
 

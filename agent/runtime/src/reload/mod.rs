@@ -24,6 +24,7 @@ use lictor_core::order::Reloaded;
 use std::net::ToSocketAddrs as _;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, SystemTime};
 
 /// Maximum time for the state machine's thread to take the settings.
@@ -163,6 +164,8 @@ impl Reloadable {
     fn apply_dns(&self, config: &Resolved, options: &Options) -> Result<(), DomainError> {
         let old = self.dns.load_full();
         let new = tokio::task::block_in_place(|| dns_settings(config, options))?;
+        // First, since the new settings empty the caches of replies.
+        self.dispatcher.srv_default_port.store(options.srv_default_port(), Relaxed);
         self.dns.store(Arc::new(lictor_dns::Settings {
             domain: old.domain.clone(),
             alt_domain: old.alt_domain.clone(),

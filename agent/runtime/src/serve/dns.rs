@@ -14,6 +14,7 @@ use lictor_dns::{NoDatacenter, Provenance, Source, Unavailable};
 use std::hash::RandomState;
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// `domain` or `alt_domain` is not a valid name in DNS.
 #[derive(Debug, thiserror::Error)]
@@ -115,6 +116,10 @@ impl Source for DnsSource {
 
     fn is_incomplete(&self, rows: &DnsRows) -> bool {
         rows.is_incomplete()
+    }
+
+    fn requires_port_name(&self) -> bool {
+        !self.dispatcher.srv_default_port.load(Relaxed)
     }
 
     fn should_reconnect(&self) -> bool {

@@ -42,6 +42,7 @@ use lictor_core::effect::{Answer, PushResult};
 use lictor_core::order::Reloaded;
 use percent_encoding::percent_decode_str;
 use std::net::IpAddr;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -77,6 +78,8 @@ pub struct Dispatcher {
     backups: Arc<Semaphore>,
     /// `rpc_hold_timeout`: how long a request waits for a leader.
     hold: Duration,
+    /// `dns_config.srv_default_port`, as it was last loaded.
+    pub(crate) srv_default_port: AtomicBool,
     recent: Recent,
     pub rates: RateLimiter,
     mdns: MdnsDiscovery,
@@ -124,6 +127,7 @@ impl Dispatcher {
             quota: AnonymousQuota::new(&config.acl),
             rates: RateLimiter::new(config.limits.rates, config.server),
             hold: config.rpc_hold_timeout,
+            srv_default_port: AtomicBool::new(state.options().srv_default_port()),
             followed: state.cache().clone(),
             tokens: tokens.map(Mutex::new),
             rng: Mutex::new(rng),
