@@ -29,6 +29,7 @@ impl Local {
                 Ok(())
             }
             Change::RegisterCheck(spec) => {
+                effects.extend(spec.warnings.iter().cloned().map(Effect::Warn));
                 let id = spec.id.clone();
                 let service = spec.service_id.to_string();
                 if self.put_check(now, Arc::new(spec), Placement::Standalone, Origin::Api, effects) {

@@ -76,7 +76,6 @@ impl Local {
     /// Whether a client may register a check.
     fn validate_definition(&self, spec: &CheckSpec) -> Result<(), Refused> {
         spec.id.ensure_unreserved(&spec.service_id).map_err(|reserved| Refused::InvalidCheck(reserved.to_string()))?;
-        spec.kind.ensure_known_scheme().map_err(|invalid| Refused::InvalidCheck(invalid.to_string()))?;
         self.ensure_runnable(spec, Origin::Api)
     }
 

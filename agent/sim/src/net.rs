@@ -85,6 +85,7 @@ impl Net {
                 return self.probe(probe);
             }
             Probe::Ping { host, timeout } => (host, *timeout),
+            Probe::Invalid(cause) => return (quick, Outcome::Failed(cause.clone())),
             Probe::Alias { .. } => return (quick, Outcome::Lacking("no server was asked".to_owned())),
             Probe::Script { timeout, .. } | Probe::Docker { timeout, .. } | Probe::WindowsService { timeout, .. } => {
                 return (quick.min(*timeout), Outcome::Exited { code: Some(0), output: CapturedOutput::default() });

@@ -4,7 +4,7 @@
 use super::{Access, Authorizer, Resource, Right};
 use crate::command::{Command, Deregister, KvCommand, MeshCommand, PreparedCommand, Register, SessionCommand};
 use crate::mesh::{Kind, Proxy};
-use crate::model::{Check, Node, PreparedQuery, Sequencer, Service, folded};
+use crate::model::{Check, CheckId, Node, PreparedQuery, Sequencer, Service, folded};
 use crate::query::{MeshQuery, Query};
 use crate::replication::ReplicationCommand;
 use crate::store::Store;
@@ -153,7 +153,7 @@ fn register(register: &Register, store: &Store, permissions: &dyn Authorizer) ->
         match registered_with {
             Some(service) => permissions
                 .ask(Access::Write, Resource::Service, &service.name)
-                .and_then(|()| write_replaced_check(&node.name, check, store, permissions)),
+                .and_then(|()| write_check_id(&node.name, check, store, permissions)),
             None => write_check(&node.name, check, store, permissions),
         }
     })
@@ -196,11 +196,19 @@ fn read_fence(fence: &Sequencer, permissions: &dyn Authorizer) -> Authorized {
 /// replaces.
 fn write_check(node: &str, check: &Check, store: &Store, permissions: &dyn Authorizer) -> Authorized {
     write_owner(node, &check.service_id, store, permissions)?;
-    write_replaced_check(node, check, store, permissions)
+    write_check_id(node, check, store, permissions)
 }
 
-fn write_replaced_check(node: &str, check: &Check, store: &Store, permissions: &dyn Authorizer) -> Authorized {
-    let old = store.check(node, id_or_name(&check.id, &check.name));
+/// The ID of a check belongs to the owner of the check that has it now. One that marks maintenance belongs to the service
+/// or the node that it names, whose maintenance another check would block.
+fn write_check_id(node: &str, check: &Check, store: &Store, permissions: &dyn Authorizer) -> Authorized {
+    let id = CheckId::from(id_or_name(&check.id, &check.name));
+    match id.foreign_maintenance(&check.service_id) {
+        Some("") => write_node(node, store, permissions)?,
+        Some(name) => permissions.ask(Access::Write, Resource::Service, name)?,
+        None => {}
+    }
+    let old = store.check(node, &id);
     old.map_or(Ok(()), |old| write_owner(node, &old.service_id, store, permissions))
 }
 

@@ -123,7 +123,7 @@ impl Check {
     }
 }
 
-/// The ID of a check that lictor derives from another instance, or uses for the node.
+/// The ID of a check that lictor derives from another instance.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the ID {:?} is reserved for another instance", &**.0)]
 #[doc(hidden)]
@@ -134,9 +134,8 @@ impl CheckId {
     #[doc(hidden)]
     pub fn ensure_unreserved(&self, service_id: &str) -> Result<(), ReservedId> {
         let id = folded(self);
-        // The maintenance of the node is that of the instance without an ID.
         let (prefix, instance) = id.split_once(':').unwrap_or_default();
-        let is_derived = [MARKER, REACHABLE, CALLERS].contains(&prefix) || Self::from(&*id).is_maintenance();
+        let is_derived = [MARKER, REACHABLE, CALLERS].contains(&prefix);
         if is_derived && instance != &*folded(service_id) { Err(ReservedId(self.clone())) } else { Ok(()) }
     }
 }

@@ -18,7 +18,9 @@ pub(crate) struct Settings {
 
 impl Settings {
     pub(crate) fn parse(meta: &BTreeMap<String, String>) -> Result<Self, Invalid> {
-        refuse_misspelt(meta, |key| key.starts_with("lictor-min-av") || key == PROBE)?;
+        if let Some(key) = unknown_key(meta, |key| key.starts_with("lictor-min-av") || key == PROBE) {
+            return Err(Invalid(format!("Meta key {key:?} is misspelt: use {MINIMUM}, {PROBE} or {REPORTERS}")));
+        }
         let text = meta.get(MINIMUM).map_or("0", String::as_str);
         let (number, is_percent) = text.strip_suffix('%').map_or((text, false), |number| (number, true));
         let minimum = number.parse().ok().filter(|minimum| !is_percent || *minimum <= 100).ok_or_else(|| {
@@ -43,26 +45,28 @@ impl ConfigEntry {
         self.meta().get(REPORTERS).into_iter().flat_map(|names| names.split(',')).map(str::trim)
     }
 
-    /// Refuses every unknown setting. Only for new writes, since released levels apply entries that have some.
-    ///
-    /// # Errors
-    /// With the key.
+    /// Warnings, in ASCII, about what looks like a setting and has no effect.
     #[doc(hidden)]
-    pub fn ensure_known_settings(&self) -> Result<(), Invalid> {
-        let Self::ServiceDefaults(entry) = self else { return Ok(()) };
+    pub fn ignored_settings(&self) -> Vec<String> {
+        let Self::ServiceDefaults(entry) = self else { return Vec::new() };
+        let mut warnings = Vec::new();
         if let Some(name) = self.reporters().find(|name| name.is_empty() || name.contains(['*', ' ', ';'])) {
-            return Err(Invalid(format!(r#"Meta {REPORTERS} has the name {name:?}: list services, as in "web,api""#)));
+            let name = name.escape_default();
+            warnings.push(format!(r#"Meta {REPORTERS} has the name "{name}": list services, as in "web,api""#));
         }
         // Keys with a colon hold the entry's own newer fields.
-        refuse_misspelt(&entry.meta, |key| key.starts_with("lictor-") && !key.contains(':'))
+        if let Some(key) = unknown_key(&entry.meta, |key| key.starts_with("lictor-") && !key.contains(':')) {
+            let key = key.escape_default();
+            warnings.push(format!(
+                r#"Meta key "{key}" has no effect: the settings are {MINIMUM}, {PROBE} and {REPORTERS}"#
+            ));
+        }
+        warnings
     }
 }
 
 /// `is_similar` gets each other key in lower case, and with dashes for underscores.
-fn refuse_misspelt(meta: &BTreeMap<String, String>, is_similar: impl Fn(&str) -> bool) -> Result<(), Invalid> {
+fn unknown_key(meta: &BTreeMap<String, String>, is_similar: impl Fn(&str) -> bool) -> Option<&String> {
     let mut others = meta.keys().filter(|key| ![MINIMUM, PROBE, REPORTERS].contains(&key.as_str()));
-    let misspelt = others.find(|key| is_similar(&key.to_ascii_lowercase().replace('_', "-")));
-    misspelt.map_or(Ok(()), |key| {
-        Err(Invalid(format!("Meta key {key:?} is misspelt: use {MINIMUM}, {PROBE} or {REPORTERS}")))
-    })
+    others.find(|key| is_similar(&key.to_ascii_lowercase().replace('_', "-")))
 }

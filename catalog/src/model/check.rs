@@ -1,6 +1,6 @@
 //! A verdict on a node or on one of its services.
 
-use super::{CheckId, Index, NodeName, ServiceId, ServiceName};
+use super::{CheckId, Index, NodeName, ServiceId, ServiceName, folded};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -22,6 +22,15 @@ impl CheckId {
             return NODE_MAINTENANCE.into();
         }
         format!("{SERVICE_MAINTENANCE}{service_id}").into()
+    }
+
+    /// If a check of this instance would occupy the ID for the maintenance of another: the name in that ID, which is
+    /// empty for the node.
+    #[doc(hidden)]
+    pub fn foreign_maintenance(&self, service_id: &str) -> Option<&str> {
+        let name = self.split_once(':').map_or("", |(_, name)| name);
+        let is_maintenance = Self::from(&*folded(self)).is_maintenance();
+        (is_maintenance && folded(name) != folded(service_id)).then_some(name)
     }
 
     /// Whether it says that something is in maintenance.

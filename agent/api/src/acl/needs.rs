@@ -6,6 +6,7 @@ use lictor_catalog::acl::{Access, Resource, Right};
 use lictor_catalog::mesh::Proxy;
 use lictor_catalog::model::{CheckId, ServiceId, folded};
 use lictor_core::view::LocalView;
+use lictor_local::checks::CheckSpec;
 use lictor_local::{Change, Drain};
 
 type Decision = Result<(), Right>;
@@ -27,26 +28,24 @@ pub fn permit_change(change: &Change, local: &LocalView, permissions: &dyn Autho
             needs.of_service(&spec.service.id)?;
             // A proxy acts as the service behind it.
             Proxy::destination_of(&spec.service).map_or(Ok(()), |name| needs.service(&name))?;
-            spec.checks.iter().try_for_each(|check| needs.of_check(&check.id))
+            spec.checks.iter().try_for_each(|check| needs.check_id(check))
         }
-        Change::DeregisterService(id)
-        | Change::ServiceMaintenance(id, _)
-        | Change::InheritExposedChecks { proxy: id, .. } => needs.of_service(id),
+        Change::DeregisterService(id) | Change::InheritExposedChecks { proxy: id, .. } => needs.of_service(id),
         Change::RegisterCheck(spec) => {
             if spec.service_id.is_empty() {
                 needs.node()?;
             }
             needs.of_service(&spec.service_id)?;
-            needs.of_check(&spec.id)
+            needs.check_id(spec)
         }
         Change::DeregisterCheck(id) | Change::UpdateCheck { id, .. } => needs.of_check(id),
         Change::NodeMaintenance(_) => needs.node(),
-        Change::Drain(Drain { service_id: id, .. }) | Change::EndDrain(id) => {
-            if id.is_empty() {
-                needs.node()
-            } else {
-                needs.of_service(id)
-            }
+        Change::Drain(Drain { service_id: id, .. }) | Change::EndDrain(id) if id.is_empty() => needs.node(),
+        Change::ServiceMaintenance(id, _) if id.is_empty() => Ok(()),
+        Change::ServiceMaintenance(id, _) | Change::Drain(Drain { service_id: id, .. }) | Change::EndDrain(id) => {
+            needs.of_service(id)?;
+            // Another service may have a check with that ID.
+            needs.of_check(&CheckId::maintenance_of(id))
         }
     }
 }
@@ -78,6 +77,16 @@ impl Needs<'_> {
         // Ids are compared regardless of case, but nearly always given as they are.
         let found = services.get(id).or_else(|| services.values().find(|service| folded(&service.id) == folded(id)));
         found.map_or(Ok(()), |service| self.service(&service.name))
+    }
+
+    /// An ID that marks maintenance also needs write permission on what it names.
+    fn check_id(&self, check: &CheckSpec) -> Decision {
+        match check.id.foreign_maintenance(&check.service_id) {
+            Some("") => self.node()?,
+            Some(name) => self.service(name)?,
+            None => {}
+        }
+        self.of_check(&check.id)
     }
 
     /// Requires write permission on the service, or else the node, of the check that has this id now.

@@ -22,12 +22,6 @@ impl<'a> Address<'a> {
         self.database.as_ref().map(Option::as_ref).map_err(Clone::clone)
     }
 
-    /// Refuses the URL of a protocol that no TCP check speaks.
-    pub(super) fn ensure_known_scheme(&self) -> Result<(), InvalidProtocol> {
-        let is_url = self.text.contains("://") && !self.text.starts_with(UNIX);
-        if is_url && self.database()?.is_none() { Err(InvalidProtocol::Scheme) } else { Ok(()) }
-    }
-
     /// Where the part to hide ends; `None` if there is none.
     fn secret_end(&self) -> Option<usize> {
         match &self.database {
@@ -47,9 +41,7 @@ impl fmt::Display for Address<'_> {
         let is_scheme = |text: &&str| text.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c));
         let scheme = self.text.split_once("://").map(|(scheme, _)| scheme).filter(is_scheme);
         let start = scheme.map_or(0, |scheme| scheme.len() + "://".len());
-        // Without its password, an address that is refused for it must not become a usable one.
-        let mask = if self.database == Err(InvalidProtocol::Password) { "***:***" } else { "***" };
-        write!(formatter, "{}{mask}{}", &self.text[..start], &self.text[end..])
+        write!(formatter, "{}***{}", &self.text[..start], &self.text[end..])
     }
 }
 
@@ -63,7 +55,7 @@ mod tests {
             ("amqp://app:secret@queue/shop", "amqp://***@queue/shop"),
             ("redis://app:secret@cache?role=primary", "redis://***@cache?role=primary"),
             ("postgresql+asyncpg://app:se/c@ret@db", "postgresql+asyncpg://***@db"),
-            ("postgres://app:secret@db", "postgres://***:***@db"),
+            ("postgres://app:secret@db", "postgres://***@db"),
             ("nats://secret@queue:4222", "nats://***@queue:4222"),
             ("redis://secret=@cache", "redis://***@cache"),
             ("app:secret@tcp(db:3306)/shop", "***@tcp(db:3306)/shop"),

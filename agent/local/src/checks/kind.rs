@@ -115,30 +115,39 @@ impl Kind {
         Ok(Some(kind))
     }
 
-    /// Adds `expect`, unless it is empty, and validates the protocol of a TCP check.
+    /// Adds `expect`, unless it is empty. A mistake that an earlier release accepted is not refused: the check fails
+    /// with it instead.
     pub(super) fn with_expect(self, pattern: String) -> Result<Self, InvalidProtocol> {
-        let can_expect = match &self {
-            Self::Tcp(check) => match Database::parse(&check.address)? {
-                Some(database) if check.use_tls && !database.supports_tls() => return Err(InvalidProtocol::Tls),
-                database => database.is_none(),
-            },
-            other => matches!(other, Self::Http(_)),
-        };
-        if pattern.is_empty() {
-            return Ok(self);
+        let is_mysql = matches!(&self, Self::Tcp(check) if Database::is_mysql(&check.address));
+        if !pattern.is_empty() && Pattern::validate_length(&pattern).is_ok() {
+            Pattern::new(&pattern)?;
         }
-        if !can_expect {
-            return Err(InvalidProtocol::Unexpected);
+        let kind = if pattern.is_empty() { self } else { Self::Expect { check: Box::new(self), pattern } };
+        match kind.validate_protocol() {
+            Ok(()) | Err(InvalidProtocol::Scheme | InvalidProtocol::Url | InvalidProtocol::Pattern(_)) => Ok(kind),
+            Err(_) if is_mysql => Ok(kind),
+            Err(invalid) => Err(invalid),
         }
-        Pattern::new(&pattern)?;
-        Ok(Self::Expect { check: Box::new(self), pattern })
     }
 
-    /// For new registrations only: a stored check or a file with such a mistake must not stop an agent.
-    pub(crate) fn ensure_known_scheme(&self) -> Result<(), InvalidProtocol> {
+    /// Finds a mistake in the URL of a TCP check or in the use of `expect`, with which the check cannot run.
+    pub(super) fn validate_protocol(&self) -> Result<(), InvalidProtocol> {
         match self {
-            Self::Tcp(check) => Address::parse(&check.address).ensure_known_scheme(),
-            Self::Expect { check, .. } => check.ensure_known_scheme(),
+            Self::Tcp(check) => match Database::parse(&check.address)? {
+                Some(database) if check.use_tls && !database.supports_tls() => Err(InvalidProtocol::Tls),
+                None if check.address.contains("://") && !check.address.starts_with(UNIX) => {
+                    Err(InvalidProtocol::Scheme)
+                }
+                _ => Ok(()),
+            },
+            Self::Expect { check, pattern } => {
+                check.validate_protocol()?;
+                let can_expect = match &**check {
+                    Self::Tcp(check) => Database::parse(&check.address)?.is_none(),
+                    other => matches!(other, Self::Http(_)),
+                };
+                if can_expect { Pattern::validate_length(pattern) } else { Err(InvalidProtocol::Unexpected) }
+            }
             _ => Ok(()),
         }
     }
@@ -183,11 +192,13 @@ impl Kind {
     }
 
     /// A mistake in the address or the URL for which this check can never pass.
-    pub(super) fn definition_problem(&self) -> Option<&'static str> {
+    pub(super) fn definition_problem(&self) -> Option<String> {
+        if let Err(invalid) = self.validate_protocol() {
+            return Some(invalid.to_string());
+        }
         let (url, target) = match self {
             Self::Http(check) => (Some(&check.url), None),
             Self::Expect { check, .. } => return check.definition_problem(),
-            Self::Tcp(_) if self.ensure_known_scheme().is_err() => return Some("its URL has an unknown scheme"),
             Self::Tcp(check) if matches!(Database::parse(&check.address), Ok(Some(_))) => return None,
             Self::Tcp(check) => (None, Some(&*check.address)),
             Self::Udp(check) => (None, Some(&*check.address)),
@@ -197,10 +208,10 @@ impl Kind {
         };
         let has_port = |target: &str| target.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
         if url.is_some_and(|url| !url.contains("://")) {
-            return Some("its URL does not begin with http:// or https://");
+            return Some("its URL does not begin with http:// or https://".to_owned());
         }
         if target.is_some_and(|target| !has_port(target) && !target.starts_with(UNIX)) {
-            return Some("its address has no port; write host:port");
+            return Some("its address has no port; write host:port".to_owned());
         }
         None
     }
@@ -220,6 +231,9 @@ impl Kind {
 
     /// The probe for one run. `None` for a TTL check, and for an alias, whose probe also needs the check's token.
     pub fn probe(&self, timeout: Duration, output_max: usize) -> Option<Probe> {
+        if let Err(invalid) = self.validate_protocol() {
+            return Some(Probe::Invalid(invalid.to_string()));
+        }
         match self {
             Self::Http(check) => Some(check.probe(timeout, output_max)),
             Self::Tcp(check) => Some(check.probe(timeout)),

@@ -1,6 +1,5 @@
 //! The checks that a monitor runs for the catalog's targets.
 
-use super::address::Address;
 use super::database::Database;
 use super::protocol::InvalidProtocol;
 use super::{CheckSpec, HttpCheck, Kind, TcpCheck, TlsOptions, UdpCheck, host_and_port};
@@ -25,10 +24,11 @@ pub fn kind(definition: &CheckDefinition) -> Result<Kind, InvalidProtocol> {
             tls,
         })
     } else if !tcp.is_empty() {
-        let address = Address::parse(&tcp);
-        address.ensure_known_scheme()?;
-        if address.database()?.is_some_and(Database::has_password) {
-            return Err(InvalidProtocol::PublishedPassword);
+        match Database::parse(&tcp) {
+            Ok(Some(database)) if database.has_password() => return Err(InvalidProtocol::PublishedPassword),
+            // Such a URL may have a password too.
+            Err(invalid) if !Database::is_mysql(&tcp) => return Err(invalid),
+            _ => {}
         }
         Kind::Tcp(TcpCheck { address: tcp, use_tls: definition.tcp_use_tls, tls })
     } else if !grpc.is_empty() {
@@ -51,6 +51,7 @@ pub fn spec(name: &str, test: &Test) -> Result<CheckSpec, Unsupported> {
         Test::Connect(host, port) => Kind::Tcp(TcpCheck { address: host_and_port(host, *port), ..TcpCheck::default() }),
         Test::Reports => return Err(Unsupported::Kind),
     };
+    kind.validate_protocol()?;
     let (interval, timeout) = test.timing();
     Ok(CheckSpec {
         id: name.into(),

@@ -94,6 +94,8 @@ pub enum Probe {
         name: String,
         timeout: Duration,
     },
+    /// Fails at once, with this mistake in the check's definition.
+    Invalid(String),
 }
 
 /// The result of a probe.

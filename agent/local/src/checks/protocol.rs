@@ -12,7 +12,7 @@ const SMALL_RESPONSE_MAX: usize = 4 << 10;
 /// See [`Pattern::cost_class`].
 pub const COST_CLASSES: usize = 3;
 /// Maximum length of a pattern, in bytes. Parsing takes about a hundred times as much memory.
-const PATTERN_TEXT_MAX: usize = 4 << 10;
+const PATTERN_TEXT_MAX: usize = 64 << 10;
 /// How much of a response is quoted in a check's output, in bytes.
 const QUOTE_MAX: usize = 200;
 
@@ -44,10 +44,15 @@ pub struct Pattern {
 }
 
 impl Pattern {
-    pub fn new(pattern: &str) -> Result<Self, InvalidProtocol> {
+    pub(super) fn validate_length(pattern: &str) -> Result<(), InvalidProtocol> {
         if pattern.len() > PATTERN_TEXT_MAX {
             return Err(InvalidProtocol::Pattern(format!("it is longer than {PATTERN_TEXT_MAX} bytes")));
         }
+        Ok(())
+    }
+
+    pub fn new(pattern: &str) -> Result<Self, InvalidProtocol> {
+        Self::validate_length(pattern)?;
         let build = |size_max| RegexBuilder::new(pattern).size_limit(size_max).build();
         if let Ok(regex) = build(SMALL_PATTERN_MAX) {
             return Ok(Self { regex, is_small: true });
@@ -92,6 +97,6 @@ mod tests {
         // A class is small once it is compiled, however long its text.
         let class = |length: usize| Pattern::new(&format!("[{}]", "a".repeat(length - 2)));
         assert!(class(PATTERN_TEXT_MAX).is_ok());
-        assert!(class(PATTERN_TEXT_MAX + 1).unwrap_err().to_string().contains("longer than 4096 bytes"));
+        assert!(class(PATTERN_TEXT_MAX + 1).unwrap_err().to_string().contains("longer than 65536 bytes"));
     }
 }

@@ -259,6 +259,7 @@ impl Execution<'_> {
                 let on_timeout = timed_out(&format!("dial tcp {address}"), timeout);
                 run_with_timeout(timeout, on_timeout, stopped, self.check_tcp(&address, tls, timeout)).await
             }
+            Probe::Invalid(cause) => Outcome::Failed(cause),
             Probe::Ping { host, timeout } => {
                 run_with_timeout(timeout, timed_out("ping", timeout), stopped, self.ping(&host, timeout / 2)).await
             }

@@ -35,7 +35,6 @@ pub fn write(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply>
     })?;
     let cas = cas(call)?;
     prepare(&mut entry).and_then(|()| support::check(&entry)).map_err(invalid)?;
-    entry.ensure_known_settings().map_err(invalid)?;
     Ok(Plan::Write(Command::Mesh(MeshCommand::Put { entry: Arc::new(entry), cas }), WriteAnswer::Boolean))
 }
 

@@ -251,6 +251,7 @@ pub fn warnings(entry: &ConfigEntry) -> Vec<String> {
     walk(&fields, &mut visit);
     // The first walk skips `Config`, in which some keys have a meaning.
     walk(&fields["Config"], &mut visit);
+    warnings.extend(entry.ignored_settings());
     warnings.sort_unstable();
     warnings.dedup();
     warnings

@@ -56,10 +56,14 @@ pub struct Exchange {
     pub denial: Option<String>,
 }
 
+fn scheme_of(url: &str) -> Option<String> {
+    url.split_once("://").map(|(scheme, _)| scheme.to_ascii_lowercase())
+}
+
 impl Database {
     /// `None` without a known scheme.
     pub fn parse(url: &str) -> Result<Option<Self>, InvalidProtocol> {
-        let scheme = url.split_once("://").map(|(scheme, _)| scheme.to_ascii_lowercase());
+        let scheme = scheme_of(url);
         let (protocol, default_user, default_port) = match scheme.as_deref() {
             Some("postgres" | "postgresql") => (Protocol::Postgres, "postgres", 5432),
             Some("redis" | "rediss") => (Protocol::Redis, "", 6379),
@@ -95,6 +99,11 @@ impl Database {
             name: uri.path().trim_start_matches('/').to_owned(),
             role,
         }))
+    }
+
+    /// Whether a URL has a scheme of MySQL, even if the rest is not valid.
+    pub(super) fn is_mysql(url: &str) -> bool {
+        matches!(scheme_of(url).as_deref(), Some("mysql" | "mariadb"))
     }
 
     /// `host:port`
