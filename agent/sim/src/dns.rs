@@ -128,7 +128,8 @@ pub(super) async fn unresolved_target(
 }
 
 pub(super) async fn query(host: Arc<SimHost>, name: Name, kind: RecordType) -> (Message, Basis) {
-    let settings = Settings { datacenter: host.facts().config.datacenter.clone(), ..Settings::default() };
+    let service_ttl = [("*".to_owned(), Duration::from_secs(30))].into();
+    let settings = Settings { datacenter: host.facts().config.datacenter.clone(), service_ttl, ..Settings::default() };
     let mut request = Message::new(1, MessageType::Query, OpCode::Query);
     request.add_query(Query::query(name, kind));
     let request = request.to_vec().expect("a valid query");

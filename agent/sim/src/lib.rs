@@ -50,6 +50,8 @@ mod production;
 #[cfg(test)]
 mod read_tests;
 #[cfg(test)]
+mod registry_tests;
+#[cfg(test)]
 mod removal_tests;
 #[cfg(test)]
 mod retry_tests;

@@ -80,6 +80,8 @@ pub struct Node {
     pub process: Option<Process>,
     /// Whether its DNS staleness settings depend on its number, instead of being the defaults.
     pub(super) varies_dns: bool,
+    /// The services in its configuration files, beside those that all nodes have.
+    pub(super) services: Vec<lictor_local::ServiceSpec>,
     /// The number of its datacenter, if the world has several.
     pub(super) datacenter: Option<usize>,
     /// The number of its `primary_datacenter`.
@@ -222,12 +224,7 @@ impl Node {
             (None, None)
         };
         let records = self.records.iter().map(|(name, content)| (name.clone(), content.clone())).collect();
-        let owned = LocalRegistry::start(
-            self.owned_settings(self.catalog_node(), &facts.config, at_zero),
-            records,
-            rng.split(),
-            now,
-        );
+        let owned = LocalRegistry::start(self.owned_settings(&facts.config, at_zero), records, rng.split(), now);
         let mut seed = [0; 12];
         seed[..8].copy_from_slice(&rng.number().to_le_bytes());
         let gossip = self.gossip(&facts, role.as_ref(), seed, rng.split(), now)?;
@@ -298,6 +295,7 @@ impl Node {
             2 => config.dns_config.allow_stale = false,
             _ => {}
         }
+        config.services.extend(self.services.iter().cloned());
         config.addresses.advertise = self.ip;
         config.http_config.session_ttl_exact = self.session_ttl_exact;
         self.federate(&mut config);
@@ -331,7 +329,8 @@ impl Node {
         }
     }
 
-    fn owned_settings(&self, node: CatalogNode, config: &Resolved, unix_ms_at_zero: u64) -> Settings {
+    pub(super) fn owned_settings(&self, config: &Resolved, unix_ms_at_zero: u64) -> Settings {
+        let node = self.catalog_node();
         let local = LocalOptions { persist: true, unix_ms_at_zero, boot: "one".to_owned(), ..LocalOptions::default() };
         Settings { node, local, sync: SyncOptions::default(), services: config.services.clone(), checks: Vec::new() }
     }

@@ -9,10 +9,7 @@ use lictor_api::call::Method;
 use lictor_api::host::Host as _;
 use lictor_catalog::Status;
 use lictor_consensus::Algorithm;
-use lictor_core::act::AgentAction;
-use lictor_local::Change;
 use serde_json::json;
-use std::time::Duration;
 
 impl World {
     /// The number of answers, or the error.
@@ -33,7 +30,7 @@ impl World {
         self.run(SECOND);
     }
 
-    fn stop_cleanly(&mut self, node: usize) {
+    pub(super) fn stop_cleanly(&mut self, node: usize) {
         self.terminate(node);
         assert!(self.run_until(30 * SECOND, |world| world.process(node).is_none()));
     }
@@ -107,10 +104,9 @@ fn own_instances_have_their_present_health_also_after_a_clean_restart() {
         [(Status::Passing, [Some(3), Some(1), Some(0)]), (Status::Critical, [Some(2), None, Some(0)])]
     {
         for service in ["web", "extra"] {
-            let id = format!("service:{service}").into();
-            let change = Change::UpdateCheck { id, status, output: String::new() };
-            let action = AgentAction::Local(Box::new(change));
-            world.finish(CLIENT, async move |host| host.act(action, host.now() + Duration::from_secs(9)).await);
+            let target = format!("/v1/agent/check/update/service:{service}");
+            let body = json!({"Status": status.to_string()}).to_string();
+            assert_eq!(world.put_with(Token::of_service(service), CLIENT, &target, &body), 200);
         }
         assert_eq!(["web", "extra", "absent"].map(|name| world.resolve(CLIENT, name).0), expected, "{status}");
     }
@@ -158,4 +154,104 @@ fn targets_in_another_datacenter_resolve_while_it_is_unreachable() {
         ["a.node.dc2", "b.node.dc2"].map(|name| world.addresses(CLIENT, name)),
         [Ok(1), Err(ResponseCode::ServFail)]
     );
+}
+
+#[test]
+fn an_answer_that_may_lack_instances_has_no_ttl() {
+    let mut world = cluster(0);
+    world.register_at(CLIENT, "web");
+    world.register_at(CLIENT, "extra");
+    assert_eq!(world.addresses(CLIENT, "web.service"), Ok(2));
+    world.stop_servers();
+    for (service, expected) in [("web", vec![30; 2]), ("extra", vec![0])] {
+        let name = Name::from_ascii(format!("{service}.service.consul.")).unwrap();
+        let (response, _) = world.finish(CLIENT, move |host| dns::query(host, name, RecordType::A));
+        assert_eq!(Vec::from_iter(response.answers.iter().map(|record| record.ttl)), expected);
+    }
+    assert_eq!(world.addresses(CLIENT, "v1.extra.service"), Err(ResponseCode::ServFail));
+    assert_eq!(world.dig(CLIENT, "extra.service.consul.", RecordType::AAAA), Ok(0));
+}
+
+#[test]
+fn an_unresolved_token_may_only_update_the_ttl_checks_that_it_registered() {
+    let mut world = cluster(0);
+    for node in [CLIENT, STRICT_CLIENT] {
+        world.register_at(node, "web");
+        world.register_at(node, "extra");
+    }
+    world.stop_servers();
+    for node in [CLIENT, STRICT_CLIENT] {
+        world.crash(node, false);
+        world.start(node);
+    }
+    for (service, node, path, expected) in [
+        ("web", CLIENT, "check/pass/service:web", 200),
+        ("db", CLIENT, "check/warn/service:db:1", 200),
+        ("web", CLIENT, "check/pass/service:extra", 403),
+        ("web", CLIENT, "check/deregister/service:web", 403),
+        ("web", STRICT_CLIENT, "check/pass/service:web", 403),
+    ] {
+        let status = world.put_with(Token::of_service(service), node, &format!("/v1/agent/{path}"), "");
+        assert_eq!(status, expected, "{path} as {service}");
+    }
+}
+
+#[test]
+fn a_token_that_is_known_to_be_gone_updates_nothing() {
+    let token = Token::of_service("web");
+    let heartbeat = |world: &mut World| world.put_with(token, CLIENT, "/v1/agent/check/pass/service:web", "");
+    for restarts in [false, true] {
+        let mut world = cluster(0);
+        world.register_at(CLIENT, "web");
+        world.delete_token(token);
+        if restarts {
+            // The denial of this change is stored.
+            world.put_with(Token::Management, CLIENT, "/v1/agent/check/fail/service:web", "");
+        }
+        world.run(5 * SECOND);
+        assert_eq!(heartbeat(&mut world), 403);
+        world.stop_servers();
+        if restarts {
+            world.crash(CLIENT, false);
+            world.start(CLIENT);
+        }
+        assert_eq!(heartbeat(&mut world), 403);
+    }
+}
+
+#[test]
+fn a_denied_registration_is_served_once_the_servers_accept_it() {
+    let mut world = cluster(0);
+    let token = Token::Temporary(0);
+    world.add_file(CLIENT, &json!({"Name": "late", "Token": token.secret()}));
+    world.add_file(CLIENT, &json!({"Name": "never"}));
+    world.run(5 * SECOND);
+    world.manage(
+        Method::Put,
+        "/v1/acl/token",
+        &token.definition(json!({"ServiceIdentities": [{"ServiceName": "late"}]})),
+    );
+    world.run(5 * SECOND);
+    world.stop_servers();
+    assert_eq!(["late", "never"].map(|name| world.resolve(CLIENT, name).0), [Some(1), None]);
+}
+
+#[test]
+fn an_own_instance_stays_hidden_after_the_dns_token_has_lost_it() {
+    let mut world = cluster(0);
+    world.register_at(CLIENT, "extra");
+    assert_eq!(world.resolve(CLIENT, "extra").0, Some(1));
+    // Renews the cached token, so that the outage begins before `acl.token_ttl` has passed.
+    let acl = world.process(0).unwrap().view.store.acl().clone();
+    let accessor = world.finish(CLIENT, async move |host| {
+        let secret = Token::Dns.secret();
+        let token = host.speakers().look_up(&acl, &secret, 0).unwrap();
+        host.speakers().learn(&secret, Ok(token.clone()), host.now()).unwrap();
+        token.accessor.unwrap()
+    });
+    let target = format!("/v1/acl/token/{accessor}");
+    world.manage(Method::Put, &target, "{}");
+    world.run(2200 * crate::MS);
+    world.stop_servers();
+    assert_eq!(world.resolve(CLIENT, "extra").0, Some(0));
 }

@@ -49,6 +49,15 @@ impl World {
         self.finish(node, async move |host| dispatch::serve(&*host, &request).await.0)
     }
 
+    pub(super) fn put_with(&mut self, token: Token, node: usize, target: &str, body: &str) -> u16 {
+        let request = Call { token: token.secret(), ..call(Method::Put, target, body) };
+        self.finish(node, async move |host| dispatch::serve(&*host, &request).await.0.status)
+    }
+
+    pub(super) fn delete_token(&mut self, token: Token) {
+        self.manage(Method::Delete, &format!("/v1/acl/token/{}", token.accessor()), "");
+    }
+
     pub(super) fn manage(&mut self, method: Method, target: &str, body: &str) {
         assert_eq!(self.answer(self.leader().unwrap(), method, target, body, SECOND).unwrap().status, 200);
     }

@@ -5,6 +5,7 @@ use crate::read_tests::{CLIENT, cluster};
 use crate::{SECOND, World, call};
 use lictor_api::call::{Call, Method};
 use lictor_api::dispatch;
+use serde_json::json;
 
 const OWNER: usize = CLIENT + 1;
 
@@ -58,4 +59,49 @@ fn a_request_outlives_its_leader() {
     world.crash(world.leader().unwrap(), true);
     world.run(20 * SECOND);
     assert_eq!(world.state_of(OWNER), (false, 0));
+}
+
+#[test]
+fn a_later_registration_cancels_a_request() {
+    // A changed registration needs no agreement between clocks.
+    for (port, date_error_ms) in [(80, 0), (81, -30_000), (81, 30_000)] {
+        let mut world = cluster(0);
+        world.crash(OWNER, false);
+        world.nodes[OWNER].date_error_ms = date_error_ms;
+        world.start(OWNER);
+        world.run(10 * SECOND);
+        world.register_at(OWNER, "extra");
+        let target = format!("/v1/catalog/instances/extra?node={}", world.nodes[OWNER].name);
+        world.call(CLIENT, Method::Delete, &target, "");
+        world.run(SECOND / 2);
+        assert_eq!(world.state_of(OWNER), (true, 2), "the request is open");
+        world.put_as("extra", OWNER, "/v1/agent/service/register", &json!({"Name": "extra", "Port": port}).to_string());
+        world.run(10 * SECOND);
+        assert_eq!(world.state_of(OWNER), (true, 1));
+        assert_eq!(world.remove(Token::of_service("extra"), OWNER), 200);
+    }
+}
+
+#[test]
+fn the_sidecar_of_a_failed_agent_goes_with_its_instance() {
+    let mut world = cluster(0);
+    let body = json!({"Name": "extra", "Port": 80, "Connect": {"SidecarService": {}}});
+    world.put_with(Token::of_service("extra"), OWNER, "/v1/agent/service/register", &body.to_string());
+    world.crash(OWNER, true);
+    world.run(20 * SECOND);
+    let services = |world: &World| {
+        world.process(world.leader().unwrap()).unwrap().view.store.services_of(&world.nodes[OWNER].name).count()
+    };
+    assert_eq!((world.remove(Token::of_service("web"), OWNER), services(&world)), (403, 3));
+    assert_eq!((world.remove(Token::of_service("extra"), OWNER), services(&world)), (200, 1));
+}
+
+#[test]
+fn an_instance_from_a_file_is_refused_also_without_its_token() {
+    let mut world = cluster(0);
+    let token = Token::of_service("extra");
+    world.add_file(OWNER, &json!({"Name": "extra", "Token": token.secret()}));
+    world.run(SECOND);
+    world.delete_token(token);
+    assert_eq!((world.remove(Token::Management, OWNER), world.state_of(OWNER)), (409, (true, 0)));
 }

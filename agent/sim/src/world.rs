@@ -606,6 +606,7 @@ pub(super) fn new_node(setup: &Setup, at: usize, server: bool, expect: usize, rn
         wanted: true,
         process: None,
         varies_dns: true,
+        services: Vec::new(),
         datacenter: None,
         primary: 0,
         wan_peers: Vec::new(),

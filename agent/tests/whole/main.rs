@@ -64,6 +64,7 @@ mod parts;
 mod port;
 mod prepared;
 mod production;
+mod registry;
 mod relay;
 mod released_host;
 mod reload;

@@ -97,10 +97,8 @@ async fn one_command_registers_a_monitored_service_and_may_be_repeated() {
     for (path, body, reason) in [
         ("catalog/register", external(json!({"CheckID": "_Reachable:web", "ServiceID": "db"})), "reserved"),
         ("catalog/register", external(json!({"Name": "a", "Definition": {"TCP": "redis://:a@b"}})), "monitor.logins"),
-        ("catalog/register", external(json!({"Name": "a", "Definition": {"TCP": "amqp://b"}})), "must be host:port"),
-        ("agent/check/register", local("_service_maintenance:web", ":1"), "reserved"),
-        ("agent/check/register", local("a", "tcp://b:1"), "must be host:port"),
-        ("config", json!({"Kind": "service-defaults", "Name": "db", "Meta": {"lictor-probes": "true"}}), "misspelt"),
+        ("agent/check/register", local("_retained:web", ":1"), "reserved"),
+        ("agent/check/register", local("a", "postgres://a:b@c"), "password"),
     ] {
         let (status, text) = secure.send_request(&client, &secure.root, "PUT", &format!("/v1/{path}"), body).await;
         assert!(status >= 400 && text.contains(reason), "{path}: {status} {text}");
