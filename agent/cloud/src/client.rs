@@ -36,15 +36,31 @@ pub struct Settings {
 
 impl Settings {
     /// reqwest's own verifier would refuse a self-signed certificate that is given as the CA.
-    fn tls(&self) -> Result<rustls::ClientConfig, rustls::Error> {
-        let trust = match &self.ca {
+    pub(crate) fn trust(&self) -> ServerTrust {
+        match &self.ca {
             _ if self.insecure => ServerTrust::Anyone,
             Some(ca) => ServerTrust::Named(TrustStore::new(&certificates(ca))),
             None => ServerTrust::System,
-        };
+        }
+    }
+
+    pub(crate) fn tls(&self) -> Result<rustls::ClientConfig, ClientError> {
         let identity = |pem: &[u8]| PrivateKey::from_pem(&String::from_utf8_lossy(pem))?.certified(certificates(pem));
-        let identity = self.identity.as_deref().map(identity).transpose()?;
-        Ok(lictor_pki::client::config(trust, identity.map(|key| Arc::new(SingleCertAndKey::from(key))), &["http/1.1"]))
+        let identity = self.identity.as_deref().map(identity).transpose();
+        let identity = identity.map_err(|error| ClientError::Tls(lictor_pki::describe(&error)))?;
+        let identity = identity.map(|key| Arc::new(SingleCertAndKey::from(key)));
+        Ok(lictor_pki::client::config(self.trust(), identity, &["http/1.1"]))
+    }
+
+    fn builder(&self, tls: rustls::ClientConfig) -> reqwest::ClientBuilder {
+        self.resolved
+            .iter()
+            .fold(reqwest::Client::builder(), |builder, (name, to)| builder.resolve_to_addrs(name, to).no_proxy())
+            .user_agent("lictor")
+            .connect_timeout(CONNECT_TIMEOUT)
+            .referer(false)
+            .redirect(if self.redirects { Policy::custom(redirect) } else { Policy::none() })
+            .tls_backend_preconfigured(tls)
     }
 }
 
@@ -77,24 +93,22 @@ pub enum ClientError {
 #[derive(Clone, Debug)]
 pub struct Client {
     proxied: reqwest::Client,
-    direct: reqwest::Client,
+    /// `None` if all requests go through a given proxy.
+    direct: Option<reqwest::Client>,
 }
 
 impl Client {
     pub fn new(settings: &Settings) -> Result<Self, ClientError> {
-        let tls = settings.tls().map_err(|error| ClientError::Tls(lictor_pki::describe(&error)))?;
-        let builder = || {
-            settings
-                .resolved
-                .iter()
-                .fold(reqwest::Client::builder(), |builder, (name, to)| builder.resolve_to_addrs(name, to).no_proxy())
-                .user_agent("lictor")
-                .connect_timeout(CONNECT_TIMEOUT)
-                .referer(false)
-                .redirect(if settings.redirects { Policy::custom(redirect) } else { Policy::none() })
-                .tls_backend_preconfigured(tls.clone())
-        };
-        Ok(Self { proxied: builder().build()?, direct: builder().no_proxy().build()? })
+        let tls = settings.tls()?;
+        let proxied = settings.builder(tls.clone()).build()?;
+        let direct = settings.builder(tls).no_proxy().build()?;
+        Ok(Self { proxied, direct: Some(direct) })
+    }
+
+    /// Uses `proxy` for loopback too, which is then that of the proxy's machine.
+    pub(crate) fn through(proxy: Url, tls: rustls::ClientConfig) -> Result<Self, ClientError> {
+        let proxied = Settings::default().builder(tls).proxy(reqwest::Proxy::all(proxy)?).build()?;
+        Ok(Self { proxied, direct: None })
     }
 
     /// Sends a request and reads the response, whatever its status.
@@ -142,10 +156,15 @@ impl Client {
     ) -> Result<reqwest::Response, ClientError> {
         let (head, body) = request.into_parts();
         let url = Url::parse(&head.uri.to_string()).or(Err(ClientError::Invalid))?;
-        let client = if is_local(&url) { &self.direct } else { &self.proxied };
+        let client = self.direct.as_ref().filter(|_| is_local(&url)).unwrap_or(&self.proxied);
         let request = client.request(head.method, url).headers(head.headers).timeout(timeout);
         let request = if body.is_empty() { request } else { request.body(body) };
-        Ok(request.send().await?)
+        request.send().await.map_err(|error| match error.into() {
+            ClientError::Connect(cause) if self.direct.is_none() => {
+                ClientError::Connect(format!("cannot connect through the proxy ({cause}): check proxy-url and server"))
+            }
+            error => error,
+        })
     }
 }
 

@@ -1,7 +1,8 @@
 //! Finds the API server and the credentials for it: in a kubeconfig file, or else in this pod.
 
-use super::kubeconfig::{Cluster, Kubeconfig, User, given};
+use super::kubeconfig::{Cluster, Kubeconfig, User, given, warn_ignored};
 use super::plugin::{self, Credentials};
+use super::proxy;
 use crate::Error;
 use crate::api::{self, Api};
 use crate::client::{Client, ClientError, Settings};
@@ -10,6 +11,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::{HeaderValue, Request};
+use reqwest::Url;
+use rustls::pki_types::DnsName;
 use std::path::{Path, PathBuf};
 
 /// Where the kubelet mounts a pod's service account.
@@ -19,6 +22,7 @@ pub(super) struct ClusterAccess {
     pub(super) server: String,
     /// The name in the server's certificate, if it is not the server's own.
     tls_name: Option<String>,
+    proxy: Option<Url>,
     settings: Settings,
     headers: Vec<(&'static str, String)>,
 }
@@ -32,16 +36,18 @@ pub(super) struct Connection {
 
 impl ClusterAccess {
     pub(super) async fn connect(self) -> Result<Connection, Error> {
-        let Self { server, tls_name, mut settings, headers } = self;
+        let Self { server, tls_name, proxy, mut settings, headers } = self;
         let mut url = api::url(&server, &[], &[])?;
+        if let Some(proxy) = proxy {
+            let client = proxy::client(proxy, &url, tls_name.as_deref(), &settings)?;
+            return Ok(Connection { client, base: url.into(), headers });
+        }
         if let Some(name) = tls_name {
             let host = url.host_str().zip(url.port_or_known_default()).ok_or(ClientError::Invalid)?;
             let addresses = tokio::net::lookup_host(format!("{}:{}", host.0, host.1)).await;
             let addresses = addresses.map_err(|error| ClientError::Connect(format!("{server}: {error}")))?;
-            if url.set_host(Some(&name)).is_err() || url.domain().is_none() {
-                return Err(Error::Kubeconfig("has a tls-server-name that is no DNS name"));
-            }
-            settings.resolved = Some((name.to_lowercase(), addresses.collect()));
+            url.set_host(Some(&name)).or(Err(ClientError::Invalid))?;
+            settings.resolved = Some((name, addresses.collect()));
         }
         Ok(Connection { client: Client::new(&settings)?, base: url.into(), headers })
     }
@@ -86,6 +92,7 @@ pub(super) async fn find(kubeconfig: Option<&str>) -> Result<ClusterAccess, Erro
         server: if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") },
         settings: Settings { ca: Some(system::read(&directory.join("ca.crt")).await?), ..Settings::default() },
         tls_name: None,
+        proxy: None,
         headers: vec![("authorization", format!("Bearer {}", read_token(&directory.join("token")).await?))],
     })
 }
@@ -104,42 +111,65 @@ async fn configured(kubeconfig: &Kubeconfig) -> Result<ClusterAccess, Error> {
         Settings { ca, identity, insecure: cluster.insecure_skip_tls_verify == Some(true), ..Settings::default() };
     Ok(ClusterAccess {
         server: cluster.server.clone(),
-        tls_name: given(&cluster.tls_server_name).map(str::to_owned),
+        tls_name: given(&cluster.tls_server_name).and_then(dns_name),
+        proxy: given(&cluster.proxy_url).and_then(proxy::parse),
         settings,
         headers: user.map(|user| headers(user, given(&credentials.token))).unwrap_or_default(),
     })
 }
 
+fn dns_name(text: &str) -> Option<String> {
+    let url = api::url(text, &[], &[]).ok();
+    let name = url.as_ref().and_then(Url::domain).filter(|name| DnsName::try_from(*name).is_ok());
+    if name.is_none() {
+        warn_ignored("a tls-server-name that is no DNS name", "use a DNS name of the server's certificate");
+    }
+    name.map(str::to_owned)
+}
+
 fn headers(user: &User, token: Option<&str>) -> Vec<(&'static str, String)> {
     let basic = |name| format!("Basic {}", STANDARD.encode(format!("{name}:{}", given(&user.password).unwrap_or(""))));
     let authorization = token.map(|token| format!("Bearer {token}")).or_else(|| given(&user.username).map(basic));
-    let single = [
-        ("authorization", authorization.as_deref()),
-        ("impersonate-user", given(&user.r#as)),
-        ("impersonate-uid", given(&user.as_uid)),
-    ];
-    let groups = user.as_groups.iter().flatten().map(|group| ("impersonate-group", group.clone()));
-    single.into_iter().filter_map(|(name, value)| Some((name, value?.to_owned()))).chain(groups).collect()
+    let mut headers = Vec::from_iter(authorization.map(|value| ("authorization", value)));
+    // The API server refuses a UID or groups without a user.
+    if let Some(name) = given(&user.r#as) {
+        headers.push(("impersonate-user", name.to_owned()));
+        headers.extend(given(&user.as_uid).map(|uid| ("impersonate-uid", uid.to_owned())));
+        headers.extend(user.as_groups.iter().flatten().map(|group| ("impersonate-group", group.clone())));
+    }
+    headers
 }
 
 async fn credentials(user: &User, cluster: &Cluster, ca: Option<&str>) -> Result<Credentials, Error> {
+    let own = own_credentials(user).await;
+    let Some(exec) = &user.exec else { return own };
+    match own {
+        // As in kubectl, other credentials take precedence over a plugin.
+        Ok(own)
+            if [&own.token, &own.client_certificate_data, &user.username].into_iter().any(|it| given(it).is_some()) =>
+        {
+            return Ok(own);
+        }
+        Ok(_) => {}
+        Err(error) => {
+            warn_ignored("an unreadable credential beside its plugin", &format!("{error}; correct or remove it"))
+        }
+    }
+    plugin::credentials(exec, cluster, ca).await
+}
+
+async fn own_credentials(user: &User) -> Result<Credentials, Error> {
     let token = match &user.token_file {
         Some(path) => Some(read_token(path).await?),
         None => user.token.clone(),
     };
-    let own = Credentials {
+    Ok(Credentials {
         token,
         client_certificate_data: pem(user.client_certificate_data.as_deref(), user.client_certificate.as_deref())
             .await?,
         client_key_data: pem(user.client_key_data.as_deref(), user.client_key.as_deref()).await?,
         expiration_timestamp: None,
-    };
-    let has_own = [&own.token, &own.client_certificate_data, &user.username].into_iter().any(|it| given(it).is_some());
-    // As in kubectl, other credentials take precedence over a plugin.
-    match user.exec.as_ref().filter(|_| !has_own) {
-        Some(exec) => plugin::credentials(exec, cluster, ca).await,
-        None => Ok(own),
-    }
+    })
 }
 
 /// PEM that is given in base64, or else as a file.

@@ -3,9 +3,23 @@
 use crate::{Error, system};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use serde_json::Value;
-use std::collections::BTreeMap;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+
+/// A release accepted any value in these fields of clusters and users, as it did not read them.
+const LENIENT_FIELDS: [&str; 9] = [
+    "proxy-url",
+    "tls-server-name",
+    "extensions",
+    "username",
+    "password",
+    "as",
+    "as-uid",
+    "as-groups",
+    "as-user-extra",
+];
 
 /// One or more files. Where they disagree, the first takes precedence.
 pub(super) struct Kubeconfig(Vec<File>);
@@ -43,7 +57,7 @@ pub(super) struct Cluster {
     pub(super) certificate_authority_data: Option<String>,
     pub(super) insecure_skip_tls_verify: Option<bool>,
     pub(super) tls_server_name: Option<String>,
-    proxy_url: Option<String>,
+    pub(super) proxy_url: Option<String>,
     extensions: Option<Vec<Named<Value>>>,
 }
 
@@ -82,7 +96,7 @@ pub(super) struct Exec {
     pub(super) args: Option<Vec<String>>,
     pub(super) env: Option<Vec<Variable>>,
     pub(super) provide_cluster_info: Option<bool>,
-    interactive_mode: Option<String>,
+    pub(super) interactive_mode: Value,
 }
 
 #[derive(Clone, Deserialize, PartialEq)]
@@ -96,8 +110,9 @@ impl Kubeconfig {
         let mut files = Vec::new();
         for path in paths {
             let text = String::from_utf8_lossy(&system::read(path).await?).into_owned();
+            let documents = serde_saphyr::from_multiple(&text).or_else(|error| parse_leniently(&text).ok_or(error));
             // The parser's message quotes the file.
-            let documents: Vec<File> = serde_saphyr::from_multiple(&text).map_err(|error| {
+            let documents: Vec<File> = documents.map_err(|error| {
                 let line = error.location().map(|place| format!(" (line {})", place.line())).unwrap_or_default();
                 Error::File { path: path.clone(), cause: format!("it is not a valid kubeconfig file{line}") }
             })?;
@@ -116,7 +131,7 @@ impl Kubeconfig {
         let cluster = self.find(&context.cluster, |file| &file.clusters);
         let cluster = cluster.ok_or(Error::Kubeconfig("lacks the cluster of its current context"))?;
         let user = context.user.as_ref().and_then(|user| self.find(user, |file| &file.users));
-        unsupported(cluster, user).map_or(Ok((cluster, user)), |problem| Err(Error::Kubeconfig(problem)))
+        Ok((cluster, user.inspect(|user| warn_unsupported(user))))
     }
 
     fn find<T>(&self, name: &str, list: fn(&File) -> &Option<Vec<Named<T>>>) -> Option<&T> {
@@ -124,24 +139,42 @@ impl Kubeconfig {
     }
 }
 
-/// Ignoring one of these fields would send requests by another route, or with other permissions, than kubectl's.
-fn unsupported(cluster: &Cluster, user: Option<&User>) -> Option<&'static str> {
-    if given(&cluster.proxy_url).is_some() {
-        return Some("has proxy-url, which is not supported: remove it, and set HTTPS_PROXY");
+/// Parses a file without those [`LENIENT_FIELDS`] that have the wrong type.
+fn parse_leniently(text: &str) -> Option<Vec<File>> {
+    let mut documents: Vec<Value> = serde_saphyr::from_multiple(text).ok()?;
+    let file = documents.first_mut()?;
+    for (list, kind) in [("clusters", "cluster"), ("users", "user")] {
+        let entries = file.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten();
+        for fields in entries.filter_map(|entry| entry.get_mut(kind)?.as_object_mut()) {
+            for name in LENIENT_FIELDS {
+                let field = json!({name: fields.get(name)});
+                if Cluster::deserialize(&field).is_err() || User::deserialize(&field).is_err() {
+                    warn_ignored(name, "its value has the wrong type; correct it");
+                    fields.remove(name);
+                }
+            }
+        }
     }
-    let user = user?;
+    Some(vec![File::deserialize(&*file).ok()?])
+}
+
+fn warn_unsupported(user: &User) {
     if user.auth_provider.is_some() {
-        Some("has auth-provider, which is not supported: use an exec plugin, such as kubelogin")
-    } else if user.as_user_extra.as_ref().is_some_and(|extra| !extra.is_empty()) {
-        Some("has as-user-extra, which is not supported: remove it")
-    } else if given(&user.r#as).is_none()
-        && user.as_groups.iter().flatten().chain(&user.as_uid).any(|it| !it.is_empty())
-    {
-        Some("has as-groups or as-uid without as: name the user too")
-    } else if user.exec.as_ref().is_some_and(|exec| exec.interactive_mode.as_deref() == Some("Always")) {
-        Some("has a plugin that needs a terminal (interactiveMode: Always): use other credentials")
-    } else {
-        None
+        warn_ignored("auth-provider", "it is not supported; use an exec plugin, such as kubelogin");
+    }
+    if user.as_user_extra.as_ref().is_some_and(|extra| !extra.is_empty()) {
+        warn_ignored("as-user-extra", "it is not supported; remove it");
+    }
+    if given(&user.r#as).is_none() && user.as_groups.iter().flatten().chain(&user.as_uid).any(|it| !it.is_empty()) {
+        warn_ignored("as-groups or as-uid without as", "name the user too");
+    }
+}
+
+/// Warns only once, since the file is read again for each search and each watch.
+pub(super) fn warn_ignored(what: &'static str, advice: &str) {
+    static WARNED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
+    if WARNED.lock().unwrap_or_else(PoisonError::into_inner).insert(what) {
+        tracing::warn!("the kubeconfig file has {what}, which is ignored: {advice}");
     }
 }
 

@@ -4,6 +4,9 @@ mod access;
 mod kubeconfig;
 mod plugin;
 pub(crate) mod pods;
+mod proxy;
+#[cfg(test)]
+mod tests;
 mod watch;
 
 pub use watch::{Cluster, Event, Key};

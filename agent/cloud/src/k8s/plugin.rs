@@ -1,6 +1,6 @@
 //! Credential plugins, such as `aws eks get-token`.
 
-use super::kubeconfig::{Cluster, Exec};
+use super::kubeconfig::{Cluster, Exec, warn_ignored};
 use crate::{Error, system};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -31,7 +31,7 @@ pub(super) struct Credentials {
     pub(super) token: Option<String>,
     pub(super) client_certificate_data: Option<String>,
     pub(super) client_key_data: Option<String>,
-    pub(super) expiration_timestamp: Option<String>,
+    pub(super) expiration_timestamp: Option<Value>,
 }
 
 impl Credentials {
@@ -40,7 +40,7 @@ impl Credentials {
     fn are_valid(&self) -> bool {
         let deadline = SystemTime::now() + VALIDITY_MIN;
         let is_later = |text: &str| OffsetDateTime::parse(text, &Rfc3339).is_ok_and(|expiry| expiry > deadline);
-        self.expiration_timestamp.as_deref().is_none_or(is_later)
+        self.expiration_timestamp.as_ref().is_none_or(|expiry| expiry.as_str().is_some_and(is_later))
     }
 }
 
@@ -49,7 +49,7 @@ pub(super) async fn credentials(exec: &Exec, cluster: &Cluster, ca: Option<&str>
     let cluster = json!({
         "server": cluster.server, "certificate-authority-data": ca.map(|ca| STANDARD.encode(ca)),
         "tls-server-name": cluster.tls_server_name, "insecure-skip-tls-verify": cluster.insecure_skip_tls_verify,
-        "config": cluster.plugin_config(),
+        "proxy-url": cluster.proxy_url, "config": cluster.plugin_config(),
     });
     let mut cache = CACHE.lock().await;
     match &*cache {
@@ -73,6 +73,9 @@ async fn run(exec: &Exec, cluster: &Value) -> Result<Credentials, Error> {
     #[derive(Deserialize)]
     struct ExecCredential {
         status: Credentials,
+    }
+    if exec.interactive_mode == "Always" {
+        warn_ignored("interactiveMode: Always", "if the plugin fails without a terminal, use other credentials");
     }
     let mut input = json!({"apiVersion": exec.api_version, "kind": "ExecCredential", "spec": {"interactive": false}});
     if exec.provide_cluster_info == Some(true) {
