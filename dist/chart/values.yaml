@@ -24,6 +24,10 @@ server:
   replicas: 3
   # false lets servers share a node, as in a test cluster.
   separateNodes: true
+  # Whether the Service RELEASE-dns answers without a quorum. With true, a server that is cut off also stays in the Services.
+  # If null, `helm upgrade` keeps the installed behaviour; a new installation, `helm template` and Argo CD get false.
+  # A change restarts the servers. See "Readiness" in docs/kubernetes.md.
+  readyWithoutQuorum: null
   # Kubernetes refuses later changes of these two.
   storage: 10Gi
   storageClass: ""
@@ -63,7 +67,7 @@ api:
   # and trafficDistribution.
   loadBalancerSourceRanges: []
 
-# The DNS (53) of the servers that are part of a quorum. It needs no token.
+# The DNS (53) of the servers that are ready: see `server.readyWithoutQuorum`. It needs no token.
 dns:
   type: ClusterIP
   # CoreDNS forwards only to addresses, so choose a free one of the cluster's Service range.

@@ -3,6 +3,16 @@
 {{- $it := dict "root" . "component" "server" "values" .Values.server "files" $files "config" $config "listeners" (list "https" "grpc_tls" "dns") }}
 {{- $set := print .Release.Name "-server" }}
 {{- $_ := set $it "preStop" (list "sh" "-c" (.Files.Get "stop.sh") "stop.sh" .Release.Namespace $set) }}
+{{- $readyWithoutQuorum := .Values.server.readyWithoutQuorum }}
+{{- if not (kindIs "bool" $readyWithoutQuorum) }}
+{{- /* The ConfigMap has the installed choice. Servers of the chart that had no ConfigMap stayed ready. */}}
+{{- with lookup "v1" "ConfigMap" .Release.Namespace $set }}
+{{- $readyWithoutQuorum = eq (get .data "readyWithoutQuorum") "true" }}
+{{- else }}
+{{- $readyWithoutQuorum = not (empty (lookup "v1" "Service" .Release.Namespace $set)) }}
+{{- end }}
+{{- end }}
+{{- $_ := set $it "readyWithoutQuorum" $readyWithoutQuorum }}
 {{- $servers := dict "matchLabels" (include "lictor.selector" $it | fromYaml) }}
 {{- $zones := dict "topologyKey" "topology.kubernetes.io/zone" "labelSelector" $servers }}
 {{- $apart := dict "preferredDuringSchedulingIgnoredDuringExecution" (list (dict "weight" 100 "podAffinityTerm" $zones)) }}
@@ -21,6 +31,7 @@ kind: ConfigMap
 metadata: {{- include "lictor.metadata" $it | nindent 2 }}
 data:
   replicas: {{ int .Values.server.replicas | quote }}
+  readyWithoutQuorum: {{ quote $readyWithoutQuorum }}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -70,7 +81,7 @@ spec:
 {{- $nodePort := include "lictor.nodePort" (dict "service" $service "name" "dns") }}
 ---
 {{ include "lictor.service" (dict "root" $ "component" "server" "name" (print $.Release.Name "-" $suffix) "service" $service) }}
-  # Without a quorum no server is ready, but each still has its last state.
+  # A server that is not ready for lack of a quorum still has its last state.
   publishNotReadyAddresses: {{ eq $suffix "dns-fallback" }}
   ports:
     - {name: dns-tcp, port: 53, targetPort: 8600{{ $nodePort }}}
