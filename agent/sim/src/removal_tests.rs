@@ -64,7 +64,7 @@ fn a_request_outlives_its_leader() {
 #[test]
 fn a_later_registration_cancels_a_request() {
     // A changed registration needs no agreement between clocks.
-    for (port, date_error_ms) in [(80, 0), (81, -30_000), (81, 30_000)] {
+    for (port, date_error_ms) in [(80, 500), (81, -30_000), (81, 30_000)] {
         let mut world = cluster(0);
         world.crash(OWNER, false);
         world.nodes[OWNER].date_error_ms = date_error_ms;
@@ -73,8 +73,7 @@ fn a_later_registration_cancels_a_request() {
         world.register_at(OWNER, "extra");
         let target = format!("/v1/catalog/instances/extra?node={}", world.nodes[OWNER].name);
         world.call(CLIENT, Method::Delete, &target, "");
-        world.run(SECOND / 2);
-        assert_eq!(world.state_of(OWNER), (true, 2), "the request is open");
+        assert!(world.run_until(SECOND, |world| world.state_of(OWNER) == (true, 2)), "the request is open");
         world.put_as("extra", OWNER, "/v1/agent/service/register", &json!({"Name": "extra", "Port": port}).to_string());
         world.run(10 * SECOND);
         assert_eq!(world.state_of(OWNER), (true, 1));

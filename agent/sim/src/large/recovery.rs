@@ -41,7 +41,8 @@ pub enum Fault {
     LeaderDeath,
     /// All servers are killed, and start again after ten minutes.
     ServerOutage,
-    /// A third of the client agents cannot gossip with the others for a while. All services and sessions must stay.
+    /// A third of the client agents cannot gossip with the others for a while. The brake on mass failures must keep all
+    /// services and sessions.
     GossipLoss,
 }
 
@@ -77,7 +78,7 @@ struct Trial {
 /// # Errors
 /// When the cluster is not well before the fault.
 pub fn run(algorithm: Algorithm, seed: u64, agents: usize, fault: Fault) -> Result<Report, String> {
-    let mut trial = Trial::start(algorithm, seed, agents)?;
+    let mut trial = Trial::start(algorithm, seed, agents, matches!(fault, Fault::GossipLoss))?;
     let percent_needed = LOAD * SAMPLE / trial.busiest_time().max(1);
     let cost_percent = percent_needed.min(COST_PERCENT_MAX);
     let other_load = LOAD - LOAD * cost_percent / percent_needed.max(1);
@@ -107,10 +108,11 @@ pub fn run(algorithm: Algorithm, seed: u64, agents: usize, fault: Fault) -> Resu
 
 impl Trial {
     /// A steady cluster at the measured unit costs.
-    fn start(algorithm: Algorithm, seed: u64, agents: usize) -> Result<Self, String> {
+    fn start(algorithm: Algorithm, seed: u64, agents: usize, has_brake: bool) -> Result<Self, String> {
         let mut world = Cluster::world(algorithm, seed, agents.saturating_sub(SERVERS));
         // The start is not under test, so the servers are fast until it is over.
         world.costs = Some(Costs { percent: 10, ..Costs::MEASURED });
+        world.setup.mass_failure_brake = has_brake;
         if agents > GOSSIPING_MAX {
             world.use_roster();
         }
