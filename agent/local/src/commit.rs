@@ -105,15 +105,7 @@ impl Local {
         service.node = self.node.name.clone();
         let key = service.id.folded();
         let from_file = origin == Origin::File;
-        let mut defined_tags = None;
-        if let Some(LocalService { row, defined_tags: Some(defined), .. }) = self.services.get(&key) {
-            // A registration says which tags apply now. A file does so only when it changes them.
-            if from_file && service.enable_tag_override && service.tags == *defined {
-                defined_tags = Some(std::mem::replace(&mut service.tags, row.tags.clone()));
-            } else {
-                self.unsaved_services.insert(Arc::clone(&key));
-            }
-        }
+        let defined = self.define_tags(&key, &mut service, from_file);
         let old = self.services.get(&key).map(|entry| Arc::clone(&entry.row));
         let is_unchanged = old.as_ref().is_some_and(|old| **old == service);
         // The id may be spelled in another case now, and readers have it under its exact spelling.
@@ -122,10 +114,8 @@ impl Local {
         self.exposure.define(&key, Some(&row));
         let repeated_at = is_unchanged.then_some(now);
         let old_credential = self.credential_of(&key);
-        self.services.insert(
-            Arc::clone(&key),
-            LocalService { row, token, from_file, is_sidecar: false, defined_tags, repeated_at },
-        );
+        self.services
+            .insert(Arc::clone(&key), LocalService { row, token, from_file, is_sidecar: false, defined, repeated_at });
         // Another token may be allowed to write what was denied.
         let has_new_token = self.credential_of(&key) != old_credential;
         if has_new_token {
@@ -267,7 +257,7 @@ impl Local {
             self.remove_check(check, effects);
         }
         if let Some(old) = self.services.remove(key) {
-            if old.defined_tags.is_some() {
+            if old.defined.is_some() {
                 self.unsaved_services.insert(Arc::clone(key));
             }
             self.set_denied(key, false);

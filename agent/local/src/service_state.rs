@@ -6,7 +6,7 @@
 use super::effect::{Effect, Write};
 use super::record::{Record, RecordKey, RecordKind};
 use super::records;
-use super::state::{Key, Local};
+use super::state::{Key, Local, LocalService};
 use lictor_catalog::Service;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -19,31 +19,72 @@ pub type DeniedServices = Arc<BTreeSet<Key>>;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ServiceState {
     key: Key,
-    tags: Option<TagOverride>,
+    /// Those in effect.
+    tags: Vec<String>,
+    defined: Option<DefinedTags>,
     is_denied: bool,
+    boot: String,
 }
 
-/// The catalog's tags replace those of the definition for as long as these stay the same.
+/// The tags in the definition of a service with `enable_tag_override`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct TagOverride {
-    defined: Vec<String>,
-    adopted: Vec<String>,
+pub(super) struct DefinedTags {
+    pub(super) tags: Vec<String>,
+    /// They were changed, and the catalog does not have them yet. Until it does, its own are outdated.
+    is_pending: bool,
+}
+
+impl LocalService {
+    /// Whether the catalog decides its tags now.
+    pub(super) fn follows_catalog(&self) -> bool {
+        self.defined.as_ref().is_some_and(|defined| !defined.is_pending)
+    }
 }
 
 impl Local {
     /// Whether the catalog owns the tags of any service.
     #[doc(hidden)]
     pub fn allows_tag_override(&self) -> bool {
-        self.services.values().any(|entry| entry.row.enable_tag_override)
+        self.services.values().any(LocalService::follows_catalog)
     }
 
-    /// Takes over the catalog's tags, if the service allows that.
+    /// Gives a definition that is being put the tags that apply. A registration always sets them, and a file only when
+    /// it changes its own.
+    pub(super) fn define_tags(&mut self, key: &Key, service: &mut Service, from_file: bool) -> Option<DefinedTags> {
+        let old = self.services.get(key);
+        let old_defined = old.and_then(|old| old.defined.as_ref());
+        if let Some((old, defined)) = old.zip(old_defined)
+            && service.enable_tag_override
+            && service.tags == defined.tags
+            && (from_file || service.tags == old.row.tags)
+        {
+            service.tags.clone_from(&old.row.tags);
+            return Some(defined.clone());
+        }
+        if service.enable_tag_override || old_defined.is_some() {
+            self.unsaved_services.insert(Arc::clone(key));
+        }
+        let is_pending = old.is_some_and(|old| old.row.tags != service.tags);
+        service.enable_tag_override.then(|| DefinedTags { tags: service.tags.clone(), is_pending })
+    }
+
+    /// Notes that the catalog has these tags, which may be the changed ones of the definition.
+    pub(super) fn confirm_tags(&mut self, key: &Key, tags: &[String]) {
+        if let Some(LocalService { defined: Some(defined), .. }) = self.services.get_mut(key)
+            && defined.is_pending
+            && defined.tags == tags
+        {
+            defined.is_pending = false;
+            self.unsaved_services.insert(Arc::clone(key));
+        }
+    }
+
+    /// Takes over the catalog's tags, if it decides them.
     pub(super) fn adopt_tags(&mut self, key: &Key, tags: &[String]) {
         let Some(entry) = self.services.get_mut(key) else { return };
-        if !entry.row.enable_tag_override || entry.row.tags == tags {
+        if !entry.follows_catalog() || entry.row.tags == tags {
             return;
         }
-        entry.defined_tags.get_or_insert_with(|| entry.row.tags.clone());
         entry.row = Arc::new(Service { tags: tags.to_vec(), ..(*entry.row).clone() });
         let id = entry.row.id.clone();
         self.touch_service(&id);
@@ -70,6 +111,9 @@ impl Local {
     }
 
     pub(super) fn persist_service_states(&mut self, effects: &mut Vec<Effect>) {
+        if !self.is_restored {
+            return;
+        }
         let unsaved = std::mem::take(&mut self.unsaved_services);
         if self.options.persist && !unsaved.is_empty() {
             let writes = unsaved.iter().map(|key| self.service_state_write(key)).collect();
@@ -79,24 +123,32 @@ impl Local {
 
     fn service_state_write(&self, key: &Key) -> Write {
         let entry = self.services.get(key);
-        let tags = entry.and_then(|entry| {
-            Some(TagOverride { defined: entry.defined_tags.clone()?, adopted: entry.row.tags.clone() })
-        });
-        let is_denied = self.denied.contains(key);
-        if tags.is_none() && !is_denied {
+        let state = ServiceState {
+            key: Arc::clone(key),
+            tags: entry.map(|entry| entry.row.tags.clone()).unwrap_or_default(),
+            defined: entry.and_then(|entry| entry.defined.clone()),
+            is_denied: self.denied.contains(key),
+            boot: self.options.boot.clone(),
+        };
+        if state.defined.is_none() && !state.is_denied {
             return Write::Remove(RecordKey::new(RecordKind::ServiceState, key));
         }
-        let state = ServiceState { key: Arc::clone(key), tags, is_denied };
         records::put(RecordKind::ServiceState, key, &Record::ServiceState(state))
     }
 
-    pub(super) fn restore_service_state(&mut self, ServiceState { key, tags, is_denied }: ServiceState) {
+    pub(super) fn restore_service_state(&mut self, state: ServiceState) {
+        let ServiceState { key, mut tags, defined: stored, is_denied, boot } = state;
         let exists = key.is_empty() || self.services.contains_key(&key);
         self.set_denied(&key, is_denied && exists);
-        if let Some(TagOverride { defined, adopted }) = tags
-            && self.services.get(&key).is_some_and(|entry| entry.row.tags == defined)
+        if let Some(stored) = stored
+            && let Some(LocalService { defined: Some(defined), .. }) = self.services.get_mut(&key)
         {
-            self.adopt_tags(&key, &adopted);
+            defined.is_pending = stored.is_pending || stored.tags != defined.tags;
+            // The instance was down, so another one may have taken over a role that the catalog had given to it.
+            if boot != self.options.boot {
+                tags.retain(|tag| defined.tags.contains(tag));
+            }
+            self.adopt_tags(&key, &tags);
         }
         // Parts of the record may no longer apply.
         self.unsaved_services.insert(key);

@@ -14,7 +14,7 @@ use super::effect::{Effect, Ticket};
 use super::expose::Exposure;
 use super::ports::Ports;
 use super::publisher::Publisher;
-use super::service_state::DeniedServices;
+use super::service_state::{DefinedTags, DeniedServices};
 use super::validate::ChangePlan;
 use crate::checks::{CheckResult, CheckSpec, Checks, Flaps, Kind, Outcome, Run, head};
 use lictor_base::time::Instant;
@@ -95,8 +95,8 @@ pub(super) struct LocalService {
     pub(super) from_file: bool,
     /// Registered with its service, and deregistered with it.
     pub(super) is_sidecar: bool,
-    /// The tags of its definition, if `row` has those of the catalog instead.
-    pub(super) defined_tags: Option<Vec<String>>,
+    /// `None` without `enable_tag_override`.
+    pub(super) defined: Option<DefinedTags>,
     /// When it was last registered again without a change, which the catalog does not show.
     pub(super) repeated_at: Option<Instant>,
 }
@@ -148,7 +148,7 @@ pub struct Local {
     /// The services that are exempt from `deregister_critical_service_after`.
     pub(super) protected: BTreeSet<Key>,
     pub(super) default_deregister_after: Option<Duration>,
-    /// Until the records are restored, an initial status must not replace a stored one.
+    /// Until the records are restored, the states that definitions begin with must not replace them.
     pub(super) is_restored: bool,
 }
 

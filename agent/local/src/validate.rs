@@ -122,7 +122,7 @@ impl Local {
         self.services.get(&spec.service.id.folded()).is_some_and(|entry| {
             let given = Service { node: entry.row.node.clone(), ..spec.service.clone() };
             // With adopted tags, the row differs from the record.
-            entry.defined_tags.is_none()
+            entry.defined.as_ref().is_none_or(|defined| defined.tags == given.tags)
                 && *entry.row == given
                 && entry.token == spec.token
                 && entry.is_sidecar == is_sidecar

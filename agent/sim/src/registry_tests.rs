@@ -166,6 +166,26 @@ fn a_restart_or_a_reload_changes_no_tag_and_no_unexpired_status() {
 }
 
 #[test]
+fn a_reload_writes_tags_only_if_the_file_has_changed_them() {
+    let mut world = cluster(Algorithm::Raft, 0);
+    let mut instances = world.add_instances(CLIENT, TTL, &mut Rng::new(0));
+    for (port, expected) in [(8, "demoted"), (9, "edited"), (10, "demoted")] {
+        world.set_role(CLIENT, &mut instances[0], "demoted");
+        instances[0].port = port;
+        let file = &mut world.nodes[CLIENT].services[0].service;
+        file.port = port;
+        if expected == "edited" {
+            file.tags = vec![expected.to_owned()];
+        }
+        world.reload(CLIENT);
+        world.run(SECOND);
+        let store = &world.process(0).unwrap().view.store;
+        let row = store.service(&world.nodes[CLIENT].name, "file").unwrap();
+        assert_eq!((row.port, &*row.tags.concat()), (port, expected));
+    }
+}
+
+#[test]
 fn the_loss_of_the_servers_changes_no_cached_answer() {
     each_seed(4, |algorithm, seed| {
         let mut rng = Rng::new(seed);

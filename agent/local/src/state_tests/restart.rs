@@ -131,6 +131,7 @@ fn adopted_tags_stay_until_a_registration_sets_others() {
         assert_eq!(bench.tags(), "replica");
         bench.apply(service(&with_role("primary"))).unwrap();
         assert_eq!(bench.restart_after(1, &files).tags(), "primary");
+        bench.local.confirm_tags(&"web".into(), &["primary".to_owned()]);
         bench.demote();
         bench.apply(service(&with_role("replica"))).unwrap();
         assert_eq!(bench.restart_after(1, &[]).tags(), "replica");
@@ -149,9 +150,13 @@ fn a_file_replaces_adopted_tags_only_by_changing_its_own() {
         bench.reload(files(&definition));
         bench.demote();
         definition[field] = value;
-        assert_eq!(bench.restart_after(1, &files(&definition)).tags(), expected, "{field}");
+        let mut restarted = bench.restart_after(1, &files(&definition));
         bench.reload(files(&definition));
-        assert_eq!(bench.tags(), expected, "{field}");
+        for bench in [&mut restarted, &mut bench.restart_after(1, &files(&definition)), &mut bench] {
+            assert_eq!(bench.tags(), expected, "{field}");
+            bench.demote();
+            assert_eq!(bench.tags(), expected, "{field}, after a read that precedes the write");
+        }
         assert_eq!(bench.restart_after(1, &[]).disk, BTreeMap::new());
         bench.reload(Vec::new());
         assert_eq!(bench.disk, BTreeMap::new());
@@ -160,8 +165,7 @@ fn a_file_replaces_adopted_tags_only_by_changing_its_own() {
 
 #[test]
 fn a_stored_service_state_still_reads() {
-    let body =
-        r#"{"ServiceState":{"key":"web","tags":{"defined":["primary"],"adopted":["replica"]},"is_denied":true}}"#;
+    let body = r#"{"ServiceState":{"key":"web","tags":["replica"],"defined":{"tags":["primary"],"is_pending":false},"is_denied":true,"boot":"b1"}}"#;
     let record = format!("lictor-record 1 {:08x}\n{body}\n", crc32c::crc32c(body.as_bytes()));
     let mut bench = Bench::new();
     bench.disk.insert("service-state/web".to_owned(), record.into_bytes());
@@ -169,4 +173,14 @@ fn a_stored_service_state_still_reads() {
     assert_eq!(next.tags(), "replica");
     assert!(next.local.denied().contains("web"));
     assert_eq!(next.disk, bench.disk);
+}
+
+#[test]
+fn a_reboot_brings_back_neither_a_removed_tag_nor_an_added_one() {
+    let definition = json!({"Name": "web", "Tags": ["v1", "primary"], "EnableTagOverride": true});
+    for (mut bench, files) in from_each_source(&definition) {
+        bench.local.adopt_tags(&"web".into(), &["v1".to_owned(), "leader".to_owned()]);
+        bench.reload(files.clone());
+        assert_eq!(bench.restart(SECOND, bench.next_boot(), files).tags(), "v1");
+    }
 }

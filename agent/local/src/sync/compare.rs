@@ -1,10 +1,10 @@
 //! Compares one unit of local state with the catalog, and delays changes that affect only the output of a check.
 
 use super::diff::ServiceDiff;
-use super::remote::{RemoteState, is_coordinate_outdated, same_check_but_output, same_node};
+use super::remote::{RemoteState, is_coordinate_outdated, same_check_but_output, same_node, same_service};
 use super::{Sync, Unit};
 use crate::credential::Credential;
-use crate::state::{Key, Local};
+use crate::state::{Key, Local, LocalService};
 use lictor_base::backoff::stretch;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
@@ -54,6 +54,18 @@ impl Sync {
                 if local.services.get(key).is_some_and(|service| !remote.supports(&service.row)) {
                     self.schedule_full_sync(now + self.level_delay);
                     self.level_delay = LEVEL_INTERVAL;
+                }
+                if let Some(listed) = remote.services.get(key).filter(|_| !remote.unconfirmed_services.contains(key)) {
+                    local.confirm_tags(key, &listed.tags);
+                    // A write of the service includes its tags, so it waits for the read that brings the present ones.
+                    let would_write_tags =
+                        |entry: &LocalService| entry.follows_catalog() && !same_service(&entry.row, listed);
+                    if self.needs_read
+                        && !self.denied.contains_key(unit)
+                        && local.services.get(key).is_some_and(would_write_tags)
+                    {
+                        return None;
+                    }
                 }
                 let mut changed_checks = Vec::new();
                 for check in local.checks_of(key) {
