@@ -49,7 +49,8 @@ impl Local {
     #[doc(hidden)]
     pub fn registered_credentials(&self, check: &Key) -> Vec<Credential> {
         let Some(check) = self.checks.get(check) else { return Vec::new() };
-        if self.denied.contains(&check.row.service_id.folded()) {
+        // The checks of the node share no token, so the denial of one says nothing about the others.
+        if !check.row.service_id.is_empty() && self.denied.contains(&check.row.service_id.folded()) {
             return Vec::new();
         }
         // The fallback of a check without a token is a default of the agent, which the servers may never have judged.

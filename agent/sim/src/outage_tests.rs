@@ -203,6 +203,7 @@ fn a_token_that_is_known_to_be_gone_updates_nothing() {
     for restarts in [false, true] {
         let mut world = cluster(0);
         world.register_at(CLIENT, "web");
+        assert_eq!(world.resolve(CLIENT, "web").0, Some(2));
         world.delete_token(token);
         if restarts {
             // The denial of this change is stored.
@@ -212,6 +213,7 @@ fn a_token_that_is_known_to_be_gone_updates_nothing() {
         assert_eq!(heartbeat(&mut world), 403);
         world.stop_servers();
         if restarts {
+            assert_eq!(world.resolve(CLIENT, "web").0, Some(1), "the failure applies all the same");
             world.crash(CLIENT, false);
             world.start(CLIENT);
         }

@@ -3,7 +3,7 @@
 use super::nodes::NodeRow;
 use super::{Scope, Store};
 use crate::acl::Authorizer;
-use crate::model::{Check, CheckDefinition, Node, SERF_HEALTH, Service, folded};
+use crate::model::{Check, CheckDefinition, Node, SERF_HEALTH, Service, ServiceId, folded};
 use crate::query::{self, HIDDEN};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -35,8 +35,8 @@ impl Store {
     }
 
     /// This store with what an agent itself knows about its node in a scope; `None` if that is nothing. The permissions
-    /// decide about rows that the store does not show already. The instances with the folded IDs in `denied` stay as
-    /// they are, and with the empty ID the checks of the node.
+    /// decide about rows that the store does not show already. Of the instances with the folded IDs in `denied` (the empty
+    /// one: the node), only maintenance and the failures of listed checks apply.
     pub fn with_own_rows<'a>(
         &self,
         scope: &Scope,
@@ -61,13 +61,15 @@ impl Store {
             return Some(store);
         }
 
-        let is_in_scope = self.selector(scope)?;
-        let is_selected = |service: &Service| is_in_scope(service) && !denied.contains(&service.id.folded());
+        let is_selected = self.selector(scope)?;
+        let is_accepted = |id: &ServiceId| !denied.contains(&id.folded());
         let is_visible = |service: &Service| {
             permissions.service_read(&service.name)
                 || self.services.get(&key, &service.id.folded()).is_some_and(|shown| shown.name == service.name)
         };
-        let own: Vec<_> = services.filter(|service| is_selected(service) && is_visible(service)).collect();
+        let own: Vec<_> = services
+            .filter(|service| is_selected(service) && is_visible(service) && is_accepted(&service.id))
+            .collect();
         let listed: Vec<_> = self.services.of_node(&key).filter(|service| is_selected(service)).collect();
         if own.is_empty() && listed.is_empty() {
             return None;
@@ -75,19 +77,19 @@ impl Store {
 
         let mut store = self.clone();
         store.add_node(node);
-        let takes_node_checks = !denied.contains("");
         // The agent is alive, whatever the servers thought.
-        store.drop_checks(&key, "", |check| takes_node_checks || *check.id == *SERF_HEALTH);
-        for service in listed {
+        store.drop_checks(&key, "", |check| is_accepted(&check.service_id) || *check.id == *SERF_HEALTH);
+        for service in listed.iter().filter(|service| is_accepted(&service.id)) {
             store.services.remove(&key, &service.id.folded());
             // The agent cannot know what the leader and the voters have decided.
             store.drop_checks(&key, &service.id.folded(), |check| !check.is_marker() && !check.is_verdict());
         }
-        let ids: BTreeSet<_> = own.iter().map(|service| &service.id).collect();
-        for check in
-            checks.filter(|check| (takes_node_checks && check.service_id.is_empty()) || ids.contains(&check.service_id))
-        {
-            store.checks.insert(Arc::clone(check));
+        let ids: BTreeSet<_> = own.iter().chain(&listed).map(|service| &service.id).collect();
+        for check in checks.filter(|check| check.service_id.is_empty() || ids.contains(&check.service_id)) {
+            let is_worse = || self.check(&key, &check.id).is_some_and(|listed| check.status > listed.status);
+            if is_accepted(&check.service_id) || check.id.is_maintenance() || is_worse() {
+                store.checks.insert(Arc::clone(check));
+            }
         }
         for service in own {
             store.services.insert(match self.services.get(&key, &service.id.folded()) {

@@ -225,11 +225,13 @@ impl ClientCache {
             _ => return entries.admit(update, rows, host.now()),
         };
         let view = entries.admit(update, rows, host.now())?;
-        if let Some(permissions) = entries.permissions()
+        let permissions = entries.permissions().cloned();
+        drop(entries);
+        if let Some(permissions) = permissions
             && view.store.node(&host.facts().node_name).is_none()
-            && with_own_rows(host, &view.store, &scope, permissions).is_some()
+            && with_own_rows(host, &view.store, &scope, &permissions).is_some()
         {
-            entries.may_have_lost_permission = true;
+            self.lock().may_have_lost_permission = true;
         }
         Some(view)
     }

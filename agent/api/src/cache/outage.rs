@@ -32,12 +32,15 @@ pub(super) fn known_rows<H: Host>(
     {
         entries.drop_removed_nodes(scope, view);
     }
-    let node = entries.newer_node(scope, host.now());
+    // The view of a node's name has one row, while several nodes and services may share an address.
+    let is_incomplete = view.is_none() && !matches!(scope, Scope::Node(_));
+    let node = match scope {
+        Scope::Node(_) => entries.newer_node(scope, host.now()),
+        Scope::Address(_) if view.is_none() => entries.newer_node(scope, host.now()),
+        _ => None,
+    };
     let is_usable = |rows: &CachedRows| rows.age < max_age && is_authorized(host, &entries, rows, STALE);
-    let node = node.filter(is_usable);
-    // A node has one row.
-    let is_incomplete = (view.is_none() || node.is_some()) && !matches!(scope, Scope::Node(_));
-    let cached = node.or(view);
+    let cached = node.filter(is_usable).or(view);
     let base = cached.clone().or_else(|| {
         let age = entries.silence(host.now()).unwrap_or(UNKNOWN_AGE);
         Some(CachedRows { store: Arc::new(Store::default().part(scope)), age, version: 0 }).filter(is_usable)

@@ -301,11 +301,13 @@ impl Entries {
 
     /// Confirms the watched views that `covers` selects, by the time of their watch and their index.
     fn confirm(&mut self, index: Option<Index>, confirmed: Confirmation, covers: impl Fn(u64, Index) -> bool) {
-        self.nodes = None;
         for (scope, view) in self.views.iter_mut() {
             match view.watch {
                 Watch::Open(sent) if covers(sent, view.index) && view.rows.is_some() && !view.needs_full_update => {
-                    view.index = index.unwrap_or(view.index);
+                    if let Some(index) = index.filter(|index| *index != view.index) {
+                        view.index = index;
+                        self.nodes = None;
+                    }
                     view.confirmed = view.confirmed.max(confirmed);
                     view.subscription = Subscription::Live;
                 }

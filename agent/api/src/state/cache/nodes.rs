@@ -19,7 +19,7 @@ impl Entries {
     /// The node with this name or address, if another view is newer than the scope's own.
     pub(crate) fn newer_node(&mut self, scope: &Scope, now: Instant) -> Option<CachedRows> {
         let own = self.views.get(scope).filter(|view| view.rows.is_some()).map(|view| view.index);
-        if !matches!(scope, Scope::Node(_) | Scope::Address(_)) || own >= Some(self.position.index) {
+        if own >= Some(self.position.index) {
             return None;
         }
         let (source, node) = self.nodes.get_or_insert_with(|| index_views(&self.views)).get(scope)?;
