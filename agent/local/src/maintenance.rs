@@ -92,7 +92,12 @@ impl Local {
             return Ok(Mode::Serving);
         }
         let staged = self.staged.values().rev().filter_map(Change::mode).find(|(id, _)| key(id) == check);
-        let current = if self.drains.contains_key(&check) { Mode::Drained } else { Mode::Maintenance };
+        let current = match self.checks.get(&check) {
+            // The check of another instance has this ID, and is replaced.
+            Some(other) if other.row.service_id.folded() != service_id.folded() => Mode::Serving,
+            _ if self.drains.contains_key(&check) => Mode::Drained,
+            _ => Mode::Maintenance,
+        };
         Ok(staged.map_or(current, |(_, mode)| mode))
     }
 

@@ -89,6 +89,9 @@ async fn writes_of_earlier_releases_are_accepted_within_a_team() {
         (&db, REGISTER, local("_node_maintenance"), 403),
         (&web, REGISTER, json!({"Name": "web", "ID": "db"}), 200),
         (&web, "/v1/agent/service/maintenance/db?enable=false", Value::Null, 403),
+        (&db, REGISTER, local("_service_maintenance:db"), 403),
+        (&secure.root, "/v1/agent/service/maintenance/db?enable=true", Value::Null, 200),
+        (&web, "/v1/agent/service/maintenance/db?enable=false", Value::Null, 200),
         (&web, REGISTER, json!({"Name": "web", "ID": "line\n"}), 200),
         (&web, "/v1/agent/service/deregister/line%0A", Value::Null, 200),
     ] {

@@ -199,17 +199,20 @@ fn write_check(node: &str, check: &Check, store: &Store, permissions: &dyn Autho
     write_check_id(node, check, store, permissions)
 }
 
-/// The ID of a check belongs to the owner of the check that has it now. One that marks maintenance belongs to the service
-/// or the node that it names, whose maintenance another check would block.
+/// The ID of a check belongs to the owner of the check that has it now. A free one that marks maintenance belongs to the
+/// node, the instance or else the service that it names, whose maintenance another check would block.
 fn write_check_id(node: &str, check: &Check, store: &Store, permissions: &dyn Authorizer) -> Authorized {
     let id = CheckId::from(id_or_name(&check.id, &check.name));
-    match id.foreign_maintenance(&check.service_id) {
-        Some("") => write_node(node, store, permissions)?,
-        Some(name) => permissions.ask(Access::Write, Resource::Service, name)?,
-        None => {}
+    if let Some(old) = store.check(node, &id) {
+        return write_owner(node, &old.service_id, store, permissions);
     }
-    let old = store.check(node, &id);
-    old.map_or(Ok(()), |old| write_owner(node, &old.service_id, store, permissions))
+    match id.foreign_maintenance(&check.service_id) {
+        Some(name) if name.is_empty() || store.service(node, name).is_some() => {
+            write_owner(node, name, store, permissions)
+        }
+        Some(name) => permissions.ask(Access::Write, Resource::Service, name),
+        None => Ok(()),
+    }
 }
 
 fn write_owner(node: &str, service: &str, store: &Store, permissions: &dyn Authorizer) -> Authorized {

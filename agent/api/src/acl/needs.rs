@@ -1,13 +1,14 @@
 //! The permissions needed to change this agent's services and checks. An unknown service or check needs none, since the
 //! request then fails as not found.
 
-use lictor_catalog::Authorizer;
 use lictor_catalog::acl::{Access, Resource, Right};
 use lictor_catalog::mesh::Proxy;
 use lictor_catalog::model::{CheckId, ServiceId, folded};
+use lictor_catalog::{Authorizer, Service};
 use lictor_core::view::LocalView;
 use lictor_local::checks::CheckSpec;
 use lictor_local::{Change, Drain};
+use std::sync::Arc;
 
 type Decision = Result<(), Right>;
 
@@ -73,17 +74,20 @@ impl Needs<'_> {
 
     /// Requires write permission on the service that has this id now.
     fn of_service(&self, id: &ServiceId) -> Decision {
-        let services = &self.local.services;
-        // Ids are compared regardless of case, but nearly always given as they are.
-        let found = services.get(id).or_else(|| services.values().find(|service| folded(&service.id) == folded(id)));
-        found.map_or(Ok(()), |service| self.service(&service.name))
+        self.instance(id).map_or(Ok(()), |service| self.service(&service.name))
     }
 
-    /// An ID that marks maintenance also needs write permission on what it names.
+    fn instance(&self, id: &str) -> Option<&Arc<Service>> {
+        let services = &self.local.services;
+        // Ids are compared regardless of case, but nearly always given as they are.
+        services.get(id).or_else(|| services.values().find(|service| folded(&service.id) == folded(id)))
+    }
+
+    /// An ID that marks maintenance also needs write permission on the node, the instance or else the service that it names.
     fn check_id(&self, check: &CheckSpec) -> Decision {
         match check.id.foreign_maintenance(&check.service_id) {
             Some("") => self.node()?,
-            Some(name) => self.service(name)?,
+            Some(name) => self.service(self.instance(name).map_or(name, |instance| &instance.name))?,
             None => {}
         }
         self.of_check(&check.id)

@@ -17,9 +17,9 @@ impl<'a> Address<'a> {
         Self { text, database: Database::parse(text) }
     }
 
-    /// `None` without the scheme of a database.
-    pub(super) fn database(&self) -> Result<Option<&Database>, InvalidProtocol> {
-        self.database.as_ref().map(Option::as_ref).map_err(Clone::clone)
+    /// `None` unless it is a valid URL of a database.
+    pub(super) fn database(&self) -> Option<&Database> {
+        self.database.as_ref().ok()?.as_ref()
     }
 
     /// Where the part to hide ends; `None` if there is none.

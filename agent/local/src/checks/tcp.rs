@@ -19,7 +19,7 @@ pub struct TcpCheck {
 impl TcpCheck {
     pub(super) fn probe(&self, timeout: Duration) -> Probe {
         let address = Address::parse(&self.address);
-        let database = address.database().ok().flatten();
+        let database = address.database();
         let tls = (self.use_tls || database.is_some_and(Database::needs_tls)).then(|| self.tls.clone());
         let probe = Probe::Tcp { address: address.to_string(), tls, timeout };
         match database.filter(|database| database.has_password()) {
