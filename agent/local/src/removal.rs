@@ -4,7 +4,6 @@
 use super::change::Change;
 use super::credential::Credential;
 use super::effect::Effect;
-use super::maintenance;
 use super::state::{Key, Local, LocalCheck, LocalService};
 use super::sync::same_service;
 use crate::checks::{DEREGISTER_AFTER_MIN, Kind};
@@ -12,7 +11,7 @@ use lictor_base::time::Instant;
 use lictor_catalog::command::{Command, Register};
 use lictor_catalog::model::{ServiceId, folded};
 use lictor_catalog::{Check, Index, Node, Service};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How often critical services are checked for removal.
@@ -44,10 +43,7 @@ impl Local {
             |check: &Key| self.checks[check].spec.as_ref().is_some_and(|spec| spec.deregister_after.is_some());
         // A proxy goes with its service, and an alias is also critical during maintenance.
         let is_independent = !service.is_sidecar && !matches!(spec.kind, Kind::Alias { .. });
-        // Its operator has stopped it on purpose, and the mark must still be there when it returns.
-        let is_in_maintenance = || [&*key, ""].into_iter().any(|id| self.checks.contains_key(&maintenance::key(id)));
-        let takes_default =
-            || is_independent && !service.from_file && !is_in_maintenance() && !self.checks_of(&key).any(has_limit);
+        let takes_default = || is_independent && !service.from_file && !self.checks_of(&key).any(has_limit);
         spec.deregister_after.or_else(|| self.default_deregister_after.filter(|_| takes_default()))
     }
 
@@ -56,6 +52,7 @@ impl Local {
         let limited = self.default_deregister_after.is_some()
             || self.checks.values().any(|check| self.deregister_after(check).is_some());
         self.reap_at = limited.then(|| now + REAP_INTERVAL);
+        self.postpone_during_maintenance(now);
         let expired: BTreeMap<Key, ServiceId> = self
             .checks
             .iter()
@@ -79,6 +76,18 @@ impl Local {
             )));
             if let Err(refused) = self.apply(now, Change::DeregisterService(id), effects) {
                 effects.push(Effect::Warn(refused.to_string()));
+            }
+        }
+    }
+
+    /// Time in maintenance does not count towards the default limit: the operator has stopped the instance on purpose.
+    fn postpone_during_maintenance(&mut self, now: Instant) {
+        let marks = self.checks.values().filter(|check| check.spec.is_none());
+        let services: BTreeSet<Key> = marks.map(|check| check.row.service_id.folded()).collect();
+        for check in self.checks.values_mut().filter(|check| check.critical_since.is_some()) {
+            let has_own_limit = check.spec.as_ref().is_some_and(|spec| spec.deregister_after.is_some());
+            if !has_own_limit && (services.contains("") || services.contains(&check.row.service_id.folded())) {
+                check.critical_since = Some(now);
             }
         }
     }

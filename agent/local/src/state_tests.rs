@@ -385,8 +385,9 @@ fn the_default_limit_waits_for_the_end_of_maintenance() {
         bench.apply(service(&web())).unwrap();
         bench.apply(begin).unwrap();
         bench.after(SECOND * 600);
-        assert_eq!(bench.ids().0, ["web"]);
         bench.apply(end).unwrap();
+        bench.after(SECOND * 59);
+        assert_eq!(bench.ids().0, ["web"]);
         bench.after(SECOND * 120);
         assert_eq!(bench.ids().0, [""; 0]);
     }

@@ -91,7 +91,12 @@ async fn remove_from_catalog<H: Host>(
         write(host, command, grant, WriteAnswer::Boolean, caller, request)
     };
     let result = remove(instance, Grant::Token).await;
-    let sidecar = host.view().store.services_of(&instance.node).find(|other| is_sidecar_of(other, instance)).cloned();
+    let store = &host.view().store;
+    // Without an agent, each proxy was registered by itself.
+    if store.check(&instance.node, SERF_HEALTH).is_none() {
+        return result;
+    }
+    let sidecar = store.services_of(&instance.node).find(|other| is_sidecar_of(other, instance)).cloned();
     match (result, sidecar) {
         (Attempt::Done(reply), Some(sidecar)) if reply.status == 200 => remove(&sidecar, Grant::Handler).await,
         (result, _) => result,
