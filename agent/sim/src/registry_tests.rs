@@ -22,6 +22,8 @@ const TTL: u64 = 30 * SECOND;
 const MARGIN: u64 = 2 * SECOND;
 const STATUSES: [Status; 4] = [Status::Passing, Status::Passing, Status::Warning, Status::Critical];
 const ROLES: [&str; 2] = ["primary", "replica"];
+const NAMES: [&str; 6] =
+    ["primaries.query", "extra.service", "primary.extra.service", "web.service", "none.service", "a.node"];
 
 fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
     choices[rng.below(choices.len() as u64) as usize]
@@ -115,12 +117,10 @@ impl World {
         }
     }
 
-    /// The response codes and the records of all names of the outage test.
-    fn answers(&mut self) -> BTreeSet<String> {
+    /// The response codes and the records of these names.
+    fn answers(&mut self, names: &[&str]) -> BTreeSet<String> {
         let mut answers = BTreeSet::new();
-        for prefix in
-            ["extra.service", "primary.extra.service", "web.service", "none.service", "primaries.query", "a.node"]
-        {
+        for prefix in names {
             let kind = if prefix.ends_with("node") { RecordType::A } else { RecordType::SRV };
             let name = Name::from_ascii(format!("{prefix}.consul.")).unwrap();
             let (response, _) = self.finish(CLIENT, move |host| dns::query(host, name, kind));
@@ -192,10 +192,12 @@ fn the_loss_of_the_servers_changes_no_cached_answer() {
         let mut world = cluster(algorithm, seed);
         let query = json!({"Name": "primaries", "Service": {"Service": "extra", "Tags": ["primary"]}});
         world.manage(Method::Post, "/v1/query", &query.to_string());
-        // The servers deny it, since it has no token.
-        world.add_file(CLIENT, &json!({"Name": "web", "Port": 3}));
+        // The servers deny it, since it has no token. The agent then reads the catalog's tags every few seconds.
+        if seed.is_multiple_of(2) {
+            world.add_file(CLIENT, &json!({"Name": "web", "Port": 3}));
+        }
         let mut agents = [CLIENT, CLIENT + 1].map(|node| (node, world.add_instances(node, 3600 * SECOND, &mut rng)));
-        world.answers();
+        world.answers(&NAMES);
         for _ in 0..10 {
             let (node, instances) = &mut agents[pick(&mut rng, &[0, 1])];
             let instance = &mut instances[pick(&mut rng, &[0, 1])];
@@ -210,8 +212,11 @@ fn the_loss_of_the_servers_changes_no_cached_answer() {
             world.run(SECOND + rng.below(2 * SECOND));
         }
 
-        let before = world.answers();
-        if rng.below(4) == 0 {
+        let leaves = rng.below(4) == 0;
+        // Once the agent has left, the query's rows cannot show which tags its instances had.
+        let names = if leaves { &NAMES[1..] } else { &NAMES };
+        let before = world.answers(names);
+        if leaves {
             world.stop_cleanly(CLIENT);
         }
         match rng.below(4) {
@@ -227,7 +232,7 @@ fn the_loss_of_the_servers_changes_no_cached_answer() {
                 world.start(CLIENT);
             }
             world.run(rng.below(15 * SECOND));
-            assert_eq!(world.answers(), before);
+            assert_eq!(world.answers(names), before);
             if rng.below(3) == 0 {
                 world.stop_cleanly(CLIENT);
             }
@@ -241,6 +246,6 @@ fn the_loss_of_the_servers_changes_no_cached_answer() {
         let own = world.nodes[CLIENT].name.clone();
         let records = |answers: BTreeSet<String>| answers.into_iter().filter(|line| line.contains(" IN "));
         let others = Vec::from_iter(records(before).filter(|record| !record.contains(&own)));
-        assert_eq!(Vec::from_iter(records(world.answers())), others);
+        assert_eq!(Vec::from_iter(records(world.answers(names))), others);
     });
 }

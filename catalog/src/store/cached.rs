@@ -91,13 +91,15 @@ impl Store {
                 store.checks.insert(Arc::clone(check));
             }
         }
+        let selects_tags = matches!(scope, Scope::Prepared(name)
+            if query::resolve(self, name).is_some_and(|query| !query.service.tags.is_empty()));
         for service in own {
             store.services.insert(match self.services.get(&key, &service.id.folded()) {
-                // The catalog owns these tags.
-                Some(listed) if service.enable_tag_override => {
-                    Arc::new(Service { tags: listed.tags.clone(), ..Service::clone(service) })
-                }
-                _ => Arc::clone(service),
+                _ if !service.enable_tag_override => Arc::clone(service),
+                // The catalog owns these tags, and they may be why the query's rows lack the instance.
+                Some(listed) => Arc::new(Service { tags: listed.tags.clone(), ..Service::clone(service) }),
+                None if selects_tags => continue,
+                None => Arc::clone(service),
             });
         }
         Some(store)
