@@ -61,7 +61,7 @@ impl SimHost {
     }
 
     /// Closes a client agent's idle connections.
-    fn close_idle(&self, pool: &Pool) {
+    pub(super) fn close_idle(&self, pool: &Pool) {
         let timeout = IDLE_TIMEOUT * stretch(self.local().members.len());
         lock(pool).retain(|_, connection| {
             let is_used = self.facts().config.server || Arc::strong_count(connection) > 1;

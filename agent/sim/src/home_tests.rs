@@ -42,12 +42,15 @@ fn an_agent_at_rest_has_one_connection_and_renews_its_token_without_requests() {
             let (_, is_fresh) = host.speakers().told(&Token::Dns.secret(), host.now(), host.unix_ms()).unwrap();
             assert!(is_fresh, "a request would follow only its expiry");
         }
-        let connections: u64 = (0..3).map(|server| world.connections_to(server)).sum();
-        assert!(connections <= CLIENTS.len() as u64 + 1, "{connections}");
         for client in CLIENTS {
             let host = &world.process(client).unwrap().host;
             let home = host.state.cache().subscribed_server();
-            other_connections += lock(host.pool.get().unwrap()).keys().filter(|(to, _)| Some(*to) != home).count();
+            let pool = host.pool.get().unwrap();
+            host.close_idle(pool);
+            let pool = lock(pool);
+            let others = pool.keys().filter(|(to, _)| Some(*to) != home).count();
+            assert!(others <= 1 && pool.len() - others <= 1, "{:?}", Vec::from_iter(pool.keys()));
+            other_connections += others;
         }
     }
     // Each agent renews its short-lived certificate about three times, at a random server. That leaves a connection for two samples.
