@@ -105,7 +105,7 @@ impl Local {
         service.node = self.node.name.clone();
         let key = service.id.folded();
         let from_file = origin == Origin::File;
-        let defined = self.define_tags(&key, &mut service, from_file);
+        let defined = self.define_tags(&key, &mut service);
         let old = self.services.get(&key).map(|entry| Arc::clone(&entry.row));
         let is_unchanged = old.as_ref().is_some_and(|old| **old == service);
         // The id may be spelled in another case now, and readers have it under its exact spelling.

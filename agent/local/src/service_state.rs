@@ -48,15 +48,13 @@ impl Local {
         self.services.values().any(LocalService::follows_catalog)
     }
 
-    /// Gives a definition that is being put the tags that apply. A registration always sets them, and a file only when
-    /// it changes its own.
-    pub(super) fn define_tags(&mut self, key: &Key, service: &mut Service, from_file: bool) -> Option<DefinedTags> {
+    /// Gives a definition that is being put the adopted tags, unless its own have changed.
+    pub(super) fn define_tags(&mut self, key: &Key, service: &mut Service) -> Option<DefinedTags> {
         let old = self.services.get(key);
         let old_defined = old.and_then(|old| old.defined.as_ref());
         if let Some((old, defined)) = old.zip(old_defined)
             && service.enable_tag_override
             && service.tags == defined.tags
-            && (from_file || service.tags == old.row.tags)
         {
             service.tags.clone_from(&old.row.tags);
             return Some(defined.clone());

@@ -130,11 +130,11 @@ fn adopted_tags_stay_until_a_registration_sets_others() {
         let mut bench = bench.restart_after(1, &files).restart_after(1, &files);
         assert_eq!(bench.tags(), "replica");
         bench.apply(service(&with_role("primary"))).unwrap();
-        assert_eq!(bench.restart_after(1, &files).tags(), "primary");
-        bench.local.confirm_tags(&"web".into(), &["primary".to_owned()]);
-        bench.demote();
-        bench.apply(service(&with_role("replica"))).unwrap();
-        assert_eq!(bench.restart_after(1, &[]).tags(), "replica");
+        assert_eq!(bench.restart_after(1, &files).tags(), "replica");
+        for role in ["replica", "primary"] {
+            bench.apply(service(&with_role(role))).unwrap();
+            assert_eq!(bench.restart_after(1, &[]).tags(), role);
+        }
     }
 }
 
