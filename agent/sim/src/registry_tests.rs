@@ -186,6 +186,22 @@ fn a_reload_writes_tags_only_if_the_file_has_changed_them() {
 }
 
 #[test]
+fn a_demotion_outlasts_a_leave_without_a_quorum() {
+    let mut world = cluster(Algorithm::Raft, 0);
+    let mut instances = world.add_instances(CLIENT, TTL, &mut Rng::new(0));
+    world.run(10 * SECOND);
+    world.set_role(CLIENT, &mut instances[0], "demoted");
+    world.run(3 * SECOND);
+    (0..2).for_each(|server| world.crash(server, false));
+    world.stop_cleanly(CLIENT);
+    (0..2).for_each(|server| world.start(server));
+    world.run(15 * SECOND);
+    assert_eq!(world.process(2).unwrap().view.store.node(&world.nodes[CLIENT].name), None);
+    world.start(CLIENT);
+    world.run_and_compare(10 * SECOND, CLIENT, &instances);
+}
+
+#[test]
 fn the_loss_of_the_servers_changes_no_cached_answer() {
     each_seed(4, |algorithm, seed| {
         let mut rng = Rng::new(seed);

@@ -43,8 +43,11 @@ impl Store {
         self.checks_of(node).filter(|check| check.is_removal_request() && check.output.is_empty())
     }
 
-    /// The index of the latest of those.
-    pub fn last_removal_request(&self, node: &str) -> Option<Index> {
-        self.removal_requests(node).map(|check| check.modify_index).max()
+    /// The index of the latest change that the agent of this node must read: such a request, or a write of an instance
+    /// whose tags the catalog owns.
+    pub fn last_change_for_agent(&self, node: &str) -> Option<Index> {
+        let requests = self.removal_requests(node).map(|check| check.modify_index);
+        let instances = self.services_of(node).filter(|service| service.enable_tag_override);
+        requests.chain(instances.map(|service| service.modify_index)).max()
     }
 }

@@ -193,7 +193,7 @@ impl PeerConnection {
                     server: status::of(host, name),
                     protected: monitors::protected(host, name),
                     minimums: name.map(|name| view.store.minimums_on(name)).unwrap_or_default(),
-                    removal_request: name.and_then(|name| view.store.last_removal_request(name)),
+                    last_change: name.and_then(|name| view.store.last_change_for_agent(name)),
                     acl_index: view.store.acl().index(),
                     is_token_known: true,
                 }))

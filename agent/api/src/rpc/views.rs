@@ -112,8 +112,8 @@ pub struct HomeStatus {
     pub(crate) protected: Option<Vec<ServiceId>>,
     /// The node's services to which a minimum applies.
     pub(crate) minimums: Vec<lictor_catalog::model::ServiceName>,
-    /// The index of the latest request to deregister one of the node's instances, if any is open.
-    pub(crate) removal_request: Option<Index>,
+    /// See `Store::last_change_for_agent`.
+    pub(crate) last_change: Option<Index>,
     /// The index of the last change of any token, policy or role.
     pub(crate) acl_index: Index,
     pub(crate) is_token_known: bool,

@@ -1,5 +1,5 @@
 //! Notices when the catalog loses this agent's rows through a restore, a recovery or the removal of its node, and when it
-//! has a request to deregister an instance.
+//! has a request to deregister an instance, or other tags for one.
 //!
 //! Anti-entropy alone would find out at its next full sync, a minute or more later. This task reads a few bytes
 //! instead: from the heartbeats of the home server, or by polling while there are none.
@@ -37,7 +37,7 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
     let mut node = None;
     let mut first_poll = None;
     let mut is_new = true;
-    let mut removal_request = None;
+    let mut known_change = None;
     loop {
         let leadership = host.leadership();
         let (requested, registration) = match state.home.heartbeat().filter(|one| is_alive(one.server)) {
@@ -67,8 +67,9 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
                 host.act(AgentAction::Resync, host.now() + TIMEOUT).await;
             }
         }
-        let earlier_request = std::mem::replace(&mut removal_request, last_removal_request(host));
-        if removal_request.is_some() && removal_request != earlier_request {
+        let change = last_change(host);
+        if change.is_some() && change != known_change {
+            known_change = change;
             host.act(AgentAction::Resync, host.now() + TIMEOUT).await;
         }
         // A server reads its own replica.
@@ -78,10 +79,10 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
     }
 }
 
-fn last_removal_request<H: Host>(host: &H) -> Option<Index> {
+fn last_change<H: Host>(host: &H) -> Option<Index> {
     match host.facts().config.server {
-        true => host.view().store.last_removal_request(&host.facts().node_name),
-        false => host.state()?.home.heartbeat()?.status?.removal_request,
+        true => host.view().store.last_change_for_agent(&host.facts().node_name),
+        false => host.state()?.home.heartbeat()?.status?.last_change,
     }
 }
 
