@@ -157,19 +157,30 @@ impl<'a, A: Agent> Registration<'a, A> {
                     result => result,
                 }
             }
-            // The id may belong to another sidecar.
-            Phase::Draining if !self.was_sent || self.is_replaced().await? => Ok(()),
             Phase::Draining => {
-                // With a deleted token, the agent would not write the maintenance to the catalog.
-                if self.is_current {
-                    self.register().await?;
+                let result = self.drain().await;
+                // An agent without servers may accept only the heartbeat, whose failure also ends the traffic.
+                if self.is_current && matches!(result, Err(AgentError::Denied { .. })) {
+                    self.update_heartbeat(Some(DRAIN_REASON)).await?;
                 }
-                let request = Request::new(Method::PUT, "/v1/agent/service/maintenance/", &self.service.id);
-                self.agent.send(request.query("enable", true).query("reason", DRAIN_REASON)).await?.found()?;
-                self.heartbeat().await.map(drop)
+                result
             }
             Phase::Restarting | Phase::Stopped => self.remove_previous().await,
         }
+    }
+
+    async fn drain(&mut self) -> Result<(), AgentError> {
+        // The id may belong to another sidecar.
+        if !self.was_sent || self.is_replaced().await? {
+            return Ok(());
+        }
+        // With a deleted token, the agent would not write the maintenance to the catalog.
+        if self.is_current {
+            self.register().await?;
+        }
+        let request = Request::new(Method::PUT, "/v1/agent/service/maintenance/", &self.service.id);
+        self.agent.send(request.query("enable", true).query("reason", DRAIN_REASON)).await?.found()?;
+        self.heartbeat().await.map(drop)
     }
 
     pub(crate) async fn register(&mut self) -> Result<(), AgentError> {
@@ -281,10 +292,15 @@ impl<'a, A: Agent> Registration<'a, A> {
 
     /// Returns whether the agent has the check.
     async fn heartbeat(&self) -> Result<bool, AgentError> {
+        let failure = (!self.is_reachable.get()).then_some("The proxy does not accept connections; see its log.");
+        self.update_heartbeat(failure).await
+    }
+
+    async fn update_heartbeat(&self, failure: Option<&str>) -> Result<bool, AgentError> {
         let request = Request::new(Method::PUT, "/v1/agent/check/update/", &self.service.heartbeat);
-        let update = match self.is_reachable.get() {
-            true => json!({"Status": "passing"}),
-            false => json!({"Status": "critical", "Output": "The proxy does not accept connections; see its log."}),
+        let update = match failure {
+            None => json!({"Status": "passing"}),
+            Some(output) => json!({"Status": "critical", "Output": output}),
         };
         let response = self.agent.send(request.json(&update)).await?;
         Ok(response.found()?.is_some())
