@@ -146,7 +146,14 @@ command:
 args: {{ .values.args | default list | toJson }}
 # No liveness probe: a restart does not bring a quorum back.
 readinessProbe:
-  httpGet: {path: "/v1/agent/ready{{ if not .readyWithoutQuorum }}?quorum{{ end }}", port: {{ first .listeners }}, scheme: {{ first .listeners | upper }}}
+  httpGet:
+    {{- if not .readyWithoutQuorum }}
+    path: "/v1/agent/ready?quorum"
+    {{- else }}
+    path: "/v1/agent/ready"
+    {{- end }}
+    port: {{ first .listeners }}
+    scheme: {{ first .listeners | upper }}
   periodSeconds: 1
   timeoutSeconds: 2
   failureThreshold: 2
