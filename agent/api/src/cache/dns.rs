@@ -108,7 +108,13 @@ impl<'a, H: Host> DnsLookup<'a, H> {
         if !host.facts().config.server {
             let view = state.cache().cached(host, scope, max_age);
             let needs_no_fetch = view.is_some() || self.is_offline();
-            return Ok(if needs_no_fetch { self.client_rows(scope, view) } else { None });
+            if !needs_no_fetch {
+                return Ok(None);
+            }
+            return match self.client_rows(scope, view) {
+                None if state.cache().lock().has_no_source(host.now()) => Err(Unavailable),
+                rows => Ok(rows),
+            };
         }
         let view = host.view();
         let now = host.now();

@@ -180,6 +180,11 @@ impl Entries {
         self.offline && (!has_servers || self.silence(now).is_some_and(|silence| silence >= STALE))
     }
 
+    /// Whether a fetch could add nothing to [`Self::get`]: no server is known, and no own write hides a view.
+    pub(crate) fn has_no_source(&self, now: Instant) -> bool {
+        self.offline && !self.has_servers && self.recent_write(now).is_none()
+    }
+
     /// The time since a leader last confirmed any state.
     pub(crate) fn silence(&self, now: Instant) -> Option<Duration> {
         (self.position.confirmed != Confirmation::default()).then(|| self.position.confirmed.age(now))
