@@ -42,6 +42,7 @@ mod integrity;
 #[cfg(feature = "malformed")]
 pub mod malformed;
 mod open;
+mod overlay;
 mod record;
 mod replay;
 #[cfg(test)]
@@ -59,6 +60,7 @@ pub use failure::FailureRecorder;
 pub use integrity::Integrity;
 pub(crate) use open::io_error;
 pub use open::{DisplayPath, Identity, LogStore, OpenError, REBUILD, open_database, open_log, reopen_log, stored_node};
+pub use overlay::Overlay;
 
 use super::{EngineId, Snapshot, Write};
 use bytes::Bytes;
