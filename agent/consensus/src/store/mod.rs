@@ -13,13 +13,39 @@
 //! the last checkpoint (`checkpoint.rs`). The log is the records that are left in the database, with all frames applied
 //! to them in order (`replay.rs`). Frames are never overwritten and files never reused: a truncation is a frame too.
 //!
-//! # Damage
+//! # Interruptions and damage
 //!
-//! Batches are committed to the database in two phases, so that later damage to them can be told from a torn write. That
-//! covers every batch that changes a vote, a promise or the cluster, or installs a snapshot. After a kill, damage to the
-//! last frame cannot be told from a torn write: it is discarded, and the store's [`Integrity`] says so until the host
-//! resets it. The same holds for a last segment that has lost its end, unless no other server can have its entries. With any
-//! other damage the store does not open, and the error names the file and the remedy.
+//! A start must find out whether a batch that was acknowledged is missing. If that is possible, the store's [`Integrity`]
+//! says so until the host resets it, and the server elects only once it has heard a leader or all voters. So every needless
+//! doubt can cost a majority its leader.
+//!
+//! A batch is acknowledged only after all of its steps:
+//!
+//! - An ordinary batch writes and syncs its frame, and then writes the watermark (`watermark.rs`).
+//! - A batch that changes a vote, a promise or the cluster, or installs a snapshot, writes and syncs a *provisional* frame if
+//!   it changes the log. It commits a checkpoint in two phases. If it had a frame, it then writes and syncs the watermark.
+//!
+//! The watermark thus covers every acknowledged frame until the machine reboots, and every acknowledged provisional frame
+//! even after that. redb rolls an incomplete transaction back, and refuses damage to one of two phases. What remains to be
+//! judged (`replay.rs`) is what follows the last frame that applies:
+//!
+//! | There follows | The watermark | Cause | Result |
+//! |---|---|---|---|
+//! | zeros | is not ahead | a clean stop; a kill or power loss between frames; a failed write, which is erased | `Intact` |
+//! | anything | ends here, and is of this boot | a kill or a full disk in a batch; damage to unused space | `Intact` |
+//! | a whole provisional frame | is not ahead, and is of any boot | a kill, power loss or full disk before the checkpoint | `Intact` |
+//! | part of a frame | is not ahead, and is of another boot | a power loss, or a kill and a reboot, in the write; **or** damage after a power loss | `Torn` |
+//! | a provisional frame, or part of any | is missing, or of a release that names no boot | any interruption, **or** damage | `Torn` |
+//! | a provisional frame, or part of any | covers just that frame | damage to the frame or to its checkpoint | `Torn` |
+//! | anything | is ahead otherwise | damage, or an older copy of the segment | `Shortened` |
+//! | the end of the file, before its reserved length | any | damage | `Shortened` |
+//!
+//! The causes on both sides of an **or** cannot be told apart, so damage is assumed. A `Shortened` log without other voters
+//! does not open. Nor does one with any other damage: an invalid frame before a valid one or within the checkpoint, a missing
+//! segment, or an invalid row. The error names the file and the remedy.
+//!
+//! Two losses leave no trace: an older copy of the whole directory, and frames that become zeros while a power loss sets
+//! the watermark back. A disk that is detached without a reboot counts as the same boot, although its watermark may lag.
 //!
 //! An append rewrites the sector in which the previous frame ends, with that frame unchanged. This relies on a disk
 //! that leaves a sector either old or new when the power fails.
