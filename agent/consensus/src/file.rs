@@ -1,7 +1,7 @@
 //! The log store's files; nothing else in `consensus` touches the file system. Locks the database against a second
 //! agent, keeps the files private, and makes a new file's name as durable as its content.
 
-use super::store::{Directory, DisplayPath, OpenError, io_error, segment_name};
+use super::store::{Directory, DisplayPath, OpenError, WATERMARK, io_error, segment_name};
 use crate::os;
 use lictor_base::os::{private_file_options, sync_directory};
 use redb::StorageBackend;
@@ -9,8 +9,6 @@ use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
-
-const WATERMARK: &str = "watermark";
 
 /// A locked file. The lock is released when the value is dropped or the process ends.
 #[derive(Debug)]
@@ -76,12 +74,20 @@ fn directory(path: &Path) -> &Path {
 pub struct FileDirectory {
     path: PathBuf,
     watermark: OnceLock<File>,
+    boot_id: String,
 }
 
 impl FileDirectory {
     /// Touches no file yet.
     pub fn beside(database: &Path) -> Self {
-        Self { path: directory(database).to_owned(), watermark: OnceLock::new() }
+        Self { path: directory(database).to_owned(), watermark: OnceLock::new(), boot_id: String::new() }
+    }
+
+    /// See [`Directory::boot_id`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_boot_id(self, boot_id: String) -> Self {
+        Self { boot_id, ..self }
     }
 
     /// Renames all segments to `*.orphaned`, and returns their number.
@@ -138,8 +144,22 @@ impl Directory for FileDirectory {
         if let Some(file) = self.watermark.get() {
             return os::write_all_at(file, content, 0);
         }
-        let file = private_file_options().write(true).create(true).truncate(true).open(self.path.join(WATERMARK))?;
-        os::write_all_at(self.watermark.get_or_init(|| file), content, 0)
+        let path = self.path.join(WATERMARK);
+        // Truncating it first would give up its block, which a full disk does not return.
+        let Ok(file) = private_file_options().write(true).create(true).truncate(false).open(&path) else {
+            // For lack of descriptors, for example. The store works without a watermark, but not with an outdated one.
+            return remove_if_present(&path);
+        };
+        os::write_all_at(&file, content, 0)?;
+        self.watermark.get_or_init(|| file).set_len(content.len() as u64)
+    }
+
+    fn sync_watermark(&self) -> io::Result<()> {
+        self.watermark.get().map_or(Ok(()), File::sync_data)
+    }
+
+    fn boot_id(&self) -> &str {
+        &self.boot_id
     }
 
     fn orphan(&self, number: u64) -> io::Result<()> {
@@ -147,10 +167,14 @@ impl Directory for FileDirectory {
     }
 
     fn remove(&self, number: u64) -> io::Result<()> {
-        match std::fs::remove_file(self.segment(number)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            result => result,
-        }
+        remove_if_present(&self.segment(number))
+    }
+}
+
+fn remove_if_present(file: &Path) -> io::Result<()> {
+    match std::fs::remove_file(file) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        result => result,
     }
 }
 

@@ -30,7 +30,9 @@ enum Space {
 struct Image {
     database: File,
     segments: BTreeMap<u64, File>,
-    watermark: Vec<u8>,
+    watermark: File,
+    /// Rises with each power failure and reboot.
+    boot: u64,
     /// For each segment that was created or removed since the last sync of the directory, the file that a crash may
     /// bring back.
     unsynced_names: BTreeMap<u64, Option<File>>,
@@ -89,7 +91,12 @@ impl ByteDisk {
     }
 
     pub(crate) fn segment_options(&self, migrate: bool) -> SegmentOptions {
-        SegmentOptions { directory: Box::new(MountedDirectory(self.mount())), segment_bytes: SEGMENT_BYTES, migrate }
+        let boot_id = format!("{:016x}", self.image().boot);
+        SegmentOptions {
+            directory: Box::new(MountedDirectory(self.mount(), boot_id)),
+            segment_bytes: SEGMENT_BYTES,
+            migrate,
+        }
     }
 
     /// Fills the disk or frees space. While it is full, nothing can be written.
@@ -142,9 +149,7 @@ impl ByteDisk {
         image.life += 1;
         image.calls_left = None;
         image.sync_fails = false;
-        if image.life.is_multiple_of(2) {
-            image.watermark.clear();
-        }
+        image.boot += 1;
         for (number, former) in std::mem::take(&mut image.unsynced_names) {
             if rng.below(2) == 0 {
                 image.segments.remove(&number);
@@ -154,6 +159,7 @@ impl ByteDisk {
         for file in image.files() {
             file.crash(rng);
         }
+        image.watermark.crash(rng);
     }
 
     /// Damages the medium while it is not written: one bit of a random sector flips, or the whole sector becomes zeros.
@@ -272,8 +278,8 @@ impl StorageBackend for MountedFile {
     }
 }
 
-/// The segments of a disk, in use by one process.
-struct MountedDirectory(MountedFile);
+/// The segments of a disk, in use by one process, with the ID of its boot.
+struct MountedDirectory(MountedFile, String);
 
 impl Directory for MountedDirectory {
     fn list(&self) -> io::Result<Vec<u64>> {
@@ -302,12 +308,27 @@ impl Directory for MountedDirectory {
     }
 
     fn read_watermark(&self) -> io::Result<Vec<u8>> {
-        Ok(self.0.disk.image().watermark.clone())
+        Ok(self.0.disk.image().watermark.bytes().to_vec())
     }
 
     fn write_watermark(&self, content: &[u8]) -> io::Result<()> {
-        self.0.disk.image().watermark = content.to_vec();
+        let mut image = self.0.image()?;
+        if image.space == Space::Full {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        image.watermark.write(0, content);
         Ok(())
+    }
+
+    fn sync_watermark(&self) -> io::Result<()> {
+        let mut image = self.0.image()?;
+        image.begin_sync()?;
+        image.watermark.sync();
+        Ok(())
+    }
+
+    fn boot_id(&self) -> &str {
+        &self.1
     }
 
     fn orphan(&self, number: u64) -> io::Result<()> {

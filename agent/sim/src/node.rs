@@ -16,7 +16,7 @@ use lictor_catalog::store::Restore;
 use lictor_catalog::{Autopilot, Node as CatalogNode, Store};
 use lictor_config::facts::Facts;
 use lictor_config::{self as config, Resolved};
-use lictor_consensus::store::{Identity as StoreIdentity, LogStore, Recovered, Storage, open_log, reopen_log};
+use lictor_consensus::store::{Identity as StoreIdentity, LogStore, Recovered, Storage, open_log};
 use lictor_consensus::{self as consensus, Algorithm, EngineId};
 use lictor_core::agent::{self, Agent, AgentComponents};
 use lictor_core::effect::{Job, Ticket};
@@ -160,8 +160,7 @@ impl Node {
         // Some servers migrate only after a restart, so that faults also meet format 1 and the migration of a long log.
         let migrate = self.life > 1 || !self.id.as_u128().is_multiple_of(3);
         let options = self.disk.segment_options(migrate);
-        let open = if self.process.is_some() { reopen_log } else { open_log };
-        let opened = open(self.disk.mount(), options, Path::new(&self.name), identity, STORE_CACHE);
+        let opened = open_log(self.disk.mount(), options, Path::new(&self.name), identity, STORE_CACHE);
         if made && opened.is_err() {
             // The program creates the store under a temporary name, so an incomplete one is not found
             // (`runtime/src/assemble/`).

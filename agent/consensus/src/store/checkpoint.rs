@@ -24,17 +24,19 @@ impl LogStore {
         // A snapshot must not become durable before the writes that precede it.
         if sync || segments.is_overfull() || batch.iter().any(|write| matches!(write, Write::Compact(_))) {
             segments.flush()?;
-            self.update_watermark();
+            self.write_watermark()?;
         }
         Ok(())
     }
 
     /// Commits what is staged, together with the part of `batch` that belongs in the database.
     fn checkpoint(&mut self, batch: &[Write], states: &States) -> Result<(), redb::Error> {
-        if let Some(segments) = &mut self.segments {
-            segments.flush_provisionally()?;
-        }
+        let has_frame = self.segments.as_mut().map_or(Ok(false), Segments::flush_provisionally)?;
         self.commit_to_database(batch, states, true)?;
+        self.write_watermark()?;
+        if has_frame {
+            self.sync_watermark()?;
+        }
         if let Some(segments) = &mut self.segments {
             segments.vote = None;
             segments.changed = false;

@@ -33,6 +33,16 @@ pub trait Directory: Send {
         Err(io::ErrorKind::Unsupported.into())
     }
 
+    /// Makes that file's content durable. A directory that implements [`Self::write_watermark`] should implement this too.
+    fn sync_watermark(&self) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Changes whenever unsynced writes may have been lost. Empty if that cannot be known.
+    fn boot_id(&self) -> &str {
+        ""
+    }
+
     /// Takes a segment out of the list, and keeps its content for the operator.
     fn orphan(&self, _number: u64) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
@@ -47,6 +57,9 @@ pub struct SegmentOptions {
     /// Whether a store of format 1 follows [`Write::UseSegments`](crate::Write::UseSegments).
     pub migrate: bool,
 }
+
+/// The file name of the watermark.
+pub(crate) const WATERMARK: &str = "watermark";
 
 /// The file name of a segment.
 pub(crate) fn segment_name(number: u64) -> String {

@@ -108,6 +108,8 @@ pub(super) struct Content {
     pub(super) frames: Vec<(usize, Frame)>,
     /// What follows is zeros or a torn write.
     pub(super) length: usize,
+    /// Size of the whole provisional frame that follows without its checkpoint; 0 if there is none.
+    pub(super) provisional_bytes: usize,
 }
 
 /// Reads a segment, of which the last checkpoint includes `synced` bytes.
@@ -117,6 +119,7 @@ pub(super) fn scan(segment: &[u8], origin: Origin, synced: u64) -> Result<Conten
         let frame = Frame::decode(payload).ok_or(Damage::Undecodable(content.length))?;
         let end = content.length + HEADER_BYTES + payload.len();
         if frame.provisional && end as u64 > synced {
+            content.provisional_bytes = end - content.length;
             break;
         }
         content.frames.push((content.length, frame));

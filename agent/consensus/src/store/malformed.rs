@@ -27,7 +27,7 @@ pub fn log_row(bytes: &[u8]) -> Verdict {
     let store = LogStore::open(InMemoryBackend::new(), Path::new("log.redb"), identity, 1 << 20);
     let (mut store, _) = store.expect("an empty store");
     put(&store, place, sealed, content).expect("memory takes every row");
-    let recovered = store.recover(identity, false).map_err(|error| error.to_string())?;
+    let recovered = store.recover(identity).map_err(|error| error.to_string())?;
     let engine = Raft::new(&recovered, Config::default(), Rng::new(1)).map_err(|error| error.to_string())?;
     drop(engine);
     Ok(())

@@ -61,6 +61,7 @@
 
 mod checkpoint;
 mod compaction;
+mod compat;
 mod directory;
 mod failure;
 mod frame;
@@ -80,12 +81,13 @@ mod segments;
 mod tests;
 mod watermark;
 
-pub(crate) use directory::segment_name;
+pub use compat::reopen_log;
 pub use directory::{Directory, SEGMENT_BYTES, SegmentOptions};
+pub(crate) use directory::{WATERMARK, segment_name};
 pub use failure::FailureRecorder;
 pub use integrity::Integrity;
 pub(crate) use open::io_error;
-pub use open::{DisplayPath, Identity, LogStore, OpenError, REBUILD, open_database, open_log, reopen_log, stored_node};
+pub use open::{DisplayPath, Identity, LogStore, OpenError, REBUILD, open_database, open_log, stored_node};
 pub use overlay::Overlay;
 
 use super::{EngineId, Snapshot, Write};
@@ -173,7 +175,7 @@ pub struct Recovered {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WriteError {
-    /// None of the batch is on disk. The store must be dropped and opened again; then the same batches are written
+    /// The batch must not be acknowledged. The store must be dropped and opened again; then the same batches are written
     /// again.
     #[error("consensus log: no space left on the disk ({0}); free some, writing goes on by itself")]
     Full(io::Error),
@@ -327,7 +329,7 @@ impl LogStore {
 }
 
 /// Whether losing this write silently would break a promise to other servers. In format 2, a batch with such a write
-/// is committed by a checkpoint, which takes two syncs, and one more if the log changes too.
+/// is committed by a checkpoint, which takes two syncs, and two more if the log changes too.
 fn is_guarded(write: &Write) -> bool {
     match write {
         Write::Vote { guard, .. } => *guard,

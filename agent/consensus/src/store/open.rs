@@ -106,23 +106,7 @@ pub fn open_log(
     cache_bytes: usize,
 ) -> Result<(LogStore, Recovered), OpenError> {
     let mut store = LogStore::open_unverified(backend, options, path, cache_bytes)?;
-    let recovered = store.recover(identity, false)?;
-    Ok((store, recovered))
-}
-
-/// As [`open_log`], after a full disk. The process knows that it has not acknowledged the incomplete write.
-///
-/// # Errors
-/// As [`open_log`].
-pub fn reopen_log(
-    backend: impl StorageBackend,
-    options: SegmentOptions,
-    path: &Path,
-    identity: Identity,
-    cache_bytes: usize,
-) -> Result<(LogStore, Recovered), OpenError> {
-    let mut store = LogStore::open_unverified(backend, options, path, cache_bytes)?;
-    let recovered = store.recover(identity, true)?;
+    let recovered = store.recover(identity)?;
     Ok((store, recovered))
 }
 
@@ -225,8 +209,8 @@ impl LogStore {
         damaged(&self.path, format!("{what} does not match its checksum"))
     }
 
-    /// Initializes an empty store, or reads and verifies an existing one. `is_reopened`: see [`reopen_log`].
-    pub(super) fn recover(&mut self, identity: Identity, is_reopened: bool) -> Result<Recovered, OpenError> {
+    /// Initializes an empty store, or reads and verifies an existing one.
+    pub(super) fn recover(&mut self, identity: Identity) -> Result<Recovered, OpenError> {
         let empty = self.is_empty().map_err(|error| self.damaged(error))?;
         if empty {
             self.engine = identity.fresh;
@@ -239,7 +223,6 @@ impl LogStore {
         self.verify_state()?;
         let has_peers = recovered.snapshot.as_ref().is_none_or(|snapshot| snapshot.members.voters.len() > 1);
         let found = match &replayed {
-            _ if is_reopened => Integrity::Intact,
             Some(replayed) => self.check_tail(replayed, has_peers)?,
             None => self.refuse_later_segments().map(|()| Integrity::Intact)?,
         };

@@ -1,11 +1,11 @@
 //! Opening the segments of a store: verifies every frame, applies them to what the database holds, and cuts off a torn
 //! write.
 
-use super::directory::segment_name;
+use super::directory::{WATERMARK, segment_name};
 use super::frame::{self, Content, HEADER_BYTES, Origin};
 use super::open::{DisplayPath, OpenError, io_error};
 use super::segments::{Extents, Manifest, Segments};
-use super::watermark::Watermark;
+use super::watermark::{Coverage, Watermark};
 use super::{Integrity, LogStore, row};
 use bytes::Bytes;
 use redb::StorageBackend;
@@ -27,6 +27,8 @@ pub(super) struct Replayed {
     tail: Option<(u64, Vec<u8>)>,
     /// Size in bytes of the incomplete write that follows the last frame.
     discarded: usize,
+    /// That write is a whole provisional frame.
+    is_provisional: bool,
     /// Length of the last segment's file, and what the last checkpoint says that it has at least.
     file_length: u64,
     reserved: u64,
@@ -58,14 +60,17 @@ impl LogStore {
         let tail = recent.peek().map(|(offset, _)| (*offset as u64, bytes[*offset..content.length].to_vec()));
         let vote = recent.find_map(|(_, frame)| frame.vote.clone());
         let discarded = bytes[content.length..].iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+        let is_provisional = (1..=content.provisional_bytes).contains(&discarded);
         apply(content, &mut extents, log);
         let leftovers = self.leftovers(first, extents.last())?;
-        Ok(Replayed { extents, file, tail, discarded, file_length: bytes.len() as u64, reserved, vote, leftovers })
+        let file_length = bytes.len() as u64;
+        Ok(Replayed { extents, file, tail, discarded, is_provisional, file_length, reserved, vote, leftovers })
     }
 
-    /// What the end of the last segment says about the log. `has_peers`: other servers can replace what is missing.
+    /// What the end of the last segment says about the log, by the table in `mod.rs`.
+    /// `has_peers`: other servers can replace what is missing.
     pub(super) fn check_tail(&self, replayed: &Replayed, has_peers: bool) -> Result<Integrity, OpenError> {
-        let &Replayed { discarded, file_length, reserved, .. } = replayed;
+        let &Replayed { discarded, is_provisional, file_length, reserved, .. } = replayed;
         let number = replayed.extents.last();
         let valid = replayed.extents.active.length;
         // No frame follows zeros, so a cut behind them has removed none.
@@ -73,15 +78,22 @@ impl LogStore {
         // One invalid frame is treated as torn, as it would after a power failure, when the watermark lags.
         let is_ahead =
             |mark: &Watermark| (mark.segment, if discarded > 0 { mark.start } else { mark.end }) > (number, valid);
+        let rules_out_loss = |(mark, coverage): (Watermark, Coverage)| match coverage {
+            Coverage::AllFrames => (mark.segment, mark.end) == (number, valid),
+            Coverage::ProvisionalFrames => is_provisional && (mark.segment, mark.end) <= (number, valid),
+            Coverage::Uncertain => false,
+        };
+        let watermark = self.watermark();
         let what = if file_length < reserved && !ends_in_zeros {
             format!("it was cut from {reserved} to {file_length} bytes")
-        } else if self.watermark().as_ref().is_some_and(is_ahead) {
+        } else if watermark.as_ref().is_some_and(|(mark, _)| is_ahead(mark)) {
             format!(
                 "it is valid up to byte {valid}, but by the file watermark more was synced; removing that file accepts the loss"
             )
+        } else if discarded == 0 || watermark.is_some_and(rules_out_loss) {
+            return Ok(Integrity::Intact);
         } else {
-            // Also for a valid provisional frame: the database may have lost its checkpoint.
-            return Ok(if discarded > 0 { Integrity::Torn } else { Integrity::Intact });
+            return Ok(Integrity::Torn);
         };
         if has_peers { Ok(Integrity::Shortened) } else { Err(self.segment_damaged(number, what)) }
     }
@@ -110,7 +122,7 @@ impl LogStore {
 
     /// Makes exactly what was replayed durable, and continues from there.
     pub(super) fn resume(&mut self, replayed: Replayed) -> Result<(), OpenError> {
-        let Replayed { extents, file, tail, discarded, file_length, reserved, vote, leftovers } = replayed;
+        let Replayed { extents, file, tail, discarded, file_length, reserved, vote, leftovers, .. } = replayed;
         let repair = || -> io::Result<()> {
             // The rest of a torn frame must not end up between later ones.
             file.write(extents.active.length, &vec![0; discarded])?;
@@ -134,8 +146,10 @@ impl LogStore {
         segments.reserved = if file_length < reserved { 0 } else { reserved };
         self.segments = Some(segments);
         self.discarded = discarded;
-        self.update_watermark();
-        Ok(())
+        // The last frame may not have been acknowledged yet, and can be from now on.
+        let written = self.write_watermark().and_then(|()| self.sync_watermark());
+        self.has_failed = written.is_err();
+        written.map_err(|cause| io_error(&self.path().with_file_name(WATERMARK), cause))
     }
 
     fn segment(&self, number: u64, synced: u64) -> Result<Segment, OpenError> {

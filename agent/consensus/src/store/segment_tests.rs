@@ -34,8 +34,12 @@ impl Scratch {
     }
 
     fn open(&self) -> Result<(LogStore, Recovered), OpenError> {
+        self.open_in_boot("one")
+    }
+
+    fn open_in_boot(&self, boot_id: &str) -> Result<(LogStore, Recovered), OpenError> {
         let path = self.database();
-        let directory = Box::new(FileDirectory::beside(&path));
+        let directory = Box::new(FileDirectory::beside(&path).with_boot_id(boot_id.to_owned()));
         let options = SegmentOptions { directory, segment_bytes: 4096, migrate: true };
         open_log(FileBackend::open(&path)?, options, &path, IDENTITY, 1 << 20)
     }
@@ -235,7 +239,7 @@ fn frames_that_became_zeros_are_missed() {
         store.has_failed = true;
         drop(store);
         let watermark = fs::read(scratch.0.join("watermark")).unwrap();
-        assert_eq!(hex(&watermark[5..]), "0100000000000000f005000000000000e00b000000000000");
+        assert_eq!(hex(&watermark[5..]), "0100000000000000f005000000000000e00b00000000000002036f6e65");
         let mut bytes = fs::read(scratch.segment(1)).unwrap();
         bytes[kept..].fill(0);
         fs::write(scratch.segment(1), bytes).unwrap();
@@ -254,4 +258,48 @@ fn a_provisional_frame_without_its_checkpoint_makes_the_log_unconfirmed() {
     fs::write(scratch.database(), outdated).unwrap();
     let (store, found) = scratch.open().unwrap();
     assert_eq!((store.integrity(), found.log.len(), found.vote), (Integrity::Torn, 4, None));
+}
+
+/// The rows of the table in `mod.rs` in which something follows the last frame.
+#[test]
+fn an_incomplete_batch_is_no_loss_only_if_the_watermark_shows_that() {
+    use Integrity::{Intact, Torn};
+    let cases = [
+        ("earlier", "one", [Intact, Intact, Intact]),
+        ("earlier", "two", [Torn, Torn, Intact]),
+        ("earlier", "", [Torn, Torn, Intact]),
+        ("current", "one", [Torn; 3]),
+        ("current", "two", [Torn; 3]),
+        ("format 1", "one", [Torn; 3]),
+        ("empty", "one", [Torn; 3]),
+    ];
+    for (watermark, boot_id, expected) in cases {
+        let found = [(false, false), (true, false), (true, true)].map(|(is_provisional, is_whole)| {
+            let scratch = Scratch::new("incomplete");
+            let mut store = scratch.migrated();
+            let path = scratch.0.join(WATERMARK);
+            let earlier = fs::read(&path).unwrap();
+            let database = fs::read(scratch.database()).unwrap();
+            write(&mut store, &[records(5..6, 2), Write::Vote { record: "term".into(), guard: is_provisional }]);
+            store.has_failed = true;
+            drop(store);
+            fs::write(scratch.database(), database).unwrap();
+            if !is_whole {
+                let mut bytes = fs::read(scratch.segment(1)).unwrap();
+                bytes[700..].fill(0);
+                fs::write(scratch.segment(1), bytes).unwrap();
+            }
+            let content = match watermark {
+                "earlier" => earlier,
+                "current" => fs::read(&path).unwrap(),
+                "format 1" => record::with_checksum(&IDENTITY.fresh.0.to_le_bytes(), &earlier[5..29]),
+                _ => Vec::new(),
+            };
+            fs::write(path, content).unwrap();
+            let (store, found) = scratch.open_in_boot(boot_id).unwrap();
+            assert_eq!(found.log.len(), 4);
+            store.integrity()
+        });
+        assert_eq!(found, expected, "{watermark} watermark in boot {boot_id:?}");
+    }
 }

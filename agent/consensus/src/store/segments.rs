@@ -194,7 +194,11 @@ impl Segments {
         let origin = Origin { engine: self.engine, segment: self.extents.last() };
         let offset = self.extents.active.length;
         let bytes = origin.add_header(offset, &frame.encode()).ok_or(io::ErrorKind::FileTooLarge)?;
-        self.failures.record("write", self.file.write(offset, &bytes))?;
+        if let Err(error) = self.failures.record("write", self.file.write(offset, &bytes)) {
+            // After a reboot, the part that fitted would look like damage. This ends where the frame did.
+            let _ = self.file.write(offset, &vec![0; bytes.len()]);
+            return Err(error);
+        }
         self.failures.record("sync", self.file.sync_data())?;
         for suffix in &frame.suffixes {
             self.extents.add(suffix);
@@ -205,11 +209,13 @@ impl Segments {
         Ok(())
     }
 
-    /// As [`Self::flush`], for a checkpoint that follows. That also stores the vote.
-    pub(super) fn flush_provisionally(&mut self) -> io::Result<()> {
+    /// As [`Self::flush`], for a checkpoint that follows. That also stores the vote. Returns whether there was a frame.
+    pub(super) fn flush_provisionally(&mut self) -> io::Result<bool> {
+        let has_frame = !self.staged.suffixes.is_empty();
         self.staged.provisional = true;
         self.staged.vote = None;
-        self.flush()
+        self.flush()?;
+        Ok(has_frame)
     }
 
     pub(super) const fn watermark(&self) -> Watermark {

@@ -1,10 +1,14 @@
-//! A note of the last synced frame, outside its segment. It shows a loss that leaves no trace there: zeros in the place
-//! of frames, or an older copy of the file. It is never synced itself, so it costs little, and may lag but never leads.
+//! A note of the last synced frame, outside its segment. It shows a loss that leaves no trace there, such as zeros in the
+//! place of frames. It also shows that an incomplete frame was never acknowledged.
+//!
+//! It is written before a frame is acknowledged, but synced only after a provisional one. So it costs little and never
+//! leads, and lags only after a power loss.
 
 use super::{LogStore, record};
 use serde::{Deserialize, Serialize};
+use std::io;
 
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) struct Watermark {
     #[serde(with = "postcard::fixint::le")]
     pub(super) segment: u64,
@@ -15,17 +19,47 @@ pub(super) struct Watermark {
     pub(super) end: u64,
 }
 
+/// Which acknowledged frames a stored watermark is certain to cover.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Coverage {
+    /// It is of format 1, whose writers skipped it at times.
+    Uncertain,
+    /// It is of another boot, or of an unknown one.
+    ProvisionalFrames,
+    AllFrames,
+}
+
+/// Format 2 appends this number and the boot's ID to format 1, whose readers ignore both.
+const FORMAT: u8 = 2;
+
 impl LogStore {
     /// `None` if it is missing, damaged, or of another store.
-    pub(super) fn watermark(&self) -> Option<Watermark> {
-        let stored_bytes = self.options.directory.read_watermark().ok()?;
-        postcard::from_bytes(record::verify(&self.engine.0.to_le_bytes(), &stored_bytes)?).ok()
+    pub(super) fn watermark(&self) -> Option<(Watermark, Coverage)> {
+        let directory = &self.options.directory;
+        let stored_bytes = directory.read_watermark().ok()?;
+        let payload = record::verify(&self.engine.0.to_le_bytes(), &stored_bytes)?;
+        let (watermark, rest) = postcard::take_from_bytes(payload).ok()?;
+        let coverage = match postcard::from_bytes::<(u8, &str)>(rest) {
+            Ok((FORMAT, boot)) if !boot.is_empty() && boot == directory.boot_id() => Coverage::AllFrames,
+            Ok((FORMAT, _)) => Coverage::ProvisionalFrames,
+            _ => Coverage::Uncertain,
+        };
+        Some((watermark, coverage))
     }
 
-    pub(super) fn update_watermark(&self) {
-        let Some(segments) = &self.segments else { return };
-        let payload = postcard::to_allocvec(&segments.watermark()).expect("serializing to a Vec cannot fail");
-        // A failure only leaves it behind.
-        let _ = self.options.directory.write_watermark(&record::with_checksum(&self.engine.0.to_le_bytes(), &payload));
+    /// If this fails, the last frame must not be acknowledged: the stored watermark would deny that.
+    pub(super) fn write_watermark(&self) -> io::Result<()> {
+        let Some(segments) = &self.segments else { return Ok(()) };
+        let directory = &self.options.directory;
+        let payload = postcard::to_allocvec(&(segments.watermark(), FORMAT, directory.boot_id()));
+        let payload = payload.expect("serializing to a Vec cannot fail");
+        match directory.write_watermark(&record::with_checksum(&self.engine.0.to_le_bytes(), &payload)) {
+            Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(()),
+            written => self.failures().record("write", written),
+        }
+    }
+
+    pub(super) fn sync_watermark(&self) -> io::Result<()> {
+        self.failures().record("sync", self.options.directory.sync_watermark())
     }
 }

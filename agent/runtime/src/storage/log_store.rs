@@ -2,13 +2,14 @@
 
 use super::datadir::{self, DataDir};
 use super::disk::Reopen;
+use crate::os::machine;
 use lictor_catalog::Store;
 use lictor_catalog::store::{Damaged, Restore};
 use lictor_consensus::EngineId;
 use lictor_consensus::file::{self, FileBackend, FileDirectory};
 use lictor_consensus::store::{
     Directory as _, DisplayPath, Identity as StoreIdentity, Integrity, LogStore, OpenError, REBUILD, Recovered,
-    SEGMENT_BYTES, SegmentOptions, Storage, Volatile, open_log, reopen_log,
+    SEGMENT_BYTES, SegmentOptions, Storage, Volatile, open_log,
 };
 use std::io;
 use std::path::{Path, PathBuf};
@@ -128,7 +129,8 @@ fn set_remains_aside(database: &Path, can_join: bool) -> Result<(), OpenError> {
 }
 
 fn options(database: &Path) -> SegmentOptions {
-    SegmentOptions { directory: Box::new(FileDirectory::beside(database)), segment_bytes: SEGMENT_BYTES, migrate: true }
+    let directory = Box::new(FileDirectory::beside(database).with_boot_id(machine::boot_id()));
+    SegmentOptions { directory, segment_bytes: SEGMENT_BYTES, migrate: true }
 }
 
 fn recover_state(log: &LogStore, path: &Path) -> Result<Store, LogStoreError> {
@@ -158,7 +160,7 @@ fn reopen(path: &Path, node: Uuid, engine: EngineId) -> Result<LogStore, LogStor
         return Err(gone());
     }
     let identity = StoreIdentity { fresh: new_engine_id()?, node };
-    let (log, recovered) = reopen_log(FileBackend::open(path)?, options(path), path, identity, STORE_CACHE)?;
+    let (log, recovered) = open_log(FileBackend::open(path)?, options(path), path, identity, STORE_CACHE)?;
     if recovered.engine == engine { Ok(log) } else { Err(gone()) }
 }
 

@@ -226,7 +226,8 @@ fn a_write_and_its_commit_index_take_one_write_and_one_sync() {
     let (disk, mut store, mut model) = unmigrated(&mut Rng::new(1));
     append(&mut store, &mut model, "first".into()).unwrap();
     while store.go_on().unwrap() {}
-    disk.doom(2 * 20);
+    // The third call writes the watermark.
+    disk.doom(3 * 20);
     for _ in 0..20 {
         write(&mut store, &[Write::Vote { record: "commit".into(), guard: false }], false).unwrap();
         append(&mut store, &mut model, vec![1; 64].into()).unwrap();
