@@ -16,7 +16,7 @@ use lictor_catalog::store::Restore;
 use lictor_catalog::{Autopilot, Node as CatalogNode, Store};
 use lictor_config::facts::Facts;
 use lictor_config::{self as config, Resolved};
-use lictor_consensus::store::{Identity as StoreIdentity, LogStore, Recovered, Storage, open_log};
+use lictor_consensus::store::{Identity as StoreIdentity, LogStore, Recovered, Storage, open_log, open_or_read_log};
 use lictor_consensus::{self as consensus, Algorithm, EngineId};
 use lictor_core::agent::{self, Agent, AgentComponents};
 use lictor_core::effect::{Job, Ticket};
@@ -159,8 +159,13 @@ impl Node {
         let made = self.disk.is_empty();
         // Some servers migrate only after a restart, so that faults also meet format 1 and the migration of a long log.
         let migrate = self.life > 1 || !self.id.as_u128().is_multiple_of(3);
-        let options = self.disk.segment_options(migrate);
-        let opened = open_log(self.disk.mount(), options, Path::new(&self.name), identity, STORE_CACHE);
+        let options = || self.disk.segment_options(migrate);
+        let path = Path::new(&self.name);
+        let opened = if self.process.is_some() {
+            open_log(self.disk.mount(), options(), path, identity, STORE_CACHE)
+        } else {
+            open_or_read_log(|| Ok((self.disk.mount(), options())), path, identity, STORE_CACHE)
+        };
         if made && opened.is_err() {
             // The program creates the store under a temporary name, so an incomplete one is not found
             // (`runtime/src/assemble/`).

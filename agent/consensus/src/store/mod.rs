@@ -87,7 +87,9 @@ pub(crate) use directory::{WATERMARK, segment_name};
 pub use failure::FailureRecorder;
 pub use integrity::Integrity;
 pub(crate) use open::io_error;
-pub use open::{DisplayPath, Identity, LogStore, OpenError, REBUILD, open_database, open_log, stored_node};
+pub use open::{
+    DisplayPath, Identity, LogStore, OpenError, REBUILD, open_database, open_log, open_or_read_log, stored_node,
+};
 pub use overlay::Overlay;
 
 use super::{EngineId, Snapshot, Write};

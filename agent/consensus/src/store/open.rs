@@ -6,7 +6,7 @@ use super::failure::{FailureRecorder, RecordingBackend};
 use super::record;
 use super::replay::Replayed;
 use super::segments::Segments;
-use super::{CHUNKS, Integrity, LOG, META, Recovered, row};
+use super::{CHUNKS, Integrity, LOG, META, Overlay, Recovered, row};
 use crate::file::FileDirectory;
 use crate::{EngineId, Snapshot};
 use bytes::Bytes;
@@ -107,6 +107,31 @@ pub fn open_log(
 ) -> Result<(LogStore, Recovered), OpenError> {
     let mut store = LogStore::open_unverified(backend, options, path, cache_bytes)?;
     let recovered = store.recover(identity)?;
+    Ok((store, recovered))
+}
+
+/// As [`open_log`], for the start of a server. If the disk is too full for that, an existing store is only read, and
+/// its first write fails with [`WriteError::Full`](super::WriteError::Full). `files` is called for each attempt.
+///
+/// # Errors
+/// As [`open_log`].
+#[doc(hidden)]
+pub fn open_or_read_log<B: StorageBackend>(
+    files: impl Fn() -> Result<(B, SegmentOptions), OpenError>,
+    path: &Path,
+    identity: Identity,
+    cache_bytes: usize,
+) -> Result<(LogStore, Recovered), OpenError> {
+    let (backend, options) = files()?;
+    let exists = backend.len().is_ok_and(|length| length > 0);
+    let cause = match open_log(backend, options, path, identity, cache_bytes) {
+        Err(OpenError::Full { cause, .. }) if exists => cause,
+        opened => return opened,
+    };
+    let (backend, options) = files()?;
+    let mut store = LogStore::open_unverified(Overlay::new(backend), options, path, cache_bytes)?;
+    let (recovered, _) = store.verify(identity)?;
+    store.has_failed = store.failures.record::<()>("write", Err(cause)).is_err();
     Ok((store, recovered))
 }
 
@@ -219,6 +244,15 @@ impl LogStore {
                 Err(error) => Err(self.write_refused(error)),
             };
         }
+        let (recovered, replayed) = self.verify(identity)?;
+        if let Some(replayed) = replayed {
+            self.resume(replayed)?;
+        }
+        Ok(recovered)
+    }
+
+    /// Reads an existing store, and records its integrity in the database. The other files stay as they are.
+    fn verify(&mut self, identity: Identity) -> Result<(Recovered, Option<Replayed>), OpenError> {
         let (recovered, replayed) = self.read(identity)?;
         self.verify_state()?;
         let has_peers = recovered.snapshot.as_ref().is_none_or(|snapshot| snapshot.members.voters.len() > 1);
@@ -227,10 +261,7 @@ impl LogStore {
             None => self.refuse_later_segments().map(|()| Integrity::Intact)?,
         };
         self.load_integrity(found)?;
-        if let Some(replayed) = replayed {
-            self.resume(replayed)?;
-        }
-        Ok(recovered)
+        Ok((recovered, replayed))
     }
 
     fn is_empty(&self) -> Result<bool, redb::Error> {

@@ -9,7 +9,7 @@ use lictor_consensus::EngineId;
 use lictor_consensus::file::{self, FileBackend, FileDirectory};
 use lictor_consensus::store::{
     Directory as _, DisplayPath, Identity as StoreIdentity, Integrity, LogStore, OpenError, REBUILD, Recovered,
-    SEGMENT_BYTES, SegmentOptions, Storage, Volatile, open_log,
+    SEGMENT_BYTES, SegmentOptions, Storage, Volatile, open_log, open_or_read_log,
 };
 use std::io;
 use std::path::{Path, PathBuf};
@@ -91,7 +91,8 @@ fn open_store(path: &Path, identity: StoreIdentity, can_join: bool) -> Result<(L
         set_remains_aside(path, can_join)?;
         datadir::create_database(path, |file, path| LogStore::open(file, path, identity, STORE_CACHE))?;
     }
-    let (log, recovered) = open_log(FileBackend::open(path)?, options(path), path, identity, STORE_CACHE)?;
+    let files = || Ok((FileBackend::open(path)?, options(path)));
+    let (log, recovered) = open_or_read_log(files, path, identity, STORE_CACHE)?;
     if log.integrity() == Integrity::Shortened {
         tracing::error!("the end of the log is missing; it is copied from the other servers. Check the disk");
     } else if log.discarded_bytes() > 0 {
