@@ -458,7 +458,12 @@ impl Agent {
                 Output::Packet { to, bytes } => effects.push(Effect::Packet { to, bytes }),
                 Output::Dial { to, dial, body } => effects.push(Effect::Dial { to, dial, body }),
                 Output::Changed => changed = true,
-                Output::Event(event) => self.log_member_event(&event, joined > JOINED_LINES_MAX),
+                Output::Event(event) => {
+                    self.log_member_event(&event, joined > JOINED_LINES_MAX);
+                    if let MemberEvent::Reaped(member) = &event {
+                        self.with_role(|role| role.note_reaped(member));
+                    }
+                }
                 Output::Heard(event) => self.receive_user_event(event),
                 Output::Joined { ticket, reached } => self.finish_join(ticket, Ok(reached)),
                 // The ticket stays open: gossip keeps trying.

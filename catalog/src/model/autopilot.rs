@@ -14,7 +14,7 @@ pub struct Autopilot {
     /// Maximum number of entries that a healthy server's log may lag behind. A server that lags more does not become a
     /// voter.
     pub max_trailing_logs: u64,
-    /// Minimum number of voters that are left when a failed one is removed; 0: a majority is enough.
+    /// Minimum number of voters that are left when a failed one is removed; 0: the servers' `bootstrap_expect`. Three always stay.
     pub min_quorum: u32,
     /// How long a new server must have been healthy before it becomes a voter.
     pub server_stabilization_time: Duration,

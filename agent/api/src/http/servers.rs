@@ -6,8 +6,8 @@ use super::{Context, options, wire};
 use crate::call::{Call, Plan, Reply};
 use lictor_catalog::Authorizer as _;
 use lictor_catalog::model::ServerState;
+use lictor_core::server::standing::Standing;
 use lictor_core::view::Server;
-use lictor_gossip::MemberStatus;
 use schemars::JsonSchema;
 use serde::Serialize;
 use uuid::Uuid;
@@ -52,9 +52,7 @@ pub(super) fn state(context: &Context<'_>, server: &Server) -> ServerState {
     }
     let known_leader = Freshness::of(view, context.now).known_leader;
     let member = context.local.members.iter().find(|member| member.id == server.id);
-    let is_alive = server.id == context.facts.node_id
-        || member.is_some_and(|member| matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect));
-    if !is_alive {
+    if server.id != context.facts.node_id && !Standing::of_node(member).is_running() {
         return ServerState::Silent;
     }
     if server.leader && known_leader {

@@ -1,8 +1,9 @@
-//! Released functions that take a whole list of members. A server itself passes on only the changes.
+//! Released functions that a server no longer needs. Most take a whole list of members, where it passes on only the changes.
 
 use super::reconcile::Reconciler;
 use super::role::Role;
 use super::roster::Roster;
+use super::voters::VoterPlanner;
 use lictor_base::time::Instant;
 use lictor_catalog::{Command, Store};
 use lictor_gossip::Member;
@@ -49,5 +50,12 @@ impl Reconciler {
     /// To be called when not all writes were proposed: the next call of [`Self::wish`] then begins a new pass.
     pub fn look_again(&mut self) {
         self.discard_work();
+    }
+}
+
+impl VoterPlanner {
+    /// `_reap_after` has no effect: a voter that gossip has forgotten counts as failed.
+    pub const fn new(me: Uuid, _reap_after: Duration) -> Self {
+        Self::for_leader(me)
     }
 }

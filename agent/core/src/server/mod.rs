@@ -21,6 +21,8 @@ pub mod reports;
 pub mod role;
 mod roster;
 mod sampler;
+#[doc(hidden)]
+pub mod standing;
 pub mod tags;
 pub(crate) mod trust;
 mod verifier;

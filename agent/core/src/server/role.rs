@@ -21,7 +21,8 @@ use super::claims::Claims;
 use super::reconcile::Reconciler;
 use super::replica::{DivergenceError, Replica};
 use super::reports::Reports;
-use super::tags::{OwnServer, ServerTags};
+use super::standing::Standing;
+use super::tags::OwnServer;
 use super::verifier::Verifier;
 use super::voters::VoterPlanner;
 use crate::effect::{Answer, Effect, Ticket};
@@ -34,7 +35,7 @@ use lictor_consensus::bootstrap::{Bootstrap, Candidate, PromiseDecodeError};
 use lictor_consensus::lease::Lease;
 use lictor_consensus::store::Recovered;
 use lictor_consensus::{self as consensus, Algorithm, EngineId, Envelope, Make, Member as Voter};
-use lictor_gossip::{Member, MemberStatus};
+use lictor_gossip::Member;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -130,6 +131,8 @@ pub struct Role {
     claimants: BTreeMap<Uuid, Member>,
     /// The same, filtered by `claims`, and the other members that are voters or learners.
     servers: Vec<Member>,
+    /// The voters and learners that have left, and that gossip no longer lists.
+    pruned_peers: BTreeMap<Uuid, Member>,
     /// `None` while gossip is fully trusted.
     claims: Option<Claims>,
     /// The live servers that claim to have a cluster, confirmed or not.
@@ -183,7 +186,7 @@ impl Role {
             }
             None => None,
         };
-        let electorate = VoterPlanner::new(config.me, config.reap_after);
+        let electorate = VoterPlanner::for_leader(config.me);
         Ok(Self {
             config,
             engine,
@@ -199,6 +202,7 @@ impl Role {
             electorate,
             claimants: BTreeMap::new(),
             servers: Vec::new(),
+            pruned_peers: BTreeMap::new(),
             claims: None,
             established: Vec::new(),
             next_pass: now,
@@ -300,9 +304,8 @@ impl Role {
         self.replica.as_ref().is_some_and(Replica::serves)
     }
 
-    /// Whether a voter is this server, or alive as far as gossip knows.
-    fn is_voter_alive(&self, voter: &Voter) -> bool {
-        voter.engine == self.engine || alive(&self.servers, voter)
+    fn standing(&self, server: &Voter) -> Standing {
+        Standing::of(server, &self.servers)
     }
 
     pub fn with_replica(&mut self, act: impl FnOnce(&mut Replica)) {
@@ -378,7 +381,7 @@ impl Role {
             self.reconciler.restart(&self.servers, replica.store());
             self.update_brake(now);
             self.reports = Reports::default();
-            self.electorate = VoterPlanner::new(self.config.me, self.config.reap_after);
+            self.electorate = VoterPlanner::for_leader(self.config.me);
             self.last_proposed = Index(0);
             self.last_expiry = Index(0);
         }
@@ -425,13 +428,6 @@ impl Role {
         let reason = servers.fold(reason, |reason, server| reason.replace(&server.id.to_string(), &server.name));
         Some(Condition::new(ConditionKind::NoCluster, reason))
     }
-}
-
-/// Whether gossip lists a voter as alive. A node that has returned with another log is no longer that voter.
-fn alive(members: &[Member], voter: &Voter) -> bool {
-    let has_log =
-        |member| ServerTags::of(member).and_then(|tags| tags.engine).is_none_or(|engine| engine == voter.engine);
-    members.iter().any(|member| member.id == voter.node && member.status == MemberStatus::Alive && has_log(member))
 }
 
 fn no_leader(ticket: Ticket) -> Effect {

@@ -293,8 +293,7 @@ impl Polls {
         let wish = self.electorate.wish(now, current, gossip, CLUSTER, "dc1", &progress);
         if let Some(wish) = &wish {
             let goes = |m: &Member| m.status == MemberStatus::Left || m.tags.contains_key("leaving");
-            let unknown = current.voters.iter().any(|voter| gossip.iter().all(|member| member.id != voter.node));
-            assert!(wish.voters.len() >= current.voters.len().min(3) || unknown || gossip.iter().any(goes));
+            assert!(wish.voters.len() >= current.voters.len().min(3) || gossip.iter().any(goes));
         }
         wish
     }
@@ -439,22 +438,42 @@ fn nobody_goes_without_whom_the_living_are_no_majority() {
 }
 
 #[test]
-fn a_voter_that_gossip_forgot_goes_when_a_failed_member_would() {
-    let mut polls = Polls::default();
-    let gossip = [server(1, 11, ALIVE), server(2, 12, ALIVE)];
+fn a_voter_that_gossip_has_forgotten_counts_as_failed() {
+    let (five, gossip) = two_of_five_failed();
     let three = servers(&[(1, 11), (2, 12), (3, 13)], &[]);
-    assert_eq!(polls.wish(0, &three, &gossip), None);
-    assert_eq!(polls.wish(REAP.as_secs() - 1, &three, &gossip), None);
-    assert_eq!(polls.wish(REAP.as_secs(), &three, &gossip), Some(servers(&[(1, 11), (2, 12)], &[])));
+    let mut polls = Polls::default();
+    assert_eq!(polls.wish(0, &five, &gossip), None);
+    assert_eq!(polls.wish(15, &five, &gossip[..3]), Some(three.clone()));
+    assert_eq!(polls.wish(16, &three, &gossip[..2]), None);
+    assert_eq!(polls.wish(2 * REAP.as_secs(), &three, &gossip[..2]), None);
 }
 
 #[test]
-fn a_voter_that_was_reaped_or_pruned_goes_at_once() {
-    let mut polls = Polls::default();
-    let gossip = [server(1, 11, ALIVE), server(2, 12, ALIVE), server(3, 13, MemberStatus::Dead)];
-    let three = servers(&[(1, 11), (2, 12), (3, 13)], &[]);
-    assert_eq!(polls.wish(0, &three, &gossip), None);
-    assert_eq!(polls.wish(1, &three, &gossip[..2]), Some(servers(&[(1, 11), (2, 12)], &[])));
+fn the_bootstrap_expect_of_any_live_voter_stands_in_for_min_quorum() {
+    for (announcer, min_quorum, remaining) in
+        [(0, 0, None), (2, 0, None), (4, 0, Some(3)), (0, 4, Some(4)), (0, 1, Some(3))]
+    {
+        let (five, mut gossip) = two_of_five_failed();
+        tag(&mut gossip[announcer]).insert("expect".to_owned(), "5".to_owned());
+        let mut polls = Polls { rules: Autopilot { min_quorum, ..Autopilot::default() }, ..Polls::default() };
+        polls.wish(0, &five, &gossip);
+        assert_eq!(polls.wish(15, &five, &gossip).map(|wish| wish.voters.len()), remaining);
+    }
+}
+
+#[test]
+fn a_server_below_the_feature_level_is_neither_added_nor_promoted() {
+    let mut gossip = [server(1, 11, ALIVE), server(2, 12, ALIVE)];
+    let learning = servers(&[(1, 11)], &[(2, 12)]);
+    for (level, is_eligible) in [("13", false), ("14", true)] {
+        tag(&mut gossip[1]).insert("level".to_owned(), level.to_owned());
+        let mut polls = Polls::default();
+        polls.electorate.set_level(14);
+        polls.caught_up(12);
+        assert_eq!(polls.wish(0, &servers(&[(1, 11)], &[]), &gossip).is_some(), is_eligible);
+        polls.wish(1, &learning, &gossip);
+        assert_eq!(polls.wish(20, &learning, &gossip).is_some(), is_eligible);
+    }
 }
 
 #[test]
@@ -484,24 +503,11 @@ fn rules_are_kept() {
     assert_eq!(polls.wish(2, &learning, &gossip), None);
     assert_eq!(polls.wish(3, &learning, &gossip), Some(servers(&[(1, 11), (2, 12), (4, 14)], &[])));
 
-    let mut polls = with(Autopilot { cleanup_dead_servers: false, ..rules.clone() });
+    let mut polls = with(Autopilot { cleanup_dead_servers: false, ..rules });
     polls.caught_up(14);
     polls.wish(0, &learning, &gossip);
     let four = servers(&[(1, 11), (2, 12), (3, 13), (4, 14)], &[]);
     assert_eq!(polls.wish(3, &learning, &gossip), Some(four), "the dead one stays");
-
-    // Reaped by gossip: it would go at once.
-    for (rules, goes) in [
-        (rules.clone(), true),
-        (Autopilot { min_quorum: 2, ..rules.clone() }, true),
-        (Autopilot { min_quorum: 3, ..rules.clone() }, false),
-        (Autopilot { cleanup_dead_servers: false, ..rules }, false),
-    ] {
-        let mut polls = with(rules);
-        assert_eq!(polls.wish(0, &three, &gossip[..3]), None);
-        let wish = polls.wish(2 * REAP.as_secs(), &three, &gossip[..2]);
-        assert_eq!(wish, goes.then(|| servers(&[(1, 11), (2, 12)], &[])), "{:?}", polls.rules);
-    }
 
     let mut leaving = [server(1, 11, ALIVE), server(2, 12, ALIVE), server(3, 13, MemberStatus::Left)];
     tag(&mut leaving[2]).clear();

@@ -1,18 +1,18 @@
 //! Who should vote: the replicated configuration that fits the living servers. The rules are Consul's autopilot's, and
 //! replicated themselves ([`Autopilot`]).
 //!
-//! A new server becomes a learner, and a voter once it has caught up and has been healthy for a while. A voter that
-//! leaves or left is removed. One that failed is removed after a while if three voters remain, since with fewer the next
-//! restart would cost the quorum. Otherwise it stays until a healthy server takes its place, or until gossip has not
-//! known it for as long as a failed member is kept. No voter is removed if the living ones would not be a majority
-//! without it. A removed server that returns is added again. A wiped server comes back with a new engine id and
-//! is a new server; its old id is removed when it is promoted.
+//! A new server that supports the cluster's feature level becomes a learner, and a voter once it has caught up and has been
+//! healthy for a while. A voter that leaves or is retired is removed. One that has failed is removed after a while, but only
+//! if the cluster is larger than intended: a removal costs it a vote that a reboot would bring back at once. Otherwise it
+//! stays until a healthy server takes its place. No voter is removed if the living ones would not be a majority without
+//! it. A removed server that returns is added again. A wiped server comes back with a new engine id and is a new server.
 
+use super::standing::{Standing, count_alive};
 use super::tags::ServerTags;
 use lictor_base::time::Instant;
 use lictor_catalog::{Autopilot, Index};
 use lictor_consensus::{EngineId, Member as Voter, Members};
-use lictor_gossip::{Member, MemberStatus};
+use lictor_gossip::Member;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use uuid::Uuid;
@@ -30,16 +30,12 @@ const VOTERS_MIN: usize = 3;
 pub struct VoterPlanner {
     /// This leader, which hands over leadership rather than remove itself.
     me: Uuid,
-    /// How long gossip may not know a voter before it counts as gone.
-    reap_after: Duration,
+    /// The cluster's feature level.
+    level: u32,
     healthy_since: BTreeMap<EngineId, Instant>,
     /// Learners that are not alive. Every wiped data directory leaves one behind.
     gone_since: BTreeMap<EngineId, Instant>,
-    /// Voters that gossip has known while this leader led: one that it no longer knows was reaped or pruned.
-    known: BTreeSet<EngineId>,
-    /// Voters that gossip does not know at all.
-    unknown_since: BTreeMap<EngineId, Instant>,
-    /// Voters whose node is not alive, while there are voters to spare.
+    /// Voters that have failed, while there are voters to spare.
     failed_since: BTreeMap<EngineId, Instant>,
     /// Voters that are not removed as failed, whatever gossip says of them.
     exempt: BTreeSet<EngineId>,
@@ -59,17 +55,19 @@ pub struct Progress<'a> {
 }
 
 impl VoterPlanner {
-    pub const fn new(me: Uuid, reap_after: Duration) -> Self {
+    pub(super) const fn for_leader(me: Uuid) -> Self {
         Self {
             me,
-            reap_after,
+            level: 0,
             healthy_since: BTreeMap::new(),
             gone_since: BTreeMap::new(),
-            known: BTreeSet::new(),
-            unknown_since: BTreeMap::new(),
             failed_since: BTreeMap::new(),
             exempt: BTreeSet::new(),
         }
+    }
+
+    pub(super) const fn set_level(&mut self, level: u32) {
+        self.level = level;
     }
 
     pub(super) fn set_exempt(&mut self, voters: BTreeSet<EngineId>) {
@@ -92,133 +90,102 @@ impl VoterPlanner {
         progress: &Progress<'_>,
     ) -> Option<Members> {
         let rules = progress.rules;
-        let servers: BTreeMap<Uuid, (&Member, ServerTags)> = gossip
-            .iter()
-            .filter_map(|member| ServerTags::of(member).map(|tags| (member.id, (member, tags))))
-            .filter(|(_, (_, tags))| tags.datacenter == datacenter)
-            .collect();
-        let alive = |voter: &Voter| {
-            servers.get(&voter.node).is_some_and(|(member, tags)| {
-                matches!(member.status, MemberStatus::Alive | MemberStatus::Suspect)
-                    && tags.engine.is_none_or(|engine| engine == voter.engine)
-            })
-        };
         let me = self.me;
-        let left = |voter: &Voter| {
-            // A leaving server waits to hear that it is no longer a voter, but a leader stops talking to servers that
-            // it has removed: one that does not follow yet would wait in vain.
-            let follows = || progress.matched.get(&voter.engine).is_some_and(|matched| matched.0 > 0);
-            let announced_leave = |(_, tags): &(&Member, ServerTags)| tags.leaving && (follows() || !alive(voter));
-            voter.node != me
-                && (gossip.iter().any(|member| member.id == voter.node && member.status == MemberStatus::Left)
-                    || servers.get(&voter.node).is_some_and(announced_leave))
+        let is_retired = |server: &Voter| match Standing::of(server, gossip) {
+            _ if server.node == me => false,
+            // It waits to hear of its removal, after which a leader sends it nothing. So it must follow first.
+            Standing::Leaving => progress.matched.get(&server.engine).is_some_and(|matched| matched.0 > 0),
+            standing => standing == Standing::Retired,
         };
+        let eligible = self.eligible_servers(gossip, cluster, datacenter);
+        self.watch_learners(now, current, gossip, progress);
         let mut target = current.clone();
-        self.watch_learners(now, current, progress, alive);
-        self.watch_unknown(now, current, gossip);
-        self.watch_failed(now, current, gossip, rules);
 
-        // Removes voters that left, and forgotten and failed ones as far as the rules allow, if a majority of the
-        // remaining voters is alive.
-        let forgotten = |voter: &Voter| {
-            let since = self.unknown_since.get(&voter.engine);
-            since.is_some_and(|since| self.known.contains(&voter.engine) || now.since(*since) >= self.reap_after)
-        };
-        let mut remaining: Vec<Voter> = current.voters.iter().filter(|voter| !left(voter)).copied().collect();
-        let mut spare = remaining.len().saturating_sub(rules.min_quorum as usize);
-        remaining.retain(|voter| {
-            let is_removed = rules.cleanup_dead_servers && spare > 0 && forgotten(voter);
-            spare -= usize::from(is_removed);
-            !is_removed
-        });
-        self.remove_failed(now, &mut remaining, rules);
-        if keeps_quorum(remaining.iter().filter(|voter| alive(voter)).count(), remaining.len()) {
+        let mut remaining: Vec<Voter> = current.voters.iter().filter(|voter| !is_retired(voter)).copied().collect();
+        self.remove_failed(now, &mut remaining, gossip, rules);
+        if keeps_quorum(count_alive(&remaining, gossip), remaining.len()) {
             target.voters = remaining;
         }
-        let gone = |learner: &Voter| {
+        let is_gone = |learner: &Voter| {
             rules.cleanup_dead_servers
                 && self.gone_since.get(&learner.engine).is_some_and(|since| now.since(*since) >= LEARNER_GONE_AFTER)
         };
-        target.learners.retain(|learner| !left(learner) && !gone(learner));
+        target.learners.retain(|learner| !is_retired(learner) && !is_gone(learner));
 
-        add_new_servers(&mut target, &servers, cluster);
+        for server in &eligible {
+            if target.node(server.engine).is_none() {
+                target.learners.retain(|learner| learner.node != server.node);
+                target.learners.push(*server);
+            }
+        }
         if target != *current {
             return Some(target);
         }
-        self.promote(now, current, rules, alive)
-    }
-
-    fn watch_learners(
-        &mut self,
-        now: Instant,
-        current: &Members,
-        progress: &Progress<'_>,
-        alive: impl Fn(&Voter) -> bool,
-    ) {
-        let is_healthy = |learner: &&Voter| {
-            alive(learner)
-                && progress.matched.get(&learner.engine).is_some_and(|matched| {
-                    let reach = matched.0.saturating_add(progress.rules.max_trailing_logs);
-                    matched.0 > 0 && reach >= progress.committed.0
-                })
+        let is_stable = |learner: &&Voter| {
+            let since = self.healthy_since.get(&learner.engine);
+            since.is_some_and(|since| now.since(*since) >= rules.server_stabilization_time)
         };
-        track(&mut self.gone_since, current.learners.iter().filter(|learner| !alive(learner)), now);
-        track(&mut self.healthy_since, current.learners.iter().filter(is_healthy), now);
+        let learner = current.learners.iter().filter(is_stable).find(|learner| eligible.contains(learner))?;
+        Some(promote(target, *learner, gossip, rules))
     }
 
-    fn watch_unknown(&mut self, now: Instant, current: &Members, gossip: &[Member]) {
-        let (known, unknown): (Vec<&Voter>, Vec<&Voter>) =
-            current.voters.iter().partition(|voter| gossip.iter().any(|member| member.id == voter.node));
-        self.known.extend(known.into_iter().map(|voter| voter.engine));
-        self.known.retain(|engine| current.is_voter(*engine));
-        track(&mut self.unknown_since, unknown.into_iter(), now);
+    /// The servers that may become learners and voters, in the order of their IDs.
+    fn eligible_servers(&self, gossip: &[Member], cluster: Uuid, datacenter: &str) -> Vec<Voter> {
+        let fits = |tags: &ServerTags| {
+            tags.datacenter == datacenter
+                && tags.cluster.is_none_or(|theirs| theirs == cluster)
+                && tags.algorithm.fits(cluster).is_ok()
+                && tags.level >= self.level
+        };
+        let mut servers: Vec<Voter> = gossip
+            .iter()
+            .filter(|member| Standing::of_node(Some(member)) == Standing::Alive)
+            .filter_map(|member| Some(Voter { engine: ServerTags::of(member).filter(fits)?.engine?, node: member.id }))
+            .collect();
+        servers.sort_by_key(|server| server.node);
+        servers
     }
 
-    fn watch_failed(&mut self, now: Instant, current: &Members, gossip: &[Member], rules: &Autopilot) {
-        let can_shrink = rules.cleanup_dead_servers && current.voters.len() > voters_min(rules);
-        let has_failed = |voter: &&Voter| {
+    fn watch_learners(&mut self, now: Instant, current: &Members, gossip: &[Member], progress: &Progress<'_>) {
+        let (running, gone): (Vec<_>, Vec<_>) =
+            current.learners.iter().partition(|learner| Standing::of(learner, gossip).is_running());
+        let keeps_up = |learner: &&Voter| {
+            progress.matched.get(&learner.engine).is_some_and(|matched| {
+                let reach = matched.0.saturating_add(progress.rules.max_trailing_logs);
+                matched.0 > 0 && reach >= progress.committed.0
+            })
+        };
+        track(&mut self.gone_since, gone.into_iter(), now);
+        track(&mut self.healthy_since, running.into_iter().filter(keeps_up), now);
+    }
+
+    fn remove_failed(&mut self, now: Instant, voters: &mut Vec<Voter>, gossip: &[Member], rules: &Autopilot) {
+        let size = intended_size(voters, gossip, rules);
+        let can_shrink = rules.cleanup_dead_servers && voters.len() > size;
+        let has_failed = |voter: &Voter| {
             voter.node != self.me
                 && !self.exempt.contains(&voter.engine)
-                && !gossip.iter().any(|member| member.id == voter.node && member.is_live())
+                && Standing::of(voter, gossip) == Standing::Failed
         };
-        let failed = current.voters.iter().filter(|voter| can_shrink && has_failed(voter));
-        track(&mut self.failed_since, failed, now);
-    }
-
-    fn remove_failed(&self, now: Instant, voters: &mut Vec<Voter>, rules: &Autopilot) {
+        track(&mut self.failed_since, voters.iter().filter(|voter| can_shrink && has_failed(voter)), now);
         for (engine, since) in &self.failed_since {
-            if now.since(*since) >= VOTER_GONE_AFTER && voters.len() > voters_min(rules) {
+            if now.since(*since) >= VOTER_GONE_AFTER && voters.len() > size {
                 voters.retain(|voter| voter.engine != *engine);
             }
         }
     }
+}
 
-    /// Promotes one learner. It replaces a voter that is gone, if there is one and the rules allow it.
-    fn promote(
-        &self,
-        now: Instant,
-        current: &Members,
-        rules: &Autopilot,
-        alive: impl Fn(&Voter) -> bool,
-    ) -> Option<Members> {
-        let ready = |learner: &&Voter| {
-            let since = self.healthy_since.get(&learner.engine);
-            since.is_some_and(|since| now.since(*since) >= rules.server_stabilization_time)
-        };
-        let learner = *current.learners.iter().find(ready)?;
-        let mut target = current.clone();
-        let gone = target
-            .voters
-            .iter()
-            .position(|voter| voter.node == learner.node)
-            .or_else(|| target.voters.iter().position(|voter| rules.cleanup_dead_servers && !alive(voter)));
-        if let Some(gone) = gone {
-            target.voters.remove(gone);
-        }
-        target.learners.retain(|other| other.engine != learner.engine);
-        target.voters.push(learner);
-        Some(target)
+/// Makes a learner a voter. It replaces a voter that is gone, if there is one and the rules allow it.
+fn promote(mut members: Members, learner: Voter, gossip: &[Member], rules: &Autopilot) -> Members {
+    let is_gone = |voter: &Voter| rules.cleanup_dead_servers && !Standing::of(voter, gossip).is_running();
+    let former_log = members.voters.iter().position(|voter| voter.node == learner.node);
+    if let Some(replaced) = former_log.or_else(|| members.voters.iter().position(is_gone)) {
+        members.voters.remove(replaced);
     }
+    members.learners.retain(|other| other.engine != learner.engine);
+    members.voters.push(learner);
+    members
 }
 
 /// Leaves exactly these servers in `since`, each with the time from which it has been there.
@@ -226,23 +193,14 @@ fn track<'a>(since: &mut BTreeMap<EngineId, Instant>, servers: impl Iterator<Ite
     *since = servers.map(|server| (server.engine, since.get(&server.engine).copied().unwrap_or(now))).collect();
 }
 
-fn voters_min(rules: &Autopilot) -> usize {
-    VOTERS_MIN.max(rules.min_quorum as usize)
-}
-
-/// New servers start as learners.
-fn add_new_servers(target: &mut Members, servers: &BTreeMap<Uuid, (&Member, ServerTags)>, cluster: Uuid) {
-    let known: BTreeSet<EngineId> = target.all().map(|voter| voter.engine).collect();
-    for (&node, (member, tags)) in servers {
-        let fits = tags.cluster.is_none_or(|theirs| theirs == cluster) && tags.algorithm.fits(cluster).is_ok();
-        if let Some(engine) = tags.engine
-            && member.status == MemberStatus::Alive
-            && !tags.leaving
-            && fits
-            && !known.contains(&engine)
-        {
-            target.learners.retain(|learner| learner.node != node);
-            target.learners.push(Voter { engine, node });
-        }
-    }
+/// The number of voters below which no failed one is removed.
+fn intended_size(voters: &[Voter], gossip: &[Member], rules: &Autopilot) -> usize {
+    // A server that was added later may have no `bootstrap_expect`, and one that was shut down for good an outdated one.
+    let expected = gossip
+        .iter()
+        .filter(|member| member.is_live() && voters.iter().any(|voter| voter.node == member.id))
+        .filter_map(ServerTags::of)
+        .map(|tags| tags.expect);
+    let configured = if rules.min_quorum > 0 { rules.min_quorum } else { expected.max().unwrap_or(0) };
+    VOTERS_MIN.max(configured as usize)
 }

@@ -303,6 +303,7 @@ fn old_servers_can_be_shut_down_once_new_ones_vote() {
 fn voters_that_were_removed_in_a_partition_vote_again_after_it_and_three_always_stay() {
     replay::each(3, "leave", |seed| {
         let mut world = settled(Setup::new(replay::algorithm(), seed, 5, 0));
+        world.answer(0, Method::Put, "/v1/operator/autopilot/configuration", r#"{"MinQuorum":1}"#, SECOND);
         world.net.partition(&[&[0, 1], &[2, 3, 4]]);
         await_voters(&mut world, 3, seed);
         world.crash(4, true);

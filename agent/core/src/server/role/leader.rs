@@ -3,13 +3,12 @@
 use super::{Role, SHORT_PASS_INTERVAL, SWEEP_INTERVAL};
 use crate::effect::Effect;
 use crate::server::replica::DivergenceError;
-use crate::server::tags::ServerTags;
+use crate::server::standing::Standing;
 use crate::server::voters::Progress;
 use lictor_base::time::Instant;
 use lictor_catalog::command::SEGMENTS_LEVEL;
 use lictor_catalog::model::ServerState;
 use lictor_catalog::{Autopilot, Command, Index, Store};
-use lictor_gossip::{Member, MemberStatus};
 use std::time::Duration;
 
 /// Pause between two slices of one pass.
@@ -43,13 +42,10 @@ impl Role {
             };
             self.last_proposed = index;
         }
-        let leaves = |member: &Member| {
-            member.status == MemberStatus::Alive && ServerTags::of(member).is_some_and(|tags| tags.leaving)
-        };
         let mut has_more_work = self.reconciler.has_written()
             || replica.status().changing
             || !replica.status().members.learners.is_empty()
-            || self.servers.iter().any(leaves);
+            || self.has_peer(Standing::Leaving);
         has_more_work |= self.update_configuration(now);
         let soon = now + SHORT_PASS_INTERVAL;
         let deadlines = [
@@ -71,6 +67,7 @@ impl Role {
         let voters = status.members.voters.iter().map(|voter| voter.engine);
         // Below this level, a voter that is down holds the level back so that its release can still start.
         let holds_level = replica.store().feature_level() < SEGMENTS_LEVEL;
+        self.electorate.set_level(replica.store().feature_level());
         self.electorate
             .set_exempt(voters.filter(|engine| holds_level || replica.is_responsive(*engine, now)).collect());
         let Some(target) = self.electorate.wish(now, &status.members, &self.servers, cluster, datacenter, &progress)

@@ -1,10 +1,10 @@
 //! How a server leaves without interrupting writes or costing the others their quorum.
 
-use super::{Role, alive};
+use super::Role;
 use crate::effect::Effect;
-use crate::server::tags::ServerTags;
+use crate::server::standing::Standing;
 use lictor_base::time::Instant;
-use lictor_consensus::{EngineId, Member as Voter};
+use lictor_consensus::EngineId;
 
 impl Role {
     /// Prepares to leave: the tags announce it, leadership is handed over, and the leader removes this server from the
@@ -29,14 +29,9 @@ impl Role {
         let replica = self.replica.as_ref()?;
         let status = replica.status();
         let others = status.members.voters.iter().filter(|voter| voter.engine != self.engine);
-        let living = others.filter(|voter| alive(&self.servers, voter) && !self.is_leaving(voter));
+        let living = others.filter(|voter| self.standing(voter) == Standing::Alive);
         living
             .max_by_key(|voter| (replica.is_responsive(voter.engine, now), status.progress.get(&voter.engine)))
             .map(|voter| voter.engine)
-    }
-
-    fn is_leaving(&self, voter: &Voter) -> bool {
-        let member = self.servers.iter().find(|member| member.id == voter.node);
-        member.and_then(ServerTags::of).is_some_and(|tags| tags.leaving)
     }
 }

@@ -5,11 +5,14 @@ use crate::effect::ServerClaim;
 use crate::server::claims::Claims;
 use crate::server::replica::Peer;
 use crate::server::roster::Roster;
+use crate::server::standing::Standing;
 use crate::server::tags::ServerTags;
 use crate::server::trust::GossipTrust;
 use lictor_base::time::Instant;
 use lictor_catalog::model::Condition;
+use lictor_consensus::Member as Voter;
 use lictor_gossip::{Member, MemberStatus};
+use std::sync::Arc;
 use uuid::Uuid;
 
 impl Role {
@@ -21,6 +24,7 @@ impl Role {
             unlisted.extend(self.reconciler.remove_member(*id));
         }
         for &member in changed {
+            self.pruned_peers.remove(&member.id);
             if member.is_server() || self.claimants.contains_key(&member.id) {
                 self.claimants.insert(member.id, member.clone());
             } else {
@@ -63,11 +67,24 @@ impl Role {
         self.watch_upgrade(now);
     }
 
-    /// The voters and learners that gossip lists, and that are missing in `servers`: they run as client agents now.
+    /// The voters and learners.
+    pub(super) fn peers(&self) -> impl Iterator<Item = &Voter> {
+        self.replica.iter().flat_map(|replica| replica.status().members.all())
+    }
+
+    /// Takes a member that gossip no longer lists, before [`Self::change_members`]. A voter that has left must not count as failed.
+    pub(crate) fn note_reaped(&mut self, member: &Member) {
+        let peers: Vec<Uuid> = self.peers().map(|peer| peer.node).collect();
+        if member.status == MemberStatus::Left {
+            self.pruned_peers.insert(member.id, Member { tags: Arc::default(), ..member.clone() });
+        }
+        self.pruned_peers.retain(|id, _| peers.contains(id));
+    }
+
+    /// The voters and learners that are missing in `servers`, because they run as client agents now or were pruned.
     fn missing_peers(&self) -> Vec<Member> {
-        let peers = self.replica.iter().flat_map(|replica| replica.status().members.all());
-        let missing = peers.filter(|peer| self.servers.iter().all(|server| server.id != peer.node));
-        missing.filter_map(|peer| self.roster().get(peer.node)).cloned().collect()
+        let missing = self.peers().filter(|peer| self.servers.iter().all(|server| server.id != peer.node));
+        missing.filter_map(|peer| self.roster().get(peer.node).or(self.pruned_peers.get(&peer.node))).cloned().collect()
     }
 
     /// The log may have changed the voters.
@@ -128,17 +145,9 @@ impl Role {
         }
     }
 
-    /// Whether a voter or learner is down, and so may still run an earlier release.
-    pub(super) fn has_absent_peer(&self) -> bool {
-        let is_live = |node| self.servers.iter().any(|member| member.id == node && member.is_live());
-        self.replica.as_ref().is_some_and(|replica| !replica.status().members.all().all(|peer| is_live(peer.node)))
-    }
-
-    /// Whether a voter or learner is alive, but what it supports is not known yet.
-    pub(super) fn has_unconfirmed_peer(&self) -> bool {
-        let Some(replica) = &self.replica else { return false };
-        let mut unconfirmed = self.servers.iter().filter(|member| member.is_live() && member.tags.is_empty());
-        unconfirmed.any(|member| replica.status().members.all().any(|peer| peer.node == member.id))
+    /// Whether a voter or learner has this standing.
+    pub(super) fn has_peer(&self, standing: Standing) -> bool {
+        self.peers().any(|peer| self.standing(peer) == standing)
     }
 
     pub(super) fn update_peers(&mut self) {
@@ -149,7 +158,7 @@ impl Role {
             .filter_map(|member| ServerTags::of(member).map(|tags| (member, tags)))
             .filter(|(_, tags)| tags.datacenter == *datacenter)
             .map(|(member, tags)| {
-                let alive = member.status == MemberStatus::Alive;
+                let alive = Standing::of_node(Some(member)).is_alive();
                 // A failed member keeps its tags unconfirmed, and must not receive the log.
                 let engine =
                     tags.engine.filter(|_| self.claims.as_ref().is_none_or(|claims| claims.is_confirmed(member.id)));

@@ -4,9 +4,10 @@
 //! A voter is never removed if the living ones would not be a majority without it. The leader never removes itself: it
 //! hands over first, and its successor removes it.
 
-use super::{Role, alive};
+use super::Role;
 use crate::effect::{Answer, Effect, Ticket};
 use crate::order::{ORDERS_MAX, OperationError, TIMEOUT};
+use crate::server::standing::count_alive;
 use crate::server::voters::keeps_quorum;
 use crate::unserved::Unserved;
 use crate::upgrade::UpgradeOrder;
@@ -51,7 +52,7 @@ impl Role {
         let successor = to.map(|to| voters.iter().find(|voter| voter.node == to && voter.engine != self.engine));
         let refused = match successor {
             Some(None) => to.map(OperationError::NotAVoter),
-            Some(Some(successor)) if !alive(&self.servers, successor) => Some(OperationError::NoHeir),
+            Some(Some(successor)) if !self.standing(successor).is_alive() => Some(OperationError::NoHeir),
             Some(Some(_)) => None,
             None => self.successor(now).is_none().then_some(OperationError::NoHeir),
         };
@@ -66,7 +67,7 @@ impl Role {
         };
         let members = &replica.status().members;
         let left: Vec<_> = members.voters.iter().filter(|voter| voter.node != node).copied().collect();
-        let living = left.iter().filter(|voter| alive(&self.servers, voter)).count();
+        let living = count_alive(&left, &self.servers);
         let refused = if members.all().all(|member| member.node != node) {
             Some(OperationError::NotFound(node))
         } else if left.len() < members.voters.len() && !keeps_quorum(living, left.len()) {

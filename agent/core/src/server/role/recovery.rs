@@ -13,6 +13,7 @@ use crate::effect::{Answer, Effect, Job, Ticket};
 use crate::order::{ClusterRecoveryError, RecoveryPlan};
 use crate::server::lineage;
 use crate::server::replica::Replica;
+use crate::server::standing::Standing;
 use crate::server::tags::ServerTags;
 use crate::server::verifier::Verifier;
 use crate::server::voters::keeps_quorum;
@@ -65,6 +66,12 @@ impl Role {
              directory raft out of its data directory and start it again, then it is copied from the others",
             later.name, later.address
         ))
+    }
+
+    /// Whether a voter may take part in an election, so that it must not be given up.
+    fn is_voter_alive(&self, voter: &Voter) -> bool {
+        let standing = self.standing(voter);
+        voter.engine == self.engine || standing.is_alive() || standing == Standing::Unconfirmed
     }
 
     /// What a recovery would do now.

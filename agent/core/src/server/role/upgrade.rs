@@ -6,6 +6,7 @@
 use super::Role;
 use crate::effect::Effect;
 use crate::server::offered_level;
+use crate::server::standing::Standing;
 use crate::server::tags::{ClusterTags, HOLD_TAG, ServerTags};
 use crate::upgrade::{ServerLevel, UpgradeStatus, releases_that_support};
 use lictor_base::time::Instant;
@@ -113,8 +114,8 @@ impl Role {
 
     /// The voters and learners, and the live servers that are about to be added.
     pub(super) fn server_levels(&self) -> Vec<ServerLevel> {
-        let peers = self.replica.iter().flat_map(|replica| replica.status().members.all()).map(|peer| peer.node);
-        let live = self.servers.iter().filter(|member| member.is_live() && member.is_server());
+        let peers = self.peers().map(|peer| peer.node);
+        let live = self.servers.iter().filter(|member| Standing::of_node(Some(member)).is_running());
         let mut ids: Vec<_> = peers.chain(live.map(|member| member.id)).collect();
         ids.sort_unstable();
         ids.dedup();
@@ -123,7 +124,7 @@ impl Role {
             ServerLevel {
                 id,
                 name: member.map_or_else(|| id.to_string(), |member| member.name.to_string()),
-                alive: member.is_some_and(Member::is_live),
+                alive: Standing::of_node(member).is_running(),
                 level: member.and_then(ServerTags::of).map(|tags| tags.level),
             }
         };
@@ -147,8 +148,9 @@ impl Role {
         if let Some((level, _)) = self.next_rise().filter(|(_, due)| now >= *due) {
             return Some(level);
         }
-        undelayed_level(&self.servers, self.feature_level(), &self.config.datacenter, || self.has_absent_peer())
-            .filter(|_| !self.has_unconfirmed_peer())
+        let has_absent_peer = || self.peers().any(|peer| !self.standing(peer).is_running());
+        undelayed_level(&self.servers, self.feature_level(), &self.config.datacenter, has_absent_peer)
+            .filter(|_| !self.has_peer(Standing::Unconfirmed))
     }
 
     pub(super) fn upgrade_status(&mut self, now: Instant) -> UpgradeStatus {
