@@ -41,6 +41,8 @@ const DATED_GRACE: Duration = Duration::from_secs(600);
 const REMOVED_MAX: usize = 16_384;
 /// The key of node metadata that every agent registers.
 pub const VERSION_META: &str = "consul-version";
+/// In the metadata of each server's instance of `consul`.
+const RAFT_VERSION_META: &str = "raft_version";
 const SERVERS_SERVICE: &str = "consul";
 
 /// What this leader has noticed, and since when. Not replicated: a new leader begins anew.
@@ -247,9 +249,6 @@ impl Reconciler {
         let is_renamed = by_id.is_some_and(|node| folded(&node.name) != folded(&member.name));
         let is_registered =
             !is_renamed && by_id.is_some_and(|node| has_address_of(node, member) && is_agent(store, node));
-        if is_registered && was_server && !member.is_server() && !member.tags.is_empty() {
-            return Some(Command::Deregister(Deregister::Service(member.name.clone(), SERVERS_SERVICE.into())));
-        }
         // Only confirmed servers have their tags here.
         let is_new = by_name.is_none() && by_id.is_none() && (member.is_server() || self.may_create(member));
         let replaces_server = self.trust == GossipTrust::NewNodes && member.is_server() && was_server && !is_renamed;
@@ -386,6 +385,12 @@ fn live_member_write(member: &Member, store: &Store, roster: &Roster) -> Option<
     let node_fits = same_node.is_some_and(|node| node.address == address);
     let healthy = same_node.is_some() && serf_health(store, &member.name) == Some(Status::Passing);
     let service = consul_service(member);
+    // A client agent may have registered a service of its own with this ID.
+    let was_server = same_node.is_some()
+        && store.service(&member.name, SERVERS_SERVICE).is_some_and(|found| found.meta.contains_key(RAFT_VERSION_META));
+    if was_server && !member.is_server() {
+        return Some(Command::Deregister(Deregister::Service(member.name.clone(), SERVERS_SERVICE.into())));
+    }
     let service_fits = service.as_ref().is_none_or(|desired| {
         same_node.is_some()
             && store.service(&member.name, &desired.id).is_some_and(|found| {
@@ -427,7 +432,7 @@ fn consul_service(member: &Member) -> Option<Service> {
     let tags = ServerTags::of(member)?;
     let meta = [
         ("version", super::tags::version(member)),
-        ("raft_version", "3"),
+        (RAFT_VERSION_META, "3"),
         ("serf_protocol_current", "2"),
         ("serf_protocol_min", "2"),
         ("serf_protocol_max", "3"),
