@@ -6,6 +6,7 @@
 
 mod admission;
 mod failover;
+pub(super) mod reconfiguration;
 mod ticks;
 
 use super::deferred::Deferred;
@@ -31,6 +32,7 @@ use lictor_consensus::store::REBUILD;
 use lictor_consensus::{
     Batch, Claim, Committed, Engine, EngineId, Envelope, Members, News, Ready, Refused, Status, Write,
 };
+use reconfiguration::QuorumCheck;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -119,6 +121,7 @@ pub struct Replica {
     deferred: Deferred,
     notices: Notices<Envelope>,
     failover: Failover,
+    quorum_check: Option<QuorumCheck>,
     sampler: Sampler,
     divergence: Option<DivergenceError>,
 }
@@ -159,6 +162,7 @@ impl Replica {
             deferred: Deferred::default(),
             notices: Notices::new(),
             failover: Failover::default(),
+            quorum_check: None,
             sampler: Sampler::default(),
             divergence: None,
         }

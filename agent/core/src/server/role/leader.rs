@@ -2,7 +2,8 @@
 
 use super::{Role, SHORT_PASS_INTERVAL, SWEEP_INTERVAL};
 use crate::effect::Effect;
-use crate::server::replica::DivergenceError;
+use crate::server::replica::reconfiguration::ReconfigurationError;
+use crate::server::replica::{DivergenceError, TICK};
 use crate::server::standing::Standing;
 use crate::server::voters::Progress;
 use lictor_base::time::Instant;
@@ -22,7 +23,7 @@ impl Role {
         let Some(replica) = &self.replica else { return };
         // The store does not show the last pass yet, so the same commands would be proposed again.
         if replica.status().applied < self.last_proposed {
-            self.next_pass = now + crate::server::replica::TICK;
+            self.next_pass = now + TICK;
             return;
         }
         if now >= self.next_sweep {
@@ -42,24 +43,24 @@ impl Role {
             };
             self.last_proposed = index;
         }
-        let mut has_more_work = self.reconciler.has_written()
+        let has_more_work = self.reconciler.has_written()
             || replica.status().changing
             || !replica.status().members.learners.is_empty()
             || self.has_peer(Standing::Leaving);
-        has_more_work |= self.update_configuration(now);
         let soon = now + SHORT_PASS_INTERVAL;
         let deadlines = [
             (!self.reconciler.is_finished()).then(|| now + SLICE_DELAY),
             has_more_work.then_some(soon),
+            self.update_configuration(now).map(|delay| now + delay),
             self.reconciler.due().map(|due| due.max(soon)),
         ];
         self.next_pass = deadlines.into_iter().flatten().fold(self.next_sweep, Instant::min);
     }
 
-    /// Proposes the next change of voters and learners, if one is due. Returns whether to look again soon.
-    fn update_configuration(&mut self, now: Instant) -> bool {
-        let Some(cluster) = self.cluster else { return false };
-        let Some(replica) = self.replica.as_mut().filter(|replica| !replica.status().changing) else { return false };
+    /// Proposes the next change of voters and learners, if one is due. Returns when to look again.
+    fn update_configuration(&mut self, now: Instant) -> Option<Duration> {
+        let cluster = self.cluster?;
+        let replica = self.replica.as_mut().filter(|replica| !replica.status().changing)?;
         let status = replica.status().clone();
         let rules = replica.store().autopilot();
         let progress = Progress { committed: status.committed, matched: &status.progress, rules };
@@ -72,13 +73,14 @@ impl Role {
             .set_exempt(voters.filter(|engine| holds_level || replica.is_responsive(*engine, now)).collect());
         let Some(target) = self.electorate.wish(now, &status.members, &self.servers, cluster, datacenter, &progress)
         else {
-            return self.electorate.has_failed_voter();
+            return self.electorate.has_failed_voter().then_some(SHORT_PASS_INTERVAL);
         };
-        match replica.change(&target) {
+        match replica.reconfigure(&target, now) {
             Ok(()) => tracing::info!(voters = target.voters.len(), learners = target.learners.len(), "changes servers"),
+            Err(ReconfigurationError::NoQuorum { .. }) => return Some(TICK),
             Err(refused) => tracing::debug!("servers are not changed now: {refused}"),
         }
-        true
+        Some(SHORT_PASS_INTERVAL)
     }
 
     /// What the leader writes in this pass, the most urgent first.

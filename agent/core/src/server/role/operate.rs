@@ -7,6 +7,7 @@
 use super::Role;
 use crate::effect::{Answer, Effect, Ticket};
 use crate::order::{ORDERS_MAX, OperationError, TIMEOUT};
+use crate::server::replica::reconfiguration::ReconfigurationError;
 use crate::server::standing::count_alive;
 use crate::server::voters::keeps_quorum;
 use crate::unserved::Unserved;
@@ -28,6 +29,8 @@ pub(super) struct Operation {
     next_try: Instant,
     /// The engine accepted it: it may still happen if this server no longer leads.
     proposed: bool,
+    /// The response if the deadline passes.
+    timeout_error: OperationError,
 }
 
 #[derive(Clone, Copy)]
@@ -121,7 +124,14 @@ impl Role {
         if let Some(why) = refused.or(full) {
             return effects.push(Effect::Answer { ticket, answer: Answer::CannotOperate(why) });
         }
-        self.operations.push(Operation { ticket, goal, deadline: now + TIMEOUT, next_try: now, proposed: false });
+        self.operations.push(Operation {
+            ticket,
+            goal,
+            deadline: now + TIMEOUT,
+            next_try: now,
+            proposed: false,
+            timeout_error: OperationError::Late,
+        });
     }
 
     /// Advances every operation, and answers those that are done.
@@ -157,7 +167,7 @@ impl Role {
             }
             Goal::Finish if self.feature_level() >= FEATURE_LEVEL => return Some(self.upgrade_answer(now)),
             Goal::Finish if !status.leading => return Some(Answer::Unserved(Unserved::NoLeader)),
-            _ if now >= operation.deadline => return Some(Answer::CannotOperate(OperationError::Late)),
+            _ if now >= operation.deadline => return Some(Answer::CannotOperate(operation.timeout_error.clone())),
             _ => {}
         }
         if now >= operation.next_try {
@@ -182,12 +192,17 @@ impl Role {
             let mut target = replica.status().members.clone();
             target.voters.retain(|voter| voter.node != node);
             target.learners.retain(|learner| learner.node != node);
-            match replica.change(&target) {
+            operation.timeout_error = OperationError::Late;
+            match replica.reconfigure(&target, now) {
                 Ok(()) => {
                     operation.proposed = true;
                     operation.next_try = operation.deadline;
                 }
-                Err(Refused::Unchanged | Refused::ChangePending | Refused::Busy) => {}
+                Err(ReconfigurationError::NoQuorum { responsive }) => {
+                    operation.timeout_error =
+                        OperationError::Quorum { server: node, alive: responsive, voters: target.voters.len() };
+                }
+                Err(ReconfigurationError::Refused(Refused::Unchanged | Refused::ChangePending | Refused::Busy)) => {}
                 Err(refused) => tracing::debug!("a server is not removed now: {refused}"),
             }
         } else if matches!(operation.goal, Goal::Finish)

@@ -1,0 +1,55 @@
+//! Changes the voters only if the new ones can commit that change.
+//!
+//! Gossip takes seconds to notice a failure, and never notices a full disk. A change that relies on such a server would
+//! stop all writes, and could not be taken back. So the leader first waits for a response from a majority of the new voters.
+
+use super::Replica;
+use crate::server::voters::keeps_quorum;
+use crate::view::SILENT_AFTER;
+use lictor_base::time::Instant;
+use lictor_catalog::Index;
+use lictor_consensus::{EngineId, Members, Refused};
+
+/// When a change was first wanted, and what was committed then.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct QuorumCheck {
+    since: Instant,
+    committed: Index,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(in crate::server) enum ReconfigurationError {
+    /// The caller should try again within a tick or two.
+    #[error("only {responsive} of the new voters have responded")]
+    NoQuorum { responsive: usize },
+    #[error(transparent)]
+    Refused(#[from] Refused),
+}
+
+impl Replica {
+    /// As [`Self::change`], once a majority of the new voters has responded.
+    pub(in crate::server) fn reconfigure(
+        &mut self,
+        target: &Members,
+        now: Instant,
+    ) -> Result<(), ReconfigurationError> {
+        if target.voters != self.status.members.voters {
+            self.quorum_check.take_if(|check| now.since(check.since) > SILENT_AFTER);
+            let check = *self.quorum_check.get_or_insert(QuorumCheck { since: now, committed: self.status.committed });
+            let responsive = target.voters.iter().filter(|voter| self.has_responded(voter.engine, check, now)).count();
+            if !keeps_quorum(responsive, target.voters.len()) {
+                return Err(ReconfigurationError::NoQuorum { responsive });
+            }
+            self.quorum_check = None;
+        }
+        Ok(self.change(target)?)
+    }
+
+    fn has_responded(&self, server: EngineId, check: QuorumCheck, now: Instant) -> bool {
+        if self.status.leader == Some(server) {
+            return !self.disk.has_failed();
+        }
+        self.server_health.heard_within(server, now.since(check.since), now)
+            && self.status.progress.get(&server) >= Some(&check.committed)
+    }
+}
