@@ -81,4 +81,7 @@ pub enum AgentAction {
     /// Returns the tokens with which a check was registered.
     #[doc(hidden)]
     ListCredentials(CheckId),
+    /// As [`Self::Leave`], even if the other voters lose their quorum: the process has been told to stop.
+    #[doc(hidden)]
+    LeaveUnconditionally,
 }

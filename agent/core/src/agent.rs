@@ -94,6 +94,8 @@ struct PendingLeave {
     /// When leadership is offered next; an offer that was not taken is repeated.
     next_transfer: Instant,
     tags_deadline: Instant,
+    /// The agent stops even if the other voters need it.
+    is_unconditional: bool,
 }
 
 /// The components of an agent.
@@ -255,7 +257,8 @@ impl Agent {
                 let answer = Answer::Fired(self.gossip.fire(now, *announcement));
                 self.answers.push(Effect::Answer { ticket, answer });
             }
-            AgentAction::Leave => self.leave(now, ticket, effects),
+            AgentAction::Leave => self.leave(now, ticket, false, effects),
+            AgentAction::LeaveUnconditionally => self.leave(now, ticket, true, effects),
             AgentAction::ForceLeave { node, prune } => {
                 if let Some(wan) = &mut self.wan {
                     wan.force_leave(now, &format!("{node}.{}", self.facts.config.datacenter), prune);
@@ -335,15 +338,20 @@ impl Agent {
         }
     }
 
-    fn leave(&mut self, now: Instant, ticket: Ticket, effects: &mut Vec<Effect>) {
+    fn leave(&mut self, now: Instant, ticket: Ticket, is_unconditional: bool, effects: &mut Vec<Effect>) {
         if self.leaving.is_none() {
             tracing::info!("leaving the cluster");
             self.registry.resync(now);
         }
-        let deadline = now + LEAVE_TIMEOUT;
-        let leaving =
-            PendingLeave { tickets: Vec::new(), deadline, tags_deadline: now + TAGS_TIMEOUT, next_transfer: now };
-        self.leaving.get_or_insert(leaving).tickets.push(ticket);
+        let leaving = self.leaving.get_or_insert(PendingLeave {
+            tickets: Vec::new(),
+            deadline: now + LEAVE_TIMEOUT,
+            tags_deadline: now + TAGS_TIMEOUT,
+            next_transfer: now,
+            is_unconditional,
+        });
+        leaving.tickets.push(ticket);
+        leaving.is_unconditional |= is_unconditional;
         self.continue_leave(now, effects);
     }
 
@@ -351,17 +359,32 @@ impl Agent {
     /// voters first, so that the others keep a quorum.
     fn continue_leave(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         let Some(leaving) = &mut self.leaving else { return };
-        // The leader is about to remove this node from the catalog, and its tags with it. Nothing may register it again.
+        let is_overdue = now + GOSSIP_LEAVE_TIME >= leaving.deadline;
+        if !leaving.is_unconditional
+            && let Some(role) = &mut self.role
+            && let Some(refusal) = role.leave_refusal(is_overdue)
+        {
+            tracing::warn!("{refusal}");
+            role.cancel_leave();
+            let tickets = self.leaving.take().into_iter().flat_map(|leaving| leaving.tickets);
+            effects.extend(
+                tickets.map(|ticket| Effect::Answer { ticket, answer: Answer::CannotOperate(refusal.clone()) }),
+            );
+            return;
+        }
+        // The leader is about to remove this node from the catalog, and its tags with it.
         if now < leaving.tags_deadline && self.registry.awaits_tags() {
             return;
         }
-        self.registry.stop_syncing();
         let may_transfer = now >= leaving.next_transfer;
         if may_transfer {
             leaving.next_transfer = now + TRANSFER_INTERVAL;
         }
         let waits = self.role.as_mut().is_some_and(|role| role.waits_to_leave(may_transfer, now, effects));
-        if !waits || now + GOSSIP_LEAVE_TIME >= leaving.deadline {
+        if !waits || is_overdue {
+            // This cannot be undone, and nothing may register the node again.
+            leaving.is_unconditional = true;
+            self.registry.stop_syncing();
             self.gossip.leave(now);
             if let Some(wan) = &mut self.wan {
                 wan.leave(now);

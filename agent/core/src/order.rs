@@ -36,6 +36,16 @@ pub enum OperationError {
     NotUpgraded { server: String, level: u32 },
     #[error("this server holds the upgrade, but not all others have confirmed that: run the command again")]
     HoldUnconfirmed,
+    #[error(
+        "this server keeps running, because the others would lose their quorum: only {alive} of {voters} voters would be \
+         alive. First start the failed servers, or remove them with `lictor force-leave`"
+    )]
+    NeededForQuorum { alive: usize, voters: usize },
+    #[error(
+        "this server keeps running, because the leader has not removed it from the voters. That needs a majority of the \
+         others that responds and can write: see `lictor troubles`"
+    )]
+    StillVoter,
 }
 
 /// What reading the configuration again has led to.

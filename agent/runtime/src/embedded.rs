@@ -93,7 +93,8 @@ async fn run(
     state_sender.send_replace(State::Running);
     let exit_reason = match agent.run_until(stop_requested).await {
         Wakeup::External(_) => {
-            let answer = agent.running.handle.act(AgentAction::Leave, clock::now() + LEAVE_TIMEOUT).await;
+            let answer =
+                agent.running.handle.act(AgentAction::LeaveUnconditionally, clock::now() + LEAVE_TIMEOUT).await;
             (answer == Answer::Done).then_some(ExitReason::Left)
         }
         Wakeup::Exited(exit_reason) => exit_reason,

@@ -114,7 +114,7 @@ async fn stop_without_leaving(agent: ManagedAgent, mut stop_signals: Signals) ->
 async fn leave(mut agent: ManagedAgent, mut stop_signals: Signals) -> ExitCode {
     let handle = Arc::clone(&agent.running.handle);
     let exit_reason = tokio::select! {
-        answer = handle.act(AgentAction::Leave, clock::now() + LEAVE_TIMEOUT) => match answer {
+        answer = handle.act(AgentAction::LeaveUnconditionally, clock::now() + LEAVE_TIMEOUT) => match answer {
             Answer::Done => Some(ExitReason::Left),
             answer => {
                 tracing::error!("stopping without leaving ({answer:?}): other members will see this node as failed");

@@ -33,7 +33,9 @@ impl World {
 
     /// Makes an agent leave as SIGTERM does, which needs no token.
     pub(super) fn terminate(&mut self, node: usize) {
-        self.spawn_own(node, async |host| host.act(AgentAction::Leave, host.now() + LEAVE_TIMEOUT).await);
+        self.spawn_own(node, async |host| {
+            host.act(AgentAction::LeaveUnconditionally, host.now() + LEAVE_TIMEOUT).await
+        });
     }
 
     /// Stops a server as SIGTERM does.

@@ -312,6 +312,7 @@ pub(crate) fn act<H: Host>(host: &H, act: &AgentAction, caller: &Caller, permiss
         | AgentAction::Rejoin(_)
         | AgentAction::Reload { .. }
         | AgentAction::Leave
+        | AgentAction::LeaveUnconditionally
         | AgentAction::ForceLeave { .. }
         | AgentAction::JoinWan { .. }
         | AgentAction::ForceLeaveWan { .. }
