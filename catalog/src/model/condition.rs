@@ -183,6 +183,12 @@ kinds! {
         "Too many runs last until their timeout. Remove the checks of silent targets, or shorten their timeouts. More than three monitors share the targets.";
     XdsToken "xds-token" Warning "Token of an xDS client is gone"
         "Its token was deleted or has expired. Restart the client with a valid one. The agent's log names other such clients.";
+    SettingOverridden "setting-overridden" Warning "Setting has no effect"
+        "Change the stored value with `lictor operator autopilot set-config`. Or correct the configuration, and run `lictor reload`.";
+    ServerOutdated "server-outdated" Warning "Server too old for its cluster"
+        "Upgrade that server. Until then it is not made a voter, and if it is one already, it exits at the first write that it cannot read.";
+    VoterLost "voter-lost" Critical "Voter is missing"
+        "Start that server, or add one in its place. To go on with fewer servers, run `lictor operator raft remove-peer` with its ID.";
 }
 
 #[cfg(test)]

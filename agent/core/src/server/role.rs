@@ -4,6 +4,7 @@
 //! No socket, disk or clock: messages, membership changes and time come in, effects go out.
 
 mod bootstrap;
+mod conditions;
 mod foreign;
 mod history;
 mod integrity;

@@ -1,0 +1,63 @@
+//! The problems that a server finds with the other servers and with its settings.
+
+use super::Role;
+use crate::server::standing::Standing;
+use crate::server::tags::ServerTags;
+use lictor_catalog::model::{Condition, ConditionKind};
+use lictor_catalog::{Autopilot, Index, Store};
+use lictor_gossip::Member;
+use lictor_notation::duration::format_duration;
+
+impl Role {
+    pub(crate) fn voter_conditions(&self) -> Vec<Condition> {
+        let Some(replica) = self.replica.as_ref().filter(|replica| replica.serves()) else { return Vec::new() };
+        let store = replica.store();
+        let mut found = vec![(ConditionKind::SettingOverridden, overridden(&self.config.autopilot, store.autopilot()))];
+        if replica.settled() {
+            found.push((ConditionKind::ServerOutdated, self.outdated_servers(store.feature_level())));
+            found.push((ConditionKind::VoterLost, self.lost_voters(store)));
+        }
+        found.retain(|(_, details)| !details.is_empty());
+        found.into_iter().map(|(kind, details)| Condition::new(kind, details.join("; "))).collect()
+    }
+
+    fn outdated_servers(&self, level: u32) -> Vec<String> {
+        let describe = |member: &Member| {
+            let tags = ServerTags::of(member).filter(|tags| tags.level < level)?;
+            Some(format!("{} supports feature level {}, and the cluster has {level}", member.name, tags.level))
+        };
+        self.servers.iter().filter(|member| member.is_live()).filter_map(describe).collect()
+    }
+
+    /// The failed voters that have no node in the catalog, which would report the failure.
+    fn lost_voters(&self, store: &Store) -> Vec<String> {
+        let voters = self.replica.iter().flat_map(|replica| &replica.status().members.voters);
+        voters
+            .filter(|voter| self.standing(voter) == Standing::Failed && store.node_by_id(voter.node).is_none())
+            .map(|voter| format!("the server with the ID {} is down, and still counts as a voter", voter.node))
+            .collect()
+    }
+}
+
+/// The configured settings that differ from both the default and the stored value.
+fn overridden(configured: &Autopilot, stored: &Autopilot) -> Vec<String> {
+    if stored.create_index == Index(0) {
+        return Vec::new();
+    }
+    let values = |settings: &Autopilot| {
+        [
+            ("cleanup_dead_servers", settings.cleanup_dead_servers.to_string()),
+            ("last_contact_threshold", format_duration(settings.last_contact_threshold)),
+            ("max_trailing_logs", settings.max_trailing_logs.to_string()),
+            ("min_quorum", settings.min_quorum.to_string()),
+            ("server_stabilization_time", format_duration(settings.server_stabilization_time)),
+        ]
+    };
+    let defaults = values(&Autopilot::default());
+    std::iter::zip(values(configured), values(stored))
+        .filter(|(configured, stored)| configured != stored && !defaults.contains(configured))
+        .map(|((key, configured), (_, stored))| {
+            format!("autopilot.{key} is configured as {configured}, but the cluster has stored {stored}")
+        })
+        .collect()
+}
