@@ -173,7 +173,7 @@ const TABLE: &[Row] = rows! {
     "autopilot.disable_upgrade_migration" Boolean Irrelevant("false") "Upgrade migration (Consul Enterprise). Shown only.";
     "autopilot.last_contact_threshold" Duration Works("200ms") "A server without leader contact for this long is unhealthy.";
     "autopilot.max_trailing_logs" Number Works("250") "A server that is this many log entries behind is unhealthy.";
-    "autopilot.min_quorum" Number Works("0") "Number of servers below which none is removed automatically.";
+    "autopilot.min_quorum" Number Works("0") "Number of voters below which no [failed one](operations.md#failed-servers) is removed; 0 stands for `bootstrap_expect`.";
     "autopilot.redundancy_zone_tag" Text Irrelevant("") "Redundancy zones (Consul Enterprise). Shown only.";
     "autopilot.server_stabilization_time" Duration Works("10s") "How long a new server must be healthy before it votes.";
     "autopilot.upgrade_version_tag" Text Irrelevant("") "Upgrade migration (Consul Enterprise). Shown only.";
@@ -512,7 +512,8 @@ pub(crate) fn find(path: &str) -> Found {
     }
 }
 
-/// Settings that a running agent applies when it reads its configuration again. All under `dns_config` and `tls` are too.
+/// Settings that a running agent applies when it reads its configuration again. So are all under `autopilot`,
+/// `dns_config` and `tls`.
 const LIVE: &[&str] = &[
     "acl.tokens.agent",
     "acl.tokens.agent_master",
@@ -526,6 +527,7 @@ const LIVE: &[&str] = &[
     "acl_agent_token",
     "acl_replication_token",
     "acl_token",
+    "bootstrap_expect",
     "ca_file",
     "ca_path",
     "cert_file",
@@ -563,7 +565,7 @@ const LIVE: &[&str] = &[
 
 /// Whether a running agent applies a change of this setting.
 pub(crate) fn is_live(path: &str) -> bool {
-    path.starts_with("dns_config.") || path.starts_with("tls.") || LIVE.contains(&path)
+    ["autopilot.", "dns_config.", "tls."].iter().any(|block| path.starts_with(block)) || LIVE.contains(&path)
 }
 
 /// The known path nearest to an unknown one, if any is near enough to be what was meant.

@@ -322,6 +322,12 @@ impl Bootstrap {
         self.expect == 1 || self.candidates.keys().next() == Some(&self.me.node)
     }
 
+    /// Has the effect of a restart with this value: a promise still binds.
+    #[doc(hidden)]
+    pub const fn set_expect(&mut self, expect: usize) {
+        self.expect = expect;
+    }
+
     fn expected_members(&self) -> Vec<Member> {
         self.candidates.values().map(|other| Member { engine: other.engine, node: other.node }).collect()
     }

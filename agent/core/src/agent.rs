@@ -202,6 +202,9 @@ impl Agent {
                     role.update_servers(now);
                 }
             }
+            Event::VoterSettings { expect, autopilot } => {
+                self.with_role(|role| role.configure(expect, *autopilot, now))
+            }
             Event::Stored { batch } => self.with_role(|role| role.stored(batch, now, effects)),
             Event::StoreFull { .. } => self.with_role(|role| role.with_replica(|replica| replica.disk_full())),
             Event::Write { ticket, command } => match &mut self.role {

@@ -56,6 +56,12 @@ pub enum Event {
     ServerConfirmed(ServerClaim),
     /// The server port's `verify_incoming` after a reload.
     VerifyIncoming(bool),
+    /// A server's `bootstrap_expect` and `autopilot` after a reload.
+    #[doc(hidden)]
+    VoterSettings {
+        expect: u32,
+        autopilot: Box<lictor_catalog::Autopilot>,
+    },
     /// Everything up to this batch is on the disk.
     Stored {
         batch: u64,

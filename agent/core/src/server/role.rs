@@ -315,6 +315,16 @@ impl Role {
         }
     }
 
+    /// Takes the settings of a reload.
+    pub(crate) fn configure(&mut self, expect: u32, autopilot: Autopilot, now: Instant) {
+        self.config.expect = expect;
+        self.config.autopilot = autopilot;
+        self.next_pass = now;
+        if self.cluster.is_none() {
+            self.bootstrap.set_expect(expect as usize);
+        }
+    }
+
     /// Sets the wall clock.
     pub const fn dated(&mut self, unix_ms_at_zero: u64) {
         self.config.unix_ms_at_zero = unix_ms_at_zero;

@@ -144,6 +144,9 @@ impl Reloadable {
         claims::configure(handle, &config.tls, &self.tls)?;
         let sent = handle.mailbox.push(Lane::Consensus, Event::VerifyIncoming(config.tls.rpc.verify_incoming));
         sent.map_err(|_full| ApplyError::Busy("the TLS settings"))?;
+        let voters =
+            Event::VoterSettings { expect: config.bootstrap_expect, autopilot: Box::new(config.autopilot.clone()) };
+        handle.mailbox.push(Lane::Consensus, voters).map_err(|_full| ApplyError::Busy("the settings of autopilot"))?;
         self.apply_dns(config, options)?;
         self.staleness.store(Arc::new(Staleness::of(&config.dns_config)));
         self.dispatcher.followed.lock().configure(&config.dns_config);

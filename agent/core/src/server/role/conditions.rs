@@ -3,10 +3,10 @@
 use super::Role;
 use crate::server::standing::Standing;
 use crate::server::tags::ServerTags;
+use lictor_base::time::format_duration;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_catalog::{Autopilot, Index, Store};
 use lictor_gossip::Member;
-use lictor_notation::duration::format_duration;
 
 impl Role {
     pub(crate) fn voter_conditions(&self) -> Vec<Condition> {
