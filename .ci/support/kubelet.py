@@ -2,7 +2,7 @@
 
 Each pod gets a new address in a network namespace of its own, its volumes, and its user. Its log is pods/NAME.log, and
 the pid of its command is in pods/NAME.pid. The file `start-delay` has the seconds that a pod takes to start. An image
-with the tag TAG has the programs in bin/TAG, and then those of PATH.
+with the tag TAG has the programs in bin/TAG, and then those of PATH. No preStop hook runs while the file `skip-hooks` exists.
 """
 
 import base64
@@ -75,6 +75,10 @@ class Pod:
         if "secret" in volume:
             data = secret(volume["secret"]["secretName"])
             files = {item["path"]: data[item["key"]] for item in volume["secret"]["items"]}
+        elif "configMap" in volume:
+            data = (api(f"configmaps/{volume['configMap']['name']}") or {}).get("data", {})
+            # A volume keeps its content while a key is missing.
+            files = {item["path"]: data[item["key"]] for item in volume["configMap"]["items"] if item["key"] in data} or files
         elif "projected" in volume and not files:
             token = api(f"serviceaccounts/{self.spec['serviceAccountName']}/token", "POST", {"spec": {}})
             files = {"token": token["status"]["token"], "ca.crt": Path("ca.pem").read_text()}
@@ -158,7 +162,7 @@ class Pod:
                 if process.poll() is not None and (process.poll() or self.spec["restartPolicy"] == "Always"):
                     process = self.start()
         if not self.is_forced:
-            if "lifecycle" in self.container:
+            if "lifecycle" in self.container and not Path("skip-hooks").exists():
                 hook = self.as_user(self.container["lifecycle"]["preStop"]["exec"]["command"])
                 # The hook may wait for the process, which must not stay a zombie.
                 threading.Thread(target=process.wait).start()

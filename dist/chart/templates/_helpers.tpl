@@ -84,7 +84,13 @@ spec:
           {{- range append .files "authority.pem" }}
           - {key: {{ . }}, path: {{ . }}}
           {{- end }}
-    {{- if ne .component "server" }}
+    {{- if eq .component "server" }}
+    - name: lictor-size
+      configMap:
+        name: {{ .root.Release.Name }}-server
+        items:
+          - {key: size.hcl, path: size.hcl}
+    {{- else }}
     - name: data
       emptyDir: {}
     {{- end }}
@@ -100,6 +106,9 @@ spec:
       volumeMounts:
         - {name: secret, mountPath: /etc/lictor/secret, readOnly: true}
         - {name: data, mountPath: /var/lib/lictor}
+        {{- if eq .component "server" }}
+        - {name: lictor-size, mountPath: /etc/lictor/size, readOnly: true}
+        {{- end }}
         {{- range .values.extraVolumeMounts }}
         - {{ toJson . }}
         {{- end }}
@@ -114,10 +123,6 @@ spec:
 env:
   - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
   - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-  {{- if eq .component "server" }}
-  # In the pod template, a change of this number would restart all servers.
-  - {name: SERVERS, valueFrom: {configMapKeyRef: {name: {{ .root.Release.Name }}-server, key: replicas}}}
-  {{- end }}
   {{- range .values.extraEnv }}
   - {{ toJson . }}
   {{- end }}
@@ -130,7 +135,8 @@ command:
   - -retry-join={{ .root.Release.Name }}-server.{{ .root.Release.Namespace }}.svc
   - -config-file=/etc/lictor/secret/{{ .component }}.json
   {{- if eq .component "server" }}
-  - -hcl=bootstrap_expect = $(SERVERS)
+  # The servers reload this file. In the pod template, a change of their number would restart them all.
+  - -config-file=/etc/lictor/size/size.hcl
   - -pid-file=/var/lib/lictor/pid
   {{- end }}
   # Unlike a ConfigMap, this changes for one pod at a time.

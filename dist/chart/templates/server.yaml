@@ -30,6 +30,8 @@ apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "lictor.metadata" $it | nindent 2 }}
 data:
+  size.hcl: bootstrap_expect = {{ int .Values.server.replicas }}
+  # For pods of the previous chart that restart during an upgrade.
   replicas: {{ int .Values.server.replicas | quote }}
   readyWithoutQuorum: {{ quote $readyWithoutQuorum }}
 ---
