@@ -263,13 +263,7 @@ impl Agent {
             AgentAction::Leave => self.leave(now, ticket, false, effects),
             AgentAction::LeaveUnconditionally => self.leave(now, ticket, true, effects),
             AgentAction::ForceLeave { node, prune } => {
-                if let Some(wan) = &mut self.wan {
-                    wan.force_leave(now, &format!("{node}.{}", self.facts.config.datacenter), prune);
-                }
-                let answer = match self.gossip.force_leave(now, &node, prune) {
-                    Ok(()) => Answer::Done,
-                    Err(unknown) => Answer::UnknownMember(unknown.0),
-                };
+                let answer = self.force_leave(now, &node, prune);
                 effects.push(Effect::Answer { ticket, answer });
             }
             AgentAction::ForceLeaveWan { node, prune } => {
@@ -338,6 +332,16 @@ impl Agent {
             AgentAction::Join(_) | AgentAction::JoinConfigured(_) | AgentAction::JoinWan { .. } => {
                 effects.push(Effect::Answer { ticket, answer: Answer::Joined(Ok(0)) })
             }
+        }
+    }
+
+    fn force_leave(&mut self, now: Instant, node: &str, prune: bool) -> Answer {
+        if let Some(wan) = &mut self.wan {
+            wan.force_leave(now, &format!("{node}.{}", self.facts.config.datacenter), prune);
+        }
+        match self.gossip.force_leave(now, node, prune) {
+            Ok(()) => Answer::Done,
+            Err(unknown) => Answer::UnknownMember(unknown.0),
         }
     }
 
@@ -432,6 +436,9 @@ impl Agent {
             if serves && !did_serve {
                 self.registry.server_known(now);
             }
+        }
+        for server in self.role.as_mut().map(Role::take_replaced_servers).unwrap_or_default() {
+            self.force_leave(now, &server, false);
         }
         if let Some(coordinate) = self.gossip.coordinate() {
             self.registry.coordinate(now, coordinate);

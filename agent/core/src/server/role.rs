@@ -30,7 +30,7 @@ use crate::effect::{Answer, Effect, Ticket};
 use crate::unserved::Unserved;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-use lictor_catalog::model::{Condition, ConditionKind};
+use lictor_catalog::model::{Condition, ConditionKind, NodeName};
 use lictor_catalog::{Autopilot, Command, Index, Outcome, Refusal, Store};
 use lictor_consensus::bootstrap::{Bootstrap, Candidate, PromiseDecodeError};
 use lictor_consensus::lease::Lease;
@@ -128,6 +128,8 @@ pub struct Role {
     reconciler: Reconciler,
     reports: Reports,
     electorate: VoterPlanner,
+    /// The failed servers whose votes this leader has given to others in this turn.
+    replaced_servers: Vec<NodeName>,
     /// The members that announce a server, as gossip lists them, and those that `claims` still takes for one.
     claimants: BTreeMap<Uuid, Member>,
     /// The same, filtered by `claims`, and the other members that are voters or learners.
@@ -201,6 +203,7 @@ impl Role {
             reconciler: Reconciler::default(),
             reports: Reports::default(),
             electorate,
+            replaced_servers: Vec::new(),
             claimants: BTreeMap::new(),
             servers: Vec::new(),
             pruned_peers: BTreeMap::new(),

@@ -8,8 +8,10 @@ use crate::server::standing::Standing;
 use crate::server::voters::Progress;
 use lictor_base::time::Instant;
 use lictor_catalog::command::SEGMENTS_LEVEL;
-use lictor_catalog::model::ServerState;
+use lictor_catalog::model::{NodeName, ServerState};
 use lictor_catalog::{Autopilot, Command, Index, Store};
+use lictor_consensus::Members;
+use lictor_gossip::{Member, MemberStatus};
 use std::time::Duration;
 
 /// Pause between two slices of one pass.
@@ -76,11 +78,19 @@ impl Role {
             return self.electorate.has_failed_voter().then_some(SHORT_PASS_INTERVAL);
         };
         match replica.reconfigure(&target, now) {
-            Ok(()) => tracing::info!(voters = target.voters.len(), learners = target.learners.len(), "changes servers"),
+            Ok(()) => {
+                tracing::info!(voters = target.voters.len(), learners = target.learners.len(), "changes servers");
+                self.replaced_servers.extend(replaced_server(&status.members, &target, &self.servers));
+            }
             Err(ReconfigurationError::NoQuorum { .. }) => return Some(TICK),
             Err(refused) => tracing::debug!("servers are not changed now: {refused}"),
         }
         Some(SHORT_PASS_INTERVAL)
+    }
+
+    /// The members to mark as left, so that a server that an autoscaling group has replaced is no lasting trouble.
+    pub(crate) fn take_replaced_servers(&mut self) -> Vec<NodeName> {
+        std::mem::take(&mut self.replaced_servers)
     }
 
     /// What the leader writes in this pass, the most urgent first.
@@ -125,6 +135,13 @@ impl Role {
         }
         replica.finish(now, effects)
     }
+}
+
+/// The failed member whose vote another server takes over. One that is only removed stays failed.
+fn replaced_server(current: &Members, target: &Members, gossip: &[Member]) -> Option<NodeName> {
+    let former = current.voters.iter().find(|voter| !target.is_voter(voter.engine))?;
+    let member = gossip.iter().find(|member| member.id == former.node && member.status == MemberStatus::Dead)?;
+    (target.voters.len() == current.voters.len()).then(|| member.name.clone())
 }
 
 /// The configured autopilot settings, unless some are stored already. Defaults need no entry.
