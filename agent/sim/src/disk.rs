@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 const SEGMENT_BYTES: u64 = 8 << 10;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Space {
+pub(crate) enum Space {
     #[default]
     Free,
     /// Files cannot grow, but can be overwritten.
@@ -40,6 +40,10 @@ struct Image {
     life: u64,
     /// Number of further calls until the power fails.
     calls_left: Option<u64>,
+    /// What happens to the disk then instead.
+    next_space: Option<Space>,
+    /// The call that fails then still writes half of its sectors.
+    tears_write: bool,
     space: Space,
     sync_fails: bool,
     syncs: u64,
@@ -129,7 +133,29 @@ impl ByteDisk {
 
     /// Makes the power fail after this number of further calls.
     pub fn doom(&self, calls: u64) {
-        self.image().calls_left = Some(calls);
+        let mut image = self.image();
+        image.calls_left = Some(calls);
+        image.next_space = None;
+    }
+
+    /// After this number of further calls, and in the middle of a large write, the disk has only `space` left. `None`: all
+    /// calls fail, so that the process ends.
+    #[cfg(test)]
+    pub(crate) fn interrupt(&self, calls: u64, space: Option<Space>) {
+        let mut image = self.image();
+        image.calls_left = Some(calls);
+        image.next_space = space;
+        image.tears_write = true;
+    }
+
+    /// The machine shuts down in an orderly way, after its process has ended.
+    #[cfg(test)]
+    pub(crate) fn reboot(&self) {
+        let mut image = self.image();
+        image.files().for_each(File::sync);
+        image.watermark.sync();
+        image.unsynced_names.clear();
+        image.boot += 1;
     }
 
     pub fn syncs(&self) -> u64 {
@@ -211,11 +237,27 @@ pub fn has_segments(disk: &ByteDisk) -> bool {
 impl MountedFile {
     fn image(&self) -> io::Result<MutexGuard<'_, Image>> {
         let mut image = self.disk.image();
+        if image.calls_left == Some(0)
+            && let Some(space) = image.next_space.take()
+        {
+            image.space = space;
+            image.calls_left = None;
+        }
         if image.life != self.life || image.calls_left == Some(0) {
             return Err(io::Error::other("the power is gone"));
         }
         image.calls_left = image.calls_left.map(|left| left - 1);
         Ok(image)
+    }
+
+    /// Writes the first half of the sectors, if this is the call that is interrupted.
+    fn tear_write(&self, start: usize, data: &[u8]) -> io::Result<()> {
+        let mut image = self.disk.image();
+        if image.life == self.life && image.calls_left == Some(0) && std::mem::take(&mut image.tears_write) {
+            let end = (start + data.len() / 2) / SECTOR * SECTOR;
+            image.file(self.segment)?.write(start, &data[..end.saturating_sub(start)]);
+        }
+        Ok(())
     }
 }
 
@@ -262,13 +304,14 @@ impl StorageBackend for MountedFile {
     }
 
     fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let mut image = self.image()?;
         let start = to_usize(offset)?;
+        self.tear_write(start, data)?;
+        let mut image = self.image()?;
         let space = image.space;
         let file = image.file(self.segment)?;
         let fitting = match space {
             Space::Free => data.len(),
-            Space::Exhausted => data.len().min(file.bytes().len().saturating_sub(start)),
+            Space::Exhausted => data.len().min(file.allocated().saturating_sub(start)),
             Space::Full => 0,
         };
         if fitting > 0 {

@@ -48,6 +48,8 @@ mod node;
 mod outage_tests;
 mod production;
 #[cfg(test)]
+mod quorum_tests;
+#[cfg(test)]
 mod read_tests;
 #[cfg(test)]
 mod registry_tests;

@@ -96,6 +96,11 @@ impl Logs {
         self.agreed.get(&index).copied().or(begun)
     }
 
+    #[cfg(test)]
+    pub(super) fn snapshot_index(&self, node: usize) -> Option<u64> {
+        Some(self.by_node.get(&node)?.base?.index)
+    }
+
     pub(super) fn write(&mut self, node: usize, write: &Write) {
         match write {
             Write::Append(records) => self.append(node, records),

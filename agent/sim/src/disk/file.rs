@@ -19,6 +19,8 @@ pub(super) struct File {
     current: Vec<u8>,
     /// Changes since the last sync.
     pending: Vec<Change>,
+    /// The file is sparse from here on.
+    allocated: usize,
 }
 
 impl File {
@@ -26,7 +28,13 @@ impl File {
         &self.current
     }
 
+    /// How many bytes can be overwritten without new space.
+    pub(super) fn allocated(&self) -> usize {
+        self.allocated.min(self.current.len())
+    }
+
     pub(super) fn set_len(&mut self, length: usize) {
+        self.allocated = self.allocated.min(length);
         self.current.resize(length, 0);
         self.pending.push(Change::Length(length));
     }
@@ -36,6 +44,7 @@ impl File {
         if end > self.current.len() {
             self.set_len(end);
         }
+        self.allocated = self.allocated.max(end);
         self.current[offset..end].copy_from_slice(data);
         self.pending.push(Change::Write { offset, data: data.to_vec() });
     }
