@@ -162,9 +162,6 @@ impl LocalRegistry {
         }
         self.sync.configure(sync);
         self.define(now, services, checks);
-        if self.local.allows_tag_override() {
-            self.sync.resync(now);
-        }
         self.changed = true;
     }
 

@@ -350,6 +350,10 @@ impl Sync {
     /// Collects local changes, begins a full sync if one is due, and pushes differences.
     fn advance(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
         for key in local.take_touched() {
+            let writes_tags = self.remote.as_ref().is_some_and(|remote| compare::would_write_tags(&key, local, remote));
+            if writes_tags && !self.needs_read && !local.denied().contains(&key) {
+                self.resync(now);
+            }
             self.unsynced_since.entry(Arc::clone(&key)).or_insert(now);
             let unit = Unit::Service(key);
             self.denied.remove(&unit);

@@ -186,6 +186,19 @@ fn a_reload_writes_tags_only_if_the_file_has_changed_them() {
 }
 
 #[test]
+fn a_changed_registration_keeps_the_tags_of_a_failover_just_before_it() {
+    let mut world = cluster(Algorithm::Raft, 0);
+    let [_, mut instance] = world.add_instances(CLIENT, TTL, &mut Rng::new(0));
+    let mut definition = instance.definition(TTL);
+    definition["Port"] = 9.into();
+    world.set_role(CLIENT, &mut instance, "demoted");
+    world.put_as("extra", CLIENT, "/v1/agent/service/register", &definition.to_string());
+    world.run(SECOND);
+    let row = world.process(0).unwrap().view.store.service(&world.nodes[CLIENT].name, "http").unwrap();
+    assert_eq!((row.port, &*row.tags.concat()), (9, "demoted"));
+}
+
+#[test]
 fn a_demotion_outlasts_a_leave_without_a_quorum() {
     let mut world = cluster(Algorithm::Raft, 0);
     let mut instances = world.add_instances(CLIENT, TTL, &mut Rng::new(0));

@@ -4,7 +4,7 @@ use super::diff::ServiceDiff;
 use super::remote::{RemoteState, is_coordinate_outdated, same_check_but_output, same_node, same_service};
 use super::{Sync, Unit};
 use crate::credential::Credential;
-use crate::state::{Key, Local, LocalService};
+use crate::state::{Key, Local};
 use lictor_base::backoff::stretch;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
@@ -57,15 +57,9 @@ impl Sync {
                 }
                 if let Some(listed) = remote.services.get(key).filter(|_| !remote.unconfirmed_services.contains(key)) {
                     local.confirm_tags(key, &listed.tags);
-                    // A write of the service includes its tags, so it waits for the read that brings the present ones.
-                    let would_write_tags =
-                        |entry: &LocalService| entry.follows_catalog() && !same_service(&entry.row, listed);
-                    if self.needs_read
-                        && !self.denied.contains_key(unit)
-                        && local.services.get(key).is_some_and(would_write_tags)
-                    {
-                        return None;
-                    }
+                }
+                if self.needs_read && !self.denied.contains_key(unit) && would_write_tags(key, local, remote) {
+                    return None;
                 }
                 let mut changed_checks = Vec::new();
                 for check in local.checks_of(key) {
@@ -129,4 +123,11 @@ impl Sync {
             }
         }
     }
+}
+
+/// Whether the next write of a service would include tags that the catalog owns. It then waits for a read of the present ones.
+pub(super) fn would_write_tags(key: &Key, local: &Local, remote: &RemoteState) -> bool {
+    let entry = local.services.get(key).filter(|entry| entry.follows_catalog());
+    let listed = remote.services.get(key).filter(|_| !remote.unconfirmed_services.contains(key));
+    entry.zip(listed).is_some_and(|(entry, listed)| !same_service(&entry.row, listed))
 }
