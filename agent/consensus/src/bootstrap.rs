@@ -322,7 +322,7 @@ impl Bootstrap {
         self.expect == 1 || self.candidates.keys().next() == Some(&self.me.node)
     }
 
-    /// Has the effect of a restart with this value: a promise still binds.
+    /// A promise that was made under the former value still binds.
     #[doc(hidden)]
     pub const fn set_expect(&mut self, expect: usize) {
         self.expect = expect;

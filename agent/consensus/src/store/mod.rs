@@ -31,11 +31,11 @@
 //!
 //! | There follows | The watermark | Cause | Result |
 //! |---|---|---|---|
-//! | zeros | is not ahead | a clean stop; a kill or power loss between frames; a failed write, which is erased | `Intact` |
+//! | zeros | is not ahead, or is missing | a clean stop; a kill or power loss between frames; a failed write, which is erased | `Intact` |
 //! | anything | ends here, and is of this boot | a kill or a full disk in a batch; damage to unused space | `Intact` |
-//! | a whole provisional frame | is not ahead, and is of any boot | a kill, power loss or full disk before the checkpoint | `Intact` |
+//! | a whole provisional frame | is not ahead, and is of another boot | a kill, power loss or full disk before the checkpoint | `Intact` |
 //! | part of a frame | is not ahead, and is of another boot | a power loss, or a kill and a reboot, in the write; **or** damage after a power loss | `Torn` |
-//! | a provisional frame, or part of any | is missing, or of a release that names no boot | any interruption, **or** damage | `Torn` |
+//! | a provisional frame, or part of any | is missing, of a release that names no boot, or behind in this boot | any interruption, **or** damage | `Torn` |
 //! | a provisional frame, or part of any | covers just that frame | damage to the frame or to its checkpoint | `Torn` |
 //! | anything | is ahead otherwise | damage, or an older copy of the segment | `Shortened` |
 //! | the end of the file, before its reserved length | any | damage | `Shortened` |
@@ -44,8 +44,12 @@
 //! does not open. Nor does one with any other damage: an invalid frame before a valid one or within the checkpoint, a missing
 //! segment, or an invalid row. The error names the file and the remedy.
 //!
-//! Two losses leave no trace: an older copy of the whole directory, and frames that become zeros while a power loss sets
-//! the watermark back. A disk that is detached without a reboot counts as the same boot, although its watermark may lag.
+//! Some losses leave no trace, and so give `Intact`:
+//!
+//! - An older copy of the whole directory, or of a database that has only gained a vote since.
+//! - Frames that become zeros while the watermark is lost, or is set back by a power loss.
+//! - Damage to the last frame on a disk that has also lost just the last write of the watermark without a reboot, as by a
+//!   forced detachment.
 //!
 //! An append rewrites the sector in which the previous frame ends, with that frame unchanged. This relies on a disk
 //! that leaves a sector either old or new when the power fails.
@@ -61,7 +65,6 @@
 
 mod checkpoint;
 mod compaction;
-mod compat;
 mod directory;
 mod failure;
 mod frame;
@@ -81,7 +84,6 @@ mod segments;
 mod tests;
 mod watermark;
 
-pub use compat::reopen_log;
 pub use directory::{Directory, SEGMENT_BYTES, SegmentOptions};
 pub(crate) use directory::{WATERMARK, segment_name};
 pub use failure::FailureRecorder;
