@@ -220,6 +220,9 @@ impl Node {
             if self.bug != Some(Bug::LossIgnored) {
                 role.set_integrity(log.integrity(), now);
             }
+            if log.is_read_only() {
+                role.set_read_only();
+            }
             role.set_hold(self.hold);
             role.announce_level(self.level);
             role.set_history(if self.peers.is_empty() { History::None } else { History::Peers });

@@ -163,3 +163,20 @@ fn a_server_that_starts_on_a_full_disk_counts_only_once_it_has_room() {
         assert!(world.elects());
     });
 }
+
+#[test]
+fn a_server_that_starts_on_a_full_disk_does_not_acknowledge_an_unsynced_frame() {
+    each_seed(4, |algorithm, seed| {
+        let mut world = cluster(algorithm, seed, 3);
+        let leader = world.leader().unwrap();
+        let [victim, other] = [1, 2].map(|distance| (leader + distance) % 3);
+        world.crash(other, false);
+        world.nodes[victim].disk.fail_sync();
+        let op = world.put_new_key().unwrap();
+        assert!(world.run_until(SECOND, |world| world.process(victim).is_none()));
+        world.nodes[victim].disk.fill(true);
+        world.start(victim);
+        world.run(10 * SECOND);
+        assert!(!matches!(world.history[op].ended, Some((_, OpResult::Acked(_)))));
+    });
+}

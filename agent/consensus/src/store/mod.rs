@@ -240,7 +240,7 @@ type ChunkTable<'t> = Table<'t, (u64, u64), &'static [u8]>;
 
 impl Storage for LogStore {
     fn write(&mut self, batch: &[Write], states: &States, sync: bool) -> Result<(), WriteError> {
-        if batch.is_empty() && !sync {
+        if batch.is_empty() && !sync && !self.has_failed {
             return Ok(());
         }
         for write in batch {

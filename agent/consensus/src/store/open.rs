@@ -214,6 +214,12 @@ impl LogStore {
         self.discarded
     }
 
+    /// Whether it takes no writes. After [`open_or_read_log`], the end of its log may then not be durable.
+    #[doc(hidden)]
+    pub const fn is_read_only(&self) -> bool {
+        self.has_failed
+    }
+
     pub(super) fn path(&self) -> &Path {
         &self.path
     }

@@ -117,6 +117,8 @@ pub struct Replica {
     status: Status,
     server_health: ServerHealthTracker,
     disk: DiskMonitor,
+    /// The engine takes its recovered log for durable, and would acknowledge it.
+    is_muted: bool,
     pub(super) lateness: LatenessMonitor,
     deferred: Deferred,
     notices: Notices<Envelope>,
@@ -158,6 +160,7 @@ impl Replica {
             status,
             server_health: ServerHealthTracker::default(),
             disk: DiskMonitor::default(),
+            is_muted: false,
             lateness: LatenessMonitor::default(),
             deferred: Deferred::default(),
             notices: Notices::new(),
@@ -304,6 +307,20 @@ impl Replica {
     /// The log store could not write a batch.
     pub fn disk_full(&mut self) {
         self.disk.fail();
+    }
+
+    /// Drops the engine's messages until [`Self::unmute`], because the log store could only be read.
+    pub(super) fn mute(&mut self) {
+        self.is_muted = true;
+        self.disk.fail();
+    }
+
+    /// The log store has completed a write.
+    pub(super) fn unmute(&mut self) {
+        if std::mem::take(&mut self.is_muted) {
+            self.needs_publish = true;
+            self.disk.complete(0);
+        }
     }
 
     /// The log's time now; `None` unless this server leads and may propose.
@@ -515,6 +532,9 @@ impl Replica {
     }
 
     fn send(&mut self, envelopes: Vec<(EngineId, Envelope)>, effects: &mut Vec<Effect>) {
+        if self.is_muted {
+            return;
+        }
         for (to, envelope) in envelopes {
             if envelope.is_commit_notice() {
                 self.notices.add(to, envelope);

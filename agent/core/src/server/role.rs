@@ -121,6 +121,8 @@ pub struct Role {
     cluster: Option<Uuid>,
     replica: Option<Replica>,
     verifier: Verifier,
+    /// The log store could not record its integrity at the start.
+    is_integrity_unsaved: bool,
     history: History,
     bootstrap: Bootstrap,
     next_poll: Instant,
@@ -196,6 +198,7 @@ impl Role {
             cluster,
             replica,
             verifier: Verifier::new(engine, rng.number()),
+            is_integrity_unsaved: false,
             history: History::None,
             bootstrap,
             next_poll: now,
@@ -286,7 +289,7 @@ impl Role {
 
     pub fn stored(&mut self, batch: u64, now: Instant, effects: &mut Vec<Effect>) {
         match (batch, self.cluster, &mut self.replica) {
-            (INTEGRITY_BATCH, ..) => {}
+            (INTEGRITY_BATCH, ..) => self.with_replica(Replica::unmute),
             (RECOVERY_BATCH, ..) => self.recovered(now, effects),
             (CLUSTER_BATCH, Some(cluster), _) => self.bootstrap.joined(cluster),
             (PROMISE_BATCH, ..) => {
@@ -364,6 +367,7 @@ impl Role {
             claims.probe(now, effects);
         }
         self.run_bootstrap(now, effects);
+        self.save_initial_integrity(effects);
         let Some(replica) = &mut self.replica else { return Ok(()) };
         replica.timer(now);
         replica.finish(now, effects)?;

@@ -82,6 +82,9 @@ fn open_server_log(config: &Resolved, identity: &NodeIdentity, rng: Rng) -> Resu
     let now = clock::now();
     let mut role = Role::start(role_config(config, identity.node_id), &log.recovered, log.snapshot, rng, now)?;
     role.set_integrity(log.integrity, now);
+    if log.is_read_only {
+        role.set_read_only();
+    }
     role.set_hold(data_dir.and_then(|dir| hold::read(dir.path())));
     role.set_history(history);
 

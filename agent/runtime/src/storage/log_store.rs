@@ -40,6 +40,8 @@ pub(crate) struct OpenLog {
     /// The catalog at the snapshot.
     pub(crate) snapshot: Store,
     pub(crate) integrity: Integrity,
+    /// The disk is too full for a write.
+    pub(crate) is_read_only: bool,
     /// The remains of an earlier log are beside it.
     pub(crate) has_orphans: bool,
 }
@@ -53,6 +55,7 @@ pub(crate) fn open(data_dir: Option<&DataDir>, node: Uuid, can_join: bool) -> Re
             recovered: Volatile::recovered(fresh),
             snapshot: Store::default(),
             integrity: Integrity::Intact,
+            is_read_only: false,
             has_orphans: false,
         },
         Some(dir) => {
@@ -63,7 +66,14 @@ pub(crate) fn open(data_dir: Option<&DataDir>, node: Uuid, can_join: bool) -> Re
                 super::takeover::warn_of_server_log(dir.path());
             }
             let has_orphans = has_orphans(&path).map_err(|cause| unreadable(&path, cause))?;
-            OpenLog { integrity: log.integrity(), storage: Box::new(log), recovered, snapshot, has_orphans }
+            OpenLog {
+                integrity: log.integrity(),
+                is_read_only: log.is_read_only(),
+                storage: Box::new(log),
+                recovered,
+                snapshot,
+                has_orphans,
+            }
         }
     };
     let OpenLog { recovered, snapshot, .. } = &log;

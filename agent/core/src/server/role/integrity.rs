@@ -3,7 +3,7 @@
 use super::{INTEGRITY_BATCH, Role};
 use crate::effect::{Effect, Job};
 use crate::report::{Digest, ReplicaReport};
-use crate::server::replica::DivergenceError;
+use crate::server::replica::{DivergenceError, Replica};
 use crate::server::tags::ServerTags;
 use lictor_base::time::Instant;
 use lictor_catalog::Store;
@@ -18,6 +18,19 @@ impl Role {
     pub fn set_integrity(&mut self, integrity: Integrity, now: Instant) {
         if let Some(replica) = &self.replica {
             self.verifier.set_integrity(integrity, replica.status().epoch, now);
+        }
+    }
+
+    /// Before the first turn: the log store could only be read, so this server is silent until a write succeeds.
+    #[doc(hidden)]
+    pub fn set_read_only(&mut self) {
+        self.is_integrity_unsaved = self.replica.is_some();
+        self.with_replica(Replica::mute);
+    }
+
+    pub(super) fn save_initial_integrity(&mut self, effects: &mut Vec<Effect>) {
+        if std::mem::take(&mut self.is_integrity_unsaved) {
+            effects.push(persist(self.verifier.integrity()));
         }
     }
 
