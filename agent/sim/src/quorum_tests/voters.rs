@@ -4,7 +4,9 @@ use super::cluster;
 use crate::network_tests::each_seed;
 use crate::{SECOND, World};
 use lictor_api::call::Method;
+use lictor_api::conditions::Source;
 use lictor_catalog::Autopilot;
+use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_core::event::{Event, Lane};
 use std::time::Duration;
 
@@ -26,6 +28,13 @@ fn reload(world: &mut World, server: usize, expect: u32, min_quorum: u32) {
     world.deliver(server, Lane::Consensus, Event::VoterSettings { expect, autopilot });
 }
 
+/// As the runtime does by the free space, before any write fails.
+fn report_disk(world: &mut World, server: usize, is_full: bool) {
+    let condition = is_full.then(|| Condition::new(ConditionKind::DiskFull, "no space"));
+    let host = &world.process(server).unwrap().host;
+    host.state.conditions().set(Source::Reload, condition, world.nodes[server].local_now(world.now));
+}
+
 fn is_reported(world: &mut World, text: &str) -> bool {
     world.run(20 * SECOND);
     world.troubles_at(world.leader().unwrap()).contains(text)
@@ -34,7 +43,9 @@ fn is_reported(world: &mut World, text: &str) -> bool {
 #[test]
 fn a_server_that_the_others_need_neither_leaves_nor_is_removed() {
     each_seed(2, |algorithm, seed| {
-        for (outage, distance) in ["noticed", "sudden", "disk"].into_iter().flat_map(|kind| [(kind, 0), (kind, 1)]) {
+        for (outage, distance) in
+            ["noticed", "sudden", "disk", "reported"].into_iter().flat_map(|kind| [(kind, 0), (kind, 1)])
+        {
             for is_leave in [true, false] {
                 let mut world = cluster(algorithm, seed, 3);
                 let leader = world.leader().unwrap();
@@ -42,6 +53,9 @@ fn a_server_that_the_others_need_neither_leaves_nor_is_removed() {
                 if outage == "disk" {
                     world.nodes[failed].disk.fill(true);
                     world.write_keys(1);
+                } else if outage == "reported" {
+                    report_disk(&mut world, failed, true);
+                    world.run(20 * SECOND);
                 } else {
                     world.crash(failed, true);
                     world.run(if outage == "noticed" { 30 * SECOND } else { SECOND / 50 });
@@ -56,6 +70,7 @@ fn a_server_that_the_others_need_neither_leaves_nor_is_removed() {
 
                 world.nodes[failed].disk.fill(false);
                 world.start(failed);
+                report_disk(&mut world, failed, false);
                 world.run(15 * SECOND);
                 assert_eq!(voters(&world), 3, "{case}: it has happened later");
                 world.leave(needed);

@@ -8,7 +8,8 @@ use crate::server::voters::keeps_quorum;
 use crate::view::SILENT_AFTER;
 use lictor_base::time::Instant;
 use lictor_catalog::Index;
-use lictor_consensus::{EngineId, Members, Refused};
+use lictor_catalog::model::ConditionKind;
+use lictor_consensus::{EngineId, Member as Voter, Members, Refused};
 
 /// When a change was first wanted, and what was committed then.
 #[derive(Clone, Copy, Debug)]
@@ -36,13 +37,24 @@ impl Replica {
         if target.voters != self.status.members.voters {
             self.quorum_check.take_if(|check| now.since(check.since) > SILENT_AFTER);
             let check = *self.quorum_check.get_or_insert(QuorumCheck { since: now, committed: self.status.committed });
-            let responsive = target.voters.iter().filter(|voter| self.has_responded(voter.engine, check, now)).count();
+            let responsive = target
+                .voters
+                .iter()
+                .filter(|voter| self.has_responded(voter.engine, check, now) && !self.reports_full_disk(voter))
+                .count();
             if !keeps_quorum(responsive, target.voters.len()) {
                 return Err(ReconfigurationError::NoQuorum { responsive });
             }
             self.quorum_check = None;
         }
         Ok(self.change(target)?)
+    }
+
+    /// Such a server still writes until its preallocated space is used up.
+    fn reports_full_disk(&self, voter: &Voter) -> bool {
+        let mut conditions =
+            self.peers.get(&voter.node).into_iter().flat_map(|peer| self.store.conditions_of(&peer.name));
+        conditions.any(|condition| condition.kind() == Some(ConditionKind::DiskFull))
     }
 
     fn has_responded(&self, server: EngineId, check: QuorumCheck, now: Instant) -> bool {

@@ -27,7 +27,9 @@ impl Role {
 
     /// Whether this server votes beside others that run, and do not leave too.
     fn has_voters_that_stay(&self) -> bool {
-        self.other_voters().iter().any(|voter| matches!(self.standing(voter), Standing::Alive | Standing::Suspect))
+        let stays =
+            |voter: &Voter| matches!(self.standing(voter), Standing::Alive | Standing::Suspect | Standing::Unconfirmed);
+        self.other_voters().iter().any(stays)
     }
 
     /// Empty unless this server votes.
