@@ -449,12 +449,18 @@ fn a_voter_that_gossip_has_forgotten_counts_as_failed() {
 }
 
 #[test]
-fn the_bootstrap_expect_of_any_live_voter_stands_in_for_min_quorum() {
-    for (announcer, min_quorum, remaining) in
-        [(0, 0, None), (2, 0, None), (4, 0, Some(3)), (0, 4, Some(4)), (0, 1, Some(3))]
-    {
+fn the_bootstrap_expect_of_any_voter_stands_in_for_min_quorum() {
+    for (expects, min_quorum, remaining) in [
+        ([3, 0, 5, 0, 0], 0, None),
+        ([0, 0, 0, 5, 5], 0, None),
+        ([3, 3, 3, 5, 5], 0, Some(3)),
+        ([5; 5], 4, Some(4)),
+        ([5; 5], 1, Some(3)),
+    ] {
         let (five, mut gossip) = two_of_five_failed();
-        tag(&mut gossip[announcer]).insert("expect".to_owned(), "5".to_owned());
+        for (member, expect) in gossip.iter_mut().zip(expects) {
+            tag(member).insert("expect".to_owned(), expect.to_string());
+        }
         let mut polls = Polls { rules: Autopilot { min_quorum, ..Autopilot::default() }, ..Polls::default() };
         polls.wish(0, &five, &gossip);
         assert_eq!(polls.wish(15, &five, &gossip).map(|wish| wish.voters.len()), remaining);

@@ -196,11 +196,13 @@ fn track<'a>(since: &mut BTreeMap<EngineId, Instant>, servers: impl Iterator<Ite
 /// The number of voters below which no failed one is removed.
 fn intended_size(voters: &[Voter], gossip: &[Member], rules: &Autopilot) -> usize {
     // A server that was added later may have no `bootstrap_expect`, and one that was shut down for good an outdated one.
+    // So the highest value counts, and those of live voters come first.
     let expected = gossip
         .iter()
-        .filter(|member| member.is_live() && voters.iter().any(|voter| voter.node == member.id))
-        .filter_map(ServerTags::of)
-        .map(|tags| tags.expect);
-    let configured = if rules.min_quorum > 0 { rules.min_quorum } else { expected.max().unwrap_or(0) };
+        .filter(|member| voters.iter().any(|voter| voter.node == member.id))
+        .filter_map(|member| Some((member.is_live(), ServerTags::of(member)?.expect)))
+        .filter(|(_, expect)| *expect > 0)
+        .max();
+    let configured = if rules.min_quorum > 0 { rules.min_quorum } else { expected.map_or(0, |(_, expect)| expect) };
     VOTERS_MIN.max(configured as usize)
 }
