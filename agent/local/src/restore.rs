@@ -10,7 +10,7 @@ use super::validate::{Origin, check_removal};
 use crate::checks::{CheckSpec, Placement};
 use lictor_base::time::Instant;
 use lictor_catalog::model::{CheckId, ServiceId};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 impl Local {
@@ -122,8 +122,8 @@ impl Local {
         let mut writes = Vec::new();
         let mut orphans = Vec::new();
         let mut damaged = false;
-        for (name, content) in records {
-            match Record::decode(&content) {
+        for (name, content) in &records {
+            match Record::decode(content) {
                 Ok(Record::Service { service, token, is_sidecar }) => {
                     let key = service.id.folded();
                     if self.services.contains_key(&key) {
@@ -181,6 +181,7 @@ impl Local {
             self.persist_first_status(key, effects);
         }
         self.timer(now, effects);
+        merge_writes(&BTreeMap::from_iter(records), effects);
     }
 
     fn restore_check(
@@ -206,5 +207,22 @@ impl Local {
         if !self.put_check(now, Arc::new(spec), placement, Origin::Api, effects) {
             orphans.extend(check_removal(&id));
         }
+    }
+}
+
+/// Merges the writes of a start into one batch, without those that would change no stored record.
+fn merge_writes(stored: &BTreeMap<String, Vec<u8>>, effects: &mut Vec<Effect>) {
+    let mut newest = BTreeMap::new();
+    effects.retain_mut(|effect| {
+        let Effect::Persist { ticket: None, writes } = effect else { return true };
+        newest.extend(writes.drain(..).map(|write| (write.key().name(), write)));
+        false
+    });
+    newest.retain(|name, write| match write {
+        Write::Put { content, .. } => stored.get(name) != Some(content),
+        Write::Remove(_) => stored.contains_key(name),
+    });
+    if !newest.is_empty() {
+        effects.push(Effect::Persist { ticket: None, writes: newest.into_values().collect() });
     }
 }

@@ -93,7 +93,8 @@ impl Local {
             false => Vec::new(),
         };
         if self.staged.is_empty() && dropped.is_empty() && self.has_same_service(spec, is_sidecar) {
-            // Registering an unchanged service again needs no disk, but still takes effect: TTLs start anew.
+            // An unchanged service waits for no write, so a full disk cannot refuse it. Its TTLs still start anew, and
+            // their deadlines are stored afterwards.
             return Ok(ChangePlan::Writes(Vec::new()));
         }
         let mut writes = vec![records::registration(spec.service.clone(), spec.token.clone(), is_sidecar)];

@@ -184,3 +184,22 @@ fn a_reboot_brings_back_neither_a_removed_tag_nor_an_added_one() {
         assert_eq!(bench.restart(SECOND, bench.next_boot(), files).tags(), "v1");
     }
 }
+
+#[test]
+fn a_start_writes_only_what_differs_in_one_batch() {
+    let mut bench = Bench::new();
+    for (name, ttl) in [("a", "10s"), ("b", "10s"), ("c", "1h")] {
+        let definition = json!({"Name": name, "EnableTagOverride": true, "Check": {"TTL": ttl, "Status": "passing"}});
+        bench.apply(service(&definition)).unwrap();
+    }
+    let batches_after = |seconds: u32| {
+        let mut next = Bench::with(bench.options());
+        next.local.restore(bench.now + SECOND * seconds, Vec::from_iter(bench.disk.clone()), &mut next.effects);
+        Vec::from_iter(next.effects.iter().filter_map(|effect| match effect {
+            Effect::Persist { writes, .. } => Some(Vec::from_iter(writes.iter().map(|write| write.key().name()))),
+            _ => None,
+        }))
+    };
+    assert!(batches_after(1).is_empty());
+    assert_eq!(batches_after(60), [["state/service:a", "state/service:b"]]);
+}
