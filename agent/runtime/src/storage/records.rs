@@ -11,8 +11,9 @@
 use super::datadir::{self, has_content};
 use lictor_base::os::private_file_options;
 use lictor_consensus::file::FileBackend;
-use lictor_consensus::store::{FailureRecorder, OpenError, open_database};
+use lictor_consensus::store::{FailureRecorder, OpenError, Overlay, open_database};
 use lictor_local::{RecordKind, Write};
+use redb::backends::InMemoryBackend;
 use redb::{Database, ReadableDatabase as _, ReadableTable as _, TableDefinition};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -54,16 +55,17 @@ pub struct Records {
 }
 
 impl Records {
-    /// Opens the file, or creates it, and reads all records.
+    /// Opens the file, or creates it, and reads all records. On a full disk it is only read.
     pub fn open(path: PathBuf) -> Result<(Self, StoredRecords), RecordsError> {
         let copied_commits = read_copy(&path);
         if path.exists() && !has_content(&path) && copied_commits != Some(0) {
             return Err(damaged(&path, "it is empty".to_owned()));
         }
-        if !has_content(&path) {
-            create(&path)?;
-        }
-        let open = open(&path)?;
+        let (opened, is_writable) = match open(&path) {
+            Err(OpenError::Full { .. }) => (open_without_writing(&path), false),
+            opened => (opened, true),
+        };
+        let open = opened.map_err(|error| unusable(&path, error))?;
         let all = read_all(&open.0).map_err(|error| damaged(&path, error.to_string()))?;
         let commits = read_commits(&open.0).map_err(|error| damaged(&path, error.to_string()))?;
         if copied_commits > Some(commits) {
@@ -73,7 +75,8 @@ impl Records {
                 path.display()
             );
         }
-        let records = Self { path, open: Some(open), failure: None, unwritten: all.is_none(), commits };
+        let records =
+            Self { path, open: is_writable.then_some(open), failure: None, unwritten: all.is_none(), commits };
         Ok((records, all.unwrap_or_default()))
     }
 
@@ -91,7 +94,11 @@ impl Records {
         }
         let (database, failures) = match self.open.take() {
             Some(open) => open,
-            None => open(&self.path).map_err(|error| error.to_string())?,
+            None => open(&self.path).map_err(|error| match error {
+                // Its own text asks for a restart, which is not needed.
+                OpenError::Full { cause, .. } => format!("{}: {cause}", self.path.display()),
+                error => unusable(&self.path, error).to_string(),
+            })?,
         };
         let Err(error) = transact(&database, writes, self.commits + 1) else {
             self.commits += 1;
@@ -113,19 +120,29 @@ impl Records {
     }
 }
 
-fn create(path: &Path) -> Result<(), RecordsError> {
-    // If this fails, so does the database, which reports why.
-    let _ = datadir::replace(&path.with_extension("commits"), &encode_copy(0));
-    datadir::create_database(path, |file, path| open_database(file, path, CACHE_BYTES)).map_err(RecordsError::Open)
+fn open(path: &Path) -> Result<(Database, FailureRecorder), OpenError> {
+    if !has_content(path) {
+        // If this fails, so does the database, which reports why.
+        let _ = datadir::replace(&path.with_extension("commits"), &encode_copy(0));
+        datadir::create_database(path, |file, path| open_database(file, path, CACHE_BYTES))?;
+    }
+    open_database(FileBackend::open(path)?, path, CACHE_BYTES)
 }
 
-fn open(path: &Path) -> Result<(Database, FailureRecorder), RecordsError> {
-    let opened = FileBackend::open(path).and_then(|file| open_database(file, path, CACHE_BYTES));
-    opened.map_err(|error| match error {
+fn open_without_writing(path: &Path) -> Result<(Database, FailureRecorder), OpenError> {
+    if has_content(path) {
+        open_database(Overlay::new(FileBackend::open(path)?), path, CACHE_BYTES)
+    } else {
+        open_database(InMemoryBackend::new(), path, CACHE_BYTES)
+    }
+}
+
+fn unusable(path: &Path, error: OpenError) -> RecordsError {
+    match error {
         OpenError::Damaged { what, .. } => damaged(path, what),
         OpenError::Foreign { .. } => damaged(path, "it is not a database".to_owned()),
         error => RecordsError::Open(error),
-    })
+    }
 }
 
 fn damaged(path: &Path, what: String) -> RecordsError {
