@@ -50,6 +50,9 @@ pub(crate) async fn run(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
             // A stalled disk blocks the call.
             found.extend(tokio::task::spawn_blocking(move || of_disk(&dir)).await.ok().flatten());
         }
+        // An exceeded quota does not show in the free space.
+        let failure = dispatcher.handle.write_failure.load_full();
+        found.extend(failure.map(|cause| Condition::new(ConditionKind::DiskFull, format!("cannot write {cause}"))));
         found
     };
     let save = async {
@@ -114,7 +117,10 @@ fn save(data_dir: &Path, conditions: Vec<Condition>) -> std::io::Result<()> {
         return if file.exists() { std::fs::remove_file(file) } else { Ok(()) };
     }
     let content = ConditionsFile { format: FORMAT, start: datadir::last_start(data_dir), conditions };
-    datadir::replace(&file, &serde_json::to_vec(&content)?)
+    datadir::replace(&file, &serde_json::to_vec(&content)?).inspect_err(|_| {
+        // The outdated list would pass for the current one.
+        let _ = std::fs::remove_file(&file);
+    })
 }
 
 /// The conditions of the agent that runs in this data directory, if they can be read.

@@ -7,6 +7,7 @@ use crate::net::mdns::MdnsDiscovery;
 use crate::os::clock;
 use crate::rpc::client::Client;
 use crate::storage::datadir::{random_uuid, replace};
+use crate::storage::deferred;
 use crate::tls::{Tls, TlsError};
 use lictor_api::ca::{authority, pem};
 use lictor_api::rpc::{AskedCertificate, AskedSettings, Failed, Hello, VERSION};
@@ -167,7 +168,7 @@ pub(crate) async fn follow_servers(dispatcher: Arc<Dispatcher>) {
             let new = with_retry_join(&old, |members| {
                 *members = servers.iter().map(|server| server.to_string().into()).collect()
             });
-            new.filter(|new| *new != old).map_or(Ok(()), |new| replace(file, new.as_bytes()))
+            new.filter(|new| *new != old).map_or(Ok(()), |new| deferred::replace(file, new.as_bytes()))
         };
         if let Err(error) = tokio::task::block_in_place(save) {
             tracing::warn!("the servers' addresses are not saved for the next start: {}: {error}", file.display());
@@ -276,7 +277,7 @@ impl AgentCertificate for Certificate<'_> {
         self.tls.show(&certificate, &key.private).map_err(|error| Failed::Refused(error.to_string()))?;
         if let Some(dir) = &self.config.data_dir {
             let text = pem::certificate(&certificate) + &pem::key(&key.private);
-            if let Err(error) = replace(&dir.join(CERTIFICATE), text.as_bytes()) {
+            if let Err(error) = deferred::replace(&dir.join(CERTIFICATE), text.as_bytes()) {
                 tracing::warn!("the certificate is not kept for the next start: {}: {error}", dir.display());
             }
         }

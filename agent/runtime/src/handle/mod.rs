@@ -63,6 +63,8 @@ pub struct Handle {
     pub(crate) in_flight: watch::Sender<()>,
     /// Set by a leave if `rejoin_after_leave` is false. Locked while the peers are written, so that no write undoes that.
     pub(crate) has_forgotten_peers: Mutex<bool>,
+    /// The file that the local writer still fails to write, and why.
+    pub(crate) write_failure: ArcSwapOption<String>,
     tickets: AtomicU64,
     waiting: Mutex<Waiters>,
 }
@@ -93,6 +95,7 @@ impl Handle {
             stopping: watch::Sender::new(()),
             in_flight: watch::Sender::new(()),
             has_forgotten_peers: Mutex::new(false),
+            write_failure: ArcSwapOption::empty(),
             tickets: AtomicU64::new(1),
             waiting: Mutex::default(),
         }

@@ -16,8 +16,10 @@
 //! serf/local.keyring   the gossip keys, once they were changed
 //! ```
 
+use super::deferred;
 use super::peers::Peers;
 use crate::os::clock;
+use crate::os::fs::is_full;
 use lictor_base::os::{create_private_dir_all, private_file_options, sync_directory};
 use lictor_consensus::file::{self, FileBackend};
 use lictor_consensus::store::{OpenError, stored_node};
@@ -51,10 +53,7 @@ pub enum DataDirError {
 }
 
 fn remedy(cause: &io::Error) -> &'static str {
-    match cause.kind() {
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "free some space",
-        _ => "make it writable for this user",
-    }
+    if is_full(cause) { "free some space" } else { "make it writable for this user" }
 }
 
 /// The file that a running agent has locked.
@@ -101,12 +100,18 @@ impl DataDir {
             Err(TryLockError::WouldBlock) => return Err(DataDirError::InUse { dir: path.to_owned() }),
             Err(TryLockError::Error(cause)) => return Err(io("lock", &lock_path)(cause)),
         }
+        // An earlier agent in this process may have left some.
+        deferred::cancel(path);
         let node_id = load_or_create_node_id(&path.join("node-id"), node_id)?;
         let starts_path = path.join(STARTS);
         let stored = read(&starts_path)?.and_then(|text| text.trim().parse::<u64>().ok()).unwrap_or_default();
         // At least the wall clock: after its directory was emptied, a node must still override its own past.
         let starts = clock::unix_ms().max(stored.saturating_add(1));
-        replace(&starts_path, starts.to_string().as_bytes()).map_err(io("write", &starts_path))?;
+        match deferred::replace(&starts_path, starts.to_string().as_bytes()) {
+            // Until there is room, the next start relies on the clock.
+            Err(cause) if is_full(&cause) => {}
+            written => written.map_err(io("write", &starts_path))?,
+        }
         Ok(Self { path: path.to_owned(), _lock: lock, node_id, starts })
     }
 
@@ -207,10 +212,12 @@ pub fn replace_via(path: &Path, fresh: &Path, content: &[u8]) -> io::Result<()> 
     // A leftover may be a link, or readable by others.
     let _ = fs::remove_file(fresh);
     let mut file = private_file_options().write(true).create_new(true).open(fresh)?;
-    file.write_all(content)?;
-    file.sync_all()?;
+    let written = file.write_all(content).and_then(|()| file.sync_all());
     drop(file);
-    fs::rename(fresh, path)
+    written.and_then(|()| fs::rename(fresh, path)).inspect_err(|_| {
+        // It would take up the last free space.
+        let _ = fs::remove_file(fresh);
+    })
 }
 
 /// Lets `create` make a database under a temporary name, so that an interrupted first start leaves nothing that looks damaged.

@@ -1,6 +1,6 @@
 //! The file `duplicate`: this data directory was started while its original was running, at the address in the file.
 
-use super::datadir::replace;
+use super::deferred;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -18,7 +18,7 @@ pub(crate) struct DuplicateError {
 }
 
 pub(crate) fn mark(dir: &Path, holder: SocketAddr) -> io::Result<()> {
-    replace(&dir.join(FILE), holder.to_string().as_bytes())
+    deferred::replace(&dir.join(FILE), holder.to_string().as_bytes())
 }
 
 pub(crate) fn check(dir: &Path) -> Result<(), DuplicateError> {

@@ -1,6 +1,6 @@
 //! The file `upgrade-hold`: the feature level at which the operator has held an upgrade. Earlier releases ignore it.
 
-use super::datadir::replace;
+use super::deferred;
 use lictor_catalog::command::FEATURE_LEVEL;
 use std::path::Path;
 use std::{fs, io};
@@ -17,8 +17,8 @@ pub(crate) fn read(dir: &Path) -> Option<u32> {
 
 pub(crate) fn write(dir: &Path, level: Option<u32>) -> io::Result<()> {
     match level {
-        Some(level) => replace(&dir.join(FILE), format!("{level}\n").as_bytes()),
-        None => fs::remove_file(dir.join(FILE)),
+        Some(level) => deferred::replace(&dir.join(FILE), format!("{level}\n").as_bytes()),
+        None => deferred::remove(&dir.join(FILE)),
     }
 }
 

@@ -3,7 +3,7 @@
 //!
 //! The format is Consul's: a JSON list of keys in base64, the primary key first.
 
-use super::datadir::replace;
+use super::deferred;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use lictor_config::Resolved;
@@ -113,7 +113,7 @@ pub fn write(data_dir: &Path, keys: &[Key]) -> io::Result<()> {
 
 fn write_file(path: &Path, keys: &[Key]) -> io::Result<()> {
     let keys: Vec<String> = keys.iter().map(|key| STANDARD.encode(key.reveal())).collect();
-    replace(path, &serde_json::to_vec(&keys)?)
+    deferred::replace(path, &serde_json::to_vec(&keys)?)
 }
 
 #[cfg(test)]

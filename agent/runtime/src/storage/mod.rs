@@ -1,6 +1,7 @@
 //! The data directory, and the threads that write to it.
 
 pub mod datadir;
+pub(crate) mod deferred;
 pub mod disk;
 pub(crate) mod duplicate;
 pub(crate) mod hold;

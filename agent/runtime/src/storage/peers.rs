@@ -1,7 +1,7 @@
 //! The file `peers`: the agent's cluster, and the gossip addresses of the members that were last alive, one on each line.
 //! A client agent's history follows. Earlier releases skip the lines that they do not know.
 
-use super::datadir::replace;
+use super::deferred;
 use lictor_api::tasks::join::PEERS_MAX;
 use lictor_base::time::Instant;
 use lictor_gossip::{ClusterHistory, Lineage};
@@ -47,7 +47,7 @@ impl Peers {
         let header = self.lineage.map(|lineage| format!("{CLUSTER}{lineage}"));
         let addresses = self.addresses.iter().take(PEERS_MAX).map(SocketAddr::to_string);
         let lines: Vec<_> = header.into_iter().chain(addresses).chain(self.history.lines()).collect();
-        replace(&dir.join(FILE), lines.join("\n").as_bytes())
+        deferred::replace(&dir.join(FILE), lines.join("\n").as_bytes())
     }
 }
 

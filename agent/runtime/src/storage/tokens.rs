@@ -3,7 +3,7 @@
 //!
 //! The file is Consul's: `{"default": "…", "agent": "…"}`.
 
-use super::datadir::replace;
+use super::deferred;
 use lictor_catalog::model::Secret;
 use lictor_config::{AgentToken, AgentTokens};
 use std::collections::BTreeMap;
@@ -69,7 +69,7 @@ impl TokenFile {
         } else {
             self.tokens.insert(name.to_owned(), secret.reveal().to_owned());
         }
-        let write = || replace(&self.path, &serde_json::to_vec(&self.tokens)?);
+        let write = || deferred::replace(&self.path, &serde_json::to_vec(&self.tokens)?);
         write().map_err(|cause| TokenFileError::Write { path: self.path.clone(), cause })
     }
 }

@@ -1,6 +1,6 @@
 //! The servers of other datacenters, so that a server knows those datacenters after a restart, also while they are away.
 
-use super::datadir::replace;
+use super::deferred;
 use lictor_gossip::{Member, MemberStatus};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -56,10 +56,10 @@ pub(crate) fn write(dir: &Path, members: Vec<Member>) -> io::Result<()> {
         tags: Arc::unwrap_or_clone(tags),
     };
     let file = File { format: FORMAT, servers: members.into_iter().map(server).collect() };
-    replace(&dir.join(FILE), &serde_json::to_vec(&file)?)
+    deferred::replace(&dir.join(FILE), &serde_json::to_vec(&file)?)
 }
 
 pub(crate) fn remove(dir: &Path) {
     // Most agents have no such file.
-    let _ = fs::remove_file(dir.join(FILE));
+    let _ = deferred::remove(&dir.join(FILE));
 }

@@ -1,6 +1,10 @@
 //! The thread that stores local state on disk. All queued writes go into one transaction, and are acknowledged when it
 //! is synced.
+//!
+//! If that fails, the requests are refused. What is in effect without waiting for the disk, such as the status of a check
+//! or a [`deferred`] file, is tried again until it is written.
 
+use super::deferred;
 use super::peers::{Peers, Writer};
 use super::records::Records;
 use crate::handle::Handle;
@@ -18,12 +22,17 @@ use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
 /// The thread's queue. It holds one record of each name, and a newer record replaces the one that waits: while a disk
 /// stalls, the queue is never longer than the number of services and checks.
 #[derive(Debug, Default)]
 struct PendingWrites {
-    writes: BTreeMap<RecordKey, Write>,
-    /// Requests that wait for these writes. Their number is limited by the local state.
+    /// Changes that are in effect already.
+    applied: BTreeMap<RecordKey, Write>,
+    /// Changes that take effect only if they are written. They are newer than applied ones of the same name.
+    requested: BTreeMap<RecordKey, Write>,
+    /// The requests that wait for those. Their number is limited by the local state.
     tickets: Vec<Ticket>,
     peers: Option<Peers>,
     wan_peers: Option<Vec<Member>>,
@@ -33,13 +42,16 @@ struct PendingWrites {
 
 impl PendingWrites {
     fn add(&mut self, ticket: Option<Ticket>, writes: Vec<Write>) {
-        // All of them become one transaction, so their order does not matter.
-        self.writes.extend(writes.into_iter().map(|write| (write.key().clone(), write)));
+        for write in writes {
+            self.requested.remove(write.key());
+            let changes = if ticket.is_some() { &mut self.requested } else { &mut self.applied };
+            changes.insert(write.key().clone(), write);
+        }
         self.tickets.extend(ticket);
     }
 
     fn is_empty(&self) -> bool {
-        self.writes.is_empty() && self.tickets.is_empty() && self.peers.is_none() && self.wan_peers.is_none()
+        self.applied.is_empty() && self.tickets.is_empty() && self.peers.is_none() && self.wan_peers.is_none()
     }
 }
 
@@ -56,8 +68,8 @@ impl Queue {
     }
 
     /// Takes all queued writes, and waits while there are none, up to a deadline. `None` at the end.
-    fn take(&self, deadline: Option<Instant>) -> Option<PendingWrites> {
-        let limit = deadline.map_or(Duration::MAX, time_until);
+    fn take(&self, deadline: Instant) -> Option<PendingWrites> {
+        let limit = time_until(deadline);
         let waiting = lock(&self.waiting);
         let (mut waiting, _) = self
             .not_empty
@@ -87,23 +99,35 @@ impl LocalWriter {
         let thread_queue = Arc::clone(&queue);
         std::thread::Builder::new().name("files".to_owned()).spawn(move || {
             let mut peers_file = Writer::default();
-            while let Some(PendingWrites { writes, tickets, peers, wan_peers, closed: _ }) =
-                thread_queue.take(peers_file.due())
+            let mut unwritten = BTreeMap::new();
+            let mut retry_at = clock::now();
+            while let Some(PendingWrites { applied, requested, tickets, peers, wan_peers, closed: _ }) =
+                thread_queue.take(peers_file.due().map_or(retry_at, |due| due.min(retry_at)))
             {
-                let failed = if writes.is_empty() { None } else { records.write(writes.values()).err() };
-                if let Some(cause) = &failed {
-                    tracing::warn!("registrations and the status of checks are not written: {cause}");
+                let is_known_to_fail = !unwritten.is_empty();
+                unwritten.extend(applied);
+                let mut writes = unwritten.values().chain(requested.values()).peekable();
+                let failed = if writes.peek().is_none() { None } else { records.write(writes).err() };
+                match &failed {
+                    None => unwritten.clear(),
+                    Some(_) if is_known_to_fail => {}
+                    Some(cause) => tracing::warn!("registrations and the status of checks are not written: {cause}"),
                 }
                 for ticket in tickets {
                     let failed = failed.clone();
                     let _ = handle.mailbox.push(Lane::Disk, Event::Persisted { ticket, failed });
+                }
+                let now = clock::now();
+                if now >= retry_at {
+                    retry_at = now + now.until_tick(RETRY_INTERVAL);
+                    handle.write_failure.store(deferred::retry(&dir).err().or(failed).map(Arc::new));
                 }
                 let has_forgotten = lock(&handle.has_forgotten_peers);
                 if *has_forgotten {
                     peers_file = Writer::default();
                     continue;
                 }
-                if let Err(error) = peers_file.update(&dir, peers, clock::now()) {
+                if let Err(error) = peers_file.update(&dir, peers, now) {
                     tracing::warn!("peers are not remembered in {}: {error}", dir.display());
                 }
                 if let Some(Err(error)) = wan_peers.map(|peers| super::wan_peers::write(&dir, peers)) {
@@ -168,21 +192,23 @@ mod tests {
             queue.put(|waiting| waiting.add(None, vec![put("a", beat), gone("c")]));
         }
         queue.put(|waiting| waiting.add(Some(Ticket(1)), vec![put("b", 1), put("c", 2)]));
-        queue.put(|waiting| waiting.add(Some(Ticket(2)), vec![gone("b")]));
+        queue.put(|waiting| waiting.add(Some(Ticket(2)), vec![gone("b"), put("d", 3)]));
+        queue.put(|waiting| waiting.add(None, vec![gone("d")]));
         queue.put(|waiting| waiting.peers = Some(Peers::default()));
-        let taken = queue.take(None).expect("something waits");
-        assert_eq!(taken.writes.into_values().collect::<Vec<_>>(), [put("a", 255), gone("b"), put("c", 2)]);
+        let taken = queue.take(clock::now()).expect("something waits");
+        assert_eq!(Vec::from_iter(taken.applied.into_values()), [put("a", 255), gone("c"), gone("d")]);
+        assert_eq!(Vec::from_iter(taken.requested.into_values()), [gone("b"), put("c", 2)]);
         assert_eq!((taken.tickets, taken.peers), (vec![Ticket(1), Ticket(2)], Some(Peers::default())));
     }
 
     #[test]
     fn what_waits_at_the_end_is_still_taken() {
         let queue = Queue::default();
-        assert!(queue.take(Some(clock::now())).is_some(), "a deadline is not the end");
+        assert!(queue.take(clock::now()).is_some(), "a deadline is not the end");
         queue.put(|waiting| waiting.add(None, vec![put("a", 1)]));
         queue.put(|waiting| waiting.closed = true);
-        assert!(queue.take(None).is_some());
-        assert!(queue.take(None).is_none());
-        assert!(queue.take(None).is_none());
+        assert!(queue.take(clock::now()).is_some());
+        assert!(queue.take(clock::now()).is_none());
+        assert!(queue.take(clock::now()).is_none());
     }
 }
