@@ -2,6 +2,7 @@
 
 use crate::assemble::{self, RunningAgent, STOP_TIMEOUT, StartError};
 use crate::background::enrol;
+use crate::os::fs::is_full;
 use crate::preflight;
 use crate::reload::reloader::Reloader;
 use crate::reload::{self, ConfigSource};
@@ -33,7 +34,7 @@ pub(crate) struct ManagedAgent {
     pub(crate) config: Resolved,
     pub(crate) running: RunningAgent,
     reloader: Reloader,
-    _pid_file: Option<PidFile>,
+    pid_file: Option<PidFile>,
 }
 
 /// Why [`ManagedAgent::run_until`] has returned.
@@ -67,8 +68,8 @@ impl ManagedAgent {
         preflight::check(&config)?;
         let running = assemble::start(&config, &options, log).await?;
         reloader.started(&config, LocalApi::new(Arc::clone(&running.live.dispatcher)));
-        let pid_file = PidFile::write(config.pid_file.as_deref());
-        Ok(Self { config: config.without_definitions(), running, reloader, _pid_file: pid_file })
+        let pid_file = PidFile::create(config.pid_file.as_deref());
+        Ok(Self { config: config.without_definitions(), running, reloader, pid_file })
     }
 
     /// Reads the configuration again. The result is logged.
@@ -78,18 +79,22 @@ impl ManagedAgent {
 
     /// Performs reloads until the agent ends or `external` completes. A reload in progress is finished first.
     pub(crate) async fn run_until<T>(&mut self, external: impl Future<Output = T>) -> Wakeup<T> {
-        let Self { config, running, reloader, .. } = self;
+        let Self { config, running, reloader, pid_file } = self;
         let mut external = std::pin::pin!(external);
         let mut poll_files = tokio::time::interval(reload::POLL_INTERVAL);
         loop {
+            let has_file_work = config.auto_reload_config || pid_file.as_ref().is_some_and(|file| file.awaits_room);
             tokio::select! {
                 value = &mut external => return Wakeup::External(value),
                 exit_reason = running.endings.recv() => return Wakeup::Exited(exit_reason),
                 Some(responder) = running.reloads.recv() => {
                     let _ = responder.send(reloader.reload(&running.live).await);
                 }
-                _ = poll_files.tick(), if config.auto_reload_config => {
-                    if reloader.is_outdated() {
+                _ = poll_files.tick(), if has_file_work => {
+                    if let Some(file) = pid_file.as_mut().filter(|file| file.awaits_room) {
+                        file.awaits_room = PidFile::write(&file.path).is_err();
+                    }
+                    if config.auto_reload_config && reloader.is_outdated() {
                         reloader.reload(&running.live).await;
                     }
                 }
@@ -121,23 +126,30 @@ impl ManagedAgent {
 }
 
 /// The file that `pid_file` names. It holds the process ID while the agent runs.
-struct PidFile(PathBuf);
+struct PidFile {
+    path: PathBuf,
+    awaits_room: bool,
+}
 
 impl PidFile {
-    fn write(path: Option<&Path>) -> Option<Self> {
+    fn create(path: Option<&Path>) -> Option<Self> {
         let path = path?;
-        match std::fs::write(path, format!("{}\n", std::process::id())) {
-            Ok(()) => Some(Self(path.to_owned())),
+        match Self::write(path) {
+            Ok(()) => Some(Self { path: path.to_owned(), awaits_room: false }),
             Err(error) => {
                 tracing::error!("pid_file {} is not written: {error}", path.display());
-                None
+                is_full(&error).then(|| Self { path: path.to_owned(), awaits_room: true })
             }
         }
+    }
+
+    fn write(path: &Path) -> std::io::Result<()> {
+        std::fs::write(path, format!("{}\n", std::process::id()))
     }
 }
 
 impl Drop for PidFile {
     fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.0);
+        let _ = std::fs::remove_file(&self.path);
     }
 }

@@ -2,7 +2,7 @@
 //! old enough.
 
 use crate::os::clock;
-use crate::os::fs::group_readable_file;
+use crate::os::fs::{group_readable_file, is_full};
 use lictor_base::time::Instant;
 use lictor_config::Rotation;
 use std::fs::{self, File};
@@ -17,7 +17,8 @@ pub struct LogFile {
     prefix: String,
     suffix: String,
     rotation: Rotation,
-    file: File,
+    /// The current file, or its path while a full disk prevents its creation.
+    file: Result<File, PathBuf>,
     bytes: u64,
     opened_at: Instant,
 }
@@ -26,7 +27,7 @@ impl LogFile {
     /// Opens the file that `log_file` names. In a directory the files are called `consul`, as scripts expect.
     ///
     /// # Errors
-    /// When it cannot be created.
+    /// When it cannot be created, unless the disk is full.
     pub fn open(path: &Path, rotation: &Rotation) -> io::Result<Self> {
         let path = &std::path::absolute(path)?;
         let (directory, name) = match (path.parent(), path.file_name()) {
@@ -35,15 +36,12 @@ impl LogFile {
         };
         let prefix = format!("{}-", name.file_stem().unwrap_or_default().display());
         let suffix = format!(".{}", name.extension().unwrap_or_else(|| "log".as_ref()).display());
-        let log = Self {
-            file: create_file(&directory, &prefix, &suffix)?,
-            directory,
-            prefix,
-            suffix,
-            rotation: *rotation,
-            bytes: 0,
-            opened_at: clock::now(),
+        let first = next_path(&directory, &prefix, &suffix);
+        let file = match create_file(&first) {
+            Err(error) if is_full(&error) => Err(first),
+            created => Ok(created?),
         };
+        let log = Self { file, directory, prefix, suffix, rotation: *rotation, bytes: 0, opened_at: clock::now() };
         log.remove_old_files();
         Ok(log)
     }
@@ -57,13 +55,21 @@ impl LogFile {
             // A failed attempt is repeated only after another full file's worth of lines, not for each line.
             self.bytes = 0;
             self.opened_at = clock::now();
-            if let Ok(file) = create_file(&self.directory, &self.prefix, &self.suffix) {
-                self.file = file;
+            if let Ok(file) = create_file(&next_path(&self.directory, &self.prefix, &self.suffix)) {
+                self.file = Ok(file);
                 self.remove_old_files();
             }
         }
         self.bytes += line.len() as u64;
-        self.file.write_all(line)
+        match &mut self.file {
+            Ok(file) => file.write_all(line),
+            Err(path) => {
+                let mut file = create_file(path)?;
+                file.write_all(line)?;
+                self.file = Ok(file);
+                Ok(())
+            }
+        }
     }
 
     fn needs_rotation(&self) -> bool {
@@ -93,11 +99,13 @@ fn existing(directory: &Path, prefix: &str, suffix: &str) -> Vec<(u128, String)>
     logs
 }
 
-/// Creates a file named by the time in nanoseconds, as Consul does. It sorts last even if the clock was set back.
-fn create_file(directory: &Path, prefix: &str, suffix: &str) -> io::Result<File> {
+/// Names a file by the time in nanoseconds, as Consul does. It sorts last even if the clock was set back.
+fn next_path(directory: &Path, prefix: &str, suffix: &str) -> PathBuf {
     let after_newest = existing(directory, prefix, suffix).last().map_or(0, |(time, _)| time.saturating_add(1));
-    let path =
-        directory.join(format!("{prefix}{:019}{suffix}", after_newest.max(u128::from(clock::unix_ms()) * 1_000_000)));
+    directory.join(format!("{prefix}{:019}{suffix}", after_newest.max(u128::from(clock::unix_ms()) * 1_000_000)))
+}
+
+fn create_file(path: &Path) -> io::Result<File> {
     group_readable_file().create(true).append(true).open(path)
 }
 
