@@ -55,6 +55,10 @@ pub(super) fn make_dir(dir: &Path) -> Result<(), CommandError> {
 /// the group of its directory.
 pub(super) fn write(dir: &Path, name: &str, mode: u32, text: &str) -> Result<(), CommandError> {
     let path = dir.join(name);
+    // A sidecar writes its invitation at every start, which must also work on a full disk.
+    if fs::read_to_string(&path).is_ok_and(|old| old == text) {
+        return Ok(());
+    }
     let temporary = dir.join(format!(".new.{name}"));
     let model = fs::metadata(&path).or_else(|_| fs::metadata(dir)).map_err(cannot("write into", dir))?;
     let _ = fs::remove_file(&temporary);
