@@ -144,3 +144,15 @@ async fn a_revocation_outlasts_a_restore_into_a_new_cluster() {
     assert_eq!(Port::open(&new, Some(&kept), "kept").await.hello, 200);
     assert_eq!(Port::open(&new, Some(&lost), "lost").await.hello, 403);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_server_that_lacks_the_roots_does_not_blame_its_agents() {
+    let mut secure = Secure::new(3).await;
+    let _client = secure.client(8, "web1").await;
+    secure.servers.iter_mut().for_each(Agent::kill);
+    // Alone, it cannot learn that the entry with the root is committed.
+    let server = &mut secure.servers[0];
+    server.start();
+    logged(server, "cannot be verified until this server has caught up").await;
+    assert!(!server.log().contains("unknown authority"));
+}

@@ -23,7 +23,8 @@ use lictor_api::port::Peer;
 use lictor_base::sync::lock;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_config::{ListenerTls, TlsConfig};
-use lictor_pki::explain;
+use lictor_pki::{explain, tls_error};
+use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::sign::SingleCertAndKey;
 use session::{Port, Session};
@@ -121,6 +122,11 @@ impl Tls {
         self.change(|material| {
             material.roots = roots.into_iter().map(|root| CertificateDer::from(root.to_vec())).collect()
         })
+    }
+
+    /// Whether any root of the cluster's own CA is trusted.
+    pub(crate) fn has_roots(&self) -> bool {
+        !self.material().roots.is_empty()
     }
 
     /// Presents this certificate, from the servers, where the configuration names none.
@@ -233,7 +239,7 @@ impl Tls {
 
     /// Accepts a connection of an agent, with TLS if it starts a handshake. Also returns how far the agent is trusted.
     pub async fn admit(&self, stream: TcpStream, limit: Duration) -> Option<(Box<dyn Stream>, PeerTrust)> {
-        let (stream, session) = self.admit_session(stream, limit).await?;
+        let (stream, session) = self.admit_session(stream, limit, false).await?;
         let peer = session.peer();
         Some((
             stream,
@@ -246,7 +252,13 @@ impl Tls {
     }
 
     /// As [`Tls::admit`], with the session that identifies the agent and limits the connection's life.
-    pub(super) async fn admit_session(&self, stream: TcpStream, limit: Duration) -> Option<(Box<dyn Stream>, Session)> {
+    /// `awaits_roots`: this server may not have the root that signed the agent's certificate yet.
+    pub(super) async fn admit_session(
+        &self,
+        stream: TcpStream,
+        limit: Duration,
+        awaits_roots: bool,
+    ) -> Option<(Box<dyn Stream>, Session)> {
         let is_tls = timeout(limit, begins_tls(&stream)).await.ok()??;
         let contexts = self.contexts.load_full();
         if !is_tls {
@@ -259,7 +271,12 @@ impl Tls {
         };
         let accepted = accept_handshake(&acceptor, stream, limit).await;
         let stream = accepted
-            .inspect_err(|error| throttled!(warn, "no TLS with the agent at {peer}: {}", explain(error)))
+            .inspect_err(|error| match tls_error(error) {
+                Some(rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer)) if awaits_roots => {
+                    throttled!(info, "the agent at {peer} cannot be verified until this server has caught up");
+                }
+                _ => throttled!(warn, "no TLS with the agent at {peer}: {}", explain(error)),
+            })
             .ok()?;
         let session = Session::new(Port::Rpc, contexts, Some(stream.get_ref().1));
         // A resumed handshake does not verify the certificate again.

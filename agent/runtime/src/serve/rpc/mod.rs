@@ -151,7 +151,10 @@ async fn connection(
     let socket = ArcSwapOption::<Socket>::from_pointee(duplicate(SockRef::from(&stream)).ok());
     // Connections that do not greet must not occupy the reserve for long.
     let greeting_timeout = if slot.is_reserved { RESERVE_GREETING_TIMEOUT } else { GREETING_TIMEOUT };
-    let Some((stream, session)) = tls.admit_session(stream, greeting_timeout).await else { return };
+    // The roots for client agents are in the log, which a server applies only once it hears from a leader.
+    let needs_roots = dispatcher.handle.facts.config.certifies_agents() && !slot.is_from_server;
+    let awaits_roots = needs_roots && !(dispatcher.handle.view.load().caught_up && tls.has_roots());
+    let Some((stream, session)) = tls.admit_session(stream, greeting_timeout, awaits_roots).await else { return };
     let caller = PeerConnection::new(session.peer(), session.encrypted);
     let streams_max = if caller.peer == Peer::Unverified { UNVERIFIED_STREAMS_MAX } else { STREAMS_MAX };
     let is_client = matches!(caller.peer, Peer::Agent(_) | Peer::Client);
