@@ -36,6 +36,7 @@ mod everyday;
 mod exposure;
 mod faces;
 mod faults;
+mod full_disk;
 mod gossip_keys;
 mod gossip_trust;
 mod health;

@@ -1,0 +1,148 @@
+//! A client agent of a production cluster starts on a full disk, and catches up once there is room.
+
+use crate::cluster::{Agent, until, write};
+use crate::dig;
+use crate::production::Secure;
+use serde_json::{Value, json};
+use std::fs;
+use std::io::{BufRead as _, BufReader, ErrorKind};
+use std::net::TcpListener;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+const DISK_BYTES: usize = 8 << 20;
+const INODES: usize = 64;
+
+/// A tmpfs in a mount namespace that outlives the agent.
+struct SmallDisk {
+    holder: Child,
+    /// Where the test sees it.
+    path: PathBuf,
+}
+
+impl SmallDisk {
+    fn mount(dir: &Path) -> Self {
+        fs::create_dir_all(dir).unwrap();
+        let script =
+            format!("mount -t tmpfs -o size={DISK_BYTES},nr_inodes={INODES} none \"$0\" && echo mounted && exec cat");
+        let mut command = Command::new("unshare");
+        command.args(["-r", "-m", "sh", "-c", &script]).arg(dir).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut holder = command.spawn().unwrap();
+        let line = BufReader::new(holder.stdout.take().unwrap()).lines().next();
+        assert_eq!(line.expect("this user must be allowed to create a mount namespace").unwrap(), "mounted");
+        Self { path: format!("/proc/{}/root{}", holder.id(), dir.display()).into(), holder }
+    }
+
+    /// Adds files of this size until one is refused.
+    fn fill(&self, bytes: usize) {
+        let ballast = self.path.join("ballast");
+        fs::create_dir_all(&ballast).unwrap();
+        let mut names = fs::read_dir(&ballast).unwrap().count()..INODES;
+        let refused = names.find_map(|name| fs::write(ballast.join(name.to_string()), vec![1; bytes]).err());
+        assert_eq!(refused.unwrap().kind(), ErrorKind::StorageFull);
+    }
+
+    fn read(&self, name: &str) -> Vec<u8> {
+        fs::read(self.path.join(name)).unwrap_or_default()
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        // This closes its input, which ends it.
+        let _ = self.holder.wait();
+    }
+}
+
+async fn get(secure: &Secure, agent: &Agent, path: &str) -> String {
+    secure.send_request(agent, &secure.root, "GET", path, Value::Null).await.1
+}
+
+async fn reports_full(secure: &Secure, agent: &Agent, expected: bool) {
+    let reports = async || get(secure, agent, "/v1/health/troubles").await.contains("disk-full");
+    until(&format!("disk-full to be {expected}"), async || (reports().await == expected).then_some(())).await;
+}
+
+async fn resolves(agent: &Agent, service: &str, ports: &[u16]) {
+    until(&format!("{service} at {ports:?}"), async || (dig::ports(agent.ip, service).await? == ports).then_some(()))
+        .await;
+}
+
+async fn restarts_and_recovers(ballast_bytes: usize) {
+    const REGISTER: &str = "/v1/agent/service/register";
+    let secure = Secure::new(1).await;
+    let Secure { cluster, root, .. } = &secure;
+    let dir = cluster.dir.join("small");
+    let disk = SmallDisk::mount(&dir);
+    let files = secure.invited("small");
+    let config = json!({
+        "service": {"name": "filed", "port": 1, "token": root},
+        "log_file": dir.join("agent.log"), "pid_file": dir.join("pid"),
+        "addresses": {"http": format!("{} unix://{}/http.sock", cluster.ip(9), dir.display())},
+    });
+    write(&files.join("more.json"), &config.to_string());
+    let wrapper = ["nsenter", "--preserve-credentials", "-U", "-m", "-t", &disk.holder.id().to_string()];
+    let mut agent = cluster.agent_within(&wrapper, 9, "small", &[&format!("-config-dir={}", files.display())]);
+    secure.joined(&agent).await;
+    let target = format!("{}:8080", agent.ip);
+    let probed = json!({"Name": "probed", "Port": 2, "Check": {"TCP": target, "Interval": "1s"}});
+    let beating = json!({"Name": "beating", "Port": 3, "Check": {"TTL": "1h", "Status": "passing"}});
+    for service in [&probed, &beating] {
+        secure.put(&agent, root, REGISTER, service.clone()).await;
+    }
+
+    for is_killed in [true, false] {
+        disk.fill(ballast_bytes);
+        if is_killed {
+            agent.kill()
+        } else {
+            agent.stop().await
+        }
+        disk.fill(ballast_bytes);
+        agent.start();
+        cluster.up(&agent).await;
+        reports_full(&secure, &agent, true).await;
+        let listener = TcpListener::bind(&target).unwrap();
+        for (service, port) in [("filed", 1), ("probed", 2), ("beating", 3)] {
+            resolves(&agent, service, &[port]).await;
+            resolves(&secure.servers[0], service, &[port]).await;
+        }
+        drop(listener);
+        resolves(&agent, "probed", &[]).await;
+        for service in [&probed, &beating] {
+            secure.put(&agent, root, REGISTER, service.clone()).await;
+        }
+    }
+    // Without inodes, the existing database still grows.
+    if ballast_bytes > 0 {
+        let large = json!({"Name": "unwritten", "Check": {"TTL": "1h", "Notes": "n".repeat(400_000)}});
+        let (status, text) = secure.send_request(&agent, root, "PUT", REGISTER, large).await;
+        assert!(status == 500 && text.contains("No space left"), "{status} {text}");
+    }
+    secure.put(&agent, root, "/v1/agent/check/warn/service:beating?note=meanwhile", Value::Null).await;
+
+    let outdated = ["starts", "auto-encrypt.pem", "pid"].map(|name| (name, disk.read(name)));
+    fs::remove_dir_all(disk.path.join("ballast")).unwrap();
+    for (name, old) in outdated {
+        until(name, async || (disk.read(name) != old).then_some(())).await;
+    }
+    reports_full(&secure, &agent, false).await;
+    agent.kill();
+    agent.start();
+    cluster.up(&agent).await;
+    resolves(&agent, "filed", &[1]).await;
+    let checks = get(&secure, &agent, "/v1/agent/checks").await;
+    assert!(checks.contains("meanwhile") && !checks.contains("unwritten"), "{checks}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs namespaces: install ip, allow `unshare --map-root-user`, and pass --ignored"]
+async fn a_client_agent_starts_without_free_blocks() {
+    restarts_and_recovers(DISK_BYTES).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs namespaces: install ip, allow `unshare --map-root-user`, and pass --ignored"]
+async fn a_client_agent_starts_without_free_inodes() {
+    restarts_and_recovers(0).await;
+}
