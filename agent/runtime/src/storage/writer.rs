@@ -10,6 +10,7 @@ use super::records::Records;
 use crate::handle::Handle;
 use crate::handle::mailbox::Lane;
 use crate::os::clock::{self, time_until};
+use crate::os::throttle::throttled;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_core::event::Event;
@@ -111,7 +112,7 @@ impl LocalWriter {
                 match &failed {
                     None => unwritten.clear(),
                     Some(_) if is_known_to_fail => {}
-                    Some(cause) => tracing::warn!("registrations and the status of checks are not written: {cause}"),
+                    Some(cause) => throttled!(warn, "registrations and the status of checks are not written: {cause}"),
                 }
                 for ticket in tickets {
                     let failed = failed.clone();
