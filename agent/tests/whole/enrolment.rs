@@ -146,13 +146,18 @@ async fn a_revocation_outlasts_a_restore_into_a_new_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_server_that_lacks_the_roots_does_not_blame_its_agents() {
-    let mut secure = Secure::new(3).await;
-    let _client = secure.client(8, "web1").await;
-    secure.servers.iter_mut().for_each(Agent::kill);
-    // Alone, it cannot learn that the entry with the root is committed.
+async fn a_restarting_server_does_not_blame_its_agents() {
+    let mut secure = Secure::new(1).await;
+    let client = secure.client(8, "web1").await;
+    let http = secure.tls(Some(&certificate_of(&client))).http2_prior_knowledge().build().unwrap();
     let server = &mut secure.servers[0];
-    server.start();
-    logged(server, "cannot be verified until this server has caught up").await;
+    let url = format!("https://{}:8300/hello", server.ip);
+    for _ in 0..5 {
+        server.kill();
+        server.start();
+        // Without pauses, so that a connection waits when the port is first served.
+        let admitted = async { while http.post(&url).send().await.is_err() {} };
+        tokio::time::timeout(std::time::Duration::from_secs(60), admitted).await.unwrap();
+    }
     assert!(!server.log().contains("unknown authority"));
 }

@@ -129,6 +129,11 @@ impl Tls {
         !self.material().roots.is_empty()
     }
 
+    pub(crate) async fn wait_for_roots(&self) {
+        let mut changes = self.changes.subscribe();
+        while !self.has_roots() && changes.changed().await.is_ok() {}
+    }
+
     /// Presents this certificate, from the servers, where the configuration names none.
     ///
     /// # Errors

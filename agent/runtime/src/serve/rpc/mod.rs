@@ -65,6 +65,9 @@ const CLIENT_KEEP_ALIVE: Duration = Duration::from_secs(75);
 /// Maximum time until a connection has passed the greeting.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(10);
 const RESERVE_GREETING_TIMEOUT: Duration = Duration::from_secs(2);
+/// For this long after the start, handshakes wait until the roots for client agents are replayed from the log. It is
+/// short, since the caller may be a server that is not known yet, and from which the roots must come.
+const ROOTS_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum number of concurrent requests of a caller without a certificate, who can only enrol.
 const UNVERIFIED_STREAMS_MAX: u32 = 2;
 /// Maximum size of a request for a certificate or settings, in bytes. JWTs can have many claims.
@@ -97,6 +100,7 @@ pub(super) struct Connection {
 
 /// Serves the port until the task is dropped, or the agent is about to stop.
 pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
+    let roots_deadline = clock::now() + ROOTS_TIMEOUT;
     let mut slots = Slots::default();
     let bytes = Arc::new(Semaphore::new(BYTES_MAX));
     let mut stopping = dispatcher.handle.stopping.subscribe();
@@ -115,6 +119,9 @@ pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<
         let tls = Arc::clone(&tls);
         let bytes = Arc::clone(&bytes);
         task::spawn(async move {
+            if needs_roots(&slot, &dispatcher) {
+                let _ = timeout(clock::time_until(roots_deadline), tls.wait_for_roots()).await;
+            }
             if slot.is_from_server || may_shake_hands(&stream, from.ip(), &dispatcher).await {
                 connection(stream, slot, dispatcher, &tls, bytes, stopping).await;
             } else {
@@ -122,6 +129,11 @@ pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<
             }
         });
     }
+}
+
+/// Whether the caller may have a certificate of the cluster's own CA.
+fn needs_roots(slot: &Slot, dispatcher: &Dispatcher) -> bool {
+    dispatcher.handle.facts.config.certifies_agents() && !slot.is_from_server
 }
 
 /// Waits for an agent's turn, as long as the agent does: in a large cluster, that is longer than the queue's timeout.
@@ -151,9 +163,7 @@ async fn connection(
     let socket = ArcSwapOption::<Socket>::from_pointee(duplicate(SockRef::from(&stream)).ok());
     // Connections that do not greet must not occupy the reserve for long.
     let greeting_timeout = if slot.is_reserved { RESERVE_GREETING_TIMEOUT } else { GREETING_TIMEOUT };
-    // The roots for client agents are in the log, which a server applies only once it hears from a leader.
-    let needs_roots = dispatcher.handle.facts.config.certifies_agents() && !slot.is_from_server;
-    let awaits_roots = needs_roots && !(dispatcher.handle.view.load().caught_up && tls.has_roots());
+    let awaits_roots = needs_roots(&slot, &dispatcher) && !(dispatcher.handle.view.load().caught_up && tls.has_roots());
     let Some((stream, session)) = tls.admit_session(stream, greeting_timeout, awaits_roots).await else { return };
     let caller = PeerConnection::new(session.peer(), session.encrypted);
     let streams_max = if caller.peer == Peer::Unverified { UNVERIFIED_STREAMS_MAX } else { STREAMS_MAX };
