@@ -56,7 +56,14 @@ impl TokenFile {
     pub fn apply(&self, tokens: &mut AgentTokens) {
         for (which, name) in AgentToken::ALL {
             if let Some(stored) = self.tokens.get(name) {
-                *which.of(tokens) = Secret::from(stored.clone());
+                let configured = std::mem::replace(which.of(tokens), Secret::from(stored.clone()));
+                if !configured.reveal().is_empty() && configured != *which.of(tokens) {
+                    tracing::warn!(
+                        "acl.tokens.{name} has no effect, because {} has another token: change that one with \
+                         `lictor acl set-agent-token`",
+                        self.path.display()
+                    );
+                }
             }
         }
     }
