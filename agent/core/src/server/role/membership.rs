@@ -84,7 +84,10 @@ impl Role {
     /// The voters and learners that are missing in `servers`, because they run as client agents now or were pruned.
     fn missing_peers(&self) -> Vec<Member> {
         let missing = self.peers().filter(|peer| self.servers.iter().all(|server| server.id != peer.node));
-        missing.filter_map(|peer| self.roster().get(peer.node).or(self.pruned_peers.get(&peer.node))).cloned().collect()
+        missing
+            .filter_map(|peer| self.roster().get(peer.node).or_else(|| self.pruned_peers.get(&peer.node)))
+            .cloned()
+            .collect()
     }
 
     /// The log may have changed the voters.
