@@ -23,8 +23,6 @@ mod steps;
 use lictor_harness::cluster::{Cluster, Result, lictor};
 use observer::Observer;
 use plan::Step;
-use rand::SeedableRng as _;
-use rand::rngs::SmallRng;
 use site::Site;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -45,6 +43,19 @@ struct Options {
     jobs: usize,
     tested: PathBuf,
     previous: Option<PathBuf>,
+}
+
+impl Options {
+    fn seeds(&self) -> impl Iterator<Item = u64> {
+        (0..).map(|run| self.seed.wrapping_add(run)).take(self.runs)
+    }
+
+    fn steps(&self, seed: u64) -> Vec<Step> {
+        match &self.steps {
+            Steps::Drawn(count) => plan::draw(seed, *count, self.previous.is_some()),
+            Steps::Named(steps) => steps.clone(),
+        }
+    }
 }
 
 fn options() -> Result<Options> {
@@ -73,7 +84,10 @@ fn options() -> Result<Options> {
     }
     let count = match &found.steps {
         Steps::Drawn(count) => *count,
-        Steps::Named(steps) => plan::check(steps, found.previous.is_some()).map(|()| steps.len())?,
+        Steps::Named(steps) => {
+            found.seeds().try_for_each(|seed| plan::check(seed, steps, found.previous.is_some()))?;
+            steps.len()
+        }
     };
     if count > site::STEPS_MAX || found.runs == 0 || found.jobs == 0 {
         return Err(format!("at most {} steps, at least one run and one job", site::STEPS_MAX).into());
@@ -89,7 +103,7 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    let seeds = Mutex::new((0..).map(|run| options.seed.wrapping_add(run)).take(options.runs));
+    let seeds = Mutex::new(options.seeds());
     let job = || {
         let next = || seeds.lock().expect("counting does not panic").next();
         std::iter::from_fn(next).filter(|seed| !passes(&options, *seed)).collect::<Vec<_>>()
@@ -109,18 +123,16 @@ fn main() -> ExitCode {
 
 /// Runs one drill, and prints its result.
 fn passes(options: &Options, seed: u64) -> bool {
-    let steps = match &options.steps {
-        Steps::Drawn(count) => plan::draw(&mut SmallRng::seed_from_u64(seed), *count, options.previous.is_some()),
-        Steps::Named(steps) => steps.clone(),
-    };
+    let steps = options.steps(seed);
+    let servers = plan::first_servers(seed);
     let names = steps.iter().map(|step| step.name()).collect::<Vec<_>>().join(",");
     let start = Instant::now();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let result = runtime.map_err(Into::into).and_then(|runtime| runtime.block_on(drill(options, seed, &steps)));
     let seconds = start.elapsed().as_secs();
     match &result {
-        Ok(seen) => println!("seed {seed}: {names}: passed in {seconds} s, {seen}"),
-        Err(error) => println!("seed {seed}: {names}: FAILED after {seconds} s\n  {error}"),
+        Ok(seen) => println!("seed {seed}, {servers} servers: {names}: passed in {seconds} s, {seen}"),
+        Err(error) => println!("seed {seed}, {servers} servers: {names}: FAILED after {seconds} s\n  {error}"),
     }
     result.is_ok()
 }

@@ -39,9 +39,9 @@ pub struct Peer {
 }
 
 impl Operator {
-    pub fn new(cluster: Cluster) -> Result<Self> {
+    pub fn new(cluster: Cluster, servers: u8) -> Result<Self> {
         let log = File::create(cluster.dir.join("operator.log"))?;
-        Ok(Self { folder: Folder::init(&cluster, 3)?, cluster, log })
+        Ok(Self { folder: Folder::init(&cluster, servers)?, cluster, log })
     }
 
     /// Appends to the log, with the time of day as the agents write it.

@@ -1,6 +1,7 @@
 //! Which steps there are, and which of them may follow each other. This starts no process.
 
 use lictor_harness::cluster::Result;
+use rand::SeedableRng as _;
 use rand::rngs::SmallRng;
 use rand::seq::IndexedRandom as _;
 
@@ -63,6 +64,11 @@ enum Release {
     Final,
 }
 
+/// How many servers a drill begins with.
+pub const fn first_servers(seed: u64) -> u8 {
+    if seed.is_multiple_of(2) { 5 } else { 3 }
+}
+
 #[derive(Clone, Copy)]
 struct State {
     release: Release,
@@ -72,14 +78,15 @@ struct State {
 }
 
 impl State {
-    fn first(previous: bool) -> Self {
-        Self { release: if previous { Release::Previous } else { Release::Final }, servers: 3, moved: false }
+    fn first(seed: u64, previous: bool) -> Self {
+        let release = if previous { Release::Previous } else { Release::Final };
+        Self { release, servers: first_servers(seed), moved: false }
     }
 
     /// `None` if the step is not possible now.
     fn after(self, step: Step) -> Option<Self> {
         let Self { release, servers, moved } = self;
-        // The previous release loses its leader when three servers are replaced, and its caches in a rebuild.
+        // 985e917 loses its leader when three servers are replaced, and its caches in a rebuild.
         let tested = release != Release::Previous;
         match step {
             Step::Add => (servers < 5).then_some(Self { servers: servers + 1, ..self }),
@@ -113,22 +120,25 @@ fn weight(step: Step) -> usize {
     }
 }
 
-pub fn draw(rng: &mut SmallRng, count: usize, previous: bool) -> Vec<Step> {
-    let mut state = State::first(previous);
+pub fn draw(seed: u64, count: usize, previous: bool) -> Vec<Step> {
+    let mut rng = SmallRng::seed_from_u64(seed);
+    let mut state = State::first(seed, previous);
     let next = || {
         let possible = STEPS.iter().filter_map(|(step, _)| Some((*step, state.after(*step)?)));
         let lots: Vec<_> = possible.flat_map(|lot| std::iter::repeat_n(lot, weight(lot.0))).collect();
-        let (step, after) = *lots.choose(rng)?;
+        let (step, after) = *lots.choose(&mut rng)?;
         state = after;
         Some(step)
     };
     std::iter::from_fn(next).take(count).collect()
 }
 
-pub fn check(steps: &[Step], previous: bool) -> Result<()> {
-    let mut state = State::first(previous);
+pub fn check(seed: u64, steps: &[Step], previous: bool) -> Result<()> {
+    let mut state = State::first(seed, previous);
     for (number, step) in (1..).zip(steps) {
-        state = state.after(*step).ok_or_else(|| format!("{} is not possible as step {number}", step.name()))?;
+        state = state
+            .after(*step)
+            .ok_or_else(|| format!("{} is not possible as step {number} of seed {seed}", step.name()))?;
     }
     Ok(())
 }

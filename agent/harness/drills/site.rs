@@ -3,6 +3,7 @@
 use crate::Options;
 use crate::observer::{EXTERNAL, Observer, SERVICES};
 use crate::operator::{Operator, edit, eventually};
+use crate::plan::first_servers;
 use lictor_harness::cluster::{Agent, Cluster, Result};
 use lictor_harness::production::invite;
 use rand::rngs::SmallRng;
@@ -32,6 +33,7 @@ pub struct Site<'a> {
     /// The configuration directory of every server that there has been, by host.
     pub files: BTreeMap<u8, PathBuf>,
     pub rng: SmallRng,
+    first_servers: u8,
 }
 
 pub fn host(agent: &Agent) -> u8 {
@@ -40,16 +42,18 @@ pub fn host(agent: &Agent) -> u8 {
 
 impl<'a> Site<'a> {
     pub fn new(cluster: Cluster, observer: &'a Observer, options: &'a Options, seed: u64) -> Result<Self> {
-        let operator = Operator::new(cluster)?;
-        let files = (1..=3).map(|host| (host, operator.folder.path.join(format!("server{host}")))).collect();
+        let first_servers = first_servers(seed);
+        let operator = Operator::new(cluster, first_servers)?;
+        let files =
+            (1..=first_servers).map(|host| (host, operator.folder.path.join(format!("server{host}")))).collect();
         // Not the numbers of the plan, so that naming the steps of a seed repeats its drill.
         let rng = SmallRng::seed_from_u64(!seed);
-        Ok(Self { servers: Vec::new(), clients: Vec::new(), operator, observer, options, files, rng })
+        Ok(Self { servers: Vec::new(), clients: Vec::new(), operator, observer, options, files, rng, first_servers })
     }
 
-    /// Three servers, two invited client agents with a service each, and a service without an agent.
+    /// The first servers, two invited client agents with a service each, and a service without an agent.
     pub async fn set_up(&mut self) -> Result<()> {
-        for host in 1..=3 {
+        for host in 1..=self.first_servers {
             self.start_server(host)?;
         }
         self.voters().await?;
@@ -85,7 +89,7 @@ impl<'a> Site<'a> {
 
     /// Adds the spare addresses to those at which a client agent looks for servers. The others stay.
     pub fn name_spare_addresses(&self, files: &Path) -> Result<()> {
-        let addresses: Vec<Ipv4Addr> = [1, 2, 3].iter().chain(&SPARE_HOSTS).map(|host| self.ip(*host)).collect();
+        let addresses: Vec<Ipv4Addr> = (1..=self.first_servers).chain(SPARE_HOSTS).map(|host| self.ip(host)).collect();
         edit(files, |config| config["auto_config"]["server_addresses"] = json!(addresses))
     }
 

@@ -54,7 +54,7 @@ async fn figures_are_measured() {
 #[tokio::test]
 async fn a_short_drill_passes() {
     let text = output(example("drills", None, &["--steps", "rotate-key,restore,recover,restart-all"]), 10).await;
-    check(&text, &["seed 1: rotate-key,restore,recover,restart-all: passed", "1 of 1 drills passed"]);
+    check(&text, &["seed 1, 3 servers: rotate-key,restore,recover,restart-all: passed", "1 of 1 drills passed"]);
 }
 
 #[tokio::test]
