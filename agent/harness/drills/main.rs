@@ -16,6 +16,7 @@
 mod ledger;
 mod observer;
 mod operator;
+mod outages;
 mod plan;
 mod site;
 mod steps;
@@ -151,6 +152,10 @@ async fn drill(options: &Options, seed: u64, steps: &[Step]) -> Result<String> {
             site.settle().await?;
         }
         "the end".clone_into(&mut place);
+        if !site.down.is_empty() {
+            site.bring_back()?;
+            site.settle().await?;
+        }
         site.all_is_well().await
     };
     let result = tokio::select! {

@@ -2,7 +2,7 @@
 //!
 //! - No acknowledged write is lost, except as a restore or a recovery says: see `ledger.rs`.
 //! - A name that a client agent has resolved keeps resolving, unless the agent of its only instance was stopped.
-//! - After each step, every agent is back without help.
+//! - After each step, every agent is back without help, except for a server that was taken down.
 //! - `lictor troubles` does not say that all is well during an outage, and says so at the end.
 
 use crate::ledger::{Ledger, Moment};
@@ -185,14 +185,7 @@ impl Site<'_> {
     pub async fn settle(&mut self) -> Result<()> {
         self.all_run()?;
         self.voters().await?;
-        let names: BTreeSet<String> = self.agents().map(|agent| agent.name.clone()).collect();
-        for agent in self.agents() {
-            eventually(&format!("all members to be alive at {}", agent.name), async || {
-                let alive = self.operator.alive(agent).await?;
-                if alive == names { Ok(()) } else { Err(format!("alive are {alive:?}").into()) }
-            })
-            .await?;
-        }
+        self.members_agree().await?;
         eventually("a catalog of the running agents", async || self.all_are_registered().await).await?;
         self.services_return().await?;
         let read_at = self.observer.now();
@@ -205,10 +198,23 @@ impl Site<'_> {
         self.all_run()
     }
 
+    /// Waits until each agent lists exactly the running agents as alive.
+    pub async fn members_agree(&self) -> Result<()> {
+        let names: BTreeSet<String> = self.agents().map(|agent| agent.name.clone()).collect();
+        for agent in self.agents() {
+            eventually(&format!("all members to be alive at {}", agent.name), async || {
+                let alive = self.operator.alive(agent).await?;
+                if alive == names { Ok(()) } else { Err(format!("alive are {alive:?}").into()) }
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
     /// After a rebuild, the nodes of the backup pass for a minute, and can have the names of the new servers.
     async fn all_are_registered(&self) -> Result<()> {
         let mut expected = BTreeSet::from([format!("{EXTERNAL} ")]);
-        for agent in self.agents() {
+        for agent in self.agents().chain(&self.down) {
             expected.insert(format!("{} {}", agent.name, std::fs::read_to_string(agent.dir.join("node-id"))?.trim()));
         }
         let nodes = self.operator.get(&self.servers[0], "/v1/catalog/nodes").await?;

@@ -128,12 +128,16 @@ impl Operator {
     }
 }
 
+/// The `agent.json` in a configuration directory.
+pub fn read_config(files: &Path) -> Result<Value> {
+    Ok(serde_json::from_slice(&std::fs::read(files.join("agent.json"))?)?)
+}
+
 /// Changes the `agent.json` in a configuration directory.
 pub fn edit(files: &Path, change: impl FnOnce(&mut Value)) -> Result<()> {
-    let path = files.join("agent.json");
-    let mut config = serde_json::from_slice(&std::fs::read(&path)?)?;
+    let mut config = read_config(files)?;
     change(&mut config);
-    Ok(std::fs::write(path, format!("{config:#}"))?)
+    Ok(std::fs::write(files.join("agent.json"), format!("{config:#}"))?)
 }
 
 /// Asks until there is no error, less often as time passes. After `TIMEOUT`, returns the last one.

@@ -23,9 +23,13 @@ pub enum Step {
     RenewCertificates,
     ReplaceCa,
     RestartAll,
+    RebootZones,
+    TakeDown,
+    BringBack,
+    RefusedLeave,
 }
 
-const STEPS: [(Step, &str); 16] = [
+const STEPS: [(Step, &str); 20] = [
     (Step::Add, "add"),
     (Step::Remove, "remove"),
     (Step::RemoveLost, "remove-lost"),
@@ -42,6 +46,10 @@ const STEPS: [(Step, &str); 16] = [
     (Step::RenewCertificates, "renew-certificates"),
     (Step::ReplaceCa, "replace-ca"),
     (Step::RestartAll, "restart-all"),
+    (Step::RebootZones, "reboot-zones"),
+    (Step::TakeDown, "take-down"),
+    (Step::BringBack, "bring-back"),
+    (Step::RefusedLeave, "refused-leave"),
 ];
 
 impl Step {
@@ -73,6 +81,8 @@ pub const fn first_servers(seed: u64) -> u8 {
 struct State {
     release: Release,
     servers: u8,
+    /// One of these servers is down.
+    down: bool,
     /// The spare addresses have been taken.
     moved: bool,
 }
@@ -80,32 +90,38 @@ struct State {
 impl State {
     fn first(seed: u64, previous: bool) -> Self {
         let release = if previous { Release::Previous } else { Release::Final };
-        Self { release, servers: first_servers(seed), moved: false }
+        Self { release, servers: first_servers(seed), down: false, moved: false }
     }
 
     /// `None` if the step is not possible now.
     fn after(self, step: Step) -> Option<Self> {
-        let Self { release, servers, moved } = self;
+        let Self { release, servers, down, moved } = self;
         // 985e917 loses its leader when three servers are replaced, and its caches in a rebuild.
         let tested = release != Release::Previous;
         match step {
             Step::Add => (servers < 5).then_some(Self { servers: servers + 1, ..self }),
+            Step::Upgrade => (!tested).then_some(Self { release: Release::Upgraded, ..self }),
+            Step::RollBack => (release == Release::Upgraded).then_some(Self { release: Release::Previous, ..self }),
+            Step::Restore | Step::RenewCertificates | Step::ReplaceCa => Some(self),
+            // After a kill, earlier releases may wait for all servers.
+            Step::RestartAll => (tested || !down).then_some(self),
+            Step::BringBack => down.then_some(Self { down: false, ..self }),
+            Step::RefusedLeave => (tested && down && servers == 3).then_some(self),
+            Step::Remove if down => (servers == 5).then_some(Self { servers: 4, ..self }),
+            // The remaining steps need all servers.
+            _ if down => None,
+            Step::TakeDown => Some(Self { down: true, ..self }),
+            // One zone would have half of four servers.
+            Step::RebootZones => (servers != 4).then_some(self),
             Step::Remove | Step::RemoveLost => (servers > 3).then_some(Self { servers: servers - 1, ..self }),
             Step::ReplaceThree => tested.then_some(self),
             Step::Rebuild => tested.then_some(Self { release: Release::Final, ..self }),
             Step::RebuildElsewhere => {
-                (tested && !moved).then_some(Self { release: Release::Final, servers: 3, moved: true })
+                (tested && !moved).then_some(Self { release: Release::Final, servers: 3, down, moved: true })
             }
             Step::Recover => Some(Self { servers: 3, ..self }),
-            Step::Upgrade => (!tested).then_some(Self { release: Release::Upgraded, ..self }),
-            Step::RollBack => (release == Release::Upgraded).then_some(Self { release: Release::Previous, ..self }),
             Step::Finish => (release == Release::Upgraded).then_some(Self { release: Release::Final, ..self }),
-            Step::ReplaceLost
-            | Step::Restore
-            | Step::RotateKey
-            | Step::RenewCertificates
-            | Step::ReplaceCa
-            | Step::RestartAll => Some(self),
+            Step::ReplaceLost | Step::RotateKey => Some(self),
         }
     }
 }
@@ -114,7 +130,8 @@ impl State {
 fn weight(step: Step) -> usize {
     match step {
         Step::Upgrade => 16,
-        Step::Remove | Step::RemoveLost => 3,
+        Step::TakeDown | Step::BringBack | Step::RefusedLeave => 4,
+        Step::Remove | Step::RemoveLost | Step::RebootZones => 3,
         Step::Add | Step::RollBack | Step::Finish => 2,
         _ => 1,
     }

@@ -26,6 +26,8 @@ const SETTINGS: [&str; 2] = ["-hcl=autopilot { server_stabilization_time = \"2s\
 pub struct Site<'a> {
     // The agents come first, so that they end before their directory is removed.
     pub servers: Vec<Agent>,
+    /// Servers that have ended, and will return with their data. They are not in `servers`.
+    pub down: Vec<Agent>,
     pub clients: Vec<Agent>,
     pub operator: Operator,
     pub observer: &'a Observer,
@@ -48,7 +50,17 @@ impl<'a> Site<'a> {
             (1..=first_servers).map(|host| (host, operator.folder.path.join(format!("server{host}")))).collect();
         // Not the numbers of the plan, so that naming the steps of a seed repeats its drill.
         let rng = SmallRng::seed_from_u64(!seed);
-        Ok(Self { servers: Vec::new(), clients: Vec::new(), operator, observer, options, files, rng, first_servers })
+        Ok(Self {
+            servers: Vec::new(),
+            down: Vec::new(),
+            clients: Vec::new(),
+            operator,
+            observer,
+            options,
+            files,
+            rng,
+            first_servers,
+        })
     }
 
     /// The first servers, two invited client agents with a service each, and a service without an agent.
@@ -101,6 +113,11 @@ impl<'a> Site<'a> {
         self.servers.iter().chain(&self.clients)
     }
 
+    /// Whether the agents run the release under test.
+    pub fn runs_tested(&self) -> bool {
+        self.operator.cluster.program == self.options.tested
+    }
+
     pub fn any_server(&mut self) -> usize {
         self.rng.random_range(0..self.servers.len())
     }
@@ -142,6 +159,19 @@ impl<'a> Site<'a> {
         self.servers.iter().map(host).collect()
     }
 
+    /// Stops or kills a server. One of an earlier release is not killed, since it may then wait for all servers.
+    pub async fn end_server(&mut self, place: usize) -> Result<()> {
+        let crash = self.runs_tested() && self.rng.random();
+        let server = &mut self.servers[place];
+        self.operator.note(&format!("{} {}", if crash { "kill" } else { "stop" }, server.name));
+        if crash {
+            server.kill();
+        } else {
+            server.stop().await?;
+        }
+        Ok(())
+    }
+
     /// Kills a server and removes its data. Returns the ended agent.
     pub fn lose(&mut self, server: usize) -> Result<Agent> {
         let mut lost = self.servers.remove(server);
@@ -176,12 +206,14 @@ impl<'a> Site<'a> {
     }
 
     /// Waits until each server lists exactly the running servers, all as voters. Returns the leader's place.
+    /// A server that is down may be listed or not.
     pub async fn voters(&self) -> Result<usize> {
         let names: BTreeSet<&str> = self.servers.iter().map(|server| server.name.as_str()).collect();
         eventually(&format!("the voters {names:?}"), async || {
             let mut leader = None;
             for server in &self.servers {
-                let peers = self.operator.peers(server).await?;
+                let mut peers = self.operator.peers(server).await?;
+                peers.retain(|peer| self.down.iter().all(|down| down.name != peer.name));
                 let voters: BTreeSet<&str> = peers.iter().filter(|peer| peer.votes).map(|peer| &*peer.name).collect();
                 if voters != names || peers.len() != names.len() {
                     return Err(format!("{} lists {peers:?}", server.name).into());

@@ -1,14 +1,14 @@
 //! The procedures, each as its section of the manual says. A step helps no agent in a way that the manual does not name.
 
 use crate::ledger::Moment;
-use crate::operator::{edit, eventually};
+use crate::operator::{edit, eventually, read_config};
 use crate::plan::Step;
 use crate::site::{SPARE_HOSTS, Site, host};
 use lictor_harness::cluster::{Agent, Result, until};
 use lictor_harness::production::config_dir;
 use rand::RngExt as _;
 use rand::seq::SliceRandom as _;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::fs;
 use std::ops::Range;
 use std::path::Path;
@@ -37,6 +37,13 @@ impl Site<'_> {
             Step::RenewCertificates => self.renew_certificates().await,
             Step::ReplaceCa => self.replace_ca().await,
             Step::RestartAll => self.restart_all().await,
+            Step::RebootZones => self.reboot_zones().await,
+            Step::TakeDown => {
+                let chosen = self.any_server();
+                self.take_down(chosen).await
+            }
+            Step::BringBack => self.bring_back(),
+            Step::RefusedLeave => self.refused_leave().await,
         }
     }
 
@@ -101,8 +108,21 @@ impl Site<'_> {
         Ok(())
     }
 
+    /// docs/operations.md, "Remove a server": sets `min_quorum` to the number of servers, unless `bootstrap_expect`
+    /// says the same. Earlier releases do not consider that.
+    pub async fn declare_size(&self) -> Result<()> {
+        let size = self.servers.len();
+        let mut implied = self.runs_tested();
+        for host in self.server_hosts() {
+            implied &= read_config(&self.files[&host])?["bootstrap_expect"] == size;
+        }
+        let flag = format!("-min-quorum={}", if implied { 0 } else { size });
+        self.operator.run(&self.clients[0], &["operator", "autopilot", "set-config", &flag]).await.map(|_| ())
+    }
+
     /// docs/operations.md, "Remove a server": three at once.
     async fn replace_three(&mut self) -> Result<()> {
+        self.declare_size().await?;
         self.servers.shuffle(&mut self.rng);
         for _ in 0..3 {
             self.add_server().await?;
@@ -266,7 +286,7 @@ impl Site<'_> {
 
     /// docs/security.md, "Encrypt gossip".
     async fn rotate_key(&self) -> Result<()> {
-        let config: Value = serde_json::from_slice(&fs::read(self.files[&1].join("agent.json"))?)?;
+        let config = read_config(&self.files[&1])?;
         let old = config["encrypt"].as_str().ok_or("the first server has no gossip key")?;
         let new = self.operator.run_alone(&["keygen"]).await?;
         for flag in [format!("-install={new}"), format!("-use={new}"), format!("-remove={old}")] {
