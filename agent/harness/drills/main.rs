@@ -13,6 +13,8 @@
 #![expect(clippy::print_stdout, reason = "a program to watch")]
 #![expect(clippy::disallowed_methods, reason = "real processes run on real time")]
 
+mod disk;
+mod full_disk;
 mod ledger;
 mod observer;
 mod operator;
@@ -104,6 +106,12 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
+    if options.seeds().flat_map(|seed| options.steps(seed)).any(Step::fills_disk)
+        && let Err(error) = disk::enter_namespace()
+    {
+        eprintln!("cannot run steps with a full disk, which need root or user namespaces to mount a tmpfs: {error}");
+        return ExitCode::from(2);
+    }
     let seeds = Mutex::new(options.seeds());
     let job = || {
         let next = || seeds.lock().expect("counting does not panic").next();

@@ -94,7 +94,7 @@ impl Operator {
         self.send(self.cluster.http.put(agent.url(path)).json(body)).await
     }
 
-    async fn send(&self, request: reqwest::RequestBuilder) -> Result<Value> {
+    pub async fn send(&self, request: reqwest::RequestBuilder) -> Result<Value> {
         let response = request.bearer_auth(&self.folder.root).send().await?;
         let url = response.url().clone();
         let status = response.status();

@@ -27,9 +27,12 @@ pub enum Step {
     TakeDown,
     BringBack,
     RefusedLeave,
+    FullDisk,
+    StartFullServer,
+    StartFullClient,
 }
 
-const STEPS: [(Step, &str); 20] = [
+const STEPS: [(Step, &str); 23] = [
     (Step::Add, "add"),
     (Step::Remove, "remove"),
     (Step::RemoveLost, "remove-lost"),
@@ -50,6 +53,9 @@ const STEPS: [(Step, &str); 20] = [
     (Step::TakeDown, "take-down"),
     (Step::BringBack, "bring-back"),
     (Step::RefusedLeave, "refused-leave"),
+    (Step::FullDisk, "full-disk"),
+    (Step::StartFullServer, "start-full-server"),
+    (Step::StartFullClient, "start-full-client"),
 ];
 
 impl Step {
@@ -57,6 +63,10 @@ impl Step {
         let found = STEPS.iter().find(|(_, known)| *known == name);
         let all = || STEPS.map(|(_, name)| name).join(", ");
         Ok(found.ok_or_else(|| format!("{name} is no step; there are {}", all()))?.0)
+    }
+
+    pub const fn fills_disk(self) -> bool {
+        matches!(self, Self::FullDisk | Self::StartFullServer | Self::StartFullClient)
     }
 
     pub fn name(self) -> &'static str {
@@ -102,7 +112,8 @@ impl State {
             Step::Add => (servers < 5).then_some(Self { servers: servers + 1, ..self }),
             Step::Upgrade => (!tested).then_some(Self { release: Release::Upgraded, ..self }),
             Step::RollBack => (release == Release::Upgraded).then_some(Self { release: Release::Previous, ..self }),
-            Step::Restore | Step::RenewCertificates | Step::ReplaceCa => Some(self),
+            Step::Restore | Step::RenewCertificates | Step::ReplaceCa | Step::FullDisk => Some(self),
+            Step::StartFullServer | Step::StartFullClient => tested.then_some(self),
             // After a kill, earlier releases may wait for all servers.
             Step::RestartAll => (tested || !down).then_some(self),
             Step::BringBack => down.then_some(Self { down: false, ..self }),
@@ -131,7 +142,7 @@ fn weight(step: Step) -> usize {
     match step {
         Step::Upgrade => 16,
         Step::TakeDown | Step::BringBack | Step::RefusedLeave => 4,
-        Step::Remove | Step::RemoveLost | Step::RebootZones => 3,
+        Step::Remove | Step::RemoveLost | Step::RebootZones | Step::FullDisk => 3,
         Step::Add | Step::RollBack | Step::Finish => 2,
         _ => 1,
     }

@@ -44,6 +44,9 @@ impl Site<'_> {
             }
             Step::BringBack => self.bring_back(),
             Step::RefusedLeave => self.refused_leave().await,
+            Step::FullDisk => self.full_disk().await,
+            Step::StartFullServer => self.start_full_server().await,
+            Step::StartFullClient => self.start_full_client().await,
         }
     }
 
