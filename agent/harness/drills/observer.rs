@@ -7,7 +7,7 @@
 
 use crate::ledger::{Ledger, Moment};
 use crate::operator::eventually;
-use crate::site::{CLIENT_HOSTS, Site};
+use crate::site::{CLIENT_HOSTS, Site, node_id};
 use futures_util::future::select_all;
 use hickory_resolver::proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
@@ -215,7 +215,7 @@ impl Site<'_> {
     async fn all_are_registered(&self) -> Result<()> {
         let mut expected = BTreeSet::from([format!("{EXTERNAL} ")]);
         for agent in self.agents().chain(&self.down) {
-            expected.insert(format!("{} {}", agent.name, std::fs::read_to_string(agent.dir.join("node-id"))?.trim()));
+            expected.insert(format!("{} {}", agent.name, node_id(agent)?));
         }
         let nodes = self.operator.get(&self.servers[0], "/v1/catalog/nodes").await?;
         let node = |node: &Value| Some(format!("{} {}", node["Node"].as_str()?, node["ID"].as_str()?));

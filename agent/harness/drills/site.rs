@@ -42,6 +42,10 @@ pub fn host(agent: &Agent) -> u8 {
     agent.ip.octets()[3]
 }
 
+pub fn node_id(agent: &Agent) -> Result<String> {
+    Ok(std::fs::read_to_string(agent.dir.join("node-id"))?.trim().to_owned())
+}
+
 impl<'a> Site<'a> {
     pub fn new(cluster: Cluster, observer: &'a Observer, options: &'a Options, seed: u64) -> Result<Self> {
         let first_servers = first_servers(seed);
@@ -209,11 +213,13 @@ impl<'a> Site<'a> {
     /// A server that is down may be listed or not.
     pub async fn voters(&self) -> Result<usize> {
         let names: BTreeSet<&str> = self.servers.iter().map(|server| server.name.as_str()).collect();
+        // Servers that have all restarted no longer know its name.
+        let down = self.down.iter().map(node_id).collect::<Result<Vec<_>>>()?;
         eventually(&format!("the voters {names:?}"), async || {
             let mut leader = None;
             for server in &self.servers {
                 let mut peers = self.operator.peers(server).await?;
-                peers.retain(|peer| self.down.iter().all(|down| down.name != peer.name));
+                peers.retain(|peer| !down.contains(&peer.id));
                 let voters: BTreeSet<&str> = peers.iter().filter(|peer| peer.votes).map(|peer| &*peer.name).collect();
                 if voters != names || peers.len() != names.len() {
                     return Err(format!("{} lists {peers:?}", server.name).into());
