@@ -138,12 +138,12 @@ impl State {
 }
 
 /// Steps that are seldom possible are preferred, and little time is spent on the previous release.
-fn weight(step: Step) -> usize {
+fn weight(step: Step, state: State) -> usize {
     match step {
         Step::Upgrade => 16,
-        Step::TakeDown | Step::BringBack | Step::RefusedLeave => 4,
-        Step::Remove | Step::RemoveLost | Step::RebootZones | Step::FullDisk => 3,
-        Step::Add | Step::RollBack | Step::Finish => 2,
+        Step::FullDisk | Step::RefusedLeave if state.down => 5,
+        Step::Remove | Step::RemoveLost | Step::RollBack | Step::TakeDown | Step::BringBack => 3,
+        Step::Add | Step::Finish | Step::RebootZones | Step::ReplaceThree | Step::Rebuild | Step::RebuildElsewhere => 2,
         _ => 1,
     }
 }
@@ -153,7 +153,7 @@ pub fn draw(seed: u64, count: usize, previous: bool) -> Vec<Step> {
     let mut state = State::first(seed, previous);
     let next = || {
         let possible = STEPS.iter().filter_map(|(step, _)| Some((*step, state.after(*step)?)));
-        let lots: Vec<_> = possible.flat_map(|lot| std::iter::repeat_n(lot, weight(lot.0))).collect();
+        let lots: Vec<_> = possible.flat_map(|lot| std::iter::repeat_n(lot, weight(lot.0, state))).collect();
         let (step, after) = *lots.choose(&mut rng)?;
         state = after;
         Some(step)
