@@ -111,7 +111,7 @@ impl Site<'_> {
         Ok(())
     }
 
-    /// docs/operations.md, "Remove a server": sets `min_quorum` to the number of servers, unless `bootstrap_expect`
+    /// docs/operations.md, "Failed servers": sets `min_quorum` to the number of servers, unless `bootstrap_expect`
     /// says the same. Earlier releases do not consider that.
     pub async fn declare_size(&self) -> Result<()> {
         let size = self.servers.len();
