@@ -59,7 +59,7 @@ fn a_new_cluster_starts_at_the_highest_level() {
     each_seed(3, |algorithm, seed| {
         let status = request(&mut cluster(algorithm, seed, None), Method::Put, "/hold").unwrap();
         assert_eq!(status["FeatureLevel"], FEATURE_LEVEL);
-        assert_eq!([&status["Held"], &status["EarlierReleases"]], [&json!(false), &json!([])]);
+        assert_eq!([&status["Held"], &status["EarlierReleases"]], [&json!(false), &json!(["aa29353"])]);
     });
 }
 
@@ -72,7 +72,10 @@ fn the_level_rises_a_day_after_the_last_upgrade() {
         restart(&mut world, 1, None);
         wait(&mut world, 23 * HOUR);
         let status = request(&mut world, Method::Get, "").unwrap();
-        assert_eq!([&status["FeatureLevel"], &status["EarlierReleases"]], [&json!(PREVIOUS), &json!(["985e917"])]);
+        assert_eq!(
+            [&status["FeatureLevel"], &status["EarlierReleases"]],
+            [&json!(PREVIOUS), &json!(["985e917", "aa29353"])]
+        );
         assert!((3000..3600).contains(&status["RisesInSeconds"].as_u64().unwrap()), "{status}");
         wait(&mut world, HOUR);
         assert_eq!(level(&mut world), FEATURE_LEVEL);
