@@ -91,7 +91,7 @@ pub struct Leader {
 pub struct Server {
     /// The node's id, which the API shows as the Raft id.
     pub id: Uuid,
-    /// Empty while gossip does not know the server.
+    /// Empty while neither gossip nor the catalog knows the server.
     pub name: NodeName,
     /// `ip:port` of its internal RPC; empty while gossip does not know the server.
     pub address: String,

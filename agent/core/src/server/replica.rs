@@ -695,9 +695,11 @@ impl Replica {
                 let peer = self.peers.get(&member.node);
                 let leader = self.status.leader == Some(member.engine);
                 let alive = if leader { !self.disk.has_failed() } else { peer.is_some_and(|peer| peer.alive) };
+                // Gossip does not know a server that has been down since this one started.
+                let name = peer.map(|peer| &peer.name).or_else(|| Some(&self.store.node_by_id(member.node)?.name));
                 Server {
                     id: member.node,
-                    name: peer.map(|peer| peer.name.clone()).unwrap_or_default(),
+                    name: name.cloned().unwrap_or_default(),
                     address: peer.map(|peer| peer.rpc.to_string()).unwrap_or_default(),
                     leader,
                     voter: members.is_voter(member.engine),

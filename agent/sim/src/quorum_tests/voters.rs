@@ -151,6 +151,8 @@ fn a_voter_that_gossip_has_forgotten_stays_and_is_reported() {
         let mut world = cluster(algorithm, seed, 3);
         world.nodes.iter_mut().for_each(|node| node.reconnect_timeout = Duration::from_secs(60));
         world.restart_only(&[0, 1]);
+        assert!(world.elects());
+        assert!(world.process(0).unwrap().view.servers.iter().any(|server| &*server.name == "server-2"));
         world.run(180 * SECOND);
         assert!(is_reported(&mut world, "voter-lost"));
         world.manage(Method::Delete, &format!("/v1/operator/raft/peer?id={}", world.nodes[2].id), "");
