@@ -108,9 +108,7 @@ impl World {
 
     pub(super) fn start_production(&mut self) {
         self.production = true;
-        for node in 0..self.nodes.len() {
-            self.start(node);
-        }
+        self.start_all();
         self.create("token", &Token::Expiring.definition(json!({"ExpirationTTL": "1m"})));
         for (name, _) in SERVICES {
             self.create(

@@ -57,12 +57,16 @@ impl Plan {
         // With half of the seeds, servers that lag behind are sent a snapshot at once.
         let trailing_entries = if self.seed.is_multiple_of(2) { 0 } else { Config::default().trailing_entries };
         let consensus = Config { log_bytes_max: LOG_BYTES_MAX, trailing_entries, ..setup.consensus };
+        let mut world = World::new(Setup { bug: self.bug, consensus, session_ttl_exact, ..setup });
         // Half of the clusters that are large enough for a mass failure.
-        let mass_failure_brake = self.seed.is_multiple_of(20);
-        let setup = Setup { bug: self.bug, consensus, session_ttl_exact, mass_failure_brake, ..setup };
+        world.mass_failure_brake = self.seed.is_multiple_of(20);
         // Four seeds of seven use ACLs and certificates. The modulus is coprime to the others here, so all combinations
         // occur.
-        let mut world = if self.seed % 7 >= 3 { World::production(setup) } else { World::started(setup) };
+        if self.seed % 7 >= 3 {
+            world.start_production();
+        } else {
+            world.start_all();
+        }
         world.supervised = true;
         world.install_time = if self.seed.is_multiple_of(3) { 0 } else { INSTALL_TIME };
         let mut sim = Simulation::new(self.seed, world, Vec::new());

@@ -49,7 +49,6 @@ pub struct Setup {
     pub hash_every: u64,
     /// Whether sessions end after their TTL. Otherwise they may live twice as long.
     pub session_ttl_exact: bool,
-    pub mass_failure_brake: bool,
     /// A known bug to inject into every node.
     pub bug: Option<Bug>,
 }
@@ -65,7 +64,6 @@ impl Setup {
             drift: 5_000_000,
             hash_every: 4,
             session_ttl_exact: false,
-            mass_failure_brake: false,
             bug: None,
         }
     }
@@ -165,6 +163,9 @@ pub struct World {
     pub sync_time: (u64, u64),
     /// Maximum time to install a state sent by the leader, in ns.
     pub install_time: u64,
+    /// Applies to the agents that start from now on.
+    #[doc(hidden)]
+    pub mass_failure_brake: bool,
     pub(super) setup: Setup,
     /// Whether ACLs and certificates are in use.
     pub(super) production: bool,
@@ -212,6 +213,7 @@ impl World {
             supervised: false,
             sync_time: (MS / 2, 4 * MS),
             install_time: 0,
+            mass_failure_brake: false,
             production: false,
             discovery: Discovery::new(setup.seed),
             traffic: Traffic::default(),
@@ -232,10 +234,15 @@ impl World {
     /// A cluster whose machines have just been started.
     pub fn started(setup: Setup) -> Self {
         let mut world = Self::new(setup);
-        for node in 0..world.nodes.len() {
-            world.start(node);
-        }
+        world.start_all();
         world
+    }
+
+    #[doc(hidden)]
+    pub fn start_all(&mut self) {
+        for node in 0..self.nodes.len() {
+            self.start(node);
+        }
     }
 
     /// Schedules an event for the node's current process. It is dropped if that process ends first.
@@ -417,7 +424,7 @@ impl World {
         }
         self.trace.mix(&[now, node as u64, 100]);
         let mut facts = self.nodes[node].facts(node, self.production);
-        if self.setup.mass_failure_brake {
+        if self.mass_failure_brake {
             facts.config.debug = with_brake(&facts.config.debug);
         }
         facts.config.join.retry_join =

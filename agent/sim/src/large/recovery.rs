@@ -112,7 +112,7 @@ impl Trial {
         let mut world = Cluster::world(algorithm, seed, agents.saturating_sub(SERVERS));
         // The start is not under test, so the servers are fast until it is over.
         world.costs = Some(Costs { percent: 10, ..Costs::MEASURED });
-        world.setup.mass_failure_brake = has_brake;
+        world.mass_failure_brake = has_brake;
         if agents > GOSSIPING_MAX {
             world.use_roster();
         }

@@ -15,9 +15,11 @@ const LOST: Range<usize> = 3..9;
 const DETECTION: u64 = 8 * SECOND;
 
 fn fleet(seed: u64) -> World {
-    let setup = Setup::new(replay::algorithm(), seed, 3, CLIENTS.len());
-    let mut world = settled(Setup { mass_failure_brake: true, ..setup });
-    world.run(10 * SECOND);
+    let mut world = World::new(Setup::new(replay::algorithm(), seed, 3, CLIENTS.len()));
+    world.mass_failure_brake = true;
+    world.start_all();
+    assert!(world.run_until(30 * SECOND, |world| world.leader().is_some()));
+    world.run(12 * SECOND);
     world
 }
 
