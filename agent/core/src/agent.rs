@@ -6,6 +6,8 @@
 //! It opens no socket or file, starts no thread, reads no clock and uses only seeded random numbers, so that the
 //! runtime and the simulator drive it alike.
 
+mod leave;
+
 use crate::act::AgentAction;
 use crate::conditions::{self, CONDITION_TAG, ConditionMonitor};
 use crate::effect::{Answer, Effect, ExitReason, KeyringReport, Ticket};
@@ -19,6 +21,7 @@ use crate::server::trust::GossipTrust;
 use crate::unserved::Unserved;
 use crate::view::LocalView;
 use crate::wan::WanPool;
+use leave::PendingLeave;
 use lictor_base::metrics::Counts;
 use lictor_base::time::Instant;
 use lictor_config::facts::Facts;
@@ -36,15 +39,8 @@ use uuid::Uuid;
 pub const TURN_INTERVAL_MAX: Duration = Duration::from_secs(1);
 /// Maximum time for leaving the cluster; then the agent stops anyway.
 pub const LEAVE_TIMEOUT: Duration = Duration::from_secs(15);
-/// Maximum time that a leave waits to read the tags that the catalog owns.
-const TAGS_TIMEOUT: Duration = Duration::from_secs(1);
-/// How often a leaving leader offers leadership again. If no other server takes it before the leave ends, the others
-/// elect.
-const TRANSFER_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of members that joined in one turn and get a log line each; more are logged as a count.
 const JOINED_LINES_MAX: usize = 64;
-/// Time reserved for leaving gossip, even if this server still leads or votes.
-const GOSSIP_LEAVE_TIME: Duration = Duration::from_secs(5);
 
 /// See the module documentation.
 pub struct Agent {
@@ -85,17 +81,6 @@ pub struct Agent {
     /// The last member that was logged for using this server's node ID.
     duplicate: Option<SocketAddr>,
     exit_reason: Option<ExitReason>,
-}
-
-/// A leave in progress, and the requests to answer when it is done.
-struct PendingLeave {
-    tickets: Vec<Ticket>,
-    deadline: Instant,
-    /// When leadership is offered next; an offer that was not taken is repeated.
-    next_transfer: Instant,
-    tags_deadline: Instant,
-    /// The agent stops even if the other voters need it.
-    is_unconditional: bool,
 }
 
 /// The components of an agent.
@@ -331,70 +316,6 @@ impl Agent {
             // The host resolves names and sends `Event::Join` instead.
             AgentAction::Join(_) | AgentAction::JoinConfigured(_) | AgentAction::JoinWan { .. } => {
                 effects.push(Effect::Answer { ticket, answer: Answer::Joined(Ok(0)) })
-            }
-        }
-    }
-
-    fn force_leave(&mut self, now: Instant, node: &str, prune: bool) -> Answer {
-        if let Some(wan) = &mut self.wan {
-            wan.force_leave(now, &format!("{node}.{}", self.facts.config.datacenter), prune);
-        }
-        match self.gossip.force_leave(now, node, prune) {
-            Ok(()) => Answer::Done,
-            Err(unknown) => Answer::UnknownMember(unknown.0),
-        }
-    }
-
-    fn leave(&mut self, now: Instant, ticket: Ticket, is_unconditional: bool, effects: &mut Vec<Effect>) {
-        if self.leaving.is_none() {
-            tracing::info!("leaving the cluster");
-            self.registry.resync(now);
-        }
-        let leaving = self.leaving.get_or_insert(PendingLeave {
-            tickets: Vec::new(),
-            deadline: now + LEAVE_TIMEOUT,
-            tags_deadline: now + TAGS_TIMEOUT,
-            next_transfer: now,
-            is_unconditional,
-        });
-        leaving.tickets.push(ticket);
-        leaving.is_unconditional |= is_unconditional;
-        self.continue_leave(now, effects);
-    }
-
-    /// A leader hands over before it leaves, so that writes do not stop for an election. A voter is removed from the
-    /// voters first, so that the others keep a quorum.
-    fn continue_leave(&mut self, now: Instant, effects: &mut Vec<Effect>) {
-        let Some(leaving) = &mut self.leaving else { return };
-        let is_overdue = now + GOSSIP_LEAVE_TIME >= leaving.deadline;
-        if !leaving.is_unconditional
-            && let Some(role) = &mut self.role
-            && let Some(refusal) = role.leave_refusal(is_overdue)
-        {
-            tracing::warn!("{refusal}");
-            role.cancel_leave();
-            let tickets = self.leaving.take().into_iter().flat_map(|leaving| leaving.tickets);
-            effects.extend(
-                tickets.map(|ticket| Effect::Answer { ticket, answer: Answer::CannotOperate(refusal.clone()) }),
-            );
-            return;
-        }
-        // The leader is about to remove this node from the catalog, and its tags with it.
-        if now < leaving.tags_deadline && self.registry.awaits_tags() {
-            return;
-        }
-        let may_transfer = now >= leaving.next_transfer;
-        if may_transfer {
-            leaving.next_transfer = now + TRANSFER_INTERVAL;
-        }
-        let waits = self.role.as_mut().is_some_and(|role| role.waits_to_leave(may_transfer, now, effects));
-        if !waits || is_overdue {
-            // This cannot be undone, and nothing may register the node again.
-            leaving.is_unconditional = true;
-            self.registry.stop_syncing();
-            self.gossip.leave(now);
-            if let Some(wan) = &mut self.wan {
-                wan.leave(now);
             }
         }
     }
@@ -638,14 +559,6 @@ impl Agent {
     fn finish_join(&mut self, ticket: Ticket, result: Result<usize, String>) {
         if self.joins.remove(&ticket) {
             self.answers.push(Effect::Answer { ticket, answer: Answer::Joined(result) });
-        }
-    }
-
-    fn finish_leave(&mut self, effects: &mut Vec<Effect>) {
-        if let Some(leaving) = self.leaving.take() {
-            let tickets = leaving.tickets.into_iter();
-            effects.extend(tickets.map(|ticket| Effect::Answer { ticket, answer: Answer::Done }));
-            self.exit_reason = Some(ExitReason::Left);
         }
     }
 
