@@ -59,10 +59,11 @@ impl View {
         self.caught_up && self.age(now) > OUTDATED_AFTER
     }
 
-    /// The leader's address, if this view is outdated although another server leads.
+    /// The leader's address, if this view has not caught up or is outdated, although another server leads.
     #[doc(hidden)]
     pub fn leader_ahead(&self, now: Instant) -> Option<SocketAddr> {
-        self.leader.as_ref().filter(|_| !self.leading && self.is_outdated(now)).map(|leader| leader.rpc)
+        let is_behind = !self.caught_up || self.is_outdated(now);
+        self.leader.as_ref().filter(|_| !self.leading && is_behind).map(|leader| leader.rpc)
     }
 
     /// The last index that this server's log is known to have. Only a leader tracks it beyond what is applied.

@@ -157,6 +157,9 @@ fn a_server_that_starts_on_a_full_disk_counts_only_once_it_has_room() {
         assert!(troubles.contains("disk-full"), "{troubles}");
         world.start(2);
         assert!(world.elects());
+        world.instance("web", "a", "passing");
+        world.run(5 * SECOND);
+        assert_eq!(world.resolve(1, "web").0, Some(1));
         world.crash(2, false);
         assert!(!world.elects());
         world.nodes[1].disk.fill(false);
