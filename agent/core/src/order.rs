@@ -42,10 +42,15 @@ pub enum OperationError {
     )]
     NeededForQuorum { alive: usize, voters: usize },
     #[error(
-        "this server keeps running, because the leader has not removed it from the voters. That needs a majority of the \
-         others that responds and can write: see `lictor troubles`"
+        "this server keeps running, because the leader has not removed it from the voters. That needs other voters, of \
+         which a majority responds and can write: see `lictor operator raft list-peers` and `lictor troubles`"
     )]
     StillVoter,
+    #[error(
+        "without server {server} only {responsive} of {voters} voters would respond and have room on their disks, which is no \
+         majority: see `lictor troubles`, and repair the others first"
+    )]
+    UnresponsiveVoters { server: Uuid, responsive: usize, voters: usize },
 }
 
 /// What reading the configuration again has led to.

@@ -2,6 +2,7 @@
 
 use super::{Agent, LEAVE_TIMEOUT};
 use crate::effect::{Answer, Effect, ExitReason, Ticket};
+use crate::server::role::Role;
 use lictor_base::time::Instant;
 use std::time::Duration;
 
@@ -91,6 +92,11 @@ impl Agent {
 
     pub(super) fn finish_leave(&mut self, effects: &mut Vec<Effect>) {
         if let Some(leaving) = self.leaving.take() {
+            if self.role.as_ref().is_some_and(Role::needs_removal) {
+                tracing::warn!(
+                    "this server stops while it is still a voter: if the others have no leader, start it again"
+                );
+            }
             let tickets = leaving.tickets.into_iter();
             effects.extend(tickets.map(|ticket| Effect::Answer { ticket, answer: Answer::Done }));
             self.exit_reason = Some(ExitReason::Left);

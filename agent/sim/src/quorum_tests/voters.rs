@@ -65,6 +65,7 @@ fn a_server_that_the_others_need_neither_leaves_nor_is_removed() {
                     if is_leave { (Method::Put, "/v1/agent/leave") } else { (Method::Delete, &*removal) };
                 let case = format!("{target} at distance {distance}, {outage}");
                 assert_eq!(status(&mut world, needed, method, target), Some(500), "{case}");
+                assert_ne!(world.leader(), Some(failed), "{case}");
                 world.run(10 * SECOND);
                 assert!(world.elects() && voters(&world) == 3, "{case}");
 
@@ -170,5 +171,36 @@ fn a_configured_setting_that_a_stored_one_overrides_is_reported() {
         assert!(is_reported(&mut world, "autopilot.min_quorum is configured as 5, but the cluster has stored 0"));
         world.manage(Method::Put, "/v1/operator/autopilot/configuration", r#"{"MinQuorum":5}"#);
         assert!(!is_reported(&mut world, "setting-overridden"));
+    });
+}
+
+#[test]
+fn the_last_voter_leaves_only_after_a_new_server_votes() {
+    each_seed(2, |algorithm, seed| {
+        let mut world = cluster(algorithm, seed, 3);
+        world.add(true);
+        world.run(2 * SECOND);
+        for server in 0..3 {
+            // Each new leader measures the learner's ten seconds anew, so the last leave may be refused once.
+            if status(&mut world, server, Method::Put, "/v1/agent/leave") == Some(500) {
+                assert!(server == 2 && world.elects());
+                world.leave(server);
+            }
+            assert!(world.run_until(16 * SECOND, |world| world.process(server).is_none()));
+        }
+        assert!(world.elects());
+    });
+}
+
+#[test]
+fn a_former_leader_with_a_full_disk_leaves_at_once() {
+    each_seed(2, |algorithm, seed| {
+        let mut world = cluster(algorithm, seed, 3);
+        let full = world.leader().unwrap();
+        world.nodes[full].disk.fill(true);
+        assert!(world.elects());
+        world.leave(full);
+        assert!(world.run_until(5 * SECOND, |world| world.process(full).is_none()));
+        await_voters(&mut world, 2);
     });
 }

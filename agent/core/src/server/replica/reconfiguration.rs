@@ -51,7 +51,7 @@ impl Replica {
     }
 
     /// Such a server still writes until its preallocated space is used up.
-    fn reports_full_disk(&self, voter: &Voter) -> bool {
+    pub(in crate::server) fn reports_full_disk(&self, voter: &Voter) -> bool {
         let mut conditions =
             self.peers.get(&voter.node).into_iter().flat_map(|peer| self.store.conditions_of(&peer.name));
         conditions.any(|condition| condition.kind() == Some(ConditionKind::DiskFull))

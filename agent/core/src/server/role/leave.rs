@@ -14,7 +14,7 @@ impl Role {
     /// leadership now.
     pub fn waits_to_leave(&mut self, offer: bool, now: Instant, effects: &mut Vec<Effect>) -> bool {
         self.leaving = true;
-        let needed = self.has_voters_that_stay();
+        let needed = self.needs_removal();
         let successor = self.successor(now);
         let Some(replica) = &mut self.replica else { return false };
         let status = replica.status();
@@ -25,31 +25,37 @@ impl Role {
         needed
     }
 
-    /// Whether this server votes beside others that run, and do not leave too.
-    fn has_voters_that_stay(&self) -> bool {
-        let stays =
-            |voter: &Voter| matches!(self.standing(voter), Standing::Alive | Standing::Suspect | Standing::Unconfirmed);
-        self.other_voters().iter().any(stays)
+    /// Whether this server has a vote that it should give up first, for the sake of voters or learners that stay.
+    pub(crate) fn needs_removal(&self) -> bool {
+        let Some(replica) = &self.replica else { return false };
+        let status = replica.status();
+        // With a failed disk it would not learn of its removal, and the others already work without it.
+        let is_dispensable = replica.disk_has_failed()
+            && !status.leading
+            && keeps_quorum(count_alive(&self.other_voters(), &self.servers), status.members.voters.len());
+        let stays = |peer: &Voter| {
+            peer.engine != self.engine
+                && matches!(self.standing(peer), Standing::Alive | Standing::Suspect | Standing::Unconfirmed)
+        };
+        status.members.is_voter(self.engine) && !is_dispensable && self.peers().any(stays)
     }
 
-    /// Empty unless this server votes.
     fn other_voters(&self) -> Vec<Voter> {
-        let members = self.replica.iter().map(|replica| &replica.status().members);
-        let voters = members.filter(|members| members.is_voter(self.engine)).flat_map(|members| &members.voters);
+        let voters = self.replica.iter().flat_map(|replica| &replica.status().members.voters);
         voters.filter(|voter| voter.engine != self.engine).copied().collect()
     }
 
     /// Why leaving now could take a working quorum from the other voters. `is_overdue`: the leader has had its time to
     /// remove this server.
     pub(crate) fn leave_refusal(&self, is_overdue: bool) -> Option<OperationError> {
-        if !self.has_voters_that_stay() {
+        if !self.needs_removal() {
             return None;
         }
         let others = self.other_voters();
         let alive = count_alive(&others, &self.servers);
         // The leader removes the retired ones together with this server.
         let voters = others.iter().filter(|voter| self.standing(voter) != Standing::Retired).count();
-        if keeps_quorum(alive + 1, others.len() + 1) && !keeps_quorum(alive, voters) {
+        if voters > 0 && keeps_quorum(alive + 1, others.len() + 1) && !keeps_quorum(alive, voters) {
             return Some(OperationError::NeededForQuorum { alive, voters });
         }
         (is_overdue && self.serves()).then_some(OperationError::StillVoter)
@@ -60,14 +66,20 @@ impl Role {
     }
 
     /// The other live voter with the longest log, as far as the leader knows. Gossip takes seconds to notice
-    /// a failure, so those that respond come first.
+    /// a failure, so those that respond and have room come first.
     pub(super) fn successor(&self, now: Instant) -> Option<EngineId> {
         let replica = self.replica.as_ref()?;
         let status = replica.status();
         let others = status.members.voters.iter().filter(|voter| voter.engine != self.engine);
         let living = others.filter(|voter| self.standing(voter) == Standing::Alive);
         living
-            .max_by_key(|voter| (replica.is_responsive(voter.engine, now), status.progress.get(&voter.engine)))
+            .max_by_key(|voter| {
+                (
+                    replica.is_responsive(voter.engine, now),
+                    !replica.reports_full_disk(voter),
+                    status.progress.get(&voter.engine),
+                )
+            })
             .map(|voter| voter.engine)
     }
 }

@@ -200,7 +200,7 @@ impl Role {
                 }
                 Err(ReconfigurationError::NoQuorum { responsive }) => {
                     operation.timeout_error =
-                        OperationError::Quorum { server: node, alive: responsive, voters: target.voters.len() };
+                        OperationError::UnresponsiveVoters { server: node, responsive, voters: target.voters.len() };
                 }
                 Err(ReconfigurationError::Refused(Refused::Unchanged | Refused::ChangePending | Refused::Busy)) => {}
                 Err(refused) => tracing::debug!("a server is not removed now: {refused}"),
