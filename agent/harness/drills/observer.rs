@@ -220,7 +220,15 @@ impl Site<'_> {
         let nodes = self.operator.get(&self.servers[0], "/v1/catalog/nodes").await?;
         let node = |node: &Value| Some(format!("{} {}", node["Node"].as_str()?, node["ID"].as_str()?));
         let found: BTreeSet<String> = nodes.as_array().into_iter().flatten().filter_map(node).collect();
-        let differing: Vec<&String> = found.symmetric_difference(&expected).collect();
+        let mut differing: Vec<&String> = found.symmetric_difference(&expected).collect();
+        // A server whose vote another has taken counts as left.
+        let peers = self.operator.peers(&self.servers[0]).await?;
+        for server in &self.down {
+            let id = node_id(server)?;
+            if peers.iter().all(|peer| peer.id != id) {
+                differing.retain(|node| !node.ends_with(&id));
+            }
+        }
         if differing.is_empty() { Ok(()) } else { Err(format!("missing or left over are {differing:?}").into()) }
     }
 
