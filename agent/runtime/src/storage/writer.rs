@@ -2,7 +2,7 @@
 //! is synced.
 //!
 //! If that fails, the requests are refused. What is in effect without waiting for the disk, such as the status of a check
-//! or a [`deferred`] file, is tried again until it is written.
+//! or a file in `deferred.rs`, is tried again until it is written.
 
 use super::deferred;
 use super::peers::{Peers, Writer};
