@@ -106,7 +106,7 @@ impl Conditions {
         }
     }
 
-    pub(crate) fn expire_events(&self, now: Instant) {
+    pub fn expire_events(&self, now: Instant) {
         for (source, _) in lock(&self.expiries).extract_if(.., |_, expiry| *expiry <= now) {
             self.set(source, [], now);
         }
@@ -128,7 +128,7 @@ impl Conditions {
     }
 
     /// Logs the conditions that have begun, changed or ended since the last call.
-    pub(crate) fn log_changes(&self, now: Instant) {
+    pub fn log_changes(&self, now: Instant) {
         let active = self.active(now);
         let mut logged = lock(&self.logged);
         for Active { kind, condition, .. } in &active {
@@ -170,13 +170,13 @@ const fn delay(kind: ConditionKind) -> Duration {
 }
 
 /// Whether every caller may learn that an agent has it, because it can keep the agent from verifying tokens.
-pub(crate) const fn is_public(kind: ConditionKind) -> bool {
+pub const fn is_public(kind: ConditionKind) -> bool {
     isolates(kind) || matches!(kind, ConditionKind::CertificateInvalid)
 }
 
 /// Whether it keeps the agent from a working cluster. It is not written to the catalog, where it would arrive only once
 /// it is over.
-pub(crate) const fn isolates(kind: ConditionKind) -> bool {
+pub const fn isolates(kind: ConditionKind) -> bool {
     use ConditionKind as Kind;
     matches!(
         kind,
@@ -196,7 +196,7 @@ pub(crate) const fn isolates(kind: ConditionKind) -> bool {
 
 /// The value of the gossip tag for these conditions: the names of those that keep the agent from writing to the
 /// catalog.
-pub(crate) fn tag(active: &[Active]) -> String {
+pub fn tag(active: &[Active]) -> String {
     let blocks = |one: &&Active| {
         let stops_elections = matches!(one.kind, ConditionKind::LogUnconfirmed | ConditionKind::ReplicaDiverged);
         stops_elections || (one.condition.status == Status::Critical && BLOCKING_WRITES.contains(&one.kind))
@@ -205,7 +205,7 @@ pub(crate) fn tag(active: &[Active]) -> String {
 }
 
 /// The conditions that a member announces by that tag.
-pub(crate) fn of_member(member: &Member) -> impl Iterator<Item = Condition> {
+pub fn of_member(member: &Member) -> impl Iterator<Item = Condition> {
     let names = member.tags.get(CONDITION_TAG).map_or("", String::as_str);
     let announced = ConditionKind::ALL.iter().filter(move |kind| names.split(',').any(|name| name == kind.name()));
     let detail = "announced by gossip, which not all agents with the same problem do; `lictor doctor` on that machine \
@@ -214,14 +214,14 @@ pub(crate) fn of_member(member: &Member) -> impl Iterator<Item = Condition> {
 }
 
 /// Names tokens in a message of bounded length.
-pub(crate) fn accessors<'a>(all: impl ExactSizeIterator<Item = &'a uuid::Uuid>) -> String {
+pub fn accessors<'a>(all: impl ExactSizeIterator<Item = &'a uuid::Uuid>) -> String {
     const LISTED_MAX: usize = 20;
     let more = all.len().checked_sub(LISTED_MAX).filter(|more| *more > 0).map(|more| format!("and {more} more"));
     Vec::from_iter(all.take(LISTED_MAX).map(ToString::to_string).chain(more)).join(", ")
 }
 
 /// The condition of a cluster without a leader. `failed`: the servers that are missing.
-pub(crate) fn no_leader(failed: impl Iterator<Item = String>) -> Condition {
+pub fn no_leader(failed: impl Iterator<Item = String>) -> Condition {
     let failed: Vec<_> = failed.collect();
     let detail = if failed.is_empty() {
         "this agent knows no leader, and no failed server".to_owned()

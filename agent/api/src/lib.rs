@@ -1,17 +1,8 @@
-//! The request path: Consul's HTTP API, authorization, forwarding between agents, and background tasks.
+//! What requests mean: Consul's HTTP API, tokens, the CA, and the messages of the server port.
 //!
-//! A request is a [`call::Call`], and its response a [`call::Reply`]. [`dispatch::serve`] turns one into the other:
-//!
-//! 1. [`http::routes`] finds the route, and [`acl`] identifies the caller;
-//! 2. the route's handler returns a [`call::Plan`], without waiting for anything;
-//! 3. [`dispatch`] executes the plan here or from the [`cache`], or has [`forward`] send the request to a server, where
-//!    [`port`] admits it;
-//! 4. a server that has too much to do makes it wait in [`admission`];
-//! 5. a blocking query waits in the [`hub`].
-//!
-//! The async functions have no runtime. Sockets, timers and the log come from a [`host::Host`], which the runtime
-//! and the simulator implement; what is remembered between requests is in [`state::State`].
-//! Prefer a small trait for a new capability, as in [`tasks`], to a method of `Host`.
+//! A request is a [`call::Call`], and its response a [`call::Reply`]. [`http::routes`] finds the route, and [`acl`]
+//! identifies the caller. The route's handler returns a [`call::Plan`] without waiting for anything, and
+//! `lictor-dispatch` executes that plan. A blocking query waits in the [`hub`].
 //!
 //! # Features built on this path
 //!
@@ -24,20 +15,9 @@
 //! - [`http::mesh`] serves config entries, intentions and discovery chains.
 
 pub mod acl;
-pub mod admission;
-pub mod authorize;
 pub mod ca;
-pub mod cache;
 pub mod call;
-pub mod compat;
 pub mod conditions;
-pub mod dispatch;
-pub mod forward;
-pub mod host;
 pub mod http;
 pub mod hub;
-pub mod port;
 pub mod rpc;
-pub mod state;
-pub mod tasks;
-pub mod wan;

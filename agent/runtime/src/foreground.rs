@@ -100,7 +100,7 @@ async fn handle_signals(mut agent: ManagedAgent, mut control_signals: Signals, m
 /// A leader hands over first, so that the others need not wait for an election. A second signal cuts that short.
 async fn stop_without_leaving(agent: ManagedAgent, mut stop_signals: Signals) -> ExitCode {
     tokio::select! {
-        () = lictor_api::forward::hand_over(&*agent.running.live.dispatcher) => {}
+        () = lictor_dispatch::forward::hand_over(&*agent.running.live.dispatcher) => {}
         _ = stop_signals.next() => {}
     }
     match agent.config.dev {

@@ -8,16 +8,17 @@ use futures_util::FutureExt as _;
 use futures_util::future::join;
 use lictor_api::ca::intermediate::IntermediateKey;
 use lictor_api::call::AgentAction;
-use lictor_api::dispatch::leaves;
-use lictor_api::forward::hand_over;
-use lictor_api::host::Host as _;
-use lictor_api::tasks::{
-    Task, acl, ca, conditions, contacts, dependencies, enrol, monitor, protection, refresh, registration, replication,
-    secondaries, starvation, subscription, verdicts, wan,
-};
 use lictor_base::sync::lock;
 use lictor_catalog::model::Authority;
 use lictor_core::agent::LEAVE_TIMEOUT;
+use lictor_dispatch::cache::{refresh, subscription};
+use lictor_dispatch::dispatch::leaves;
+use lictor_dispatch::forward::hand_over;
+use lictor_dispatch::host::Host as _;
+use lictor_dispatch::monitors::{monitor, protection, verdicts};
+use lictor_dispatch::sync::registration;
+use lictor_dispatch::tasks::{Task, acl, ca, conditions, contacts, dependencies, enrol, starvation};
+use lictor_dispatch::wan::{probes, replication, secondaries};
 use std::convert::Infallible;
 use std::sync::{Arc, Mutex};
 
@@ -71,7 +72,7 @@ impl World {
 async fn run(host: &SimHost, task: Task, peers: Vec<std::net::SocketAddr>, cache_file: &Mutex<Option<CacheFiles>>) {
     match task {
         Task::Join => {
-            let _ = lictor_api::tasks::join::run(host, peers, || {}).await;
+            let _ = lictor_dispatch::tasks::join::run(host, peers, || {}).await;
         }
         Task::Registration => registration::run(host, &host.dependencies).await,
         Task::Dependencies => dependencies::run(host, &host.dependencies).await,
@@ -108,14 +109,14 @@ async fn run(host: &SimHost, task: Task, peers: Vec<std::net::SocketAddr>, cache
             monitor::run(host, &host.state, probe).await;
         }
         Task::Verdicts => verdicts::run(host, &host.state).await,
-        Task::Admission => lictor_api::admission::run(host, host.state.admission()).await,
+        Task::Admission => lictor_dispatch::admission::run(host, host.state.admission()).await,
         Task::Bridge => lictor_migrate::bridge::run(host, &host.state).await,
         Task::Contacts => contacts::run(host, &host.state).await,
         Task::Starvation => starvation::run(host, &host.state).await,
         Task::Protection => protection::run(host).await,
         Task::RemoteViews => refresh::remote_views(host, host.state.cache()).await,
         Task::Secondaries => secondaries::run(host, &host.state).await,
-        Task::WanProbes => wan::probe(host).await,
+        Task::WanProbes => probes::probe(host).await,
         Task::Replication => {
             let key = || Ok::<_, Infallible>(IntermediateKey { public: Vec::new(), private: tls::KEY.into() });
             replication::run(host, key).await;

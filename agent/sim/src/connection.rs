@@ -3,11 +3,11 @@
 use super::host::SimHost;
 use super::rpc::{CONNECT_TIMEOUT, Request};
 use super::world::World;
-use lictor_api::host::Host as _;
 use lictor_api::rpc::Failed;
 use lictor_base::backoff::stretch;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
+use lictor_dispatch::host::Host as _;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};

@@ -3,11 +3,11 @@
 use super::host::SimHost;
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
-use lictor_api::cache::dns::{DnsLookup, DnsRows};
-use lictor_api::cache::lookup::Staleness;
-use lictor_api::host::Host as _;
 use lictor_base::sync::lock;
 use lictor_catalog::{Scope, Status, Store, query};
+use lictor_dispatch::cache::dns::{DnsLookup, DnsRows};
+use lictor_dispatch::cache::lookup::Staleness;
+use lictor_dispatch::host::Host as _;
 use lictor_dns::message::{self, Client, Needs, Outcome, Transport};
 use lictor_dns::{NoDatacenter, Settings, Source, Unavailable};
 use std::collections::BTreeSet;

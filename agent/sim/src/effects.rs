@@ -10,12 +10,8 @@ use super::node::{Process, WAN_PORT};
 use super::task::{Origin, TaskOutput};
 use super::world::{MS, SECOND, SimEvent, World, effect_number};
 use bytes::Bytes;
-use lictor_api::authorize::{self, Submitter};
-use lictor_api::cache::rows;
 use lictor_api::conditions::Source;
-use lictor_api::host::Host as _;
-use lictor_api::tasks::join;
-use lictor_api::{forward, hub, rpc};
+use lictor_api::{hub, rpc};
 use lictor_catalog::store::Restore;
 use lictor_catalog::{Command, Store, Touched};
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
@@ -25,6 +21,10 @@ use lictor_core::effect::{Effect, ExitReason, Job, ServerClaim, Ticket};
 use lictor_core::event::{Event, Lane, WanEvent};
 use lictor_core::report::Digest;
 use lictor_core::view::{LocalView, View};
+use lictor_dispatch::forward;
+use lictor_dispatch::host::Host as _;
+use lictor_dispatch::sync::{self, Submitter, rows};
+use lictor_dispatch::tasks::join;
 use lictor_gossip::{ClusterHistory, DialError, Lineage};
 use lictor_local::{Credential, SyncTicket, Ticket as RecordTicket, Write as Record};
 use std::net::SocketAddr;
@@ -478,8 +478,7 @@ impl World {
     fn push(&mut self, node: usize, ticket: SyncTicket, command: Command, credential: Credential) {
         self.spawn(node, Origin::Own, async move |host| {
             let token = host.speakers().credential(&credential);
-            let result =
-                authorize::submit(&*host, command, Submitter::Token(&token), || host.send_event(Event::Held)).await;
+            let result = sync::submit(&*host, command, Submitter::Token(&token), || host.send_event(Event::Held)).await;
             TaskOutput::Event(Box::new(Event::Pushed { ticket, result }))
         });
     }

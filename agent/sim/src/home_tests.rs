@@ -3,10 +3,10 @@
 use crate::production::Token;
 use crate::{MS, SECOND, Setup, World};
 use lictor_api::call::Method;
-use lictor_api::host::Host as _;
 use lictor_base::sync::lock;
 use lictor_catalog::Status;
 use lictor_consensus::Algorithm;
+use lictor_dispatch::host::Host as _;
 use std::ops::Range;
 
 const CLIENTS: Range<usize> = 3..15;

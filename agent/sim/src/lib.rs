@@ -2,7 +2,7 @@
 //!
 //! Every node runs the real agent, hub, log store, handlers and background tasks. Only their environment is simulated:
 //! the network, the disk's bytes, the clocks, randomness, cryptography, and the endpoints of health checks. Requests
-//! take the same path as in production, through [`lictor_api::forward`], in futures that the simulator polls itself.
+//! take the same path as in production, through [`lictor_dispatch::forward`], in futures that the simulator polls itself.
 //! The rest of `runtime` is reimplemented here, with the same order of events.
 //!
 //! The simulator makes none of the agent's decisions, and uses only its own clock and RNG. Two runs of one seed

@@ -5,11 +5,11 @@
 
 use crate::{OpResult, ReadMode, SECOND, Setup, World, dns};
 use lictor_api::call::Method;
-use lictor_api::port::restore;
 use lictor_catalog::model::{ConditionKind, SERF_HEALTH};
 use lictor_catalog::{Status, Store};
 use lictor_consensus::Algorithm;
 use lictor_core::archive::{self, Meta, Source};
+use lictor_dispatch::port::restore;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;

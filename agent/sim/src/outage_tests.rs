@@ -6,9 +6,9 @@ use crate::{SECOND, Setup, World, dns};
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::{Name, RecordType};
 use lictor_api::call::Method;
-use lictor_api::host::Host as _;
 use lictor_catalog::Status;
 use lictor_consensus::Algorithm;
+use lictor_dispatch::host::Host as _;
 use serde_json::json;
 
 impl World {

@@ -3,13 +3,13 @@
 use crate::host::SimHost;
 use crate::production::Token;
 use crate::{MS, SECOND, Setup, World, call, dns};
-use lictor_api::cache::dns::DnsLookup;
 use lictor_api::call::{Call, Method, Reply};
-use lictor_api::host::Host as _;
-use lictor_api::{dispatch, port};
 use lictor_base::sync::lock;
 use lictor_catalog::Scope;
 use lictor_consensus::Algorithm;
+use lictor_dispatch::cache::dns::DnsLookup;
+use lictor_dispatch::host::Host as _;
+use lictor_dispatch::{dispatch, port};
 use lictor_gossip::MemberStatus;
 use serde_json::{Value, json};
 use std::sync::{Arc, Mutex};

@@ -4,7 +4,7 @@ use crate::production::Token;
 use crate::read_tests::{CLIENT, cluster};
 use crate::{SECOND, World, call};
 use lictor_api::call::{Call, Method};
-use lictor_api::dispatch;
+use lictor_dispatch::dispatch;
 use serde_json::json;
 
 const OWNER: usize = CLIENT + 1;

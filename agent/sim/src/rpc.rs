@@ -8,11 +8,11 @@ use super::task::{Awaited, Origin, TaskOutput};
 use super::world::{MS, SECOND, SimEvent, World};
 use super::{bug, tls};
 use bytes::Bytes;
-use lictor_api::admission;
-use lictor_api::cache::views;
-use lictor_api::port::{self, Endpoint, HeartbeatFormat};
 use lictor_api::rpc::{self, Answered, AskedCertificate, Failed, Submitted, wan};
-use lictor_api::state::admission::Class;
+use lictor_dispatch::admission;
+use lictor_dispatch::admission::state::Class;
+use lictor_dispatch::cache::views;
+use lictor_dispatch::port::{self, Endpoint, HeartbeatFormat};
 use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 

@@ -9,7 +9,6 @@ use super::rpc::Requester;
 use super::world::{MS, SimEvent, World};
 use bytes::Bytes;
 use lictor_api::call::{AgentAction, Call, Reply};
-use lictor_api::host::Host;
 use lictor_api::http::answer;
 use lictor_api::hub::{Unheard, Waiter};
 use lictor_api::rpc::Failed;
@@ -18,6 +17,7 @@ use lictor_base::time::Instant;
 use lictor_catalog::Index;
 use lictor_core::effect::Answer;
 use lictor_core::event::{Event, Lane, WanEvent};
+use lictor_dispatch::host::Host;
 use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -147,7 +147,7 @@ impl World {
     /// Answers a client.
     pub(super) fn serve(&mut self, node: usize, op: usize, call: Call) {
         self.spawn(node, Origin::Client(op), async move |host| {
-            let (reply, _) = lictor_api::dispatch::serve(&*host, &call).await;
+            let (reply, _) = lictor_dispatch::dispatch::serve(&*host, &call).await;
             TaskOutput::Reply(answer::finish(reply, Host::facts(&*host)))
         });
     }

@@ -6,8 +6,8 @@ use super::table::{self, Tone};
 use super::verb::{CommandError, Environment, Output};
 use crate::cli::args::text;
 use clap::{ArgMatches, Command};
-use lictor_api::dispatch::troubles::{COMPLETED, PATH};
 use lictor_api::http::wire::WireTrouble;
+use lictor_dispatch::dispatch::troubles::{COMPLETED, PATH};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 

@@ -1,10 +1,10 @@
 //! The file of the client cache.
 
 use super::{Seeds, Verdict, catalog};
-use lictor_api::state::cache::{Entries, Snapshot};
 use lictor_api::{acl, rpc};
 use lictor_base::time::Instant;
 use lictor_catalog::Scope;
+use lictor_dispatch::cache::state::{Entries, Snapshot};
 
 const UNIX_MS: u64 = 1_800_000_000_000;
 /// Length of the magic and the format number, after which comes the checksum.

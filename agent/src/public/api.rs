@@ -27,7 +27,7 @@ pub mod ca {
         pub use lictor_api::ca::authority::{
             Certificate, Holder, Key, certify, generate, generate_root as found, holder, trust_domain,
         };
-        pub use lictor_api::compat::certify_agent;
+        pub use lictor_dispatch::compat::certify_agent;
     }
     pub mod pem {
         pub use lictor_api::ca::pem::{certificate, key};
@@ -57,25 +57,23 @@ pub mod call {
 }
 
 pub mod forward {
-    pub use lictor_api::authorize::{
-        Submitter as By, authorize_backup as may_save, identify, identify_locally as identify_here, submit,
-        submit_forwarded,
-    };
-    pub use lictor_api::cache::rows::{fetch_own_rows as own_rows, fetch_rows as part, visible_rows as seen};
-    pub use lictor_api::cache::views::next_follow_message as changes;
-    pub use lictor_api::compat::{
+    pub use lictor_dispatch::authorize::{authorize_backup as may_save, identify, identify_locally as identify_here};
+    pub use lictor_dispatch::cache::state::{CachedRows as Held, Entries as Parts, STALE, Snapshot as ToSave};
+    pub use lictor_dispatch::cache::views::next_follow_message as changes;
+    pub use lictor_dispatch::compat::{
         alias_status as aliased, join, seen_by_agent, serve_forwarded, servers_differ as other_servers,
     };
-    pub use lictor_api::dispatch::write::action_response as acted;
-    pub use lictor_api::dispatch::{is_route_authorized as admits, serve};
-    pub use lictor_api::forward::{
+    pub use lictor_dispatch::dispatch::write::action_response as acted;
+    pub use lictor_dispatch::dispatch::{is_route_authorized as admits, serve};
+    pub use lictor_dispatch::forward::{
         Decision as Next, Placement as Where, RetryState as Journey, confirmed_view as current,
         ensure_leader as still_leads, leadership_differs as other_leadership, outcome_unknown, place, place_read,
         place_write, proposal_attempt as proposed, servers, unserved_response as given_up,
     };
-    pub use lictor_api::host::{Attempt, Host, Operation};
-    pub use lictor_api::port::enrol::{EnrolmentError as NotEnrolled, certificate, settings};
-    pub use lictor_api::state::cache::{CachedRows as Held, Entries as Parts, STALE, Snapshot as ToSave};
+    pub use lictor_dispatch::host::{Attempt, Host, Operation};
+    pub use lictor_dispatch::port::enrol::{EnrolmentError as NotEnrolled, certificate, settings};
+    pub use lictor_dispatch::sync::rows::{fetch_own_rows as own_rows, fetch_rows as part, visible_rows as seen};
+    pub use lictor_dispatch::sync::{Submitter as By, submit, submit_forwarded};
 }
 
 pub mod http {
@@ -278,17 +276,17 @@ pub mod http {
 }
 
 pub mod hub {
-    pub use lictor_api::compat::find;
     pub use lictor_api::hub::{
         Counters, Found, Full, Hub, Recent, Unheard, WAITERS_MAX, WaitId, Waiter, is_news_of_own,
     };
+    pub use lictor_dispatch::compat::find;
 }
 
 pub mod rpc {
-    pub use lictor_api::compat::read_news;
     pub use lictor_api::rpc::{
         Answered, AskedCertificate, AskedPart, AskedSettings, AskedToFollow, AskedToSave, BEAT, CALL_MAX, ENVELOPE_MAX,
         Failed, Forwarded, HOPS_MAX, Hello, Malformed, News, PATHS, Paths, Refusal, Saved, Signature, Submission,
         Submitted, Told, VERSION, decode, encode, read_part, write_news, write_part,
     };
+    pub use lictor_dispatch::compat::read_news;
 }

@@ -42,7 +42,7 @@ pub mod dispatch {
     pub use lictor_runtime::driver::dispatch::Dispatcher;
 }
 pub mod dns {
-    pub use lictor_api::cache::dns::DnsRows as Held;
+    pub use lictor_dispatch::cache::dns::DnsRows as Held;
     pub use lictor_runtime::compat::dns_settings as settings;
     pub use lictor_runtime::serve::dns::{DnsSource as Rows, Staleness};
 }

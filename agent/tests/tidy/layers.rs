@@ -1,29 +1,35 @@
 //! The layers inside a crate, and the crates that do no I/O. Cargo enforces the layers between crates.
 
 use crate::{check, root, sources};
-use std::collections::{BTreeMap, BTreeSet};
+use regex_lite::Regex;
+use std::collections::BTreeSet;
+use std::sync::LazyLock;
 
-/// The modules of a crate, from the top layer down. A module may use those below its layer, and none beside it.
-const LAYERS: [(&str, &[&[&str]]); 3] = [
+type Layers = &'static [&'static [&'static str]];
+
+/// The modules of a crate, from the top layer down. A module may use those below its layer, and none beside it. A
+/// submodule belongs to its parent unless it is listed, and every submodule `state` of a subject belongs to `state`.
+const LAYERS: [(&str, Layers); 4] = [
+    ("agent/api/src/", &[&["lib"], &["hub", "rpc"], &["http"], &["call"], &["acl"], &["ca", "conditions"]]),
     (
-        "agent/api/src/",
+        "agent/dispatch/src/",
         &[
             &["lib"],
             &["compat"],
+            &["sync::registration", "wan::replication"],
             &["tasks", "port"],
             &["dispatch"],
-            &["cache"],
+            &["bridge", "cache", "monitors"],
+            &["dispatch::client"],
             &["wan"],
+            &["sync"],
             &["authorize"],
             &["admission"],
+            &["bridge::consul"],
             &["forward"],
+            &["servers"],
             &["host"],
             &["state"],
-            &["hub", "rpc"],
-            &["http"],
-            &["call"],
-            &["acl"],
-            &["ca", "conditions"],
         ],
     ),
     (
@@ -61,6 +67,9 @@ const LAYERS: [(&str, &[&[&str]]); 3] = [
     ),
 ];
 
+static PATH: LazyLock<Regex> =
+    LazyLock::new(|| Regex::new(r"(?<start>crate::|(super::)+)(?<rest>[\w:]*)(\{(?<list>[^}]*)\})?").unwrap());
+
 /// All its log lines have one module.
 const RUNTIME: &str = "agent/runtime/src/";
 
@@ -82,8 +91,8 @@ const SYSTEM_INTERFACES: &[&str] = &[
     "windows_service::",
 ];
 
-/// The modules of `api` and `core` that log. Scripts filter by a line's module, so a line that moves names a `target`.
-const LOGGING: &[&str] = &["agent", "conditions", "forward", "http", "owned", "server", "state", "tasks", "wan"];
+/// The modules that log without a `target`. Scripts filter by a line's module, so a line that moves names its old one.
+const LOGGING: &[&str] = &["agent", "forward", "http", "owned", "server"];
 
 fn is_product(path: &str) -> bool {
     let is_test = path.contains("/tests/") || path.ends_with("tests.rs");
@@ -98,23 +107,36 @@ fn code(text: &str) -> impl Iterator<Item = &str> {
     product.lines().filter(|line| !line.trim_start().starts_with("//"))
 }
 
-/// The modules of its own crate that a file names, from the root or through `super`.
-fn named<'a>(path: &str, text: &'a str) -> BTreeSet<&'a str> {
-    let module = path.rsplit("/src/").next().unwrap_or_default().trim_end_matches("/mod.rs");
-    let to_root = "super::".repeat(module.split('/').count());
-    code(text)
-        .flat_map(|line| line.split("crate::").skip(1).chain(line.split(to_root.as_str()).skip(1)))
-        .flat_map(|rest| match rest.strip_prefix('{') {
-            Some(list) => list.split(',').map(str::trim_start).collect(),
-            None => vec![rest],
-        })
-        .map(|name| name.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next().unwrap_or_default())
-        .collect()
+/// The items of its own crate that a module names, from the root or through `super`.
+fn named(module: &str, text: &str) -> BTreeSet<String> {
+    let code = Vec::from_iter(code(text)).join("\n");
+    let mut paths = BTreeSet::new();
+    for found in PATH.captures_iter(&code) {
+        let mut base = Vec::from_iter(module.split("::"));
+        let levels = if &found["start"] == "crate::" { base.len() } else { found["start"].matches("super").count() };
+        base.truncate(base.len().saturating_sub(levels));
+        let list = found.name("list").map_or("", |list| list.as_str().trim_end().trim_end_matches(','));
+        for name in list.split(',') {
+            let rest = format!("{}{}", &found["rest"], name.split_whitespace().next().unwrap_or_default());
+            paths.insert([&base[..], &[&rest]].concat().join("::"));
+        }
+    }
+    paths
 }
 
-/// The top-level module of a file, and the layers of its crate.
-fn module_of(path: &str) -> Option<(&str, &'static [&'static [&'static str]])> {
-    LAYERS.iter().find_map(|(dir, layers)| Some((path.strip_prefix(dir)?.split(['/', '.']).next()?, *layers)))
+/// The module of a file, and the layers of its crate.
+fn module_of(path: &str) -> Option<(String, Layers)> {
+    let (file, layers) = LAYERS.iter().find_map(|(dir, layers)| Some((path.strip_prefix(dir)?, *layers)))?;
+    Some((file.trim_end_matches(".rs").trim_end_matches("/mod").replace('/', "::"), layers))
+}
+
+/// The layer of an item, and the listed module to which it belongs.
+fn layer_of(path: &str, layers: Layers) -> Option<(usize, &'static str)> {
+    let is_state = path.split("::").nth(1) == Some("state") && layers.concat().contains(&"state");
+    // Routing to Consul wraps the execution of a plan, so the two use each other.
+    let path = format!("{}::", if is_state { "state" } else { path }).replace("bridge::routing::", "dispatch::");
+    let listed = layers.iter().enumerate().flat_map(|(layer, names)| names.iter().map(move |name| (layer, *name)));
+    listed.filter(|(_, name)| path.starts_with(&format!("{name}::"))).max_by_key(|(_, name)| name.len())
 }
 
 #[test]
@@ -122,14 +144,15 @@ fn modules_use_only_lower_layers() {
     let mut complaints = Vec::new();
     for (path, text) in sources().iter().filter(|(path, _)| is_product(path)) {
         let Some((module, layers)) = module_of(path) else { continue };
-        let layer_of: BTreeMap<&str, usize> =
-            layers.iter().enumerate().flat_map(|(layer, names)| names.iter().map(move |name| (*name, layer))).collect();
-        let Some(layer) = layer_of.get(module) else {
+        let Some((layer, own)) = layer_of(&module, layers) else {
             complaints.push(format!("{path}: {module} has no layer yet"));
             continue;
         };
-        let is_above = |other: &&str| *other != module && layer_of.get(other).is_some_and(|theirs| theirs <= layer);
-        complaints.extend(named(path, text).into_iter().filter(is_above).map(|other| format!("{path} uses {other}")));
+        for item in named(&module, text) {
+            if layer_of(&item, layers).is_some_and(|(theirs, other)| other != own && theirs <= layer) {
+                complaints.push(format!("{path} uses {item}"));
+            }
+        }
     }
     check("a module may use only lower layers (agent/tests/tidy/layers.rs):", &complaints);
 }
@@ -149,7 +172,7 @@ fn system_interfaces_are_only_in_os_modules() {
 #[test]
 fn crates_below_the_runtime_have_no_async_io() {
     let mut complaints = Vec::new();
-    for name in ["notation", "base", "gossip", "consensus", "local", "config", "core", "pki", "api", "migrate", "sim"] {
+    for name in "notation base gossip consensus local config core pki api dispatch migrate sim".split(' ') {
         let manifest = std::fs::read_to_string(root().join(format!("agent/{name}/Cargo.toml"))).unwrap();
         let is_io = |line: &&str| ["tokio", "hyper", "reqwest", "lictor-runtime"].iter().any(|io| line.starts_with(io));
         let sources = sources().into_iter().filter(|(path, _)| path.starts_with(&format!("agent/{name}/")));
@@ -162,7 +185,12 @@ fn crates_below_the_runtime_have_no_async_io() {
 #[test]
 fn log_lines_come_from_known_modules() {
     let sources = sources();
-    let logging = sources.iter().filter(|(path, text)| text.contains("tracing::") && !path.starts_with(RUNTIME));
-    let modules: BTreeSet<&str> = logging.filter_map(|(path, _)| Some(module_of(path)?.0)).collect();
+    let lacks_target =
+        |call: &str| call.split_once('(').is_none_or(|(_, rest)| !rest.trim_start().starts_with("target:"));
+    let logging = sources
+        .iter()
+        .filter(|(path, text)| text.split("tracing::").skip(1).any(lacks_target) && !path.starts_with(RUNTIME));
+    let modules: BTreeSet<String> =
+        logging.filter_map(|(path, _)| Some(module_of(path)?.0.split("::").next()?.to_owned())).collect();
     assert_eq!(Vec::from_iter(modules), LOGGING, "scripts filter by the module of a line");
 }

@@ -16,12 +16,14 @@ pub struct Permissions(
 
 impl Permissions {
     /// No permission at all.
-    pub(crate) fn nothing() -> Self {
+    #[doc(hidden)]
+    pub fn nothing() -> Self {
         Rights::new(false, &[]).into()
     }
 
     /// `None` if everything is allowed.
-    pub(crate) fn rights(&self) -> Option<&Rights> {
+    #[doc(hidden)]
+    pub fn rights(&self) -> Option<&Rights> {
         self.0.as_ref().map(|(rights, _)| &**rights)
     }
 
@@ -30,7 +32,8 @@ impl Permissions {
         self.0.as_ref().is_none_or(|(rights, _)| rights.reads_any(resource))
     }
 
-    pub(crate) fn reads_all(&self, resource: Resource) -> bool {
+    #[doc(hidden)]
+    pub fn reads_all(&self, resource: Resource) -> bool {
         self.0.as_ref().is_none_or(|(rights, _)| rights.reads_all(resource))
     }
 }

@@ -20,7 +20,7 @@ const REVIEWS_MAX: u32 = 100;
 
 /// Why a bearer token is not accepted.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum LoginError {
+pub enum LoginError {
     #[error(transparent)]
     Jwt(#[from] JwtError),
     #[error("error verifying token: cannot fetch the keys of {0}: {1}")]
@@ -61,19 +61,14 @@ impl Issuers {
     }
 
     /// Fetches and caches the keys of an auth method that is being written.
-    pub(crate) async fn load(&self, source: &KeySource) -> Result<(), FetchError> {
+    pub async fn load(&self, source: &KeySource) -> Result<(), FetchError> {
         let keys = source.fetch(&*self.transport).await?;
         let now = self.transport.now();
         self.key_sets.get(source, now).cache.store(keys, now);
         Ok(())
     }
 
-    pub(crate) async fn identity(
-        &self,
-        validator: &Validator,
-        bearer: &str,
-        unix_s: u64,
-    ) -> Result<Identity, LoginError> {
+    pub async fn identity(&self, validator: &Validator, bearer: &str, unix_s: u64) -> Result<Identity, LoginError> {
         // Consul ignores blanks and padding.
         let bearer = &bearer.replace(|c: char| c == '=' || c.is_whitespace(), "");
         Ok(match validator {
@@ -85,7 +80,7 @@ impl Issuers {
     }
 
     /// As [`JwtValidator::claims`], with keys that are fetched if they are old or do not verify the token.
-    pub(crate) async fn claims(&self, trust: &JwtValidator, bearer: &str, unix_s: u64) -> Result<Claims, LoginError> {
+    pub async fn claims(&self, trust: &JwtValidator, bearer: &str, unix_s: u64) -> Result<Claims, LoginError> {
         let Some(source) = trust.source() else { return Ok(trust.claims(bearer, unix_s)?) };
         let jwt = trust.admit(bearer)?;
         let entry = self.key_sets.get(source, self.transport.now());

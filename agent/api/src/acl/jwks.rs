@@ -29,7 +29,7 @@ pub enum KeySource {
 
 /// Why keys could not be fetched.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum FetchError {
+pub enum FetchError {
     #[error(transparent)]
     Request(#[from] RequestError),
     #[error(transparent)]
@@ -42,7 +42,7 @@ pub(crate) enum FetchError {
 
 impl KeySource {
     /// The fields of the auth method's `Config` that hold the URL and the CA.
-    pub(crate) const fn fields(&self) -> (&'static str, &'static str) {
+    pub const fn fields(&self) -> (&'static str, &'static str) {
         match self {
             Self::Jwks(_) => ("JWKSURL", "JWKSCACert"),
             Self::Discovery(_) => ("OIDCDiscoveryURL", "OIDCDiscoveryCACert"),

@@ -186,7 +186,8 @@ impl JwtValidator {
     }
 
     /// As [`Self::read`], but the keys may be at a URL. [`super::Issuers`] then validates the tokens.
-    pub(crate) fn parse(config: &Value) -> Result<Self, JwtConfigError> {
+    #[doc(hidden)]
+    pub fn parse(config: &Value) -> Result<Self, JwtConfigError> {
         let object = Object::of(config)?;
         check_fields(&object)?;
         // As in Consul, one text stands for a list.

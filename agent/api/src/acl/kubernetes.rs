@@ -32,7 +32,7 @@ pub enum KubernetesConfigError {
 
 /// Why a bearer token is not accepted.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ReviewError {
+pub enum ReviewError {
     #[error("token review failed: {0}; check Host and CACert, and that ServiceAccountJWT may create tokenreviews")]
     Review(RequestError),
     #[error("lookup failed: {0}")]
@@ -48,7 +48,7 @@ pub(crate) enum ReviewError {
 }
 
 #[derive(Debug, Default, Serialize)]
-pub(crate) struct ServiceAccount {
+pub struct ServiceAccount {
     pub(super) namespace: String,
     pub(super) name: String,
     pub(super) uid: String,
@@ -56,7 +56,7 @@ pub(crate) struct ServiceAccount {
 
 /// An API server, and the token with which lictor calls it.
 #[derive(Debug)]
-pub(crate) struct Kubernetes {
+pub struct Kubernetes {
     pub(super) endpoint: Endpoint,
     reviewer: Secret,
 }

@@ -29,7 +29,7 @@ pub fn check_method(kind: &str, config: &Value) -> Result<(), AuthMethodError> {
 
 /// How an auth method validates bearer tokens.
 #[derive(Debug)]
-pub(crate) enum Validator {
+pub enum Validator {
     Jwt(Box<JwtValidator>),
     Kubernetes(Kubernetes),
 }
@@ -44,7 +44,7 @@ impl Validator {
         }
     }
 
-    pub(crate) fn of(method: &AuthMethod) -> Result<Self, AuthMethodError> {
+    pub fn of(method: &AuthMethod) -> Result<Self, AuthMethodError> {
         Self::new(&method.kind, &serde_json::from_str(&method.config).unwrap_or_default())
     }
 
@@ -60,7 +60,7 @@ impl Validator {
 /// What a bearer token proves. It serializes to what the selectors of binding rules see.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
-pub(crate) enum Identity {
+pub enum Identity {
     Jwt(Claims),
     Kubernetes { serviceaccount: ServiceAccount },
 }

@@ -5,6 +5,7 @@
 //! client agent authorizes only requests about itself, with tokens that a server has resolved.
 
 mod caller;
+mod compat;
 mod issuers;
 mod jwks;
 pub mod jwt;
@@ -19,11 +20,11 @@ pub mod transport;
 
 pub use caller::{ANYONE, Caller, Permissions, Principal, TokenError};
 pub use issuers::Issuers;
-pub(crate) use issuers::LoginError;
+pub use issuers::LoginError;
 pub use jwks::KeySource;
 pub use kubernetes::KubernetesConfigError;
 pub use method::{AuthMethodError, check_method};
-pub(crate) use method::{Identity, Validator};
+pub use method::{Identity, Validator};
 pub use needs::{permit_change, permit_run};
 pub use outcome::{denied_outcome, generate_ids, token_error_outcome};
 pub use resolver::{ResolvedToken, TokenResolver, digest};

@@ -250,13 +250,15 @@ impl TokenResolver {
     }
 
     /// Whether this client agent has a token's permissions, or has learnt that it is gone.
-    pub(crate) fn knows(&self, secret: &str) -> bool {
+    #[doc(hidden)]
+    pub fn knows(&self, secret: &str) -> bool {
         let cache = read(&self.cache);
         cache.callers.contains_key(secret) || cache.deleted.contains_key(&digest(secret))
     }
 
     /// When a leader last confirmed a token.
-    pub(crate) fn confirmed(&self, secret: &str) -> Option<Instant> {
+    #[doc(hidden)]
+    pub fn confirmed(&self, secret: &str) -> Option<Instant> {
         read(&self.cache).callers.get(secret).map(|(_, at)| *at)
     }
 
@@ -275,7 +277,8 @@ impl TokenResolver {
 
     /// Caches a server's response to a request sent at `requested`, from a state of this age, unless the cache has a
     /// newer one. `None`: the response is too old to use, and `down_policy` decides.
-    pub(crate) fn admit(
+    #[doc(hidden)]
+    pub fn admit(
         &self,
         secret: &str,
         response: Result<ResolvedToken, TokenError>,
@@ -301,7 +304,8 @@ impl TokenResolver {
 
     /// Takes the evidence that no ACL has changed between these times. It confirms a token that was resolved meanwhile,
     /// unless that has expired by the server's date.
-    pub(crate) fn renew(&self, secret: &str, unchanged_since: Instant, confirmed: Instant, server_ms: u64) {
+    #[doc(hidden)]
+    pub fn renew(&self, secret: &str, unchanged_since: Instant, confirmed: Instant, server_ms: u64) {
         if let Some((caller, at)) = write(&self.cache).callers.get_mut(secret)
             && *at >= unchanged_since
             && caller.expires_ms.is_none_or(|end| server_ms < end)
@@ -311,7 +315,8 @@ impl TokenResolver {
     }
 
     /// Drops the cached tokens that have expired, and returns their secrets.
-    pub(crate) fn remove_expired(&self, now_ms: u64) -> std::collections::HashSet<String> {
+    #[doc(hidden)]
+    pub fn remove_expired(&self, now_ms: u64) -> std::collections::HashSet<String> {
         let mut cache = write(&self.cache);
         let expired: HashMap<_, _> = cache
             .callers
@@ -324,7 +329,8 @@ impl TokenResolver {
     }
 
     /// Drops all cached tokens, because a state that was confirmed at this time has replaced the catalog.
-    pub(crate) fn invalidate(&self, confirmed: Instant) {
+    #[doc(hidden)]
+    pub fn invalidate(&self, confirmed: Instant) {
         *write(&self.cache) = TokenCache { revoked: confirmed, ..TokenCache::default() };
     }
 

@@ -219,7 +219,7 @@ pub fn certify_with_names(
 ///
 /// # Errors
 /// When a name cannot stand in a certificate.
-pub(crate) fn certify_agent(
+pub fn certify_agent(
     authority: &Authority,
     datacenter: &str,
     identity: &AgentIdentity,
@@ -332,7 +332,7 @@ pub(super) fn date(unix_s: u64) -> OffsetDateTime {
 }
 
 /// Whether this cluster has made the root, rather than an operator or Consul.
-pub(crate) fn is_generated(root: &Authority) -> bool {
+pub fn is_generated(root: &Authority) -> bool {
     let is_own = |name: &str| name.starts_with(ROOT_NAME) && name.contains(&root.trust_domain.to_string());
     let Ok((_, certificate)) = x509_parser::parse_x509_certificate(&root.certificate) else { return false };
     !root.key.is_empty() && certificate.subject().iter_common_name().any(|name| name.as_str().is_ok_and(is_own))

@@ -27,20 +27,20 @@ pub enum Identity {
 /// A client agent with a certificate of the cluster's own CA.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AgentIdentity {
-    pub(crate) node: String,
-    pub(crate) token: Option<TokenBinding>,
+    pub node: String,
+    pub token: Option<TokenBinding>,
 }
 
 /// The token whose deletion revokes a certificate. It is written as the subject's organizational unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct TokenBinding {
+pub struct TokenBinding {
     accessor: Uuid,
     /// Unix time in ms, so that a server that lags does not take a new token for deleted.
     created_ms: u64,
 }
 
 impl TokenBinding {
-    pub(crate) const fn new(token: &Token) -> Self {
+    pub const fn new(token: &Token) -> Self {
         Self { accessor: token.accessor, created_ms: token.created_ms }
     }
 
@@ -58,7 +58,7 @@ impl fmt::Display for TokenBinding {
 
 impl AgentIdentity {
     /// `as_of_ms`: the Unix time at which a leader last confirmed `store`.
-    pub(crate) fn is_revoked(&self, store: &Store, as_of_ms: u64) -> bool {
+    pub fn is_revoked(&self, store: &Store, as_of_ms: u64) -> bool {
         self.token.is_some_and(|token| token.created_ms < as_of_ms && store.acl().token(token.accessor).is_none())
     }
 

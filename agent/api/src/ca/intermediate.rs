@@ -23,7 +23,7 @@ pub fn generate() -> Result<IntermediateKey, Error> {
 
 impl IntermediateKey {
     /// A certificate signing request in PEM, which proves only that the key is held.
-    pub(crate) fn request(&self) -> Result<String, Error> {
+    pub fn request(&self) -> Result<String, Error> {
         let request = rcgen::CertificateParams::default().serialize_request(&KeyPair::try_from(&*self.private)?)?;
         Ok(super::pem::wrapped("CERTIFICATE REQUEST", request.der()))
     }

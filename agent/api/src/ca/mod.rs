@@ -7,6 +7,6 @@ pub mod identity;
 pub mod ingress;
 pub mod intermediate;
 pub mod pem;
-pub(crate) mod provider;
+pub mod provider;
 pub mod rotation;
 pub mod vault;

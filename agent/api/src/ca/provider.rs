@@ -16,7 +16,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum ProviderError {
+pub enum ProviderError {
     #[error(transparent)]
     Root(#[from] RootError),
     #[error(transparent)]
@@ -43,38 +43,38 @@ pub(crate) enum ProviderError {
 }
 
 /// Whether Vault holds the key of the active root. Secondaries know that too.
-pub(crate) fn is_vault(rotation: &Rotation) -> bool {
+pub fn is_vault(rotation: &Rotation) -> bool {
     serde_json::from_str::<Value>(&rotation.config).is_ok_and(|config| config[PROVIDER_KEY] == VAULT)
 }
 
-pub(crate) fn uses_vault(store: &Store) -> bool {
+pub fn uses_vault(store: &Store) -> bool {
     store.rotation().is_some_and(|rotation| is_vault(rotation))
 }
 
-pub(crate) fn stored(store: &Store) -> Result<VaultSettings, ProviderError> {
+pub fn stored(store: &Store) -> Result<VaultSettings, ProviderError> {
     store.ca_provider().and_then(|text| serde_json::from_str(text.reveal()).ok()).ok_or(ProviderError::NotStored)
 }
 
 /// Whether an intermediate must be renewed. One that lasts as long as its root cannot be improved.
-pub(crate) fn is_due(root: &Authority, signer: &Authority, unix_ms: u64) -> bool {
+pub fn is_due(root: &Authority, signer: &Authority, unix_ms: u64) -> bool {
     let due = if signer.not_after < root.not_after { signer.not_before.midpoint(signer.not_after) } else { u64::MAX };
     !(signer.not_before..due).contains(&(unix_ms / 1000))
 }
 
 /// The CA of a primary datacenter at one moment.
-pub(crate) struct Ca<'a> {
-    pub(crate) vault: &'a Vault,
-    pub(crate) store: &'a Store,
-    pub(crate) datacenter: &'a str,
+pub struct Ca<'a> {
+    pub vault: &'a Vault,
+    pub store: &'a Store,
+    pub datacenter: &'a str,
     /// The trust domain to use if there is no root yet.
-    pub(crate) trust_domain: Uuid,
-    pub(crate) is_federated: bool,
-    pub(crate) certifies_agents: bool,
-    pub(crate) unix_ms: u64,
+    pub trust_domain: Uuid,
+    pub is_federated: bool,
+    pub certifies_agents: bool,
+    pub unix_ms: u64,
 }
 
 impl Ca<'_> {
-    pub(crate) async fn configure(&self, settings: &CaSettings, forced: bool) -> Result<MeshCommand, ProviderError> {
+    pub async fn configure(&self, settings: &CaSettings, forced: bool) -> Result<MeshCommand, ProviderError> {
         let Some(mut provider) = settings.vault.clone() else { return self.built_in(settings, forced).await };
         if self.store.feature_level() < PROVIDER_LEVEL {
             return Err(ProviderError::Level);
@@ -158,7 +158,7 @@ impl Ca<'_> {
     }
 
     /// Replaces only the intermediate.
-    pub(crate) async fn renew(&self, session: &Session<'_>) -> Result<MeshCommand, ProviderError> {
+    pub async fn renew(&self, session: &Session<'_>) -> Result<MeshCommand, ProviderError> {
         let (root, rotation) = self.store.authority().zip(self.store.rotation()).ok_or(RootError::Missing)?;
         let update = CaUpdate {
             signing: root.signing.clone(),

@@ -115,7 +115,7 @@ fn describes(settings: &CaSettings, root: &Authority) -> Result<bool, RootError>
 
 /// Replaces an invalid root by one with the same settings. It is not cross-signed, since the old root cannot vouch for
 /// it.
-pub(crate) fn renewal(active: &Authority, unix_ms: u64) -> Result<Successor, RootError> {
+pub fn renewal(active: &Authority, unix_ms: u64) -> Result<Successor, RootError> {
     let signing = active.signing.clone();
     let key_kind = lictor_pki::key_kind(&active.certificate);
     successor(active, &CaSettings { signing, key_kind, ..CaSettings::default() }, true, unix_ms)
@@ -150,7 +150,7 @@ pub(super) fn succession(
 }
 
 /// Checks that the chains of secondary datacenters, which are longer by one, are valid under this root.
-pub(crate) fn allows_intermediates(root: &Authority) -> Result<(), RootError> {
+pub fn allows_intermediates(root: &Authority) -> Result<(), RootError> {
     if path_length(root) == Some(0) { Err(RootError::NoIntermediates) } else { Ok(()) }
 }
 

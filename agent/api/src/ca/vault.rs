@@ -45,7 +45,7 @@ pub struct VaultRequest<'a> {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum VaultError {
+pub enum VaultError {
     #[error("must provide a Vault token or configure a Vault auth method")]
     NoCredentials,
     #[error("must provide a valid path to a root PKI backend")]
@@ -89,7 +89,7 @@ impl Vault {
     }
 
     /// Renews the token if that is due, and logs in if there is no valid one.
-    pub(crate) async fn session<'a>(&'a self, settings: &'a VaultSettings) -> Result<Session<'a>, VaultError> {
+    pub async fn session<'a>(&'a self, settings: &'a VaultSettings) -> Result<Session<'a>, VaultError> {
         let credentials = settings.credentials.as_ref().ok_or(VaultError::NoCredentials)?;
         if settings.root_path.is_empty() {
             return Err(VaultError::NoPath);
@@ -126,12 +126,12 @@ impl Vault {
 }
 
 /// Requests with a valid token.
-pub(crate) struct Session<'a> {
+pub struct Session<'a> {
     environment: &'a dyn CaEnvironment,
     settings: &'a VaultSettings,
     token: Secret,
     /// `None` if it does not expire.
-    pub(crate) token_life: Option<Duration>,
+    pub token_life: Option<Duration>,
 }
 
 impl Session<'_> {
@@ -211,13 +211,13 @@ impl Session<'_> {
     }
 
     /// Fails unless Vault still signs with this root.
-    pub(crate) async fn confirm(&self, root: &Authority) -> Result<(), VaultError> {
+    pub async fn confirm(&self, root: &Authority) -> Result<(), VaultError> {
         let is_same = self.stored_root(root.trust_domain).await?.is_some_and(|stored| stored.id == root.id);
         if is_same { Ok(()) } else { Err(VaultError::OtherRoot(self.settings.root_path.clone())) }
     }
 
     /// Only the key of `request` is used.
-    pub(crate) async fn sign_intermediate(
+    pub async fn sign_intermediate(
         &self,
         root: &Authority,
         datacenter: &str,

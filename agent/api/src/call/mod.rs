@@ -102,7 +102,8 @@ impl Call {
     }
 
     /// A text in its JSON body, unless that is empty or malformed.
-    pub(crate) fn body_field(&self, name: &str) -> Option<String> {
+    #[doc(hidden)]
+    pub fn body_field(&self, name: &str) -> Option<String> {
         lictor_base::json::check_size(&self.body).ok()?;
         let value: serde_json::Value = serde_json::Deserializer::from_slice(&self.body).into_iter().next()?.ok()?;
         lictor_base::json::Object::of(&value).ok()?.string(name).ok().filter(|text| !text.is_empty())
@@ -175,7 +176,8 @@ impl Reply {
     }
 
     /// Removes the headers with these lower-case names.
-    pub(crate) fn without(mut self, names: &[&str]) -> Self {
+    #[doc(hidden)]
+    pub fn without(mut self, names: &[&str]) -> Self {
         self.headers.retain(|(name, _)| !names.contains(&&**name));
         self
     }
@@ -320,7 +322,8 @@ impl Subject {
     }
 
     /// See [`Query::estimate_size`]. The agent's own data counts as empty.
-    pub(crate) fn estimate_size(&self, store: &Store) -> usize {
+    #[doc(hidden)]
+    pub fn estimate_size(&self, store: &Store) -> usize {
         match self {
             Self::Catalog(query) => query.estimate_size(store),
             Self::Part { scope, .. } | Self::View { scope, .. } => scope.estimate_size(store),

@@ -10,7 +10,8 @@ impl Params {
     /// Headers that are passed on as parameters of the same name, so that they reach the server that executes a request.
     #[doc(hidden)]
     pub const HEADERS: [&str; 4] = ["last-event-id", "x-consul-namespace", "x-consul-partition", Self::FORWARDED_FOR];
-    pub(crate) const FORWARDED_FOR: &str = "x-forwarded-for";
+    #[doc(hidden)]
+    pub const FORWARDED_FOR: &str = "x-forwarded-for";
 
     /// The parameters of the query string alone.
     pub(crate) fn without_headers(&self) -> Self {

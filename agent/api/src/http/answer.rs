@@ -139,7 +139,7 @@ pub fn refused_read(reply: Reply, route: &Route, index: impl FnOnce() -> Index) 
 
 /// As [`refused_read`], when another datacenter cannot be read. No index of this one would be true there.
 #[must_use]
-pub(crate) fn failed_remote_read(reply: Reply, route: &Route) -> Reply {
+pub fn failed_remote_read(reply: Reply, route: &Route) -> Reply {
     with_refusal_headers(reply, route, || Index(1))
 }
 

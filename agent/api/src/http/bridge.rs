@@ -67,7 +67,7 @@ pub(super) fn at_leader(context: &Context<'_>, call: &Call, _: &str) -> Result<P
 }
 
 /// Parses the body of a request to start the bridge.
-pub(crate) fn parse_connection(call: &Call) -> Result<Connection, Reply> {
+pub fn parse_connection(call: &Call) -> Result<Connection, Reply> {
     lictor_base::json::Object::decode(&super::parse_body::<Connection>(call)?).map_err(super::decode_error)
 }
 

@@ -201,7 +201,7 @@ pub fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Re
 }
 
 /// The response to [`authorize`], given the intention that decides.
-pub(crate) fn verdict(intention: Option<&Intention>, allows_by_default: bool, options: &Options) -> Verdict {
+pub fn verdict(intention: Option<&Intention>, allows_by_default: bool, options: &Options) -> Verdict {
     let Some(intention) = intention else {
         let is_set = options.intentions_allow().is_some();
         let reason = if is_set { "Default intention policy" } else { "Default behavior configured by ACLs" };
@@ -224,7 +224,7 @@ pub(crate) fn verdict(intention: Option<&Intention>, allows_by_default: bool, op
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "Authorization")]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Verdict {
+pub struct Verdict {
     authorized: bool,
     reason: String,
 }

@@ -51,7 +51,7 @@ pub fn datacenters(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
     Ok(Plan::Answer(wire::reply(context, call, &[Datacenter { datacenter, area_id: "wan", coordinates }])))
 }
 
-pub(crate) fn wan_coordinates(context: &Context<'_>, call: &Call, status: &WanStatus) -> Reply {
+pub fn wan_coordinates(context: &Context<'_>, call: &Call, status: &WanStatus) -> Reply {
     let servers = |datacenter: &str| -> Vec<NodeCoordinate> {
         let positioned =
             status.view.members.iter().filter(|member| member.status != MemberStatus::Left).filter_map(|member| {

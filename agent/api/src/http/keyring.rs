@@ -46,7 +46,7 @@ pub fn change(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply
 }
 
 /// Parses the key operation of a request. `datacenters` only appear in error texts.
-pub(crate) fn parse_operation(call: &Call, datacenters: &[String]) -> Result<KeyringOperation, Reply> {
+pub fn parse_operation(call: &Call, datacenters: &[String]) -> Result<KeyringOperation, Reply> {
     relay_factor(call)?;
     if call.method == Method::Get {
         return Ok(KeyringOperation::List);
@@ -99,13 +99,13 @@ fn error_reply(errors: &[String]) -> Reply {
 }
 
 /// The results of a key operation at the members of one datacenter, or why it could not be reached.
-pub(crate) struct PoolResults {
-    pub(crate) datacenter: String,
-    pub(crate) holders: Result<Vec<KeyringReport>, String>,
+pub struct PoolResults {
+    pub datacenter: String,
+    pub holders: Result<Vec<KeyringReport>, String>,
 }
 
 impl PoolResults {
-    pub(crate) fn is_complete(&self) -> bool {
+    pub fn is_complete(&self) -> bool {
         self.holders.as_ref().is_ok_and(|holders| holders.iter().all(|holder| holder.keys.is_ok()))
     }
 }
@@ -117,7 +117,7 @@ pub fn keyring_response(holders: &[KeyringReport], listed: bool, facts: &Facts, 
 }
 
 /// As [`keyring_response`]. A list leaves out the datacenters that could not be reached, and names them in a header.
-pub(crate) fn merged_response(pools: &[PoolResults], listed: bool, facts: &Facts, call: &Call) -> Reply {
+pub fn merged_response(pools: &[PoolResults], listed: bool, facts: &Facts, call: &Call) -> Reply {
     let reached = pools.iter().filter_map(|pool| Some((pool.datacenter.as_str(), pool.holders.as_ref().ok()?)));
     let servers = reached.clone().flat_map(|(datacenter, holders)| {
         let in_wan = move |holder: &KeyringReport| KeyringReport {

@@ -4,13 +4,13 @@ use super::acl::{FILTERED, MISSING_RULE};
 use crate::call::Reply;
 use std::time::Duration;
 
-pub(crate) const KNOWN_LEADER: &str = "x-consul-knownleader";
-pub(crate) const LAST_CONTACT: &str = "x-consul-lastcontact";
+pub const KNOWN_LEADER: &str = "x-consul-knownleader";
+pub const LAST_CONTACT: &str = "x-consul-lastcontact";
 /// A server whose state is at least this old may be partitioned from its leader.
-pub(crate) const CUT_OFF_AGE: Duration = Duration::from_millis(500);
+pub const CUT_OFF_AGE: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ResponseKind {
+pub enum ResponseKind {
     Success,
     NotFound,
     /// A 403 that names no missing rule.
@@ -22,7 +22,7 @@ pub(crate) enum ResponseKind {
 }
 
 impl ResponseKind {
-    pub(crate) fn of(reply: &Reply) -> Self {
+    pub fn of(reply: &Reply) -> Self {
         match reply.status {
             200 => Self::Success,
             _ if reply.header(MISSING_RULE).is_some() => Self::Denial,
@@ -37,17 +37,17 @@ impl ResponseKind {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ResponseMeta {
-    pub(crate) kind: ResponseKind,
-    pub(crate) index: Option<u64>,
-    pub(crate) known_leader: Option<bool>,
+pub struct ResponseMeta {
+    pub kind: ResponseKind,
+    pub index: Option<u64>,
+    pub known_leader: Option<bool>,
     /// Time since a leader confirmed the server's state.
-    pub(crate) age: Duration,
-    pub(crate) is_filtered: bool,
+    pub age: Duration,
+    pub is_filtered: bool,
 }
 
 impl ResponseMeta {
-    pub(crate) fn of(reply: &Reply) -> Self {
+    pub fn of(reply: &Reply) -> Self {
         Self {
             kind: ResponseKind::of(reply),
             index: reply.index(),
@@ -58,11 +58,11 @@ impl ResponseMeta {
     }
 
     /// Whether the request had no effect because of its token.
-    pub(crate) const fn is_refusal(&self) -> bool {
+    pub const fn is_refusal(&self) -> bool {
         matches!(self.kind, ResponseKind::TokenError | ResponseKind::Denial)
     }
 
-    pub(crate) fn is_outdated(&self) -> bool {
+    pub fn is_outdated(&self) -> bool {
         self.age >= CUT_OFF_AGE
     }
 }

@@ -23,7 +23,7 @@ pub mod keyring;
 pub mod kv;
 pub mod lock;
 pub mod mesh;
-pub(crate) mod meta;
+pub mod meta;
 pub mod openapi;
 pub mod operator;
 pub mod options;
@@ -38,7 +38,7 @@ pub mod routes;
 pub mod servers;
 pub mod session;
 pub mod snapshot;
-pub(crate) mod staleness;
+pub mod staleness;
 pub mod status;
 #[cfg(test)]
 mod tests;

@@ -31,7 +31,7 @@ pub fn read_list(context: &Context<'_>, call: &Call, query: Query, fields: Field
     read_as(context, call, query, Encoding { form, filter, near: near(context, call), ..Encoding::default() })
 }
 
-pub(crate) const MERGE_CENTRAL_CONFIG: &str = "merge-central-config";
+pub const MERGE_CENTRAL_CONFIG: &str = "merge-central-config";
 
 /// The query with central defaults merged into its proxies, if the client asks for that.
 pub(super) fn merged(call: &Call, query: Query) -> Query {
@@ -91,11 +91,11 @@ fn datacenter(call: &Call) -> &str {
 }
 
 /// The datacenter in the query string, if that is not the agent's own.
-pub(crate) fn remote_datacenter<'a>(facts: &Facts, call: &'a Call) -> Option<&'a str> {
+pub fn remote_datacenter<'a>(facts: &Facts, call: &'a Call) -> Option<&'a str> {
     Some(datacenter(call)).filter(|name| !name.is_empty() && !name.eq_ignore_ascii_case(&facts.config.datacenter))
 }
 
-pub(crate) fn without_datacenter(call: &Call) -> Call {
+pub fn without_datacenter(call: &Call) -> Call {
     Call { params: call.params.without("dc").without("datacenter"), ..call.clone() }
 }
 

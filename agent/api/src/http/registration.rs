@@ -104,7 +104,7 @@ pub(super) fn keep_verdict(store: &Store, given: &Object<'_>, check: &mut Check)
 }
 
 /// Validates a registration and fills in its defaults, whichever port it came by.
-pub(crate) fn complete(register: Register) -> Result<Register, Bad> {
+pub fn complete(register: Register) -> Result<Register, Bad> {
     let Register { node, skip_node_update, service, checks } = register;
     if node.name.is_empty() {
         return Err(Bad::NoNode);

@@ -12,22 +12,32 @@ const INSTANCES_MAX: usize = 1000;
 /// A caller's recent results with the instances of one service.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
-pub(crate) struct CallerReport {
-    pub(crate) service: String,
+pub struct CallerReport {
+    pub service: String,
     /// The failing instances, and those that have served the caller since these began to fail.
-    pub(crate) instances: Vec<InstanceResults>,
+    pub instances: Vec<InstanceResults>,
 }
 
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
-pub(crate) struct InstanceResults {
+pub struct InstanceResults {
     /// As the catalog has it: that of the instance, or else of its node.
-    pub(crate) address: String,
-    pub(crate) port: u16,
+    pub address: String,
+    pub port: u16,
     pub(crate) successes: u32,
-    pub(crate) failures: u32,
+    pub failures: u32,
     /// How the last request has failed.
-    pub(crate) reason: String,
+    pub reason: String,
+}
+
+impl InstanceResults {
+    pub const fn has_failed(&self) -> bool {
+        self.failures > self.successes
+    }
+
+    pub fn requests(&self) -> u64 {
+        u64::from(self.successes) + u64::from(self.failures)
+    }
 }
 
 /// Only the leader has the reports.
@@ -36,7 +46,7 @@ pub(super) fn at_leader(context: &Context<'_>, call: &Call, _: &str) -> Result<P
     Ok(if context.view.leading { Plan::Composite(Box::new(Composite::Reports)) } else { Plan::Leader })
 }
 
-pub(crate) fn parse(call: &Call) -> Result<CallerReport, Reply> {
+pub fn parse(call: &Call) -> Result<CallerReport, Reply> {
     let report: CallerReport = Object::decode(&parse_body::<CallerReport>(call)?).map_err(decode_error)?;
     let problem = if report.service.is_empty() {
         "Missing service name".to_owned()

@@ -51,7 +51,8 @@ pub enum Permission {
 impl Permission {
     /// # Errors
     /// The right that is missing.
-    pub(crate) fn permit(self, may: &dyn Authorizer, node: &str, rest: &str) -> Result<(), Right> {
+    #[doc(hidden)]
+    pub fn permit(self, may: &dyn Authorizer, node: &str, rest: &str) -> Result<(), Right> {
         let (access, resource) = match self {
             Self::Open | Self::Filtered | Self::Own => return Ok(()),
             Self::Read(resource) | Self::ReadTersely(resource) => (Access::Read, resource),
@@ -140,11 +141,13 @@ const SILENT: [&str; 10] = [
 
 impl Route {
     /// Whether it changes nothing. The body of a request for a discovery chain is only its input.
-    pub(crate) fn only_reads(&self) -> bool {
+    #[doc(hidden)]
+    pub fn only_reads(&self) -> bool {
         self.method == Method::Get || self.pattern.template().starts_with("/v1/discovery-chain/")
     }
 
-    pub(crate) fn is_among(&self, prefixes: &[&str]) -> bool {
+    #[doc(hidden)]
+    pub fn is_among(&self, prefixes: &[&str]) -> bool {
         prefixes.iter().any(|prefix| self.pattern.template().starts_with(prefix))
     }
 

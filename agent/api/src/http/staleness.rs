@@ -6,17 +6,17 @@ use lictor_base::time::parse_duration;
 use std::time::Duration;
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct AgeLimits {
-    pub(crate) is_cached: bool,
-    pub(crate) is_stale: bool,
-    pub(crate) max_stale: Option<Duration>,
+pub struct AgeLimits {
+    pub is_cached: bool,
+    pub is_stale: bool,
+    pub max_stale: Option<Duration>,
     /// `no-cache` and `must-revalidate` count as 0.
-    pub(crate) max_age: Option<Duration>,
+    pub max_age: Option<Duration>,
     stale_if_error: Option<Duration>,
 }
 
 impl AgeLimits {
-    pub(crate) fn of(call: &Call) -> Result<Self, Reply> {
+    pub fn of(call: &Call) -> Result<Self, Reply> {
         let mut limits = Self::default();
         for directive in call.cache_control.to_ascii_lowercase().split(',') {
             let (name, value) = directive.split_once('=').unwrap_or((directive, ""));
@@ -45,17 +45,17 @@ impl AgeLimits {
         Ok(limits)
     }
 
-    pub(crate) const fn allows_cache(&self) -> bool {
+    pub const fn allows_cache(&self) -> bool {
         self.is_cached || self.is_stale
     }
 
     /// A cached response must be younger than this.
-    pub(crate) fn normal(&self) -> Duration {
+    pub fn normal(&self) -> Duration {
         self.bounded(self.max_age)
     }
 
     /// The limit while no newer response is available.
-    pub(crate) fn in_outage(&self) -> Duration {
+    pub fn in_outage(&self) -> Duration {
         self.bounded(self.max_age.max(self.stale_if_error))
     }
 

@@ -30,27 +30,27 @@ pub struct WanStatus {
     pub datacenters: Vec<(String, Option<String>)>,
     pub replication: ReplicationStatus,
     /// Only the leader of a primary has them.
-    pub(crate) secondaries: Vec<SecondaryStatus>,
+    pub secondaries: Vec<SecondaryStatus>,
     /// Whether `primary_datacenter` is set.
-    pub(crate) names_primary: bool,
+    pub names_primary: bool,
     /// The datacenters in which several servers claim to be the leader.
-    pub(crate) ambiguous: Vec<String>,
+    pub ambiguous: Vec<String>,
 }
 
 /// How far a secondary has copied this datacenter.
 #[derive(Clone, Debug, Default, JsonSchema, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct SecondaryStatus {
-    pub(crate) datacenter: String,
+pub struct SecondaryStatus {
+    pub datacenter: String,
     /// As it was last reported; 0 if that is unknown.
-    pub(crate) replicated_index: u64,
+    pub replicated_index: u64,
     /// Why it may lack changes; empty if it is up to date.
-    pub(crate) problem: String,
+    pub problem: String,
 }
 
 impl WanStatus {
     /// This datacenter, and then the others.
-    pub(crate) fn names<'a>(&'a self, own: &'a str) -> Vec<&'a str> {
+    pub fn names<'a>(&'a self, own: &'a str) -> Vec<&'a str> {
         std::iter::once(own).chain(self.datacenters.iter().map(|(name, _)| name.as_str())).collect()
     }
 }
@@ -59,16 +59,16 @@ impl WanStatus {
 #[derive(Clone, Debug, Default)]
 pub struct ReplicationStatus {
     /// When the copy was last known to be complete, or else when this leader began; `None` while it does not replicate.
-    pub(crate) confirmed: Option<Instant>,
-    pub(crate) success_unix_ms: Option<u64>,
+    pub confirmed: Option<Instant>,
+    pub success_unix_ms: Option<u64>,
     /// The last error, with its Unix time in ms.
-    pub(crate) error: Option<(u64, String)>,
+    pub error: Option<(u64, String)>,
     /// This datacenter's own rows that keep replication from starting.
-    pub(crate) conflicts: Vec<String>,
+    pub conflicts: Vec<String>,
     /// The accessors of the tokens that came with an earlier state of the primary, and until when each is reported.
-    pub(crate) returned: BTreeMap<Uuid, Instant>,
+    pub returned: BTreeMap<Uuid, Instant>,
     /// Why Vault has not signed the intermediate CA.
-    pub(crate) vault: Option<lictor_catalog::model::Condition>,
+    pub vault: Option<lictor_catalog::model::Condition>,
 }
 
 impl ReplicationStatus {
@@ -80,16 +80,16 @@ impl ReplicationStatus {
 }
 
 /// The primary datacenter. Once replication has started, only an operator changes it, and not one server's configuration.
-pub(crate) fn primary<'a>(config: &'a Resolved, store: &'a Store) -> &'a str {
+pub fn primary<'a>(config: &'a Resolved, store: &'a Store) -> &'a str {
     store.replication().map_or(&config.primary_datacenter, |replication| &replication.source)
 }
 
 /// Whether the request has had no effect, because its server does not reach another datacenter.
-pub(crate) fn is_datacenter_unreachable(reply: &Reply) -> bool {
+pub fn is_datacenter_unreachable(reply: &Reply) -> bool {
     reply.status == 500 && reply.header(MISSING).is_some()
 }
 
-pub(crate) fn with_missing<'a>(reply: Reply, datacenters: impl Iterator<Item = &'a str>) -> Reply {
+pub fn with_missing<'a>(reply: Reply, datacenters: impl Iterator<Item = &'a str>) -> Reply {
     let names = datacenters.collect::<Vec<_>>().join(",");
     if names.is_empty() { reply } else { reply.with(MISSING, names) }
 }
@@ -112,7 +112,7 @@ pub(super) fn is_federated(context: &Context<'_>) -> bool {
     members.any(wan::is_federated)
 }
 
-pub(crate) fn datacenters(context: &Context<'_>, call: &Call, status: &WanStatus) -> Reply {
+pub fn datacenters(context: &Context<'_>, call: &Call, status: &WanStatus) -> Reply {
     wire::reply(context, call, &status.names(&context.facts.config.datacenter))
 }
 
@@ -191,7 +191,7 @@ pub(super) struct Replication<'a> {
     secondaries: &'a [SecondaryStatus],
 }
 
-pub(crate) fn replication_status(context: &Context<'_>, call: &Call, status: &WanStatus) -> Reply {
+pub fn replication_status(context: &Context<'_>, call: &Call, status: &WanStatus) -> Reply {
     let ReplicationStatus { confirmed, success_unix_ms, error, conflicts, returned, .. } = &status.replication;
     let copy = context.view.store.replication();
     let index = copy.and_then(|copy| copy.version).map_or(0, |version| version.index.0);

@@ -63,7 +63,7 @@ pub const WAITERS_MAX: usize = 100_000;
 /// Maximum number of watches of client agents, which count separately.
 const SUBSCRIPTIONS_MAX: usize = 250_000;
 /// Interval at which waiters are woken while the view is outdated.
-pub(crate) const RELEASE_INTERVAL: Duration = Duration::from_secs(3);
+pub const RELEASE_INTERVAL: Duration = Duration::from_secs(3);
 /// Interval at which the state of large results that are no longer watched is freed.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 

@@ -4,16 +4,16 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// A list of node IDs. The response has those that have talked to the server lately, each with the time since then.
-pub(crate) const CONTACTS: &str = "/contacts";
+pub const CONTACTS: &str = "/contacts";
 /// Maximum size of that list, in bytes: room for all members of gossip.
-pub(crate) const CONTACTS_MAX: usize = 512 << 10;
+pub const CONTACTS_MAX: usize = 512 << 10;
 /// No request. The response is [`Promptness`].
-pub(crate) const PROMPTNESS: &str = "/promptness";
+pub const PROMPTNESS: &str = "/promptness";
 
 /// What a leader that lacks CPU time needs to know of another server.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Promptness {
-    pub(crate) is_prompt: bool,
+pub struct Promptness {
+    pub is_prompt: bool,
     /// The time since it last gave leadership up for lack of CPU time.
-    pub(crate) since_handover: Option<Duration>,
+    pub since_handover: Option<Duration>,
 }

@@ -42,8 +42,8 @@
 
 mod answered;
 mod bounded;
-pub(crate) mod leader;
-pub(crate) mod monitor;
+pub mod leader;
+pub mod monitor;
 pub mod status;
 pub mod views;
 pub mod wan;
@@ -350,7 +350,7 @@ pub fn write_news(news: &News, rows: &[u8]) -> Bytes {
 }
 
 /// A message, followed by the chunks of a store.
-pub(crate) fn encode_with_rows(message: &impl Serialize, rows: &[u8]) -> Bytes {
+pub fn encode_with_rows(message: &impl Serialize, rows: &[u8]) -> Bytes {
     [&encode(message), rows].concat().into()
 }
 

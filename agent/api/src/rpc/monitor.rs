@@ -9,55 +9,55 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// A [`Report`] and the contact of each vote, with a [`Response`] and the service of each assignment.
-pub(crate) const MONITOR: &str = "/monitor/2";
+pub const MONITOR: &str = "/monitor/2";
 /// [`Report`], with a [`Response`].
-pub(crate) const LEGACY_MONITOR: &str = "/monitor";
+pub const LEGACY_MONITOR: &str = "/monitor";
 /// No request. The response has the IDs of the caller's instances whose service is below its minimum.
-pub(crate) const PROTECTED: &str = "/protected";
+pub const PROTECTED: &str = "/protected";
 pub(super) const PATHS: [&str; 3] = [MONITOR, LEGACY_MONITOR, PROTECTED];
 /// Maximum size of a report, in bytes.
-pub(crate) const REPORT_MAX: usize = 2 << 20;
+pub const REPORT_MAX: usize = 2 << 20;
 /// Maximum number of votes or assignments in a message.
-pub(crate) const BATCH_MAX: usize = 1000;
+pub const BATCH_MAX: usize = 1000;
 /// Maximum size of a finding's text, in bytes.
-pub(crate) const TEXT_MAX: usize = 1024;
+pub const TEXT_MAX: usize = 1024;
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Report {
-    pub(crate) token: Secret,
-    pub(crate) zone: String,
+pub struct Report {
+    pub token: Secret,
+    pub zone: String,
     /// Whether the last response reported other monitors. A new leader then waits for them.
-    pub(crate) has_peers: bool,
+    pub has_peers: bool,
     /// The [`digest`] of the targets that the monitor has or requests.
-    pub(crate) digest: u64,
-    pub(crate) requested: Vec<u64>,
-    pub(crate) votes: Vec<Vote>,
+    pub digest: u64,
+    pub requested: Vec<u64>,
+    pub votes: Vec<Vote>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Vote {
-    pub(crate) target: u64,
-    pub(crate) finding: Finding,
+pub struct Vote {
+    pub target: u64,
+    pub finding: Finding,
     /// Whether this monitor has ever looked up the target's address, and allowed it.
-    pub(crate) is_allowed: bool,
+    pub is_allowed: bool,
     /// The time since the run ended.
-    pub(crate) age: Duration,
+    pub age: Duration,
     /// How long the status had been the same by then.
-    pub(crate) duration: Duration,
+    pub duration: Duration,
     #[serde(skip)]
-    pub(crate) contact: Contact,
+    pub contact: Contact,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Finding {
+pub struct Finding {
     /// `None` if the monitor refuses the target.
-    pub(crate) status: Option<Status>,
+    pub status: Option<Status>,
     /// The output, or the reason for the refusal.
-    pub(crate) text: String,
+    pub text: String,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Response {
+pub enum Response {
     NotLeader,
     /// The leader does not take this monitor's votes yet.
     NotReady,
@@ -66,38 +66,38 @@ pub(crate) enum Response {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Acceptance {
+pub struct Acceptance {
     /// Changes when the leader has lost the monitor's votes.
-    pub(crate) session: u64,
-    pub(crate) has_peers: bool,
+    pub session: u64,
+    pub has_peers: bool,
     /// Whether there are targets, and the token may write none.
-    pub(crate) is_denied: bool,
+    pub is_denied: bool,
     /// All targets of the monitor, if its digest differs.
-    pub(crate) targets: Option<Vec<u64>>,
-    pub(crate) assignments: Vec<Assignment>,
+    pub targets: Option<Vec<u64>>,
+    pub assignments: Vec<Assignment>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) struct Assignment {
-    pub(crate) target: u64,
-    pub(crate) name: String,
-    pub(crate) test: Test,
+pub struct Assignment {
+    pub target: u64,
+    pub name: String,
+    pub test: Test,
     /// The recorded status, from which the success and failure thresholds count.
-    pub(crate) status: Option<Status>,
+    pub status: Option<Status>,
     /// The folded name of the service that its runs are charged to, or of the node if it has none.
     #[serde(skip)]
-    pub(crate) service: Arc<str>,
+    pub service: Arc<str>,
 }
 
 impl Report {
-    pub(crate) fn encode(&self, is_legacy: bool) -> Bytes {
+    pub fn encode(&self, is_legacy: bool) -> Bytes {
         if is_legacy {
             return super::encode(self);
         }
         super::encode(&(self, Vec::from_iter(self.votes.iter().map(|vote| vote.contact))))
     }
 
-    pub(crate) fn decode(body: &[u8], is_legacy: bool) -> Result<Self, super::Malformed> {
+    pub fn decode(body: &[u8], is_legacy: bool) -> Result<Self, super::Malformed> {
         let (mut report, contacts): (Self, Vec<_>) =
             if is_legacy { (super::decode(body)?, Vec::new()) } else { super::decode(body)? };
         let mut contacts = contacts.into_iter();
@@ -109,7 +109,7 @@ impl Report {
 }
 
 impl Response {
-    pub(crate) fn encode(&self, is_legacy: bool) -> Bytes {
+    pub fn encode(&self, is_legacy: bool) -> Bytes {
         if is_legacy {
             return super::encode(self);
         }
@@ -117,7 +117,7 @@ impl Response {
         super::encode(&(self, Vec::from_iter(assignments.iter().map(|assignment| &assignment.service))))
     }
 
-    pub(crate) fn decode(body: &[u8], is_legacy: bool) -> Result<Self, super::Malformed> {
+    pub fn decode(body: &[u8], is_legacy: bool) -> Result<Self, super::Malformed> {
         let (mut response, services): (Self, Vec<_>) =
             if is_legacy { (super::decode(body)?, Vec::new()) } else { super::decode(body)? };
         if let Self::Accepted(acceptance) = &mut response {
@@ -132,6 +132,6 @@ impl Response {
 }
 
 /// IDs are hashes, so their sum identifies a set.
-pub(crate) fn digest<'a>(targets: impl IntoIterator<Item = &'a u64>) -> u64 {
+pub fn digest<'a>(targets: impl IntoIterator<Item = &'a u64>) -> u64 {
     targets.into_iter().copied().fold(0, u64::wrapping_add)
 }

@@ -20,7 +20,7 @@ pub struct ServerStatus {
 pub struct Digest([u8; 32]);
 
 impl Digest {
-    pub(crate) fn of<'a>(conditions: impl IntoIterator<Item = &'a Condition>) -> Self {
+    pub fn of<'a>(conditions: impl IntoIterator<Item = &'a Condition>) -> Self {
         let mut context = ring::digest::Context::new(&ring::digest::SHA256);
         for condition in conditions {
             context.update(&super::encode(condition));

@@ -103,20 +103,20 @@ pub enum Content {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HomeStatus {
     /// As in [`Registration`].
-    pub(crate) node: Option<Index>,
-    pub(crate) leader: Option<SocketAddr>,
+    pub node: Option<Index>,
+    pub leader: Option<SocketAddr>,
     /// The time until the agent's next heartbeat.
-    pub(crate) interval_ms: u32,
-    pub(crate) server: ServerStatus,
+    pub interval_ms: u32,
+    pub server: ServerStatus,
     /// The node's instances whose service is below its minimum; `None` if the server cannot tell.
-    pub(crate) protected: Option<Vec<ServiceId>>,
+    pub protected: Option<Vec<ServiceId>>,
     /// The node's services to which a minimum applies.
-    pub(crate) minimums: Vec<lictor_catalog::model::ServiceName>,
+    pub minimums: Vec<lictor_catalog::model::ServiceName>,
     /// See `Store::last_change_for_agent`.
-    pub(crate) last_change: Option<Index>,
+    pub last_change: Option<Index>,
     /// The index of the last change of any token, policy or role.
-    pub(crate) acl_index: Index,
-    pub(crate) is_token_known: bool,
+    pub acl_index: Index,
+    pub is_token_known: bool,
 }
 
 /// Identifies the catalog and the node row that an agent has synced to. When it changes, the agent's rows may be gone.

@@ -15,7 +15,7 @@ use std::time::Duration;
 /// Takes a [`Request`].
 pub const REQUEST: &str = "/wan";
 /// As [`REQUEST`], but the age of the server's state precedes a response with rows.
-pub(crate) const REQUEST_WITH_AGE: &str = "/wan/2";
+pub const REQUEST_WITH_AGE: &str = "/wan/2";
 /// Takes a [`Greeting`].
 pub const HELLO: &str = "/wan/hello";
 /// As `/save/2`.
@@ -23,7 +23,7 @@ pub const SAVE: &str = "/wan/save";
 /// From a client agent: takes the name of a datacenter and a [`PartRequest`], and is answered as [`Request::Part`].
 pub const RELAY_PART: &str = "/relay/part";
 /// The same, answered as on [`REQUEST_WITH_AGE`].
-pub(crate) const RELAY_PART_WITH_AGE: &str = "/relay/part/2";
+pub const RELAY_PART_WITH_AGE: &str = "/relay/part/2";
 /// From a client agent: as `/save/2`, with the name of a datacenter after the token.
 pub const RELAY_SAVE: &str = "/relay/save";
 pub(super) const PATHS: [&str; 7] =
@@ -62,7 +62,7 @@ pub enum Request {
 }
 
 /// On a response to a write: a `Store::shared_index` that includes it.
-pub(crate) const SHARED_INDEX: &str = "x-lictor-shared-index";
+pub const SHARED_INDEX: &str = "x-lictor-shared-index";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartRequest {

@@ -3,8 +3,6 @@
 use super::{BridgeError, Context, POLL_INTERVAL, RETRY_DELAY};
 use crate::snapshot::listed::{RowKind, convert};
 use futures_util::future::{join, join_all};
-use lictor_api::forward::consul::{ConsulError, escape};
-use lictor_api::host::{Host, sleep};
 use lictor_api::http::wire::read_rfc3339;
 use lictor_catalog::bridge::BridgeCommand;
 use lictor_catalog::mesh::Kind;
@@ -12,6 +10,8 @@ use lictor_catalog::model::{AclPolicy, Grants};
 use lictor_catalog::replication::SharedChange;
 use lictor_catalog::store::Acl;
 use lictor_catalog::{AclKey, AclRow, Index, PreparedQuery, Store};
+use lictor_dispatch::bridge::consul::{ConsulError, escape};
+use lictor_dispatch::host::{Host, sleep};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;

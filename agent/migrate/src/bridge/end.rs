@@ -6,10 +6,10 @@ use super::mirror::{execute, read_catalog, read_lictor, read_members};
 use super::plan::{Action, Cluster, ClusterState};
 use super::{BridgeError, Context, LOG, later_use};
 use futures_util::future::join;
-use lictor_api::forward::consul::ConsulError;
-use lictor_api::host::{Host, sleep};
 use lictor_catalog::bridge::{BridgeCommand, MIRROR, Phase};
 use lictor_catalog::{Command, Index, Node};
+use lictor_dispatch::bridge::consul::ConsulError;
+use lictor_dispatch::host::{Host, sleep};
 
 /// Reports what is still written to Consul after `index`.
 pub(super) async fn watch<H: Host>(context: &Context<'_, H>, index: Index) -> Result<(), BridgeError> {

@@ -5,11 +5,11 @@ use super::finish::names;
 use super::mirror::{read_catalog, read_members};
 use super::plan::ClusterState;
 use lictor_api::call::Method;
-use lictor_api::forward::consul::{ConsulError, TIMEOUT};
-use lictor_api::host::Host;
 use lictor_catalog::bridge::MIRROR;
 use lictor_catalog::model::{SERF_HEALTH, folded};
 use lictor_catalog::{Check, Index, Node};
+use lictor_dispatch::bridge::consul::{ConsulError, TIMEOUT};
+use lictor_dispatch::host::Host;
 use serde_json::Value;
 use std::collections::BTreeSet;
 

@@ -18,15 +18,15 @@ mod tests;
 
 use futures_util::future::{OptionFuture, join};
 use lictor_api::conditions::{Conditions, Source};
-use lictor_api::forward::CALL_TIMEOUT;
-use lictor_api::forward::consul::{Consul, ConsulError};
-use lictor_api::host::{Host, sleep, unless};
-use lictor_api::state::State;
-use lictor_api::state::bridge::{BridgeState, Findings};
 use lictor_catalog::bridge::{Bridge, BridgeCommand, Phase};
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_catalog::{Command, Outcome};
 use lictor_core::effect::Answer;
+use lictor_dispatch::bridge::consul::{Consul, ConsulError};
+use lictor_dispatch::bridge::state::{BridgeState, Findings};
+use lictor_dispatch::forward::CALL_TIMEOUT;
+use lictor_dispatch::host::{Host, sleep, unless};
+use lictor_dispatch::state::State;
 use std::sync::Arc;
 use std::time::Duration;
 

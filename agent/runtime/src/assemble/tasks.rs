@@ -6,16 +6,17 @@ use crate::os::service_manager;
 use crate::probe::Prober;
 use crate::storage::peers::Peers;
 use crate::tls::Tls;
-use lictor_api::admission;
 use lictor_api::ca::intermediate;
-use lictor_api::dispatch::leaves;
-use lictor_api::tasks::{
-    Task, contacts, join, mesh, monitor, protection, refresh, registration, replication, secondaries, starvation,
-    verdicts, wan,
-};
 use lictor_config::Resolved;
 use lictor_config::entries::MeshBootstrap;
 use lictor_core::effect::ExitReason;
+use lictor_dispatch::admission;
+use lictor_dispatch::cache::refresh;
+use lictor_dispatch::dispatch::leaves;
+use lictor_dispatch::monitors::{monitor, protection, verdicts};
+use lictor_dispatch::sync::registration;
+use lictor_dispatch::tasks::{Task, contacts, join, mesh, starvation};
+use lictor_dispatch::wan::{probes, replication, secondaries};
 use std::sync::Arc;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::JoinSet;
@@ -89,7 +90,7 @@ pub(super) fn spawn(
             Task::Protection => tasks.spawn(async move { protection::run(&*host).await }),
             Task::RemoteViews => tasks.spawn(async move { refresh::remote_views(&*host, host.state.cache()).await }),
             Task::Secondaries => tasks.spawn(async move { secondaries::run(&*host, &host.state).await }),
-            Task::WanProbes => tasks.spawn(async move { wan::probe(&*host).await }),
+            Task::WanProbes => tasks.spawn(async move { probes::probe(&*host).await }),
             Task::Replication => tasks.spawn(async move { replication::run(&*host, intermediate::generate).await }),
         };
     }

@@ -1,7 +1,7 @@
 //! Runs the leader's work for ACLs (`tasks/acl.rs`).
 
 use crate::driver::dispatch::Dispatcher;
-use lictor_api::tasks;
+use lictor_dispatch::tasks;
 use std::sync::Arc;
 
 /// Does the leader's work for ACLs whenever this server leads. Runs for ever.

@@ -6,10 +6,10 @@ use crate::os::clock;
 use crate::os::task::blocking;
 use lictor_api::ca::authority::FIRST_SERIAL;
 use lictor_api::ca::rotation;
-use lictor_api::host::Host as _;
-use lictor_api::tasks;
 use lictor_catalog::model::Signing;
 use lictor_config::signing::CaSettings;
+use lictor_dispatch::host::Host as _;
+use lictor_dispatch::tasks;
 use std::sync::Arc;
 use uuid::Uuid;
 

@@ -1,11 +1,11 @@
 //! Runs the subscription of the client cache (`tasks/subscription.rs`), and reads and writes its files.
 
-pub use lictor_api::state::cache::ClientCache;
+pub use lictor_dispatch::cache::state::ClientCache;
 
 use crate::driver::dispatch::Dispatcher;
 use crate::os::clock;
 use crate::storage::datadir;
-use lictor_api::tasks::subscription;
+use lictor_dispatch::cache::subscription;
 use std::path::Path;
 use std::sync::Arc;
 

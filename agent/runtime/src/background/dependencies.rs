@@ -1,9 +1,9 @@
 //! Runs the reports of service dependencies (`tasks/dependencies.rs`).
 
-pub use lictor_api::tasks::dependencies::Dependencies;
+pub use lictor_dispatch::tasks::dependencies::Dependencies;
 
 use crate::driver::dispatch::Dispatcher;
-use lictor_api::tasks;
+use lictor_dispatch::tasks;
 use std::sync::Arc;
 
 /// Writes new dependencies to the catalog, as long as the agent runs.

@@ -1,4 +1,4 @@
-//! Runs the tasks of [`lictor_api::tasks`], with the files and keys that they need, and the loops that report on the agent.
+//! Runs the tasks of [`lictor_dispatch::tasks`], with the files and keys that they need, and the loops that report on the agent.
 
 pub mod acl;
 pub mod ca;

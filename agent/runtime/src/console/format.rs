@@ -66,7 +66,7 @@ pub(crate) fn module(target: &str) -> String {
     let first = parts.next().unwrap_or_default();
     match (first.strip_prefix("lictor_").unwrap_or(first), parts.next()) {
         (name @ ("gossip" | "consensus" | "local" | "config" | "runtime" | "mesh" | "xds"), _)
-        | ("base" | "core" | "api", Some(name)) => {
+        | ("base" | "core" | "api" | "dispatch", Some(name)) => {
             format!("agent.{name}")
         }
         (name, Some(second)) => format!("{name}.{second}"),

@@ -3,10 +3,9 @@
 use super::dispatch::Dispatcher;
 use crate::handle::mailbox::Lane;
 use crate::os::task;
-use lictor_api::authorize::{self, Submitter};
-use lictor_api::cache::rows;
 use lictor_catalog::Command;
 use lictor_core::event::Event;
+use lictor_dispatch::sync::{self, Submitter, rows};
 use lictor_local::{Credential, SyncTicket};
 use std::sync::Arc;
 
@@ -19,7 +18,7 @@ pub(crate) fn push(dispatcher: &Arc<Dispatcher>, ticket: SyncTicket, command: Co
     let host = Arc::clone(dispatcher);
     task::spawn(async move {
         let token = host.speakers.credential(&credential);
-        let result = authorize::submit(&*host, command, Submitter::Token(&token), || send(&host, Event::Held)).await;
+        let result = sync::submit(&*host, command, Submitter::Token(&token), || send(&host, Event::Held)).await;
         send(&host, Event::Pushed { ticket, result });
     });
 }

@@ -3,12 +3,12 @@
 use super::dispatch::Dispatcher;
 use crate::telemetry::audit::{Audit, Line};
 use lictor_api::acl::{Principal, TokenError};
-use lictor_api::authorize;
 use lictor_api::call::{Call, Reply};
-use lictor_api::host::Host as _;
 use lictor_api::http::acl::MISSING_RULE;
 use lictor_api::http::route::{Permission, ServedBy};
 use lictor_api::http::routes::{self, Found};
+use lictor_dispatch::authorize;
+use lictor_dispatch::host::Host as _;
 
 /// Written when it is dropped.
 pub(crate) struct AuditRecord<'a> {

@@ -13,11 +13,7 @@ use crate::rpc::client::Client;
 use crate::settings::registry_settings;
 use crate::telemetry::monitor::Monitor;
 use crate::tls::Tls;
-use lictor_api::admission;
-use lictor_api::cache::dns::DnsLookup;
 use lictor_api::call::{AgentAction, Call, Method, Params};
-use lictor_api::host::Host as _;
-use lictor_api::tasks::{conditions, protection, registration, subscription};
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_catalog::Scope;
@@ -27,6 +23,13 @@ use lictor_core::agent::{self, Agent, AgentComponents};
 use lictor_core::effect::Effect;
 use lictor_core::event::Event;
 use lictor_core::owned::LocalRegistry;
+use lictor_dispatch::admission;
+use lictor_dispatch::cache::dns::DnsLookup;
+use lictor_dispatch::cache::subscription;
+use lictor_dispatch::host::Host as _;
+use lictor_dispatch::monitors::protection;
+use lictor_dispatch::sync::registration;
+use lictor_dispatch::tasks::conditions;
 use lictor_gossip::{Gossip, GossipConfig, Identity, Member};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -116,7 +119,7 @@ impl LightAgent {
     pub fn put(&self, path: &str, body: &str) -> impl Future<Output = u16> + Send + use<> {
         let call = Call { body: body.to_owned().into(), ..Call::new(Method::Put, path, Params::default()) };
         let host = Arc::clone(&self.dispatcher);
-        async move { lictor_api::dispatch::serve(&*host, &call).await.0.status }
+        async move { lictor_dispatch::dispatch::serve(&*host, &call).await.0.status }
     }
 
     /// Looks a service up as DNS does, which subscribes to it. Returns whether the agent had an answer.

@@ -2,9 +2,9 @@
 
 use arc_swap::ArcSwap;
 use lictor_api::call::Reply;
-use lictor_api::host::Operation;
 use lictor_base::time::Instant;
 use lictor_config::{Enforcement, Rate, RateLimits};
+use lictor_dispatch::host::Operation;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 

@@ -6,9 +6,9 @@ use crate::body::FrameReader;
 use crate::body::channel::ChannelBody;
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode};
-use lictor_api::forward::CALL_TIMEOUT;
 use lictor_api::rpc::{self, AskedToSave, Failed, Saved};
 use lictor_core::unserved::Unserved;
+use lictor_dispatch::forward::CALL_TIMEOUT;
 use std::net::SocketAddr;
 use std::time::Duration;
 

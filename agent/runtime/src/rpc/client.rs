@@ -19,14 +19,11 @@ use hyper::body::{Body, Incoming};
 use hyper::client::conn::http2::SendRequest;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use lictor_api::hub::BULK;
-use lictor_api::port::MESSAGE_MAX;
 use lictor_api::rpc::wan::{self, Greeting};
 use lictor_api::rpc::{
     self, Answered, AskedCertificate, AskedPart, AskedSettings, CALL_MAX, Failed, Forwarded, Hello, SHARED_BODY_MAX,
     Submission, Submitted, Told,
 };
-use lictor_api::state::State;
-use lictor_api::state::federation::SILENCE_MAX;
 use lictor_base::backoff::stretch;
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
@@ -34,6 +31,9 @@ use lictor_base::time::Instant;
 use lictor_catalog::Store;
 use lictor_consensus::EngineId;
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
+use lictor_dispatch::port::MESSAGE_MAX;
+use lictor_dispatch::state::State;
+use lictor_dispatch::wan::state::SILENCE_MAX;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};

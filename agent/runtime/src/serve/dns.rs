@@ -1,15 +1,15 @@
 //! Connects the DNS listeners to the request path, the settings and the metrics.
 
-pub use lictor_api::cache::lookup::Staleness;
+pub use lictor_dispatch::cache::lookup::Staleness;
 
 use crate::driver::dispatch::Dispatcher;
 use crate::os::clock;
 use crate::telemetry::meter::Metric;
 use arc_swap::ArcSwap;
-use lictor_api::cache::dns::{DnsLookup, DnsRows};
 use lictor_base::time::Instant;
 use lictor_catalog::store::Scope;
 use lictor_config::{DnsConfig, Resolved};
+use lictor_dispatch::cache::dns::{DnsLookup, DnsRows};
 use lictor_dns::{NoDatacenter, Provenance, Source, Unavailable};
 use std::hash::RandomState;
 use std::net::IpAddr;

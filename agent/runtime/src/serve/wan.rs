@@ -5,7 +5,7 @@ use crate::driver::dispatch::Dispatcher;
 use crate::driver::gossip::{PendingResponses, Pool};
 use crate::net::sockets::{self, BindError};
 use crate::os::socket::duplicate;
-use lictor_api::tasks::join;
+use lictor_dispatch::tasks::join;
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::sync::Arc;

@@ -305,7 +305,7 @@ pub(super) mod tests {
         assert!(dir.peers().is_empty());
         let peers: Vec<SocketAddr> = (1..400).map(|port| SocketAddr::from(([10, 0, 0, 1], port))).collect();
         DataDir::keep_peers(dir.path(), &peers).expect("writable");
-        assert_eq!(dir.peers(), peers[..lictor_api::tasks::join::PEERS_MAX]);
+        assert_eq!(dir.peers(), peers[..lictor_dispatch::tasks::join::PEERS_MAX]);
         fs::write(scratch.0.join("peers"), b"10.0.0.1:1\nrubbish\n[::1]:2\n").expect("writable");
         assert_eq!(dir.peers().len(), 2);
         let lineage = |text: &str| {

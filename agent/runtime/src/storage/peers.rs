@@ -2,8 +2,8 @@
 //! A client agent's history follows. Earlier releases skip the lines that they do not know.
 
 use super::deferred;
-use lictor_api::tasks::join::PEERS_MAX;
 use lictor_base::time::Instant;
+use lictor_dispatch::tasks::join::PEERS_MAX;
 use lictor_gossip::{ClusterHistory, Lineage};
 use std::net::SocketAddr;
 use std::path::Path;

@@ -4,12 +4,12 @@
 //! reported, also with 0, so that a missing series means that there is no leader.
 
 use lictor_api::conditions::Active;
-use lictor_api::dispatch::troubles;
 use lictor_api::http::Context;
 use lictor_api::http::wire::WireTrouble;
 use lictor_base::metrics::Row;
 use lictor_base::sync::lock;
 use lictor_catalog::{AllowAll, Index, Query, Rows, Status, Store};
+use lictor_dispatch::dispatch::troubles;
 use lictor_gossip::{Member, MemberStatus};
 use std::sync::Mutex;
 

@@ -12,11 +12,11 @@ use lictor_api::http::autopilot::HealthSummary;
 use lictor_api::http::route::Route;
 use lictor_api::http::routes::ROUTES;
 use lictor_api::http::usage::Usage;
-use lictor_api::state::admission::{Class, ClassSamples};
 use lictor_base::metrics::{Counts, Report, Row, Sample};
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_core::view::{CONSUL_LEVEL, View};
+use lictor_dispatch::admission::state::{Class, ClassSamples};
 use lictor_gossip::MemberStatus;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
@@ -206,7 +206,7 @@ pub struct Meter {
     cluster: cluster::Gauges,
     /// The agent's certificates, once they are read.
     pub tls: OnceLock<Arc<Tls>>,
-    pub(crate) state: OnceLock<Arc<lictor_api::state::State>>,
+    pub(crate) state: OnceLock<Arc<lictor_dispatch::state::State>>,
 }
 
 impl Default for Meter {
@@ -524,7 +524,7 @@ fn path(route: &Route) -> String {
 }
 
 /// The gauges of other datacenters and of monitors.
-fn peer_gauges(state: &lictor_api::state::State, now: Instant) -> impl Iterator<Item = Row<f64>> {
+fn peer_gauges(state: &lictor_dispatch::state::State, now: Instant) -> impl Iterator<Item = Row<f64>> {
     let wan = state.federation().status(now);
     let lag = wan.replication.lag(now).map(|lag| Row::new("lictor.replication.lag", lag.as_secs_f64()));
     let datacenters = wan.datacenters.into_iter().map(|(name, error)| {

@@ -4,7 +4,7 @@ use super::Tls;
 use super::contexts::{ClientVerifier, TlsContexts};
 use crate::os::clock;
 use lictor_api::ca::identity;
-use lictor_api::port::Peer;
+use lictor_dispatch::port::Peer;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,9 +3,9 @@
 use crate::production::Token;
 use crate::{Simulation, tls};
 use lictor_api::acl::digest;
-use lictor_api::port::restore;
 use lictor_catalog::model::AclPolicy;
 use lictor_catalog::{AclCommand, AclRow, Command, Entry, Index, Store};
+use lictor_dispatch::port::restore;
 use std::sync::Arc;
 use uuid::Uuid;
 

@@ -3,8 +3,9 @@
 use super::convergence;
 use crate::{Endpoint, MS, SECOND, Setup, World, dns};
 use lictor_api::call::Method;
-use lictor_api::host::Host as _;
-use lictor_consensus::{self as consensus, Algorithm};
+use lictor_consensus as consensus;
+use lictor_consensus::Algorithm;
+use lictor_dispatch::host::Host as _;
 use serde_json::json;
 use std::time::Duration;
 

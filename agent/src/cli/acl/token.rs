@@ -6,8 +6,8 @@ use super::{delete as delete_row, flag_value, grants, is_on, put, resolve_id, te
 use crate::cli::client::{self, Client};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
-use lictor_api::tasks::acl::ConfiguredToken;
 use lictor_config::flags::switch;
+use lictor_dispatch::tasks::acl::ConfiguredToken;
 
 const TOKEN: &str = "/v1/acl/token";
 const DEPRECATED_FLAG_WARNING: &str = "Use the -accessor-id parameter to specify token by Accessor ID\n";

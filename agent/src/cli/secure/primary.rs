@@ -2,7 +2,7 @@
 
 use crate::cli::client::Client;
 use crate::cli::verb::CommandError;
-use lictor_api::tasks::secondaries::REPLICATION_TOKEN;
+use lictor_dispatch::wan::secondaries::REPLICATION_TOKEN;
 use lictor_gossip::MemberStatus;
 use reqwest::Method;
 use serde_json::{Value, json};

@@ -36,13 +36,7 @@ pub fn login(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply>
 }
 
 /// The command that creates the token of a login whose bearer token has proved this identity.
-pub(crate) fn token(
-    acl: &Acl,
-    login: &Login,
-    identity: &Identity,
-    datacenter: &str,
-    unix_ms: u64,
-) -> Result<Command, Reply> {
+pub fn token(acl: &Acl, login: &Login, identity: &Identity, datacenter: &str, unix_ms: u64) -> Result<Command, Reply> {
     let Login { method, meta, .. } = login;
     let grants = apply_binding_rules(acl, &method.name, identity, datacenter);
     if grants == Grants::default() {

@@ -124,7 +124,7 @@ pub fn show(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
     })
 }
 
-pub(crate) fn with_wan(context: &Context<'_>, call: &Call, wan: &WanStatus) -> Reply {
+pub fn with_wan(context: &Context<'_>, call: &Call, wan: &WanStatus) -> Reply {
     let facts = context.facts;
     let identity = Identity {
         config: Config {

@@ -24,7 +24,7 @@ pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
     })
 }
 
-pub(crate) fn in_wan(context: &Context<'_>, call: &Call, status: &WanStatus) -> Reply {
+pub fn in_wan(context: &Context<'_>, call: &Call, status: &WanStatus) -> Reply {
     shown(context, call, &status.view.members).unwrap_or_else(|refusal| refusal)
 }
 

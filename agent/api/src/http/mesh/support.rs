@@ -168,7 +168,7 @@ fn duplicate_host_problem(listener: &Value) -> Option<String> {
 }
 
 /// The extensions of this entry that no proxy applies, and whether traffic is denied for the lack of each.
-pub(crate) fn unsupported_extensions(entry: &ConfigEntry) -> impl Iterator<Item = (&str, bool)> {
+pub fn unsupported_extensions(entry: &ConfigEntry) -> impl Iterator<Item = (&str, bool)> {
     let extensions = match entry {
         ConfigEntry::ServiceDefaults(defaults) => &defaults.envoy_extensions[..],
         ConfigEntry::ProxyDefaults(defaults) => &defaults.envoy_extensions,
@@ -178,7 +178,7 @@ pub(crate) fn unsupported_extensions(entry: &ConfigEntry) -> impl Iterator<Item 
 }
 
 /// Adds the warnings about a written entry to the response and the log.
-pub(crate) fn with_warnings(entry: Option<&ConfigEntry>, reply: Reply) -> Reply {
+pub fn with_warnings(entry: Option<&ConfigEntry>, reply: Reply) -> Reply {
     let text = entry.filter(|_| reply.status == 200).map(|entry| warnings(entry).join("; "));
     let Some(text) = text.filter(|text| !text.is_empty()) else { return reply };
     tracing::warn!(entry = entry.map(ConfigEntry::name), "{text}");

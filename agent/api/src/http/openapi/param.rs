@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 /// One parameter of a query string, or one id in a path.
 #[derive(Clone, Copy, Debug)]
 pub struct Param {
-    pub(crate) name: &'static str,
+    #[doc(hidden)]
+    pub name: &'static str,
     description: &'static str,
     kind: Kind,
     required: bool,

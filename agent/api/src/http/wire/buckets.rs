@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
-pub(crate) const PARAMETER: &str = "lictor-buckets";
+pub const PARAMETER: &str = "lictor-buckets";
 /// A tag has the bucket's number and a hash of its instances, in hexadecimal.
 const TAG_SIZE: usize = 12;
 const SLOW_START: &str = "lictor-slow-start";
@@ -97,7 +97,7 @@ pub(super) fn encode(instances: &[Instance], tags: &str, datacenter: &str) -> En
 }
 
 /// Applies the buckets of a later, partial response to a complete one. `None` unless both have buckets.
-pub(crate) fn merge(whole: &[u8], changes: &[u8]) -> Option<Vec<u8>> {
+pub fn merge(whole: &[u8], changes: &[u8]) -> Option<Vec<u8>> {
     // This cannot occur inside a JSON string, where its quotes would be escaped.
     const START: &str = r#"{"Bucket":""#;
     let mut buckets = BTreeMap::new();

@@ -24,7 +24,7 @@ macro_rules! shown_as {
 
 mod acl;
 mod agent;
-pub(crate) mod buckets;
+pub mod buckets;
 mod check;
 mod connect;
 mod coordinate;
@@ -47,7 +47,7 @@ mod state;
 mod trouble;
 mod txn;
 mod ui;
-pub(crate) mod votes;
+pub mod votes;
 
 pub use acl::acl_row;
 pub(super) use acl::{
@@ -70,7 +70,7 @@ pub(super) use kv::{WireKv, WireSequencer};
 pub(super) use mesh::Allowed;
 pub use metrics::{Metrics, dump, prometheus};
 pub(super) use node::WireNode;
-pub(crate) use prepared::failed_over;
+pub use prepared::failed_over;
 pub(super) use prepared::{WireExecuted, WireExplained, WireQuery};
 pub(super) use query_meta::{QueryMeta, WithQueryMeta};
 pub use rows::encode;

@@ -191,7 +191,7 @@ impl<'a> WireExecuted<'a> {
 }
 
 /// The response to a query after it has tried this many other datacenters.
-pub(crate) fn failed_over(executed: &Executed, datacenter: &str, failovers: u32, pretty: bool) -> super::Encoded {
+pub fn failed_over(executed: &Executed, datacenter: &str, failovers: u32, pretty: bool) -> super::Encoded {
     super::Encoded::json(super::go::to_vec(
         &WireExecuted { failovers, ..WireExecuted::of(executed, datacenter) },
         pretty,

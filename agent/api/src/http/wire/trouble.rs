@@ -94,7 +94,7 @@ impl WireTrouble {
     }
 
     /// `description`: how the instance fails. `of`: how many instances its service has.
-    pub(crate) fn of_callers(node: &Arc<Node>, instance: &Arc<Service>, of: usize, description: &str) -> Self {
+    pub fn of_callers(node: &Arc<Node>, instance: &Arc<Service>, of: usize, description: &str) -> Self {
         Self {
             status: Status::Warning.as_str().to_owned(),
             kind: Self::SERVICE.to_owned(),

@@ -9,7 +9,7 @@ use serde::Serialize;
 #[derive(Debug, JsonSchema, Serialize)]
 #[schemars(rename = "MonitoredCheck")]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct WireMonitoredCheck {
+pub struct WireMonitoredCheck {
     node: String,
     #[serde(rename = "CheckID")]
     check_id: String,
@@ -20,23 +20,23 @@ pub(crate) struct WireMonitoredCheck {
     status: &'static str,
     /// Why the status is not kept current, or reports do not remove the instance; otherwise empty.
     problem: String,
-    pub(crate) votes: Vec<WireVote>,
+    pub votes: Vec<WireVote>,
 }
 
 #[derive(Debug, JsonSchema, Serialize)]
 #[schemars(rename = "Vote")]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct WireVote {
+pub struct WireVote {
     /// Its node; empty if the token may not read that.
-    pub(crate) monitor: String,
-    pub(crate) zone: String,
+    pub monitor: String,
+    pub zone: String,
     /// A check's status, or `pending`, `refused`, `ignored` or `unlisted`.
-    pub(crate) status: &'static str,
-    pub(crate) output: String,
+    pub status: &'static str,
+    pub output: String,
 }
 
 impl WireMonitoredCheck {
-    pub(crate) fn new(target: &Target, problem: &str, votes: Vec<WireVote>) -> Self {
+    pub fn new(target: &Target, problem: &str, votes: Vec<WireVote>) -> Self {
         let check = target.check();
         Self {
             node: check.node.to_string(),

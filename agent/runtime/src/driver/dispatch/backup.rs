@@ -7,21 +7,21 @@ use crate::os::clock;
 use crate::rpc::backup::BackupError;
 use hyper::body::Incoming;
 use lictor_api::call::{Consistency, Reply};
-use lictor_api::forward::{
-    self, CALL_TIMEOUT, budget_ms, consistent_view, deadline, forwarding_targets, try_each, with_retries,
-};
-use lictor_api::host::{Attempt, Host as _, Operation};
 use lictor_api::http::answer::Freshness;
 use lictor_api::http::wire;
-use lictor_api::port::restore;
 use lictor_api::rpc::wan::{RELAY_SAVE, SAVE, WanError};
 use lictor_api::rpc::{self, AskedToSave, Failed, Saved};
-use lictor_api::{authorize, wan};
 use lictor_base::time::Instant;
 use lictor_catalog::Index;
 use lictor_core::archive::{self, ARCHIVE_MAX};
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
+use lictor_dispatch::forward::{
+    self, CALL_TIMEOUT, budget_ms, consistent_view, deadline, forwarding_targets, try_each, with_retries,
+};
+use lictor_dispatch::host::{Attempt, Host as _, Operation};
+use lictor_dispatch::port::restore;
+use lictor_dispatch::{authorize, wan};
 use lictor_migrate::snapshot::{self, Snapshot, Target};
 use std::net::SocketAddr;
 use std::sync::Arc;

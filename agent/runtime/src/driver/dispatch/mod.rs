@@ -1,4 +1,4 @@
-//! The entry to the request path. The listeners pass requests to the [`Dispatcher`], which runs `lictor_api::dispatch` with
+//! The entry to the request path. The listeners pass requests to the [`Dispatcher`], which runs `lictor_dispatch::dispatch` with
 //! itself as the `Host`.
 
 mod backup;
@@ -20,18 +20,11 @@ use crate::telemetry::audit::Audit;
 use crate::telemetry::meter::Metric;
 use crate::telemetry::monitor::Monitor;
 use lictor_api::acl::TokenResolver;
-use lictor_api::authorize::{self, Submitter};
-use lictor_api::cache::lookup;
 use lictor_api::call::{AgentAction, Call, Method, Read, Reply, Subject};
-use lictor_api::dispatch;
-use lictor_api::host::Host;
 use lictor_api::http::answer;
 use lictor_api::http::route::{Route, ServedBy};
 use lictor_api::hub::{Recent, Unheard};
 use lictor_api::rpc::Failed;
-use lictor_api::state::State;
-use lictor_api::state::cache::ClientCache;
-use lictor_api::tasks::dependencies::Dependencies;
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
@@ -40,6 +33,13 @@ use lictor_catalog::{Command, NodeCoordinate};
 use lictor_config::{AgentToken, AgentTokens};
 use lictor_core::effect::{Answer, PushResult};
 use lictor_core::order::Reloaded;
+use lictor_dispatch::cache::lookup;
+use lictor_dispatch::cache::state::ClientCache;
+use lictor_dispatch::host::Host;
+use lictor_dispatch::state::State;
+use lictor_dispatch::sync::{self, Submitter};
+use lictor_dispatch::tasks::dependencies::Dependencies;
+use lictor_dispatch::{authorize, dispatch};
 use percent_encoding::percent_decode_str;
 use std::net::IpAddr;
 use std::sync::atomic::AtomicBool;
@@ -255,7 +255,7 @@ impl Dispatcher {
     /// Applies a command through the leader, wherever it is. The command must be safe to repeat, as those of
     /// anti-entropy are.
     pub async fn submit(&self, command: Command, by: Submitter<'_>) -> PushResult {
-        authorize::submit(self, command, by, || {}).await
+        sync::submit(self, command, by, || {}).await
     }
 
     /// Replaces one of the agent's own tokens. If anti-entropy uses it, writes that were denied are retried at once.

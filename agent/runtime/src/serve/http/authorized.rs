@@ -4,7 +4,7 @@ use crate::driver::dispatch::Dispatcher;
 use bytes::Bytes;
 use hyper::body::{Body, Frame};
 use lictor_api::call::Call;
-use lictor_api::dispatch;
+use lictor_dispatch::dispatch;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};

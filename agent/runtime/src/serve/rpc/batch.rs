@@ -11,9 +11,9 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use http_body_util::Either;
 use hyper::body::Incoming;
-use lictor_api::port::{MESSAGE_MAX, PortError, Unary};
 use lictor_api::rpc::{Answered, Message};
 use lictor_core::unserved::Unserved;
+use lictor_dispatch::port::{MESSAGE_MAX, PortError, Unary};
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 

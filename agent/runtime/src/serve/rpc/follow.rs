@@ -7,10 +7,10 @@ use crate::driver::dispatch::Dispatcher;
 use crate::os::task;
 use bytes::Bytes;
 use hyper::body::Incoming;
-use lictor_api::cache::views::{self, WATCHES_MAX};
-use lictor_api::host::Host as _;
 use lictor_api::rpc::views::Duplex;
 use lictor_api::rpc::{self, AskedToFollow, BEAT, News};
+use lictor_dispatch::cache::views::{self, WATCHES_MAX};
+use lictor_dispatch::host::Host as _;
 use std::sync::Arc;
 use tokio::task::JoinSet;
 

@@ -28,20 +28,20 @@ use http_body_util::Either;
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use lictor_api::admission;
-use lictor_api::port::enrol::{self, EnrolmentError};
-use lictor_api::port::{self, Endpoint, HeartbeatFormat, MESSAGE_MAX, Peer, PeerConnection, PortError, Unary};
 use lictor_api::rpc::wan::Greeting;
 use lictor_api::rpc::{
     self, AskedSettings, AskedToSave, ENVELOPE_MAX, Failed, LEADER, LINEAGE, MACHINE, Malformed, Message, Paths,
     RETRY_AFTER, SHARED_BODY_MAX, Saved, Signature,
 };
-use lictor_api::state::admission::Class;
 use lictor_catalog::store::Restore;
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
 use lictor_consensus::{EngineId, Envelope};
 use lictor_core::event::Event;
 use lictor_core::unserved::Unserved;
+use lictor_dispatch::admission;
+use lictor_dispatch::admission::state::Class;
+use lictor_dispatch::port::enrol::{self, EnrolmentError};
+use lictor_dispatch::port::{self, Endpoint, HeartbeatFormat, MESSAGE_MAX, Peer, PeerConnection, PortError, Unary};
 use lictor_gossip::Lineage;
 use serde::de::DeserializeOwned;
 use socket2::{SockRef, Socket};

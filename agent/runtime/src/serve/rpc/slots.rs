@@ -6,10 +6,10 @@
 use crate::handle::Handle;
 use crate::os::{open_files, task};
 use futures_util::FutureExt as _;
-use lictor_api::port::Peer;
 use lictor_api::rpc::Hello;
 use lictor_core::server::tags::ServerTags;
 use lictor_core::unserved::Unserved;
+use lictor_dispatch::port::Peer;
 use lictor_gossip::Member;
 use std::net::IpAddr;
 use std::sync::Arc;

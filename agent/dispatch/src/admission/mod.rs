@@ -1,0 +1,288 @@
+//! Decides when a server begins a request: at once, after more urgent ones, or not at all.
+//!
+//! Each request needs a start. The server grants so many of those in one round of its event loop that a round takes
+//! about `ROUND_TIME`, which is then all that consensus and urgent requests wait for. A large read also needs a place
+//! among the few in progress, and a write room in the log. A large write first waits at the agent that forwards it.
+//! The queues are in [`state::admission`](crate::admission::state).
+
+pub mod state;
+
+use crate::admission::state::{Admission, Class, Gate, Permit, Requester};
+use crate::forward::{CALL_TIMEOUT, RequestContext, unserved_response};
+use crate::host::{Host, Operation, sleep, unless};
+use lictor_api::acl::Principal;
+use lictor_api::call::{Call, Reply};
+use lictor_api::http::route::ServedBy;
+use lictor_api::http::{options, reports};
+use lictor_base::time::Instant;
+use lictor_catalog::model::NodeName;
+use lictor_catalog::{Command, Deregister};
+use lictor_core::effect::Answer;
+use lictor_core::unserved::Unserved;
+use std::net::IpAddr;
+use std::time::Duration;
+
+/// How long a round of the event loop should take.
+const ROUND_TIME: Duration = Duration::from_millis(10);
+/// The bounds of the number of starts in a round, and the number in the first.
+const STARTS_MIN: usize = 8;
+const STARTS_MAX: usize = 512;
+const STARTS_FIRST: usize = 64;
+/// A TLS handshake counts as so many starts.
+const HANDSHAKE_COST: usize = 8;
+/// What a log entry counts beside its size, in bytes. It limits the number of small writes in progress.
+const ENTRY_COST: usize = 2 << 10;
+/// A smaller body is forwarded without a wait, in bytes.
+const UPLOAD_MIN: usize = 4 << 10;
+/// How often requests that have waited too long are refused.
+const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a refusal that needs no wait is delayed. Agents of earlier releases retry at once.
+pub const REFUSAL_DELAY: Duration = Duration::from_millis(250);
+/// The routes of [`Class::Health`], by the beginning of their paths. Operators need theirs to end an overload.
+const URGENT_PATHS: [&str; 8] = [
+    "/v1/session/renew/",
+    "/v1/session/create",
+    "/v1/session/destroy/",
+    "/v1/catalog/register",
+    "/v1/catalog/deregister",
+    "/v1/health/troubles",
+    reports::PATH,
+    "/v1/operator/",
+];
+
+/// Runs the rounds, and refuses the requests that have waited too long.
+pub async fn run<H: Host>(host: &H, admission: &Admission) {
+    let _limit = RoundLimit(&admission.starts);
+    let mut starts = STARTS_FIRST;
+    admission.starts.begin_round(starts);
+    let mut next_sweep = host.now();
+    loop {
+        let attention = admission.attention();
+        // The next round begins early, so that a server that keeps up makes no request wait.
+        if admission.starts.is_half_used() {
+            let yielded = host.now();
+            host.yield_now().await;
+            starts = next_starts(starts, host.now().since(yielded), admission.starts.is_waited_for());
+            admission.starts.begin_round(starts);
+        } else if admission.gates().into_iter().any(Gate::is_waited_for) {
+            unless(attention, sleep(host, next_sweep.since(host.now()))).await;
+        } else {
+            attention.await;
+        }
+        let now = host.now();
+        if now >= next_sweep {
+            next_sweep = now + SWEEP_INTERVAL;
+            for gate in admission.gates() {
+                gate.sweep(now);
+            }
+        }
+    }
+}
+
+/// Lifts the limit when the task ends, since a stopping server still finishes its requests.
+struct RoundLimit<'a>(&'a Gate);
+
+impl Drop for RoundLimit<'_> {
+    fn drop(&mut self) {
+        self.0.begin_round(usize::MAX);
+    }
+}
+
+/// The number of starts after a round that had `starts`, and took this long.
+fn next_starts(starts: usize, took: Duration, is_waited_for: bool) -> usize {
+    let next = if took > ROUND_TIME * 2 {
+        starts / 2
+    } else if took < ROUND_TIME && is_waited_for {
+        starts + starts / 8
+    } else {
+        starts
+    };
+    next.clamp(STARTS_MIN, STARTS_MAX)
+}
+
+/// The gates, if this agent is a server.
+fn gates<H: Host>(host: &H) -> Option<&Admission> {
+    Some(host.state().filter(|_| host.facts().config.server)?.admission())
+}
+
+/// Takes units of a gate. `requester` is called only if that needs a wait.
+async fn pass<H: Host>(
+    host: &H,
+    gate: &Gate,
+    class: Class,
+    cost: usize,
+    deadline: Instant,
+    requester: impl FnOnce() -> Requester,
+) -> Result<(), Unserved> {
+    // Boxed, so that it does not make every request larger.
+    let is_admitted =
+        gate.try_enter(class, cost) || Box::pin(gate.enter(class, cost, requester(), deadline, || host.now())).await;
+    if is_admitted { Ok(()) } else { Err(Unserved::Busy) }
+}
+
+/// Waits until an HTTP request may start.
+pub(crate) async fn start_call<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<(), Unserved> {
+    let Some(gates) = gates(host).filter(|_| request.route.served_by == ServedBy::Catalog) else { return Ok(()) };
+    pass(host, &gates.starts, class_of_call(request), 1, request.deadline, || requester_of(host, request)).await
+}
+
+/// Waits until a request that an agent makes for itself may start.
+pub async fn start<H: Host>(host: &H, class: Class, agent: Option<&str>) -> Result<(), Unserved> {
+    let Some(gates) = gates(host) else { return Ok(()) };
+    let requester = || Requester { agent: agent.map(NodeName::from), ..Requester::default() };
+    pass(host, &gates.starts, class, 1, host.now() + CALL_TIMEOUT, requester).await
+}
+
+/// Waits until the TLS handshake with an agent may start.
+pub async fn handshake<H: Host>(host: &H, address: IpAddr) -> Result<(), Unserved> {
+    let Some(gates) = gates(host) else { return Ok(()) };
+    let requester = || Requester { address: Some(address), ..Requester::default() };
+    pass(host, &gates.starts, Class::Background, HANDSHAKE_COST, host.now() + CALL_TIMEOUT, requester).await
+}
+
+/// Waits for a place among the large reads in progress.
+pub(crate) async fn large_read<'a, H: Host>(
+    host: &'a H,
+    request: &RequestContext<'_>,
+) -> Result<Option<Permit<'a>>, Unserved> {
+    let Some(gates) = gates(host) else { return Ok(None) };
+    let deadline = request.remote_deadline(host);
+    pass(host, &gates.large_reads, class_of_call(request), 1, deadline, || requester_of(host, request)).await?;
+    Ok(Some(gates.large_reads.permit(1, host.now())))
+}
+
+/// Waits until a large request may be forwarded to the leader. It is dropped here for free if its client gives up.
+pub(crate) async fn upload<'a, H: Host>(
+    host: &'a H,
+    request: &RequestContext<'_>,
+) -> Result<Option<Permit<'a>>, Unserved> {
+    let size = request.call.body.len();
+    let is_upload = size > UPLOAD_MIN
+        && request.route.served_by == ServedBy::Catalog
+        && !host.view().leading
+        // A slow link to another datacenter must not delay this one.
+        && options::remote_datacenter(host.facts(), request.call).is_none();
+    let Some(state) = host.state().filter(|_| is_upload) else { return Ok(None) };
+    let gate = &state.admission().uploads;
+    pass(host, gate, class_of_call(request), size, request.deadline, || requester_of(host, request)).await?;
+    Ok(Some(gate.permit(size, host.now())))
+}
+
+/// Delays and counts the refusal of a large request for which this server has no memory.
+pub async fn refuse_upload<H: Host>(host: &H, agent: Option<&str>) {
+    sleep(host, REFUSAL_DELAY).await;
+    if let Some(gates) = gates(host) {
+        let requester = Requester { agent: agent.map(NodeName::from), ..Requester::default() };
+        gates.record_refusal(Class::Write, requester, REFUSAL_DELAY, host.now());
+    }
+}
+
+/// Proposes a command once the log has room for it. `call` is the HTTP request that it comes from.
+pub(crate) async fn write<H: Host>(
+    host: &H,
+    command: Command,
+    principal: &Principal,
+    call: Option<&Call>,
+    deadline: Instant,
+) -> Answer {
+    let Some(gates) = gates(host) else { return host.write(command, deadline).await };
+    let cost = ENTRY_COST + postcard::experimental::serialized_size(&command).unwrap_or_default();
+    let requester = || Requester {
+        token: accessor(principal),
+        address: call.and_then(|call| call.source),
+        agent: call.map_or_else(|| node_of(&command), |call| call.agent.as_ref()).cloned(),
+    };
+    match pass(host, &gates.log, class_of_command(&command), cost, deadline, requester).await {
+        Ok(()) => gates.log.permit(cost, host.now()).cover(host.write(command, deadline)).await,
+        Err(reason) => Answer::Unserved(reason),
+    }
+}
+
+/// The response to a request that was not served. If the servers are overloaded, it says when to return.
+pub(crate) fn refusal<H: Host>(host: &H, reason: Unserved) -> Reply {
+    let response = unserved_response(reason);
+    if reason != Unserved::Busy {
+        return response;
+    }
+    let now = host.now();
+    let named = host.state().and_then(|state| state.retry_after(now));
+    response.with("retry-after", named.map_or(1, |delay| delay.as_secs().max(1)).to_string())
+}
+
+pub(crate) fn is_report(request: &RequestContext<'_>) -> bool {
+    request.call.path == reports::PATH && request.operation() != Operation::Read
+}
+
+fn class_of_call(request: &RequestContext<'_>) -> Class {
+    if is_report(request) {
+        Class::Background
+    } else if URGENT_PATHS.iter().any(|path| request.call.path.starts_with(path)) {
+        Class::Health
+    } else if request.operation() == Operation::Read {
+        Class::Read
+    } else {
+        Class::Write
+    }
+}
+
+pub(crate) const fn class_of_command(command: &Command) -> Class {
+    match command {
+        Command::Register(_)
+        | Command::Deregister(_)
+        | Command::Drain { .. }
+        | Command::Health(_)
+        | Command::Session(_)
+        | Command::Autopilot { .. }
+        | Command::Restore(_) => Class::Health,
+        Command::Coordinate(_) | Command::Depend { .. } | Command::Conditions { .. } => Class::Background,
+        _ => Class::Write,
+    }
+}
+
+/// The node whose agent submits this command.
+pub(crate) fn node_of(command: &Command) -> Option<&NodeName> {
+    match command {
+        Command::Register(register) => Some(&register.node.name),
+        Command::Coordinate(coordinate) => Some(&coordinate.node),
+        Command::Deregister(Deregister::Service(node, _) | Deregister::Check(node, _))
+        | Command::Drain { node, .. }
+        | Command::Depend { node, .. }
+        | Command::Conditions { node, .. } => Some(node),
+        _ => None,
+    }
+}
+
+pub(crate) fn requester_of<H: Host>(host: &H, request: &RequestContext<'_>) -> Requester {
+    // Only a valid token counts, or random ones would give a caller any number of turns.
+    let resolver = host.speakers();
+    let caller = match (resolver.enabled(), host.facts().config.server) {
+        (false, _) => None,
+        (true, true) => resolver.identify(host.view().store.acl(), &request.secret, host.unix_ms()).ok(),
+        (true, false) => resolver.told(&request.secret, host.now(), host.unix_ms()).map(|(caller, _)| caller),
+    };
+    Requester {
+        token: caller.and_then(|caller| accessor(&caller.who)),
+        address: request.call.source,
+        agent: request.call.agent.clone(),
+    }
+}
+
+pub(crate) const fn accessor(principal: &Principal) -> Option<uuid::Uuid> {
+    if let Principal::Token(accessor) = principal { Some(*accessor) } else { None }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rounds_settle_near_their_time_whatever_a_request_costs() {
+        for (cost_us, expected) in [(5, STARTS_MAX..=STARTS_MAX), (200, 50..=100), (50_000, STARTS_MIN..=STARTS_MIN)] {
+            for first in [STARTS_MIN, STARTS_MAX] {
+                let round = |starts, _| next_starts(starts, Duration::from_micros(cost_us * starts as u64), true);
+                assert!(expected.contains(&(0..60).fold(first, round)), "{cost_us} µs from {first}");
+            }
+        }
+        assert_eq!(next_starts(STARTS_FIRST, Duration::ZERO, false), STARTS_FIRST, "no more than is needed");
+    }
+}

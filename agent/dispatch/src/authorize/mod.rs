@@ -1,0 +1,357 @@
+//! Access control on the request path: identifies the caller, and checks its permissions.
+//!
+//! The server that executes a request decides from its own state. A follower may not have applied a new token or rule
+//! yet, so it confirms its state with a quorum before it refuses. Without a quorum it reports the age of its state, so
+//! that a client agent can try another server.
+
+mod execute;
+mod filtered;
+
+pub(crate) use execute::{Grant, execute};
+pub(crate) use filtered::Filtered;
+
+use crate::bridge::consul;
+use crate::forward::{
+    CALL_TIMEOUT, RequestContext, confirmed_view, forwarding_targets, place_write, servers, servers_from_home,
+};
+use crate::host::{Attempt, Host, sleep, unless};
+use lictor_api::acl::{self, Caller, Permissions, TokenError};
+use lictor_api::call::{AgentAction, Read, Reply, Subject};
+use lictor_api::http::acl::{MISSING_RULE, denied, token_error};
+use lictor_api::http::answer;
+use lictor_api::http::route::Permission;
+use lictor_api::rpc::views::IDENTIFY;
+use lictor_api::rpc::{self, Told};
+use lictor_catalog::acl::{Access, Denied, Resource, Right};
+use lictor_catalog::{AclCommand, Authorizer as _, Index, Query, Scope, Store, query};
+use lictor_config::DownPolicy;
+use lictor_core::effect::Answer;
+use lictor_core::view::View;
+use lictor_local::Change;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The description of an enrolled agent's DNS token, before its quoted node name.
+pub const DNS_TOKEN: &str = "Auto Config DNS Token for Node";
+
+/// How long one server may take to resolve a token before the next one is tried.
+const IDENTIFY_TIMEOUT: Duration = Duration::from_millis(900);
+/// Maximum number of servers that are tried for one token.
+const SERVERS_MAX: usize = 5;
+
+/// Resolves a token from this server's own state.
+pub fn identify_locally<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Caller>, TokenError> {
+    let resolver = host.speakers();
+    match resolver.without_catalog(secret)? {
+        Some(known) => Ok(known),
+        None => resolver.identify(view.store.acl(), secret, host.unix_ms()),
+    }
+}
+
+/// The permissions with which a scope is read, from this server's own state. The token of a prepared query, if it has
+/// one, takes the place of the caller's.
+pub(crate) fn permissions_for_scope<H: Host>(
+    host: &H,
+    view: &View,
+    scope: &Scope,
+    token: &str,
+) -> Result<Permissions, TokenError> {
+    let own = match scope {
+        Scope::Prepared(name) => prepared_query_token(&view.store, name),
+        _ => None,
+    };
+    Ok(identify_locally(host, view, own.as_deref().unwrap_or(token))?.may.clone())
+}
+
+/// The token stored in a prepared query, which applies to everyone who executes it.
+fn prepared_query_token(store: &Store, query: &str) -> Option<String> {
+    query::resolve(store, query).map(|query| query.token).filter(|token| !token.is_empty())
+}
+
+/// Resolves a token from this server's state, the agent's cache or a server. If all fail, `down_policy` decides.
+pub async fn identify<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Caller>, TokenError> {
+    Ok(resolve(host, view, secret).await?.unwrap_or_else(|| by_down_policy(host, secret)))
+}
+
+/// The caller that `down_policy` assumes for this secret while no server can resolve it.
+pub fn by_down_policy<H: Host>(host: &H, secret: &str) -> Arc<Caller> {
+    let cached = host.speakers().told(secret, host.now(), host.unix_ms());
+    host.speakers().without_servers(secret, cached.map(|(caller, _)| caller), host.unix_ms())
+}
+
+/// As [`identify`], but `None` where `down_policy` has to decide.
+pub async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Option<Arc<Caller>>, TokenError> {
+    let resolver = host.speakers();
+    if let Some(known) = resolver.without_catalog(secret)? {
+        return Ok(Some(known));
+    }
+    if host.facts().config.server {
+        if let Some(ahead) = servers_ahead(host, view)
+            && let Some((response, Duration::ZERO)) = Box::pin(freshest_identity(host, ahead, secret)).await
+        {
+            return Ok(Some(Arc::new(response?.into())));
+        }
+        let found = resolver.identify(view.store.acl(), secret, host.unix_ms());
+        if found.is_err() && view.store.defers_to_consul() && Box::pin(consul::await_token(host, secret)).await {
+            return identify_locally(host, &host.view(), secret).map(Some);
+        }
+        return found.map(Some);
+    }
+    if let Some((caller, true)) = resolver.told(secret, host.now(), host.unix_ms()) {
+        return Ok(Some(caller));
+    }
+    // Boxed, so that a cache miss does not make every waiting query larger.
+    Box::pin(refresh(host, secret)).await.transpose()
+}
+
+/// On a client agent: resolves a token at a server, and caches the result.
+pub(crate) async fn refresh<H: Host>(host: &H, secret: &str) -> Option<Result<Arc<Caller>, TokenError>> {
+    let requested = host.now();
+    let (response, age) = freshest_identity(host, servers_from_home(host), secret).await?;
+    host.speakers().admit(secret, response, requested, age, host.unix_ms())
+}
+
+/// Resolves a token at the presumed leader, unless that is this server.
+pub async fn identify_at_leader<H: Host>(host: &H, secret: &str) -> Option<Caller> {
+    host.speakers().without_catalog(secret).ok()?;
+    let servers = forwarding_targets(host, place_write(&host.view()), 0).ok()??;
+    let (response, _age) = unless(sleep(host, IDENTIFY_TIMEOUT), freshest_identity(host, servers, secret)).await??;
+    response.ok().map(Caller::from)
+}
+
+/// The servers that should resolve tokens if this one may have missed changes, because it is catching up, has a full
+/// disk, or has stalled.
+fn servers_ahead<H: Host>(host: &H, view: &View) -> Option<Vec<SocketAddr>> {
+    let leader = view.leader.as_ref().filter(|_| !view.caught_up || view.is_outdated(host.now()))?.rpc;
+    // A leader that has stalled does not know its successor.
+    Some(if view.leading {
+        servers(host).into_iter().filter(|server| *server != leader).collect()
+    } else {
+        vec![leader]
+    })
+}
+
+/// Resolves a token at the first server that a quorum confirms, else at the one with the lowest age.
+async fn freshest_identity<H: Host>(host: &H, servers: Vec<SocketAddr>, secret: &str) -> Option<(Told, Duration)> {
+    let mut responses = Vec::new();
+    for server in servers.into_iter().take(SERVERS_MAX) {
+        let response = match host.request(server, IDENTIFY, rpc::encode(&secret), IDENTIFY_TIMEOUT).await {
+            Ok(Some(response)) => rpc::decode(&response).ok(),
+            // Earlier releases report no age.
+            Ok(None) => {
+                host.identify(server, secret, IDENTIFY_TIMEOUT).await.ok().map(|response| (response, Duration::ZERO))
+            }
+            Err(_) => None,
+        };
+        if response.as_ref().is_some_and(|(_, age)| age.is_zero()) {
+            return response;
+        }
+        responses.extend(response);
+    }
+    responses.into_iter().min_by_key(|(_, age)| *age)
+}
+
+/// Checks in this server's state that a token may save a backup. That needs `acl:write`, since a backup holds all
+/// secrets.
+pub fn authorize_backup<H: Host>(host: &H, view: &View, secret: &str) -> Result<(), String> {
+    require_write(host, view, secret, Resource::Acl, "")
+}
+
+/// Checks in this server's state that a token has `node:write` on this node.
+pub(crate) fn authorize_node_write<H: Host>(host: &H, view: &View, secret: &str, node: &str) -> Result<(), String> {
+    require_write(host, view, secret, Resource::Node, node)?;
+    // Rules are case-sensitive, and the catalog is not.
+    require_write(host, view, secret, Resource::Node, view.store.node(node).map_or(node, |row| &row.name))
+}
+
+fn require_write<H: Host>(host: &H, view: &View, secret: &str, resource: Resource, name: &str) -> Result<(), String> {
+    if !host.speakers().enabled() {
+        return Ok(());
+    }
+    let caller = identify_locally(host, view, secret).map_err(|error| error.to_string())?;
+    caller.may.ask(Access::Write, resource, name).map_err(|right| caller.lacks(&right))
+}
+
+/// Identifies the caller and checks the route's permission. Also returns the view that decided, which may be newer than
+/// the given one.
+///
+/// # Errors
+/// The result of the attempt: a refusal, or unserved if this server has not caught up.
+pub(crate) async fn route<H: Host>(
+    host: &H,
+    mut view: Arc<View>,
+    request: &RequestContext<'_>,
+) -> Result<(Arc<Caller>, Arc<View>), Attempt<Reply>> {
+    if !host.speakers().enabled() || request.route.permission == Permission::Open {
+        return Ok((host.speakers().anyone(), view));
+    }
+    // A follower may lag, so it confirms its state with a quorum once before it refuses.
+    let mut is_confirmed = !host.facts().config.server || view.leading;
+    loop {
+        let refused = match identify(host, &view, &request.secret).await {
+            Ok(caller) => {
+                let node = &host.facts().node_name;
+                match request.route.permission.permit(&caller.may, node, &request.rest) {
+                    // The token may have been copied from Consul meanwhile.
+                    Ok(()) if view.store.defers_to_consul() => return Ok((caller, host.view())),
+                    Ok(()) => return Ok((caller, view)),
+                    Err(right) => denied(&caller, &right, request.route.permission),
+                }
+            }
+            // Without a valid token of its own, the bridge cannot copy the one that is to replace it.
+            Err(_)
+                if view.store.defers_to_consul()
+                    && request.route.is_among(&["/v1/operator/bridge"])
+                    && Box::pin(consul::is_management_token(host, &request.secret)).await =>
+            {
+                return Ok((host.speakers().anyone(), view));
+            }
+            Err(reason) => token_error(reason, request.route.permission),
+        };
+        if std::mem::replace(&mut is_confirmed, true) {
+            return Err(Attempt::Done(refused));
+        }
+        match confirmed_view(host, request.deadline).await {
+            Ok(newer) => view = newer,
+            // Entries may have arrived meanwhile.
+            Err(_) if view.caught_up => view = host.view(),
+            Err(reason) => return Err(Attempt::Unserved(reason)),
+        }
+    }
+}
+
+/// Checks that the caller may make this read, and sets the permissions by which its result is filtered.
+pub(crate) async fn read<H: Host>(
+    host: &H,
+    view: &View,
+    read: &mut Read,
+    caller: &Caller,
+    permission: Permission,
+) -> Result<(), Reply> {
+    let resolver = host.speakers();
+    if !resolver.enabled() {
+        return Ok(());
+    }
+    read.may = caller.may.clone();
+    let Subject::Catalog(query) = &read.subject else { return Ok(()) };
+    query
+        .permit(&view.store, &caller.may, resolver.config().list_keys)
+        .map_err(|refused| refused_read(refused, caller, permission))?;
+    if let Query::Execute(execution) = query
+        && let Some(token) = prepared_query_token(&view.store, &execution.name)
+    {
+        read.may = identify(host, view, &token).await.map_err(|reason| token_error(reason, permission))?.may.clone();
+    }
+    Ok(())
+}
+
+/// Authorizes a blocking read again after its wait, during which the token may have expired or changed. `Ok(false)`:
+/// `read` now has other permissions, and must be evaluated again.
+pub(crate) async fn after_wait<H: Host>(
+    host: &H,
+    view: &View,
+    read: &mut Read,
+    request: &RequestContext<'_>,
+) -> Result<bool, Reply> {
+    if !host.speakers().enabled() || request.route.permission == Permission::Open {
+        return Ok(true);
+    }
+    let before = std::mem::take(&mut read.may);
+    let caller =
+        identify(host, view, &request.secret).await.map_err(|reason| token_error(reason, request.route.permission))?;
+    self::read(host, view, read, &caller, request.route.permission).await?;
+    Ok(read.may == before)
+}
+
+fn refused_read(refused: Denied, caller: &Caller, permission: Permission) -> Reply {
+    match refused {
+        Denied::Lacks(right) => denied(caller, &right, permission),
+        Denied::Operations(lacking) => {
+            let describe = |(position, right): (usize, Right)| (position, caller.lacks(&right));
+            let rule = lacking.first().map(|(_, right)| right.rule().to_string()).unwrap_or_default();
+            answer::refused_looks(lacking.into_iter().map(describe)).with(MISSING_RULE, rule)
+        }
+        Denied::Unknown(_) | Denied::Leader => Reply::text(403, "Permission denied"),
+    }
+}
+
+/// Allows another ACL bootstrap if an operator has put the reset file into the leader's data directory.
+///
+/// # Errors
+/// A refusal if the index in the file is not that of the last bootstrap.
+pub(crate) fn bootstrap_reset<H: Host>(host: &H, command: &mut AclCommand) -> Result<(), Reply> {
+    let since = host.view().store.acl().bootstrapped();
+    let AclCommand::Bootstrap { reset, .. } = command else { return Ok(()) };
+    match host.reset_file(since).filter(|_| since != Index(0)) {
+        Some(specified) if specified != since => {
+            let reason = format!("Invalid bootstrap reset index (specified {specified}, reset index: {since})");
+            Err(Reply::text(500, reason))
+        }
+        specified => {
+            *reset = specified;
+            Ok(())
+        }
+    }
+}
+
+/// Checks that the caller may have this agent perform an action.
+pub(crate) fn act<H: Host>(host: &H, act: &AgentAction, caller: &Caller, permission: Permission) -> Result<(), Reply> {
+    if !host.speakers().enabled() {
+        return Ok(());
+    }
+    let permitted = match act {
+        AgentAction::Local(change) => acl::permit_change(change, &host.local(), &caller.may),
+        AgentAction::RunCheck(check) => acl::permit_run(check, &host.local(), &caller.may),
+        // These need only the permission of their route, which has been checked.
+        AgentAction::Fire(_)
+        | AgentAction::Join(_)
+        | AgentAction::JoinConfigured(_)
+        | AgentAction::Rejoin(_)
+        | AgentAction::Reload { .. }
+        | AgentAction::Leave
+        | AgentAction::LeaveUnconditionally
+        | AgentAction::ForceLeave { .. }
+        | AgentAction::JoinWan { .. }
+        | AgentAction::ForceLeaveWan { .. }
+        | AgentAction::Keys(_)
+        | AgentAction::TransferLeadership(_)
+        | AgentAction::RemoveServer(_)
+        | AgentAction::Recover(_)
+        | AgentAction::Upgrade(_)
+        | AgentAction::SetToken { .. }
+        | AgentAction::Resync
+        | AgentAction::Protect(_)
+        | AgentAction::SetMinimums(_)
+        | AgentAction::ReportContacts { .. }
+        | AgentAction::CheckPromptness
+        | AgentAction::ListCredentials(_)
+        | AgentAction::AnnounceConditions(_)
+        | AgentAction::EndSearch
+        | AgentAction::Turn => Ok(()),
+    };
+    permitted.map_err(|right| denied(caller, &right, permission))
+}
+
+/// Whether a request updates a TTL check with the token of its registration, which no server could resolve. A restart
+/// empties the cache of tokens, and must not make healthy instances expire.
+pub(crate) async fn is_own_update_without_servers<H: Host>(
+    host: &H,
+    actions: &[AgentAction],
+    request: &RequestContext<'_>,
+) -> bool {
+    let [AgentAction::Local(change)] = actions else { return false };
+    let Change::UpdateCheck { id, .. } = &**change else { return false };
+    let resolver = host.speakers();
+    let secret = &request.secret;
+    if secret.is_empty()
+        || host.facts().config.server
+        || resolver.config().down == DownPolicy::Deny
+        || resolver.knows(secret)
+    {
+        return false;
+    }
+    let answer = host.act(AgentAction::ListCredentials(id.clone()), host.now() + CALL_TIMEOUT).await;
+    let Answer::Credentials(credentials) = answer else { return false };
+    credentials.iter().any(|credential| acl::digest(&resolver.credential(credential)) == acl::digest(secret))
+}

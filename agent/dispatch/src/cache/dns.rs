@@ -1,0 +1,235 @@
+//! The rows behind DNS answers, as the agent's DNS token may see them.
+//!
+//! A server uses its own state, and confirms it with a quorum when it is too old. A client agent uses the client cache.
+//! Rows that no leader has confirmed lately get the agent's own registrations as they are now.
+
+use super::outage::{self, KnownRows};
+use super::remote;
+use super::state::remote::RemoteRows;
+use super::state::{CachedRows, STALE};
+use crate::authorize::identify_locally;
+use crate::forward::{confirmed_view, servers};
+use crate::host::{Host, sleep, unless};
+use crate::state::State;
+use crate::sync::rows;
+use lictor_api::rpc::wan::WanError;
+use lictor_catalog::{Scope, Store};
+use lictor_core::view::View;
+use lictor_dns::{NoDatacenter, Provenance, Unavailable};
+use std::ops::Deref;
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Maximum time that a server waits for a recent state. Resolvers then try the next server.
+const FRESH_TIMEOUT: Duration = Duration::from_millis(900);
+/// Maximum time that an outdated server waits for the leader's rows before it uses its own.
+const LEADER_TIMEOUT: Duration = Duration::from_millis(300);
+/// Maximum time that a client agent waits for a node that another view contains.
+const KNOWN_NODE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The store for one answer.
+pub struct DnsRows {
+    origin: Origin,
+    age: Duration,
+    version: u64,
+    is_incomplete: bool,
+}
+
+enum Origin {
+    Replica(Arc<View>),
+    Partial(Arc<Store>),
+    Remote(RemoteRows),
+}
+
+impl DnsRows {
+    /// Differs whenever the rows do. `None` if they are stale.
+    #[doc(hidden)]
+    pub fn fresh_version(&self) -> Option<u64> {
+        (self.age < STALE).then_some(self.version)
+    }
+
+    /// See [`lictor_dns::Source::is_incomplete`].
+    #[doc(hidden)]
+    pub const fn is_incomplete(&self) -> bool {
+        self.is_incomplete
+    }
+}
+
+impl Deref for DnsRows {
+    type Target = Store;
+
+    fn deref(&self) -> &Store {
+        match &self.origin {
+            Origin::Replica(view) => &view.store,
+            Origin::Partial(store) => store,
+            Origin::Remote(remote) => &remote.store,
+        }
+    }
+}
+
+impl From<CachedRows> for DnsRows {
+    fn from(CachedRows { store, age, version }: CachedRows) -> Self {
+        Self { origin: Origin::Partial(store), age, version, is_incomplete: false }
+    }
+}
+
+impl From<KnownRows> for DnsRows {
+    fn from(KnownRows { rows, is_incomplete }: KnownRows) -> Self {
+        Self { is_incomplete, ..rows.into() }
+    }
+}
+
+impl From<RemoteRows> for DnsRows {
+    fn from(remote: RemoteRows) -> Self {
+        Self {
+            age: if remote.is_stale { STALE } else { remote.source_age },
+            origin: Origin::Remote(remote),
+            version: 0,
+            is_incomplete: false,
+        }
+    }
+}
+
+/// The logic of a [`lictor_dns::Source`], with the same methods, for the runtime and the simulator to delegate to.
+pub struct DnsLookup<'a, H> {
+    host: &'a H,
+    state: &'a State,
+    max_age: Duration,
+}
+
+impl<'a, H: Host> DnsLookup<'a, H> {
+    pub const fn new(host: &'a H, state: &'a State, max_age: Duration) -> Self {
+        Self { host, state, max_age }
+    }
+
+    /// The rows of a scope if they are available without waiting; `Ok(None)` if they must be fetched.
+    pub fn load(&self, scope: &Scope) -> Result<Option<DnsRows>, Unavailable> {
+        let Self { host, state, max_age } = *self;
+        if !host.facts().config.server {
+            let view = state.cache().cached(host, scope, max_age);
+            let needs_no_fetch = view.is_some() || self.is_offline();
+            if !needs_no_fetch {
+                return Ok(None);
+            }
+            return match self.client_rows(scope, view) {
+                None if state.cache().lock().has_no_source(host.now()) => Err(Unavailable),
+                rows => Ok(rows),
+            };
+        }
+        let view = host.view();
+        let now = host.now();
+        // A server that lags behind the leader uses rows that it has recently fetched from there.
+        if view.leader_ahead(now).is_some() {
+            return Ok(state.cache().recent(host, scope, max_age).map(DnsRows::from));
+        }
+        let age = view.age(now);
+        if !view.caught_up || age > max_age {
+            return Ok(None);
+        }
+        self.replica_rows(view, scope, age).map(Some)
+    }
+
+    /// Waits for the rows for which [`Self::load`] returned `None`.
+    pub async fn fetch(&self, scope: &Scope) -> Result<DnsRows, Unavailable> {
+        let host = self.host;
+        if !host.facts().config.server {
+            return self.fetch_at_client(scope).await.ok_or(Unavailable);
+        }
+        unless(sleep(host, FRESH_TIMEOUT), self.fetch_at_server(scope)).await.unwrap_or(Err(Unavailable))
+    }
+
+    pub fn load_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<DnsRows>, NoDatacenter> {
+        let key = (datacenter.to_owned(), scope.clone());
+        let rows = remote::cached(self.host, self.state, key, self.max_age).or(Err(NoDatacenter))?;
+        Ok(rows.map(DnsRows::from))
+    }
+
+    pub async fn fetch_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<DnsRows>, Unavailable> {
+        let key = (datacenter.to_owned(), scope.clone());
+        match Box::pin(remote::fetch(self.host, self.state.cache(), key, self.max_age)).await {
+            Ok(rows) => Ok(Some(rows.into())),
+            Err(WanError::Unknown) => Ok(None),
+            Err(_) => Err(Unavailable),
+        }
+    }
+
+    pub fn provenance<'r>(&self, rows: &'r DnsRows) -> Option<Provenance<'r>> {
+        let Origin::Remote(RemoteRows { datacenter, .. }) = &rows.origin else { return None };
+        let translate = self.state.federation().translates();
+        (**datacenter != self.host.facts().config.datacenter).then_some(Provenance { datacenter, translate })
+    }
+
+    fn is_offline(&self) -> bool {
+        let cache = self.state.cache();
+        // Listing the servers is too costly for every miss.
+        if !cache.lock().is_offline() {
+            return false;
+        }
+        let has_servers = !servers(self.host).is_empty();
+        cache.lock().is_fetch_hopeless(has_servers, self.host.now())
+    }
+
+    fn client_rows(&self, scope: &Scope, view: Option<CachedRows>) -> Option<DnsRows> {
+        match view {
+            Some(view) if view.age < STALE => Some(view.into()),
+            view => outage::known_rows(self.host, self.state.cache(), scope, view, self.max_age).map(DnsRows::from),
+        }
+    }
+
+    async fn fetch_at_client(&self, scope: &Scope) -> Option<DnsRows> {
+        let Self { host, state, max_age } = *self;
+        let mut fetch = pin!(state.cache().fetch(host, scope, max_age));
+        // It takes seconds to notice that servers are silent. Other views have all of a node, but not of a service.
+        if matches!(scope, Scope::Node(_)) {
+            if let Some(view) = unless(sleep(host, KNOWN_NODE_TIMEOUT), &mut fetch).await {
+                return self.client_rows(scope, view);
+            }
+            if let Some(rows) = self.client_rows(scope, None) {
+                return Some(rows);
+            }
+        }
+        self.client_rows(scope, fetch.await)
+    }
+
+    async fn fetch_at_server(&self, scope: &Scope) -> Result<DnsRows, Unavailable> {
+        let Self { host, state, max_age } = *self;
+        if let Some(Ok(rows)) = unless(sleep(host, LEADER_TIMEOUT), state.cache().fetch_from_leader(host, scope)).await
+        {
+            return rows.map(DnsRows::from).ok_or(Unavailable);
+        }
+        let mut leadership = host.leadership();
+        while !host.view().caught_up {
+            host.pause(FRESH_TIMEOUT, leadership).await;
+            leadership = host.leadership();
+        }
+        if host.view().age(host.now()) > max_age {
+            confirmed_view(host, host.now() + FRESH_TIMEOUT).await.or(Err(Unavailable))?;
+        }
+        let view = host.view();
+        let age = view.age(host.now());
+        self.replica_rows(view, scope, age)
+    }
+
+    /// The rows from this server's replica that the DNS token may see. Fails if the token does not exist.
+    fn replica_rows(&self, view: Arc<View>, scope: &Scope, age: Duration) -> Result<DnsRows, Unavailable> {
+        let Self { host, state, .. } = *self;
+        let version = view.applied.0;
+        let token = || host.speakers().secret_for_dns();
+        let caller = || identify_locally(host, &view, &token());
+        let origin = match scope {
+            _ if !host.speakers().enabled() => Ok(Origin::Replica(Arc::clone(&view))),
+            // The query may have a token of its own.
+            Scope::Prepared(_) => rows::visible_rows(host, &view, scope, &token()).map(Arc::new).map(Origin::Partial),
+            _ => caller().map(|caller| Origin::Partial(state.server_views.get(&view, &caller.may, scope))),
+        };
+        let mut rows = DnsRows { origin: origin.or(Err(Unavailable))?, age, version, is_incomplete: false };
+        if age >= STALE
+            && let Ok(caller) = caller()
+            && let Some(store) = outage::with_own_rows(host, &rows, scope, &caller.may)
+        {
+            rows.origin = Origin::Partial(Arc::new(store));
+        }
+        Ok(rows)
+    }
+}

@@ -1,0 +1,69 @@
+//! The rows for a DNS answer while no leader confirms any: what the servers last said, with the agent's own
+//! registrations as they are now.
+
+use super::lookup::{UNKNOWN_AGE, is_authorized};
+use super::state::{CachedRows, ClientCache, STALE};
+use crate::host::Host;
+use lictor_api::acl::Permissions;
+use lictor_catalog::{Scope, Store};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// What a client agent knows about a scope.
+pub(super) struct KnownRows {
+    pub(super) rows: CachedRows,
+    /// Whether the catalog may have had more, because the rows are not those of the scope's own view.
+    pub(super) is_incomplete: bool,
+}
+
+/// `view` is the scope's own view, if that may be served. `None` if nothing is known.
+pub(super) fn known_rows<H: Host>(
+    host: &H,
+    cache: &ClientCache,
+    scope: &Scope,
+    mut view: Option<CachedRows>,
+    max_age: Duration,
+) -> Option<KnownRows> {
+    let has_acls = host.speakers().enabled();
+    let mut entries = cache.lock();
+    // The token of a prepared query may see nodes that are missing for the DNS token.
+    if let Some(view) = &mut view
+        && !(has_acls && matches!(scope, Scope::Prepared(_)))
+    {
+        entries.drop_removed_nodes(scope, view);
+    }
+    // The view of a node's name has one row, while several nodes and services may share an address.
+    let is_incomplete = view.is_none() && !matches!(scope, Scope::Node(_));
+    let node = match scope {
+        Scope::Node(_) => entries.newer_node(scope, host.now()),
+        Scope::Address(_) if view.is_none() => entries.newer_node(scope, host.now()),
+        _ => None,
+    };
+    let is_usable = |rows: &CachedRows| rows.age < max_age && is_authorized(host, &entries, rows, STALE);
+    let cached = node.filter(is_usable).or(view);
+    let base = cached.clone().or_else(|| {
+        let age = entries.silence(host.now()).unwrap_or(UNKNOWN_AGE);
+        Some(CachedRows { store: Arc::new(Store::default().part(scope)), age, version: 0 }).filter(is_usable)
+    })?;
+    let permissions = match has_acls {
+        true => entries.permissions().cloned().unwrap_or_else(Permissions::nothing),
+        false => Permissions::default(),
+    };
+    drop(entries);
+
+    let with_own = with_own_rows(host, &base.store, scope, &permissions);
+    let rows = with_own.map(|store| CachedRows { store: Arc::new(store), ..base }).or(cached)?;
+    Some(KnownRows { rows: rows.into_stale(), is_incomplete })
+}
+
+/// See [`Store::with_own_rows`].
+pub(super) fn with_own_rows<H: Host>(
+    host: &H,
+    store: &Store,
+    scope: &Scope,
+    permissions: &Permissions,
+) -> Option<Store> {
+    let local = host.local();
+    let denied = host.state()?.denied_services();
+    store.with_own_rows(scope, &local.node, local.services.values(), local.checks.values(), &denied, permissions)
+}

@@ -1,0 +1,215 @@
+//! The rows behind DNS names of other datacenters, and behind prepared queries that fail over.
+//!
+//! Each query starts a fetch or shares the running one, which a background task completes. The last rows are served
+//! while a slow link delivers new ones, and at a client agent also while their datacenter is unreachable.
+
+use super::missing::{self, Admission, MISSING_TTL};
+use super::state::fetches::Fetch;
+use super::state::remote::{RemoteFetch, RemoteKey, RemoteRows};
+use super::state::{ClientCache, row_count};
+use crate::host::{Host, sleep, unless};
+use crate::state::State;
+use crate::wan::rows::{self, PART_TIMEOUT, Part};
+use crate::wan::{self, federated_servers};
+use lictor_api::rpc;
+use lictor_api::rpc::wan::{PartRequest, RELAY_PART, RELAY_PART_WITH_AGE, WanError};
+use lictor_config::DownPolicy;
+use lictor_core::unserved::Unserved;
+use lictor_core::wan::was_federated;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Maximum age of the rows that other queries use while one fetches new ones.
+const SHARED_AGE_MAX: Duration = Duration::from_secs(1);
+/// How long a query waits for new rows if it could be answered from old ones.
+const REFRESH_TIMEOUT: Duration = Duration::from_millis(1500);
+/// How long a client agent waits for its server, which gives up earlier unless rows are arriving.
+const RELAY_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Whether the configuration says that this datacenter may exist: it is the primary, or a secondary has not joined yet.
+fn is_configured<H: Host>(host: &H, datacenter: &str) -> bool {
+    let config = &host.facts().config;
+    let is_secondary = config.primary_datacenter != config.datacenter;
+    (is_secondary && datacenter == config.primary_datacenter)
+        || if config.server { wan::is_unjoined(host) } else { is_secondary && !may_be_federated(host) }
+}
+
+/// Whether a client agent has to assume other datacenters. Without a server, it cannot know.
+fn may_be_federated<H: Host>(host: &H) -> bool {
+    let members = &host.local().members;
+    members.iter().any(was_federated) || !members.iter().any(|one| one.is_live() && one.is_server())
+}
+
+/// Rows that need no request. `Ok(None)`: they must be [fetched](fetch).
+///
+/// # Errors
+/// [`WanError::Unknown`] if there certainly is no such datacenter. Without federation, that includes the local one.
+pub(super) fn cached<H: Host>(
+    host: &H,
+    state: &State,
+    key: RemoteKey,
+    max_age: Duration,
+) -> Result<Option<RemoteRows>, WanError> {
+    let config = &host.facts().config;
+    let cached = state.cache().lock().remote(&key, host.now());
+    let was_unknown = || {
+        let unknown_at = state.cache().lock().remote_fetches.unknown_at(&key.0);
+        unknown_at.is_some_and(|at| host.now().since(at) < max_age.min(MISSING_TTL))
+    };
+    let is_known = is_configured(host, &key.0)
+        || match config.server {
+            true if key.0 == config.datacenter => state.federation().has_others(),
+            true => state.federation().knows(&key.0) || !host.view().caught_up,
+            false => cached.is_some() || (!was_unknown() && may_be_federated(host)),
+        };
+    let usable = cached.filter(|(rows, age)| {
+        let ttl = if row_count(&rows.store) == 0 { MISSING_TTL } else { Duration::ZERO };
+        let is_refreshing = state.cache().lock().remote_fetches.is_running(&key);
+        let ttl = if is_refreshing { ttl + SHARED_AGE_MAX } else { ttl };
+        rows.age_after(*age) < max_age && *age < ttl
+    });
+    if is_known { Ok(usable.map(|(rows, _)| rows)) } else { Err(WanError::Unknown) }
+}
+
+/// The rows that the token for DNS may see, at most `max_age` old.
+pub(super) async fn fetch<H: Host>(
+    host: &H,
+    cache: &ClientCache,
+    key: RemoteKey,
+    max_age: Duration,
+) -> Result<RemoteRows, WanError> {
+    // Drops the rows of an earlier token.
+    cache.token(host);
+    let last = cache.lock().remote(&key, host.now());
+    let is_charged = last.is_none() && !cache.lock().remote_fetches.is_running(&key);
+    let charge = Fetch::Remote(key.clone());
+    if is_charged && missing::wait_for_turn(host, cache, &charge).await == Admission::Refused {
+        return Err(Unserved::Busy.into());
+    }
+    let acl = host.speakers().config();
+    let stale_max = if acl.enabled && acl.down == DownPolicy::Deny { max_age.min(acl.ttl) } else { max_age };
+    let has_expired = cache.lock().token_expires_ms().is_some_and(|expiry| expiry <= host.unix_ms());
+    let is_slow = last.as_ref().is_some_and(|(rows, _)| rows.duration > REFRESH_TIMEOUT);
+    let may_be_stale = !has_expired && (is_slow || !host.facts().config.server);
+    let is_usable = |(rows, age): &(RemoteRows, Duration)| {
+        may_be_stale && rows.age_after(*age) <= stale_max && row_count(&rows.store) > 0
+    };
+    let stale = last.filter(is_usable).or_else(|| cache.lock().remote_node(&key, host.now()).filter(is_usable));
+    let timeout = match &stale {
+        // No new fetch yet, so that this view occupies a slow link at most half of the time.
+        Some((rows, age)) if is_slow && *age < rows.duration * 2 => {
+            return Ok(RemoteRows { is_stale: true, ..rows.clone() });
+        }
+        Some((rows, age)) if is_slow && *age < rows.duration * 4 => Duration::ZERO,
+        Some(_) => REFRESH_TIMEOUT,
+        None => PART_TIMEOUT,
+    };
+    let result = unless(sleep(host, timeout), shared_result(host, cache, &key, max_age)).await;
+    match result.unwrap_or_else(|| Err(Unserved::Unreachable.into())) {
+        Ok(rows) => {
+            if is_charged && row_count(&rows.store) > 0 {
+                cache.lock().fetches.refund(&charge);
+            }
+            Ok(rows)
+        }
+        Err(error @ (WanError::Unknown | WanError::Denied(_))) => Err(error),
+        Err(error) => stale.map(|(rows, _)| RemoteRows { is_stale: true, ..rows }).ok_or(error),
+    }
+}
+
+/// The result of the first fetch that is recent enough.
+async fn shared_result<H: Host>(
+    host: &H,
+    cache: &ClientCache,
+    key: &RemoteKey,
+    max_age: Duration,
+) -> Result<RemoteRows, WanError> {
+    let begun = host.now();
+    loop {
+        let (fetch, end) = cache.lock().remote_fetches.join(key, max_age, host.now()).ok_or(Unserved::Busy)?;
+        end.await;
+        let elapsed = begun.since(fetch.requested);
+        match fetch.result.get() {
+            Some(Ok(rows)) if rows.age_after(elapsed) <= max_age => return Ok(rows.clone()),
+            Some(Err(error)) if elapsed <= max_age => return Err(error.clone()),
+            _ => {}
+        }
+    }
+}
+
+/// Runs a fetch to its end, even if the queries that wait for it give up.
+pub(crate) async fn complete<H: Host>(host: &H, cache: &ClientCache, fetch: Arc<RemoteFetch>) {
+    let token = cache.token(host);
+    let mut result = request(host, &fetch, &token, fetch.max_age).await;
+    let last = cache.lock().remote(&fetch.key, host.now()).filter(|(rows, age)| rows.age_after(*age) <= fetch.max_age);
+    if let Ok(rows) = &mut result
+        && let Some((last, age)) = &last
+        && rows.equals(last)
+    {
+        // A server that is cut off must not make them older.
+        rows.source_age = rows.source_age.min(last.age_after(*age));
+    }
+    if let Some((last, _)) = last.filter(|(last, _)| result.as_ref().is_ok_and(|rows| rows.precedes(last))) {
+        // A server is cut off, or the datacenter was rebuilt. Only its leader can tell which.
+        result = request(host, &fetch, &token, Duration::ZERO).await.or_else(|error| match error {
+            WanError::Denied(_) => Err(error),
+            _ => Ok(RemoteRows { is_stale: true, ..last }),
+        });
+    }
+    let mut entries = cache.lock();
+    if !entries.is_for(&token) {
+        result = Err(Unserved::Busy.into());
+    }
+    if matches!(result, Ok(RemoteRows { is_stale: false, .. }) | Err(WanError::Unknown | WanError::Denied(_))) {
+        entries.admit_remote(fetch.key.clone(), result.clone().ok(), fetch.requested);
+    }
+    entries.remote_fetches.end(&fetch, result);
+}
+
+async fn request<H: Host>(
+    host: &H,
+    fetch: &RemoteFetch,
+    token: &str,
+    max_age: Duration,
+) -> Result<RemoteRows, WanError> {
+    let (datacenter, scope) = &fetch.key;
+    let request = PartRequest { scope: scope.clone(), token: token.to_owned(), max_age };
+    let part = if host.facts().config.server {
+        rows::part(host, datacenter, request).await
+    } else {
+        relayed(host, datacenter, request).await
+    };
+    match part {
+        Ok(Part { datacenter, rows, age }) => {
+            let mut store = rows.into_inner();
+            store.hide_definitions();
+            Ok(RemoteRows {
+                source_age: age,
+                datacenter: datacenter.into(),
+                store: Arc::new(store),
+                is_stale: false,
+                duration: host.now().since(fetch.requested),
+            })
+        }
+        Err(WanError::Unknown) if is_configured(host, datacenter) => Err(Unserved::Unreachable.into()),
+        Err(error) => Err(error),
+    }
+}
+
+/// Has a server of this datacenter fetch the rows. Another one may know or reach a datacenter that the first does not.
+async fn relayed<H: Host>(host: &H, datacenter: &str, request: PartRequest) -> Result<Part, WanError> {
+    let body = rpc::encode(&(datacenter, request));
+    let servers = federated_servers(host);
+    let mut error =
+        if servers.is_empty() && may_be_federated(host) { Unserved::Unreachable.into() } else { WanError::Unknown };
+    for server in servers {
+        let response =
+            wan::request_rows(host, server, [RELAY_PART_WITH_AGE, RELAY_PART], body.clone(), RELAY_TIMEOUT).await;
+        match response.map_or_else(|_| Err(Unserved::Unreachable.into()), |response| rows::decode(&response)) {
+            result @ (Ok(_) | Err(WanError::Denied(_))) => return result,
+            Err(WanError::Unknown) => {}
+            Err(other) => error = other,
+        }
+    }
+    Err(error)
+}

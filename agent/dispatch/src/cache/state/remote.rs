@@ -1,0 +1,164 @@
+//! Views of other datacenters, for the DNS token.
+
+use super::budget::{BUDGET, Entry, MISSING_BUDGET, ROW_BYTES};
+use super::history::Confirmation;
+use super::{Entries, row_count};
+use crate::state::signal::{Listener, Signal};
+use lictor_api::rpc::wan::WanError;
+use lictor_base::time::Instant;
+use lictor_catalog::{Scope, Store};
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+/// Maximum number of fetches in progress.
+const FETCHES_MAX: usize = 1024;
+
+/// A datacenter and a scope.
+pub(crate) type RemoteKey = (String, Scope);
+
+/// Rows for one answer.
+#[derive(Clone, Debug)]
+pub(crate) struct RemoteRows {
+    /// Where they are from. For a prepared query that is not always the datacenter that was asked.
+    pub(crate) datacenter: Arc<str>,
+    pub(crate) store: Arc<Store>,
+    /// Whether they are served only because newer rows could not be fetched.
+    pub(crate) is_stale: bool,
+    /// How old their server's state was when they were fetched.
+    pub(crate) source_age: Duration,
+    /// How long the fetch took.
+    pub(crate) duration: Duration,
+}
+
+impl RemoteRows {
+    /// Their age this long after the fetch.
+    pub(crate) const fn age_after(&self, elapsed: Duration) -> Duration {
+        self.source_age.saturating_add(elapsed)
+    }
+
+    /// Whether they differ from `other`, and have a lower index of the same datacenter.
+    pub(crate) fn precedes(&self, other: &Self) -> bool {
+        self.datacenter == other.datacenter && self.store.index() < other.store.index() && !self.equals(other)
+    }
+
+    pub(crate) fn equals(&self, other: &Self) -> bool {
+        self.datacenter == other.datacenter && self.store.fingerprint() == other.store.fingerprint()
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct RemoteView {
+    pub(super) rows: RemoteRows,
+    pub(super) requested: Confirmation,
+    pub(super) used: Instant,
+}
+
+/// One fetch, which all queries for its view share.
+#[derive(Debug)]
+pub(crate) struct RemoteFetch {
+    pub(crate) key: RemoteKey,
+    pub(crate) max_age: Duration,
+    pub(crate) requested: Instant,
+    pub(crate) result: OnceLock<Result<RemoteRows, WanError>>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct RemoteFetches {
+    running: HashMap<RemoteKey, (Arc<RemoteFetch>, Signal)>,
+    new: Vec<Arc<RemoteFetch>>,
+    new_signal: Signal,
+    /// The datacenters that no server knew, and when they were requested.
+    unknown: HashMap<String, Instant>,
+}
+
+impl RemoteFetches {
+    pub(crate) fn is_running(&self, key: &RemoteKey) -> bool {
+        self.running.contains_key(key)
+    }
+
+    /// When a request last found this datacenter unknown.
+    pub(crate) fn unknown_at(&self, datacenter: &str) -> Option<Instant> {
+        self.unknown.get(datacenter).copied()
+    }
+
+    /// The running fetch or a new one, and a listener for its end. `None` if there are too many.
+    pub(crate) fn join(
+        &mut self,
+        key: &RemoteKey,
+        max_age: Duration,
+        now: Instant,
+    ) -> Option<(Arc<RemoteFetch>, Listener)> {
+        if !self.is_running(key) && self.running.len() < FETCHES_MAX {
+            let fetch = Arc::new(RemoteFetch { key: key.clone(), max_age, requested: now, result: OnceLock::new() });
+            self.new.push(Arc::clone(&fetch));
+            self.running.insert(key.clone(), (fetch, Signal::default()));
+            self.new_signal = Signal::default();
+        }
+        self.running.get_mut(key).map(|(fetch, end)| (Arc::clone(fetch), end.listener()))
+    }
+
+    /// The fetches to start, and a listener for further ones.
+    pub(crate) fn take_new(&mut self) -> (Vec<Arc<RemoteFetch>>, Listener) {
+        (std::mem::take(&mut self.new), self.new_signal.listener())
+    }
+
+    pub(crate) fn end(&mut self, fetch: &RemoteFetch, result: Result<RemoteRows, WanError>) {
+        if matches!(result, Err(WanError::Unknown)) {
+            if self.unknown.len() >= MISSING_BUDGET.entries {
+                self.unknown.clear();
+            }
+            self.unknown.insert(fetch.key.0.clone(), fetch.requested);
+        }
+        let _ = fetch.result.set(result);
+        self.running.remove(&fetch.key);
+    }
+}
+
+impl Entry for RemoteView {
+    fn used(&self) -> Instant {
+        self.used
+    }
+
+    fn bytes(&self) -> usize {
+        row_count(&self.rows.store) * ROW_BYTES
+    }
+
+    fn is_missing(&self) -> bool {
+        self.bytes() == 0
+    }
+}
+
+impl Entries {
+    /// A view, and the time since it was requested.
+    pub(crate) fn remote(&mut self, key: &RemoteKey, now: Instant) -> Option<(RemoteRows, Duration)> {
+        let view = self.remote.get_mut(key)?;
+        view.used = now;
+        Some((view.rows.clone(), view.requested.age(now)))
+    }
+
+    /// Caches the response to a request. `None` removes the view.
+    pub(crate) fn admit_remote(&mut self, key: RemoteKey, rows: Option<RemoteRows>, requested: Instant) {
+        let saved = |rows: &RemoteRows| (row_count(&rows.store) > 0).then(|| rows.store.fingerprint());
+        if self.remote.get(&key).and_then(|view| saved(&view.rows)) != rows.as_ref().and_then(saved) {
+            self.has_unsaved_changes = true;
+            // A node's own view is not indexed, so that its first look-up does not cost a new index.
+            if !matches!(key.1, Scope::Node(_)) {
+                self.remote_nodes = None;
+            }
+        }
+        let view = rows.map(|rows| RemoteView {
+            rows,
+            requested: Confirmation::new(requested, Duration::ZERO),
+            used: requested,
+        });
+        if let Some(view) = view
+            && view.bytes() <= BUDGET.bytes
+        {
+            self.remote.insert(key, view);
+        } else {
+            self.remote.remove(&key);
+        }
+        self.enforce_budget();
+    }
+}

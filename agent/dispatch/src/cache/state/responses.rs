@@ -1,0 +1,248 @@
+//! The last responses to reads of the HTTP API, each for one token.
+
+use super::Entries;
+use super::budget::Entry;
+use super::history::Confirmation;
+use crate::state::signal::{Listener, Signal};
+use bytes::Bytes;
+use lictor_api::acl::Permissions;
+use lictor_api::call::{Call, Method, Params, Reply};
+use lictor_api::http::meta::ResponseMeta;
+use lictor_base::time::Instant;
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+const BODY_MAX: usize = 16 << 20;
+/// Estimated memory of a response's headers, in bytes.
+const HEADER_BYTES: usize = 1024;
+/// Maximum number of responses that are kept current. Reads of others go to the servers, and a token that has
+/// fewer than another takes that one's place.
+const REFRESHES_MAX: usize = 512;
+/// How long a response is kept current after its last read.
+const REFRESH_IDLE: Duration = Duration::from_secs(600);
+
+/// Everything that a response depends on, apart from the catalog.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct ReadKey {
+    pub(crate) token: String,
+    pub(crate) path: String,
+    pub(crate) params: Vec<(String, String)>,
+    pub(crate) gzip: bool,
+    /// The client's address, if rows may be sorted by their distance from it.
+    pub(crate) source: Option<IpAddr>,
+}
+
+/// Without the token.
+impl std::fmt::Debug for ReadKey {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(&self.path)
+    }
+}
+
+impl ReadKey {
+    /// A `?cached` read with this key.
+    pub(crate) fn call(&self) -> Call {
+        let mut params = Params::default();
+        for (name, value) in &self.params {
+            params.push(name, value);
+        }
+        params.push("cached", "");
+        Call {
+            token: self.token.clone(),
+            gzip: self.gzip,
+            source: self.source,
+            ..Call::new(Method::Get, &self.path, params)
+        }
+    }
+
+    fn bytes(&self) -> usize {
+        let params = self.params.iter().map(|(name, value)| size_of::<(String, String)>() + name.len() + value.len());
+        self.token.len() + self.path.len() + params.sum::<usize>()
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct CachedResponse {
+    reply: Reply,
+    /// The token's permissions when the response arrived. It is not served once they are known to differ.
+    permissions: Permissions,
+    confirmed: Confirmation,
+    /// As `confirmed`, counted from the start of a blocking query: its response may have been delayed.
+    surely_confirmed: Confirmation,
+    received: Instant,
+    used: Instant,
+    /// Whether a read has asked to keep it current before.
+    was_requested: bool,
+    key_bytes: usize,
+}
+
+impl CachedResponse {
+    /// `None` if it is too large.
+    pub(crate) fn new(
+        reply: &Reply,
+        permissions: Permissions,
+        evaluated: RangeInclusive<Instant>,
+        now: Instant,
+    ) -> Option<Self> {
+        let age = ResponseMeta::of(reply).age;
+        (reply.body.len() <= BODY_MAX).then(|| Self {
+            // The body may be a slice of a larger buffer, or hold a reservation.
+            reply: reply.clone().body(Bytes::copy_from_slice(&reply.body)),
+            permissions,
+            confirmed: Confirmation::new(*evaluated.end(), age),
+            surely_confirmed: Confirmation::new(*evaluated.start(), age),
+            received: now,
+            used: now,
+            was_requested: false,
+            key_bytes: 0,
+        })
+    }
+
+    /// A lower index is newer only if a leader has confirmed it since, as in a rebuilt cluster.
+    fn replaces(&self, old: &Self) -> bool {
+        (self.reply.index(), self.confirmed) >= (old.reply.index(), old.confirmed)
+            || self.surely_confirmed > Confirmation::new(old.received, Duration::ZERO)
+    }
+}
+
+impl Entry for CachedResponse {
+    fn used(&self) -> Instant {
+        self.used
+    }
+
+    fn bytes(&self) -> usize {
+        self.key_bytes + HEADER_BYTES + self.reply.body.len()
+    }
+
+    fn is_missing(&self) -> bool {
+        self.reply.body.trim_ascii() == b"[]"
+    }
+}
+
+/// The state of the blocking query that keeps a response current.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Refresh {
+    Waiting,
+    /// No leader responds.
+    Failing,
+    /// Another token has taken its place. It ends after its present query.
+    Displaced,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Refreshes {
+    states: HashMap<ReadKey, Refresh>,
+    new: Vec<ReadKey>,
+    signal: Signal,
+}
+
+impl Entries {
+    pub(crate) fn has_response(&self, key: &ReadKey) -> bool {
+        self.responses.contains_key(key)
+    }
+
+    /// A response with its age.
+    pub(crate) fn response(
+        &mut self,
+        key: &ReadKey,
+        permissions: &Permissions,
+        now: Instant,
+    ) -> Option<(Reply, Duration)> {
+        let cached = self.responses.get_mut(key).filter(|cached| cached.permissions == *permissions)?;
+        cached.used = now;
+        Some((cached.reply.clone(), cached.confirmed.age(now)))
+    }
+
+    /// Caches a response unless there is a newer one. `None` removes it.
+    pub(crate) fn admit_response(&mut self, key: &ReadKey, response: Option<CachedResponse>) {
+        let Some(response) = response else {
+            self.responses.remove(key);
+            return;
+        };
+        let old = self.responses.get(key);
+        if old.is_none_or(|old| response.replaces(old)) {
+            let CachedResponse { used, was_requested, .. } = *old.unwrap_or(&response);
+            self.responses
+                .insert(key.clone(), CachedResponse { used, was_requested, key_bytes: key.bytes(), ..response });
+            self.enforce_budget();
+        }
+    }
+
+    pub(crate) fn clear_responses(&mut self) {
+        self.responses = super::budget::Table::default();
+    }
+
+    pub(crate) fn remove_responses(&mut self, is_gone: impl Fn(&str) -> bool) {
+        let keys: Vec<_> = self.responses.keys().filter(|key| is_gone(&key.token)).cloned().collect();
+        for key in &keys {
+            self.responses.remove(key);
+        }
+    }
+
+    pub(crate) fn refresh(&self, key: &ReadKey) -> Option<Refresh> {
+        self.refreshes.states.get(key).copied()
+    }
+
+    pub(crate) fn start_refresh(&mut self, key: &ReadKey, now: Instant) {
+        let Some(response) = self.responses.get_mut(key) else { return };
+        response.used = now;
+        // A flood of random names must leave room for real ones. Being requested twice is the better sign of a real
+        // name: any name has a discovery chain, so random ones are not always missing.
+        let limit = match (std::mem::replace(&mut response.was_requested, true), response.is_missing()) {
+            (true, false) => REFRESHES_MAX,
+            (true, true) => REFRESHES_MAX / 2,
+            (false, _) => REFRESHES_MAX / 4,
+        };
+        if self.refresh(key).is_some_and(|state| state != Refresh::Displaced) || !self.make_room(&key.token, limit) {
+            return;
+        }
+        let Refreshes { states, new, signal } = &mut self.refreshes;
+        // The task of a displaced one is still running.
+        if states.insert(key.clone(), Refresh::Waiting).is_none() {
+            new.push(key.clone());
+            *signal = Signal::default();
+        }
+    }
+
+    /// Whether a token may have another refresh, if it has fewer than `limit`. That may displace one of the largest holder.
+    fn make_room(&mut self, token: &str, limit: usize) -> bool {
+        let active =
+            || self.refreshes.states.iter().filter(|(_, state)| **state != Refresh::Displaced).map(|(key, _)| key);
+        let mut counts: HashMap<&str, usize> = HashMap::new();
+        for key in active() {
+            *counts.entry(&key.token).or_default() += 1;
+        }
+        let own = counts.get(token).copied().unwrap_or_default();
+        if own >= limit || counts.values().sum::<usize>() < REFRESHES_MAX {
+            return own < limit;
+        }
+        let largest = counts.into_iter().max_by_key(|(holder, count)| (*count, *holder));
+        let Some((holder, _)) = largest.filter(|(_, count)| *count > own + 1) else { return false };
+        let last_use = |key: &ReadKey| self.responses.get(key).map(|response| response.used);
+        let oldest = active().filter(|key| key.token == holder).min_by_key(|key| (last_use(key), *key)).cloned();
+        self.refreshes.states.extend(oldest.map(|key| (key, Refresh::Displaced)));
+        true
+    }
+
+    /// The refreshes to start, and a listener for more.
+    pub(crate) fn take_new_refreshes(&mut self) -> (Vec<ReadKey>, Listener) {
+        (std::mem::take(&mut self.refreshes.new), self.refreshes.signal.listener())
+    }
+
+    /// Notes the state of a refresh. Returns `false`, and ends it, if it is no longer needed.
+    pub(crate) fn continue_refresh(&mut self, key: &ReadKey, state: Refresh, now: Instant) -> bool {
+        let is_read = self.responses.get(key).is_some_and(|response| now.since(response.used) < REFRESH_IDLE);
+        let is_needed = is_read && self.refresh(key) != Some(Refresh::Displaced);
+        match self.refreshes.states.get_mut(key).filter(|_| is_needed) {
+            Some(known) => *known = state,
+            None => self.end_refresh(key),
+        }
+        is_needed
+    }
+
+    pub(crate) fn end_refresh(&mut self, key: &ReadKey) {
+        self.refreshes.states.remove(key);
+    }
+}

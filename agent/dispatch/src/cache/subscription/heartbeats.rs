@@ -1,0 +1,84 @@
+//! Passes what the responses to heartbeats report on to the agent's other tasks.
+
+use crate::host::Host;
+use crate::servers::state::home::Heartbeat;
+use lictor_api::rpc::BEAT;
+use lictor_api::rpc::views::{Content, History, HomeStatus, Registration, Update};
+use lictor_base::time::Instant;
+use lictor_catalog::Index;
+use lictor_core::view::OUTDATED_AFTER;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+/// The bounds of the interval that a server may set.
+const INTERVAL_MIN: Duration = Duration::from_secs(1);
+const INTERVAL_MAX: Duration = Duration::from_secs(60);
+
+/// Reads the heartbeats of one subscription.
+pub(super) struct HeartbeatReader {
+    server: SocketAddr,
+    interval: Duration,
+    /// The version of the server's ACLs, and when a heartbeat first showed it.
+    acls: Option<((Option<History>, Index), Instant)>,
+}
+
+impl HeartbeatReader {
+    pub(super) const fn new(server: SocketAddr) -> Self {
+        Self { server, interval: BEAT, acls: None }
+    }
+
+    pub(super) const fn interval(&self) -> Duration {
+        self.interval
+    }
+
+    /// Ignores other updates.
+    pub(super) fn read<H: Host>(&mut self, host: &H, update: &Update) {
+        let (node, leader, status) = match &update.content {
+            Content::Status { node, leader } => (*node, *leader, None),
+            Content::Home(status) => (status.node, status.leader, Some(Arc::new(HomeStatus::clone(status)))),
+            _ => return,
+        };
+        if let Some(status) = &status {
+            self.interval = Duration::from_millis(status.interval_ms.into()).clamp(INTERVAL_MIN, INTERVAL_MAX);
+        }
+        let Some(state) = host.state() else { return };
+        if update.stamp.age >= OUTDATED_AFTER {
+            return state.home.set_heartbeat(None);
+        }
+        state.servers().responded(self.server, leader, host.now());
+        let mut ahead_ms = 0;
+        if let Some(status) = &status {
+            ahead_ms = i128::from(host.unix_ms()) - i128::from(status.server.unix_ms);
+            state.has_seen_leader.fetch_or(status.server.has_leader, Relaxed);
+            self.renew_tokens(host, update, status);
+        }
+        state.home.set_heartbeat(Some(Heartbeat {
+            server: self.server,
+            requested: Instant(update.request),
+            registration: Registration { stamp: update.stamp, node },
+            status,
+            ahead_ms,
+        }));
+    }
+
+    /// While no ACL changes, the tokens that the agent itself keeps resolving need no requests.
+    fn renew_tokens<H: Host>(&mut self, host: &H, update: &Update, status: &HomeStatus) {
+        let version = (update.stamp.history, status.acl_index);
+        self.acls.take_if(|(known, _)| *known != version);
+        let (_, unchanged_since) = *self.acls.get_or_insert_with(|| (version, host.now()));
+        let resolver = host.speakers();
+        for secret in [resolver.secret_for(""), resolver.secret_for_dns()] {
+            resolver.renew(&secret, unchanged_since, Instant(update.request) - update.stamp.age, status.server.unix_ms);
+        }
+    }
+}
+
+/// The update as the cache takes it.
+pub(super) fn for_cache(update: Update) -> Update {
+    match &update.content {
+        Content::Home(status) if !status.is_token_known => Update { content: Content::UnknownToken, ..update },
+        _ => update,
+    }
+}

@@ -1,0 +1,319 @@
+//! The server's side of the client cache: versioned views, subscriptions to them, and token look-ups.
+
+use crate::authorize;
+use crate::bridge::consul::await_token;
+use crate::forward::recent_view;
+use crate::host::{ClusterMember, Host, large_size, unless};
+use crate::state::signal::Signal;
+use crate::sync::rows;
+use bytes::Bytes;
+use futures_util::future::{AbortHandle, Abortable, Either, select};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
+use lictor_api::acl::Permissions;
+use lictor_api::call::{Blocking, Consistency, Encoding, Read, Subject};
+use lictor_api::hub::{Found, Unheard};
+use lictor_api::rpc::views::{Content, Duplex, History, Registration, Request, Stamp, Update, ViewRequest};
+use lictor_api::rpc::{self, AskedToFollow, News, Told, write_news};
+use lictor_base::sync::lock;
+use lictor_catalog::{Index, Scope};
+use lictor_core::unserved::Unserved;
+use lictor_core::view::View;
+use std::collections::HashMap;
+use std::pin::pin;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// How long a watch waits at least before it is evaluated again. With ACLs and without heartbeats it is their TTL, so
+/// that changed policies apply.
+const REEVALUATE: Duration = Duration::from_secs(600);
+/// The lower bound of that time, as the TTL may be 0.
+const REEVALUATE_MIN: Duration = Duration::from_secs(1);
+/// Maximum number of open requests of one subscriber: twice the number of views that it caches.
+pub const WATCHES_MAX: usize = 8192;
+
+fn stamp<H: ClusterMember>(host: &H, view: &View, age: Duration) -> Stamp {
+    let history = host.cluster().map(|cluster| History { cluster, restore: view.store.last_restore() });
+    Stamp { history, index: Some(view.store.index()), age }
+}
+
+/// Content, and the state that it was read from.
+struct Response {
+    view: Arc<View>,
+    content: Content,
+    rows: Bytes,
+}
+
+impl Response {
+    const fn without_rows(view: Arc<View>, content: Content) -> Self {
+        Self { view, content, rows: Bytes::new() }
+    }
+
+    fn encode<H: ClusterMember>(self, host: &H, token: &str, request: u64, age: Duration) -> Bytes {
+        let (content, rows, token_expires_ms) =
+            match (authorize::identify_locally(host, &self.view, token), self.content) {
+                (Ok(caller), content) => (content, self.rows, caller.expires_ms),
+                (Err(_), Content::Home(mut status)) => {
+                    status.is_token_known = false;
+                    (Content::Home(status), Bytes::new(), None)
+                }
+                (Err(_), _) => (Content::UnknownToken, Bytes::new(), None),
+            };
+        rpc::encode_with_rows(
+            &Update { request, stamp: stamp(host, &self.view, age), token_expires_ms, content },
+            &rows,
+        )
+    }
+}
+
+pub(crate) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest, format: Format) -> Result<Bytes, Unserved> {
+    let ViewRequest { sent, scope, token, max_age } = request;
+    let (view, age) = recent_view(host, max_age).await?;
+    if scope.estimate_size(&view.store) >= large_size(host) {
+        // The hub has this state or a later one, and shares the work between agents.
+        let watch = AskedToFollow { scope: scope.clone(), known: None };
+        let response = next_change(host, &watch, &token, format, None).await;
+        // Agents depend on fetches when there is no room for their watches.
+        if let Some(response) = response.filter(|response| !matches!(response.content, Content::Overloaded(_))) {
+            return Ok(response.encode(host, &token, sent, age));
+        }
+    }
+    let response = match rows::filtered(host, &view, &scope, &token) {
+        Ok(rows) => {
+            let (fingerprint, rows) = match format {
+                Format::Rows | Format::LegacyDeltas => (rows.fingerprint().unwrap_or_default(), rows),
+                Format::Deltas => {
+                    let rows = rows.with_virtual_addresses(&view.store);
+                    (rows.digest(), rows)
+                }
+            };
+            let content = Content::Rows { scope, whole: true, fingerprint };
+            Response { view, content, rows: rows.encode(None) }
+        }
+        Err(_) => Response::without_rows(view, Content::Denied(scope)),
+    };
+    Ok(response.encode(host, &token, sent, age))
+}
+
+pub(crate) async fn identify<H: Host>(host: &H, secret: &str) -> Result<(Told, Duration), Unserved> {
+    let (view, age) = recent_view(host, Duration::ZERO).await?;
+    let look_up = |view: &View| host.speakers().look_up(view.store.acl(), secret, host.unix_ms());
+    let found = look_up(&view);
+    let is_new = found.is_err() && view.store.defers_to_consul() && Box::pin(await_token(host, secret)).await;
+    Ok((if is_new { look_up(&host.view()) } else { found }, age))
+}
+
+pub(crate) fn registration<H: ClusterMember>(host: &H, node: Option<&str>) -> Result<Registration, Unserved> {
+    let view = host.view();
+    let node = node.and_then(|node| view.store.node(node)).map(|node| node.create_index);
+    let stamp = stamp(host, &view, view.age(host.now()));
+    view.caught_up.then_some(Registration { stamp, node }).ok_or(Unserved::NotCaughtUp)
+}
+
+/// What the watches of one subscription share with its heartbeats.
+#[derive(Default)]
+struct Watches {
+    /// One has begun to wait since the last heartbeat, and the hub may not have evaluated it yet.
+    has_new_waiter: AtomicBool,
+    /// Replaced when a heartbeat finds that the ACLs have changed.
+    acl_change: Mutex<Signal>,
+}
+
+/// Serves a subscription, until the stream fails or this server cannot serve it. `heartbeat` gives the
+/// content for one.
+pub async fn subscription<H: ClusterMember>(
+    host: &H,
+    token: &str,
+    format: Format,
+    heartbeat: impl Fn(&View) -> Content,
+    mut stream: impl Duplex<Bytes, Request>,
+) {
+    let shared = &Watches::default();
+    let mut acl_index = host.view().store.acl().index();
+    let mut pending = FuturesUnordered::new();
+    let mut watches: HashMap<Scope, AbortHandle> = HashMap::new();
+    while pending.len().max(watches.len()) <= WATCHES_MAX {
+        let event = match select(pending.next(), pin!(stream.receive())).await {
+            Either::Left((Some(response), _)) => Either::Left(response),
+            Either::Left((None, request)) => Either::Right(request.await),
+            Either::Right((request, _)) => Either::Right(request),
+        };
+        match event {
+            Either::Right(Err(_)) => return,
+            Either::Right(Ok(request)) => {
+                let (handle, registration) = AbortHandle::new_pair();
+                let response = match request {
+                    Request::Watch { sent, view, min_index } => {
+                        if let Some(replaced) = watches.insert(view.scope.clone(), handle) {
+                            replaced.abort();
+                        }
+                        Either::Left(async move {
+                            if !host.reach(min_index, host.now() + REEVALUATE).await {
+                                return None;
+                            }
+                            Some((sent, next_change(host, &view, token, format, Some(shared)).await?))
+                        })
+                    }
+                    Request::Heartbeat { sent } => {
+                        let view = host.view();
+                        if std::mem::replace(&mut acl_index, view.store.acl().index()) != acl_index {
+                            *lock(&shared.acl_change) = Signal::default();
+                        }
+                        // Read now, so that the watches that the hub has woken by then run before this heartbeat.
+                        let is_settled = host.state().is_some_and(|state| state.has_hub_passed(view.applied));
+                        Either::Right(async move { Some((sent, confirm(host, view, is_settled, shared).await?)) })
+                    }
+                };
+                pending.push(Abortable::new(response, registration));
+            }
+            Either::Left(first) => {
+                let ready = std::iter::once(first).chain(std::iter::from_fn(|| pending.next().now_or_never()?));
+                let Some(mut ready) = ready.flatten().collect::<Option<Vec<(u64, Response)>>>() else { return };
+                // A heartbeat confirms that the open watches are unchanged, so it must be sent after their updates.
+                ready.sort_by_key(|(_, response)| response.content == Content::Unchanged);
+                for (request, mut response) in ready {
+                    if response.content == Content::Unchanged {
+                        response.content = heartbeat(&response.view);
+                    }
+                    let age = response.view.age(host.now());
+                    if stream.send(response.encode(host, token, request, age)).await.is_err() {
+                        return;
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The response to a heartbeat. `None`: this server cannot serve it.
+async fn confirm<H: Host>(host: &H, view: Arc<View>, is_settled: bool, watches: &Watches) -> Option<Response> {
+    if !view.caught_up {
+        return None;
+    }
+    // A subscriber has one heartbeat in flight, so the last one's wait is over.
+    if watches.has_new_waiter.swap(false, Ordering::Relaxed) || !is_settled {
+        // When this returns, the hub has woken every watch that `view` changes.
+        wait(host, Subject::Barrier, 0, Permissions::default(), Duration::ZERO).await.ok()?;
+        if let Some(state) = host.state() {
+            state.note_hub_passed(view.applied);
+        }
+    }
+    Some(Response::without_rows(view, Content::Unchanged))
+}
+
+/// What a subscriber can apply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// Only new rows, as on `/follow`.
+    Rows,
+    /// With fingerprints in place of digests, and without virtual addresses.
+    LegacyDeltas,
+    Deltas,
+}
+
+impl Format {
+    fn subject(self, AskedToFollow { scope, known }: &AskedToFollow) -> Subject {
+        match self {
+            Self::Rows => Subject::Part { scope: scope.clone(), since: known.unwrap_or_default().1 },
+            Self::LegacyDeltas | Self::Deltas => {
+                Subject::View { scope: scope.clone(), known: *known, legacy: self == Self::LegacyDeltas }
+            }
+        }
+    }
+
+    /// The content and rows of the hub's result for [`Self::subject`].
+    fn content(self, watch: &AskedToFollow, version: u64, body: &Bytes) -> Option<(Content, Bytes)> {
+        let (nodes, rows) = match self {
+            Self::Rows => (None, &body[..]),
+            Self::LegacyDeltas | Self::Deltas => postcard::take_from_bytes(body).ok()?,
+        };
+        let scope = watch.scope.clone();
+        let content = match nodes {
+            Some(nodes) => Content::Delta { scope, version, nodes },
+            None => Content::Rows { scope, whole: watch.known.is_none(), fingerprint: version },
+        };
+        Some((content, body.slice_ref(rows)))
+    }
+}
+
+/// Waits until a view differs from what the client has. `None`: this server cannot serve it.
+async fn next_change<H: Host>(
+    host: &H,
+    watch: &AskedToFollow,
+    token: &str,
+    format: Format,
+    subscription: Option<&Watches>,
+) -> Option<Response> {
+    let AskedToFollow { scope, known } = watch;
+    let acl = host.speakers().config();
+    // Heartbeats notice changed ACLs, but not that the token of a prepared query has expired.
+    let needs_ttl = acl.enabled && (subscription.is_none() || matches!(scope, Scope::Prepared(_)));
+    // Watches that began together must not all end together.
+    let timeout = if needs_ttl { acl.ttl.max(REEVALUATE_MIN) } else { REEVALUATE + host.rng().span(REEVALUATE) };
+    let current_permissions = || authorize::permissions_for_scope(host, &host.view(), scope, token);
+    while host.view().caught_up {
+        let Ok(permissions) = current_permissions() else {
+            return Some(Response::without_rows(host.view(), Content::Denied(scope.clone())));
+        };
+        let permissions_change = async {
+            let Some(watches) = subscription else { return std::future::pending().await };
+            watches.has_new_waiter.store(true, Ordering::Relaxed);
+            loop {
+                let acl_change = lock(&watches.acl_change).listener();
+                acl_change.await;
+                if current_permissions().as_ref() != Ok(&permissions) {
+                    return;
+                }
+            }
+        };
+        let found = wait(host, format.subject(watch), known.unwrap_or_default().0, permissions.clone(), timeout);
+        let found = match unless(permissions_change, found).await {
+            Some(Ok(found)) => found,
+            Some(Err(Unheard::Full(_))) => {
+                return Some(Response::without_rows(host.view(), Content::Overloaded(scope.clone())));
+            }
+            Some(Err(_)) => return None,
+            None => continue,
+        };
+        let view = found.view;
+        let version = found.index.0;
+        // The permissions may have changed during the wait.
+        if known.is_none_or(|(known, _)| known != version)
+            && authorize::permissions_for_scope(host, &view, scope, token) == Ok(permissions)
+        {
+            let (content, rows) = format.content(watch, version, &found.encoded.body)?;
+            return Some(Response { view, content, rows });
+        }
+    }
+    None
+}
+
+async fn wait<H: Host>(
+    host: &H,
+    subject: Subject,
+    version: u64,
+    permissions: Permissions,
+    timeout: Duration,
+) -> Result<Found, Unheard> {
+    let read = Read {
+        subject,
+        encoding: Encoding::default(),
+        consistency: Consistency::Stale,
+        blocking: Some(Blocking { min_index: Index(version), wait: timeout }),
+        may: permissions,
+    };
+    host.wait(&read, host.now() + timeout).await
+}
+
+/// Waits until a view differs from what an agent has of it, and returns the message of `/follow` that reports it.
+/// `None`: this server cannot serve it.
+pub async fn next_follow_message<H: Host>(host: &H, watch: &AskedToFollow, token: &str) -> Option<Bytes> {
+    let Response { view, content, rows } = next_change(host, watch, token, Format::Rows, None).await?;
+    let update = match content {
+        Content::Rows { scope, whole, fingerprint } => News::Changed { scope, whole, fingerprint },
+        _ if authorize::identify_locally(host, &view, token).is_err() => News::Unknown,
+        _ => News::Refused { scope: watch.scope.clone() },
+    };
+    Some(write_news(&update, &rows))
+}

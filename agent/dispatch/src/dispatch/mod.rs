@@ -1,0 +1,252 @@
+//! Handles a request: finds its route, and executes the handler's plan here or forwards the request to a server that
+//! can.
+
+mod blocking;
+pub(crate) mod ca;
+pub(crate) mod client;
+mod composite;
+pub(crate) mod keys;
+pub mod leaves;
+mod read;
+mod readiness;
+mod removal;
+mod topics;
+mod translate;
+pub mod troubles;
+mod verify;
+pub mod write;
+
+use crate::authorize::{self, Grant};
+use crate::bridge::routing;
+use crate::cache::cached;
+use crate::forward::{
+    Placement, RequestContext, Wait, deadline, forward_to_leader, outcome_unknown, place, with_blocking_retries,
+};
+use crate::host::{Attempt, Host, Operation};
+use crate::{admission, wan};
+use lictor_api::acl::Principal;
+use lictor_api::call::{Call, Method, Plan, Reply};
+use lictor_api::http::route::{Body, Route, ServedBy};
+use lictor_api::http::routes::{self, Found};
+use lictor_api::http::{self, Context, answer};
+use lictor_api::rpc::{Answered, Forwarded};
+use lictor_base::time::format_duration;
+use lictor_core::unserved::Unserved;
+use lictor_core::view::View;
+use read::read;
+use std::sync::Arc;
+use write::{act, write};
+
+/// Size up to which a forwarded transaction is accepted, whatever this server's own limit is.
+const FORWARDED_TRANSACTION_MAX: usize = 16 << 20;
+/// Maximum size of the result of a read in a batch, in bytes.
+const BATCHED_RESULT_MAX: usize = 1 << 20;
+const NOT_FORWARDED: &str = "Permission denied: an agent serves this endpoint only on its own HTTP ports";
+
+/// Whether the client of a request is authorized for its route now.
+pub async fn is_route_authorized<H: Host>(host: &H, call: &Call) -> bool {
+    let Found::Route(route, rest) = routes::find(host.facts(), call) else { return false };
+    let request = RequestContext::new(host, call, route, rest);
+    authorize::route(host, host.view(), &request).await.is_ok()
+}
+
+/// Responds to a request from a client of this agent, and returns its route.
+pub async fn serve<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Route>) {
+    match host.state().filter(|_| call.path == troubles::PATH && call.method == Method::Get) {
+        // Boxed, so that it does not make every waiting query larger.
+        Some(state) => Box::pin(troubles::complete(host, state.conditions(), call)).await,
+        None => serve_route(host, call).await,
+    }
+}
+
+async fn serve_route<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Route>) {
+    match routes::find(host.facts(), call) {
+        Found::Answer(reply) => (reply, None),
+        Found::Route(route, rest) => {
+            let uncached = without_disabled_cache(host, call);
+            let call = uncached.as_deref().unwrap_or(call);
+            let stale = with_discovery_max_stale(host, call);
+            let call = stale.as_deref().unwrap_or(call);
+            let rewritten = wan::rewritten(host, route, call);
+            let request = RequestContext::new(host, rewritten.as_deref().unwrap_or(call), route, rest);
+            let reply = match request.over_rate(host) {
+                Some(refusal) => refusal,
+                None => dispatch(host, &request).await.unwrap_or_else(|reason| admission::refusal(host, reason)),
+            };
+            (translate::translated(host, call, reply), Some(route))
+        }
+    }
+}
+
+/// The request without `?cached`, if it has that and `http_config.use_cache` is off.
+fn without_disabled_cache<H: Host>(host: &H, call: &Call) -> Option<Box<Call>> {
+    if host.state()?.options().use_cache() || !call.params.has("cached") {
+        return None;
+    }
+    Some(Box::new(Call { params: call.params.without("cached"), ..call.clone() }))
+}
+
+/// The request with `?max_stale` added, if `discovery_max_stale` applies to it.
+fn with_discovery_max_stale<H: Host>(host: &H, call: &Call) -> Option<Box<Call>> {
+    let max = Some(host.state()?.options().discovery_max_stale()).filter(|max| !max.is_zero())?;
+    let is_discovery = ["/v1/catalog/", "/v1/health/"].iter().any(|prefix| call.path.starts_with(prefix));
+    let has_mode = ["stale", "max_stale", "cached", "leader", "consistent"].iter().any(|name| call.params.has(name));
+    if call.method != Method::Get || !is_discovery || has_mode || call.path == troubles::PATH {
+        return None;
+    }
+    let mut call = Box::new(call.clone());
+    call.params.push("max_stale", format_duration(max));
+    Some(call)
+}
+
+/// Responds to a request that another agent forwarded.
+pub(crate) async fn serve_forwarded<H: Host>(host: &H, forwarded: Forwarded, batched: bool) -> Answered {
+    let Forwarded { call, hops, budget_ms } = forwarded;
+    // A blocking query would hold up its batch.
+    if batched && call.params.has("index") {
+        return Answered::Unserved(Unserved::Busy);
+    }
+    let rewritten;
+    let request = match routes::find(host.facts(), &call) {
+        Found::Answer(reply) => return Answered::Reply(reply),
+        Found::Route(route, _) if route.served_by == ServedBy::Agent && !wan::accepts_forwarded(host, route) => {
+            return Answered::Reply(Reply::text(403, NOT_FORWARDED));
+        }
+        Found::Route(route, _) if !accepts_body(host, &call, route.body) => {
+            return Answered::Reply(client::with_age(
+                host,
+                answer::too_large(call.body.len(), route.body, host.facts()),
+            ));
+        }
+        Found::Route(route, rest) => {
+            let secret = call.secret().to_owned();
+            let begun = host.now();
+            let deadline = deadline(host, budget_ms);
+            rewritten = wan::rewritten(host, route, &call);
+            RequestContext {
+                call: rewritten.as_deref().unwrap_or(&call),
+                route,
+                rest,
+                secret,
+                hops,
+                begun,
+                deadline,
+                batched,
+            }
+        }
+    };
+    if let Some(refusal) = request.over_rate(host) {
+        return Answered::Reply(refusal);
+    }
+    match dispatch(host, &request).await {
+        // Too large for a batch: the size was underestimated, or the response came from the leader.
+        Ok(reply) if batched && request.operation() == Operation::Read && reply.body.len() > BATCHED_RESULT_MAX => {
+            Answered::Unserved(Unserved::Busy)
+        }
+        Ok(reply) => Answered::Reply(client::with_age(host, reply)),
+        Err(reason) => Answered::Unserved(reason),
+    }
+}
+
+/// The agent that the client called applies the configurable limits, and may have higher ones than this server.
+fn accepts_body<H: Host>(host: &H, call: &Call, body: Body) -> bool {
+    // Large transactions need a token, because error messages quote their keys at several times their size.
+    let has_access = || {
+        let caller = authorize::identify_locally(host, &host.view(), call.secret());
+        host.speakers().config().open || caller.is_ok_and(|caller| caller.who != Principal::Anonymous)
+    };
+    call.body.len() <= body.max(host.facts())
+        || body == Body::KvValue
+        || (body == Body::Transaction && call.body.len() <= FORWARDED_TRANSACTION_MAX && has_access())
+}
+
+/// Attempts a request, with retries, until it is served or given up.
+async fn dispatch<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Reply, Unserved> {
+    admission::start_call(host, request).await?;
+    let upload = admission::upload(host, request).await?;
+    if upload.is_some() && host.state().is_some_and(|state| state.admission().uploads.is_waited_for()) {
+        // A client agent tells the waiting callers apart only by the tokens that it has resolved.
+        let _ = Box::pin(authorize::resolve(host, &host.view(), &request.secret)).await;
+    }
+    let blocks_until = Wait::of(host, request).map(|wait| wait.until);
+    // The sender repeats a large read outside its batch, and has other sources for one that may be stale. A report is
+    // followed by a newer one.
+    let is_final = |reason| match reason {
+        Unserved::Busy => request.batched || admission::is_report(request),
+        _ => blocks_until.is_none() && ["cached", "stale"].iter().any(|mode| request.call.params.has(mode)),
+    };
+    let attempt = || attempt(host, request);
+    let result =
+        with_blocking_retries(host, request.hops, request.operation(), blocks_until, is_final, attempt).await?;
+    let mut reply =
+        result.map_or_else(outcome_unknown, |reply| answer::refused_read(reply, request.route, || host.view().applied));
+    if reply.status == 500 && http::options::remote_datacenter(host.facts(), request.call).is_some() {
+        reply = answer::failed_remote_read(reply, request.route);
+    }
+    Ok(composite::with_default_policy(host, request, reply))
+}
+
+/// One attempt: forwards the request if it belongs elsewhere, and otherwise executes it.
+async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Reply> {
+    if let Some(destination) = wan::destination(host, request) {
+        return Box::pin(wan::forward(host, request, destination)).await;
+    }
+    if request.route.served_by == ServedBy::Catalog && !host.facts().config.server {
+        // Boxed, so that it does not make the queries that wait at a server larger.
+        return Box::pin(cached::attempt(host, request)).await;
+    }
+    let view = host.view();
+    if view.store.defers_to_consul() {
+        drop(view);
+        return Box::pin(routing::attempt(host, request)).await;
+    }
+    execute(host, view, request).await
+}
+
+/// Authorizes a request, runs its handler and executes the plan.
+pub(crate) async fn execute<H: Host>(host: &H, view: Arc<View>, request: &RequestContext<'_>) -> Attempt<Reply> {
+    let (caller, view) = match authorize::route(host, view, request).await {
+        Ok(authorized) => authorized,
+        Err(result) => return result,
+    };
+    let plan = {
+        let local = host.local();
+        let facts = host.facts();
+        let now = host.now();
+        let unix_ms = host.unix_ms();
+        let context = Context { view: &view, local: &local, facts, now, unix_ms, speaker: &caller };
+        let plan = (request.route.handler)(&context, request.call, &request.rest).unwrap_or_else(Plan::Answer);
+        composite::with_options(host, plan)
+    };
+    match place(&plan, &view) {
+        Placement::Here => {}
+        Placement::There(leader) => return forward_to_leader(host, request, leader).await,
+        Placement::Nowhere(reason) => return Attempt::Unserved(reason),
+    }
+    match plan {
+        Plan::Answer(reply) => Attempt::Done(reply),
+        Plan::Stream(source) => Attempt::Done(Reply::stream(source)),
+        Plan::Read(read) => self::read(host, view, read, &caller, request).await,
+        Plan::Write(command, response_kind) => {
+            write(host, command, Grant::Token, response_kind, &caller, request).await
+        }
+        Plan::Granted(command, response_kind) => {
+            write(host, command, Grant::Handler, response_kind, &caller, request).await
+        }
+        // Boxed, so that this rare case does not make every waiting query larger.
+        Plan::Act(action) => Box::pin(act(host, vec![action], &caller, request)).await,
+        Plan::Acts(actions) => Box::pin(act(host, actions, &caller, request)).await,
+        Plan::Composite(plan) => {
+            // A waiting query must not keep an old catalog in memory.
+            drop(view);
+            Box::pin(composite::respond(host, request, &caller, *plan)).await
+        }
+        Plan::Survey(survey) => Attempt::Done(Box::pin(host.survey(survey, request.call, &view)).await),
+        Plan::Readiness => Attempt::Done(readiness::reply(host, request.call.params.has("quorum"))),
+        Plan::Leaf(read) => Attempt::Done(host.leaf(&read).await),
+        Plan::Certify(request) => host.certify(&request, &view),
+        Plan::Verify(verification) => Box::pin(verify::verify(host, request, *verification)).await,
+        // By now this server leads, which the next attempt will see.
+        Plan::Leader => Attempt::Unserved(Unserved::NoLeader),
+    }
+}

@@ -1,0 +1,79 @@
+//! `translate_wan_addrs`: the agent that the client called shows rows of other datacenters with their WAN addresses.
+
+use crate::host::Host;
+use crate::wan::federation;
+use lictor_api::call::{Call, Method, Reply};
+use lictor_api::http::{self, options, wire};
+use serde_json::{Map, Value};
+
+pub(crate) fn translated<H: Host>(host: &H, call: &Call, reply: Reply) -> Reply {
+    if !federation(host).is_some_and(|federation| federation.translates()) {
+        return reply;
+    }
+    let reply = reply.with("x-consul-translate-addresses", "true");
+    let is_under = |prefix| call.path.starts_with(prefix);
+    let is_remote = options::remote_datacenter(host.facts(), call).is_some();
+    // A prepared query may have failed over.
+    let has_rows = is_under("/v1/query/") || (is_remote && (is_under("/v1/catalog/") || is_under("/v1/health/")));
+    if !has_rows || call.method != Method::Get || reply.status != 200 {
+        return reply;
+    }
+    let Ok(mut body) = serde_json::from_slice(&reply.body) else { return reply };
+    if translate(&mut body, &host.facts().config.datacenter) {
+        reply.body(wire::shown(&body, http::pretty(host.facts(), call)))
+    } else {
+        reply
+    }
+}
+
+/// Returns whether there was a row of another datacenter.
+fn translate(value: &mut Value, own: &str) -> bool {
+    let is_remote =
+        |row: &Map<String, Value>| row.get("Datacenter").and_then(Value::as_str).is_some_and(|name| name != own);
+    match value {
+        Value::Array(rows) => rows.iter_mut().fold(false, |found, row| translate(row, own) | found),
+        Value::Object(row) if row.contains_key("Nodes") => {
+            row.get_mut("Nodes").is_some_and(|nodes| translate(nodes, own))
+        }
+        Value::Object(row) if row.get("Node").and_then(Value::as_object).is_some_and(is_remote) => {
+            if let Some(Value::Object(row)) = row.get_mut("Node") {
+                translate_node(row);
+            }
+            let services: Vec<&mut Value> = match row.iter_mut().find(|(key, _)| key.starts_with("Service")) {
+                Some((key, single)) if key == "Service" => vec![single],
+                Some((_, Value::Array(list))) => list.iter_mut().collect(),
+                Some((_, Value::Object(by_id))) => by_id.values_mut().collect(),
+                _ => Vec::new(),
+            };
+            for row in services.into_iter().filter_map(Value::as_object_mut) {
+                translate_service(row, "");
+            }
+            true
+        }
+        Value::Object(row) if is_remote(row) => {
+            translate_node(row);
+            translate_service(row, "Service");
+            true
+        }
+        _ => false,
+    }
+}
+
+/// The first WAN address that is set, in Consul's order.
+fn wan_address<'a>(tagged: impl Fn(&str) -> Option<&'a Value>) -> Option<Value> {
+    ["wan_ipv6", "wan_ipv4", "wan"].into_iter().filter_map(tagged).find(|address| *address != "").cloned()
+}
+
+fn translate_node(row: &mut Map<String, Value>) {
+    let address = wan_address(|tag| row.get("TaggedAddresses")?.get(tag));
+    row.extend(address.map(|address| ("Address".to_owned(), address)));
+}
+
+/// `prefix` is what the names of the service's fields start with in this row.
+fn translate_service(row: &mut Map<String, Value>, prefix: &str) {
+    let Some(tagged) = row.get(&format!("{prefix}TaggedAddresses")) else { return };
+    let address = wan_address(|tag| tagged.get(tag)?.get("Address"));
+    let port = tagged.get("wan").and_then(|wan| wan.get("Port")).filter(|port| **port != 0).cloned();
+    row.extend(address.map(|address| (format!("{prefix}Address"), address)));
+    row.extend(port.map(|port| (format!("{prefix}Port"), port)));
+}

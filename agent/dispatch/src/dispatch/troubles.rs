@@ -1,0 +1,245 @@
+//! `/v1/health/troubles` at the agent that the client called.
+//!
+//! The catalog cannot hold the worst troubles: those that prevent writing or reading it. So this agent falls back to a
+//! stale read, adds its own conditions, and adds an entry for whatever it could not see. An empty list is always
+//! complete.
+
+use super::serve_route;
+use crate::authorize;
+use crate::forward::{servers, status};
+use crate::host::{Host, sleep, unless};
+use lictor_api::acl::{Permissions, Principal};
+use lictor_api::call::{Call, Params, Reply};
+use lictor_api::conditions::{self, Active, Conditions, is_public, no_leader};
+use lictor_api::http::answer::Freshness;
+use lictor_api::http::meta::{KNOWN_LEADER, ResponseKind, ResponseMeta};
+use lictor_api::http::route::Route;
+use lictor_api::http::wire::{self, WireTrouble};
+use lictor_api::http::{self, Context, reports};
+use lictor_catalog::acl::{Access, Noting, Resource};
+use lictor_catalog::model::{Condition, ConditionKind};
+use lictor_catalog::{AllowAll, Authorizer, Query, Rows};
+use lictor_core::view::LocalView;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use uuid::Uuid;
+
+pub const PATH: &str = "/v1/health/troubles";
+/// Marks a response that lists its own gaps. Agents of earlier releases do not send it.
+pub const COMPLETED: &str = "x-lictor-conditions";
+
+/// How long to wait for the leader, and then for a stale read from any server.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
+const STALE_TIMEOUT: Duration = Duration::from_secs(4);
+/// Age from which a server's state is reported as outdated.
+const OUTDATED_AGE: Duration = Duration::from_secs(5);
+
+pub(super) async fn complete<H: Host>(
+    host: &H,
+    conditions: &Conditions,
+    call: &Call,
+) -> (Reply, Option<&'static Route>) {
+    let call = &Call { gzip: false, ..call.clone() };
+    let is_remote = http::options::remote_datacenter(host.facts(), call).is_some();
+    let (reply, route) = if is_remote {
+        let (reply, route) = serve_route(host, call).await;
+        (Some(reply), route)
+    } else {
+        read(host, call).await
+    };
+    if let Some(refusal) = reply.as_ref().filter(|reply| reply.status != 200) {
+        return (refusal.clone(), route);
+    }
+    let meta = reply.as_ref().map(ResponseMeta::of);
+    let has_leader = meta.is_some_and(|meta| meta.known_leader == Some(true));
+    let (reported, hides_reports) = if has_leader { reported(host, call).await } else { Default::default() };
+    let secret = host.speakers().secret_for(call.secret());
+    let (who, permissions) = match authorize::identify(host, &host.view(), &secret).await {
+        Ok(caller) => (caller.who.clone(), caller.may.clone()),
+        Err(_) => (Principal::Anonymous, Permissions::nothing()),
+    };
+    let active = conditions.active(host.now());
+    let noting = Noting::new(&permissions);
+    let mut known = Vec::new();
+    let mut announced = Vec::new();
+    if !is_remote {
+        // This agent's own conditions first: they may be why it knows no leader.
+        known = of_this_agent(host, &active, &noting);
+        known.extend(no_leader_trouble(host, meta, &active, &permissions));
+        announced = of_members(&host.local(), host.facts().node_id, &noting);
+    }
+    announced.extend(reported);
+    let gaps = visibility_gaps(meta, &who, &permissions, noting.left_out() || hides_reports);
+
+    let reply = reply.unwrap_or_else(|| {
+        // The client's own index, so that it does not fall.
+        let index = call.params.get("index").and_then(|index| index.parse::<u64>().ok()).unwrap_or(0).max(1);
+        Reply::json("[]").with("x-consul-index", index.to_string()).with(KNOWN_LEADER, "false")
+    });
+    let reply = reply.with(COMPLETED, "true");
+    if known.is_empty() && announced.is_empty() && gaps.is_empty() {
+        return (reply, route);
+    }
+    let Ok(stored) = serde_json::from_slice(&reply.body) else {
+        return (Reply::text(500, "the server's list of troubles cannot be read: upgrade this agent"), route);
+    };
+    let troubles = [merge(known, stored, announced), gaps].concat();
+    (reply.body(wire::shown(&troubles, http::pretty(host.facts(), call))), route)
+}
+
+/// The list that the leader would give to a token that may read everything. `active`: its own conditions.
+#[doc(hidden)]
+pub fn at_leader(context: &Context<'_>, active: &[Active]) -> Vec<WireTrouble> {
+    let Context { view, local, facts, .. } = context;
+    let known = active.iter().map(|active| WireTrouble::of_agent(&facts.node_name, &active.condition)).collect();
+    let stored = match Query::Troubles.run(&view.store, &AllowAll) {
+        (_, Rows::Troubles(troubles)) => troubles.iter().map(WireTrouble::from).collect(),
+        _ => Vec::new(),
+    };
+    merge(known, stored, of_members(local, facts.node_id, &AllowAll))
+}
+
+/// The sources are in the order of their precision. A condition that several have is taken from the first.
+fn merge(known: Vec<WireTrouble>, stored: Vec<WireTrouble>, announced: Vec<WireTrouble>) -> Vec<WireTrouble> {
+    let mut noting = BTreeSet::new();
+    let mut troubles: Vec<_> = known.into_iter().chain(stored).chain(announced).collect();
+    troubles.retain(|one| {
+        one.kind != WireTrouble::AGENT || noting.insert((one.node.to_lowercase(), one.condition.clone()))
+    });
+    troubles.sort_by_key(|trouble| Reverse(trouble.is_critical()));
+    troubles
+}
+
+/// The leader's response, or else that of any server; `None` if none responds.
+async fn read<H: Host>(host: &H, call: &Call) -> (Option<Reply>, Option<&'static Route>) {
+    let config = &host.facts().config;
+    let view = host.view();
+    let params = &call.params;
+    let is_strict = params.has("consistent");
+    let has_leader = if config.server { view.leader.is_some() } else { !servers(host).is_empty() };
+    let has_state = if config.server { view.caught_up || has_leader } else { has_leader };
+    let within = async |timeout, call| unless(sleep(host, timeout), Box::pin(serve_route(host, call))).await;
+    let is_served = |(reply, _): &(Reply, _)| is_strict || ResponseKind::of(reply) != ResponseKind::ServerError;
+
+    let first = if is_strict || params.has("index") {
+        Some(Box::pin(serve_route(host, call)).await)
+    } else if has_leader && !params.has("stale") {
+        within(LEADER_TIMEOUT, call).await
+    } else {
+        None
+    };
+    let mut stale = Call { params: params.without("index").without("max_stale").without("stale"), ..call.clone() };
+    stale.params.push("stale", "");
+    let served = match first.filter(is_served) {
+        Some(served) => Some(served),
+        // Even without a state, the request is validated, and refused if the endpoint is blocked.
+        None => within(if has_state { STALE_TIMEOUT } else { Duration::ZERO }, &stale).await.filter(is_served),
+    };
+    served.map_or((None, None), |(reply, route)| (Some(reply), route))
+}
+
+/// The instances that fail for their callers, which only the leader knows, and whether ACLs hide some.
+async fn reported<H: Host>(host: &H, call: &Call) -> (Vec<WireTrouble>, bool) {
+    let mut params = Params::default();
+    for (name, value) in call.params.iter().filter(|(name, _)| ["token", "dc", "datacenter"].contains(name)) {
+        params.push(name, value);
+    }
+    let call = Call { path: reports::PATH.to_owned(), params, ..call.clone() };
+    let reply = unless(sleep(host, LEADER_TIMEOUT), Box::pin(serve_route(host, &call))).await.map(|(reply, _)| reply);
+    let listed = reply.and_then(|reply| match reply.status {
+        // A leader of an earlier release has no reports, and a blocked endpoint takes none.
+        403 | 404 => Some((Vec::new(), false)),
+        _ => Some((serde_json::from_slice(&reply.body).ok()?, ResponseMeta::of(&reply).is_filtered)),
+    });
+    listed.unwrap_or_else(|| {
+        let output = "The leader has not responded, so the instances that fail only for their callers are unknown.";
+        (vec![WireTrouble::of_visibility("no-reports", "Reports unavailable", output.to_owned(), "")], false)
+    })
+}
+
+/// The trouble of a cluster without a leader, if that is the case.
+fn no_leader_trouble<H: Host>(
+    host: &H,
+    response: Option<ResponseMeta>,
+    active: &[Active],
+    permissions: &Permissions,
+) -> Option<WireTrouble> {
+    let known = active.iter().find(|active| active.kind == ConditionKind::NoLeader);
+    let has_leader = match response {
+        Some(meta) => meta.known_leader == Some(true),
+        None if host.facts().config.server => Freshness::of(&host.view(), host.now()).known_leader,
+        None => known.is_none(),
+    };
+    // `NoCluster` already explains why there is no leader.
+    if has_leader || active.iter().any(|active| active.kind == ConditionKind::NoCluster) {
+        return None;
+    }
+    let condition = no_leader(status::failed_servers(host).into_iter().filter(|server| permissions.node_read(server)));
+    let since = known.map(|active| since(host, active)).unwrap_or_default();
+    Some(WireTrouble { kind: WireTrouble::CLUSTER.to_owned(), since, ..WireTrouble::of_agent("", &condition) })
+}
+
+fn of_this_agent<H: Host>(host: &H, active: &[Active], permissions: &Noting<'_>) -> Vec<WireTrouble> {
+    let name = &host.facts().node_name;
+    let detailed = permissions.allows(Access::Read, Resource::Agent, name);
+    let trouble = |active: &Active| {
+        let is_named = detailed || permissions.node_read(name);
+        let detail = if detailed { active.condition.detail.clone() } else { String::new() };
+        let condition = Condition { detail, ..active.condition.clone() };
+        let trouble = WireTrouble::of_agent(if is_named { name } else { "" }, &condition);
+        (is_named || is_public(active.kind)).then(|| WireTrouble { since: since(host, active), ..trouble })
+    };
+    active.iter().filter(|active| active.kind != ConditionKind::NoLeader).filter_map(trouble).collect()
+}
+
+/// The conditions that other agents announce by gossip, because they may be unable to write to the catalog.
+fn of_members(local: &LocalView, own_id: Uuid, permissions: &dyn Authorizer) -> Vec<WireTrouble> {
+    let others = local.members.iter().filter(|member| member.id != own_id && member.is_live() && !member.is_foreign());
+    let announced = others.flat_map(|member| conditions::of_member(member).map(move |one| (&member.name, one)));
+    let visible = announced.filter(|(node, _)| permissions.node_read(node));
+    visible.map(|(node, condition)| WireTrouble::of_agent(node, &condition)).collect()
+}
+
+/// Why the list may be incomplete. `is_filtered`: this agent has left something out.
+fn visibility_gaps(
+    response: Option<ResponseMeta>,
+    who: &Principal,
+    permissions: &Permissions,
+    is_filtered: bool,
+) -> Vec<WireTrouble> {
+    let Some(meta) = response else {
+        let output = "No server has responded, so the troubles of services and of other agents are unknown.";
+        let remedy = "Run `lictor doctor` on this machine.";
+        return vec![WireTrouble::of_visibility(
+            WireTrouble::NO_CATALOG,
+            "Catalog unavailable",
+            output.to_owned(),
+            remedy,
+        )];
+    };
+    let mut found = Vec::new();
+    if meta.age >= OUTDATED_AGE {
+        let output = "The server that responded has lost contact with the leader, so newer troubles are missing.";
+        found.push(WireTrouble::of_visibility("outdated", "List outdated", output.to_owned(), ""));
+    }
+    // A client without a token does not learn whether anything is hidden, only that it may be.
+    let reads_all = permissions.reads_all(Resource::Node) && permissions.reads_all(Resource::Service);
+    let hidden = match who {
+        Principal::Anonymous => {
+            (!reads_all).then_some("The request has no token, and may not read all nodes and services.")
+        }
+        _ => (is_filtered || meta.is_filtered).then_some("There are troubles that this token may not read."),
+    };
+    found.extend(hidden.map(|output| {
+        let remedy = "Use a token that may read all nodes and services.";
+        WireTrouble::of_visibility("permission", "Troubles may be hidden", output.to_owned(), remedy)
+    }));
+    found
+}
+
+fn since<H: Host>(host: &H, active: &Active) -> String {
+    // Computed from the offset between the boot clock and the wall clock, so that every request shows the same time.
+    let zero_ms = host.now().unix_ms_at_zero(host.unix_ms());
+    wire::rfc3339(active.since.unix_ms(zero_ms))
+}

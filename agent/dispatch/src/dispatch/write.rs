@@ -1,0 +1,131 @@
+//! Executes the plans that change the catalog or this agent.
+
+use crate::authorize::{self, Filtered, Grant, execute};
+use crate::forward::{CALL_TIMEOUT, RequestContext, not_applied};
+use crate::host::{Attempt, Host};
+use crate::wan;
+use lictor_api::acl::{self, Caller};
+use lictor_api::call::{AgentAction, Call, Reply, WriteAnswer};
+use lictor_api::http::{self, answer, keyring};
+use lictor_catalog::mesh::IntentionChange;
+use lictor_catalog::{Command, MeshCommand, Outcome};
+use lictor_config::facts::Facts;
+use lictor_core::effect::Answer;
+use lictor_core::unserved::Unserved;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long a write is held at a leader whose disk has failed: enough for a handover, or for the disk's next retry.
+const DISK_HOLD: Duration = Duration::from_secs(3);
+
+/// Authorizes all actions, then has the agent perform them in order until one fails.
+pub(super) async fn act<H: Host>(
+    host: &H,
+    actions: Vec<AgentAction>,
+    caller: &Caller,
+    request: &RequestContext<'_>,
+) -> Attempt<Reply> {
+    if let Err(refusal) = actions.iter().try_for_each(|act| authorize::act(host, act, caller, request.route.permission))
+        && !authorize::is_own_update_without_servers(host, &actions, request).await
+    {
+        return Attempt::Done(refusal);
+    }
+    let mut result = Attempt::Done(Reply::empty(200));
+    for act in actions {
+        result = action_response(host.act(act, host.now() + CALL_TIMEOUT).await, host.facts(), request.call);
+        if !matches!(&result, Attempt::Done(reply) if reply.status == 200) {
+            break;
+        }
+    }
+    match result {
+        Attempt::Done(reply) => Attempt::Done(super::removal::with_owners(host, request, reply).await),
+        other => other,
+    }
+}
+
+/// Converts the result of an action of this agent into a response.
+pub fn action_response(answer: Answer, facts: &Facts, call: &Call) -> Attempt<Reply> {
+    let pretty = http::pretty(facts, call);
+    Attempt::Done(match answer {
+        Answer::Local(result) => answer::local_reply(result),
+        Answer::Joined(result) => answer::act_reply(result.map(drop)),
+        Answer::Reloaded { reloaded, report } => answer::reloaded(&reloaded, report, pretty),
+        Answer::Fired(result) => answer::fired(result, pretty),
+        Answer::Done | Answer::Doubted(_) | Answer::Prompt(_) | Answer::Credentials(_) => Reply::empty(200),
+        Answer::Transferred => Reply::json(r#"{"Success":true}"#),
+        Answer::CannotOperate(reason) => Reply::text(500, reason.to_string()),
+        Answer::Recovery(Ok(prospect)) => answer::recovery(&prospect, pretty),
+        Answer::Upgrade(status) => Reply::json(http::wire::shown(&status, pretty)),
+        Answer::Recovery(Err(reason)) => Reply::text(409, reason.to_string()),
+        Answer::UnknownMember(name) => Reply::text(500, format!("agent: No node found with name '{name}'")),
+        Answer::Keys { listed, holders } => keyring::keyring_response(&holders, listed, facts, call),
+        Answer::Unserved(reason) => return Attempt::Unserved(reason),
+        Answer::Applied(_) | Answer::ReadAt(_) | Answer::Unknown | Answer::DiskFailed => {
+            Reply::text(500, "the agent did not answer in time; look at its state before trying again")
+        }
+    })
+}
+
+/// Executes the command of a request.
+pub(super) async fn write<H: Host>(
+    host: &H,
+    mut command: Command,
+    grant: Grant,
+    response_kind: WriteAnswer,
+    caller: &Caller,
+    request: &RequestContext<'_>,
+) -> Attempt<Reply> {
+    if let Some(reply) = wan::write_at_primary(host, request, &command).await {
+        return Attempt::Done(reply);
+    }
+    if let Command::Acl(command) = &mut command {
+        if let Err(refusal) = authorize::bootstrap_reset(host, command) {
+            return Attempt::Done(refusal);
+        }
+        acl::generate_ids(command, || host.secret());
+    }
+    if let Command::Mesh(MeshCommand::Intention(IntentionChange::Create(intention))) = &mut command {
+        intention.id = host.secret().to_string();
+    }
+    let pretty = http::pretty(host.facts(), request.call);
+    // A config entry is needed again after the write, to warn about fields that are not supported.
+    let entry =
+        if let Command::Mesh(MeshCommand::Put { entry, .. }) = &command { Some(Arc::clone(entry)) } else { None };
+    let leadership = host.leadership();
+    // Boxed, so that it does not make every waiting query larger.
+    let answer = match Box::pin(execute(host, command, caller, grant, Some(request.call), request.deadline)).await {
+        Ok(outcome) => {
+            return Attempt::Done(http::mesh::support::with_warnings(
+                entry.as_deref(),
+                write_response(host, &outcome, response_kind, pretty),
+            ));
+        }
+        Err(answer) => answer,
+    };
+    match answer {
+        Answer::DiskFailed => {
+            let effect = "the write may or may not have happened, read it back before trying again";
+            return Attempt::Done(Reply::text(500, format!("outcome unknown: {}; {effect}", disk_failure(host))));
+        }
+        // The leader's disk has failed. Give it time to hand over or recover before the client gets an error.
+        Answer::Unserved(Unserved::Busy) if host.view().leads_read_only() => {
+            host.pause(DISK_HOLD.min(host.hold()), leadership).await;
+            if host.leadership() == leadership && host.view().leads_read_only() {
+                let remedy = "no other server can take over; free some space or repair the disk";
+                return Attempt::Done(Reply::text(500, format!("{}, and {remedy}", disk_failure(host))));
+            }
+        }
+        _ => {}
+    }
+    not_applied(&answer)
+}
+
+fn disk_failure<H: Host>(host: &H) -> String {
+    format!("the disk of server {} is full or stalled", host.facts().node_name)
+}
+
+fn write_response<H: Host>(host: &H, outcome: &Filtered<Outcome>, response_kind: WriteAnswer, pretty: bool) -> Reply {
+    // This view includes the write, because a view is published before its writes are acknowledged.
+    let view = host.view();
+    answer::write_reply(outcome, response_kind, pretty, (&host.facts().config.datacenter, view.store.acl()))
+}

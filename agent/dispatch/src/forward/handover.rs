@@ -1,0 +1,38 @@
+//! What a leader does before a planned stop, and what a follower tells one that lacks CPU time.
+
+use crate::host::Host;
+use lictor_api::call::AgentAction;
+use lictor_api::rpc::leader::Promptness;
+use lictor_base::sync::lock;
+use lictor_core::effect::Answer;
+use std::time::Duration;
+
+/// Maximum duration. An election would take about as long.
+const TIMEOUT: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// Transfers leadership to another voter if this server leads. Returns once it follows the new leader, which needs its
+/// vote and reports the outcome of its last writes.
+pub async fn hand_over<H: Host>(host: &H) {
+    let view = host.view();
+    if !view.leading || view.servers.iter().filter(|server| server.voter).count() < 2 {
+        return;
+    }
+    let deadline = host.now() + TIMEOUT;
+    let has_begun = host.act(AgentAction::TransferLeadership(None), deadline).await == Answer::Transferred;
+    let deposed = host.now();
+    while has_begun && host.now() < deadline {
+        if host.view().heard > deposed && !host.view().leading {
+            return tracing::info!("handed leadership over");
+        }
+        host.pause(POLL_INTERVAL, host.leadership()).await;
+    }
+    tracing::warn!("no other server has taken over leadership");
+}
+
+/// A state machine that does not respond in time is not prompt.
+pub(crate) async fn promptness<H: Host>(host: &H) -> Promptness {
+    let is_prompt = host.act(AgentAction::CheckPromptness, host.now() + TIMEOUT).await == Answer::Prompt(true);
+    let last_handover = host.state().and_then(|state| *lock(&state.last_handover));
+    Promptness { is_prompt, since_handover: last_handover.map(|at| host.now().since(at)) }
+}

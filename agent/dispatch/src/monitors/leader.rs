@@ -1,0 +1,86 @@
+//! A server's responses about monitors and minimums.
+
+use crate::authorize;
+use crate::host::Host;
+use lictor_api::acl::Caller;
+use lictor_api::call::{Call, Reply};
+use lictor_api::http;
+use lictor_api::http::acl::FILTERED;
+use lictor_api::rpc::monitor::{Report, Response};
+use lictor_catalog::acl::Noting;
+use lictor_catalog::command::HEALTH_LEVEL;
+use lictor_catalog::model::{ServiceId, folded};
+use lictor_catalog::{Authorizer as _, Check};
+use lictor_core::view::LocalView;
+
+pub(crate) fn is_live(local: &LocalView, node: &str) -> bool {
+    local.members.iter().any(|member| member.is_live() && !member.is_foreign() && folded(&member.name) == node)
+}
+
+/// Records a monitor's report. `node` is the sender's node, if the server port has verified it.
+pub(crate) fn receive<H: Host>(host: &H, node: Option<&str>, report: Report) -> Response {
+    let view = host.view();
+    let Some(state) = host.state().filter(|_| view.leading && view.caught_up) else { return Response::NotLeader };
+    let node =
+        node.map(folded).filter(|node| view.store.feature_level() >= HEALTH_LEVEL && is_live(&host.local(), node));
+    let Some(node) = node else { return Response::NotReady };
+    let caller = authorize::identify_locally(host, &view, report.token.reveal());
+    let mut tally = state.monitoring().tally();
+    tally.set_epoch(view.epoch);
+    match caller {
+        Ok(caller) => tally.receive(&node.into(), &caller.may, report, host.now()),
+        // This server may have been deposed, and the new leader may know the token.
+        Err(_) if view.is_outdated(host.now()) => Response::NotLeader,
+        Err(error) => {
+            tally.retain_monitors(|other| other != node, host.now());
+            Response::TokenError(error.to_string())
+        }
+    }
+}
+
+/// The instances on a node whose service is below its minimum; `None` if this server may be behind, or lacks the node.
+pub(crate) fn protected<H: Host>(host: &H, node: Option<&str>) -> Option<Vec<ServiceId>> {
+    let view = Some(host.view()).filter(|view| view.caught_up && !view.is_outdated(host.now()))?;
+    if !view.store.has_health_settings() {
+        return Some(Vec::new());
+    }
+    let node = node.filter(|node| view.store.node(node).is_some())?;
+    Some(
+        view.store
+            .services_of(node)
+            .filter(|instance| view.store.is_protected(instance))
+            .map(|instance| instance.id.clone())
+            .collect(),
+    )
+}
+
+pub(crate) fn list<H: Host>(host: &H, call: &Call, caller: &Caller) -> Reply {
+    let view = host.view();
+    let permissions = Noting::new(&caller.may);
+    let is_named = |key, name: &str| call.params.get(key).is_none_or(|wanted| folded(wanted) == folded(name));
+    let is_service = |name: &str| is_named("service", name) && permissions.service_read(name);
+    let is_selected = |check: &Check| {
+        let has_service = || match &*check.service_name {
+            "" => {
+                !call.params.has("service")
+                    || view.store.services_of(&check.node).any(|instance| is_service(&instance.name))
+            }
+            service => is_service(service),
+        };
+        is_named("node", &check.node) && has_service() && permissions.node_read(&check.node)
+    };
+    let mut polls = Vec::new();
+    if let Some(mut tally) = host.state().map(|state| state.monitoring().tally()) {
+        tally.set_epoch(view.epoch);
+        if tally.has_monitors() || view.store.expects_monitors() {
+            tally.update_targets(&host.view().store, host.now());
+        }
+        polls = tally.list(is_selected, host.now());
+    }
+    for vote in polls.iter_mut().flat_map(|poll| &mut poll.votes) {
+        let node = view.store.node(&vote.monitor).filter(|node| permissions.node_read(&node.name));
+        vote.monitor = node.map(|node| node.name.to_string()).unwrap_or_default();
+    }
+    let reply = Reply::json(http::wire::shown(&polls, http::pretty(host.facts(), call)));
+    if permissions.left_out() && caller.hears_of_filters() { reply.with(FILTERED, "true") } else { reply }
+}

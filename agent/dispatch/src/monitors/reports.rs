@@ -1,0 +1,95 @@
+//! The leader's responses about the reports of callers.
+
+use super::leader::is_live;
+use super::state::{Reporter, Tally};
+use crate::admission::accessor;
+use crate::forward::RequestContext;
+use crate::host::{Attempt, Host};
+use crate::state::signal::Signal;
+use crate::wan::ORIGIN;
+use lictor_api::acl::Caller;
+use lictor_api::call::{Call, Reply};
+use lictor_api::http::acl::{FILTERED, denied};
+use lictor_api::http::route::Permission;
+use lictor_api::http::wire::WireTrouble;
+use lictor_api::http::{self, reports};
+use lictor_catalog::acl::{Access, Noting, Resource};
+use lictor_catalog::health::Target;
+use lictor_catalog::{Authorizer as _, Service, Store};
+use lictor_core::unserved::Unserved;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+const LISTED_MAX: usize = 200;
+
+pub(crate) fn respond<H: Host>(host: &H, request: &RequestContext<'_>, caller: &Caller) -> Attempt<Reply> {
+    let view = host.view();
+    let Some(state) = host.state().filter(|_| view.leading) else { return Attempt::Unserved(Unserved::NoLeader) };
+    let tally = || {
+        let mut tally = state.monitoring().tally();
+        tally.set_epoch(view.epoch);
+        tally
+    };
+    if request.route.only_reads() {
+        return Attempt::Done(list(host, &view.store, &tally(), request.call, caller));
+    }
+    let record = || {
+        let report = reports::parse(request.call)?;
+        let permitted = caller.may.ask(Access::Read, Resource::Service, &report.service);
+        permitted.map_err(|right| denied(caller, &right, Permission::Filtered))?;
+        let node = request.call.agent.as_ref().map_or_else(|| host.facts().node_name.folded(), |agent| agent.folded());
+        if request.call.params.has(ORIGIN) {
+            return Err(Reply::text(400, "A report must come from an agent in the datacenter of its service"));
+        }
+        if !is_live(&host.local(), &node) {
+            return Err(Reply::text(500, "The leader does not list this agent as alive, so its report is not counted"));
+        }
+        let reporter = Reporter { node, token: accessor(&caller.who), permissions: &caller.may };
+        let mut tally = tally();
+        let was_idle = tally.callers.is_empty();
+        let result = tally.callers.receive(&view.store, &reporter, &report, host.now());
+        if was_idle && !tally.callers.is_empty() {
+            tally.signal = Signal::default();
+        }
+        result.map_err(|error| Reply::text(429, error.to_string()))
+    };
+    Attempt::Done(record().err().unwrap_or_else(|| Reply::empty(200)))
+}
+
+fn list<H: Host>(host: &H, store: &Store, tally: &Tally, call: &Call, caller: &Caller) -> Reply {
+    let permissions = Noting::new(&caller.may);
+    let selected: Option<BTreeSet<_>> =
+        call.params.get("service").map(|name| store.endpoints_of(name).map(|one| one.name.folded()).collect());
+    let is_selected = |target: &Target| {
+        let check = target.check();
+        // The catalog's own troubles have the removed ones, but a proxy only under its own name.
+        selected
+            .as_ref()
+            .map_or_else(|| target.status().is_none(), |names| names.contains(&check.service_name.folded()))
+            && permissions.service_read(&check.service_name)
+            && permissions.node_read(&check.node)
+    };
+    let mut sizes = BTreeMap::new();
+    let trouble = |(target, description): (&Target, String)| {
+        let check = target.check();
+        let name = check.service_name.folded();
+        let is_peer = |peer: &&Arc<Service>| peer.name.folded() == name && caller.may.node_read(&peer.node);
+        let size = *sizes.entry(name.clone()).or_insert_with(|| store.endpoints_of(&name).filter(is_peer).count());
+        let instance = store.service(&check.node, &check.service_id)?;
+        Some(WireTrouble::of_callers(store.node(&check.node)?, instance, size, &description))
+    };
+    let mut failures = tally.callers.failures(is_selected, host.now());
+    let mut troubles = Vec::from_iter(failures.by_ref().take(LISTED_MAX).filter_map(trouble));
+    troubles.sort_by(|one, other| (&one.service, &one.instances).cmp(&(&other.service, &other.instances)));
+    if failures.next().is_some() {
+        let output = format!("More than {LISTED_MAX} instances fail for their callers.");
+        troubles.push(WireTrouble::of_visibility(
+            "more-reports",
+            "Reports incomplete",
+            output,
+            "Run `lictor check votes`.",
+        ));
+    }
+    let reply = Reply::json(http::wire::shown(&troubles, http::pretty(host.facts(), call)));
+    if permissions.left_out() && caller.hears_of_filters() { reply.with(FILTERED, "true") } else { reply }
+}

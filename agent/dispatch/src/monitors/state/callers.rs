@@ -1,0 +1,352 @@
+//! Turns the reports of callers into votes, and decides for how long these remove an instance.
+
+use super::poll::{Ballot, Choice, Poll, ReceivedVote};
+use super::tally::VERDICTS_MAX;
+use lictor_api::acl::Permissions;
+use lictor_api::http::reports::{CallerReport, InstanceResults};
+use lictor_api::rpc::monitor::Finding;
+use lictor_base::time::Instant;
+use lictor_catalog::acl::{Access, Resource};
+use lictor_catalog::command::LIVENESS_LEVEL;
+use lictor_catalog::health::{Contact, Decision, Target, Test, Verdict};
+use lictor_catalog::mesh::or;
+use lictor_catalog::{Authorizer as _, Service, Status, Store};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use uuid::Uuid;
+
+const VOTERS_MIN: usize = 2;
+const FIRST_REMOVAL: Duration = Duration::from_secs(30);
+const LONGEST_REMOVAL: Duration = Duration::from_secs(300);
+/// A caller succeeds where at most one of so many of its requests fails.
+const REQUESTS_PER_FAILURE: u64 = 20;
+const VOTES_MAX: usize = 100_000;
+/// In bytes.
+const REASON_MAX: usize = 200;
+
+/// The sender of a report.
+pub(crate) struct Reporter<'a> {
+    /// Folded.
+    pub(crate) node: Arc<str>,
+    pub(crate) token: Option<Uuid>,
+    pub(crate) permissions: &'a Permissions,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("the leader has no room for more reports, and this token has the most: report later")]
+pub(crate) struct TooManyVotes;
+
+#[derive(Debug, Default)]
+pub(crate) struct Callers {
+    /// By target.
+    instances: BTreeMap<u64, ReportedInstance>,
+    /// The number of votes of each token.
+    charges: BTreeMap<Option<Uuid>, usize>,
+    /// When this leader began to count, and when it last searched the catalog for verdicts.
+    started: Option<Instant>,
+    searched: Option<Instant>,
+    /// The last restore by then.
+    restore: Option<u64>,
+}
+
+#[derive(Debug)]
+struct ReportedInstance {
+    /// Its ballots are sorted by node.
+    poll: Poll,
+    /// The address and the port that the votes are about.
+    endpoint: (String, u16),
+    /// The end and the length of its last removal.
+    removal: Option<(Instant, Duration)>,
+    is_removed: bool,
+    /// Why it is not removed.
+    obstacle: &'static str,
+}
+
+fn finding(results: &InstanceResults) -> Finding {
+    let reason = results.reason[..results.reason.floor_char_boundary(REASON_MAX)].replace(char::is_control, " ");
+    let count = format!("{} of {} requests failed", results.failures, results.requests());
+    Finding {
+        status: Some(if results.has_failed() { Status::Critical } else { Status::Passing }),
+        text: if results.failures == 0 || reason.is_empty() { count } else { format!("{reason} ({count})") },
+    }
+}
+
+/// Whether the caller's own network and requests work. The better half of the instances that do not fail decides: the
+/// best alone may have been lucky, and the worst may be beginning to fail too.
+fn is_served<'a>(results: impl Iterator<Item = &'a InstanceResults>) -> bool {
+    let mut others = Vec::from_iter(results.filter(|one| !one.has_failed()));
+    others.sort_by_key(|one| u64::from(one.failures) * 1000 / one.requests());
+    others.truncate(others.len().div_ceil(2));
+    let failures: u64 = others.iter().map(|one| u64::from(one.failures)).sum();
+    !others.is_empty() && failures * REQUESTS_PER_FAILURE <= others.iter().map(|one| one.requests()).sum()
+}
+
+impl Callers {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.instances.is_empty()
+    }
+
+    /// Results for an address that no instance has are ignored.
+    pub(crate) fn receive(
+        &mut self,
+        store: &Store,
+        reporter: &Reporter<'_>,
+        report: &CallerReport,
+        now: Instant,
+    ) -> Result<(), TooManyVotes> {
+        let by_address: BTreeMap<_, _> = report
+            .instances
+            .iter()
+            .filter(|one| one.requests() > 0)
+            .map(|one| ((one.address.trim_matches(['[', ']']), one.port), one))
+            .collect();
+        let results_of = |instance: &Service| {
+            let host = or(&instance.address, &store.node(&instance.node)?.address).trim_matches(['[', ']']);
+            let ports = instance.extension.ports.iter().map(|port| port.port);
+            [instance.port].into_iter().chain(ports).find_map(|port| by_address.get(&(host, port)).copied())
+        };
+        let endpoints = store.endpoints_of(&report.service);
+        let reported = Vec::from_iter(endpoints.filter_map(|instance| Some((instance, results_of(instance)?))));
+        let is_local = |instance: &Service| instance.node.folded() == reporter.node;
+        // An instance on the caller's own node does not show that its network works.
+        let is_served_remotely =
+            is_served(reported.iter().filter(|(one, _)| !is_local(one)).map(|(_, results)| *results));
+        let is_served_anywhere = is_served(reported.iter().map(|(_, results)| *results));
+        let has_spare_room = self.make_room(reporter.token)? < VOTES_MAX / 2;
+        for (instance, results) in reported {
+            let Some(target) = store.caller_target(instance) else { continue };
+            // A passing vote matters only once another is critical.
+            let is_suspected = || self.instances.get(&target.id()).is_some_and(ReportedInstance::is_suspected);
+            if !(results.has_failed() || has_spare_room || is_suspected()) {
+                continue;
+            }
+            let reached = if is_local(instance) { is_served_anywhere } else { is_served_remotely }.then_some(now);
+            let is_listed = |name| reporter.permissions.allows(Access::Write, Resource::Service, name);
+            let vote = ReceivedVote {
+                finding: finding(results),
+                is_allowed: store.reporters_of(instance).any(is_listed),
+                token: reporter.token,
+                contact: Contact::Unknown,
+                ended: now,
+                duration: Duration::ZERO,
+            };
+            let ballot = Ballot { monitor: Arc::clone(&reporter.node), vote: Some(vote), reached };
+            if self.instance(target, instance, store, now).cast(ballot) {
+                *self.charges.entry(reporter.token).or_default() += 1;
+            }
+        }
+        Ok(())
+    }
+
+    fn instance(&mut self, target: Target, instance: &Service, store: &Store, now: Instant) -> &mut ReportedInstance {
+        self.instances.entry(target.id()).or_insert_with(|| ReportedInstance {
+            poll: Poll::new(target, store, now),
+            endpoint: (instance.address.clone(), instance.port),
+            removal: None,
+            is_removed: false,
+            obstacle: "",
+        })
+    }
+
+    /// At the limit, the token with the most votes loses them, or must wait. Returns the number of votes before that.
+    fn make_room(&mut self, token: Option<Uuid>) -> Result<usize, TooManyVotes> {
+        let total = self.charges.values().sum();
+        let Some((&largest, _)) = self.charges.iter().max_by_key(|(_, count)| **count).filter(|_| total >= VOTES_MAX)
+        else {
+            return Ok(total);
+        };
+        if largest == token {
+            return Err(TooManyVotes);
+        }
+        self.charges.remove(&largest);
+        for instance in self.instances.values_mut() {
+            instance.poll.ballots.retain(|ballot| ballot.vote.as_ref().is_some_and(|vote| vote.token != largest));
+        }
+        Ok(total)
+    }
+
+    /// Drops what has expired, and returns the next verdicts: at most one for each service, since they affect each other.
+    pub(crate) fn decide(&mut self, store: &Store, now: Instant) -> Vec<Verdict> {
+        let (interval, _) = Test::Reports.timing();
+        if self.restore != store.last_restore() {
+            *self = Self { restore: store.last_restore(), ..Self::default() };
+        }
+        // An earlier leader or a restore may have left verdicts.
+        if self.searched.is_none_or(|searched| now.since(searched) >= interval) {
+            self.searched = Some(now);
+            for instance in store.removed_by_callers() {
+                let Some(target) = store.caller_target(instance) else { continue };
+                let reported = self.instance(target.clone(), instance, store, now);
+                reported.poll.target = target;
+            }
+        }
+        self.instances.retain(|_, instance| instance.refresh(store, now));
+        self.charges.clear();
+        for vote in self.instances.values().flat_map(|instance| &instance.poll.ballots).flat_map(|ballot| &ballot.vote)
+        {
+            *self.charges.entry(vote.token).or_default() += 1;
+        }
+        // The first reports that reach a new leader may be a minority.
+        let is_ready = now.since(*self.started.get_or_insert(now)) >= interval;
+        let mut removals_left = BTreeMap::new();
+        let mut decided = BTreeSet::new();
+        let mut verdicts = Vec::new();
+        for reported in self.instances.values_mut().filter(|instance| instance.is_suspected()) {
+            let check = reported.poll.target.check();
+            let Some(instance) = store.service(&check.node, &check.service_id) else { continue };
+            let left = || *removals_left.entry(instance.name.folded()).or_insert_with(|| store.removals_left(instance));
+            let Some(decision) = reported.decide(store, instance, left, now) else { continue };
+            let is_due = store.feature_level() >= LIVENESS_LEVEL && (is_ready || decision == Decision::Unknown);
+            if is_due && decided.insert(instance.name.folded()) {
+                let check = reported.poll.name();
+                match &decision {
+                    Decision::Status(_, output) => {
+                        tracing::warn!(target: super::LOG, ?check, ?output, "removing an instance for its callers")
+                    }
+                    _ => {
+                        tracing::info!(target: super::LOG, ?check, "ending the removal of an instance for its callers")
+                    }
+                }
+                verdicts.push(reported.poll.target.verdict(decision));
+            }
+        }
+        verdicts.truncate(VERDICTS_MAX);
+        verdicts
+    }
+
+    /// The polls with a failure or a verdict, and why that instance is not removed.
+    pub(super) fn polls(&self) -> impl Iterator<Item = (&Poll, &str)> {
+        self.instances.values().filter(|instance| instance.is_suspected()).map(|one| (&one.poll, one.obstacle))
+    }
+
+    /// The selected instances that fail for a caller, each with a description. Of those whose callers fail everywhere, one
+    /// stands for its service.
+    pub(crate) fn failures(
+        &self,
+        is_selected: impl Fn(&Target) -> bool,
+        now: Instant,
+    ) -> impl Iterator<Item = (&Target, String)> {
+        let mut services = BTreeSet::new();
+        let listed = self.instances.values().filter(move |one| {
+            let target = &one.poll.target;
+            one.is_suspected()
+                && is_selected(target)
+                && (one.is_removed
+                    || one.fails_a_served_caller()
+                    || services.insert(target.check().service_name.folded()))
+        });
+        listed.map(move |one| {
+            let votes = one.poll.ballots.iter().flat_map(|ballot| &ballot.vote);
+            let failures = || describe(votes.clone().filter(|vote| is_failure(vote)), votes.clone().count());
+            let description = match one.removal.filter(|_| one.is_removed) {
+                Some((end, _)) => {
+                    format!("has failed its callers, and is removed for another {} s", end.since(now).as_secs())
+                }
+                None if one.obstacle.is_empty() => failures(),
+                None => format!("{}; it stays, as {}", failures(), one.obstacle),
+            };
+            (&one.poll.target, description)
+        })
+    }
+}
+
+fn is_failure(vote: &ReceivedVote) -> bool {
+    vote.finding.status == Some(Status::Critical)
+}
+
+fn describe<'a>(failures: impl Iterator<Item = &'a ReceivedVote> + Clone, voters: usize) -> String {
+    let example = failures.clone().max_by_key(|vote| vote.is_allowed).map_or("", |vote| &vote.finding.text);
+    format!("fails for {} of {voters} reporting nodes: {example}", failures.count())
+}
+
+impl ReportedInstance {
+    /// Each node has one vote, which a listed token keeps against others. Returns whether the node is new.
+    fn cast(&mut self, ballot: Ballot) -> bool {
+        let is_listed = |ballot: &Ballot| ballot.vote.as_ref().is_some_and(|vote| vote.is_allowed);
+        let ballots = &mut self.poll.ballots;
+        let position = ballots.binary_search_by(|other| other.monitor.cmp(&ballot.monitor));
+        match position {
+            Ok(position) if is_listed(&ballots[position]) && !is_listed(&ballot) => {}
+            Ok(position) => ballots[position] = ballot,
+            Err(position) => ballots.insert(position, ballot),
+        }
+        position.is_err()
+    }
+
+    fn is_suspected(&self) -> bool {
+        self.is_removed
+            || self.poll.target.status().is_some()
+            || self.poll.ballots.iter().flat_map(|ballot| &ballot.vote).any(is_failure)
+    }
+
+    fn fails_a_served_caller(&self) -> bool {
+        self.poll.ballots.iter().any(|ballot| ballot.reached.is_some() && ballot.vote.as_ref().is_some_and(is_failure))
+    }
+
+    /// Follows the catalog, and returns whether anything is left to remember.
+    fn refresh(&mut self, store: &Store, now: Instant) -> bool {
+        if self.is_suspected() {
+            let check = self.poll.target.check();
+            let Some(instance) = store.service(&check.node, &check.service_id) else { return false };
+            let target = store.caller_target(instance).filter(|target| target.id() == self.poll.target.id());
+            let Some(target) = target else { return false };
+            // The votes say nothing about an instance that has restarted or moved since.
+            let has_moved = self.endpoint.0 != instance.address || self.endpoint.1 != instance.port;
+            if has_moved || (target.status().is_none() && store.is_critical(instance)) {
+                self.poll.ballots.clear();
+            }
+            if has_moved {
+                self.endpoint = (instance.address.clone(), instance.port);
+                self.removal = None;
+            }
+            self.poll.target = target;
+        }
+        let recent = self.removal.filter(|(end, _)| now.since(*end) < LONGEST_REMOVAL);
+        let mut ballots = std::mem::take(&mut self.poll.ballots);
+        let is_removed = self.poll.target.status().is_some();
+        match (std::mem::replace(&mut self.is_removed, is_removed), is_removed) {
+            (false, true) => {
+                let length = recent.map_or(FIRST_REMOVAL, |(_, length)| (length * 2).min(LONGEST_REMOVAL));
+                self.removal = Some((now + length, length));
+            }
+            // Another removal needs new evidence.
+            (true, false) => ballots.clear(),
+            (true, true) | (false, false) => {}
+        }
+        ballots.retain(|ballot| self.poll.choice(ballot, now) != Choice::Pending);
+        self.poll.ballots = ballots;
+        is_removed || recent.is_some() || !self.poll.ballots.is_empty()
+    }
+
+    fn decide(
+        &mut self,
+        store: &Store,
+        instance: &Service,
+        removals_left: impl FnOnce() -> isize,
+        now: Instant,
+    ) -> Option<Decision> {
+        self.obstacle = "";
+        if self.is_removed {
+            let is_over = self.removal.is_none_or(|(end, _)| now >= end) || removals_left() < 0;
+            return is_over.then_some(Decision::Unknown);
+        }
+        let choices = self.poll.ballots.iter().map(|ballot| self.poll.choice(ballot, now));
+        let voters = choices.filter(|choice| matches!(choice, Choice::Status(_))).count();
+        let is_listed = self.poll.ballots.iter().flat_map(|ballot| &ballot.vote).any(|vote| vote.is_allowed);
+        let majority = self.poll.majority(now).filter(|(choice, _)| *choice == Choice::Status(Status::Critical));
+        let obstacle = match majority.filter(|_| voters >= VOTERS_MIN) {
+            _ if !self.fails_a_served_caller() => "these callers succeed at no other instance",
+            _ if store.reporters_of(instance).next().is_none() => "the service has no lictor-reporters",
+            _ if store.feature_level() < LIVENESS_LEVEL => "the upgrade of the servers has not finished",
+            None if !is_listed => "no token of these callers may write a service in lictor-reporters",
+            None => "too few votes count; `lictor check votes` shows them",
+            Some(_) if removals_left() <= 0 => "the service would lose more than a third, or fall below its minimum",
+            Some((_, votes)) => {
+                return Some(Decision::Status(Status::Critical, format!("It {}", describe(votes, voters))));
+            }
+        };
+        self.obstacle = obstacle;
+        None
+    }
+}

@@ -1,0 +1,226 @@
+//! The votes on one target, and what they decide.
+
+use lictor_api::rpc::monitor::Finding;
+use lictor_base::time::Instant;
+use lictor_catalog::command::LIVENESS_LEVEL;
+use lictor_catalog::health::{Contact, Decision, Target, Test};
+use lictor_catalog::model::SERF_HEALTH;
+use lictor_catalog::{Status, Store};
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// How long a monitor may be silent, and how long the last one then waits before it decides alone.
+pub(super) const ABSENCE_MAX: Duration = Duration::from_secs(30);
+/// Minimum time between two writes that change only an output.
+const OUTPUT_INTERVAL: Duration = Duration::from_secs(300);
+/// How long instances stay registered after their service has reached its minimum again, beside their interval.
+pub(crate) const RECOVERY: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+pub(super) struct ReceivedVote {
+    pub(super) finding: Finding,
+    /// Of a monitor: it may test the address. Of a caller: the service lists it.
+    pub(super) is_allowed: bool,
+    /// The accessor of the token that a caller's vote is charged to.
+    pub(super) token: Option<Uuid>,
+    pub(super) contact: Contact,
+    pub(super) ended: Instant,
+    pub(super) duration: Duration,
+}
+
+/// One of the monitors of a target, or a node that reports on it.
+#[derive(Debug)]
+pub(super) struct Ballot {
+    pub(super) monitor: Arc<str>,
+    pub(super) vote: Option<ReceivedVote>,
+    /// When this monitor last reached any instance of the service, by a valid vote, or this caller was served by one.
+    pub(super) reached: Option<Instant>,
+}
+
+impl Ballot {
+    pub(super) fn refusal(&self) -> Option<&str> {
+        self.vote.as_ref().filter(|vote| vote.finding.status.is_none()).map(|vote| &*vote.finding.text)
+    }
+}
+
+/// How a ballot counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Choice {
+    Status(Status),
+    /// The voter reaches no instance of the service, so the fault may be its own.
+    Ignored,
+    Refused,
+    /// The service does not list the caller.
+    Unlisted,
+    /// There is no vote, or it has expired or needs another run.
+    Pending,
+}
+
+impl Choice {
+    pub(super) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Status(status) => status.as_str(),
+            Self::Ignored => "ignored",
+            Self::Refused => "refused",
+            Self::Unlisted => "unlisted",
+            Self::Pending => "pending",
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Poll {
+    pub(super) target: Target,
+    pub(super) ballots: Vec<Ballot>,
+    pub(super) needs_monitors: bool,
+    /// When a majority last agreed on a status, or the poll began.
+    decided: Instant,
+    /// When it last had more than one monitor with a vote.
+    shared: Option<Instant>,
+    written: Option<Instant>,
+    protected: Option<Instant>,
+}
+
+impl Poll {
+    pub(super) fn new(target: Target, store: &Store, now: Instant) -> Self {
+        // The last leader may have seen its service below the minimum.
+        let protected = store.has_minimum_on(&target.check().node).then_some(now);
+        Self { target, ballots: Vec::new(), needs_monitors: true, decided: now, shared: None, written: None, protected }
+    }
+
+    pub(super) fn name(&self) -> String {
+        format!("{}/{}", self.target.check().node, self.target.check().id)
+    }
+
+    pub(super) const fn is_reachability(&self) -> bool {
+        matches!(self.target.test(), Test::Connect(..))
+    }
+
+    const fn is_reported(&self) -> bool {
+        matches!(self.target.test(), Test::Reports)
+    }
+
+    pub(super) fn choice(&self, ballot: &Ballot, now: Instant) -> Choice {
+        let Some(vote) = &ballot.vote else { return Choice::Pending };
+        let (interval, timeout) = self.target.test().timing();
+        match (vote.finding.status, ballot.reached) {
+            (None, _) => Choice::Refused,
+            _ if now.since(vote.ended) > interval.saturating_mul(3).saturating_add(timeout) => Choice::Pending,
+            _ if self.is_reported() && !vote.is_allowed => Choice::Unlisted,
+            (Some(Status::Critical), None) if self.is_reported() => Choice::Ignored,
+            (Some(status), _) if status == Status::Passing || !self.is_reachability() => Choice::Status(status),
+            (_, None) => Choice::Ignored,
+            // It has failed twice, and has reached another instance since the first time.
+            (Some(status), Some(reached))
+                if !vote.duration.is_zero() && reached + vote.duration > vote.ended + timeout =>
+            {
+                Choice::Status(status)
+            }
+            _ => Choice::Pending,
+        }
+    }
+
+    /// What more than half of the voters that count have chosen, and their votes.
+    pub(super) fn majority(&self, now: Instant) -> Option<(Choice, impl Iterator<Item = &ReceivedVote> + Clone)> {
+        let counts = |choice: &Choice| match choice {
+            Choice::Status(_) => true,
+            Choice::Ignored | Choice::Pending => !self.is_reported(),
+            Choice::Refused | Choice::Unlisted => false,
+        };
+        let choices = self.ballots.iter().map(|ballot| self.choice(ballot, now)).filter(counts);
+        let wins = |choice: &Choice| 2 * choices.clone().filter(|one| one == choice).count() > choices.clone().count();
+        let statuses = [Status::Passing, Status::Warning, Status::Critical].map(Choice::Status);
+        let choice = statuses.into_iter().chain([Choice::Ignored]).find(wins)?;
+        Some((choice, self.ballots.iter().filter(move |one| self.choice(one, now) == choice).flat_map(|one| &one.vote)))
+    }
+
+    /// The decision to write, if the votes differ from the catalog. `awaits_monitors`: others may be about to report.
+    pub(super) fn decide(&mut self, store: &Store, awaits_monitors: bool, now: Instant) -> Option<Decision> {
+        let within = |time: Option<Instant>, span| time.is_some_and(|time| now.since(time) < span);
+        let voters = self.ballots.iter().filter(|ballot| ballot.vote.is_some() && ballot.refusal().is_none()).count();
+        self.shared = if voters > 1 { Some(now) } else { self.shared };
+        let check = self.target.check();
+        let recorded = self.target.status();
+        let limit = self.target.deregister_after().filter(|_| recorded == Some(Status::Critical));
+        if limit.is_some() && store.protects_subject_of(check) {
+            self.protected = Some(now);
+        }
+        // A monitor whose look-up fails might refuse the address too.
+        let may_refuse = self.ballots.iter().any(|ballot| ballot.refusal().is_some())
+            && !self.ballots.iter().flat_map(|ballot| &ballot.vote).any(|vote| vote.is_allowed);
+        let may_decide = voters > 1 || !(awaits_monitors || may_refuse || within(self.shared, ABSENCE_MAX));
+        let decision = match self.majority(now).filter(|_| may_decide) {
+            Some((Choice::Status(status), votes)) => {
+                let is_overdue = |vote: &&ReceivedVote| limit.is_some_and(|limit| vote.duration > limit);
+                if let Some(update) = self.update(store, status, votes.clone(), now) {
+                    Some(update)
+                } else {
+                    let is_protected = within(self.protected, RECOVERY.saturating_add(self.target.test().timing().0));
+                    (2 * votes.filter(is_overdue).count() > voters && !is_protected).then_some(Decision::Deregister)
+                }
+            }
+            // A verdict on an address lasts only while monitors renew it, or gossip agrees.
+            undecided => {
+                let has_expired = undecided.is_some() || (self.is_reachability() && self.is_stalled(now));
+                let is_confirmed = |status: &Status| {
+                    *status == Status::Critical
+                        && store.check(&check.node, SERF_HEALTH).is_some_and(|gossip| gossip.status == *status)
+                };
+                return recorded.filter(|status| has_expired && !is_confirmed(status)).map(|_| Decision::Unknown);
+            }
+        };
+        self.decided = now;
+        self.written = decision.as_ref().map_or(self.written, |_| Some(now));
+        decision
+    }
+
+    /// The decision that records the votes of a majority, unless the catalog has them.
+    fn update<'a>(
+        &self,
+        store: &Store,
+        status: Status,
+        votes: impl Iterator<Item = &'a ReceivedVote> + Clone,
+        now: Instant,
+    ) -> Option<Decision> {
+        let check = self.target.check();
+        let is_of_instance = matches!(self.target.test(), Test::Check(_)) && !check.service_id.is_empty();
+        let is_ranked = status != Status::Passing && is_of_instance && store.has_minimum_on(&check.node);
+        let is_typed = is_ranked && store.feature_level() >= LIVENESS_LEVEL;
+        let has_new_output = !self.is_reachability() && votes.clone().all(|vote| vote.finding.text != check.output);
+        let is_output_due =
+            check.output.is_empty() || self.written.is_none_or(|time| now.since(time) >= OUTPUT_INTERVAL);
+        let has_new_contact = if is_typed {
+            votes.clone().all(|vote| vote.contact != self.target.contact())
+        } else {
+            // Only the output can show a closed port then.
+            let is_closed = |output: &str| Contact::from_output(&check.kind, output) == Contact::Closed;
+            has_new_output && votes.clone().all(|vote| is_closed(&vote.finding.text) != is_closed(&check.output))
+        };
+        let is_due = self.target.status() != Some(status) || has_new_contact || (has_new_output && is_output_due);
+        let best = votes.min_by_key(|vote| Reverse(vote.contact)).filter(|_| is_due)?;
+        let output = best.finding.text.clone();
+        Some(if is_typed { Decision::Failure(status, output, best.contact) } else { Decision::Status(status, output) })
+    }
+
+    fn is_stalled(&self, now: Instant) -> bool {
+        now.since(self.decided) > ABSENCE_MAX.saturating_add(self.target.test().timing().1)
+    }
+
+    /// Why its status is not kept current, and whether that is because all monitors refuse it.
+    pub(super) fn problem(&self, now: Instant) -> Option<(&str, bool)> {
+        let has = |choice| self.ballots.iter().any(|ballot| self.choice(ballot, now) == choice);
+        let text = match self.ballots.first() {
+            _ if !self.target.takes_verdicts() => return None,
+            Some(first) if self.ballots.iter().all(|ballot| ballot.refusal().is_some()) => {
+                return Some((first.refusal()?, true));
+            }
+            _ if !self.is_stalled(now) => return None,
+            None => "no monitor on another node is running with the permission to write it",
+            _ if has(Choice::Ignored) => "monitors reach no instance of the service",
+            _ => "its monitors have no majority",
+        };
+        Some((text, false))
+    }
+}

@@ -1,0 +1,247 @@
+//! A connection to the server port, and the identity of its peer.
+
+use super::PortError;
+use crate::authorize::{self, Filtered};
+use crate::forward::status;
+use crate::host::{ClusterMember, Host, member_count};
+use crate::monitors::leader;
+use crate::sync::rows;
+use lictor_api::acl::Permissions;
+use lictor_api::ca::identity::AgentIdentity;
+use lictor_api::rpc::views::{Content, HomeStatus};
+use lictor_api::rpc::wan::Greeting;
+use lictor_api::rpc::{AskedPart, BEAT, Hello};
+use lictor_base::sync::lock;
+use lictor_catalog::model::folded;
+use lictor_catalog::{Scope, Store};
+use lictor_core::view::View;
+use lictor_gossip::Lineage;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, OnceLock};
+use std::time::Duration;
+
+/// Minimum time between two contacts that are recorded for a connection.
+const CONTACT_INTERVAL: Duration = Duration::from_millis(250);
+/// The interval of heartbeats grows with the cluster from [`BEAT`] on. At its maximum, cached views do not yet count as
+/// stale, and the brake on mass failures tolerates one lost heartbeat.
+const HEARTBEAT_PER_MEMBER: Duration = Duration::from_millis(60);
+const HEARTBEAT_MAX: Duration = Duration::from_secs(4);
+
+/// What the response to a heartbeat contains, oldest format first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HeartbeatFormat {
+    Empty,
+    Registration,
+    Home,
+}
+
+/// What a connection has proved in its handshake. It never grants access to data beyond the caller's own node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Peer {
+    /// No certificate, or that of a service.
+    Unverified,
+    /// A certificate that the cluster issued for one node.
+    Agent(AgentIdentity),
+    /// A client certificate of the operator's CA, which many machines may share.
+    Client,
+    /// A server's certificate. Without `verify_incoming`, anyone.
+    Server,
+}
+
+/// The state of one connection.
+#[derive(Debug)]
+pub struct PeerConnection {
+    pub peer: Peer,
+    pub(super) encrypted: bool,
+    hello: OnceLock<Hello>,
+    /// The cluster that the peer expects at this address. Earlier releases name none.
+    lineage: OnceLock<Lineage>,
+    /// Its datacenter, if it has greeted as a server of another one.
+    remote: OnceLock<String>,
+    pub(super) subscribed: AtomicBool,
+    /// The `Instant` from which the next contact is recorded.
+    next_contact: AtomicU64,
+    /// The token with which the caller last wrote its node. Earlier releases send none when they read it.
+    node_token: Mutex<String>,
+}
+
+impl PeerConnection {
+    pub const fn new(peer: Peer, encrypted: bool) -> Self {
+        Self {
+            peer,
+            encrypted,
+            hello: OnceLock::new(),
+            lineage: OnceLock::new(),
+            remote: OnceLock::new(),
+            subscribed: AtomicBool::new(false),
+            next_contact: AtomicU64::new(0),
+            node_token: Mutex::new(String::new()),
+        }
+    }
+
+    pub fn hello(&self) -> Option<&Hello> {
+        self.hello.get()
+    }
+
+    /// The node name in the greeting.
+    pub fn name(&self) -> Option<&str> {
+        Some(&self.hello()?.name)
+    }
+
+    /// Records the caller's greeting, if this server accepts it. The first one stays.
+    pub fn greet(&self, ours: &Hello, theirs: Hello) -> Result<(), PortError> {
+        ours.admit(&theirs)?;
+        self.require_node(&theirs.name)?;
+        let _ = self.hello.set(theirs);
+        Ok(())
+    }
+
+    /// Allows another subscription, since the last one was refused before it began.
+    pub fn cancel_subscription(&self) {
+        self.subscribed.store(false, Ordering::Relaxed);
+    }
+
+    pub fn set_lineage(&self, lineage: Lineage) {
+        let _ = self.lineage.set(lineage);
+    }
+
+    /// Applies to each request, since this server may have had no cluster at the greeting.
+    pub fn check_cluster<H: ClusterMember>(&self, host: &H) -> Result<(), PortError> {
+        match (host.cluster().map(Lineage::of), self.lineage.get()) {
+            (Some(ours), Some(&theirs)) if ours != theirs => Err(PortError::OtherCluster { ours, theirs }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Records the greeting of another datacenter. `is_server`: its certificate may be that of a server there.
+    pub fn greet_remote(&self, datacenter: &str, greeting: Greeting, is_server: bool) -> Result<(), PortError> {
+        let Greeting { from, to } = greeting;
+        if to != datacenter || from.datacenter == datacenter {
+            return Err(PortError::OtherDatacenter { ours: datacenter.to_owned(), meant: to });
+        }
+        if !is_server {
+            return Err(PortError::NotRemoteServer(from.datacenter));
+        }
+        let _ = self.remote.set(from.datacenter);
+        Ok(())
+    }
+
+    /// The datacenter of a server that has greeted from another one.
+    pub fn remote(&self) -> Option<&str> {
+        self.remote.get().map(String::as_str)
+    }
+
+    /// The node that the certificate names.
+    pub(super) fn certified_node(&self) -> Option<&str> {
+        if let Peer::Agent(agent) = &self.peer { Some(&agent.node) } else { None }
+    }
+
+    /// Fails if the certificate is for a different node.
+    pub(super) fn require_node(&self, node: &str) -> Result<(), PortError> {
+        match self.certified_node() {
+            Some(certified) if folded(certified) != folded(node) => Err(PortError::OtherNode(certified.to_owned())),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether the certificate is bound to a token.
+    pub const fn is_revocable(&self) -> bool {
+        matches!(&self.peer, Peer::Agent(agent) if agent.token.is_some())
+    }
+
+    /// Refuses a certificate whose token was deleted.
+    pub fn check_revocation<H: Host>(&self, host: &H) -> Result<(), PortError> {
+        let Peer::Agent(agent) = &self.peer else { return Ok(()) };
+        let view = host.view();
+        let age_ms = u64::try_from(view.age(host.now()).as_millis()).unwrap_or(u64::MAX);
+        if view.caught_up && agent.is_revoked(&view.store, host.unix_ms().saturating_sub(age_ms)) {
+            return Err(PortError::Revoked(agent.node.clone()));
+        }
+        Ok(())
+    }
+
+    /// Records that the caller is alive, if its greeting has the name and the ID of a node. The greeting was checked
+    /// against the certificate.
+    pub(super) fn note_contact<H: Host>(&self, host: &H) {
+        let (Some(hello), Some(state)) = (self.hello(), host.state()) else { return };
+        let now = host.now();
+        if now.0 < self.next_contact.load(Ordering::Relaxed) {
+            return;
+        }
+        self.next_contact.store((now + CONTACT_INTERVAL).0, Ordering::Relaxed);
+        if host.view().store.node(&hello.name).is_some_and(|node| node.id == Some(hello.node)) {
+            state.contacts.note(hello.node, now);
+        }
+    }
+
+    /// The response to the peer's heartbeat.
+    pub fn heartbeat<H: Host>(&self, host: &H, view: &View, format: HeartbeatFormat) -> Content {
+        self.note_contact(host);
+        let name = self.node(&view.store);
+        let node = name.and_then(|name| view.store.node(name)).map(|node| node.create_index);
+        let leader = view.leader.as_ref().map(|leader| leader.rpc);
+        match format {
+            HeartbeatFormat::Empty => Content::Unchanged,
+            HeartbeatFormat::Registration => Content::Status { node, leader },
+            HeartbeatFormat::Home => {
+                let members = member_count(host);
+                let interval = (HEARTBEAT_PER_MEMBER * members).clamp(BEAT, HEARTBEAT_MAX);
+                Content::Home(Box::new(HomeStatus {
+                    node,
+                    leader,
+                    interval_ms: interval.as_millis() as u32,
+                    server: status::of(host, name),
+                    protected: leader::protected(host, name),
+                    minimums: name.map(|name| view.store.minimums_on(name)).unwrap_or_default(),
+                    last_change: name.and_then(|name| view.store.last_change_for_agent(name)),
+                    acl_index: view.store.acl().index(),
+                    is_token_known: true,
+                }))
+            }
+        }
+    }
+
+    /// The caller's node: by its certificate, or else by a greeting that has the node's id.
+    pub(super) fn node(&self, store: &Store) -> Option<&str> {
+        let has_id = |hello: &&Hello| store.node(&hello.name).is_some_and(|node| node.id == Some(hello.node));
+        self.certified_node().or_else(|| Some(&self.hello().filter(has_id)?.name))
+    }
+
+    /// Remembers the token with which a client agent has written its node.
+    pub(super) fn wrote_node(&self, token: &str) {
+        if self.peer == Peer::Client {
+            token.clone_into(&mut lock(&self.node_token));
+        }
+    }
+
+    /// The rows that the caller may see: by its token, and all of its own node, which anti-entropy needs.
+    pub(super) fn rows<H: Host>(
+        &self,
+        host: &H,
+        view: &View,
+        request: &AskedPart,
+    ) -> Result<Filtered<Store>, PortError> {
+        let AskedPart { scope, token, .. } = request;
+        let is_own = |node: &str| self.hello().is_some_and(|hello| folded(&hello.name) == folded(node));
+        match scope {
+            Scope::Node(node) if is_own(node) && self.owns(host, view, node, token) => {
+                Ok(rows::of_own_node(view, node).without_reachability())
+            }
+            // The agent learns of an unknown token when it writes its node, and logs that.
+            Scope::Node(node) if is_own(node) => Ok(rows::filtered(host, view, scope, token)
+                .unwrap_or_else(|_unknown| Filtered::rows(&view.store, scope, &Permissions::nothing()))
+                .without_reachability()),
+            _ => Ok(rows::filtered(host, view, scope, token)?),
+        }
+    }
+
+    /// Whether the node in the greeting is really the peer's. Anyone can learn node ids from gossip, so a peer with a
+    /// shared certificate must also have a token for the node.
+    fn owns<H: Host>(&self, host: &H, view: &View, node: &str, token: &str) -> bool {
+        if self.peer != Peer::Client && self.node(&view.store).is_some() {
+            return true;
+        }
+        let node_token = lock(&self.node_token).clone();
+        authorize::authorize_node_write(host, view, if token.is_empty() { &node_token } else { token }, node).is_ok()
+    }
+}

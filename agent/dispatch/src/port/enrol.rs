@@ -1,0 +1,225 @@
+//! The server's side of enrolment: certificates (`auto_encrypt`) and settings (`auto_config`) for new agents.
+
+mod tokens;
+
+use crate::authorize::authorize_node_write;
+use crate::host::{Host, issuers};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use lictor_api::acl::jwt::{Claims, JwtConfigError, JwtError, JwtValidator};
+use lictor_api::acl::{Issuers, LoginError, digest};
+use lictor_api::ca::authority::certify_agent;
+use lictor_api::ca::identity::{AgentIdentity, TokenBinding};
+use lictor_api::ca::intermediate;
+use lictor_api::call::filter::Filter;
+use lictor_api::call::filter::shape::LOGIN;
+use lictor_api::rpc::{AskedCertificate, AskedSettings};
+use lictor_base::time::format_duration;
+use lictor_catalog::Authorizer as _;
+use lictor_catalog::acl::{Access, Resource};
+use lictor_catalog::model::{Authority, NodeName, Token};
+use lictor_config::{Authorization, DownPolicy};
+use lictor_core::unserved::Unserved;
+use lictor_gossip::{Key, MemberStatus};
+use serde_json::json;
+use std::sync::Arc;
+pub use tokens::AGENT_TOKEN;
+use tokens::Invitation;
+use uuid::Uuid;
+
+/// Why an agent gets no certificate or settings.
+#[derive(Debug, thiserror::Error)]
+pub enum EnrolmentError {
+    #[error("this server gives no certificates to agents: set auto_encrypt.allow_tls on the servers")]
+    NoCertificates,
+    #[error("this server gives no settings to agents: set auto_config.authorization on the servers")]
+    NoSettings,
+    #[error("this server is of another datacenter")]
+    Elsewhere,
+    #[error("{0}")]
+    Denied(String),
+    #[error("no certificate can be signed for {node:?}: {cause}")]
+    Unsigned { node: NodeName, cause: String },
+    #[error("auto_config.authorization: {0}")]
+    Trust(#[from] JwtConfigError),
+    #[error("Failed JWT authorization: {0}")]
+    Introduction(#[from] JwtError),
+    #[error("Failed JWT claim assertion: {0}")]
+    Assertion(String),
+    #[error("no token could be made for the agent: try again")]
+    NoToken,
+    #[error(transparent)]
+    Unserved(#[from] Unserved),
+    #[error(
+        "Permission denied: a certificate needs a token with 'node:write' on {0:?}: enrol the agent by auto_config, or \
+         set auto_encrypt.allow_tls on the servers"
+    )]
+    NoCredential(NodeName),
+    #[error("the invitation for {0:?} was used already: make a new one with `lictor secure join-token`")]
+    InvitationUsed(NodeName),
+    #[error("Failed JWT authorization: {0}")]
+    Issuer(String),
+}
+
+/// A certificate for a client agent in DER, signed by the cluster's own CA.
+pub fn certificate<H: Host>(host: &H, request: &AskedCertificate) -> Result<Vec<u8>, EnrolmentError> {
+    let (authority, identity) = issuer(host, request)?;
+
+    let authority = intermediate::limited(&authority, &host.view().store, host.unix_ms() / 1000);
+    certify_agent(
+        &authority,
+        &request.datacenter,
+        &identity,
+        &request.names,
+        &request.addresses,
+        &request.key,
+        host.unix_ms() / 1000,
+    )
+    .map_err(|error| EnrolmentError::Unsigned { node: request.node.clone(), cause: error.to_string() })
+}
+
+/// Authorizes a request for a certificate, and returns the CA that signs it and whom it identifies.
+pub fn issuer<H: Host>(
+    host: &H,
+    request: &AskedCertificate,
+) -> Result<(Arc<Authority>, AgentIdentity), EnrolmentError> {
+    let config = &host.facts().config;
+    let view = host.view();
+    if !config.certifies_agents() {
+        return Err(EnrolmentError::NoCertificates);
+    }
+    if request.datacenter != config.datacenter {
+        return Err(EnrolmentError::Elsewhere);
+    }
+    let authority = view.store.signer().filter(|_| view.caught_up).ok_or(Unserved::NotCaughtUp)?;
+    // Its root may have been replaced by a restore, and the agent's token deleted.
+    if view.is_outdated(host.now()) {
+        return Err(Unserved::NoLeader.into());
+    }
+    authorize_node_write(host, &view, &request.token, &request.node).map_err(EnrolmentError::Denied)?;
+    let acl = view.store.acl();
+    let token = acl.token_by(&digest(&request.token)).filter(|token| token.accessor != Token::ANONYMOUS);
+    // Without `allow_tls`, neither the default policy nor the anonymous token is a credential.
+    let has_rule = |token: &Arc<Token>| {
+        acl.rights(&token.grants, &config.datacenter, false).allows(Access::Write, Resource::Node, &request.node)
+    };
+    if !config.tls.auto_encrypt.give && !token.is_some_and(has_rule) {
+        return Err(EnrolmentError::NoCredential(request.node.clone()));
+    }
+    // Operators rotate the tokens that they made, which must not cut agents off.
+    let token = token.filter(|token| tokens::is_from_enrolment(token)).map(|token| TokenBinding::new(token));
+    Ok((Arc::clone(authority), AgentIdentity { node: request.node.to_string(), token }))
+}
+
+/// The settings for an agent with a valid introduction token, as a configuration in JSON. Only the leader serves them.
+/// `key` is the primary gossip key.
+pub async fn settings<H: Host>(host: &H, request: &AskedSettings, key: Option<&Key>) -> Result<String, EnrolmentError> {
+    settings_for(host, request, None, key).await
+}
+
+/// As [`settings`]. An invitation admits only the `machine` that used it first.
+pub async fn settings_for<H: Host>(
+    host: &H,
+    request: &AskedSettings,
+    machine: Option<Uuid>,
+    key: Option<&Key>,
+) -> Result<String, EnrolmentError> {
+    let config = &host.facts().config;
+    let authorization = config.auto_config.authorization.as_ref().ok_or(EnrolmentError::NoSettings)?;
+    if request.datacenter != config.datacenter {
+        return Err(EnrolmentError::Elsewhere);
+    }
+    let claims = claims(authorization, issuers(host), &request.token, host.unix_ms() / 1000).await?;
+    check_assertions(authorization, &claims, &request.node)?;
+    if !host.view().leading {
+        return Err(Unserved::NoLeader.into());
+    }
+    let secrets = match Invitation::of(&request.token, authorization) {
+        Some(invitation) => invitation.redeem(host, &request.node, machine).await?,
+        None => tokens::create(host, &request.node).await?,
+    };
+    let down_policy = match config.acl.down {
+        DownPolicy::ExtendCache => "extend-cache",
+        DownPolicy::Deny => "deny",
+        DownPolicy::Allow => "allow",
+    };
+    let local = host.local();
+    let members = local.members.iter().filter(|member| member.status == MemberStatus::Alive && member.is_server());
+    let settings = json!({
+        "primary_datacenter": config.primary_datacenter,
+        "encrypt": key.map(|key| STANDARD.encode(key.reveal())).unwrap_or_default(),
+        "retry_join": members.map(|member| member.address.to_string()).collect::<Vec<_>>(),
+        "auto_encrypt": {"tls": true},
+        "tls": {"internal_rpc": {"verify_server_hostname": config.tls.server_name.is_some()}},
+        "acl": {
+            "enabled": true,
+            "default_policy": if config.acl.open { "allow" } else { "deny" },
+            "down_policy": down_policy,
+            "token_ttl": format_duration(config.acl.ttl),
+            "policy_ttl": format_duration(config.acl.ttl),
+            "role_ttl": format_duration(config.acl.role_ttl),
+            "enable_key_list_policy": config.acl.list_keys,
+            "enable_token_persistence": config.acl.persist,
+            "tokens": {"agent": secrets.agent.reveal(), "dns": secrets.dns.reveal()},
+        },
+    });
+    Ok(settings.to_string())
+}
+
+/// The claims of a valid introduction.
+async fn claims(
+    authorization: &Authorization,
+    issuers: Option<&Issuers>,
+    jwt: &str,
+    unix_s: u64,
+) -> Result<Claims, EnrolmentError> {
+    let Some(issuers) = issuers else { return Ok(JwtValidator::read(&authorization.trust)?.claims(jwt, unix_s)?) };
+    issuers.claims(&JwtValidator::parse(&authorization.trust)?, jwt, unix_s).await.map_err(|error| match error {
+        LoginError::Jwt(error) => error.into(),
+        LoginError::Busy => Unserved::Busy.into(),
+        error => EnrolmentError::Issuer(error.to_string()),
+    })
+}
+
+/// Checks the claims of an introduction token against the configured assertions for this node name.
+fn check_assertions(authorization: &Authorization, claims: &Claims, node: &str) -> Result<(), EnrolmentError> {
+    // The name is substituted into a filter expression, so other characters could inject into it.
+    let is_plain = node.chars().all(|c| c.is_alphanumeric() || matches!(c, '-' | '_' | '.'));
+    let holds = |assertion: &&String| {
+        let condition = assertion.replace("${node}", node);
+        is_plain && Filter::compile(&condition, LOGIN).is_ok_and(|filter| filter.keeps(claims))
+    };
+    match authorization.assertions.iter().find(|assertion| !holds(assertion)) {
+        Some(assertion) => Err(EnrolmentError::Assertion(assertion.clone())),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt as _;
+
+    /// Signed with [`KEY`]: issuer `lab`, audience `consul`, name `web`.
+    const JWT: &str = "eyJhbGciOiJFUzI1NiIsInR5cCI6IkpXVCJ9.eyJpc3MiOiJsYWIiLCJhdWQiOlsiY29uc3VsIl0sImlhdCI6MTcwMDAwMDAwMCwiZXhwIjo0OTAwMDAwMDAwLCJzdWIiOiJ3ZWIiLCJuYW1lIjoid2ViIiwidGVhbSI6InJlZCIsImdyb3VwcyI6WyJkZXYiLCJvcHMiXSwibGV2ZWwiOjMsImFkbWluIjp0cnVlLCJkZWVwIjp7InVuaXQiOiJ1NyJ9fQ.om0BopvJazyEyTHfiLXfVeu3G2qjHnO7V5a1V7RaIthtEr28QXrv5ANLfoY-20IRMYcmPti9rw4OC-IwuS3qiw";
+    const KEY: &str = "-----BEGIN PUBLIC KEY-----\nMFkwEwYHKoZIzj0CAQYIKoZIzj0DAQcDQgAE8AiYXyXF8Hfu7dVGEvooxCmluquO\nArI3Kgvth8Yja5yaom/Ja+8XvK8fYYbS5BihMzUJ/B7i1S+5bryAVmK7rQ==\n-----END PUBLIC KEY-----\n";
+
+    #[test]
+    fn an_introduction_is_for_one_node() {
+        let trust = json!({"JWTValidationPubKeys": [KEY], "BoundIssuer": "lab", "BoundAudiences": ["consul"],
+                           "ClaimMappings": {"name": "node_name"}});
+        let assertions = vec!["value.node_name == \"${node}\"".to_owned()];
+        let authorization = Authorization { trust, assertions };
+        let verified = |jwt| claims(&authorization, None, jwt, 1_800_000_000).now_or_never().expect("no I/O");
+        let admitted = |node: &str| {
+            check_assertions(&authorization, &verified(JWT).expect("valid"), node).map_err(|reason| reason.to_string())
+        };
+        assert_eq!(admitted("web"), Ok(()));
+        for other in ["db", "", "x\" or value.node_name == \"web", "web\\", "web or x"] {
+            let refused = admitted(other).expect_err(other);
+            assert!(refused.starts_with("Failed JWT claim assertion"), "{refused}");
+        }
+        let refused = verified("a.b.c").expect_err("no token").to_string();
+        assert!(refused.starts_with("Failed JWT authorization"), "{refused}");
+    }
+}

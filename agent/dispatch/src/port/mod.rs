@@ -1,0 +1,383 @@
+//! The server port without its transport: which caller may use which path, and the requests with one response.
+//!
+//! The runtime and the simulator call [`admit`] for every request, and [`serve`] for an [`Endpoint::Unary`]. A
+//! certificate only opens the port. The token is checked where the request is executed, as for HTTP.
+
+mod connection;
+pub mod enrol;
+pub mod restore;
+mod submission;
+mod wan;
+
+pub use connection::{HeartbeatFormat, Peer, PeerConnection};
+
+use crate::admission;
+use crate::admission::state::Class;
+use crate::cache::views::{self, Format};
+use crate::dispatch::serve_forwarded;
+use crate::forward::{confirmed_view, promptness, status};
+use crate::host::{ClusterMember, Host};
+use crate::monitors::leader;
+use crate::wan::rows;
+use bytes::Bytes;
+use lictor_api::acl::TokenError;
+use lictor_api::http::registration;
+use lictor_api::rpc::status::STATUS;
+use lictor_api::rpc::views::{HOME_SUBSCRIBE, IDENTIFY, LEGACY_SUBSCRIBE, LEGACY_VIEW, REGISTRATION, SUBSCRIBE, VIEW};
+use lictor_api::rpc::{
+    self, Answered, AskedPart, CALLS, Forwarded, Malformed, Message, Submission, Submitted, decode_request,
+    wan as remote,
+};
+use lictor_consensus::COMMAND_BYTES_MAX;
+use lictor_core::unserved::Unserved;
+use lictor_core::view::View;
+use lictor_gossip::Lineage;
+use serde::de::DeserializeOwned;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// Maximum size of a message that holds neither an HTTP request nor a command, in bytes.
+pub const MESSAGE_MAX: usize = 4096;
+/// Maximum size of a forwarded request without its body: the head of an HTTP request, and room for the encoding.
+const HEAD_MAX: usize = 128 << 10;
+/// Maximum time to confirm the commit index with a quorum.
+const QUORUM_TIMEOUT: Duration = Duration::from_millis(800);
+
+/// What a path does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Endpoint {
+    Certificate,
+    Settings,
+    Hello,
+    Unary(Unary),
+    /// Several of [`Unary::BatchedCall`].
+    Calls,
+    /// The subscription of earlier releases.
+    Follow,
+    /// The subscription of a client cache.
+    Subscribe(Format, HeartbeatFormat),
+    /// A backup. With `token`, the request carries one.
+    Save {
+        token: bool,
+    },
+    /// A stream of consensus messages.
+    Letters,
+    /// A snapshot for a server that lags behind the log.
+    State,
+    Bootstrap,
+    /// The greeting of another datacenter.
+    RemoteHello,
+    /// A backup of another datacenter.
+    RelaySave,
+    Replica,
+}
+
+/// A request with one response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unary {
+    Call,
+    /// A request that is not served if it would block or its result is large.
+    BatchedCall,
+    Submit {
+        token: bool,
+    },
+    Identify {
+        age: bool,
+    },
+    Part(PartFormat),
+    View(Format),
+    Registration,
+    Status,
+    Echo,
+    Monitor,
+    LegacyMonitor,
+    Protected,
+    /// When some agents have last talked to this server.
+    Contacts,
+    Promptness,
+    /// From another datacenter.
+    Remote {
+        age: bool,
+    },
+    /// Rows of another datacenter.
+    RelayPart {
+        age: bool,
+    },
+}
+
+/// The formats of a request for rows, oldest first. Those without a token count as anonymous.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PartFormat {
+    FirstLayout,
+    Token { current: bool },
+}
+
+impl Endpoint {
+    fn of(path: &str) -> Option<Self> {
+        Some(match path {
+            "/certificate" => Self::Certificate,
+            "/settings" => Self::Settings,
+            "/hello" => Self::Hello,
+            "/call" => Self::Unary(Unary::Call),
+            CALLS => Self::Calls,
+            "/submit" => Self::Unary(Unary::Submit { token: false }),
+            "/submit/2" => Self::Unary(Unary::Submit { token: true }),
+            "/identify" => Self::Unary(Unary::Identify { age: false }),
+            IDENTIFY => Self::Unary(Unary::Identify { age: true }),
+            "/part" => Self::Unary(Unary::Part(PartFormat::FirstLayout)),
+            "/part/3" => Self::Unary(Unary::Part(PartFormat::Token { current: false })),
+            "/part/current" => Self::Unary(Unary::Part(PartFormat::Token { current: true })),
+            VIEW => Self::Unary(Unary::View(Format::Deltas)),
+            LEGACY_VIEW => Self::Unary(Unary::View(Format::LegacyDeltas)),
+            REGISTRATION => Self::Unary(Unary::Registration),
+            STATUS => Self::Unary(Unary::Status),
+            rpc::ECHO => Self::Unary(Unary::Echo),
+            rpc::monitor::MONITOR => Self::Unary(Unary::Monitor),
+            rpc::monitor::LEGACY_MONITOR => Self::Unary(Unary::LegacyMonitor),
+            rpc::monitor::PROTECTED => Self::Unary(Unary::Protected),
+            rpc::leader::CONTACTS => Self::Unary(Unary::Contacts),
+            rpc::leader::PROMPTNESS => Self::Unary(Unary::Promptness),
+            "/follow" => Self::Follow,
+            HOME_SUBSCRIBE => Self::Subscribe(Format::Deltas, HeartbeatFormat::Home),
+            SUBSCRIBE => Self::Subscribe(Format::Deltas, HeartbeatFormat::Registration),
+            LEGACY_SUBSCRIBE => Self::Subscribe(Format::LegacyDeltas, HeartbeatFormat::Empty),
+            "/save" => Self::Save { token: false },
+            "/save/2" | remote::SAVE => Self::Save { token: true },
+            remote::HELLO => Self::RemoteHello,
+            remote::REQUEST => Self::Unary(Unary::Remote { age: false }),
+            remote::REQUEST_WITH_AGE => Self::Unary(Unary::Remote { age: true }),
+            remote::RELAY_PART => Self::Unary(Unary::RelayPart { age: false }),
+            remote::RELAY_PART_WITH_AGE => Self::Unary(Unary::RelayPart { age: true }),
+            remote::RELAY_SAVE => Self::RelaySave,
+            "/letters" => Self::Letters,
+            "/state" => Self::State,
+            "/bootstrap" => Self::Bootstrap,
+            rpc::REPLICA => Self::Replica,
+            _ => return None,
+        })
+    }
+}
+
+impl Unary {
+    /// Maximum size of the request, in bytes.
+    pub const fn body_max(self) -> usize {
+        match self {
+            Self::Call | Self::Submit { .. } | Self::Remote { .. } => COMMAND_BYTES_MAX,
+            Self::Monitor | Self::LegacyMonitor => rpc::monitor::REPORT_MAX,
+            Self::Contacts => rpc::leader::CONTACTS_MAX,
+            _ => MESSAGE_MAX,
+        }
+    }
+
+    /// `None` if the class depends on the body, or if the request costs less than a refusal.
+    const fn class(self) -> Option<Class> {
+        match self {
+            Self::Identify { .. } => Some(Class::Health),
+            // The read of a full sync.
+            Self::Part(PartFormat::Token { current: true }) => Some(Class::Background),
+            Self::Part(_) | Self::View(_) | Self::RelayPart { .. } => Some(Class::Subscription),
+            Self::Call | Self::BatchedCall | Self::Submit { .. } | Self::Remote { .. } => None,
+            Self::Registration | Self::Status | Self::Echo | Self::Monitor | Self::Protected => None,
+            Self::LegacyMonitor | Self::Contacts | Self::Promptness => None,
+        }
+    }
+
+    /// Whether an agent's connection to its home server carries it, and it is safe to repeat on another.
+    pub const fn may_move(self) -> bool {
+        matches!(self, Self::Identify { .. } | Self::Part(_) | Self::View(_) | Self::Protected)
+    }
+
+    /// The response to a request that this server has no room for.
+    pub fn busy(self) -> Result<Bytes, PortError> {
+        match self {
+            Self::Call => Ok(rpc::encode(&Answered::Unserved(Unserved::Busy))),
+            Self::Submit { .. } => Ok(rpc::encode(&Submitted::Unserved(Unserved::Busy))),
+            _ => Err(Unserved::Busy.into()),
+        }
+    }
+}
+
+/// Why a request was not served. The text is the body of the response.
+#[derive(Debug, thiserror::Error)]
+pub enum PortError {
+    #[error("this release's RPC has no {0}")]
+    Path(String),
+    #[error(
+        "certificates and settings are given over TLS only: set ca_file on this agent, and cert_file on the servers"
+    )]
+    PlainText,
+    #[error(
+        "this server accepts only agents that have a certificate of its CA: set cert_file, key_file and \
+         verify_outgoing in tls.internal_rpc, or auto_encrypt.tls"
+    )]
+    Unverified,
+    #[error("only servers take part in consensus, and the certificate of this agent does not name one")]
+    NotServer,
+    #[error("this server is of datacenter {ours:?}, and the caller meant {meant:?}: correct advertise_addr_wan there")]
+    OtherDatacenter { ours: String, meant: String },
+    #[error(
+        "the caller's certificate is not that of a server of datacenter {0:?}: it needs the name server.{0}.<domain>"
+    )]
+    NotRemoteServer(String),
+    #[error("the server at this address is of cluster {ours}, and this agent of cluster {theirs}: check retry_join")]
+    OtherCluster { ours: Lineage, theirs: Lineage },
+    #[error("say hello first: this is lictor's internal RPC port")]
+    NoHello,
+    #[error(transparent)]
+    Hello(#[from] rpc::Refusal),
+    #[error("Permission denied: the agent's certificate is valid only for node {0:?}")]
+    OtherNode(String),
+    #[error("the certificate of node {0:?} is revoked, because its token no longer exists: invite the machine again")]
+    Revoked(String),
+    #[error("Permission denied: agents do not submit this command; use the HTTP API")]
+    Command,
+    #[error("the registration is too large: it may have {command} bytes, and each name or id {name}")]
+    TooLarge { command: usize, name: usize },
+    #[error(transparent)]
+    Registration(#[from] registration::Bad),
+    #[error(transparent)]
+    Token(#[from] TokenError),
+    #[error(transparent)]
+    Malformed(#[from] Malformed),
+    #[error(transparent)]
+    Unserved(#[from] Unserved),
+}
+
+/// Decides whether a caller may use a path, before the body is read.
+pub fn admit<H: ClusterMember>(host: &H, connection: &PeerConnection, path: &str) -> Result<Endpoint, PortError> {
+    let endpoint = Endpoint::of(path).ok_or_else(|| PortError::Path(path.to_owned()))?;
+    match endpoint {
+        // These carry their own credential.
+        Endpoint::Certificate | Endpoint::Settings => {
+            return if connection.encrypted { Ok(endpoint) } else { Err(PortError::PlainText) };
+        }
+        _ if connection.peer == Peer::Unverified => return Err(PortError::Unverified),
+        Endpoint::Letters
+        | Endpoint::State
+        | Endpoint::Bootstrap
+        | Endpoint::Replica
+        | Endpoint::Unary(Unary::Contacts | Unary::Promptness) => {
+            if connection.peer != Peer::Server {
+                return Err(PortError::NotServer);
+            }
+        }
+        Endpoint::Hello
+        | Endpoint::RemoteHello
+        | Endpoint::RelaySave
+        | Endpoint::Unary(_)
+        | Endpoint::Calls
+        | Endpoint::Follow
+        | Endpoint::Subscribe(..)
+        | Endpoint::Save { .. } => {
+            connection.check_cluster(host)?;
+            connection.check_revocation(host)?;
+            connection.note_contact(host);
+        }
+    }
+    // Agents open a connection for each subscription, so a second one on the same connection is refused.
+    if matches!(endpoint, Endpoint::Follow | Endpoint::Subscribe(..))
+        && connection.subscribed.swap(true, Ordering::Relaxed)
+    {
+        return Err(Unserved::Busy.into());
+    }
+    let has_greeted =
+        if remote::is_remote(path) { connection.remote().is_some() } else { connection.hello().is_some() };
+    let is_greeting = matches!(endpoint, Endpoint::Hello | Endpoint::RemoteHello);
+    if has_greeted || is_greeting { Ok(endpoint) } else { Err(PortError::NoHello) }
+}
+
+/// Serves a request that [`admit`] has accepted, and encodes the response.
+pub async fn serve<H: ClusterMember>(
+    host: &H,
+    connection: &PeerConnection,
+    request: Unary,
+    body: Bytes,
+) -> Result<Message, PortError> {
+    if let Some(class) = request.class() {
+        admission::start(host, class, connection.name()).await?;
+    }
+    let response = match request {
+        Unary::Call | Unary::BatchedCall => {
+            let batched = request == Unary::BatchedCall;
+            return Ok(serve_forwarded(host, forwarded(connection, body)?, batched).await.into());
+        }
+        Unary::Submit { token } => {
+            let (submission, token) = with_token(&body, token)?;
+            let size = body.len();
+            drop(body);
+            rpc::encode(&Box::pin(submission::submit(host, connection, Submission { token, ..submission }, size)).await)
+        }
+        Unary::Identify { age: true } => rpc::encode(&views::identify(host, &decode_request::<String>(&body)?).await?),
+        Unary::Identify { age: false } => {
+            let view = caught_up(host.view())?;
+            let secret = decode_request::<String>(&body)?;
+            rpc::encode(&host.speakers().look_up(view.store.acl(), &secret, host.unix_ms()))
+        }
+        Unary::Part(format) => part(host, connection, format, &body).await?,
+        Unary::Remote { age } => {
+            let from = connection.remote().ok_or(PortError::NoHello)?;
+            let request = decode_request(&body)?;
+            drop(body);
+            return Ok(Box::pin(wan::serve(host, from, request, age)).await);
+        }
+        Unary::RelayPart { age } => {
+            let (datacenter, request): (String, _) = decode_request(&body)?;
+            rows::encode(Box::pin(rows::part(host, &datacenter, request)).await, age)
+        }
+        Unary::View(format) => views::fetch(host, decode_request(&body)?, format).await?,
+        Unary::Registration => rpc::encode(&views::registration(host, connection.node(&host.view().store))?),
+        Unary::Echo => body,
+        Unary::Promptness => rpc::encode(&Box::pin(promptness(host)).await),
+        Unary::Contacts => {
+            let nodes: Vec<_> = decode_request(&body)?;
+            rpc::encode(&host.state().map_or_else(Vec::new, |state| state.contacts.ages(&nodes, host.now())))
+        }
+        Unary::Monitor | Unary::LegacyMonitor => {
+            let is_legacy = request == Unary::LegacyMonitor;
+            let report = rpc::monitor::Report::decode(&body, is_legacy)?;
+            leader::receive(host, connection.node(&host.view().store), report).encode(is_legacy)
+        }
+        Unary::Protected => rpc::encode(&leader::protected(host, connection.node(&host.view().store))),
+        Unary::Status => rpc::encode(&status::of(host, connection.node(&host.view().store))),
+    };
+    Ok(response.into())
+}
+
+/// Decodes a message and the token after it. The paths of the first release have none.
+pub fn with_token<T: DeserializeOwned>(body: &[u8], token: bool) -> Result<(T, String), Malformed> {
+    if token { decode_request(body) } else { Ok((decode_request(body)?, String::new())) }
+}
+
+fn forwarded(connection: &PeerConnection, body: Bytes) -> Result<Forwarded, Malformed> {
+    let mut forwarded: Forwarded = decode_request(&body)?;
+    if body.len() - forwarded.call.body.len() > HEAD_MAX {
+        return Err(Malformed);
+    }
+    // A blocking query must not hold the encoded copy.
+    drop(body);
+    if let Some(node) = connection.certified_node() {
+        forwarded.call.agent = Some(node.into());
+    }
+    Ok(forwarded)
+}
+
+fn caught_up(view: Arc<View>) -> Result<Arc<View>, Unserved> {
+    if view.caught_up { Ok(view) } else { Err(Unserved::NotCaughtUp) }
+}
+
+async fn part<H: Host>(
+    host: &H,
+    connection: &PeerConnection,
+    format: PartFormat,
+    body: &[u8],
+) -> Result<Bytes, PortError> {
+    let request = match format {
+        PartFormat::FirstLayout => AskedPart::without_token(decode_request(body)?, None),
+        PartFormat::Token { current } => AskedPart { current, ..decode_request(body)? },
+    };
+    let view = if request.current { confirmed_view(host, host.now() + QUORUM_TIMEOUT).await? } else { host.view() };
+    let rows = connection.rows(host, &*caught_up(view)?, &request)?;
+    let rows = if format == PartFormat::FirstLayout { rows.in_first_layout() } else { rows };
+    Ok(rows.encode(request.known))
+}

@@ -1,0 +1,199 @@
+//! Replaces the catalog by a backup, step by step through the log.
+
+use crate::forward::{confirmed_view, outcome_unknown, unserved_response};
+use crate::host::Host;
+use crate::sync::{Submitter, submit, submit_for_client};
+use crate::wan::shared::FOREIGN_ID;
+use crate::{authorize, dispatch};
+use lictor_api::call::{Call, Method, Params, Reply};
+use lictor_api::conditions::accessors;
+use lictor_api::http::refusal;
+use lictor_catalog::command::SUCCESSOR_LEVEL;
+use lictor_catalog::model::Token;
+use lictor_catalog::{Command, Outcome, Refusal, RestoreCommand, Store};
+use lictor_core::archive::{Meta, Source};
+use lictor_core::server::offered_level;
+use lictor_core::unserved::Unserved;
+use lictor_gossip::Lineage;
+use serde::Deserialize;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use uuid::Uuid;
+
+/// Bytes of rows that are staged in one step: large compared to the cost of a step, small compared to the limit of a
+/// message.
+const STEP: usize = 1 << 20;
+/// How long the response waits for the leader to create the configured tokens again. Other tokens never return.
+const TOKENS_TIMEOUT: Duration = Duration::from_secs(1);
+const TOKENS_POLL: Duration = Duration::from_millis(20);
+const NO_SUCCESSOR: &str = "the snapshot is of another cluster, whose client agents may not follow by themselves: to let \
+                            them, upgrade all servers, run `lictor operator upgrade finish`, and restore again";
+
+/// What an operator should know about a restore of `store`, which was saved in the datacenter `origin`. Call it
+/// beforehand.
+async fn warnings<H: Host>(host: &H, store: &Store, origin: Option<&str>, token: &str) -> Vec<String> {
+    let own = &host.facts().config.datacenter;
+    let origin = origin.filter(|origin| origin != own).map(|origin| {
+        format!(
+            "the snapshot is of datacenter {:.100}, and has replaced the data of {own}",
+            origin.escape_default().to_string()
+        )
+    });
+    let tokens = match returning_tokens(host, store, token).await {
+        Some(tokens) if tokens.is_empty() => None,
+        Some(tokens) => {
+            Some(format!("tokens that were deleted since the snapshot have returned: {}", accessors(tokens.iter())))
+        }
+        None => Some("the former tokens could not be listed, so deleted ones may have returned".to_owned()),
+    };
+    origin.into_iter().chain(tokens).collect()
+}
+
+/// `None` if the present tokens cannot be read.
+async fn returning_tokens<H: Host>(host: &H, store: &Store, token: &str) -> Option<Vec<Uuid>> {
+    #[derive(Deserialize)]
+    struct Row {
+        #[serde(rename = "AccessorID")]
+        accessor: Uuid,
+    }
+    if !host.speakers().enabled() {
+        return Some(Vec::new());
+    }
+    let call = Call { token: token.to_owned(), ..Call::new(Method::Get, "/v1/acl/tokens", Params::default()) };
+    let present: Vec<Row> = serde_json::from_slice(&dispatch::serve(host, &call).await.0.body).ok()?;
+    let present: BTreeSet<_> = present.into_iter().map(|row| row.accessor).collect();
+    let saved =
+        store.acl().tokens().filter(|token| token.accessor != Token::ANONYMOUS && !token.has_expired(host.unix_ms()));
+    let (common, returning): (Vec<_>, _) =
+        saved.map(|token| token.accessor).partition(|accessor| present.contains(accessor));
+    // Without any token in common this is a new cluster, which has deleted none of them.
+    Some(if common.is_empty() { Vec::new() } else { returning })
+}
+
+/// Where a backup comes from.
+#[derive(Debug, Default)]
+pub struct Origin {
+    source: Source,
+    /// The node IDs of its servers, which stand for the cluster if the backup names none.
+    servers: Vec<Uuid>,
+}
+
+impl Origin {
+    pub fn new(source: Source, meta: &Meta) -> Self {
+        let servers = meta.configuration.servers.iter().map(|server| server.id).filter(|id| !id.is_nil());
+        Self { source, servers: servers.collect() }
+    }
+
+    /// The ids that identify the cluster which saved the backup; empty if that is this one.
+    fn predecessors<H: Host>(&self, host: &H) -> Vec<Uuid> {
+        let own = host.state().and_then(|state| state.servers().lineage());
+        match self.source.cluster {
+            Some(cluster) if own == Some(Lineage::of(cluster)) => Vec::new(),
+            Some(cluster) => vec![cluster],
+            None => self.servers.clone(),
+        }
+    }
+}
+
+/// Restores `store` with the permissions of `token`, and returns what an operator should know about it. The error is
+/// the response to the client.
+pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &str) -> Result<Vec<String>, Reply> {
+    let own = &host.facts().config.datacenter;
+    let datacenter = origin.source.datacenter.as_deref();
+    let mut warnings = Box::pin(warnings(host, store, datacenter, token)).await;
+    // An older snapshot names no datacenter, but that of a secondary names its primary.
+    let is_foreign =
+        datacenter.is_some_and(|origin| origin != own) || store.replication().is_some_and(|copy| copy.source == *own);
+    let id = host.rng().number() | if is_foreign { FOREIGN_ID } else { 0 };
+    let submitter = Submitter::Token(token);
+    // Client agents of another datacenter cannot move to this one.
+    let predecessors = if is_foreign { Vec::new() } else { origin.predecessors(host) };
+    let steps = async {
+        let count = stage(host, id, store, submitter).await?;
+        if !predecessors.is_empty() {
+            if commit_as_successor(host, RestoreCommand::CommitAsSuccessor { id, count, predecessors }, submitter)
+                .await?
+            {
+                return Ok(());
+            }
+            warnings.extend(origin.source.cluster.map(|_| NO_SUCCESSOR.to_owned()));
+        }
+        apply(host, RestoreCommand::Commit { id, count }, submitter).await
+    };
+    if let Err(reply) = steps.await {
+        // If this fails too, the staged rows are removed after a timeout.
+        submit(host, Command::Restore(RestoreCommand::Abort { id }), submitter, || {}).await;
+        return Err(reply);
+    }
+    if host.speakers().enabled() {
+        await_tokens(host, token).await;
+    }
+    Ok(warnings)
+}
+
+/// Returns false, with nothing changed, if the cluster has not reached the feature level.
+async fn commit_as_successor<H: Host>(
+    host: &H,
+    command: RestoreCommand,
+    submitter: Submitter<'_>,
+) -> Result<bool, Reply> {
+    // A server of an earlier release could not read the request.
+    if offered_level(&host.local().members, &host.facts().config.datacenter) < Some(SUCCESSOR_LEVEL) {
+        return Ok(false);
+    }
+    match submit_for_client(host, &Command::Restore(command), submitter).await {
+        Ok(Some(Outcome::Refused(Refusal::Level { needed: SUCCESSOR_LEVEL, .. }))) => Ok(false),
+        result => applied(result).map(|()| true),
+    }
+}
+
+/// Sends the rows of a restore through the log, and returns the number of steps.
+#[doc(hidden)]
+pub async fn stage<H: Host>(host: &H, id: u64, store: &Store, submitter: Submitter<'_>) -> Result<u64, Reply> {
+    apply(host, RestoreCommand::Begin { id }, submitter).await?;
+    // The backup may be one of a release that did not state the level.
+    let mut tables = store.to_backup().tables().peekable();
+    let mut number = 0;
+    while tables.peek().is_some() {
+        let mut bytes = 0;
+        let mut rows = Vec::new();
+        while bytes < STEP
+            && let Some(table) = tables.next()
+        {
+            bytes += table.len();
+            rows.push(table.into());
+        }
+        apply(host, RestoreCommand::Stage { id, number, rows }, submitter).await?;
+        number += 1;
+    }
+    Ok(number)
+}
+
+/// Repeats a step until it has certainly been applied.
+async fn apply<H: Host>(host: &H, command: RestoreCommand, submitter: Submitter<'_>) -> Result<(), Reply> {
+    applied(submit_for_client(host, &Command::Restore(command), submitter).await)
+}
+
+fn applied(result: Result<Option<Outcome>, Unserved>) -> Result<(), Reply> {
+    match result {
+        Ok(Some(Outcome::Refused(refusal))) => Err(Reply::text(500, refusal::text(&refusal))),
+        Ok(Some(_done)) => Ok(()),
+        Ok(None) => Err(outcome_unknown()),
+        Err(reason) => Err(unserved_response(reason)),
+    }
+}
+
+/// Waits until the caller's token and the DNS token work again, so that a script can continue right after the restore.
+async fn await_tokens<H: Host>(host: &H, token: &str) {
+    let deadline = host.now() + TOKENS_TIMEOUT;
+    host.speakers().invalidate(host.now());
+    // A follower may not have applied the restore yet.
+    if host.facts().config.server && confirmed_view(host, deadline).await.is_err() {
+        return;
+    }
+    for token in [token, &host.speakers().secret_for_dns()] {
+        while host.now() < deadline && authorize::identify(host, &host.view(), token).await.is_err() {
+            host.pause(TOKENS_POLL, host.leadership()).await;
+        }
+    }
+}

@@ -1,0 +1,89 @@
+//! The commands that agents submit: those of anti-entropy, drains, reports of dependencies and conditions, and the
+//! steps of a restore.
+
+use super::{PeerConnection, PortError};
+use crate::admission;
+use crate::host::{Host, Operation, sleep};
+use crate::sync::submit_forwarded;
+use lictor_api::http::registration;
+use lictor_api::rpc::{Submission, Submitted};
+use lictor_catalog::{Command, Deregister, NodeCoordinate, Outcome, Refusal};
+use lictor_core::unserved::Unserved;
+
+/// Maximum size of a command other than a restore, in bytes: a service with the output of all its checks.
+const COMMAND_MAX: usize = 16 << 20;
+/// Maximum size of a report of conditions, in bytes.
+const CONDITIONS_MAX: usize = 64 << 10;
+/// Maximum length of a name or id, in bytes. Refusals quote them.
+const NAME_MAX: usize = 64 << 10;
+
+/// Validates and applies a command from an agent. `size` is the size of the request in bytes.
+pub(super) async fn submit<H: Host>(
+    host: &H,
+    connection: &PeerConnection,
+    submission: Submission,
+    size: usize,
+) -> Submitted {
+    let command = match validate(submission.command, size, connection) {
+        Ok(command) => command,
+        // As an outcome, so that the agent logs the reason.
+        Err(reason) => {
+            return Submitted::Applied(Outcome::Refused(Refusal::Denied {
+                why: reason.to_string(),
+                rule: String::new(),
+            }));
+        }
+    };
+    // The steps of a restore are not rate limited: they are one request of its client, and cannot resume.
+    if !matches!(command, Command::Restore(_)) && host.over_rate(Operation::Write).is_some() {
+        sleep(host, admission::REFUSAL_DELAY).await;
+        return Submitted::Unserved(Unserved::Busy);
+    }
+    let node = admission::node_of(&command).map(|node| node.as_str());
+    if let Err(reason) = admission::start(host, admission::class_of_command(&command), node).await {
+        return Submitted::Unserved(reason);
+    }
+    let writes_node = match &command {
+        Command::Register(register) => !register.skip_node_update,
+        other => matches!(other, Command::Coordinate(_)),
+    };
+    let node_token = writes_node.then(|| submission.token.clone());
+    let submitted = submit_forwarded(host, Submission { command, ..submission }).await;
+    if let Some(token) = node_token
+        && matches!(submitted, Submitted::Applied(Outcome::Done))
+    {
+        connection.wrote_node(&token);
+    }
+    submitted
+}
+
+fn validate(command: Command, size: usize, connection: &PeerConnection) -> Result<Command, PortError> {
+    let (node, names): (&str, Vec<&str>) = match &command {
+        Command::Register(register) => {
+            let service = register.service.iter().flat_map(|service| [&*service.id, &service.name]);
+            let checks = register.checks.iter().flat_map(|check| [&*check.id, &check.name, &check.node]);
+            (&register.node.name, service.chain(checks).collect())
+        }
+        Command::Deregister(Deregister::Service(node, id)) | Command::Drain { node, service_id: id, .. } => {
+            (node, vec![id])
+        }
+        Command::Deregister(Deregister::Check(node, id)) => (node, vec![id]),
+        Command::Coordinate(NodeCoordinate { node, .. }) | Command::Conditions { node, .. } => (node, Vec::new()),
+        Command::Depend { node, on } => (node, on.iter().flat_map(|row| [&*row.by, &row.service]).collect()),
+        Command::Restore(_) => return Ok(command),
+        // Clients' writes arrive as HTTP requests, whose handlers validate them.
+        _ => return Err(PortError::Command),
+    };
+    if matches!(command, Command::Conditions { .. }) && size > CONDITIONS_MAX {
+        return Err(PortError::TooLarge { command: CONDITIONS_MAX, name: NAME_MAX });
+    }
+    // The node's name is copied into each row.
+    if size + node.len() * names.len() > COMMAND_MAX || names.iter().chain([&node]).any(|name| name.len() > NAME_MAX) {
+        return Err(PortError::TooLarge { command: COMMAND_MAX, name: NAME_MAX });
+    }
+    connection.require_node(node)?;
+    Ok(match command {
+        Command::Register(register) => Command::Register(Box::new(registration::complete(*register)?)),
+        other => other,
+    })
+}

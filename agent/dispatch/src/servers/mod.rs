@@ -1,0 +1,3 @@
+//! The servers of this datacenter.
+
+pub mod state;

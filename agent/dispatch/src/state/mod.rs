@@ -1,0 +1,155 @@
+//! What an agent remembers between requests. Nothing here sends a request or reads a clock.
+
+mod contacts;
+mod date;
+pub(crate) mod leaves;
+pub(crate) mod signal;
+
+use crate::admission::state::Admission;
+use crate::bridge::state::{BridgeState, Transport};
+use crate::cache::state::ClientCache;
+use crate::cache::state::server_views::ServerViews;
+use crate::monitors::state::Monitoring;
+use crate::servers::state::{KnownServers, home};
+use crate::wan::state::Federation;
+use leaves::LeafCache;
+use lictor_api::acl::Issuers;
+use lictor_api::ca::vault::Vault;
+use lictor_api::conditions::Conditions;
+use lictor_api::hub::Thresholds;
+use lictor_base::sync::lock;
+use lictor_base::time::Instant;
+use lictor_catalog::Index;
+use lictor_config::Options;
+use lictor_local::DeniedServices;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+/// The state of one agent's request path, in the runtime and in the simulator.
+#[derive(Debug)]
+pub struct State {
+    pub(crate) thresholds: Thresholds,
+    pub(crate) issuers: Option<Issuers>,
+    pub(crate) vault: Option<Vault>,
+    bridge: Option<BridgeState>,
+    pub(crate) leaves: LeafCache,
+    pub(crate) contacts: contacts::Contacts,
+    pub(crate) home: home::Home,
+    /// The latest applied index for which the hub is known to have woken all waiters.
+    hub_index: AtomicU64,
+    /// When this server last gave leadership up for lack of CPU time.
+    pub(crate) last_handover: Mutex<Option<Instant>>,
+    pub(crate) date: date::DateMonitor,
+    pub(crate) server_views: ServerViews,
+    /// Whether a server has reported a leader since the start.
+    pub(crate) has_seen_leader: AtomicBool,
+    /// Whether this agent has lost the leader or its rows since it last examined the servers.
+    pub(crate) is_examination_due: AtomicBool,
+    denied_services: Mutex<DeniedServices>,
+    options: Options,
+    admission: Admission,
+    servers: KnownServers,
+    federation: Federation,
+    cache: ClientCache,
+    conditions: Conditions,
+    monitoring: Monitoring,
+}
+
+impl State {
+    /// Without `issuers`, logins work only by keys that their auth method lists.
+    pub fn new(options: Options, thresholds: Thresholds, issuers: Option<Issuers>) -> Self {
+        let federation = Federation::default();
+        federation.configure(options.wan());
+        let monitoring = Monitoring::default();
+        monitoring.configure(options.monitor().clone());
+        Self {
+            monitoring,
+            thresholds,
+            issuers,
+            vault: None,
+            bridge: None,
+            has_seen_leader: AtomicBool::new(false),
+            is_examination_due: AtomicBool::new(false),
+            leaves: LeafCache::default(),
+            contacts: contacts::Contacts::default(),
+            home: home::Home::default(),
+            hub_index: AtomicU64::new(0),
+            last_handover: Mutex::new(None),
+            date: date::DateMonitor::default(),
+            server_views: ServerViews::default(),
+            denied_services: Mutex::default(),
+            options,
+            admission: Admission::default(),
+            servers: KnownServers::default(),
+            federation,
+            cache: ClientCache::default(),
+            conditions: Conditions::default(),
+        }
+    }
+
+    #[must_use]
+    pub fn with_vault(self, vault: Vault) -> Self {
+        Self { vault: Some(vault), ..self }
+    }
+
+    #[must_use]
+    pub fn with_bridge(self, transport: impl Transport + 'static) -> Self {
+        Self { bridge: Some(BridgeState::new(Box::new(transport))), ..self }
+    }
+
+    /// The delay for an agent's retries: this server's own, or else that of a leader to which it forwards.
+    pub fn retry_after(&self, now: Instant) -> Option<Duration> {
+        self.admission.retry_after(now).or_else(|| self.servers.retry_after(now))
+    }
+
+    pub(crate) fn has_hub_passed(&self, applied: Index) -> bool {
+        // A recovery may lower the index.
+        self.hub_index.load(Ordering::Acquire) == applied.0
+    }
+
+    pub(crate) fn note_hub_passed(&self, applied: Index) {
+        self.hub_index.store(applied.0, Ordering::Release);
+    }
+
+    pub(crate) fn denied_services(&self) -> DeniedServices {
+        DeniedServices::clone(&lock(&self.denied_services))
+    }
+
+    #[doc(hidden)]
+    pub fn set_denied_services(&self, denied: DeniedServices) {
+        *lock(&self.denied_services) = denied;
+    }
+
+    pub const fn bridge(&self) -> Option<&BridgeState> {
+        self.bridge.as_ref()
+    }
+
+    pub const fn options(&self) -> &Options {
+        &self.options
+    }
+
+    pub const fn admission(&self) -> &Admission {
+        &self.admission
+    }
+
+    pub const fn monitoring(&self) -> &Monitoring {
+        &self.monitoring
+    }
+
+    pub const fn servers(&self) -> &KnownServers {
+        &self.servers
+    }
+
+    pub const fn federation(&self) -> &Federation {
+        &self.federation
+    }
+
+    pub const fn cache(&self) -> &ClientCache {
+        &self.cache
+    }
+
+    pub const fn conditions(&self) -> &Conditions {
+        &self.conditions
+    }
+}

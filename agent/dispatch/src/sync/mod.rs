@@ -1,0 +1,9 @@
+//! The requests of anti-entropy: reads of this node's rows, writes of the differences, and the task that notices when
+//! the catalog has lost them.
+
+pub mod registration;
+pub mod rows;
+mod submit;
+
+pub(crate) use submit::submit_for_client;
+pub use submit::{Submitter, submit, submit_forwarded};

@@ -1,0 +1,128 @@
+//! Notices when the catalog loses this agent's rows through a restore, a recovery or the removal of its node, and when it
+//! has a request to deregister an instance, or other tags for one.
+//!
+//! Anti-entropy alone would find out at its next full sync, a minute or more later. This task reads a few bytes
+//! instead: from the heartbeats of the home server, or by polling while there are none.
+
+use crate::cache::state::{Position, Relation};
+use crate::cache::views;
+use crate::forward;
+use crate::host::{ClusterMember, Host, member_count, unless};
+use crate::servers::state::home::Heartbeat;
+use crate::tasks::dependencies::Dependencies;
+use futures_util::future::join_all;
+use lictor_api::call::AgentAction;
+use lictor_api::rpc::views::Registration;
+use lictor_catalog::Index;
+use lictor_core::server::rpc_addresses;
+use lictor_core::server::tags::ServerTags;
+use lictor_core::view::OUTDATED_AFTER;
+use lictor_gossip::MemberStatus;
+use std::net::SocketAddr;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_secs(2);
+/// Lengthens the interval in large clusters: all agents together poll at most 500 times a second.
+const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(2);
+/// Maximum number of failed servers that one poll tries.
+const FAILED_MAX: usize = 7;
+const TIMEOUT: Duration = Duration::from_millis(900);
+
+pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
+    let Some(state) = host.state() else { return };
+    // While gossip lists the servers as failed, only a poll finds those that respond.
+    let is_alive = |server| forward::servers(host).contains(&server) && !state.servers().uses_failed();
+    let mut position = Position::default();
+    let mut node = None;
+    let mut first_poll = None;
+    let mut is_new = true;
+    let mut known_change = None;
+    loop {
+        let leadership = host.leadership();
+        let (requested, registration) = match state.home.heartbeat().filter(|one| is_alive(one.server)) {
+            Some(Heartbeat { requested, registration, .. }) => (requested, Some(registration)),
+            None => (host.now(), poll(host, &position).await),
+        };
+        state.is_examination_due.fetch_or(registration.is_none(), Relaxed);
+        if let Some(Registration { stamp, node: created }) = registration {
+            let relation = position.advance(&stamp, requested, host.now());
+            let replaced = relation == Relation::Successor;
+            if replaced {
+                host.speakers().invalidate(requested - stamp.age);
+                state.cache().lock().clear_responses();
+            }
+            let is_newest = relation != Relation::Superseded && stamp.index == Some(position.index());
+            let previous = node;
+            // A removal counts too: where gossip is not trusted, the leader does not create the node again.
+            node = if is_newest { created } else { node };
+            // Before the first poll that found the node, it may already have been removed once.
+            let recreated = node != previous && (previous.is_some() || !host.local().services.is_empty());
+            // A restore between the first sync and the first poll shows only in a node that does not appear.
+            let is_overdue = is_newest && requested.since(*first_poll.get_or_insert(requested)) >= INTERVAL;
+            let is_missing = is_overdue && std::mem::take(&mut is_new) && node.is_none();
+            if replaced || recreated || is_missing {
+                state.is_examination_due.store(true, Relaxed);
+                dependencies.resend(host.now());
+                host.act(AgentAction::Resync, host.now() + TIMEOUT).await;
+            }
+        }
+        let change = last_change(host);
+        if change.is_some() && change != known_change {
+            known_change = change;
+            host.act(AgentAction::Resync, host.now() + TIMEOUT).await;
+        }
+        // A server reads its own replica.
+        let members = if forward::follows_log(host) { 0 } else { member_count(host) };
+        let interval = INTERVAL.max(INTERVAL_PER_MEMBER * members);
+        unless(host.pause(interval, leadership), state.home.next_heartbeat()).await;
+    }
+}
+
+fn last_change<H: Host>(host: &H) -> Option<Index> {
+    match host.facts().config.server {
+        true => host.view().store.last_change_for_agent(&host.facts().node_name),
+        false => host.state()?.home.heartbeat()?.status?.last_change,
+    }
+}
+
+/// This node's registration, from a server that is in contact with a leader.
+async fn poll<H: ClusterMember>(host: &H, position: &Position) -> Option<Registration> {
+    let set_reachable = |servers| host.state().map(|state| state.servers().set_reachable(servers));
+    if forward::follows_log(host) {
+        set_reachable(Vec::new());
+        return views::registration(host, Some(&host.facts().node_name)).ok();
+    }
+    let is_current = |registration: &Registration| registration.stamp.age < OUTDATED_AFTER;
+    let failed = failed_servers(host);
+    for server in forward::servers_from_home(host).into_iter().filter(|server| !failed.contains(server)) {
+        if let Some(registration) = request(host, server).await.filter(is_current) {
+            set_reachable(Vec::new());
+            return Some(registration);
+        }
+    }
+    // Perhaps only gossip is cut off. But another cluster may have these addresses by now.
+    let probe = async |server: &SocketAddr| {
+        Some((*server, request(host, *server).await.filter(|response| position.is_same_cluster(&response.stamp))?))
+    };
+    let responses: Vec<_> = join_all(failed.iter().take(FAILED_MAX).map(probe)).await.into_iter().flatten().collect();
+    set_reachable(responses.iter().map(|(server, _)| *server).collect());
+    responses.into_iter().map(|(_, registration)| registration).find(is_current)
+}
+
+/// The servers that gossip lists as failed, in random order.
+fn failed_servers<H: Host>(host: &H) -> Vec<SocketAddr> {
+    let members = &host.local().members;
+    let failed = members.iter().filter(|member| member.status == MemberStatus::Dead).filter_map(ServerTags::of);
+    let mut servers: Vec<_> = failed.map(|tags| tags.rpc).collect();
+    if !servers.is_empty() {
+        let live = rpc_addresses(members, &host.facts().config.datacenter);
+        servers.retain(|server| !live.contains(server));
+        host.rng().shuffle(&mut servers);
+    }
+    servers
+}
+
+async fn request<H: Host>(host: &H, server: SocketAddr) -> Option<Registration> {
+    forward::request_registration(host, server, TIMEOUT).await.ok()?
+}

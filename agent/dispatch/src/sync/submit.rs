@@ -1,0 +1,152 @@
+//! Submits commands that come from no HTTP request, such as those of anti-entropy, to the leader.
+
+use crate::authorize::{Filtered, Grant, execute, identify_locally};
+use crate::forward::{
+    CALL_TIMEOUT, budget_ms, consistent_view, deadline, forwarding_targets, not_applied, place_write,
+    servers_for_own_write, servers_from_home, try_each, with_retries,
+};
+use crate::host::{Attempt, Host, Operation};
+use lictor_api::acl::{self, Permissions};
+use lictor_api::call::Consistency;
+use lictor_api::rpc::{Failed, Submission, Submitted};
+use lictor_base::time::Instant;
+use lictor_catalog::{Command, Outcome};
+use lictor_core::effect::PushResult;
+use lictor_core::unserved::Unserved;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+const COORDINATE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// On whose behalf a command is submitted.
+#[derive(Clone, Copy, Debug)]
+pub enum Submitter<'a> {
+    /// The leader itself, which needs no permission.
+    Leader,
+    /// The token with this secret.
+    Token(&'a str),
+}
+
+/// Applies a command through the leader, wherever it is. It may be applied twice, which is safe for the commands of
+/// anti-entropy. `on_retry` is called once if the first attempt fails.
+pub async fn submit<H: Host>(
+    host: &H,
+    command: Command,
+    submitter: Submitter<'_>,
+    on_retry: impl Fn() + Sync,
+) -> PushResult {
+    let until = host.now() + CALL_TIMEOUT;
+    let has_failed = AtomicBool::new(false);
+    let attempt = async || {
+        let attempt = if host.facts().config.server {
+            submit_once(host, &command, submitter, 0, until).await
+        } else if matches!(command, Command::Coordinate(_)) {
+            // It is frequent, and so is sent without a probe. It may be lost, but must not delay other writes for long.
+            let deadline = host.now() + COORDINATE_TIMEOUT;
+            forward(host, servers_from_home(host), &command, submitter, 0, deadline).await
+        } else {
+            forward(host, servers_for_own_write(host).await, &command, submitter, 0, until).await
+        };
+        if !matches!(attempt, Attempt::Done(_)) && !has_failed.swap(true, Ordering::Relaxed) {
+            on_retry();
+        }
+        attempt
+    };
+    match with_retries(host, 0, Operation::Repeatable, attempt).await {
+        Ok(Some(outcome)) => PushResult::Applied(outcome.into_inner()),
+        Ok(None) | Err(_) => PushResult::Failed,
+    }
+}
+
+/// As [`submit`], for a command that a client waits for; `None` if it is unknown whether it was applied.
+pub(crate) async fn submit_for_client<H: Host>(
+    host: &H,
+    command: &Command,
+    submitter: Submitter<'_>,
+) -> Result<Option<Outcome>, Unserved> {
+    let until = host.now() + CALL_TIMEOUT;
+    let outcome =
+        with_retries(host, 0, Operation::Repeatable, || submit_once(host, command, submitter, 0, until)).await?;
+    Ok(outcome.map(Filtered::into_inner))
+}
+
+/// Applies a command that another agent forwarded. It is proposed at most once: the origin repeats it.
+pub async fn submit_forwarded<H: Host>(host: &H, submission: Submission) -> Submitted {
+    let Submission { command, hops, budget_ms, token } = submission;
+    let deadline = deadline(host, budget_ms);
+    let attempt = || submit_once(host, &command, Submitter::Token(&token), hops, deadline);
+    // A sender that claims to be the origin must not make this server retry for as long as one.
+    match with_retries(host, hops.max(1), Operation::Write, attempt).await {
+        Ok(Some(outcome)) => Submitted::Applied(outcome.into_inner()),
+        Ok(None) => Submitted::Unknown,
+        Err(reason) => Submitted::Unserved(reason),
+    }
+}
+
+/// One attempt at a command: here, if this server leads, else at the leader.
+async fn submit_once<H: Host>(
+    host: &H,
+    command: &Command,
+    submitter: Submitter<'_>,
+    hops: u8,
+    deadline: Instant,
+) -> Attempt<Filtered<Outcome>> {
+    match forwarding_targets(host, place_write(&host.view()), hops) {
+        Ok(Some(servers)) => forward(host, servers, command, submitter, hops, deadline).await,
+        Ok(None) => execute_here(host, command, submitter, deadline).await,
+        Err(reason) => Attempt::Unserved(reason),
+    }
+}
+
+async fn forward<H: Host>(
+    host: &H,
+    servers: Vec<SocketAddr>,
+    command: &Command,
+    submitter: Submitter<'_>,
+    hops: u8,
+    deadline: Instant,
+) -> Attempt<Filtered<Outcome>> {
+    let token = match submitter {
+        Submitter::Leader => String::new(),
+        Submitter::Token(token) => token.to_owned(),
+    };
+    let budget_ms = budget_ms(host, deadline);
+    let submission = Submission { command: command.clone(), hops: hops + 1, budget_ms, token };
+    let attempts = try_each(host, servers, Operation::Repeatable, |server| forward_to(host, &submission, server));
+    attempts.await.unwrap_or(Attempt::Unserved(Unserved::Unreachable))
+}
+
+async fn execute_here<H: Host>(
+    host: &H,
+    command: &Command,
+    submitter: Submitter<'_>,
+    deadline: Instant,
+) -> Attempt<Filtered<Outcome>> {
+    let caller = match submitter {
+        Submitter::Leader => Ok(host.speakers().anyone()),
+        Submitter::Token(secret) => identify_locally(host, &host.view(), secret),
+    };
+    match caller {
+        Ok(caller) => execute(host, command.clone(), &caller, Grant::Token, None, deadline)
+            .await
+            .map_or_else(|answer| not_applied(&answer), Attempt::Done),
+        // A leader without a lease may have a successor that knows the token.
+        Err(error) => match consistent_view(host, host.view(), Consistency::Default, deadline).await {
+            Ok(_) => Attempt::Done(Filtered::outcome(acl::token_error_outcome(error), &Permissions::nothing())),
+            Err(reason) => Attempt::Unserved(reason),
+        },
+    }
+}
+
+async fn forward_to<H: Host>(
+    host: &H,
+    submission: &Submission,
+    server: SocketAddr,
+) -> Result<Attempt<Filtered<Outcome>>, Failed> {
+    host.forward_command(server, submission).await.map(|submitted| match submitted {
+        Submitted::Applied(outcome) => Attempt::Done(Filtered::relayed(outcome)),
+        Submitted::Unserved(reason) => Attempt::Unserved(reason),
+        Submitted::Unknown => Attempt::Lost,
+    })
+}

@@ -1,0 +1,177 @@
+//! The leader's work for ACLs: creates the built-in rows and the configured tokens, and deletes expired tokens. A
+//! secondary datacenter leaves global tokens to its primary.
+
+use super::{LOG, date, leader};
+use crate::forward::CALL_TIMEOUT;
+use crate::host::{Host, sleep};
+use crate::wan;
+use futures_util::future::{join, join_all};
+use lictor_api::acl::{TokenResolver, digest, generate_ids, rules};
+use lictor_catalog::acl::PolicyTemplate;
+use lictor_catalog::model::{AclPolicy, Grants, Secret, TemplatedPolicy, Token};
+use lictor_catalog::store::Acl;
+use lictor_catalog::{AclCommand, AclKey, AclRow, Command};
+use std::sync::Arc;
+use std::time::Duration;
+
+const EXPIRY_INTERVAL: Duration = Duration::from_secs(2);
+/// Maximum number of deletions in progress.
+const DELETIONS_MAX: usize = 64;
+/// The policy of the servers' agent token.
+const SERVERS_POLICY: &str = "servers";
+const SERVERS_RULES: &str = r#"node_prefix "" { policy = "write" } service_prefix "" { policy = "read" }"#;
+
+/// A token that the leader creates from its configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ConfiguredToken {
+    pub description: &'static str,
+    setting: &'static str,
+}
+
+impl ConfiguredToken {
+    const MANAGEMENT: Self = Self { description: "Initial Management Token", setting: "acl.tokens.initial_management" };
+    const AGENT: Self =
+        Self { description: "Nodes of the servers", setting: "acl.tokens.agent (with acl.create_tokens)" };
+    const DNS: Self = Self { description: "DNS", setting: "acl.tokens.dns (with acl.create_tokens)" };
+    pub const ALL: [Self; 3] = [Self::MANAGEMENT, Self::AGENT, Self::DNS];
+
+    pub fn deletion_warning(self) -> String {
+        format!(
+            "the deleted token returns at the next election or restore as long as a server has its secret in {}: replace \
+             it there on every server, and restart them one at a time",
+            self.setting
+        )
+    }
+}
+
+pub async fn run<H: Host>(host: &H) {
+    join(create_configured(host), delete_expired(host)).await;
+}
+
+/// Expired tokens are refused anyway, so their deletion can wait until the date is certain.
+async fn delete_expired<H: Host>(host: &H) {
+    loop {
+        let steady_ms = u64::try_from(date::steady_for(host).as_millis()).unwrap_or(u64::MAX);
+        let steady_since_ms = host.unix_ms().saturating_sub(steady_ms);
+        let expired = expired(host);
+        let confirmed_ms = if expired.is_empty() { None } else { date::confirmed_ms(host).await };
+        let is_alone = host.view().servers.len() == 1;
+        // A single server has measured the whole life of a recent token on its boot clock.
+        let is_due = |token: &&Arc<Token>| {
+            confirmed_ms
+                .map_or_else(|| is_alone && token.created_ms >= steady_since_ms, |now_ms| token.has_expired(now_ms))
+        };
+        for batch in expired.chunks(DELETIONS_MAX) {
+            // The token may have been replaced meanwhile by another with the same accessor.
+            let is_stored = |token: &&Arc<Token>| host.view().store.acl().token(token.accessor) == Some(token);
+            let delete = |token: &Arc<Token>| {
+                host.write(Command::Acl(AclCommand::Delete(AclKey::Token(token.accessor))), host.now() + CALL_TIMEOUT)
+            };
+            let writes: Vec<_> = batch.iter().filter(is_due).filter(is_stored).map(delete).collect();
+            join_all(writes).await;
+        }
+        sleep(host, host.now().until_tick(EXPIRY_INTERVAL)).await;
+    }
+}
+
+/// The tokens that this server would delete by its own date.
+fn expired<H: Host>(host: &H) -> Vec<Arc<Token>> {
+    let view = host.view();
+    let acl = view.store.acl();
+    let is_secondary = wan::is_secondary(host, &view.store);
+    let tokens = acl
+        .ended(host.unix_ms())
+        .take_while(|_| view.leading && !view.store.defers_to_consul())
+        .filter_map(|accessor| acl.token(accessor));
+    tokens.filter(|token| token.local || !is_secondary).cloned().collect()
+}
+
+async fn create_configured<H: Host>(host: &H) {
+    let mut configured_in = None;
+    let mut present = Vec::new();
+    leader::maintain(host, |view| {
+        // The leader raises the level as soon as all servers support it.
+        if view.store.feature_level() < Acl::LEVEL {
+            return None;
+        }
+        let acl = view.store.acl();
+        let now_ms = host.unix_ms();
+        if !acl.is_founded() {
+            return Some(Command::Acl(AclCommand::Found { anonymous: digest("anonymous"), now_ms }));
+        }
+        if wan::is_secondary(host, &view.store) {
+            return None;
+        }
+        // A configured token that is deleted stays deleted until the next election or restore.
+        let period = Some((view.epoch, view.store.last_restore()));
+        if configured_in != period
+            && let Some(mut command) = missing_row(host.speakers(), acl, now_ms)
+        {
+            generate_ids(&mut command, || host.secret());
+            return Some(Command::Acl(command));
+        }
+        if configured_in != period {
+            present.clear();
+        }
+        configured_in = period;
+        warn_of_deletions(host.speakers(), acl, &mut present);
+        None
+    })
+    .await;
+}
+
+/// Warns once of each configured token that was `present` at the last call, and no longer is.
+fn warn_of_deletions(resolver: &TokenResolver, acl: &Acl, present: &mut Vec<Secret>) {
+    let config = resolver.config();
+    let tokens = resolver.tokens();
+    let secrets = [&config.initial_management, &tokens.agent, &tokens.dns];
+    let previous = std::mem::take(present);
+    for (token, secret) in ConfiguredToken::ALL.into_iter().zip(secrets) {
+        if secret.reveal().is_empty() || (token != ConfiguredToken::MANAGEMENT && !config.create_tokens) {
+            continue;
+        }
+        if acl.token_by(&digest(secret.reveal())).is_some() {
+            present.push(secret.clone());
+        } else if previous.contains(secret) {
+            tracing::warn!(target: LOG, "{}", token.deletion_warning());
+        }
+    }
+}
+
+/// The command that creates the first row which the configuration requires and the catalog lacks.
+fn missing_row(resolver: &TokenResolver, acl: &Acl, now_ms: u64) -> Option<AclCommand> {
+    let missing = |secret: &Secret, token: ConfiguredToken, grants| {
+        let absent = !secret.reveal().is_empty() && acl.token_by(&digest(secret.reveal())).is_none();
+        let secret = secret.clone();
+        let description = token.description.to_owned();
+        if absent {
+            tracing::info!(target: LOG, "creating the token in {}", token.setting);
+        }
+        absent.then(|| Arc::new(Token { secret, description, grants, created_ms: now_ms, ..Token::default() }))
+    };
+    let policy = |id| Grants { policies: vec![id], ..Grants::default() };
+    let config = resolver.config();
+    if let Some(token) = missing(&config.initial_management, ConfiguredToken::MANAGEMENT, policy(AclPolicy::MANAGEMENT))
+    {
+        return Some(AclCommand::Bootstrap { token, reset: Some(acl.bootstrapped()) });
+    }
+    if !config.create_tokens {
+        return None;
+    }
+    let Some(servers) = acl.policy_named(SERVERS_POLICY) else {
+        let name = SERVERS_POLICY.to_owned();
+        let text = SERVERS_RULES.to_owned();
+        let rules = rules::parse(SERVERS_RULES).expect("the built-in rules are valid");
+        return Some(AclCommand::Create(AclRow::Policy(Arc::new(AclPolicy {
+            name,
+            text,
+            rules,
+            ..AclPolicy::default()
+        }))));
+    };
+    let tokens = resolver.tokens();
+    let dns = TemplatedPolicy { template: PolicyTemplate::Dns, name: String::new(), datacenters: Vec::new() };
+    missing(&tokens.agent, ConfiguredToken::AGENT, policy(servers.id))
+        .or_else(|| missing(&tokens.dns, ConfiguredToken::DNS, Grants { templates: vec![dns], ..Grants::default() }))
+        .map(|token| AclCommand::Create(AclRow::Token(token)))
+}

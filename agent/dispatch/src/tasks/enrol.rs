@@ -1,0 +1,146 @@
+//! When a client agent requests its settings and its certificate from the servers, and how it retries.
+
+use super::LOG;
+use crate::forward;
+use crate::host::{Host, sleep, unless};
+use crate::state::leaves::RENEWAL_BACKOFF;
+use lictor_api::rpc::{AskedCertificate, Failed};
+use lictor_base::backoff::Backoff;
+use lictor_base::rng::Rng;
+use lictor_catalog::model::Secret;
+use lictor_config::facts::Facts;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_millis(1500));
+/// Number of attempts from one log line to the next.
+const LOG_EVERY: u32 = 30;
+/// Minimum time between two renewals.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
+/// How often an enrolled agent looks for servers that have moved.
+const FOLLOW_INTERVAL: Duration = Duration::from_secs(5);
+/// Maximum number of server addresses that it saves.
+const SERVERS_MAX: usize = 16;
+
+/// The certificate that a client agent presents to servers.
+pub trait AgentCertificate: Sync {
+    /// Generates a key, has `server` sign `request` with that key filled in, and presents the result from then on.
+    fn request(&self, server: SocketAddr, request: AskedCertificate)
+    -> impl Future<Output = Result<(), Failed>> + Send;
+
+    /// Time until it expires; zero if there is none, or if it is not valid yet.
+    fn validity(&self) -> Duration;
+
+    /// Completes when a server has rejected a connection since the last call.
+    fn rejected(&self) -> impl Future<Output = ()> + Send;
+}
+
+/// The retries of something that an agent cannot work without.
+pub struct Retry {
+    /// The start of the log line.
+    subject: &'static str,
+    attempts: u32,
+    backoff: Backoff,
+    rng: Rng,
+}
+
+impl Retry {
+    pub const fn new(subject: &'static str, rng: Rng) -> Self {
+        Self { subject, attempts: 0, backoff: RETRY, rng }
+    }
+
+    /// Notes a failure, and returns the delay before the next attempt.
+    pub fn failed(&mut self, problem: &str) -> Duration {
+        if self.attempts.is_multiple_of(LOG_EVERY) {
+            tracing::warn!(target: LOG, "{}: {problem}", self.subject);
+        }
+        self.attempts = self.attempts.wrapping_add(1);
+        self.backoff.delay(&mut self.rng)
+    }
+}
+
+/// The first response of one of these servers, or why they gave none.
+pub async fn first_response<T, F: Future<Output = Result<T, Failed>>>(
+    servers: Vec<SocketAddr>,
+    request: impl Fn(SocketAddr) -> F,
+) -> Result<T, String> {
+    let mut refusal = None;
+    let mut failure = "no server is known: name some in retry_join".to_owned();
+    for server in servers {
+        match request(server).await {
+            Ok(response) => return Ok(response),
+            Err(Failed::Refused(reason)) => refusal = Some(format!("{server}: {reason}")),
+            Err(Failed::NotSent | Failed::Lost) => failure = format!("{server} does not answer"),
+        }
+    }
+    Err(refusal.unwrap_or(failure))
+}
+
+/// Requests a new certificate from one of these servers.
+pub async fn obtain(
+    certificate: &impl AgentCertificate,
+    facts: &Facts,
+    servers: Vec<SocketAddr>,
+    token: &Secret,
+) -> Result<(), String> {
+    let config = &facts.config.tls.auto_encrypt;
+    let request = AskedCertificate {
+        datacenter: facts.config.datacenter.clone(),
+        node: facts.node_name.clone(),
+        key: Vec::new(),
+        names: config.names.clone(),
+        addresses: config.addresses.clone(),
+        token: token.reveal().to_owned(),
+    };
+    first_response(servers, |server| certificate.request(server, request.clone())).await
+}
+
+/// Replaces the certificate after two thirds of its life, and when a server rejects it: a restore can replace the CA.
+pub async fn renew<H: Host>(host: &H, certificate: &impl AgentCertificate) {
+    let mut backoff = RENEWAL_BACKOFF;
+    // The first attempt is immediate.
+    let mut delay = Duration::ZERO;
+    loop {
+        let life = certificate.validity();
+        if life.is_zero() {
+            // A clock may be wrong, so the next certificate may be invalid too: back off.
+            sleep(host, delay).await;
+            delay = backoff.delay(&mut host.rng());
+        } else {
+            backoff = RENEWAL_BACKOFF;
+            delay = Duration::ZERO;
+            unless(certificate.rejected(), until_due(host, certificate, life)).await;
+        }
+        let mut retry = Retry::new("the agent's certificate is not renewed", host.rng());
+        while let Err(problem) =
+            obtain(certificate, host.facts(), forward::servers(host), host.speakers().tokens().for_agent()).await
+        {
+            host.pause(forward::retry_delay(host, retry.failed(&problem)), host.leadership()).await;
+        }
+        sleep(host, RENEWAL_INTERVAL).await;
+    }
+}
+
+/// Waits for two thirds of the certificate's remaining life, by the boot clock or by the date, which can jump.
+async fn until_due<H: Host>(host: &H, certificate: &impl AgentCertificate, life: Duration) {
+    let due = host.now() + life / 3 * 2;
+    while host.now() < due && certificate.validity() > life / 3 {
+        sleep(host, RENEWAL_INTERVAL).await;
+    }
+}
+
+/// Passes the gossip addresses of the live servers to `save` when one is new.
+pub async fn follow_servers<H: Host>(host: &H, save: impl Fn(&[SocketAddr])) {
+    let mut saved = Vec::new();
+    loop {
+        host.pause(FOLLOW_INTERVAL, host.leadership()).await;
+        let members = Arc::clone(&host.local().members);
+        let servers = members.iter().filter(|member| member.is_live() && member.is_server());
+        let servers: Vec<_> = servers.map(|member| member.address).take(SERVERS_MAX).collect();
+        if servers.iter().any(|server| !saved.contains(server)) {
+            save(&servers);
+            saved = servers;
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! The background tasks of an agent. The runtime and the simulator both run them.
+//!
+//! Each is an async function that never returns, over `Host` and a small trait for what else it needs. Sockets, files
+//! and key generation stay behind those traits.
+//! [`Task`] lists them.
+
+pub mod acl;
+mod announcement;
+pub mod ca;
+pub mod conditions;
+pub mod contacts;
+pub(crate) mod date;
+pub mod dependencies;
+pub mod enrol;
+pub mod join;
+mod leader;
+pub mod mesh;
+pub mod starvation;
+pub(crate) mod vault;
+
+use lictor_config::Resolved;
+
+/// The runtime and the simulator match on it, so neither can miss a new task.
+#[derive(Clone, Copy, Debug)]
+pub enum Task {
+    /// Joins the cluster, and again whenever the agent has lost it.
+    Join,
+    /// Notices a restore, or the removal of the agent's node.
+    Registration,
+    /// Reports which services this node looks up.
+    Dependencies,
+    /// Finds the agent's own problems, logs them and reports them.
+    Conditions,
+    /// Notices when the certificates of services are outdated.
+    RootsWatch,
+    /// Stays subscribed to the home server, and updates and persists the client cache.
+    Cache,
+    /// Trusts the current roots on the server port.
+    Trust,
+    /// Renews the agent's own certificate.
+    AgentCertificate,
+    /// Saves the addresses of the servers for an invited agent.
+    ServerAddresses,
+    /// Creates the built-in and configured tokens, and deletes expired ones.
+    Acl,
+    /// Creates the root certificate.
+    Ca,
+    /// Writes `config_entries.bootstrap`.
+    MeshBootstrap,
+    /// Probes the servers of other datacenters.
+    WanProbes,
+    /// Fetches the rows behind DNS names of other datacenters.
+    RemoteViews,
+    /// Asks the other datacenters how far they have copied this one.
+    Secondaries,
+    /// Copies the primary datacenter's ACLs, config entries and roots.
+    Replication,
+    /// Checks the targets of a monitor, and sends its votes.
+    Monitor,
+    /// Writes what the monitors' votes decide.
+    Verdicts,
+    /// Keeps critical instances registered while their service is below its minimum.
+    Protection,
+    /// Lets the requests that wait in queues start, or refuses them.
+    Admission,
+    /// Runs the bridge to Consul, which `lictor-migrate` has.
+    Bridge,
+    /// Shows the leader which agents still talk to a server after a mass failure in gossip.
+    Contacts,
+    /// Hands leadership over if this server lacks CPU time.
+    Starvation,
+}
+
+impl Task {
+    /// The tasks of an agent with this configuration.
+    pub fn all(config: &Resolved) -> impl Iterator<Item = Self> + use<> {
+        let tasks = [
+            (Self::Join, true),
+            (Self::Registration, true),
+            (Self::Dependencies, true),
+            (Self::Conditions, true),
+            (Self::RootsWatch, true),
+            (Self::Cache, !config.server),
+            (Self::Trust, config.certifies_agents()),
+            (Self::AgentCertificate, config.tls.auto_encrypt.take),
+            (Self::ServerAddresses, config.auto_config.introduction.is_some()),
+            (Self::Acl, config.server && config.acl.enabled),
+            (Self::Ca, config.server && config.connect),
+            (Self::MeshBootstrap, config.server),
+            (Self::WanProbes, config.server),
+            (Self::RemoteViews, true),
+            (Self::Secondaries, config.server),
+            (Self::Replication, config.server),
+            (Self::Monitor, true),
+            (Self::Verdicts, config.server),
+            (Self::Protection, true),
+            (Self::Admission, true),
+            (Self::Bridge, config.server),
+            (Self::Contacts, config.server),
+            (Self::Starvation, config.server),
+        ];
+        tasks.into_iter().filter_map(|(task, applies)| applies.then_some(task))
+    }
+}
+
+/// The log target of all tasks. Operators filter their lines by the module `agent.runtime`.
+pub(crate) const LOG: &str = "lictor_agent::runtime";

@@ -1,0 +1,64 @@
+//! A leader that lacks CPU time hands over to a prompt follower, since every write waits for the leader.
+
+use super::LOG;
+use crate::host::{Host, sleep};
+use crate::state::State;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use lictor_api::call::AgentAction;
+use lictor_api::rpc;
+use lictor_api::rpc::leader::{PROMPTNESS, Promptness};
+use lictor_base::sync::lock;
+use lictor_catalog::model::ConditionKind;
+use lictor_core::view::Server;
+use std::time::Duration;
+
+const INTERVAL: Duration = Duration::from_secs(2);
+/// Long, because the leader itself is slow.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay after an attempt, during which writes may have stopped.
+const RETRY_DELAY: Duration = Duration::from_secs(30);
+/// A server that is starved this soon after another has handed over is starved by the leader's work, as the next one
+/// would be. It stays for as long as that lasts.
+const HANDOVER_GAP: Duration = Duration::from_secs(300);
+
+pub async fn run<H: Host>(host: &H, state: &State) {
+    loop {
+        sleep(host, host.now().until_tick(INTERVAL)).await;
+        if !host.view().leading {
+            continue;
+        }
+        let conditions = state.conditions().active(host.now());
+        let Some(starvation) = conditions.iter().find(|active| active.kind == ConditionKind::CpuStarved) else {
+            continue;
+        };
+        let Some(successor) = successor(host, host.now().since(starvation.since)).await else { continue };
+        tracing::warn!(target: LOG, "handing over leadership to {}: this server lacks CPU time", successor.name);
+        *lock(&state.last_handover) = Some(host.now());
+        host.act(AgentAction::TransferLeadership(Some(successor.id)), host.now() + TIMEOUT).await;
+        sleep(host, RETRY_DELAY).await;
+    }
+}
+
+/// The prompt voter with the longest log, if it has caught up and a handover can help.
+async fn successor<H: Host>(host: &H, starved_for: Duration) -> Option<Server> {
+    let me = host.facts().node_id;
+    let view = host.view();
+    let index_min = view.last_index(me).0.saturating_sub(view.store.autopilot().max_trailing_logs);
+    let others: Vec<_> = view.servers.iter().filter(|server| server.id != me).cloned().collect();
+    drop(view);
+    let requests: Vec<_> = others.into_iter().map(|server| request(host, server)).collect();
+    let responses: Vec<_> = join_all(requests).await.into_iter().flatten().collect();
+    let mut handovers = responses.iter().filter_map(|(_, response)| response.since_handover);
+    if handovers.any(|age| age < starved_for + HANDOVER_GAP) {
+        return None;
+    }
+    let prompt = responses.into_iter().filter(|(_, response)| response.is_prompt).map(|(server, _)| server);
+    prompt.filter(|server| server.voter && server.last_index.0 >= index_min).max_by_key(|server| server.last_index)
+}
+
+/// `None` also for an earlier release.
+async fn request<H: Host>(host: &H, server: Server) -> Option<(Server, Promptness)> {
+    let response = host.request(server.address.parse().ok()?, PROMPTNESS, Bytes::new(), TIMEOUT).await.ok()??;
+    Some((server, rpc::decode(&response).ok()?))
+}

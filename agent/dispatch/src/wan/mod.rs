@@ -1,0 +1,152 @@
+//! Requests to and from other datacenters.
+//!
+//! Only servers talk across datacenters; a client agent forwards to its own servers as always. The server there handles
+//! a request as if its own client had made it, so it holds the request during an election, and authorizes it by its own
+//! rules. [`Federation`] knows the servers.
+
+mod calls;
+pub mod probes;
+pub mod replication;
+pub(crate) mod rows;
+pub mod secondaries;
+pub(crate) mod shared;
+pub mod state;
+
+pub use calls::*;
+
+use crate::host::{Host, Operation, sleep, unless};
+use crate::state::State;
+use crate::wan::state::Federation;
+use bytes::Bytes;
+use futures_util::future::Either;
+use lictor_api::acl::digest;
+use lictor_api::rpc::wan::{REQUEST, REQUEST_WITH_AGE, Request, WanError};
+use lictor_api::rpc::{self, Failed};
+use lictor_catalog::Store;
+use serde::de::DeserializeOwned;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// What this host knows about other datacenters, if it can know any.
+pub fn federation<H: Host>(host: &H) -> Option<&Federation> {
+    host.state().map(State::federation)
+}
+
+/// As [`federation`], on a server that knows another datacenter.
+pub(crate) fn federated<H: Host>(host: &H) -> Option<&Federation> {
+    federation(host).filter(|federation| federation.has_others())
+}
+
+/// Whether this server is configured as a secondary and means to reach its primary. Earlier releases ignored
+/// `primary_datacenter`, so that setting alone does not make one.
+pub(crate) fn expects_primary<H: Host>(host: &H) -> bool {
+    let config = &host.facts().config;
+    config.primary_datacenter != config.datacenter
+        && federation(host).is_some_and(|known| known.joins() || known.knows(&config.primary_datacenter))
+}
+
+/// Whether this server knows no other datacenter, although there should be one.
+pub(crate) fn is_unjoined<H: Host>(host: &H) -> bool {
+    (federated(host).is_none() && expects_primary(host)) || federation(host).is_some_and(Federation::has_lost_peers)
+}
+
+/// Whether the shared rows are written in the primary. A datacenter that has its own keeps them until replication
+/// starts.
+pub(crate) fn is_secondary<H: Host>(host: &H, store: &Store) -> bool {
+    store.replication().is_some() || (expects_primary(host) && !store.has_shared_rows())
+}
+
+/// The secret to send to another datacenter. One that is valid only here stays here, and the request is anonymous.
+pub fn outgoing_token<H: Host>(host: &H, secret: &str) -> String {
+    let resolver = host.speakers();
+    let is_recovery = resolver.enabled() && matches!(resolver.without_catalog(secret), Ok(Some(_)));
+    let is_local = host.view().store.acl().token_by(&digest(secret)).is_some_and(|token| token.local);
+    if is_recovery || is_local { String::new() } else { secret.to_owned() }
+}
+
+/// Sends an encoded [`Request`] to one server.
+pub(crate) async fn send_to<H: Host>(
+    host: &H,
+    server: SocketAddr,
+    body: Bytes,
+    timeout: Duration,
+) -> Result<Bytes, Failed> {
+    host.request(server, REQUEST, body, timeout).await?.ok_or_else(|| unsupported(server))
+}
+
+/// Requests rows with their age. Those of a server that has only the `legacy` path count as current.
+pub(crate) async fn request_rows<H: Host>(
+    host: &H,
+    server: SocketAddr,
+    [path, legacy]: [&'static str; 2],
+    body: Bytes,
+    timeout: Duration,
+) -> Result<Bytes, Failed> {
+    if let Some(response) = host.request(server, path, body.clone(), timeout).await? {
+        return Ok(response);
+    }
+    let response = host.request(server, legacy, body, timeout).await?.ok_or_else(|| unsupported(server))?;
+    Ok(rpc::encode_with_rows(&Duration::ZERO, &response))
+}
+
+fn unsupported(server: SocketAddr) -> Failed {
+    Failed::Refused(format!("the server at {server} serves no other datacenters: upgrade it"))
+}
+
+/// The output of `future`, or `None` as soon as this server of another datacenter is silent.
+pub async fn unless_silent<H: Host, T>(host: &H, server: SocketAddr, future: impl Future<Output = T>) -> Option<T> {
+    let silence = async {
+        while let Some(silent_at) = federation(host).map(|known| known.silent_at(server)).filter(|at| host.now() < *at)
+        {
+            sleep(host, silent_at.since(host.now())).await;
+        }
+    };
+    unless(silence, future).await
+}
+
+/// Sends a request to the servers of a datacenter until one responds. `request` makes it for each attempt, with its
+/// timeout.
+async fn send<H: Host>(
+    host: &H,
+    datacenter: &str,
+    operation: Operation,
+    request: impl Fn() -> (Request, Duration),
+) -> Result<Bytes, WanError> {
+    let federation = federation(host).ok_or(WanError::Unknown)?;
+    let mut tried = Vec::new();
+    // The list is read again each time: when a whole datacenter freezes, its other servers are silent by now.
+    while let Some(server) = federation.servers(datacenter, host.now())?.into_iter().find(|one| !tried.contains(one)) {
+        tried.push(server);
+        let (request, timeout) = request();
+        if timeout.is_zero() {
+            break;
+        }
+        let body = rpc::encode(&request);
+        let sent = match request {
+            Request::Part(_) | Request::Failover { .. } => {
+                Either::Left(request_rows(host, server, [REQUEST_WITH_AGE, REQUEST], body, timeout))
+            }
+            _ => Either::Right(send_to(host, server, body, timeout)),
+        };
+        drop(request);
+        match unless_silent(host, server, sent).await {
+            Some(Ok(response)) => return Ok(response),
+            None | Some(Err(Failed::Lost)) if operation == Operation::Write => {
+                return Err(WanError::Lost(datacenter.to_owned()));
+            }
+            None | Some(Err(_)) => {}
+        }
+    }
+    Err(federation.unreachable(datacenter))
+}
+
+/// As [`send`], for a request that may be repeated and whose response is a `Result`.
+pub(crate) async fn request<H: Host, T: DeserializeOwned>(
+    host: &H,
+    datacenter: &str,
+    request: Request,
+    timeout: Duration,
+) -> Result<T, WanError> {
+    let response = send(host, datacenter, Operation::Read, || (request.clone(), timeout)).await?;
+    rpc::decode(&response).map_err(|error| WanError::Failed(error.to_string()))?
+}
