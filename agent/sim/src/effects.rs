@@ -477,7 +477,7 @@ impl World {
 
     fn push(&mut self, node: usize, ticket: SyncTicket, command: Command, credential: Credential) {
         self.spawn(node, Origin::Own, async move |host| {
-            let token = host.speakers().credential(&credential);
+            let token = host.resolver().credential(&credential);
             let result = sync::submit(&*host, command, Submitter::Token(&token), || host.send_event(Event::Held)).await;
             TaskOutput::Event(Box::new(Event::Pushed { ticket, result }))
         });

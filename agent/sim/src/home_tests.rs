@@ -39,7 +39,7 @@ fn an_agent_at_rest_has_one_connection_and_renews_its_token_without_requests() {
         world.run(3 * SECOND);
         for client in CLIENTS {
             let host = &world.process(client).unwrap().host;
-            let (_, is_fresh) = host.speakers().told(&Token::Dns.secret(), host.now(), host.unix_ms()).unwrap();
+            let (_, is_fresh) = host.resolver().told(&Token::Dns.secret(), host.now(), host.unix_ms()).unwrap();
             assert!(is_fresh, "a request would follow only its expiry");
         }
         for client in CLIENTS {

@@ -272,7 +272,7 @@ impl Host for SimHost {
         self.poll_state().unix_ms
     }
 
-    fn speakers(&self) -> &TokenResolver {
+    fn resolver(&self) -> &TokenResolver {
         &self.token_resolver
     }
 
@@ -358,8 +358,8 @@ impl Host for SimHost {
         tls::leaf(request, view, self.unix_ms()).map_or(Attempt::Unserved(Unserved::NotCaughtUp), Attempt::Done)
     }
 
-    fn state(&self) -> Option<&State> {
-        Some(&self.state)
+    fn state(&self) -> &State {
+        &self.state
     }
 
     async fn forward_call(&self, to: SocketAddr, forwarded: &Forwarded, waiting: bool) -> Result<Answered, Failed> {

@@ -118,7 +118,7 @@ fn own_instances_stay_hidden_from_a_token_that_may_not_read_them() {
     let mut world = cluster(0);
     world.register_at(CLIENT, "web");
     let host = &world.process(CLIENT).unwrap().host;
-    host.speakers().set_tokens(|tokens| tokens.dns = Token::Expiring.secret().into());
+    host.resolver().set_tokens(|tokens| tokens.dns = Token::Expiring.secret().into());
     assert_eq!(world.resolve(CLIENT, "web").0, Some(0));
     world.run(5 * SECOND);
     world.stop_servers();
@@ -247,8 +247,8 @@ fn an_own_instance_stays_hidden_after_the_dns_token_has_lost_it() {
     let acl = world.process(0).unwrap().view.store.acl().clone();
     let accessor = world.finish(CLIENT, async move |host| {
         let secret = Token::Dns.secret();
-        let token = host.speakers().look_up(&acl, &secret, 0).unwrap();
-        host.speakers().learn(&secret, Ok(token.clone()), host.now()).unwrap();
+        let token = host.resolver().look_up(&acl, &secret, 0).unwrap();
+        host.resolver().learn(&secret, Ok(token.clone()), host.now()).unwrap();
         token.accessor.unwrap()
     });
     let target = format!("/v1/acl/token/{accessor}");

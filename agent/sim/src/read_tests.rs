@@ -252,7 +252,7 @@ fn the_dns_of_a_server_honours_its_token_and_max_stale() {
     world.run(6 * SECOND);
     assert_eq!([0, 1].map(|server| world.resolve(server, "web").0), [None, Some(1)], "only the first has a max_stale");
     for (token, expected) in [(Token::Expiring, Some(0)), (Token::Temporary(0), None)] {
-        world.process(1).unwrap().host.speakers().set_tokens(|tokens| tokens.dns = token.secret().into());
+        world.process(1).unwrap().host.resolver().set_tokens(|tokens| tokens.dns = token.secret().into());
         assert_eq!(world.resolve(1, "web").0, expected);
     }
 }

@@ -57,23 +57,22 @@ pub mod call {
 }
 
 pub mod forward {
-    pub use lictor_dispatch::authorize::{authorize_backup as may_save, identify, identify_locally as identify_here};
     pub use lictor_dispatch::cache::state::{CachedRows as Held, Entries as Parts, STALE, Snapshot as ToSave};
-    pub use lictor_dispatch::cache::views::next_follow_message as changes;
     pub use lictor_dispatch::compat::{
-        alias_status as aliased, join, seen_by_agent, serve_forwarded, servers_differ as other_servers,
+        Host, alias_status as aliased, authorize_backup as may_save, certificate, confirmed_view as current,
+        fetch_own_rows as own_rows, fetch_rows as part, identify, identify_locally as identify_here,
+        is_route_authorized as admits, join, next_follow_message as changes, seen_by_agent, serve, serve_forwarded,
+        servers, servers_differ as other_servers, settings, submit, submit_forwarded, visible_rows as seen,
     };
     pub use lictor_dispatch::dispatch::write::action_response as acted;
-    pub use lictor_dispatch::dispatch::{is_route_authorized as admits, serve};
     pub use lictor_dispatch::forward::{
-        Decision as Next, Placement as Where, RetryState as Journey, confirmed_view as current,
-        ensure_leader as still_leads, leadership_differs as other_leadership, outcome_unknown, place, place_read,
-        place_write, proposal_attempt as proposed, servers, unserved_response as given_up,
+        Decision as Next, Placement as Where, RetryState as Journey, ensure_leader as still_leads,
+        leadership_differs as other_leadership, outcome_unknown, place, place_read, place_write,
+        proposal_attempt as proposed, unserved_response as given_up,
     };
-    pub use lictor_dispatch::host::{Attempt, Host, Operation};
-    pub use lictor_dispatch::port::enrol::{EnrolmentError as NotEnrolled, certificate, settings};
-    pub use lictor_dispatch::sync::rows::{fetch_own_rows as own_rows, fetch_rows as part, visible_rows as seen};
-    pub use lictor_dispatch::sync::{Submitter as By, submit, submit_forwarded};
+    pub use lictor_dispatch::host::{Attempt, Operation};
+    pub use lictor_dispatch::port::enrol::EnrolmentError as NotEnrolled;
+    pub use lictor_dispatch::sync::Submitter as By;
 }
 
 pub mod http {

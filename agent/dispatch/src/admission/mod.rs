@@ -102,7 +102,7 @@ fn next_starts(starts: usize, took: Duration, is_waited_for: bool) -> usize {
 
 /// The gates, if this agent is a server.
 fn gates<H: Host>(host: &H) -> Option<&Admission> {
-    Some(host.state().filter(|_| host.facts().config.server)?.admission())
+    if host.facts().config.server { Some(host.state().admission()) } else { None }
 }
 
 /// Takes units of a gate. `requester` is called only if that needs a wait.
@@ -162,7 +162,10 @@ pub(crate) async fn upload<'a, H: Host>(
         && !host.view().leading
         // A slow link to another datacenter must not delay this one.
         && options::remote_datacenter(host.facts(), request.call).is_none();
-    let Some(state) = host.state().filter(|_| is_upload) else { return Ok(None) };
+    if !is_upload {
+        return Ok(None);
+    }
+    let state = host.state();
     let gate = &state.admission().uploads;
     pass(host, gate, class_of_call(request), size, request.deadline, || requester_of(host, request)).await?;
     Ok(Some(gate.permit(size, host.now())))
@@ -205,7 +208,7 @@ pub(crate) fn refusal<H: Host>(host: &H, reason: Unserved) -> Reply {
         return response;
     }
     let now = host.now();
-    let named = host.state().and_then(|state| state.retry_after(now));
+    let named = host.state().retry_after(now);
     response.with("retry-after", named.map_or(1, |delay| delay.as_secs().max(1)).to_string())
 }
 
@@ -254,7 +257,7 @@ pub(crate) fn node_of(command: &Command) -> Option<&NodeName> {
 
 pub(crate) fn requester_of<H: Host>(host: &H, request: &RequestContext<'_>) -> Requester {
     // Only a valid token counts, or random ones would give a caller any number of turns.
-    let resolver = host.speakers();
+    let resolver = host.resolver();
     let caller = match (resolver.enabled(), host.facts().config.server) {
         (false, _) => None,
         (true, true) => resolver.identify(host.view().store.acl(), &request.secret, host.unix_ms()).ok(),

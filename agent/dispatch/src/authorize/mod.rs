@@ -42,7 +42,7 @@ const SERVERS_MAX: usize = 5;
 
 /// Resolves a token from this server's own state.
 pub fn identify_locally<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Caller>, TokenError> {
-    let resolver = host.speakers();
+    let resolver = host.resolver();
     match resolver.without_catalog(secret)? {
         Some(known) => Ok(known),
         None => resolver.identify(view.store.acl(), secret, host.unix_ms()),
@@ -76,13 +76,13 @@ pub async fn identify<H: Host>(host: &H, view: &View, secret: &str) -> Result<Ar
 
 /// The caller that `down_policy` assumes for this secret while no server can resolve it.
 pub fn by_down_policy<H: Host>(host: &H, secret: &str) -> Arc<Caller> {
-    let cached = host.speakers().told(secret, host.now(), host.unix_ms());
-    host.speakers().without_servers(secret, cached.map(|(caller, _)| caller), host.unix_ms())
+    let cached = host.resolver().told(secret, host.now(), host.unix_ms());
+    host.resolver().without_servers(secret, cached.map(|(caller, _)| caller), host.unix_ms())
 }
 
 /// As [`identify`], but `None` where `down_policy` has to decide.
 pub async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Option<Arc<Caller>>, TokenError> {
-    let resolver = host.speakers();
+    let resolver = host.resolver();
     if let Some(known) = resolver.without_catalog(secret)? {
         return Ok(Some(known));
     }
@@ -109,12 +109,12 @@ pub async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Opt
 pub(crate) async fn refresh<H: Host>(host: &H, secret: &str) -> Option<Result<Arc<Caller>, TokenError>> {
     let requested = host.now();
     let (response, age) = freshest_identity(host, servers_from_home(host), secret).await?;
-    host.speakers().admit(secret, response, requested, age, host.unix_ms())
+    host.resolver().admit(secret, response, requested, age, host.unix_ms())
 }
 
 /// Resolves a token at the presumed leader, unless that is this server.
 pub async fn identify_at_leader<H: Host>(host: &H, secret: &str) -> Option<Caller> {
-    host.speakers().without_catalog(secret).ok()?;
+    host.resolver().without_catalog(secret).ok()?;
     let servers = forwarding_targets(host, place_write(&host.view()), 0).ok()??;
     let (response, _age) = unless(sleep(host, IDENTIFY_TIMEOUT), freshest_identity(host, servers, secret)).await??;
     response.ok().map(Caller::from)
@@ -166,7 +166,7 @@ pub(crate) fn authorize_node_write<H: Host>(host: &H, view: &View, secret: &str,
 }
 
 fn require_write<H: Host>(host: &H, view: &View, secret: &str, resource: Resource, name: &str) -> Result<(), String> {
-    if !host.speakers().enabled() {
+    if !host.resolver().enabled() {
         return Ok(());
     }
     let caller = identify_locally(host, view, secret).map_err(|error| error.to_string())?;
@@ -183,8 +183,8 @@ pub(crate) async fn route<H: Host>(
     mut view: Arc<View>,
     request: &RequestContext<'_>,
 ) -> Result<(Arc<Caller>, Arc<View>), Attempt<Reply>> {
-    if !host.speakers().enabled() || request.route.permission == Permission::Open {
-        return Ok((host.speakers().anyone(), view));
+    if !host.resolver().enabled() || request.route.permission == Permission::Open {
+        return Ok((host.resolver().anyone(), view));
     }
     // A follower may lag, so it confirms its state with a quorum once before it refuses.
     let mut is_confirmed = !host.facts().config.server || view.leading;
@@ -205,7 +205,7 @@ pub(crate) async fn route<H: Host>(
                     && request.route.is_among(&["/v1/operator/bridge"])
                     && Box::pin(consul::is_management_token(host, &request.secret)).await =>
             {
-                return Ok((host.speakers().anyone(), view));
+                return Ok((host.resolver().anyone(), view));
             }
             Err(reason) => token_error(reason, request.route.permission),
         };
@@ -229,7 +229,7 @@ pub(crate) async fn read<H: Host>(
     caller: &Caller,
     permission: Permission,
 ) -> Result<(), Reply> {
-    let resolver = host.speakers();
+    let resolver = host.resolver();
     if !resolver.enabled() {
         return Ok(());
     }
@@ -254,7 +254,7 @@ pub(crate) async fn after_wait<H: Host>(
     read: &mut Read,
     request: &RequestContext<'_>,
 ) -> Result<bool, Reply> {
-    if !host.speakers().enabled() || request.route.permission == Permission::Open {
+    if !host.resolver().enabled() || request.route.permission == Permission::Open {
         return Ok(true);
     }
     let before = std::mem::take(&mut read.may);
@@ -297,7 +297,7 @@ pub(crate) fn bootstrap_reset<H: Host>(host: &H, command: &mut AclCommand) -> Re
 
 /// Checks that the caller may have this agent perform an action.
 pub(crate) fn act<H: Host>(host: &H, act: &AgentAction, caller: &Caller, permission: Permission) -> Result<(), Reply> {
-    if !host.speakers().enabled() {
+    if !host.resolver().enabled() {
         return Ok(());
     }
     let permitted = match act {
@@ -342,7 +342,7 @@ pub(crate) async fn is_own_update_without_servers<H: Host>(
 ) -> bool {
     let [AgentAction::Local(change)] = actions else { return false };
     let Change::UpdateCheck { id, .. } = &**change else { return false };
-    let resolver = host.speakers();
+    let resolver = host.resolver();
     let secret = &request.secret;
     if secret.is_empty()
         || host.facts().config.server

@@ -50,7 +50,7 @@ pub(crate) async fn control<H: Host>(host: &H, request: &RequestContext<'_>) -> 
         Ok(view) => view,
         Err(reason) => return Attempt::Unserved(reason),
     };
-    let Some(state) = host.state().and_then(|state| state.bridge()) else {
+    let Some(state) = host.state().bridge() else {
         return failed(BridgeError::NotRunning.to_string());
     };
     let bridge = view.store.bridge().map(|bridge| &**bridge);

@@ -215,10 +215,10 @@ impl<'a, H: Host> DnsLookup<'a, H> {
     fn replica_rows(&self, view: Arc<View>, scope: &Scope, age: Duration) -> Result<DnsRows, Unavailable> {
         let Self { host, state, .. } = *self;
         let version = view.applied.0;
-        let token = || host.speakers().secret_for_dns();
+        let token = || host.resolver().secret_for_dns();
         let caller = || identify_locally(host, &view, &token());
         let origin = match scope {
-            _ if !host.speakers().enabled() => Ok(Origin::Replica(Arc::clone(&view))),
+            _ if !host.resolver().enabled() => Ok(Origin::Replica(Arc::clone(&view))),
             // The query may have a token of its own.
             Scope::Prepared(_) => rows::visible_rows(host, &view, scope, &token()).map(Arc::new).map(Origin::Partial),
             _ => caller().map(|caller| Origin::Partial(state.server_views.get(&view, &caller.may, scope))),

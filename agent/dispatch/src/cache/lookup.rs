@@ -51,7 +51,7 @@ impl ClientCache {
     /// Switches the cache to the current DNS token. It is read under the lock, so that a newer one is never undone.
     pub(crate) fn token<H: Host>(&self, host: &H) -> String {
         let mut entries = self.lock();
-        let token = host.speakers().secret_for_dns();
+        let token = host.resolver().secret_for_dns();
         entries.heed(&token);
         token
     }
@@ -132,7 +132,7 @@ impl ClientCache {
         }
         let is_usable = |view: &CachedRows, ttl| view.age <= max_age && is_authorized(host, &self.lock(), view, ttl);
         match fetched {
-            Some(view) => is_usable(&view, host.speakers().config().ttl.max(STALE)).then_some(view),
+            Some(view) => is_usable(&view, host.resolver().config().ttl.max(STALE)).then_some(view),
             None => cached.filter(|view| is_usable(view, STALE)).map(CachedRows::into_stale),
         }
     }
@@ -274,7 +274,7 @@ pub fn own_coordinate<H: Host>(host: &H) -> Option<NodeCoordinate> {
 
 /// Whether the permissions that a view was filtered with still apply. After `ttl`, `down_policy` decides.
 pub(super) fn is_authorized<H: Host>(host: &H, entries: &Entries, view: &CachedRows, ttl: Duration) -> bool {
-    let config = host.speakers().config();
+    let config = host.resolver().config();
     let denied = config.enabled && view.age >= ttl && config.down == DownPolicy::Deny;
     !denied && entries.token_expires_ms().is_none_or(|expiry| host.unix_ms() < expiry)
 }

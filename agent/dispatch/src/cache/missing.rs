@@ -70,7 +70,7 @@ async fn has_service<H: Host>(host: &H, cache: &ClientCache, name: &str) -> Opti
         match cache.begin(Fetch::ServiceNames) {
             Ok(_guard) => {
                 let requested = host.now();
-                let token = host.speakers().secret_for_dns();
+                let token = host.resolver().secret_for_dns();
                 let names = unless(sleep(host, PART_TIMEOUT), service_names(host, &token)).await.flatten();
                 let mut entries = cache.lock();
                 if !entries.is_for(&token) {

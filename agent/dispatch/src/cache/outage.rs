@@ -24,7 +24,7 @@ pub(super) fn known_rows<H: Host>(
     mut view: Option<CachedRows>,
     max_age: Duration,
 ) -> Option<KnownRows> {
-    let has_acls = host.speakers().enabled();
+    let has_acls = host.resolver().enabled();
     let mut entries = cache.lock();
     // The token of a prepared query may see nodes that are missing for the DNS token.
     if let Some(view) = &mut view
@@ -64,6 +64,6 @@ pub(super) fn with_own_rows<H: Host>(
     permissions: &Permissions,
 ) -> Option<Store> {
     let local = host.local();
-    let denied = host.state()?.denied_services();
+    let denied = host.state().denied_services();
     store.with_own_rows(scope, &local.node, local.services.values(), local.checks.values(), &denied, permissions)
 }

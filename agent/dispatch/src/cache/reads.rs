@@ -73,7 +73,7 @@ const CACHE_HEADERS: [&str; 2] = ["x-cache", "age"];
 
 /// How long the query of a refresh blocks. Each response confirms the rows, and applies changed permissions.
 pub(crate) fn refresh_wait<H: Host>(host: &H) -> Duration {
-    let acl = host.speakers().config();
+    let acl = host.resolver().config();
     if acl.enabled { (acl.ttl / 2).clamp(REFRESH_WAIT_MIN, REFRESH_WAIT_MAX) } else { REFRESH_WAIT_MAX }
 }
 
@@ -82,32 +82,29 @@ pub(crate) fn check_token<H: Host>(host: &H, token: &str, reply: &Reply) {
     if ResponseKind::of(reply) == ResponseKind::TokenError
         && !ResponseMeta::of(reply).is_outdated()
         && cached_permissions(host, token).is_some()
-        && let Some(mut entries) = entries(host)
     {
-        entries.remove_responses(|other| other == token);
+        entries(host).remove_responses(|other| other == token);
     }
 }
 
 /// Drops the tokens that have expired, with their responses.
 pub(crate) fn remove_expired<H: Host>(host: &H) {
-    let expired = host.speakers().remove_expired(host.unix_ms());
-    if !expired.is_empty()
-        && let Some(mut entries) = entries(host)
-    {
-        entries.remove_responses(|token| expired.contains(token));
+    let expired = host.resolver().remove_expired(host.unix_ms());
+    if !expired.is_empty() {
+        entries(host).remove_responses(|token| expired.contains(token));
     }
 }
 
-fn entries<H: Host>(host: &H) -> Option<MutexGuard<'_, Entries>> {
-    Some(host.state()?.cache().lock())
+fn entries<H: Host>(host: &H) -> MutexGuard<'_, Entries> {
+    host.state().cache().lock()
 }
 
 /// A token's last known permissions, unless it has expired or is known to be deleted.
 fn cached_permissions<H: Host>(host: &H, token: &str) -> Option<Permissions> {
-    if !host.speakers().enabled() {
+    if !host.resolver().enabled() {
         return Some(Permissions::default());
     }
-    let (caller, _) = host.speakers().told(token, host.now(), host.unix_ms())?;
+    let (caller, _) = host.resolver().told(token, host.now(), host.unix_ms())?;
     caller.expires_ms.is_none_or(|expiry| host.unix_ms() < expiry).then(|| caller.may.clone())
 }
 
@@ -143,7 +140,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         let params = call.params.iter().filter(|(name, _)| selects(name));
         let params = params.map(|(name, value)| (name, if name == buckets::PARAMETER { "" } else { value }));
         let key = ReadKey {
-            token: if host.speakers().enabled() { request.secret.clone() } else { String::new() },
+            token: if host.resolver().enabled() { request.secret.clone() } else { String::new() },
             path: call.path.clone(),
             params: params.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
             gzip: call.gzip,
@@ -152,13 +149,13 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         let limits = AgeLimits::of(call).ok()?;
         // Other reads update an existing entry too, so that a later stale read does not go back behind what they have
         // shown.
-        (limits.allows_cache() || entries(host)?.has_response(&key)).then_some(Self { host, request, key, limits })
+        (limits.allows_cache() || entries(host).has_response(&key)).then_some(Self { host, request, key, limits })
     }
 
     /// A response that needs no server.
     pub(crate) fn current(&self) -> Option<Reply> {
         let Self { host, limits, .. } = self;
-        let acl = host.speakers().config();
+        let acl = host.resolver().config();
         if let Some((scope, read)) = self.exact_view_read() {
             let rows = host.held(&scope, false);
             if rows.is_none() && limits.is_cached && self.may_subscribe(&scope) {
@@ -171,8 +168,8 @@ impl<'a, H: Host> CacheableRead<'a, H> {
             return None;
         }
         let (reply, age) = self.response()?;
-        let (refresh, own_write) =
-            entries(*host).map(|entries| (entries.refresh(&self.key), entries.recent_write(host.now())))?;
+        let refresh = entries(*host).refresh(&self.key);
+        let own_write = entries(*host).recent_write(host.now());
         let max_age = match refresh {
             Some(Refresh::Failing) if limits.max_age.is_none() => return self.last(),
             Some(Refresh::Waiting) => limits.normal().min(refresh_wait(*host) + STALE),
@@ -186,10 +183,9 @@ impl<'a, H: Host> CacheableRead<'a, H> {
     /// Limits subscriptions to names that are seen for the first time. They may be random, and too many of those would
     /// restart the subscription of the real ones.
     fn may_subscribe(&self, scope: &Scope) -> bool {
-        entries(self.host).is_none_or(|mut entries| {
-            entries.has_response(&self.key)
-                || entries.fetches.charge(&Fetch::View(scope.clone()), self.host.now(), Duration::ZERO).is_some()
-        })
+        let mut entries = entries(self.host);
+        entries.has_response(&self.key)
+            || entries.fetches.charge(&Fetch::View(scope.clone()), self.host.now(), Duration::ZERO).is_some()
     }
 
     /// The newest response that may be served during an outage.
@@ -219,8 +215,8 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         }
         let blocks = ![EXECUTE, DATACENTERS].contains(&self.request.route.pattern.template());
         let needs_refresh = self.limits.is_cached && blocks && self.exact_view_read().is_none();
-        if let Some(mut entries) = entries(self.host).filter(|_| needs_refresh) {
-            entries.start_refresh(&self.key, self.host.now());
+        if needs_refresh {
+            entries(self.host).start_refresh(&self.key, self.host.now());
         }
         let is_cut_off = meta.is_outdated() || (reply.header(MISSING).is_some() && self.limits.allows_cache());
         let last = if is_cut_off { self.last() } else { None };
@@ -262,8 +258,8 @@ impl<'a, H: Host> CacheableRead<'a, H> {
                 })
             }
         };
-        if let Some(mut entries) = entries(host).filter(|_| response.is_some() || !meta.is_outdated()) {
-            entries.admit_response(&self.key, response);
+        if response.is_some() || !meta.is_outdated() {
+            entries(host).admit_response(&self.key, response);
         }
     }
 
@@ -277,31 +273,31 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         if !self.wants_changes() {
             return Some(Cow::Borrowed(reply));
         }
-        let (cached, _) = entries(self.host)?.response(&self.key, permissions, self.host.now())?;
+        let (cached, _) = entries(self.host).response(&self.key, permissions, self.host.now())?;
         Some(Cow::Owned(Reply { body: buckets::merge(&cached.body, &reply.body)?.into(), ..reply.clone() }))
     }
 
     /// Whether the token was confirmed within `acl.token_ttl`. The TTL of roles is ignored: at 0, it would cost every
     /// read a second request.
     fn has_recent_permissions(&self) -> bool {
-        let resolver = self.host.speakers();
+        let resolver = self.host.resolver();
         let confirmed = resolver.confirmed(&self.request.secret);
         !resolver.enabled() || confirmed.is_some_and(|at| self.host.now().since(at) < resolver.config().ttl)
     }
 
     fn response(&self) -> Option<(Reply, Duration)> {
         let permissions = cached_permissions(self.host, &self.request.secret).filter(|_| !self.wants_changes())?;
-        entries(self.host)?.response(&self.key, &permissions, self.host.now())
+        entries(self.host).response(&self.key, &permissions, self.host.now())
     }
 
     fn last_response(&self) -> Option<(Reply, Duration)> {
-        let acl = self.host.speakers().config();
+        let acl = self.host.resolver().config();
         let ttl = if acl.enabled && acl.down == DownPolicy::Deny { acl.ttl } else { Duration::MAX };
         self.response().filter(|(_, age)| *age < self.limits.in_outage().min(ttl))
     }
 
     fn last_view(&self) -> Option<(Read, CachedRows)> {
-        let resolver = self.host.speakers();
+        let resolver = self.host.resolver();
         if resolver.enabled() && self.request.secret != resolver.secret_for_dns() {
             return None;
         }
@@ -311,7 +307,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
 
     /// As [`Self::view_read`], if the result is what a server would respond. Views lack the definitions of checks.
     fn exact_view_read(&self) -> Option<(Scope, Read)> {
-        if self.host.speakers().enabled() {
+        if self.host.resolver().enabled() {
             return None;
         }
         let lacks_definitions =
@@ -329,7 +325,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
             facts: host.facts(),
             now: host.now(),
             unix_ms: host.unix_ms(),
-            speaker: &host.speakers().anyone(),
+            speaker: &host.resolver().anyone(),
         };
         let Ok(Plan::Read(read)) = (request.route.handler)(&context, request.call, &request.rest) else { return None };
         let (name, scope): (_, fn(String) -> Scope) = match &read.subject {

@@ -86,7 +86,7 @@ pub(super) async fn fetch<H: Host>(
     if is_charged && missing::wait_for_turn(host, cache, &charge).await == Admission::Refused {
         return Err(Unserved::Busy.into());
     }
-    let acl = host.speakers().config();
+    let acl = host.resolver().config();
     let stale_max = if acl.enabled && acl.down == DownPolicy::Deny { max_age.min(acl.ttl) } else { max_age };
     let has_expired = cache.lock().token_expires_ms().is_some_and(|expiry| expiry <= host.unix_ms());
     let is_slow = last.as_ref().is_some_and(|(rows, _)| rows.duration > REFRESH_TIMEOUT);

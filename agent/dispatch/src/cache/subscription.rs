@@ -130,18 +130,14 @@ async fn stay_subscribed<H: Subscriber>(
         match select(updates, Box::pin(return_home(host, cache, server))).await {
             Either::Left((Ok(better_server), _)) => break better_server,
             Either::Left((Err(_), _)) => {
-                if let Some(state) = host.state() {
-                    state.servers().unserved(server, host.now());
-                }
+                host.state().servers().unserved(server, host.now());
                 break None;
             }
             Either::Right((successor, _)) => connection = successor,
         }
     };
     cache.lock().server = None;
-    if let Some(state) = host.state() {
-        state.home.set_heartbeat(None);
-    }
+    host.state().home.set_heartbeat(None);
     // Requests that come before the next subscription already go to its server.
     if let Some(next) = candidates(host, better_server).first() {
         set_home(host, *next);
@@ -172,11 +168,9 @@ async fn return_home<H: Subscriber>(host: &H, cache: &ClientCache, current: Sock
 fn candidates<H: Host>(host: &H, first: Option<SocketAddr>) -> Vec<SocketAddr> {
     let mut servers = forward::servers(host);
     let assigned = forward::assigned_server(host, &servers);
-    let current = host.state().and_then(|state| state.home.current());
+    let current = host.state().home.current();
     servers.sort_by_key(|server| (Some(*server) != assigned, Some(*server) != current));
-    if let Some(state) = host.state() {
-        state.servers().postpone_unhelpful(&mut servers, host.now());
-    }
+    host.state().servers().postpone_unhelpful(&mut servers, host.now());
     servers.sort_by_key(|server| Some(*server) != first);
     servers
 }
@@ -218,14 +212,12 @@ async fn find_better_server<H: Host>(host: &H, own: SocketAddr, age: Duration) -
 }
 
 fn timeout_extension<H: Host>(host: &H) -> Duration {
-    host.state().map(|state| state.servers().timeout_extension()).unwrap_or_default()
+    host.state().servers().timeout_extension()
 }
 
 /// Has the agent's own requests go to this server.
 fn set_home<H: Host>(host: &H, server: SocketAddr) {
-    if let Some(state) = host.state() {
-        state.home.set_current(server);
-    }
+    host.state().home.set_current(server);
 }
 
 fn first_search<H: Host>(host: &H) -> Instant {
@@ -234,7 +226,7 @@ fn first_search<H: Host>(host: &H) -> Instant {
 }
 
 fn lineage<H: Host>(host: &H) -> Option<Lineage> {
-    host.state()?.servers().lineage()
+    host.state().servers().lineage()
 }
 
 async fn open<H: Subscriber>(
@@ -274,7 +266,7 @@ async fn receive_updates<H: Subscriber>(
     let mut deadline = host.now();
     let mut buffered = 0;
     let mut watches_due: Option<Instant> = None;
-    while host.speakers().secret_for_dns() == token {
+    while host.resolver().secret_for_dns() == token {
         if age < OUTDATED_AFTER {
             search_backoff = SEARCH;
             next_search = None;

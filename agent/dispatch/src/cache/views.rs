@@ -3,7 +3,7 @@
 use crate::authorize;
 use crate::bridge::consul::await_token;
 use crate::forward::recent_view;
-use crate::host::{ClusterMember, Host, large_size, unless};
+use crate::host::{ClusterMember, Host, unless};
 use crate::state::signal::Signal;
 use crate::sync::rows;
 use bytes::Bytes;
@@ -70,7 +70,7 @@ impl Response {
 pub(crate) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest, format: Format) -> Result<Bytes, Unserved> {
     let ViewRequest { sent, scope, token, max_age } = request;
     let (view, age) = recent_view(host, max_age).await?;
-    if scope.estimate_size(&view.store) >= large_size(host) {
+    if scope.estimate_size(&view.store) >= host.state().thresholds.large {
         // The hub has this state or a later one, and shares the work between agents.
         let watch = AskedToFollow { scope: scope.clone(), known: None };
         let response = next_change(host, &watch, &token, format, None).await;
@@ -98,7 +98,7 @@ pub(crate) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest, form
 
 pub(crate) async fn identify<H: Host>(host: &H, secret: &str) -> Result<(Told, Duration), Unserved> {
     let (view, age) = recent_view(host, Duration::ZERO).await?;
-    let look_up = |view: &View| host.speakers().look_up(view.store.acl(), secret, host.unix_ms());
+    let look_up = |view: &View| host.resolver().look_up(view.store.acl(), secret, host.unix_ms());
     let found = look_up(&view);
     let is_new = found.is_err() && view.store.defers_to_consul() && Box::pin(await_token(host, secret)).await;
     Ok((if is_new { look_up(&host.view()) } else { found }, age))
@@ -161,7 +161,7 @@ pub async fn subscription<H: ClusterMember>(
                             *lock(&shared.acl_change) = Signal::default();
                         }
                         // Read now, so that the watches that the hub has woken by then run before this heartbeat.
-                        let is_settled = host.state().is_some_and(|state| state.has_hub_passed(view.applied));
+                        let is_settled = host.state().has_hub_passed(view.applied);
                         Either::Right(async move { Some((sent, confirm(host, view, is_settled, shared).await?)) })
                     }
                 };
@@ -195,9 +195,7 @@ async fn confirm<H: Host>(host: &H, view: Arc<View>, is_settled: bool, watches: 
     if watches.has_new_waiter.swap(false, Ordering::Relaxed) || !is_settled {
         // When this returns, the hub has woken every watch that `view` changes.
         wait(host, Subject::Barrier, 0, Permissions::default(), Duration::ZERO).await.ok()?;
-        if let Some(state) = host.state() {
-            state.note_hub_passed(view.applied);
-        }
+        host.state().note_hub_passed(view.applied);
     }
     Some(Response::without_rows(view, Content::Unchanged))
 }
@@ -246,7 +244,7 @@ async fn next_change<H: Host>(
     subscription: Option<&Watches>,
 ) -> Option<Response> {
     let AskedToFollow { scope, known } = watch;
-    let acl = host.speakers().config();
+    let acl = host.resolver().config();
     // Heartbeats notice changed ACLs, but not that the token of a prepared query has expired.
     let needs_ttl = acl.enabled && (subscription.is_none() || matches!(scope, Scope::Prepared(_)));
     // Watches that began together must not all end together.

@@ -8,7 +8,7 @@ use crate::forward::{
     BLOCKED_MIN, CALL_TIMEOUT, Placement, RequestContext, confirmed_view, consistent_view, ensure_leader,
     forward_to_leader, place_write,
 };
-use crate::host::{Attempt, Host, large_size, sleep, unless};
+use crate::host::{Attempt, Host, sleep, unless};
 use lictor_api::call::{Blocking, Consistency, Read, Reply, Subject};
 use lictor_api::hub::{BULK, Found, Unheard};
 use lictor_catalog::{Index, Store};
@@ -125,7 +125,7 @@ pub(super) async fn find<H: Host>(
     read: &Read,
 ) -> Result<(Found, bool), Attempt<Reply>> {
     let size = read.subject.estimate_size(&view.store);
-    if size < large_size(host) {
+    if size < host.state().thresholds.large {
         return Ok(host.find(view, read));
     }
     if request.batched {

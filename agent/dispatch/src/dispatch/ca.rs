@@ -14,7 +14,7 @@ use lictor_config::signing::CaSettings;
 pub(crate) fn from_store<'a, H: Host>(host: &'a H, store: &'a Store) -> Option<Ca<'a>> {
     let config = &host.facts().config;
     Some(Ca {
-        vault: host.state()?.vault.as_ref()?,
+        vault: host.state().vault.as_ref()?,
         store,
         datacenter: &config.datacenter,
         trust_domain: config.trust_domain.unwrap_or_else(|| host.rng().uuid()),

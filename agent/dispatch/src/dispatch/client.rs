@@ -23,7 +23,7 @@ const UNCONFIRMED: &str = "Permission denied: no leader has confirmed the token 
 /// Adds the age of this server's state to a refusal if the server may be partitioned, and so may lack a new token or
 /// rule.
 pub(crate) fn with_age<H: Host>(host: &H, reply: Reply) -> Reply {
-    if !host.speakers().enabled() || !ResponseMeta::of(&reply).is_refusal() {
+    if !host.resolver().enabled() || !ResponseMeta::of(&reply).is_refusal() {
         return reply;
     }
     let age = host.view().age(host.now());
@@ -44,7 +44,7 @@ pub(crate) async fn forward<H: Host>(host: &H, request: &RequestContext<'_>) -> 
     // Boxed, so that this rare case does not make every waiting query larger.
     match Box::pin(authorize::resolve(host, &host.view(), &request.secret)).await {
         Err(error) => Attempt::Done(token_error(error, request.route.permission)),
-        Ok(None) if host.speakers().config().down == DownPolicy::Deny => Attempt::Done(Reply::text(403, UNCONFIRMED)),
+        Ok(None) if host.resolver().config().down == DownPolicy::Deny => Attempt::Done(Reply::text(403, UNCONFIRMED)),
         Ok(_) => attempt,
     }
 }

@@ -4,7 +4,7 @@
 use super::topics;
 use crate::dispatch;
 use crate::forward::RequestContext;
-use crate::host::{Attempt, Host, agent_options, sleep, unless};
+use crate::host::{Attempt, Host, sleep, unless};
 use futures_util::future::Either;
 use lictor_api::acl::Caller;
 use lictor_api::call::{AgentAction, Blocking, Call, Composite, Method, Params, Plan, Read, Reply, Subject};
@@ -59,11 +59,11 @@ pub(super) async fn respond<H: Host>(
 pub(super) fn with_options<H: Host>(host: &H, mut plan: Plan) -> Plan {
     match &mut plan {
         Plan::Read(Read { subject: Subject::Catalog(Query::Mesh(MeshQuery::Summary(query))), .. }) => {
-            query.allows_by_default = agent_options(host).intentions_allow().unwrap_or(query.allows_by_default);
+            query.allows_by_default = host.state().options().intentions_allow().unwrap_or(query.allows_by_default);
         }
         Plan::Composite(composite) => {
             if let Composite::Proxy { read, .. } = &**composite
-                && !agent_options(host).central_defaults()
+                && !host.state().options().central_defaults()
             {
                 return Plan::Read(Read::clone(read));
             }
@@ -81,7 +81,7 @@ pub(super) fn with_default_policy<H: Host>(host: &H, request: &RequestContext<'_
     }
     let config = &host.facts().config;
     let by_acl = || reply.header(DEFAULT_POLICY).is_none().then(|| config.acl.allows_by_default());
-    let Some(allows) = agent_options(host).intentions_allow().or_else(by_acl) else { return reply };
+    let Some(allows) = host.state().options().intentions_allow().or_else(by_acl) else { return reply };
     reply.without(&[DEFAULT_POLICY]).with(DEFAULT_POLICY, if allows { "allow" } else { "deny" })
 }
 
@@ -124,7 +124,7 @@ async fn authorization<H: Host>(
     let matches: BTreeMap<String, Vec<Intention>> =
         serde_json::from_slice(&reply.body).map_err(|_text| failure("failed getting intention match", &reply))?;
     let deciding = matches.values().flatten().find(|intention| intention.matches_source(source));
-    let verdict = verdict(deciding, reply.header(DEFAULT_POLICY) == Some("allow"), &agent_options(host));
+    let verdict = verdict(deciding, reply.header(DEFAULT_POLICY) == Some("allow"), &host.state().options());
     Ok(Reply::json(wire::shown(&verdict, http::pretty(host.facts(), request.call))).with("x-cache", "MISS"))
 }
 

@@ -52,11 +52,11 @@ pub async fn is_route_authorized<H: Host>(host: &H, call: &Call) -> bool {
 
 /// Responds to a request from a client of this agent, and returns its route.
 pub async fn serve<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Route>) {
-    match host.state().filter(|_| call.path == troubles::PATH && call.method == Method::Get) {
+    if call.path == troubles::PATH && call.method == Method::Get {
         // Boxed, so that it does not make every waiting query larger.
-        Some(state) => Box::pin(troubles::complete(host, state.conditions(), call)).await,
-        None => serve_route(host, call).await,
+        return Box::pin(troubles::complete(host, host.state().conditions(), call)).await;
     }
+    serve_route(host, call).await
 }
 
 async fn serve_route<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Route>) {
@@ -80,7 +80,7 @@ async fn serve_route<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static 
 
 /// The request without `?cached`, if it has that and `http_config.use_cache` is off.
 fn without_disabled_cache<H: Host>(host: &H, call: &Call) -> Option<Box<Call>> {
-    if host.state()?.options().use_cache() || !call.params.has("cached") {
+    if host.state().options().use_cache() || !call.params.has("cached") {
         return None;
     }
     Some(Box::new(Call { params: call.params.without("cached"), ..call.clone() }))
@@ -88,7 +88,7 @@ fn without_disabled_cache<H: Host>(host: &H, call: &Call) -> Option<Box<Call>> {
 
 /// The request with `?max_stale` added, if `discovery_max_stale` applies to it.
 fn with_discovery_max_stale<H: Host>(host: &H, call: &Call) -> Option<Box<Call>> {
-    let max = Some(host.state()?.options().discovery_max_stale()).filter(|max| !max.is_zero())?;
+    let max = Some(host.state().options().discovery_max_stale()).filter(|max| !max.is_zero())?;
     let is_discovery = ["/v1/catalog/", "/v1/health/"].iter().any(|prefix| call.path.starts_with(prefix));
     let has_mode = ["stale", "max_stale", "cached", "leader", "consistent"].iter().any(|name| call.params.has(name));
     if call.method != Method::Get || !is_discovery || has_mode || call.path == troubles::PATH {
@@ -153,7 +153,7 @@ fn accepts_body<H: Host>(host: &H, call: &Call, body: Body) -> bool {
     // Large transactions need a token, because error messages quote their keys at several times their size.
     let has_access = || {
         let caller = authorize::identify_locally(host, &host.view(), call.secret());
-        host.speakers().config().open || caller.is_ok_and(|caller| caller.who != Principal::Anonymous)
+        host.resolver().config().open || caller.is_ok_and(|caller| caller.who != Principal::Anonymous)
     };
     call.body.len() <= body.max(host.facts())
         || body == Body::KvValue
@@ -164,7 +164,7 @@ fn accepts_body<H: Host>(host: &H, call: &Call, body: Body) -> bool {
 async fn dispatch<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Reply, Unserved> {
     admission::start_call(host, request).await?;
     let upload = admission::upload(host, request).await?;
-    if upload.is_some() && host.state().is_some_and(|state| state.admission().uploads.is_waited_for()) {
+    if upload.is_some() && host.state().admission().uploads.is_waited_for() {
         // A client agent tells the waiting callers apart only by the tokens that it has resolved.
         let _ = Box::pin(authorize::resolve(host, &host.view(), &request.secret)).await;
     }

@@ -4,7 +4,6 @@ use super::keys;
 use crate::dispatch;
 use crate::forward::RequestContext;
 use crate::host::{Attempt, Host};
-use crate::wan::federation;
 use futures_util::future::join_all;
 use lictor_api::acl::Caller;
 use lictor_api::call::{Call, Reply, WanTopic};
@@ -18,7 +17,7 @@ pub(crate) async fn respond<H: Host>(
     caller: &Caller,
     topic: WanTopic,
 ) -> Attempt<Reply> {
-    let status = federation(host).map(|federation| federation.status(host.now())).unwrap_or_default();
+    let status = host.state().federation().status(host.now());
     let show = match topic {
         WanTopic::Keys => return keys::respond(host, request).await,
         WanTopic::Usage => return Attempt::Done(all_usage(host, request, &status).await),

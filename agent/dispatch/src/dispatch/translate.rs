@@ -1,13 +1,12 @@
 //! `translate_wan_addrs`: the agent that the client called shows rows of other datacenters with their WAN addresses.
 
 use crate::host::Host;
-use crate::wan::federation;
 use lictor_api::call::{Call, Method, Reply};
 use lictor_api::http::{self, options, wire};
 use serde_json::{Map, Value};
 
 pub(crate) fn translated<H: Host>(host: &H, call: &Call, reply: Reply) -> Reply {
-    if !federation(host).is_some_and(|federation| federation.translates()) {
+    if !host.state().federation().translates() {
         return reply;
     }
     let reply = reply.with("x-consul-translate-addresses", "true");

@@ -54,7 +54,7 @@ pub(super) async fn complete<H: Host>(
     let meta = reply.as_ref().map(ResponseMeta::of);
     let has_leader = meta.is_some_and(|meta| meta.known_leader == Some(true));
     let (reported, hides_reports) = if has_leader { reported(host, call).await } else { Default::default() };
-    let secret = host.speakers().secret_for(call.secret());
+    let secret = host.resolver().secret_for(call.secret());
     let (who, permissions) = match authorize::identify(host, &host.view(), &secret).await {
         Ok(caller) => (caller.who.clone(), caller.may.clone()),
         Err(_) => (Principal::Anonymous, Permissions::nothing()),

@@ -3,7 +3,7 @@
 use super::write::write;
 use crate::authorize::{self, Grant};
 use crate::forward::RequestContext;
-use crate::host::{Attempt, Host, issuers};
+use crate::host::{Attempt, Host};
 use lictor_api::acl::{Issuers, LoginError, Validator};
 use lictor_api::call::{Login, Reply, Shown, Verification, WriteAnswer};
 use lictor_api::http::acl::login;
@@ -15,7 +15,7 @@ pub(super) async fn verify<H: Host>(
     request: &RequestContext<'_>,
     verification: Verification,
 ) -> Attempt<Reply> {
-    let Some(issuers) = issuers(host) else {
+    let Some(issuers) = host.state().issuers.as_ref() else {
         return refusal("this agent cannot contact the issuers of auth methods");
     };
     let (command, grant) = match verification {

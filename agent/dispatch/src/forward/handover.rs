@@ -33,6 +33,6 @@ pub async fn hand_over<H: Host>(host: &H) {
 /// A state machine that does not respond in time is not prompt.
 pub(crate) async fn promptness<H: Host>(host: &H) -> Promptness {
     let is_prompt = host.act(AgentAction::CheckPromptness, host.now() + TIMEOUT).await == Answer::Prompt(true);
-    let last_handover = host.state().and_then(|state| *lock(&state.last_handover));
+    let last_handover = *lock(&host.state().last_handover);
     Promptness { is_prompt, since_handover: last_handover.map(|at| host.now().since(at)) }
 }

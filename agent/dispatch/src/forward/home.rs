@@ -27,7 +27,7 @@ pub(crate) fn is_in_very_large_cluster<H: Host>(host: &H) -> bool {
 
 /// The server that should be this client agent's home, among `servers`.
 pub(crate) fn assigned_server<H: Host>(host: &H, servers: &[SocketAddr]) -> Option<SocketAddr> {
-    let state = host.state().filter(|_| !host.facts().config.server)?;
+    let state = host.state();
     state.home.assigned(servers, &host.local().members, host.facts().node_id)
 }
 
@@ -35,7 +35,10 @@ pub(crate) fn assigned_server<H: Host>(host: &H, servers: &[SocketAddr]) -> Opti
 /// if all agents of a slow server turned to the others, their handshakes would slow those too.
 pub(crate) fn servers_from_home<H: Host>(host: &H) -> Vec<SocketAddr> {
     let mut servers = servers(host);
-    let Some(state) = host.state().filter(|_| !host.facts().config.server) else { return servers };
+    if host.facts().config.server {
+        return servers;
+    }
+    let state = host.state();
     let current = state.home.current().filter(|current| servers.contains(current));
     let home = current.or_else(|| assigned_server(host, &servers));
     servers.sort_by_key(|server| Some(*server) != home);
@@ -55,18 +58,17 @@ pub(crate) async fn request_registration<H: Host>(
     let requested = host.now();
     let Some(response) = host.request(server, REGISTRATION, Bytes::new(), timeout).await? else { return Ok(None) };
     let registration: Registration = rpc::decode(&response).or(Err(Failed::Lost))?;
-    if let Some(state) = host.state() {
-        state.home.note_confirmation(server, requested - registration.stamp.age);
-    }
+    host.state().home.note_confirmation(server, requested - registration.stamp.age);
     Ok(Some(registration))
 }
 
 /// The servers for a write of this client agent, in order. A write that is lost on the way would delay all later ones
 /// for seconds, so the home server must have been in contact with both this agent and the leader a moment ago.
 pub(crate) async fn servers_for_own_write<H: Host>(host: &H) -> Vec<SocketAddr> {
-    let Some(state) = host.state().filter(|state| !state.home.count_write(host.now())) else {
+    let state = host.state();
+    if state.home.count_write(host.now()) {
         return servers_from_leader(host);
-    };
+    }
     let servers = servers_from_home(host);
     let [home, _, ..] = servers[..] else { return servers };
     if state.home.is_confirmed_since(home, host.now() - FORWARDING_AGE_MAX) {

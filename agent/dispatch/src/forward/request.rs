@@ -36,7 +36,7 @@ pub(crate) struct RequestContext<'a> {
 impl<'a> RequestContext<'a> {
     /// For a request from a client of this agent.
     pub(crate) fn new<H: Host>(host: &H, call: &'a Call, route: &'static Route, rest: Cow<'a, str>) -> Self {
-        let secret = host.speakers().secret_for(call.secret());
+        let secret = host.resolver().secret_for(call.secret());
         let begun = host.now();
         Self { call, route, rest, secret, hops: 0, begun, deadline: begun + CALL_TIMEOUT, batched: false }
     }

@@ -210,7 +210,7 @@ pub fn retry_delay<H: Host>(host: &H, delay: Duration) -> Duration {
 
 /// The delay that an overloaded server has named, while it lasts.
 pub(crate) fn named_delay<H: Host>(host: &H) -> Option<Duration> {
-    host.state()?.servers().retry_after(host.now())
+    host.state().servers().retry_after(host.now())
 }
 
 pub(crate) const fn not_applied<T>(response: &Answer) -> Attempt<T> {

@@ -2,7 +2,6 @@
 
 use super::{CALL_TIMEOUT, Placement, RequestContext, SERVER_HOLD, Wait, budget_ms, place_write};
 use crate::host::{Attempt, Host, Operation, unless};
-use crate::state::State;
 use lictor_api::call::Reply;
 use lictor_api::rpc::{Answered, Failed, Forwarded, HOPS_MAX};
 use lictor_core::unserved::Unserved;
@@ -13,14 +12,9 @@ use std::net::SocketAddr;
 pub fn servers<H: Host>(host: &H) -> Vec<SocketAddr> {
     let members = &host.local().members;
     let datacenter = &host.facts().config.datacenter;
-    let mut servers = match host.state().map(State::servers) {
-        Some(known) => known.addresses(members, datacenter),
-        None => lictor_core::server::rpc_addresses(members, datacenter),
-    };
+    let mut servers = host.state().servers().addresses(members, datacenter);
     host.rng().shuffle(&mut servers);
-    if let Some(state) = host.state() {
-        state.servers().postpone_unhelpful(&mut servers, host.now());
-    }
+    host.state().servers().postpone_unhelpful(&mut servers, host.now());
     servers
 }
 
@@ -34,9 +28,7 @@ pub(crate) fn servers_from<H: Host>(host: &H, first: Option<SocketAddr>) -> Vec<
 /// As [`servers`], with the presumed leader first.
 pub(crate) fn servers_from_leader<H: Host>(host: &H) -> Vec<SocketAddr> {
     let mut servers = servers(host);
-    if let Some(state) = host.state() {
-        state.servers().order(&mut servers, host.now());
-    }
+    host.state().servers().order(&mut servers, host.now());
     servers
 }
 
@@ -77,9 +69,7 @@ pub async fn try_each<H: Host, T, F: Future<Output = Result<Attempt<T>, Failed>>
             Ok(Attempt::Lost) | Err(Failed::Lost) if operation != Operation::Read => return Ok(Attempt::Lost),
             Ok(Attempt::Unserved(reason)) => {
                 unserved = Some(reason);
-                if let Some(state) = host.state() {
-                    state.servers().unserved(server, host.now());
-                }
+                host.state().servers().unserved(server, host.now());
                 if reason == Unserved::Busy || host.now().since(sent) >= SERVER_HOLD / 2 {
                     break;
                 }

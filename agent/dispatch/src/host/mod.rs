@@ -5,25 +5,22 @@ mod timing;
 
 pub use attempt::{Attempt, Operation};
 pub(crate) use timing::await_store;
-#[doc(hidden)]
 pub use timing::{sleep, unless};
 
 use crate::cache::state::CachedRows;
 use crate::state::State;
 use bytes::Bytes;
-use lictor_api::acl::{Issuers, TokenResolver};
+use lictor_api::acl::TokenResolver;
 use lictor_api::ca::intermediate;
 use lictor_api::call::{AgentAction, Call, Certify, LeafRead, Read, Reply, Survey};
-use lictor_api::hub::{Found, Thresholds, Unheard};
+use lictor_api::hub::{Found, Unheard};
 use lictor_api::rpc::{Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::{Authority, Command, Index, Scope, Store};
-use lictor_config::Options;
 use lictor_config::facts::Facts;
 use lictor_core::effect::Answer;
 use lictor_core::view::{LocalView, View};
-use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -46,7 +43,7 @@ pub trait Host: Sync {
     fn unix_ms(&self) -> u64;
 
     /// The resolver from tokens to callers, which also holds the agent's own tokens.
-    fn speakers(&self) -> &TokenResolver;
+    fn resolver(&self) -> &TokenResolver;
 
     /// A random id that cannot be guessed.
     fn secret(&self) -> Uuid;
@@ -78,10 +75,7 @@ pub trait Host: Sync {
     fn pause(&self, span: Duration, seen: u64) -> impl Future<Output = ()> + Send;
 
     /// Waits until the tasks that are ready now have run.
-    #[doc(hidden)]
-    fn yield_now(&self) -> impl Future<Output = ()> + Send {
-        std::future::ready(())
-    }
+    fn yield_now(&self) -> impl Future<Output = ()> + Send;
 
     /// Proposes a command to this server's log.
     fn write(&self, command: Command, deadline: Instant) -> impl Future<Output = Answer> + Send;
@@ -111,11 +105,8 @@ pub trait Host: Sync {
     /// Signs a certificate with the cluster's root.
     fn certify(&self, request: &Certify, view: &View) -> Attempt<Reply>;
 
-    /// The state between requests. `None` for implementations that were written against an earlier release.
-    #[doc(hidden)]
-    fn state(&self) -> Option<&State> {
-        None
-    }
+    /// The state between requests.
+    fn state(&self) -> &State;
 
     /// Forwards a request. `waiting` is set for a blocking query, whose response may take long.
     fn forward_call(
@@ -170,21 +161,7 @@ pub trait ClusterMember: Host {
     }
 }
 
-/// Estimated size in bytes from which the hub evaluates a result on another thread.
-pub(crate) fn large_size<H: Host>(host: &H) -> usize {
-    host.state().map_or(Thresholds::DEFAULT, |state| state.thresholds).large
-}
-
 /// The number of members, as a factor for delays.
 pub(crate) fn member_count<H: Host>(host: &H) -> u32 {
     u32::try_from(host.local().members.len()).unwrap_or(u32::MAX)
-}
-
-pub(crate) fn issuers<H: Host>(host: &H) -> Option<&Issuers> {
-    host.state()?.issuers.as_ref()
-}
-
-pub(crate) fn agent_options<H: Host>(host: &H) -> Cow<'_, Options> {
-    host.state()
-        .map_or_else(|| Cow::Owned(Options::from_debug(&host.facts().config)), |state| Cow::Borrowed(state.options()))
 }

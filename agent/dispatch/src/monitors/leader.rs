@@ -20,7 +20,10 @@ pub(crate) fn is_live(local: &LocalView, node: &str) -> bool {
 /// Records a monitor's report. `node` is the sender's node, if the server port has verified it.
 pub(crate) fn receive<H: Host>(host: &H, node: Option<&str>, report: Report) -> Response {
     let view = host.view();
-    let Some(state) = host.state().filter(|_| view.leading && view.caught_up) else { return Response::NotLeader };
+    if !view.leading || !view.caught_up {
+        return Response::NotLeader;
+    }
+    let state = host.state();
     let node =
         node.map(folded).filter(|node| view.store.feature_level() >= HEALTH_LEVEL && is_live(&host.local(), node));
     let Some(node) = node else { return Response::NotReady };
@@ -69,14 +72,13 @@ pub(crate) fn list<H: Host>(host: &H, call: &Call, caller: &Caller) -> Reply {
         };
         is_named("node", &check.node) && has_service() && permissions.node_read(&check.node)
     };
-    let mut polls = Vec::new();
-    if let Some(mut tally) = host.state().map(|state| state.monitoring().tally()) {
-        tally.set_epoch(view.epoch);
-        if tally.has_monitors() || view.store.expects_monitors() {
-            tally.update_targets(&host.view().store, host.now());
-        }
-        polls = tally.list(is_selected, host.now());
+    let mut tally = host.state().monitoring().tally();
+    tally.set_epoch(view.epoch);
+    if tally.has_monitors() || view.store.expects_monitors() {
+        tally.update_targets(&host.view().store, host.now());
     }
+    let mut polls = tally.list(is_selected, host.now());
+    drop(tally);
     for vote in polls.iter_mut().flat_map(|poll| &mut poll.votes) {
         let node = view.store.node(&vote.monitor).filter(|node| permissions.node_read(&node.name));
         vote.monitor = node.map(|node| node.name.to_string()).unwrap_or_default();

@@ -72,7 +72,7 @@ async fn report<H: Host>(host: &H, state: &State, config: &MonitorConfig) {
     let zone = host.facts().config.locality.as_ref().map(|place| format!("{}/{}", place.region, place.zone));
     loop {
         let next = host.now() + REPORT_INTERVAL;
-        let token = host.speakers().secret_for(config.token().reveal()).into();
+        let token = host.resolver().secret_for(config.token().reveal()).into();
         let report = Report {
             token,
             zone: zone.as_deref().unwrap_or_default().trim_matches('/').to_owned(),

@@ -33,7 +33,7 @@ async fn report_minimums<H: Host>(host: &H) {
         let minimums = if forward::follows_log(host) {
             Some(host.view().store.minimums_on(&host.facts().node_name))
         } else {
-            host.state().and_then(|state| Some(state.home.heartbeat()?.status?.minimums.clone()))
+            host.state().home.heartbeat().and_then(|heartbeat| Some(heartbeat.status?.minimums.clone()))
         };
         if let Some(minimums) = minimums.filter(|minimums| *minimums != applied)
             && host.act(AgentAction::SetMinimums(minimums.clone()), host.now() + TIMEOUT).await == Answer::Done
@@ -76,7 +76,7 @@ async fn request<H: Host>(host: &H) -> Option<Vec<ServiceId>> {
     if forward::follows_log(host) {
         return leader::protected(host, Some(&host.facts().node_name));
     }
-    let heartbeat = host.state().and_then(|state| state.home.heartbeat());
+    let heartbeat = host.state().home.heartbeat();
     if let Some(protected) = heartbeat.and_then(|heartbeat| heartbeat.status?.protected.clone()) {
         return Some(protected);
     }

@@ -24,7 +24,10 @@ const LISTED_MAX: usize = 200;
 
 pub(crate) fn respond<H: Host>(host: &H, request: &RequestContext<'_>, caller: &Caller) -> Attempt<Reply> {
     let view = host.view();
-    let Some(state) = host.state().filter(|_| view.leading) else { return Attempt::Unserved(Unserved::NoLeader) };
+    if !view.leading {
+        return Attempt::Unserved(Unserved::NoLeader);
+    }
+    let state = host.state();
     let tally = || {
         let mut tally = state.monitoring().tally();
         tally.set_epoch(view.epoch);

@@ -163,14 +163,14 @@ impl PeerConnection {
     /// Records that the caller is alive, if its greeting has the name and the ID of a node. The greeting was checked
     /// against the certificate.
     pub(super) fn note_contact<H: Host>(&self, host: &H) {
-        let (Some(hello), Some(state)) = (self.hello(), host.state()) else { return };
+        let Some(hello) = self.hello() else { return };
         let now = host.now();
         if now.0 < self.next_contact.load(Ordering::Relaxed) {
             return;
         }
         self.next_contact.store((now + CONTACT_INTERVAL).0, Ordering::Relaxed);
         if host.view().store.node(&hello.name).is_some_and(|node| node.id == Some(hello.node)) {
-            state.contacts.note(hello.node, now);
+            host.state().contacts.note(hello.node, now);
         }
     }
 

@@ -3,7 +3,7 @@
 mod tokens;
 
 use crate::authorize::authorize_node_write;
-use crate::host::{Host, issuers};
+use crate::host::Host;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use lictor_api::acl::jwt::{Claims, JwtConfigError, JwtError, JwtValidator};
@@ -112,12 +112,7 @@ pub fn issuer<H: Host>(
 }
 
 /// The settings for an agent with a valid introduction token, as a configuration in JSON. Only the leader serves them.
-/// `key` is the primary gossip key.
-pub async fn settings<H: Host>(host: &H, request: &AskedSettings, key: Option<&Key>) -> Result<String, EnrolmentError> {
-    settings_for(host, request, None, key).await
-}
-
-/// As [`settings`]. An invitation admits only the `machine` that used it first.
+/// `key` is the primary gossip key. An invitation admits only the `machine` that used it first.
 pub async fn settings_for<H: Host>(
     host: &H,
     request: &AskedSettings,
@@ -129,7 +124,7 @@ pub async fn settings_for<H: Host>(
     if request.datacenter != config.datacenter {
         return Err(EnrolmentError::Elsewhere);
     }
-    let claims = claims(authorization, issuers(host), &request.token, host.unix_ms() / 1000).await?;
+    let claims = claims(authorization, host.state().issuers.as_ref(), &request.token, host.unix_ms() / 1000).await?;
     check_assertions(authorization, &claims, &request.node)?;
     if !host.view().leading {
         return Err(Unserved::NoLeader.into());

@@ -312,7 +312,7 @@ pub async fn serve<H: ClusterMember>(
         Unary::Identify { age: false } => {
             let view = caught_up(host.view())?;
             let secret = decode_request::<String>(&body)?;
-            rpc::encode(&host.speakers().look_up(view.store.acl(), &secret, host.unix_ms()))
+            rpc::encode(&host.resolver().look_up(view.store.acl(), &secret, host.unix_ms()))
         }
         Unary::Part(format) => part(host, connection, format, &body).await?,
         Unary::Remote { age } => {
@@ -331,7 +331,7 @@ pub async fn serve<H: ClusterMember>(
         Unary::Promptness => rpc::encode(&Box::pin(promptness(host)).await),
         Unary::Contacts => {
             let nodes: Vec<_> = decode_request(&body)?;
-            rpc::encode(&host.state().map_or_else(Vec::new, |state| state.contacts.ages(&nodes, host.now())))
+            rpc::encode(&host.state().contacts.ages(&nodes, host.now()))
         }
         Unary::Monitor | Unary::LegacyMonitor => {
             let is_legacy = request == Unary::LegacyMonitor;

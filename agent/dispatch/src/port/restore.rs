@@ -56,7 +56,7 @@ async fn returning_tokens<H: Host>(host: &H, store: &Store, token: &str) -> Opti
         #[serde(rename = "AccessorID")]
         accessor: Uuid,
     }
-    if !host.speakers().enabled() {
+    if !host.resolver().enabled() {
         return Some(Vec::new());
     }
     let call = Call { token: token.to_owned(), ..Call::new(Method::Get, "/v1/acl/tokens", Params::default()) };
@@ -86,7 +86,7 @@ impl Origin {
 
     /// The ids that identify the cluster which saved the backup; empty if that is this one.
     fn predecessors<H: Host>(&self, host: &H) -> Vec<Uuid> {
-        let own = host.state().and_then(|state| state.servers().lineage());
+        let own = host.state().servers().lineage();
         match self.source.cluster {
             Some(cluster) if own == Some(Lineage::of(cluster)) => Vec::new(),
             Some(cluster) => vec![cluster],
@@ -125,7 +125,7 @@ pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &
         submit(host, Command::Restore(RestoreCommand::Abort { id }), submitter, || {}).await;
         return Err(reply);
     }
-    if host.speakers().enabled() {
+    if host.resolver().enabled() {
         await_tokens(host, token).await;
     }
     Ok(warnings)
@@ -186,12 +186,12 @@ fn applied(result: Result<Option<Outcome>, Unserved>) -> Result<(), Reply> {
 /// Waits until the caller's token and the DNS token work again, so that a script can continue right after the restore.
 async fn await_tokens<H: Host>(host: &H, token: &str) {
     let deadline = host.now() + TOKENS_TIMEOUT;
-    host.speakers().invalidate(host.now());
+    host.resolver().invalidate(host.now());
     // A follower may not have applied the restore yet.
     if host.facts().config.server && confirmed_view(host, deadline).await.is_err() {
         return;
     }
-    for token in [token, &host.speakers().secret_for_dns()] {
+    for token in [token, &host.resolver().secret_for_dns()] {
         while host.now() < deadline && authorize::identify(host, &host.view(), token).await.is_err() {
             host.pause(TOKENS_POLL, host.leadership()).await;
         }

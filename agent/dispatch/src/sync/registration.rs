@@ -30,7 +30,7 @@ const FAILED_MAX: usize = 7;
 const TIMEOUT: Duration = Duration::from_millis(900);
 
 pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
-    let Some(state) = host.state() else { return };
+    let state = host.state();
     // While gossip lists the servers as failed, only a poll finds those that respond.
     let is_alive = |server| forward::servers(host).contains(&server) && !state.servers().uses_failed();
     let mut position = Position::default();
@@ -49,7 +49,7 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
             let relation = position.advance(&stamp, requested, host.now());
             let replaced = relation == Relation::Successor;
             if replaced {
-                host.speakers().invalidate(requested - stamp.age);
+                host.resolver().invalidate(requested - stamp.age);
                 state.cache().lock().clear_responses();
             }
             let is_newest = relation != Relation::Superseded && stamp.index == Some(position.index());
@@ -82,13 +82,13 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
 fn last_change<H: Host>(host: &H) -> Option<Index> {
     match host.facts().config.server {
         true => host.view().store.last_change_for_agent(&host.facts().node_name),
-        false => host.state()?.home.heartbeat()?.status?.last_change,
+        false => host.state().home.heartbeat()?.status?.last_change,
     }
 }
 
 /// This node's registration, from a server that is in contact with a leader.
 async fn poll<H: ClusterMember>(host: &H, position: &Position) -> Option<Registration> {
-    let set_reachable = |servers| host.state().map(|state| state.servers().set_reachable(servers));
+    let set_reachable = |servers| host.state().servers().set_reachable(servers);
     if forward::follows_log(host) {
         set_reachable(Vec::new());
         return views::registration(host, Some(&host.facts().node_name)).ok();

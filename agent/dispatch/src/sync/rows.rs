@@ -82,7 +82,7 @@ async fn try_own_rows<H: Host>(host: &H, request: &AskedPart) -> Option<FetchRes
 /// old state for the current one. `on_retry` is called before each retry.
 pub async fn fetch_own_rows<H: Host>(host: &H, known: Option<u64>, on_retry: impl Fn() + Sync) -> Option<FetchResult> {
     let scope = Scope::Node(host.facts().node_name.to_string());
-    let request = AskedPart { scope, known, token: host.speakers().credential(&Credential::Agent), current: true };
+    let request = AskedPart { scope, known, token: host.resolver().credential(&Credential::Agent), current: true };
     let mut backoff = RETRY;
     for _ in 0..RETRIES_MAX {
         let leadership = host.leadership();
@@ -98,7 +98,7 @@ pub async fn fetch_own_rows<H: Host>(host: &H, known: Option<u64>, on_retry: imp
 
 /// The status of an alias check of a node, or of a service on it, as far as the check's token may see them.
 pub async fn alias_status<H: Host>(host: &H, node: &str, service: &str, token: Secret) -> Outcome {
-    let token = host.speakers().credential(&Credential::Given(token));
+    let token = host.resolver().credential(&Credential::Given(token));
     let Some(rows) = fetch_rows(host, &Scope::Node(node.to_owned()), &token, false).await else {
         return Outcome::Lacking(format!("no server could be asked about node {node}"));
     };

@@ -124,7 +124,7 @@ async fn execute_here<H: Host>(
     deadline: Instant,
 ) -> Attempt<Filtered<Outcome>> {
     let caller = match submitter {
-        Submitter::Leader => Ok(host.speakers().anyone()),
+        Submitter::Leader => Ok(host.resolver().anyone()),
         Submitter::Token(secret) => identify_locally(host, &host.view(), secret),
     };
     match caller {

@@ -105,7 +105,7 @@ async fn create_configured<H: Host>(host: &H) {
         // A configured token that is deleted stays deleted until the next election or restore.
         let period = Some((view.epoch, view.store.last_restore()));
         if configured_in != period
-            && let Some(mut command) = missing_row(host.speakers(), acl, now_ms)
+            && let Some(mut command) = missing_row(host.resolver(), acl, now_ms)
         {
             generate_ids(&mut command, || host.secret());
             return Some(Command::Acl(command));
@@ -114,7 +114,7 @@ async fn create_configured<H: Host>(host: &H) {
             present.clear();
         }
         configured_in = period;
-        warn_of_deletions(host.speakers(), acl, &mut present);
+        warn_of_deletions(host.resolver(), acl, &mut present);
         None
     })
     .await;

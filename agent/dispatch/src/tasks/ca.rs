@@ -44,8 +44,8 @@ pub async fn maintain<H: Host, E: Display>(
         }
     };
     let vault = async {
-        if let Some(state) = host.state().filter(|state| state.vault.is_some()) {
-            super::vault::run(host, state, settings).await;
+        if host.state().vault.is_some() {
+            super::vault::run(host, host.state(), settings).await;
         }
     };
     join(join(create, expire), vault).await;

@@ -9,10 +9,10 @@ mod schedule;
 use self::schedule::Schedule;
 use super::announcement::Announcement;
 use super::{LOG, date};
+use crate::authorize;
 use crate::forward::{self, status};
 use crate::host::{Host, member_count, sleep};
 use crate::sync::{self, Submitter};
-use crate::{authorize, wan};
 use futures_util::future::{join, join_all};
 use lictor_api::acl::TokenError;
 use lictor_api::conditions::{self, BackupSchedule, Conditions, SYNC_PREFIX, Source, isolates, no_leader};
@@ -82,13 +82,9 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
             conditions.set(Source::Backups, overdue_backup(&host.view(), host.unix_ms()), host.now());
             conditions.set(Source::Syncs, of_syncs(&host.view()), host.now());
             conditions.set(Source::MeshRoot, expiring_root(&host.view(), host.unix_ms()), host.now());
-            conditions.set(
-                Source::Leaves,
-                host.state().and_then(|state| state.leaves.condition(host.now(), host.unix_ms())),
-                host.now(),
-            );
+            conditions.set(Source::Leaves, host.state().leaves.condition(host.now(), host.unix_ms()), host.now());
             conditions.set(Source::ConfigEntries, denying_extensions(&host.view()), host.now());
-            let overload = host.state().and_then(|state| state.admission().condition(host.now()));
+            let overload = host.state().admission().condition(host.now());
             conditions.set(Source::Admission, overload, host.now());
             // Called for its side effect: a jump of the date is noticed only between two observations.
             date::steady_for(host);
@@ -161,7 +157,10 @@ fn expiring_root(view: &View, unix_ms: u64) -> Option<Condition> {
 
 /// The leader reports lost datacenters and its own replication.
 fn of_federation<H: Host>(host: &H) -> Vec<Condition> {
-    let Some(federation) = wan::federation(host).filter(|_| host.view().leading) else { return Vec::new() };
+    if !host.view().leading {
+        return Vec::new();
+    }
+    let federation = host.state().federation();
     let WanStatus { datacenters, mut replication, view, ambiguous, .. } = federation.status(host.now());
     let returned = (!replication.returned.is_empty())
         .then(|| Condition::new(ConditionKind::TokensReturned, conditions::accessors(replication.returned.keys())));
@@ -205,7 +204,7 @@ fn duplicate_datacenter<H: Host>(host: &H, servers: &[Member]) -> Option<Conditi
 
 /// The problems of the tokens that DNS and requests without a token use. `None` while no server can tell.
 async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
-    let resolver = host.speakers();
+    let resolver = host.resolver();
     let config = &host.facts().config;
     let view = host.view();
     let mut found = Vec::new();
@@ -227,17 +226,13 @@ async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
         return Some(found);
     }
     let secret = resolver.secret_for_dns();
-    if let Some(state) = host.state() {
-        // In an outage, outdated permissions would bring back an instance that the servers have hidden.
-        let is_suspect = std::mem::take(&mut state.cache().lock().may_have_lost_permission);
-        if is_suspect && !config.server {
-            authorize::refresh(host, &secret).await;
-        }
+    // In an outage, outdated permissions would bring back an instance that the servers have hidden.
+    let is_suspect = std::mem::take(&mut host.state().cache().lock().may_have_lost_permission);
+    if is_suspect && !config.server {
+        authorize::refresh(host, &secret).await;
     }
     let caller = authorize::resolve(host, &view, &secret).await.transpose()?.ok();
-    if let Some(state) = host.state() {
-        state.cache().lock().set_permissions(&secret, caller.as_ref().map(|caller| caller.may.clone()));
-    }
+    host.state().cache().lock().set_permissions(&secret, caller.as_ref().map(|caller| caller.may.clone()));
     let Some(caller) = caller else { return Some(found) };
     if let Some(resource) = [Resource::Service, Resource::Node].into_iter().find(|of| !caller.may.reads_any(*of)) {
         let cause = if dns.is_empty() {
@@ -261,7 +256,7 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
     let mut is_skewed = false;
     loop {
         let members = member_count(host);
-        if stored.is_none() || host.state().is_some_and(|state| state.is_examination_due.swap(false, Relaxed)) {
+        if stored.is_none() || host.state().is_examination_due.swap(false, Relaxed) {
             quiet_until = host.now();
         }
         // A passing problem must be looked at again before it counts as a condition.
@@ -333,7 +328,7 @@ async fn report<H: Host>(host: &H, conditions: &Conditions, stored: Digest) -> O
         return Some(stored);
     }
     let command = Command::Conditions { node: host.facts().node_name.clone(), conditions };
-    let token = host.speakers().credential(&Credential::Agent);
+    let token = host.resolver().credential(&Credential::Agent);
     match sync::submit(host, command, Submitter::Token(&token), || {}).await {
         PushResult::Applied(Outcome::Done) => Some(digest),
         refused => {
@@ -363,8 +358,8 @@ async fn examine_servers<H: Host>(host: &H, mut servers: Vec<SocketAddr>) -> (Ve
     let others = responses.iter().flatten().flatten();
     let own = config.server.then(|| status::of(host, Some(&facts.node_name)));
     let statuses: Vec<ServerStatus> = own.into_iter().chain(others.clone().map(|(status, _)| *status)).collect();
-    if let Some(state) = host.state().filter(|_| statuses.iter().any(|status| status.has_leader)) {
-        state.has_seen_leader.store(true, Relaxed);
+    if statuses.iter().any(|status| status.has_leader) {
+        host.state().has_seen_leader.store(true, Relaxed);
     }
 
     let mut found = Vec::new();

@@ -16,7 +16,7 @@ const STEADY_MIN: Duration = Duration::from_secs(3600);
 
 /// How long this machine's date has not jumped, as far as these calls have seen.
 pub(crate) fn steady_for<H: Host>(host: &H) -> Duration {
-    host.state().map_or(Duration::MAX, |state| state.date.steady_for(host.now(), host.unix_ms()))
+    host.state().date.steady_for(host.now(), host.unix_ms())
 }
 
 /// `None` for an earlier release.

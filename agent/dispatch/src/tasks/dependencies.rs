@@ -150,7 +150,7 @@ pub async fn run<H: Host>(host: &H, dependencies: &Dependencies) {
             continue;
         }
         let command = Command::Depend { node: facts.node_name.as_str().into(), on: unreported.clone() };
-        let token = host.speakers().credential(&Credential::Agent);
+        let token = host.resolver().credential(&Credential::Agent);
         // Before the write, so that a `resend` during it is not lost.
         dependencies.mark_reported(&unreported, host.now());
         match sync::submit(host, command, Submitter::Token(&token), || {}).await {

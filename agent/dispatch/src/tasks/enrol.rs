@@ -114,7 +114,7 @@ pub async fn renew<H: Host>(host: &H, certificate: &impl AgentCertificate) {
         }
         let mut retry = Retry::new("the agent's certificate is not renewed", host.rng());
         while let Err(problem) =
-            obtain(certificate, host.facts(), forward::servers(host), host.speakers().tokens().for_agent()).await
+            obtain(certificate, host.facts(), forward::servers(host), host.resolver().tokens().for_agent()).await
         {
             host.pause(forward::retry_delay(host, retry.failed(&problem)), host.leadership()).await;
         }

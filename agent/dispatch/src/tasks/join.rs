@@ -2,7 +2,6 @@
 
 use crate::host::{ClusterMember, Host, member_count, sleep, unless};
 use crate::state::signal::Signal;
-use crate::wan;
 use futures_util::future::join;
 use lictor_base::backoff::Backoff;
 use lictor_base::redact;
@@ -189,7 +188,7 @@ impl<H: ClusterMember, F: FnOnce()> Lan<'_, H, F> {
 
     /// The addresses of the servers that a client agent knew last.
     fn last_servers(&self) -> Vec<SocketAddr> {
-        self.host.state().map(|state| state.servers().history().server_addresses().collect()).unwrap_or_default()
+        self.host.state().servers().history().server_addresses().collect()
     }
 
     /// Joins through addresses known from earlier. A failure is only logged, with `description` naming them.
@@ -301,16 +300,16 @@ impl<H: Host> Pool for Wan<'_, H> {
     const PREFIX: &'static str = "WAN ";
 
     fn needs_attempt(&self) -> bool {
-        let view = wan::federation(self.host).map(|federation| federation.status(self.host.now()).view);
+        let view = self.host.state().federation().status(self.host.now()).view;
         let datacenter = &self.host.facts().config.datacenter;
-        let servers = || view.iter().flat_map(|view| view.remote_servers(datacenter));
+        let servers = || view.remote_servers(datacenter);
         let live: BTreeSet<_> =
             servers().filter(|server| server.is_live()).map(|server| server.tags.get("dc")).collect();
         !self.has_joined || live.is_empty() || servers().any(|server| !live.contains(&server.tags.get("dc")))
     }
 
     fn size(&self) -> usize {
-        wan::federation(self.host).map_or(0, |federation| federation.status(self.host.now()).view.members.len())
+        self.host.state().federation().status(self.host.now()).view.members.len()
     }
 
     fn has_joined(&self) -> bool {
@@ -341,12 +340,12 @@ pub fn peers(members: &[Member], own_id: uuid::Uuid) -> Vec<SocketAddr> {
 /// Notes the agent's cluster, and drops what it has cached from one that it has left. Returns whether it had another
 /// one.
 pub fn set_cluster<H: Host>(host: &H, lineage: Lineage) -> bool {
-    let Some(state) = host.state() else { return false };
+    let state = host.state();
     let has_changed = state.servers().set_lineage(lineage);
     let history = state.servers().history().clone();
     state.cache().lock().set_cluster(lineage, has_changed, &history);
     if has_changed {
-        host.speakers().invalidate(host.now());
+        host.resolver().invalidate(host.now());
     }
     has_changed
 }

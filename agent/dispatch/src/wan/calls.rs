@@ -1,6 +1,6 @@
 //! Which datacenter a request is for, and forwarding it there.
 
-use super::{federated, federation, is_secondary, outgoing_token, send};
+use super::{federated, is_secondary, outgoing_token, send};
 use crate::admission;
 use crate::forward::{RequestContext, Wait, budget_ms, forward_to_any, servers};
 use crate::host::{Attempt, Host, Operation, await_store};
@@ -48,7 +48,7 @@ pub(crate) enum Destination {
 
 /// The request with the changes that federation needs; `None` if it needs none.
 pub(crate) fn rewritten<H: Host>(host: &H, route: &Route, call: &Call) -> Option<Box<Call>> {
-    let federation = federation(host)?;
+    let federation = host.state().federation();
     let named = options::remote_datacenter(host.facts(), call)?;
     if (is_write_among(route, &REGISTRATIONS) || is_write_among(route, &MESH)) && federation.knows(named) {
         return Some(Box::new(options::without_datacenter(call)));

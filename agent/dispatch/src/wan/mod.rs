@@ -15,7 +15,6 @@ pub mod state;
 pub use calls::*;
 
 use crate::host::{Host, Operation, sleep, unless};
-use crate::state::State;
 use crate::wan::state::Federation;
 use bytes::Bytes;
 use futures_util::future::Either;
@@ -27,27 +26,24 @@ use serde::de::DeserializeOwned;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// What this host knows about other datacenters, if it can know any.
-pub fn federation<H: Host>(host: &H) -> Option<&Federation> {
-    host.state().map(State::federation)
-}
-
-/// As [`federation`], on a server that knows another datacenter.
+/// What this server knows about other datacenters, if it knows any.
 pub(crate) fn federated<H: Host>(host: &H) -> Option<&Federation> {
-    federation(host).filter(|federation| federation.has_others())
+    let federation = host.state().federation();
+    federation.has_others().then_some(federation)
 }
 
 /// Whether this server is configured as a secondary and means to reach its primary. Earlier releases ignored
 /// `primary_datacenter`, so that setting alone does not make one.
 pub(crate) fn expects_primary<H: Host>(host: &H) -> bool {
     let config = &host.facts().config;
+    let federation = host.state().federation();
     config.primary_datacenter != config.datacenter
-        && federation(host).is_some_and(|known| known.joins() || known.knows(&config.primary_datacenter))
+        && (federation.joins() || federation.knows(&config.primary_datacenter))
 }
 
 /// Whether this server knows no other datacenter, although there should be one.
 pub(crate) fn is_unjoined<H: Host>(host: &H) -> bool {
-    (federated(host).is_none() && expects_primary(host)) || federation(host).is_some_and(Federation::has_lost_peers)
+    (federated(host).is_none() && expects_primary(host)) || host.state().federation().has_lost_peers()
 }
 
 /// Whether the shared rows are written in the primary. A datacenter that has its own keeps them until replication
@@ -58,7 +54,7 @@ pub(crate) fn is_secondary<H: Host>(host: &H, store: &Store) -> bool {
 
 /// The secret to send to another datacenter. One that is valid only here stays here, and the request is anonymous.
 pub fn outgoing_token<H: Host>(host: &H, secret: &str) -> String {
-    let resolver = host.speakers();
+    let resolver = host.resolver();
     let is_recovery = resolver.enabled() && matches!(resolver.without_catalog(secret), Ok(Some(_)));
     let is_local = host.view().store.acl().token_by(&digest(secret)).is_some_and(|token| token.local);
     if is_recovery || is_local { String::new() } else { secret.to_owned() }
@@ -96,7 +92,8 @@ fn unsupported(server: SocketAddr) -> Failed {
 /// The output of `future`, or `None` as soon as this server of another datacenter is silent.
 pub async fn unless_silent<H: Host, T>(host: &H, server: SocketAddr, future: impl Future<Output = T>) -> Option<T> {
     let silence = async {
-        while let Some(silent_at) = federation(host).map(|known| known.silent_at(server)).filter(|at| host.now() < *at)
+        while let silent_at = host.state().federation().silent_at(server)
+            && host.now() < silent_at
         {
             sleep(host, silent_at.since(host.now())).await;
         }
@@ -112,7 +109,7 @@ async fn send<H: Host>(
     operation: Operation,
     request: impl Fn() -> (Request, Duration),
 ) -> Result<Bytes, WanError> {
-    let federation = federation(host).ok_or(WanError::Unknown)?;
+    let federation = host.state().federation();
     let mut tried = Vec::new();
     // The list is read again each time: when a whole datacenter freezes, its other servers are silent by now.
     while let Some(server) = federation.servers(datacenter, host.now())?.into_iter().find(|one| !tried.contains(one)) {

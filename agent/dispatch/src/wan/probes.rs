@@ -14,7 +14,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const IDLE: Duration = Duration::from_secs(3600);
 
 pub async fn probe<H: Host>(host: &H) {
-    let Some(federation) = wan::federation(host) else { return };
+    let federation = host.state().federation();
     loop {
         let servers = federation.addresses();
         let changed = async {

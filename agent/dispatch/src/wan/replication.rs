@@ -80,7 +80,7 @@ impl From<WanError> for Error {
 
 /// `generate` makes the key of an intermediate CA.
 pub async fn run<H: Host, E: Display>(host: &H, generate: impl Fn() -> Result<IntermediateKey, E>) {
-    let Some(federation) = wan::federation(host) else { return };
+    let federation = host.state().federation();
     let mut next_signing = host.now();
     let mut backoff = RETRY;
     loop {
@@ -143,8 +143,8 @@ async fn request<H: Host, T: serde::de::DeserializeOwned>(
     host: &H,
     make: impl FnOnce(String) -> Request,
 ) -> Result<T, Error> {
-    let token = host.speakers().tokens().replication.reveal().to_owned();
-    if token.is_empty() && host.speakers().enabled() {
+    let token = host.resolver().tokens().replication.reveal().to_owned();
+    if token.is_empty() && host.resolver().enabled() {
         return Err(Error::NoToken);
     }
     let request = make(token);
@@ -168,7 +168,7 @@ async fn copy<H: Host>(
     let is_first = host.view().store.replication().is_none_or(|copy| copy.cluster.is_none());
     let SharedUpdate { version, is_full, mut changes, roots, has_acls } =
         request(host, |token| Request::Shared { known, token }).await?;
-    if has_acls != host.speakers().enabled() {
+    if has_acls != host.resolver().enabled() {
         return Err(if has_acls { Error::UnprotectedTokens } else { Error::NoAcls });
     }
     if is_full {
@@ -247,7 +247,7 @@ async fn start<H: Host>(
     offered: SharedVersion,
     is_related: Option<bool>,
 ) -> Result<(), Error> {
-    if host.speakers().enabled() && !primary.has_acls() {
+    if host.resolver().enabled() && !primary.has_acls() {
         return Err(Error::NoAcls);
     }
     let view = host.view();

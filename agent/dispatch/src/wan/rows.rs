@@ -49,7 +49,7 @@ pub(crate) fn decode(response: &[u8]) -> Result<Part, WanError> {
 /// which other datacenters know. Not for HTTP requests, whose responses could reveal its secret.
 fn discovery_token<H: Host>(host: &H, secret: &str) -> String {
     let view = host.view();
-    let shared = host.speakers().tokens().dns;
+    let shared = host.resolver().tokens().dns;
     let find = |secret: &str| view.store.acl().token_by(&digest(secret));
     let is_copy = find(secret).zip(find(shared.reveal())).is_some_and(|(token, original)| {
         let is_from_enrolment = token.local && token.description.starts_with(DNS_TOKEN);

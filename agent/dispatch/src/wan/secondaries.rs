@@ -87,7 +87,7 @@ fn restored_secondaries(store: &Store) -> impl Iterator<Item = &str> {
 }
 
 async fn request<H: Host>(host: &H, datacenter: &str) -> Result<Report, String> {
-    let path = if host.speakers().enabled() { "/v1/acl/replication" } else { "/v1/operator/replication" };
+    let path = if host.resolver().enabled() { "/v1/acl/replication" } else { "/v1/operator/replication" };
     match wan::get(host, datacenter, path, TIMEOUT).await {
         Ok(reply) if reply.status == 200 => serde_json::from_slice(&reply.body).map_err(|error| error.to_string()),
         Ok(reply) => {
@@ -104,7 +104,7 @@ async fn examine<H: Host>(host: &H, mut status: WanStatus, earlier_index: u64) -
     let own = &host.facts().config.datacenter;
     let current = earlier_index..=host.view().store.shared_index().0;
     // Datacenters without ACLs and without the setting are independent on purpose.
-    let expects_copies = status.names_primary || host.speakers().enabled();
+    let expects_copies = status.names_primary || host.resolver().enabled();
     let mut findings = Findings::default();
     for datacenter in restored_secondaries(&host.view().store).filter(|name| !status.names(own).contains(name)) {
         let remedy = "join it with `lictor join -wan`, or delete the token if it is gone";

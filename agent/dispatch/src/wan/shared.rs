@@ -1,6 +1,5 @@
 //! The primary's side of replication: its shared rows, and the intermediate CAs of its secondaries.
 
-use super::federation;
 use crate::authorize;
 use crate::forward::confirmed_view;
 use crate::host::{ClusterMember, Host};
@@ -40,7 +39,7 @@ pub(crate) async fn update<H: ClusterMember>(
     known: Option<SharedVersion>,
     token: &str,
 ) -> Result<SharedUpdate, WanError> {
-    let sent = &federation(host).ok_or(WanError::Unknown)?.sent;
+    let sent = &host.state().federation().sent;
     let mut view = authorized_view(host, token).await?;
     let cluster = host.cluster().ok_or(Unserved::NotCaughtUp)?;
     let version =
@@ -60,7 +59,7 @@ pub(crate) async fn update<H: ClusterMember>(
     let is_full = base.is_none();
     let changes = rows.changes_since(&base.unwrap_or_default());
     sent.insert(version, rows);
-    Ok(SharedUpdate { version, is_full, changes, roots: view.store.roots(), has_acls: host.speakers().enabled() })
+    Ok(SharedUpdate { version, is_full, changes, roots: view.store.roots(), has_acls: host.resolver().enabled() })
 }
 
 /// Signs the key of this secondary.
@@ -92,8 +91,7 @@ pub(crate) async fn vault_intermediate<H: Host>(
     token: &str,
 ) -> Result<Intermediate, WanError> {
     let view = authorized_view(host, token).await?;
-    let (vault, root) =
-        host.state().and_then(|state| state.vault.as_ref()).zip(view.store.authority()).ok_or(Unserved::NotCaughtUp)?;
+    let (vault, root) = host.state().vault.as_ref().zip(view.store.authority()).ok_or(Unserved::NotCaughtUp)?;
     let signed = async {
         Ok(vault.session(&provider::stored(&view.store)?).await?.sign_intermediate(root, datacenter, request).await?)
     };

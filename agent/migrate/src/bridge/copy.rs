@@ -35,7 +35,7 @@ impl List {
         let acl = [RowKind::Policy, RowKind::Role, RowKind::Token]
             .map(Self::Acl)
             .into_iter()
-            .filter(|_| host.speakers().enabled());
+            .filter(|_| host.resolver().enabled());
         acl.chain(Kind::ALL.iter().copied().map(Self::Entries)).chain([Self::Queries]).collect()
     }
 

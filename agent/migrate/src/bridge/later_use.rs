@@ -38,7 +38,7 @@ pub(super) async fn find<H: Host>(
 ) -> Result<Vec<String>, ConsulError> {
     let consul = ClusterState { members: read_members(context).await?, ..read_catalog(context, 0).await?.0 };
     let mut written = changed_tables(context, index).await?;
-    if context.host.speakers().enabled() && has_changed_tokens(context, lictor, index).await? {
+    if context.host.resolver().enabled() && has_changed_tokens(context, lictor, index).await? {
         written.push("tokens".to_owned());
     }
     let (rows, _) = context.consul.list("catalog/nodes", 0).await?;
@@ -78,7 +78,7 @@ async fn changed_tables<H: Host>(context: &Context<'_, H>, index: Index) -> Resu
         }
     };
     let mut names = Vec::new();
-    for (name, target) in LISTS.iter().chain(ACL_LISTS.iter().filter(|_| context.host.speakers().enabled())) {
+    for (name, target) in LISTS.iter().chain(ACL_LISTS.iter().filter(|_| context.host.resolver().enabled())) {
         let Some(reply) = read(target).await? else { continue };
         if reply.index().ok_or_else(|| ConsulError::Malformed((*target).to_owned()))? > index.0 {
             names.push(*name);

@@ -22,11 +22,11 @@ pub(crate) struct AuditRecord<'a> {
 
 impl<'a> AuditRecord<'a> {
     pub(super) async fn begin(host: &'a Dispatcher, audit: &'a Audit, call: &Call) -> Self {
-        let secret = host.speakers().secret_for(call.secret());
+        let secret = host.resolver().secret_for(call.secret());
         let caller = authorize::identify(host, &host.view(), &secret).await;
         // While no server responds, `down_policy` substitutes a caller: `Anyone`, or a token with the nil accessor.
         let is_resolved = caller.as_ref().is_ok_and(|caller| match caller.who {
-            Principal::Anyone => !host.speakers().enabled(),
+            Principal::Anyone => !host.resolver().enabled(),
             Principal::Token(accessor) => !accessor.is_nil(),
             Principal::Anonymous | Principal::Recovery(_) => true,
         });

@@ -61,13 +61,13 @@ pub struct Consul<'a, H> {
 impl<'a, H: Host> Consul<'a, H> {
     /// For trying a connection, to which the results of the running bridge's probes do not apply.
     pub(crate) fn trial(host: &'a H, connection: Connection, link: &'a Link) -> Option<Self> {
-        Some(Self { host, state: host.state()?.bridge()?, link, connection, client: None })
+        Some(Self { host, state: host.state().bridge()?, link, connection, client: None })
     }
 
     /// `None` once the bridge has stopped.
     pub fn of(host: &'a H, bridge: &Bridge) -> Option<Self> {
         let connection = serde_json::from_str(bridge.connection().reveal()).ok()?;
-        Self::trial(host, connection, &host.state()?.bridge()?.link)
+        Self::trial(host, connection, &host.state().bridge()?.link)
     }
 
     pub(crate) fn for_client(self, class: Class, requester: Requester) -> Self {
@@ -258,7 +258,7 @@ impl<'a, H: Host> Consul<'a, H> {
 
     /// Checks that this is the same Consul, and that all of it is visible. Returns the version of the token.
     pub(crate) async fn verify_access(&self) -> Result<Option<u64>, ConsulError> {
-        let token = match (self.get("acl/token/self", 0).await, self.host.speakers().enabled()) {
+        let token = match (self.get("acl/token/self", 0).await, self.host.resolver().enabled()) {
             (Err(ConsulError::Status(401, ..)), false) if self.index().await? < self.connection.index => {
                 return Err(ConsulError::Replaced);
             }
@@ -276,7 +276,7 @@ impl<'a, H: Host> Consul<'a, H> {
     /// # Errors
     /// As [`Self::expect`].
     pub async fn token_expiry_ms(&self) -> Result<Option<u64>, ConsulError> {
-        if !self.host.speakers().enabled() {
+        if !self.host.resolver().enabled() {
             return Ok(None);
         }
         Ok(self.get("acl/token/self", 0).await?.0["ExpirationTime"].as_str().and_then(read_rfc3339))

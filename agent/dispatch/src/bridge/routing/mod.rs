@@ -144,7 +144,7 @@ fn copy_version(request: &RequestContext<'_>, reply: &Reply) -> impl Fn(&Store) 
 fn local_plan<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Plan, Reply> {
     let view = &host.view();
     let local = &host.local();
-    let speaker = &host.speakers().anyone();
+    let speaker = &host.resolver().anyone();
     let context = Context { view, local, facts: host.facts(), now: host.now(), unix_ms: host.unix_ms(), speaker };
     (request.route.handler)(&context, request.call, &request.rest)
 }

@@ -43,7 +43,7 @@ impl HeartbeatReader {
         if let Some(status) = &status {
             self.interval = Duration::from_millis(status.interval_ms.into()).clamp(INTERVAL_MIN, INTERVAL_MAX);
         }
-        let Some(state) = host.state() else { return };
+        let state = host.state();
         if update.stamp.age >= OUTDATED_AFTER {
             return state.home.set_heartbeat(None);
         }
@@ -68,7 +68,7 @@ impl HeartbeatReader {
         let version = (update.stamp.history, status.acl_index);
         self.acls.take_if(|(known, _)| *known != version);
         let (_, unchanged_since) = *self.acls.get_or_insert_with(|| (version, host.now()));
-        let resolver = host.speakers();
+        let resolver = host.resolver();
         for secret in [resolver.secret_for(""), resolver.secret_for_dns()] {
             resolver.renew(&secret, unchanged_since, Instant(update.request) - update.stamp.age, status.server.unix_ms);
         }

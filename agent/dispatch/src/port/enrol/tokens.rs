@@ -83,7 +83,7 @@ impl<'a> Invitation<'a> {
         let dns = match stored(host, self.accessor(DNS_TOKEN)) {
             Some(copy) => copy.secret.clone(),
             // The operator has yet to create it.
-            None if shared_dns_token(host).is_none() => host.speakers().tokens().dns,
+            None if shared_dns_token(host).is_none() => host.resolver().tokens().dns,
             None => Secret::default(),
         };
         if is_same_machine { Ok(Secrets { agent: agent.secret.clone(), dns }) } else { Err(used()) }
@@ -129,7 +129,7 @@ fn agent_token<H: Host>(host: &H, accessor: Uuid, node: &NodeName) -> Token {
 }
 
 fn shared_dns_token<H: Host>(host: &H) -> Option<Arc<Token>> {
-    host.view().store.acl().token_by(&digest(host.speakers().tokens().dns.reveal())).cloned()
+    host.view().store.acl().token_by(&digest(host.resolver().tokens().dns.reveal())).cloned()
 }
 
 fn stored<H: Host>(host: &H, accessor: Uuid) -> Option<Arc<Token>> {

@@ -32,7 +32,7 @@ pub(super) struct Schedule {
 }
 
 fn heartbeat<H: Host>(host: &H) -> Option<Heartbeat> {
-    host.state()?.home.heartbeat().filter(|heartbeat| heartbeat.status.is_some())
+    host.state().home.heartbeat().filter(|heartbeat| heartbeat.status.is_some())
 }
 
 impl Schedule {
@@ -71,7 +71,7 @@ impl Schedule {
     }
 
     fn has_unreachable_server<H: Host>(&self, host: &H) -> bool {
-        host.state().is_some_and(|state| self.servers.iter().any(|server| state.servers().is_unreachable(*server)))
+        self.servers.iter().any(|server| host.state().servers().is_unreachable(*server))
     }
 
     fn note_servers<H: Host>(&mut self, host: &H) {

@@ -77,7 +77,7 @@ impl Host for Dispatcher {
         clock::unix_ms()
     }
 
-    fn speakers(&self) -> &TokenResolver {
+    fn resolver(&self) -> &TokenResolver {
         &self.speakers
     }
 
@@ -247,8 +247,8 @@ impl Host for Dispatcher {
         Box::pin(leaves::read(self, &self.state, read))
     }
 
-    fn state(&self) -> Option<&State> {
-        Some(&self.state)
+    fn state(&self) -> &State {
+        &self.state
     }
 
     async fn forward_call(&self, to: SocketAddr, forwarded: &Forwarded, waiting: bool) -> Result<Answered, Failed> {

@@ -1,5 +1,7 @@
 //! Released items that the agent itself no longer uses.
 
+mod host;
+
 use crate::assemble::{self, RunningAgent};
 use crate::background::enrol;
 use crate::driver::dispatch::{Dispatcher, DispatcherParts, Leaves};
