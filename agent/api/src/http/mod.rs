@@ -29,6 +29,7 @@ pub mod operator;
 pub mod options;
 pub mod pattern;
 pub mod prepared;
+pub mod properties;
 pub mod refusal;
 pub mod registration;
 #[doc(hidden)]

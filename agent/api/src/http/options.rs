@@ -1,5 +1,6 @@
 //! The parameters that many endpoints share: consistency, blocking, format, datacenter, and the filters of lists.
 
+use super::properties::Property;
 use super::staleness::AgeLimits;
 use super::wire::buckets;
 use super::{Context, decode_error, pretty};
@@ -108,23 +109,20 @@ pub fn own_datacenter(context: &Context<'_>, name: &str) -> Result<(), Reply> {
     }
 }
 
-/// Where `?cached` has a meaning. Consul ignores it elsewhere.
-const CACHEABLE: [&str; 5] = ["/v1/catalog/", "/v1/health/", "/v1/query/", "/v1/discovery-chain/", "/v1/connect/"];
-
 pub fn consistency(context: &Context<'_>, call: &Call) -> Result<Consistency, Reply> {
     let limits = AgeLimits::of(call)?;
-    let is_cacheable = || limits.is_cached && CACHEABLE.iter().any(|prefix| call.path.starts_with(prefix));
     let age = || context.view.age(context.now);
     let is_stale = match limits.is_stale {
         // If this view is older than allowed, go to the leader at once instead of answering from it first.
         true => limits.max_stale.is_none_or(|max| age() <= max),
         // A server's own state is its cache. An agent that has forwarded the request tries other servers first.
         false => {
-            is_cacheable()
+            limits.is_cached
                 && call.agent.is_none()
                 && context.view.leader.is_none()
                 && context.view.caught_up
                 && age() < limits.in_outage()
+                && Property::ServerCache.applies_to(&call.path)
         }
     };
     Ok(match is_stale {

@@ -1,5 +1,7 @@
 //! The paths of a route: `/v1/status/leader`, `/v1/kv/{key}`, `/v1/query/{id}/execute`. An id may contain slashes.
 
+use super::properties::{self, Property};
+
 /// A path, or a family of paths. Parsed from a template at compile time, so that a mistake in it stops the build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pattern {
@@ -8,10 +10,13 @@ pub struct Pattern {
     prefix: &'static str,
     id: Option<&'static str>,
     suffix: &'static str,
+    /// They are stored here because the released `Route` cannot gain a field.
+    pub(super) properties: Option<&'static [Property]>,
 }
 
 impl Pattern {
     pub const fn new(template: &'static str) -> Self {
+        let properties = properties::of(template);
         let bytes = template.as_bytes();
         let mut open = bytes.len();
         let mut close = bytes.len();
@@ -26,12 +31,12 @@ impl Pattern {
         }
         if open == bytes.len() {
             assert!(bytes[bytes.len() - 1] != b'/', "what follows the last slash needs a name, as in /v1/kv/{{key}}");
-            return Self { template, prefix: template, id: None, suffix: "" };
+            return Self { template, prefix: template, id: None, suffix: "", properties };
         }
         let (prefix, rest) = template.split_at(open);
         let (id, suffix) = rest.split_at(close - open);
         assert!(bytes[open - 1] == b'/', "an id begins after a slash");
-        Self { template, prefix, id: Some(id.split_at(1).1), suffix: suffix.split_at(1).1 }
+        Self { template, prefix, id: Some(id.split_at(1).1), suffix: suffix.split_at(1).1, properties }
     }
 
     /// As written, which is also OpenAPI's notation.

@@ -5,6 +5,7 @@ use super::Handler;
 use super::openapi::param::Param;
 use super::openapi::{Content, Doc, Other};
 use super::pattern::Pattern;
+use super::properties::Property;
 use crate::call::Method;
 use lictor_catalog::Authorizer;
 use lictor_catalog::acl::{Access, Resource, Right};
@@ -121,42 +122,27 @@ impl Entry {
     ) -> Route {
         let Self { method, pattern, permission, body, served_by, handler } = self;
         let doc = Doc { summary, params, body: None, body_required: false, answers, others: &[] };
-        Route { method, pattern: Pattern::new(pattern), permission, body, served_by, handler, doc }
+        let pattern = Pattern::new(pattern);
+        assert!(pattern.properties.is_some(), "add a row for this route to properties.rs");
+        Route { method, pattern, permission, body, served_by, handler, doc }
     }
 }
 
-/// Reads of the catalog whose refusals do not tell its index.
-const SILENT: [&str; 10] = [
-    "/v1/kv/",
-    "/v1/lock/",
-    "/v1/health/service/",
-    "/v1/health/connect/",
-    "/v1/health/ingress/",
-    "/v1/peerings",
-    "/v1/connect/ca/",
-    "/v1/connect/intentions/check",
-    "/v1/operator/raft/",
-    "/v1/operator/autopilot/",
-];
-
 impl Route {
-    /// Whether it changes nothing. The body of a request for a discovery chain is only its input.
     #[doc(hidden)]
-    pub fn only_reads(&self) -> bool {
-        self.method == Method::Get || self.pattern.template().starts_with("/v1/discovery-chain/")
+    pub fn has(&self, property: Property) -> bool {
+        self.pattern.properties.is_some_and(|properties| properties.contains(&property))
     }
 
+    /// Whether it changes nothing.
     #[doc(hidden)]
-    pub fn is_among(&self, prefixes: &[&str]) -> bool {
-        prefixes.iter().any(|prefix| self.pattern.template().starts_with(prefix))
+    pub fn only_reads(&self) -> bool {
+        self.method == Method::Get || self.has(Property::OnlyReads)
     }
 
     /// Whether a refusal tells the index of the catalog, as in Consul.
     pub(super) fn tells_index(&self) -> bool {
-        let pattern = self.pattern.template();
-        self.method == Method::Get
-            && self.served_by == ServedBy::Catalog
-            && !SILENT.iter().any(|silent| pattern.starts_with(silent))
+        self.method == Method::Get && self.served_by == ServedBy::Catalog && !self.has(Property::NoIndex)
     }
 
     /// Adds a required body.

@@ -12,6 +12,7 @@ use crate::forward::{CALL_TIMEOUT, RequestContext, unserved_response};
 use crate::host::{Host, Operation, sleep, unless};
 use lictor_api::acl::Principal;
 use lictor_api::call::{Call, Reply};
+use lictor_api::http::properties::Property;
 use lictor_api::http::route::ServedBy;
 use lictor_api::http::{options, reports};
 use lictor_base::time::Instant;
@@ -38,17 +39,6 @@ const UPLOAD_MIN: usize = 4 << 10;
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a refusal that needs no wait is delayed. Agents of earlier releases retry at once.
 pub const REFUSAL_DELAY: Duration = Duration::from_millis(250);
-/// The routes of [`Class::Health`], by the beginning of their paths. Operators need theirs to end an overload.
-const URGENT_PATHS: [&str; 8] = [
-    "/v1/session/renew/",
-    "/v1/session/create",
-    "/v1/session/destroy/",
-    "/v1/catalog/register",
-    "/v1/catalog/deregister",
-    "/v1/health/troubles",
-    reports::PATH,
-    "/v1/operator/",
-];
 
 /// Runs the rounds, and refuses the requests that have waited too long.
 pub async fn run<H: Host>(host: &H, admission: &Admission) {
@@ -219,7 +209,7 @@ pub(crate) fn is_report(request: &RequestContext<'_>) -> bool {
 fn class_of_call(request: &RequestContext<'_>) -> Class {
     if is_report(request) {
         Class::Background
-    } else if URGENT_PATHS.iter().any(|path| request.call.path.starts_with(path)) {
+    } else if request.route.has(Property::Urgent) {
         Class::Health
     } else if request.operation() == Operation::Read {
         Class::Read

@@ -202,7 +202,7 @@ pub(crate) async fn route<H: Host>(
             // Without a valid token of its own, the bridge cannot copy the one that is to replace it.
             Err(_)
                 if view.store.defers_to_consul()
-                    && request.route.is_among(&["/v1/operator/bridge"])
+                    && request.call.path.starts_with("/v1/operator/bridge")
                     && Box::pin(consul::is_management_token(host, &request.secret)).await =>
             {
                 return Ok((host.resolver().anyone(), view));

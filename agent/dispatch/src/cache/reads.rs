@@ -13,6 +13,7 @@ use lictor_api::acl::Permissions;
 use lictor_api::call::{Consistency, Method, Params, Plan, Read, Reply, Subject};
 use lictor_api::http::answer::{self, Freshness};
 use lictor_api::http::meta::{KNOWN_LEADER, LAST_CONTACT, ResponseKind, ResponseMeta};
+use lictor_api::http::properties::Property;
 use lictor_api::http::staleness::AgeLimits;
 use lictor_api::http::wan::MISSING;
 use lictor_api::http::wire::buckets;
@@ -29,22 +30,8 @@ use std::cmp::Reverse;
 use std::sync::{Arc, MutexGuard};
 use std::time::Duration;
 
-/// Cached for `?cached` and `?stale`.
-const DISCOVERY: [&str; 8] = [
-    "/v1/health/service/{service}",
-    "/v1/health/connect/{service}",
-    "/v1/health/ingress/{service}",
-    "/v1/catalog/service/{service}",
-    "/v1/catalog/connect/{service}",
-    "/v1/catalog/services",
-    DATACENTERS,
-    EXECUTE,
-];
-/// Cached only for `?cached`: proxies read them with `?stale`, and must learn of an outage.
-const MESH: [&str; 3] = ["/v1/discovery-chain/{service}", "/v1/connect/intentions/match", "/v1/connect/ca/roots"];
-const DATACENTERS: &str = "/v1/catalog/datacenters";
 const EXECUTE: &str = "/v1/query/{id}/execute";
-/// The parameters on which those responses depend. Any other one makes no new entry, such as a client's timestamp.
+/// The parameters on which cached responses depend. Any other one makes no new entry, such as a client's timestamp.
 const SELECTORS: [&str; 18] = [
     "by",
     "compile-dc",
@@ -130,12 +117,13 @@ pub(crate) struct CacheableRead<'a, H> {
 impl<'a, H: Host> CacheableRead<'a, H> {
     pub(crate) fn of(host: &'a H, request: &'a RequestContext<'a>) -> Option<Self> {
         let call = request.call;
-        let route = request.route.pattern.template();
-        let is_cacheable = DISCOVERY.contains(&route) || (MESH.contains(&route) && call.params.has("cached"));
+        let route = request.route;
+        let is_cacheable =
+            route.has(Property::ClientCache) || (route.has(Property::MeshCache) && call.params.has("cached"));
         if call.method != Method::Get || !is_cacheable || options::blocking(host.facts(), call).is_err() {
             return None;
         }
-        let is_near_client = route == EXECUTE || call.params.get("near") == Some("_ip");
+        let is_near_client = route.pattern.template() == EXECUTE || call.params.get("near") == Some("_ip");
         let selects = |name: &str| SELECTORS.contains(&name) || (is_near_client && name == Params::FORWARDED_FOR);
         let params = call.params.iter().filter(|(name, _)| selects(name));
         let params = params.map(|(name, value)| (name, if name == buckets::PARAMETER { "" } else { value }));
@@ -213,7 +201,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         if meta.kind != ResponseKind::Success {
             return reply;
         }
-        let blocks = ![EXECUTE, DATACENTERS].contains(&self.request.route.pattern.template());
+        let blocks = !self.request.route.has(Property::NoRefresh);
         let needs_refresh = self.limits.is_cached && blocks && self.exact_view_read().is_none();
         if needs_refresh {
             entries(self.host).start_refresh(&self.key, self.host.now());
@@ -399,8 +387,8 @@ mod tests {
     #[test]
     fn every_documented_parameter_selects_rows_or_is_a_mode() {
         let modes = ["cached", "consistent", "index", "max_stale", "stale", "wait"];
-        let is_cached = |template| DISCOVERY.contains(&template) || MESH.contains(&template);
-        let routes = lictor_api::http::routes::ROUTES.iter().filter(|route| is_cached(route.pattern.template()));
+        let routes = lictor_api::http::routes::ROUTES.iter();
+        let routes = routes.filter(|route| route.has(Property::ClientCache) || route.has(Property::MeshCache));
         for param in routes.flat_map(|route| route.doc.params.concat()) {
             assert!(SELECTORS.contains(&param.name) || modes.contains(&param.name), "{}", param.name);
         }

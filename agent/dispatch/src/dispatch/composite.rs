@@ -124,7 +124,7 @@ async fn authorization<H: Host>(
     let matches: BTreeMap<String, Vec<Intention>> =
         serde_json::from_slice(&reply.body).map_err(|_text| failure("failed getting intention match", &reply))?;
     let deciding = matches.values().flatten().find(|intention| intention.matches_source(source));
-    let verdict = verdict(deciding, reply.header(DEFAULT_POLICY) == Some("allow"), &host.state().options());
+    let verdict = verdict(deciding, reply.header(DEFAULT_POLICY) == Some("allow"), host.state().options());
     Ok(Reply::json(wire::shown(&verdict, http::pretty(host.facts(), request.call))).with("x-cache", "MISS"))
 }
 

@@ -26,6 +26,7 @@ use crate::host::{Attempt, Host, Operation};
 use crate::{admission, wan};
 use lictor_api::acl::Principal;
 use lictor_api::call::{Call, Method, Plan, Reply};
+use lictor_api::http::properties::Property;
 use lictor_api::http::route::{Body, Route, ServedBy};
 use lictor_api::http::routes::{self, Found};
 use lictor_api::http::{self, Context, answer};
@@ -65,7 +66,7 @@ async fn serve_route<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static 
         Found::Route(route, rest) => {
             let uncached = without_disabled_cache(host, call);
             let call = uncached.as_deref().unwrap_or(call);
-            let stale = with_discovery_max_stale(host, call);
+            let stale = with_discovery_max_stale(host, route, call);
             let call = stale.as_deref().unwrap_or(call);
             let rewritten = wan::rewritten(host, route, call);
             let request = RequestContext::new(host, rewritten.as_deref().unwrap_or(call), route, rest);
@@ -73,7 +74,7 @@ async fn serve_route<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static 
                 Some(refusal) => refusal,
                 None => dispatch(host, &request).await.unwrap_or_else(|reason| admission::refusal(host, reason)),
             };
-            (translate::translated(host, call, reply), Some(route))
+            (translate::translated(host, route, call, reply), Some(route))
         }
     }
 }
@@ -87,11 +88,11 @@ fn without_disabled_cache<H: Host>(host: &H, call: &Call) -> Option<Box<Call>> {
 }
 
 /// The request with `?max_stale` added, if `discovery_max_stale` applies to it.
-fn with_discovery_max_stale<H: Host>(host: &H, call: &Call) -> Option<Box<Call>> {
-    let max = Some(host.state().options().discovery_max_stale()).filter(|max| !max.is_zero())?;
-    let is_discovery = ["/v1/catalog/", "/v1/health/"].iter().any(|prefix| call.path.starts_with(prefix));
-    let has_mode = ["stale", "max_stale", "cached", "leader", "consistent"].iter().any(|name| call.params.has(name));
-    if call.method != Method::Get || !is_discovery || has_mode || call.path == troubles::PATH {
+fn with_discovery_max_stale<H: Host>(host: &H, route: &Route, call: &Call) -> Option<Box<Call>> {
+    let max = host.state().options().discovery_max_stale();
+    let is_discovery = call.method == Method::Get && route.has(Property::Discovery) && call.path != troubles::PATH;
+    let has_mode = || ["stale", "max_stale", "cached", "leader", "consistent"].iter().any(|name| call.params.has(name));
+    if max.is_zero() || !is_discovery || has_mode() {
         return None;
     }
     let mut call = Box::new(call.clone());

@@ -2,18 +2,18 @@
 
 use crate::host::Host;
 use lictor_api::call::{Call, Method, Reply};
+use lictor_api::http::properties::Property;
+use lictor_api::http::route::Route;
 use lictor_api::http::{self, options, wire};
 use serde_json::{Map, Value};
 
-pub(crate) fn translated<H: Host>(host: &H, call: &Call, reply: Reply) -> Reply {
+pub(crate) fn translated<H: Host>(host: &H, route: &Route, call: &Call, reply: Reply) -> Reply {
     if !host.state().federation().translates() {
         return reply;
     }
     let reply = reply.with("x-consul-translate-addresses", "true");
-    let is_under = |prefix| call.path.starts_with(prefix);
     let is_remote = options::remote_datacenter(host.facts(), call).is_some();
-    // A prepared query may have failed over.
-    let has_rows = is_under("/v1/query/") || (is_remote && (is_under("/v1/catalog/") || is_under("/v1/health/")));
+    let has_rows = route.has(Property::Failover) || (is_remote && route.has(Property::Discovery));
     if !has_rows || call.method != Method::Get || reply.status != 200 {
         return reply;
     }

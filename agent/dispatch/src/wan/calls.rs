@@ -6,6 +6,7 @@ use crate::forward::{RequestContext, Wait, budget_ms, forward_to_any, servers};
 use crate::host::{Attempt, Host, Operation, await_store};
 use lictor_api::call::{Call, Method, Params, Reply};
 use lictor_api::http::options;
+use lictor_api::http::properties::Property;
 use lictor_api::http::route::{Route, ServedBy};
 use lictor_api::http::wan::{MISSING, primary};
 use lictor_api::rpc::wan::{Request, SHARED_INDEX, WanError};
@@ -23,19 +24,8 @@ const CROSSINGS_MAX: usize = 2;
 /// How long the response to a write at the primary waits for its copy here, so that the client reads its own write.
 pub(crate) const COPY_TIMEOUT: Duration = Duration::from_secs(1);
 
-const EVENTS: &str = "/v1/event/fire/";
-const KEYRING: &str = "/v1/operator/keyring";
-/// Every datacenter gives the same response, apart from its order.
-const EVERYWHERE: [&str; 2] = ["/v1/catalog/datacenters", "/v1/coordinate/datacenters"];
-/// As in Consul, only the body names the datacenter of these.
-const REGISTRATIONS: [&str; 2] = ["/v1/catalog/register", "/v1/catalog/deregister"];
-/// As in Consul, these writes go to the primary of the agent that the client called, whichever datacenter they name.
-const MESH: [&str; 2] = ["/v1/config", "/v1/connect/intentions"];
-/// The other writes that are always the primary's. For tokens, the command decides.
-const SHARED: [&str; 3] = ["/v1/connect/ca/configuration", "/v1/acl/policy", "/v1/acl/role"];
-
-fn is_write_among(route: &Route, prefixes: &[&str]) -> bool {
-    !route.only_reads() && route.is_among(prefixes)
+fn is_write_with(route: &Route, property: Property) -> bool {
+    !route.only_reads() && route.has(property)
 }
 
 /// Where a request goes that this agent does not handle itself.
@@ -50,7 +40,7 @@ pub(crate) enum Destination {
 pub(crate) fn rewritten<H: Host>(host: &H, route: &Route, call: &Call) -> Option<Box<Call>> {
     let federation = host.state().federation();
     let named = options::remote_datacenter(host.facts(), call)?;
-    if (is_write_among(route, &REGISTRATIONS) || is_write_among(route, &MESH)) && federation.knows(named) {
+    if is_write_with(route, Property::IgnoresDc) && federation.knows(named) {
         return Some(Box::new(options::without_datacenter(call)));
     }
     // Addresses in the response will be translated, so it must not be compressed.
@@ -63,25 +53,25 @@ pub(crate) fn destination<H: Host>(host: &H, request: &RequestContext<'_>) -> Op
     let config = &host.facts().config;
     let named = options::remote_datacenter(host.facts(), request.call);
     if !config.server {
-        let is_event = named.is_some() && route.is_among(&[EVENTS]);
+        let is_event = named.is_some() && route.has(Property::FollowsDc);
         return (is_event && !federated_servers(host).is_empty()).then_some(Destination::Server);
     }
     let remote = federated(host).and_then(|federation| {
-        let crosses = route.served_by == ServedBy::Catalog || route.is_among(&[EVENTS]);
-        let is_named_in_body =
-            is_write_among(route, &REGISTRATIONS) || is_write_among(route, &["/v1/coordinate/update"]);
+        let crosses = route.served_by == ServedBy::Catalog || route.has(Property::FollowsDc);
+        let is_named_in_body = is_write_with(route, Property::DcInBody);
         let in_body = if is_named_in_body { request.call.body_field("Datacenter") } else { None };
         let name = in_body.or_else(|| named.map(str::to_owned))?;
-        (crosses && !route.is_among(&EVERYWHERE) && federation.knows(&name)).then_some(Destination::Datacenter(name))
+        (crosses && !route.has(Property::SameEverywhere) && federation.knows(&name))
+            .then_some(Destination::Datacenter(name))
     });
-    let is_shared = || named.is_none() && (is_write_among(route, &MESH) || is_write_among(route, &SHARED));
+    let is_shared = || named.is_none() && is_write_with(route, Property::AtPrimary);
     let to_primary = is_shared() && is_secondary(host, &host.view().store);
     remote.or_else(|| to_primary.then_some(Destination::Primary))
 }
 
 /// Whether this server takes a request that an agent otherwise serves only for its own clients.
 pub(crate) fn accepts_forwarded<H: Host>(host: &H, route: &Route) -> bool {
-    federated(host).is_some() && route.is_among(&[EVENTS, KEYRING])
+    federated(host).is_some() && route.has(Property::FromWan)
 }
 
 /// This datacenter's servers that know another one, in random order.

@@ -13,6 +13,7 @@ use lictor_api::acl::digest;
 use lictor_api::call::{Call, Method, Params, Reply};
 use lictor_api::http::acl::FILTERED;
 use lictor_api::http::bridge::Connection;
+use lictor_api::http::properties::Property;
 use lictor_api::http::wire::read_rfc3339;
 use lictor_catalog::Store;
 use lictor_catalog::bridge::Bridge;
@@ -304,7 +305,7 @@ fn is_management(token: &Value) -> bool {
 }
 
 fn is_repeatable(call: &Call) -> bool {
-    call.method == Method::Get || call.path.starts_with("/v1/session/renew/")
+    call.method == Method::Get || Property::Repeatable.applies_to(&call.path)
 }
 
 fn timed_out() -> SendError {

@@ -18,7 +18,7 @@ use lictor_catalog::bridge::{MIRROR, Phase};
 use lictor_catalog::mesh::Kind;
 use lictor_catalog::model::{CheckId, SERF_HEALTH, Sequencer};
 use lictor_catalog::{Command, Index, SessionCommand, Status, Store};
-use owner::{CA, Home, Rows, SEQUENCER};
+use owner::{CA, Owner, Rows, SEQUENCER};
 use serde_json::{Value, json};
 use std::time::Duration;
 use uuid::Uuid;
@@ -40,15 +40,15 @@ const NOT_UNDERSTOOD: &str = "Consul's response is not understood";
 pub(crate) async fn attempt<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Reply> {
     let current = phase(&host.view().store);
     let forwarded = match owner::of(host, request) {
-        Home::Lictor => None,
-        Home::Consul => forward(host, request, false).await,
-        Home::Copied => forward(host, request, true).await,
+        Owner::Lictor => None,
+        Owner::Consul => forward(host, request, false).await,
+        Owner::Copied => forward(host, request, true).await,
         // A stopped bridge leaves only the copies.
-        Home::Originals(_) if current == Some(Phase::Stopped) => None,
+        Owner::Originals(_) if current == Some(Phase::Stopped) => None,
         // Proxies read config entries, and must not wait for the import.
-        Home::Originals(Rows::IfAvailable) if current != Some(Phase::Running) => None,
-        Home::Originals(rows) => Some(originals::read(host, request, rows).await),
-        Home::Divided => Some(Attempt::Done(Reply::text(400, DIVIDED))),
+        Owner::Originals(Rows::IfAvailable) if current != Some(Phase::Running) => None,
+        Owner::Originals(rows) => Some(originals::read(host, request, rows).await),
+        Owner::Divided => Some(Attempt::Done(Reply::text(400, DIVIDED))),
     };
     match forwarded {
         Some(attempt) => attempt,
@@ -114,8 +114,9 @@ async fn forward<H: Host>(host: &H, request: &RequestContext<'_>, has_copy: bool
 fn copy_version(request: &RequestContext<'_>, reply: &Reply) -> impl Fn(&Store) -> Option<Index> {
     let RequestContext { call, route, rest, .. } = request;
     let row: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
+    let has_id = call.path.starts_with("/v1/acl/") || call.path.starts_with("/v1/query");
     let id = row["AccessorID"].as_str().or_else(|| row["ID"].as_str()).unwrap_or(rest);
-    let id = id.parse::<Uuid>().ok().filter(|_| route.is_among(&["/v1/acl/", "/v1/query"]));
+    let id = if has_id { id.parse::<Uuid>().ok() } else { None };
     let entry = match route.pattern.template() {
         "/v1/config" => call.body_field("Kind").zip(call.body_field("Name")),
         "/v1/config/{entry}" => rest.split_once('/').map(|(kind, name)| (kind.to_owned(), name.to_owned())),
@@ -158,7 +159,7 @@ async fn exchange<H: Host>(host: &H, consul: &Consul<'_, H>, request: &RequestCo
     if let Some(name) = ["sequencer", "sequence"].into_iter().find(|name| call.params.has(name)) {
         return Err(Reply::text(400, format!("?{name} is not available until the move from Consul has finished")));
     }
-    let is_sequencer = request.route.is_among(&[SEQUENCER]);
+    let is_sequencer = request.route.pattern.template().starts_with(SEQUENCER);
     match request.route.pattern.template() {
         CA => return Err(Reply::text(500, "the CA cannot change until the move from Consul has finished")),
         "/v1/session/create" => call.body = new_session(host, consul, request).await?.to_string().into(),

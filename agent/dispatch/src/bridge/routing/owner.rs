@@ -4,34 +4,16 @@ use super::local_plan;
 use crate::forward::RequestContext;
 use crate::host::Host;
 use lictor_api::call::{Plan, Read, Subject};
+use lictor_api::http::properties::Property;
 use lictor_catalog::model::folded;
 use lictor_catalog::{Command, Deregister, Query, TxnLook, TxnOp, TxnPut};
 use std::collections::BTreeSet;
 
 pub(super) const SEQUENCER: &str = "/v1/lock/sequencer/";
 pub(super) const CA: &str = "/v1/connect/ca/configuration";
-/// Routes whose data has no local copy: both reads and writes go to Consul.
-const REMOTE: [&str; 5] = ["/v1/kv/", "/v1/session/", SEQUENCER, "/v1/acl/auth-method", "/v1/acl/binding-rule"];
-/// Routes whose data is copied here.
-const COPIED: [&str; 4] = ["/v1/acl/", "/v1/config", "/v1/connect/intentions", "/v1/query"];
-/// Routes that read copied rows as they are stored.
-const COPIES: [&str; 6] =
-    ["/v1/acl/token", "/v1/acl/polic", "/v1/acl/role", CONFIG_ENTRY, "/v1/connect/intentions", "/v1/query/{query}"];
-const CONFIG_ENTRY: &str = "/v1/config/";
-/// Routes that read one node, and those that list the rows of many.
-const NODE: [&str; 3] = ["/v1/catalog/node/", "/v1/catalog/node-services/", "/v1/health/node/"];
-const NODES: [&str; 7] = [
-    "/v1/catalog/nodes",
-    "/v1/catalog/service/",
-    "/v1/catalog/connect/",
-    "/v1/health/checks/",
-    "/v1/health/connect/",
-    "/v1/health/service/",
-    "/v1/health/state/",
-];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Home {
+pub(super) enum Owner {
     Lictor,
     Consul,
     /// A write to Consul, whose result is copied here.
@@ -51,39 +33,36 @@ pub(super) enum Rows {
     OfOtherNodes,
 }
 
-pub(super) fn of<H: Host>(host: &H, request: &RequestContext<'_>) -> Home {
+pub(super) fn of<H: Host>(host: &H, request: &RequestContext<'_>) -> Owner {
     let RequestContext { route, call, rest, .. } = request;
-    if route.is_among(&REMOTE) {
-        return Home::Consul;
+    if route.has(Property::InConsul) {
+        return Owner::Consul;
     }
     if !route.only_reads() {
         return match route.pattern.template() {
             "/v1/txn" => of_transaction(host, request),
             "/v1/catalog/register" | "/v1/catalog/deregister" => {
                 let node = call.body_field("Node").unwrap_or_default();
-                if own_nodes(host).contains(&*folded(&node)) { Home::Lictor } else { Home::Consul }
+                if own_nodes(host).contains(&*folded(&node)) { Owner::Lictor } else { Owner::Consul }
             }
-            CA => Home::Consul,
-            _ if route.is_among(&COPIED) => Home::Copied,
-            _ => Home::Lictor,
+            CA => Owner::Consul,
+            _ if route.has(Property::CopiedWrite) => Owner::Copied,
+            _ => Owner::Lictor,
         };
     }
     if !call.params.has("consistent") {
         // `config read` has no consistent mode, and its index is the one for `config write -cas`.
-        let is_entry = route.is_among(&[CONFIG_ENTRY]) && rest.contains('/');
+        let is_entry = call.path.starts_with("/v1/config/") && rest.contains('/');
         let is_plain = !["stale", "max_stale", "cached", "index"].iter().any(|name| call.params.has(name));
-        return if is_entry && is_plain { Home::Originals(Rows::IfAvailable) } else { Home::Lictor };
+        return if is_entry && is_plain { Owner::Originals(Rows::IfAvailable) } else { Owner::Lictor };
     }
-    if route.is_among(&COPIES)
-        || route.pattern.template() == "/v1/query"
-        || (route.is_among(&NODE) && !own_nodes(host).contains(&*folded(rest)))
-    {
-        Home::Originals(Rows::All)
-    } else if route.is_among(&NODES) && !rest.eq_ignore_ascii_case("consul") {
+    if route.has(Property::CopiedRead) || (route.has(Property::OneNode) && !own_nodes(host).contains(&*folded(rest))) {
+        Owner::Originals(Rows::All)
+    } else if route.has(Property::ManyNodes) && !rest.eq_ignore_ascii_case("consul") {
         // Each cluster lists only its own servers as that service.
-        Home::Originals(Rows::OfOtherNodes)
+        Owner::Originals(Rows::OfOtherNodes)
     } else {
-        Home::Lictor
+        Owner::Lictor
     }
 }
 
@@ -96,23 +75,23 @@ pub(super) fn own_nodes<H: Host>(host: &H) -> BTreeSet<String> {
 }
 
 /// Consul can read the mirrors of this cluster's nodes, but the bridge would undo a write to them.
-fn of_transaction<H: Host>(host: &H, request: &RequestContext<'_>) -> Home {
+fn of_transaction<H: Host>(host: &H, request: &RequestContext<'_>) -> Owner {
     let operations = match local_plan(host, request) {
         Ok(Plan::Write(Command::Txn(txn), _)) if txn.fence.is_none() => txn.ops,
         Ok(Plan::Read(Read { subject: Subject::Catalog(Query::Txn { looks }), .. })) => {
             looks.into_iter().map(TxnOp::Look).collect()
         }
-        _ => return Home::Consul,
+        _ => return Owner::Consul,
     };
     let nodes = own_nodes(host);
     let is_own = |operation: &&TxnOp| node_of(operation).is_some_and(|node| nodes.contains(&*folded(node)));
     let (own, others): (Vec<_>, Vec<_>) = operations.iter().partition(is_own);
     if others.is_empty() && !own.is_empty() {
-        Home::Lictor
+        Owner::Lictor
     } else if own.iter().all(|operation| matches!(operation, TxnOp::Look(_))) {
-        Home::Consul
+        Owner::Consul
     } else {
-        Home::Divided
+        Owner::Divided
     }
 }
 

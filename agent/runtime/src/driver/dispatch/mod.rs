@@ -22,6 +22,7 @@ use crate::telemetry::monitor::Monitor;
 use lictor_api::acl::TokenResolver;
 use lictor_api::call::{AgentAction, Call, Method, Read, Reply, Subject};
 use lictor_api::http::answer;
+use lictor_api::http::properties::Property;
 use lictor_api::http::route::{Route, ServedBy};
 use lictor_api::hub::{Recent, Unheard};
 use lictor_api::rpc::Failed;
@@ -46,9 +47,6 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, oneshot};
-
-/// Where clients wait for the instances of a service.
-const WATCHED_PATHS: [&str; 2] = ["/v1/health/service/", "/v1/catalog/service/"];
 
 /// Empty, and only part of the public API. Leaf certificates are cached in the request path's `State`.
 #[derive(Debug, Default)]
@@ -210,7 +208,8 @@ impl Dispatcher {
         // Only a blocking query shows a dependency on a service: a single read may come from an operator.
         let found = reply.status == 200 && reply.body.len() > b"[]\n".len();
         if let Some(client) = call.source.filter(|_| found && call.params.has("index"))
-            && let Some(service) = WATCHED_PATHS.iter().find_map(|path| call.path.strip_prefix(path))
+            && route.has(Property::Dependency)
+            && let Some(service) = route.pattern.id_in(&call.path)
             && let Ok(service) = percent_decode_str(service).decode_utf8()
         {
             self.depends(client, &service);
