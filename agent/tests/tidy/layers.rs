@@ -174,9 +174,13 @@ fn crates_below_the_runtime_have_no_async_io() {
     let mut complaints = Vec::new();
     for name in "notation base gossip consensus local config core pki api dispatch migrate sim".split(' ') {
         let manifest = std::fs::read_to_string(root().join(format!("agent/{name}/Cargo.toml"))).unwrap();
-        let is_io = |line: &&str| ["tokio", "hyper", "reqwest", "lictor-runtime"].iter().any(|io| line.starts_with(io));
+        let is_io =
+            |line: &&str| ["tokio-", "hyper", "reqwest", "lictor-runtime"].iter().any(|io| line.starts_with(io));
         let sources = sources().into_iter().filter(|(path, _)| path.starts_with(&format!("agent/{name}/")));
-        complaints.extend(sources.filter(|(_, text)| text.contains("lictor_dns::server")).map(|(path, _)| path));
+        // tokio's synchronization needs no runtime.
+        let has_io =
+            |text: &str| text.contains("lictor_dns::server") || text.replace("tokio::sync", "").contains("tokio::");
+        complaints.extend(sources.filter(|(_, text)| has_io(text)).map(|(path, _)| path));
         complaints.extend(manifest.lines().filter(is_io).map(|line| format!("{name}: {line}")));
     }
     check("the simulator must be able to drive these crates:", &complaints);

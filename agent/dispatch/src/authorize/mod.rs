@@ -14,7 +14,7 @@ use crate::bridge::consul;
 use crate::forward::{
     CALL_TIMEOUT, RequestContext, confirmed_view, forwarding_targets, place_write, servers, servers_from_home,
 };
-use crate::host::{Attempt, Host, sleep, unless};
+use crate::host::{Attempt, Host, with_timeout};
 use lictor_api::acl::{self, Caller, Permissions, TokenError};
 use lictor_api::call::{AgentAction, Read, Reply, Subject};
 use lictor_api::http::acl::{MISSING_RULE, denied, token_error};
@@ -116,7 +116,7 @@ pub(crate) async fn refresh<H: Host>(host: &H, secret: &str) -> Option<Result<Ar
 pub async fn identify_at_leader<H: Host>(host: &H, secret: &str) -> Option<Caller> {
     host.resolver().without_catalog(secret).ok()?;
     let servers = forwarding_targets(host, place_write(&host.view()), 0).ok()??;
-    let (response, _age) = unless(sleep(host, IDENTIFY_TIMEOUT), freshest_identity(host, servers, secret)).await??;
+    let (response, _age) = with_timeout(host, IDENTIFY_TIMEOUT, freshest_identity(host, servers, secret)).await??;
     response.ok().map(Caller::from)
 }
 

@@ -9,7 +9,7 @@ use super::state::remote::RemoteRows;
 use super::state::{CachedRows, STALE};
 use crate::authorize::identify_locally;
 use crate::forward::{confirmed_view, servers};
-use crate::host::{Host, sleep, unless};
+use crate::host::{Host, with_timeout};
 use crate::state::State;
 use crate::sync::rows;
 use lictor_api::rpc::wan::WanError;
@@ -136,7 +136,7 @@ impl<'a, H: Host> DnsLookup<'a, H> {
         if !host.facts().config.server {
             return self.fetch_at_client(scope).await.ok_or(Unavailable);
         }
-        unless(sleep(host, FRESH_TIMEOUT), self.fetch_at_server(scope)).await.unwrap_or(Err(Unavailable))
+        with_timeout(host, FRESH_TIMEOUT, self.fetch_at_server(scope)).await.unwrap_or(Err(Unavailable))
     }
 
     pub fn load_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<DnsRows>, NoDatacenter> {
@@ -182,7 +182,7 @@ impl<'a, H: Host> DnsLookup<'a, H> {
         let mut fetch = pin!(state.cache().fetch(host, scope, max_age));
         // It takes seconds to notice that servers are silent. Other views have all of a node, but not of a service.
         if matches!(scope, Scope::Node(_)) {
-            if let Some(view) = unless(sleep(host, KNOWN_NODE_TIMEOUT), &mut fetch).await {
+            if let Some(view) = with_timeout(host, KNOWN_NODE_TIMEOUT, &mut fetch).await {
                 return self.client_rows(scope, view);
             }
             if let Some(rows) = self.client_rows(scope, None) {
@@ -194,8 +194,7 @@ impl<'a, H: Host> DnsLookup<'a, H> {
 
     async fn fetch_at_server(&self, scope: &Scope) -> Result<DnsRows, Unavailable> {
         let Self { host, state, max_age } = *self;
-        if let Some(Ok(rows)) = unless(sleep(host, LEADER_TIMEOUT), state.cache().fetch_from_leader(host, scope)).await
-        {
+        if let Some(Ok(rows)) = with_timeout(host, LEADER_TIMEOUT, state.cache().fetch_from_leader(host, scope)).await {
             return rows.map(DnsRows::from).ok_or(Unavailable);
         }
         let mut leadership = host.leadership();

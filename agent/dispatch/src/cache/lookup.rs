@@ -6,7 +6,7 @@ use super::state::fetches::Fetch;
 use super::state::{CachedRows, ClientCache, Entries, STALE};
 use crate::authorize;
 use crate::forward::servers_from_home;
-use crate::host::{Host, sleep, unless};
+use crate::host::{Host, with_timeout};
 use crate::sync::rows::PART_TIMEOUT;
 use lictor_api::rpc::views::{Content, LEGACY_VIEW, Update, VIEW, ViewRequest};
 use lictor_api::rpc::{self, AskedPart, Failed, Submitted};
@@ -118,7 +118,7 @@ impl ClientCache {
     async fn fetch_scope<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
         let is_repeated = self.lock().peek(scope, host.now()).is_some();
         let mut fetched = None;
-        unless(sleep(host, FETCH_TIMEOUT), self.fetch_once(host, scope, max_age, &mut fetched)).await;
+        with_timeout(host, FETCH_TIMEOUT, self.fetch_once(host, scope, max_age, &mut fetched)).await;
         let cached = self.lock().last(scope, host.now());
         let is_worth_following = || {
             let entries = self.lock();
@@ -140,11 +140,11 @@ impl ClientCache {
     /// Fetches a view, or shares the result of a running fetch, and limits the rate for missing names. The result is
     /// written to `newest`, so that it survives when the caller's timeout cancels this future.
     async fn fetch_once<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration, newest: &mut Option<CachedRows>) {
-        let mut guard = self.begin(Fetch::View(scope.clone()));
+        let mut guard = self.begin(Fetch::View(scope.clone())).map_err(Box::pin);
         if let Err(running) = &mut guard
             && max_age >= MISSING_TTL
         {
-            unless(sleep(host, MISSING_TTL / 4), running).await;
+            with_timeout(host, MISSING_TTL / 4, running).await;
             *newest = just_fetched(&self.lock(), scope, host.now());
             if newest.is_some() {
                 return;

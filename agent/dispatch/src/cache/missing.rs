@@ -6,7 +6,7 @@
 use super::state::ClientCache;
 use super::state::fetches::Fetch;
 use crate::forward::{budget_ms, servers};
-use crate::host::{Host, sleep, unless};
+use crate::host::{Host, sleep, with_timeout};
 use crate::sync::rows::PART_TIMEOUT;
 use lictor_api::call::{Call, Method, Params};
 use lictor_api::http::meta::{ResponseKind, ResponseMeta};
@@ -71,7 +71,7 @@ async fn has_service<H: Host>(host: &H, cache: &ClientCache, name: &str) -> Opti
             Ok(_guard) => {
                 let requested = host.now();
                 let token = host.resolver().secret_for_dns();
-                let names = unless(sleep(host, PART_TIMEOUT), service_names(host, &token)).await.flatten();
+                let names = with_timeout(host, PART_TIMEOUT, service_names(host, &token)).await.flatten();
                 let mut entries = cache.lock();
                 if !entries.is_for(&token) {
                     return None;

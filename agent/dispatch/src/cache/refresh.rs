@@ -7,7 +7,6 @@ use super::state::ClientCache;
 use super::state::responses::{ReadKey, Refresh};
 use crate::forward::{RequestContext, retry_delay};
 use crate::host::{Attempt, Host, sleep, unless};
-use crate::state::signal::Listener;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use lictor_api::http::meta::{ResponseKind, ResponseMeta};
@@ -16,6 +15,7 @@ use lictor_base::backoff::Backoff;
 use lictor_base::cursor::Cursor;
 use lictor_base::time::format_duration;
 use std::time::Duration;
+use tokio::sync::futures::OwnedNotified;
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(3));
 /// Limits the traffic for a result that changes constantly, in bytes per second.
@@ -23,14 +23,15 @@ const RATE_MAX: u32 = 4_000_000;
 
 /// Keeps the responses of `?cached` reads current, with one blocking query for each.
 pub(super) async fn run<H: Host>(host: &H, cache: &ClientCache) {
-    run_all(|| cache.lock().take_new_refreshes(), |key| refresh(host, cache, key)).await;
+    run_all(|| cache.lock().refreshes.take_queue(), |(key, _)| refresh(host, cache, key)).await;
 }
 
 pub async fn remote_views<H: Host>(host: &H, cache: &ClientCache) {
-    run_all(|| cache.lock().remote_fetches.take_new(), |fetch| remote::complete(host, cache, fetch)).await;
+    run_all(|| cache.lock().remote_fetches.running.take_queue(), |(_, fetch)| remote::complete(host, cache, fetch))
+        .await;
 }
 
-async fn run_all<K, F: Future>(take_new: impl Fn() -> (Vec<K>, Listener), start: impl Fn(K) -> F) {
+async fn run_all<K, F: Future>(take_new: impl Fn() -> (Vec<K>, OwnedNotified), start: impl Fn(K) -> F) {
     let mut refreshes = FuturesUnordered::new();
     loop {
         let (keys, more) = take_new();
@@ -59,7 +60,7 @@ async fn refresh<H: Host>(host: &H, cache: &ClientCache, key: ReadKey) {
                 if meta.is_outdated() { Refresh::Failing } else { Refresh::Waiting }
             }
             // The servers work, so clients can ask them.
-            Some((meta, _)) if meta.kind != ResponseKind::ServerError => return cache.lock().end_refresh(&key),
+            Some((meta, _)) if meta.kind != ResponseKind::ServerError => return cache.lock().refreshes.end(&key),
             _ => {
                 cursor.fail(&mut host.rng());
                 Refresh::Failing

@@ -7,7 +7,7 @@ use super::missing::{self, Admission, MISSING_TTL};
 use super::state::fetches::Fetch;
 use super::state::remote::{RemoteFetch, RemoteKey, RemoteRows};
 use super::state::{ClientCache, row_count};
-use crate::host::{Host, sleep, unless};
+use crate::host::{Host, with_timeout};
 use crate::state::State;
 use crate::wan::rows::{self, PART_TIMEOUT, Part};
 use crate::wan::{self, federated_servers};
@@ -104,7 +104,7 @@ pub(super) async fn fetch<H: Host>(
         Some(_) => REFRESH_TIMEOUT,
         None => PART_TIMEOUT,
     };
-    let result = unless(sleep(host, timeout), shared_result(host, cache, &key, max_age)).await;
+    let result = with_timeout(host, timeout, shared_result(host, cache, &key, max_age)).await;
     match result.unwrap_or_else(|| Err(Unserved::Unreachable.into())) {
         Ok(rows) => {
             if is_charged && row_count(&rows.store) > 0 {

@@ -4,7 +4,6 @@ use crate::authorize;
 use crate::bridge::consul::await_token;
 use crate::forward::recent_view;
 use crate::host::{ClusterMember, Host, unless};
-use crate::state::signal::Signal;
 use crate::sync::rows;
 use bytes::Bytes;
 use futures_util::future::{AbortHandle, Abortable, Either, select};
@@ -15,15 +14,15 @@ use lictor_api::call::{Blocking, Consistency, Encoding, Read, Subject};
 use lictor_api::hub::{Found, Unheard};
 use lictor_api::rpc::views::{Content, Duplex, History, Registration, Request, Stamp, Update, ViewRequest};
 use lictor_api::rpc::{self, AskedToFollow, News, Told, write_news};
-use lictor_base::sync::lock;
 use lictor_catalog::{Index, Scope};
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
 use std::collections::HashMap;
 use std::pin::pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::sync::Notify;
 
 /// How long a watch waits at least before it is evaluated again. With ACLs and without heartbeats it is their TTL, so
 /// that changed policies apply.
@@ -116,8 +115,8 @@ pub(crate) fn registration<H: ClusterMember>(host: &H, node: Option<&str>) -> Re
 struct Watches {
     /// One has begun to wait since the last heartbeat, and the hub may not have evaluated it yet.
     has_new_waiter: AtomicBool,
-    /// Replaced when a heartbeat finds that the ACLs have changed.
-    acl_change: Mutex<Signal>,
+    /// Notified when a heartbeat finds that the ACLs have changed.
+    acl_change: Notify,
 }
 
 /// Serves a subscription, until the stream fails or this server cannot serve it. `heartbeat` gives the
@@ -157,8 +156,9 @@ pub async fn subscription<H: ClusterMember>(
                     }
                     Request::Heartbeat { sent } => {
                         let view = host.view();
-                        if std::mem::replace(&mut acl_index, view.store.acl().index()) != acl_index {
-                            *lock(&shared.acl_change) = Signal::default();
+                        if view.store.acl().index() != acl_index {
+                            acl_index = view.store.acl().index();
+                            shared.acl_change.notify_waiters();
                         }
                         // Read now, so that the watches that the hub has woken by then run before this heartbeat.
                         let is_settled = host.state().has_hub_passed(view.applied);
@@ -258,8 +258,7 @@ async fn next_change<H: Host>(
             let Some(watches) = subscription else { return std::future::pending().await };
             watches.has_new_waiter.store(true, Ordering::Relaxed);
             loop {
-                let acl_change = lock(&watches.acl_change).listener();
-                acl_change.await;
+                watches.acl_change.notified().await;
                 if current_permissions().as_ref() != Ok(&permissions) {
                     return;
                 }

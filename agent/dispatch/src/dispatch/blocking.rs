@@ -8,7 +8,7 @@ use crate::forward::{
     BLOCKED_MIN, CALL_TIMEOUT, Placement, RequestContext, confirmed_view, consistent_view, ensure_leader,
     forward_to_leader, place_write,
 };
-use crate::host::{Attempt, Host, sleep, unless};
+use crate::host::{Attempt, Host, sleep, with_timeout};
 use lictor_api::call::{Blocking, Consistency, Read, Reply, Subject};
 use lictor_api::hub::{BULK, Found, Unheard};
 use lictor_catalog::{Index, Store};
@@ -143,7 +143,7 @@ pub(super) async fn find<H: Host>(
 async fn find_large<H: Host>(host: &H, read: &Read) -> Result<Option<Found>, Attempt<Reply>> {
     let read = Read { blocking: Some(Blocking { min_index: Index(0), wait: Duration::ZERO }), ..read.clone() };
     let until = host.now() + CALL_TIMEOUT;
-    let found = unless(sleep(host, CALL_TIMEOUT), host.wait(&read, until)).await;
+    let found = with_timeout(host, CALL_TIMEOUT, host.wait(&read, until)).await;
     let found = match found.ok_or(Attempt::Unserved(Unserved::Busy))? {
         Err(Unheard::Full(_)) => return Ok(None),
         found => found.map_err(wait_failure)?,

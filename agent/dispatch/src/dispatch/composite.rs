@@ -4,7 +4,7 @@
 use super::topics;
 use crate::dispatch;
 use crate::forward::RequestContext;
-use crate::host::{Attempt, Host, sleep, unless};
+use crate::host::{Attempt, Host, sleep, unless, with_timeout};
 use futures_util::future::Either;
 use lictor_api::acl::Caller;
 use lictor_api::call::{AgentAction, Blocking, Call, Composite, Method, Params, Plan, Read, Reply, Subject};
@@ -98,12 +98,12 @@ pub(super) fn get<'a, H: Host>(
 
 /// Reads from the leader, or else from any server.
 async fn read_with_fallback<H: Host>(host: &H, request: &RequestContext<'_>, path: &str, mut params: Params) -> Reply {
-    let current = unless(sleep(host, READ_TIMEOUT), get(host, request, path, params.clone())).await;
+    let current = with_timeout(host, READ_TIMEOUT, get(host, request, path, params.clone())).await;
     if let Some(reply) = current.filter(|reply| ResponseMeta::of(reply).kind != ResponseKind::ServerError) {
         return reply;
     }
     params.push("stale", "");
-    let stale = unless(sleep(host, READ_TIMEOUT), get(host, request, path, params)).await;
+    let stale = with_timeout(host, READ_TIMEOUT, get(host, request, path, params)).await;
     stale.unwrap_or_else(|| Reply::text(500, "no server responds"))
 }
 

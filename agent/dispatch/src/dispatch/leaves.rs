@@ -4,7 +4,7 @@
 //! the CA changes. One watch of the roots serves all certificates, since any token may read the roots.
 
 use super::serve;
-use crate::host::{Host, sleep, unless};
+use crate::host::{Host, sleep, unless, with_timeout};
 use crate::state::State;
 use crate::state::leaves::{CachedLeaf, Hosts, RootsVersion};
 use lictor_api::ca::authority::Key;
@@ -157,7 +157,7 @@ impl GatewayWatch {
             .any(|service| service.kind == ServiceKind::IngressGateway && *service.name == *read.service);
         let mut watch = Self { cursor: is_gateway.then(|| Cursor::new(RETRY)), hosts: None };
         if is_gateway {
-            unless(sleep(host, ENTRY_TIMEOUT), watch.next(host, read)).await;
+            with_timeout(host, ENTRY_TIMEOUT, watch.next(host, read)).await;
         }
         watch
     }

@@ -5,7 +5,7 @@ use super::composite;
 use super::write::write;
 use crate::authorize::Grant;
 use crate::forward::RequestContext;
-use crate::host::{Attempt, Host, await_store, sleep, unless};
+use crate::host::{Attempt, Host, await_store, with_timeout};
 use lictor_api::acl::Caller;
 use lictor_api::call::{Params, Reply, WriteAnswer};
 use lictor_catalog::command::Register;
@@ -115,7 +115,7 @@ pub(super) async fn with_owners<H: Host>(host: &H, request: &RequestContext<'_>,
         return reply;
     }
     let path = format!("/v1/catalog/instances/{}", utf8_percent_encode(&request.rest, NON_ALPHANUMERIC));
-    let found = unless(sleep(host, LOOKUP_TIMEOUT), composite::get(host, request, &path, Params::parse("stale"))).await;
+    let found = with_timeout(host, LOOKUP_TIMEOUT, composite::get(host, request, &path, Params::parse("stale"))).await;
     let owners: Vec<Owner> = found.and_then(|found| serde_json::from_slice(&found.body).ok()).unwrap_or_default();
     let others = owners.iter().filter(|owner| !owner.node.eq_ignore_ascii_case(&host.facts().node_name));
     let names = Vec::from_iter(others.map(|owner| format!("{:?}", owner.node)));

@@ -7,7 +7,7 @@
 use super::serve_route;
 use crate::authorize;
 use crate::forward::{servers, status};
-use crate::host::{Host, sleep, unless};
+use crate::host::{Host, with_timeout};
 use lictor_api::acl::{Permissions, Principal};
 use lictor_api::call::{Call, Params, Reply};
 use lictor_api::conditions::{self, Active, Conditions, is_public, no_leader};
@@ -119,7 +119,7 @@ async fn read<H: Host>(host: &H, call: &Call) -> (Option<Reply>, Option<&'static
     let is_strict = params.has("consistent");
     let has_leader = if config.server { view.leader.is_some() } else { !servers(host).is_empty() };
     let has_state = if config.server { view.caught_up || has_leader } else { has_leader };
-    let within = async |timeout, call| unless(sleep(host, timeout), Box::pin(serve_route(host, call))).await;
+    let within = async |timeout, call| with_timeout(host, timeout, Box::pin(serve_route(host, call))).await;
     let is_served = |(reply, _): &(Reply, _)| is_strict || ResponseKind::of(reply) != ResponseKind::ServerError;
 
     let first = if is_strict || params.has("index") {
@@ -146,7 +146,7 @@ async fn reported<H: Host>(host: &H, call: &Call) -> (Vec<WireTrouble>, bool) {
         params.push(name, value);
     }
     let call = Call { path: reports::PATH.to_owned(), params, ..call.clone() };
-    let reply = unless(sleep(host, LEADER_TIMEOUT), Box::pin(serve_route(host, &call))).await.map(|(reply, _)| reply);
+    let reply = with_timeout(host, LEADER_TIMEOUT, Box::pin(serve_route(host, &call))).await.map(|(reply, _)| reply);
     let listed = reply.and_then(|reply| match reply.status {
         // A leader of an earlier release has no reports, and a blocked endpoint takes none.
         403 | 404 => Some((Vec::new(), false)),

@@ -5,7 +5,7 @@ mod timing;
 
 pub use attempt::{Attempt, Operation};
 pub(crate) use timing::await_store;
-pub use timing::{sleep, unless};
+pub use timing::{sleep, unless, with_timeout};
 
 use crate::cache::state::CachedRows;
 use crate::state::State;

@@ -35,3 +35,12 @@ pub async fn unless<T>(interrupt: impl Future, future: impl Future<Output = T>) 
         Either::Right(_) => None,
     }
 }
+
+/// The output of `future`, or `None` if that takes longer than `duration`.
+pub fn with_timeout<H: Host, T>(
+    host: &H,
+    duration: Duration,
+    future: impl Future<Output = T>,
+) -> impl Future<Output = Option<T>> {
+    unless(sleep(host, duration), future)
+}

@@ -3,7 +3,7 @@
 use super::leader;
 use super::state::Worker;
 use crate::forward;
-use crate::host::{Host, sleep, unless};
+use crate::host::{Host, sleep, unless, with_timeout};
 use crate::state::State;
 use futures_util::future::{FutureExt as _, abortable, join};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
@@ -61,7 +61,7 @@ async fn check<H: Host, F: Future<Output = Outcome>>(host: &H, state: &State, pr
             }
             std::future::pending::<()>().await;
         };
-        unless(sleep(host, TICK), collect).await;
+        with_timeout(host, TICK, collect).await;
     }
 }
 

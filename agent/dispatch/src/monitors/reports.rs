@@ -5,7 +5,6 @@ use super::state::{Reporter, Tally};
 use crate::admission::accessor;
 use crate::forward::RequestContext;
 use crate::host::{Attempt, Host};
-use crate::state::signal::Signal;
 use crate::wan::ORIGIN;
 use lictor_api::acl::Caller;
 use lictor_api::call::{Call, Reply};
@@ -52,7 +51,7 @@ pub(crate) fn respond<H: Host>(host: &H, request: &RequestContext<'_>, caller: &
         let was_idle = tally.callers.is_empty();
         let result = tally.callers.receive(&view.store, &reporter, &report, host.now());
         if was_idle && !tally.callers.is_empty() {
-            tally.signal = Signal::default();
+            tally.work.notify_waiters();
         }
         result.map_err(|error| Reply::text(429, error.to_string()))
     };

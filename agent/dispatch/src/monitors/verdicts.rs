@@ -9,6 +9,7 @@ use crate::state::State;
 use lictor_api::conditions::Source;
 use lictor_catalog::Command;
 use lictor_catalog::health::HealthCommand;
+use std::sync::Arc;
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_millis(250);
@@ -24,7 +25,7 @@ pub async fn run<H: Host>(host: &H, state: &State) {
             let command = next_write(host, &mut tally);
             state.conditions().set(Source::Verdicts, tally.conditions(host.now()), host.now());
             let is_idle = !tally.has_monitors() && tally.callers.is_empty();
-            (command, if is_idle { IDLE_INTERVAL } else { INTERVAL }, tally.signal.listener())
+            (command, if is_idle { IDLE_INTERVAL } else { INTERVAL }, Arc::clone(&tally.work).notified_owned())
         };
         if let Some(command) = command {
             // Verdicts that are lost are found again.

@@ -1,6 +1,5 @@
 //! The certificates and private keys of the services that this agent's clients have requested.
 
-use super::signal::{Listener, Signal};
 use lictor_api::http::wire::Leaf;
 use lictor_base::backoff::Backoff;
 use lictor_base::rng::Rng;
@@ -11,6 +10,8 @@ use std::collections::{BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 
 /// The host names of an ingress gateway; `None` without TLS.
 pub(crate) type Hosts = Option<BTreeSet<String>>;
@@ -75,20 +76,22 @@ struct Entry {
 #[derive(Debug, Default)]
 pub(crate) struct LeafCache {
     cached: Mutex<HashMap<String, Entry>>,
-    roots: Mutex<(RootsVersion, Signal)>,
+    roots: Mutex<RootsVersion>,
+    roots_change: Notify,
 }
 
 impl LeafCache {
     /// The last known roots, and a listener for the next ones. Their index is 0 until a certificate is requested.
-    pub(crate) fn roots(&self) -> (RootsVersion, Listener) {
-        let (version, signal) = &mut *lock(&self.roots);
-        (*version, signal.listener())
+    pub(crate) fn roots(&self) -> (RootsVersion, Notified<'_>) {
+        let change = self.roots_change.notified();
+        (*lock(&self.roots), change)
     }
 
     pub(crate) fn set_roots(&self, version: RootsVersion) {
         let mut roots = lock(&self.roots);
-        if roots.0.index != version.index && roots.0.seen <= version.seen {
-            *roots = (version, Signal::default());
+        if roots.index != version.index && roots.seen <= version.seen {
+            *roots = version;
+            self.roots_change.notify_waiters();
         }
     }
 

@@ -3,7 +3,6 @@
 mod contacts;
 mod date;
 pub(crate) mod leaves;
-pub(crate) mod signal;
 
 use crate::admission::state::Admission;
 use crate::bridge::state::{BridgeState, Transport};

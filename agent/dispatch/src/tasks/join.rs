@@ -1,7 +1,6 @@
 //! Keeps an agent joined: whenever it lacks its servers, it tries the configured addresses again.
 
-use crate::host::{ClusterMember, Host, member_count, sleep, unless};
-use crate::state::signal::Signal;
+use crate::host::{ClusterMember, Host, member_count, sleep, unless, with_timeout};
 use futures_util::future::join;
 use lictor_base::backoff::Backoff;
 use lictor_base::redact;
@@ -12,6 +11,7 @@ use lictor_gossip::{Lineage, Member, MemberStatus};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
+use tokio::sync::Notify;
 
 /// Operators filter these lines by the module `agent.forward`.
 const LOG: &str = "lictor_api::forward::join";
@@ -238,17 +238,16 @@ impl<H: ClusterMember, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
     async fn attempt(&mut self) -> Result<(), String> {
         let host = self.host;
         let had_servers = !self.lacks_servers();
-        // `configured` completes when the attempt with the configured addresses ends and drops the signal.
-        let mut running = Signal::default();
-        let configured = running.listener();
+        let configured = Notify::new();
         let first = async {
-            let _running = running;
-            self.try_configured().await
+            let result = self.try_configured().await;
+            configured.notify_one();
+            result
         };
         let (result, ()) = join(first, async {
             // An agent that is moved to another cluster should not return to its old one first.
             let may_change = host.cluster().is_none();
-            unless(sleep(host, if may_change { CONFIGURED_FIRST } else { Duration::ZERO }), configured).await;
+            with_timeout(host, if may_change { CONFIGURED_FIRST } else { Duration::ZERO }, configured.notified()).await;
             let needs_members = host.facts().config.server || self.lacks_servers();
             let tried = if needs_members { self.try_remembered().await } else { Vec::new() };
             // Finds servers that were rebuilt and restored, however this agent had joined. Gossip must try them together.

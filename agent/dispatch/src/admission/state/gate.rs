@@ -3,7 +3,6 @@
 use super::fair_queue::{FairQueue, Order};
 use super::statistics::WaitEnd;
 use super::{Class, Requester, Shared};
-use crate::state::signal::Signal;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use std::collections::BTreeMap;
@@ -175,7 +174,7 @@ impl Gate {
     }
 
     fn call_attention(&self) {
-        *lock(&self.shared.attention) = Signal::default();
+        self.shared.attention.notify_waiters();
     }
 
     /// Returns the units that were taken at `begun` when it is dropped.

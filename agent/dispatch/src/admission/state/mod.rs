@@ -11,7 +11,6 @@ mod tests;
 pub(crate) use gate::{Gate, Permit};
 pub use statistics::ClassSamples;
 
-use crate::state::signal::{Listener, Signal};
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_catalog::model::{Condition, NodeName};
@@ -20,6 +19,8 @@ use std::fmt;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 use uuid::Uuid;
 
 /// Maximum number of large reads in progress. It keeps the hub's threads busy, and its queue short.
@@ -104,7 +105,7 @@ impl fmt::Display for Requester {
 struct Shared {
     statistics: Mutex<Statistics>,
     /// Wakes the task that runs the rounds and refuses late requests.
-    attention: Mutex<Signal>,
+    attention: Notify,
 }
 
 /// The gates of one agent. Client agents use only `uploads`.
@@ -143,8 +144,8 @@ impl Admission {
     }
 
     /// Completes when a gate gets its first waiting request, or half of a round is used.
-    pub(crate) fn attention(&self) -> Listener {
-        lock(&self.shared.attention).listener()
+    pub(crate) fn attention(&self) -> Notified<'_> {
+        self.shared.attention.notified()
     }
 
     /// The delay that this server names with its responses while it refuses requests.

@@ -7,7 +7,7 @@ pub(crate) use probe::connection_limit;
 
 use super::state::{BridgeState, Link, SendError};
 use crate::admission::state::{Class, Requester};
-use crate::host::{Host, await_store, sleep, unless};
+use crate::host::{Host, await_store, unless, with_timeout};
 use futures_util::future::join_all;
 use lictor_api::acl::digest;
 use lictor_api::call::{Call, Method, Params, Reply};
@@ -104,7 +104,7 @@ impl<'a, H: Host> Consul<'a, H> {
         let now = || self.host.now();
         if !gate.try_enter(*class, 1) {
             let queue = gate.enter(*class, 1, requester.clone(), now() + timeout, now);
-            if unless(sleep(self.host, timeout), queue).await != Some(true) {
+            if with_timeout(self.host, timeout, queue).await != Some(true) {
                 return Err(SendError::NotSent(BUSY.to_owned()));
             }
         }
@@ -119,7 +119,7 @@ impl<'a, H: Host> Consul<'a, H> {
         let mut error = SendError::NotSent("it has no address".to_owned());
         for turn in first..first + addresses.len() {
             let result =
-                unless(sleep(self.host, timeout), self.attempt(&addresses[turn % addresses.len()], &call)).await;
+                with_timeout(self.host, timeout, self.attempt(&addresses[turn % addresses.len()], &call)).await;
             // A server without a leader responds, but is of no use.
             if !matches!(&result, Some(Ok(reply)) if reply.status != 500 || !reply.body.ends_with(b"No cluster leader"))
             {
@@ -141,7 +141,7 @@ impl<'a, H: Host> Consul<'a, H> {
     /// Sends a request to every server, and returns the results of those that respond.
     async fn broadcast(&self, call: &Call) -> Result<Vec<Result<Reply, ConsulError>>, SendError> {
         let addresses = self.connection.addresses.iter();
-        let attempts = addresses.map(|address| unless(sleep(self.host, TIMEOUT), self.attempt(address, call)));
+        let attempts = addresses.map(|address| with_timeout(self.host, TIMEOUT, self.attempt(address, call)));
         let mut replies = Vec::new();
         let mut error = timed_out();
         for result in join_all(attempts).await.into_iter().flatten() {
@@ -326,7 +326,7 @@ fn success(call: &Call, reply: Reply) -> Result<Reply, ConsulError> {
 async fn find_token<H: Host>(host: &H, secret: &str) -> Option<Value> {
     let consul = Consul::of(host, host.view().store.bridge()?)?.for_client(Class::Read, Requester::default());
     let call = Call { token: secret.to_owned(), ..consul.call(Method::Get, "acl/token/self", &Value::Null) };
-    let reply = unless(sleep(host, COPY_TIMEOUT), consul.expect(&call, TIMEOUT)).await?.ok()?;
+    let reply = with_timeout(host, COPY_TIMEOUT, consul.expect(&call, TIMEOUT)).await?.ok()?;
     serde_json::from_slice(&reply.body).ok()
 }
 

@@ -3,7 +3,7 @@
 use super::Consul;
 use crate::bridge::state::ProbeResult;
 use crate::forward::servers;
-use crate::host::{Host, sleep, unless};
+use crate::host::{Host, sleep, with_timeout};
 use futures_util::future::{join, join_all};
 use lictor_api::call::{Call, Method};
 use serde_json::Value;
@@ -29,7 +29,7 @@ impl<H: Host> Consul<'_, H> {
         loop {
             let started = self.host.now();
             let sent = self.state.transport.send(&self.connection, address, &call);
-            let result = match unless(sleep(self.host, PROBE_TIMEOUT), sent).await {
+            let result = match with_timeout(self.host, PROBE_TIMEOUT, sent).await {
                 Some(Ok(reply)) if reply.body.trim_ascii() == b"\"\"" => ProbeResult::NoLeader,
                 // A refusal too: the requests get it themselves, and at once.
                 Some(Ok(_)) => ProbeResult::Leader,
@@ -45,7 +45,7 @@ impl<H: Host> Consul<'_, H> {
     async fn follow_limits(&self) {
         let call = &self.call(Method::Get, "agent/self", &Value::Null);
         let read = |address| async move {
-            let reply = unless(sleep(self.host, PROBE_TIMEOUT), self.attempt(address, call)).await?.ok()?;
+            let reply = with_timeout(self.host, PROBE_TIMEOUT, self.attempt(address, call)).await?.ok()?;
             self.link.set_limit(address, connection_limit(&serde_json::from_slice(&reply.body).ok()?)?);
             Some(())
         };

@@ -6,7 +6,7 @@
 use super::{Consul, TIMEOUT, WAIT};
 use crate::bridge::state::SendError;
 use crate::forward::Wait;
-use crate::host::{Host, sleep, unless};
+use crate::host::{Host, sleep, unless, with_timeout};
 use lictor_api::acl::digest;
 use lictor_api::call::{Call, Reply};
 use lictor_base::sync::lock;
@@ -31,7 +31,7 @@ impl<H: Host> Consul<'_, H> {
                 return Ok(reply);
             }
         }
-        let turn = unless(sleep(self.host, wait.until.since(self.host.now())), query.turn.lock()).await;
+        let turn = with_timeout(self.host, wait.until.since(self.host.now()), query.turn.lock()).await;
         if turn.is_some() && query.change.get().is_none() {
             let reply = self.await_change(call, wait).await?;
             if !is_result(&reply) {
@@ -63,8 +63,7 @@ impl<H: Host> Consul<'_, H> {
                 let mut call = call.clone();
                 call.params.push("index", wait.index.to_string());
                 call.params.push("wait", format!("{}ms", step.as_millis() + 1));
-                let result =
-                    unless(sleep(self.host, end.since(started) + TIMEOUT), self.attempt(&address, &call)).await;
+                let result = with_timeout(self.host, end.since(started) + TIMEOUT, self.attempt(&address, &call)).await;
                 if matches!(result, Some(Ok(_) | Err(SendError::NotSent(_)))) {
                     self.link.end_wait(&address, end);
                 }

@@ -1,12 +1,13 @@
 //! Limits the fetches of a client cache: one at a time for each view, and few for names that do not exist.
 
 use super::ClientCache;
-use crate::state::signal::{Listener, Signal};
+use super::shared::SharedFetches;
 use lictor_base::time::Instant;
 use lictor_catalog::Scope;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::mem::{Discriminant, discriminant};
 use std::time::Duration;
+use tokio::sync::futures::OwnedNotified;
 
 /// Time between two fetches of missing names, after a burst.
 const MISS_INTERVAL: Duration = Duration::from_millis(10);
@@ -22,7 +23,7 @@ pub(crate) enum Fetch {
 
 #[derive(Debug, Default)]
 pub(crate) struct Fetches {
-    running: HashMap<Fetch, Signal>,
+    pub(crate) running: SharedFetches<Fetch, ()>,
     /// A leaky bucket for each kind of name (whether it is remote, and its kind of scope): the time at which it will be
     /// empty. A flood of one kind delays no other.
     empty_at: HashMap<(bool, Option<Discriminant<Scope>>), Instant>,
@@ -78,18 +79,18 @@ pub(crate) struct FetchGuard<'a> {
 
 impl Drop for FetchGuard<'_> {
     fn drop(&mut self) {
-        self.cache.lock().fetches.running.remove(&self.fetch);
+        self.cache.lock().fetches.running.end(&self.fetch);
     }
 }
 
 impl ClientCache {
-    /// Marks a fetch as running. If it already is, `Err` holds a listener for its end.
-    pub(crate) fn begin(&self, fetch: Fetch) -> Result<FetchGuard<'_>, Listener> {
+    /// Marks a fetch as running. If it already is, `Err` completes at its end.
+    pub(crate) fn begin(&self, fetch: Fetch) -> Result<FetchGuard<'_>, OwnedNotified> {
         let running = &mut self.lock().fetches.running;
-        if let Some(signal) = running.get_mut(&fetch) {
-            return Err(signal.listener());
+        if let Some(completion) = running.completion(&fetch) {
+            return Err(completion);
         }
-        running.insert(fetch.clone(), Signal::default());
+        running.set(&fetch, ());
         Ok(FetchGuard { cache: self, fetch })
     }
 }

@@ -14,6 +14,7 @@ mod nodes;
 pub(crate) mod remote;
 pub(crate) mod responses;
 pub(crate) mod server_views;
+mod shared;
 #[cfg(test)]
 mod tests;
 mod view;
@@ -38,7 +39,8 @@ use lictor_dns::Near;
 use lictor_gossip::{ClusterHistory, Lineage};
 use nodes::NodeIndex;
 use remote::{RemoteKey, RemoteView};
-use responses::{CachedResponse, ReadKey, Refreshes};
+use responses::{CachedResponse, ReadKey, Refresh};
+use shared::SharedFetches;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -84,7 +86,7 @@ pub struct Entries {
     nodes: Option<NodeIndex<Scope>>,
     remote_nodes: Option<NodeIndex<RemoteKey>>,
     responses: Table<ReadKey, CachedResponse>,
-    refreshes: Refreshes,
+    pub(crate) refreshes: SharedFetches<ReadKey, Refresh>,
     pub(crate) fetches: Fetches,
     pub(crate) remote_fetches: remote::RemoteFetches,
     /// Whether `dns_config.near` sorts all services by distance.

@@ -2,14 +2,15 @@
 
 use super::budget::{BUDGET, Entry, MISSING_BUDGET, ROW_BYTES};
 use super::history::Confirmation;
+use super::shared::SharedFetches;
 use super::{Entries, row_count};
-use crate::state::signal::{Listener, Signal};
 use lictor_api::rpc::wan::WanError;
 use lictor_base::time::Instant;
 use lictor_catalog::{Scope, Store};
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tokio::sync::futures::OwnedNotified;
 
 /// Maximum number of fetches in progress.
 const FETCHES_MAX: usize = 1024;
@@ -65,16 +66,14 @@ pub(crate) struct RemoteFetch {
 
 #[derive(Debug, Default)]
 pub(crate) struct RemoteFetches {
-    running: HashMap<RemoteKey, (Arc<RemoteFetch>, Signal)>,
-    new: Vec<Arc<RemoteFetch>>,
-    new_signal: Signal,
+    pub(crate) running: SharedFetches<RemoteKey, Arc<RemoteFetch>>,
     /// The datacenters that no server knew, and when they were requested.
     unknown: HashMap<String, Instant>,
 }
 
 impl RemoteFetches {
     pub(crate) fn is_running(&self, key: &RemoteKey) -> bool {
-        self.running.contains_key(key)
+        self.running.get(key).is_some()
     }
 
     /// When a request last found this datacenter unknown.
@@ -82,25 +81,18 @@ impl RemoteFetches {
         self.unknown.get(datacenter).copied()
     }
 
-    /// The running fetch or a new one, and a listener for its end. `None` if there are too many.
+    /// The running fetch or a new one, and its completion. `None` if there are too many.
     pub(crate) fn join(
         &mut self,
         key: &RemoteKey,
         max_age: Duration,
         now: Instant,
-    ) -> Option<(Arc<RemoteFetch>, Listener)> {
-        if !self.is_running(key) && self.running.len() < FETCHES_MAX {
+    ) -> Option<(Arc<RemoteFetch>, OwnedNotified)> {
+        if !self.is_running(key) && self.running.iter().len() < FETCHES_MAX {
             let fetch = Arc::new(RemoteFetch { key: key.clone(), max_age, requested: now, result: OnceLock::new() });
-            self.new.push(Arc::clone(&fetch));
-            self.running.insert(key.clone(), (fetch, Signal::default()));
-            self.new_signal = Signal::default();
+            self.running.enqueue(key, fetch);
         }
-        self.running.get_mut(key).map(|(fetch, end)| (Arc::clone(fetch), end.listener()))
-    }
-
-    /// The fetches to start, and a listener for further ones.
-    pub(crate) fn take_new(&mut self) -> (Vec<Arc<RemoteFetch>>, Listener) {
-        (std::mem::take(&mut self.new), self.new_signal.listener())
+        self.running.get(key).cloned().zip(self.running.completion(key))
     }
 
     pub(crate) fn end(&mut self, fetch: &RemoteFetch, result: Result<RemoteRows, WanError>) {
@@ -111,7 +103,7 @@ impl RemoteFetches {
             self.unknown.insert(fetch.key.0.clone(), fetch.requested);
         }
         let _ = fetch.result.set(result);
-        self.running.remove(&fetch.key);
+        self.running.end(&fetch.key);
     }
 }
 

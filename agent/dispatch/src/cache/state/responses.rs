@@ -3,7 +3,6 @@
 use super::Entries;
 use super::budget::Entry;
 use super::history::Confirmation;
-use crate::state::signal::{Listener, Signal};
 use bytes::Bytes;
 use lictor_api::acl::Permissions;
 use lictor_api::call::{Call, Method, Params, Reply};
@@ -131,13 +130,6 @@ pub(crate) enum Refresh {
     Displaced,
 }
 
-#[derive(Debug, Default)]
-pub(super) struct Refreshes {
-    states: HashMap<ReadKey, Refresh>,
-    new: Vec<ReadKey>,
-    signal: Signal,
-}
-
 impl Entries {
     pub(crate) fn has_response(&self, key: &ReadKey) -> bool {
         self.responses.contains_key(key)
@@ -182,7 +174,7 @@ impl Entries {
     }
 
     pub(crate) fn refresh(&self, key: &ReadKey) -> Option<Refresh> {
-        self.refreshes.states.get(key).copied()
+        self.refreshes.get(key).copied()
     }
 
     pub(crate) fn start_refresh(&mut self, key: &ReadKey, now: Instant) {
@@ -198,18 +190,12 @@ impl Entries {
         if self.refresh(key).is_some_and(|state| state != Refresh::Displaced) || !self.make_room(&key.token, limit) {
             return;
         }
-        let Refreshes { states, new, signal } = &mut self.refreshes;
-        // The task of a displaced one is still running.
-        if states.insert(key.clone(), Refresh::Waiting).is_none() {
-            new.push(key.clone());
-            *signal = Signal::default();
-        }
+        self.refreshes.enqueue(key, Refresh::Waiting);
     }
 
     /// Whether a token may have another refresh, if it has fewer than `limit`. That may displace one of the largest holder.
     fn make_room(&mut self, token: &str, limit: usize) -> bool {
-        let active =
-            || self.refreshes.states.iter().filter(|(_, state)| **state != Refresh::Displaced).map(|(key, _)| key);
+        let active = || self.refreshes.iter().filter(|(_, state)| **state != Refresh::Displaced).map(|(key, _)| key);
         let mut counts: HashMap<&str, usize> = HashMap::new();
         for key in active() {
             *counts.entry(&key.token).or_default() += 1;
@@ -222,27 +208,21 @@ impl Entries {
         let Some((holder, _)) = largest.filter(|(_, count)| *count > own + 1) else { return false };
         let last_use = |key: &ReadKey| self.responses.get(key).map(|response| response.used);
         let oldest = active().filter(|key| key.token == holder).min_by_key(|key| (last_use(key), *key)).cloned();
-        self.refreshes.states.extend(oldest.map(|key| (key, Refresh::Displaced)));
+        if let Some(oldest) = oldest {
+            self.refreshes.set(&oldest, Refresh::Displaced);
+        }
         true
-    }
-
-    /// The refreshes to start, and a listener for more.
-    pub(crate) fn take_new_refreshes(&mut self) -> (Vec<ReadKey>, Listener) {
-        (std::mem::take(&mut self.refreshes.new), self.refreshes.signal.listener())
     }
 
     /// Notes the state of a refresh. Returns `false`, and ends it, if it is no longer needed.
     pub(crate) fn continue_refresh(&mut self, key: &ReadKey, state: Refresh, now: Instant) -> bool {
         let is_read = self.responses.get(key).is_some_and(|response| now.since(response.used) < REFRESH_IDLE);
         let is_needed = is_read && self.refresh(key) != Some(Refresh::Displaced);
-        match self.refreshes.states.get_mut(key).filter(|_| is_needed) {
-            Some(known) => *known = state,
-            None => self.end_refresh(key),
+        if is_needed {
+            self.refreshes.set(key, state);
+        } else {
+            self.refreshes.end(key);
         }
         is_needed
-    }
-
-    pub(crate) fn end_refresh(&mut self, key: &ReadKey) {
-        self.refreshes.states.remove(key);
     }
 }

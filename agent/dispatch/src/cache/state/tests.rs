@@ -352,7 +352,7 @@ fn new_and_missing_names_leave_refreshes_for_others() {
             let key = cache_response(&mut cache, format!("{body}{name}"), body, (1, 0), 10);
             cache.start_refresh(&key, at(10));
         }
-        assert_eq!(cache.take_new_refreshes().0.len(), expected);
+        assert_eq!(cache.refreshes.take_queue().0.len(), expected);
     }
 }
 
@@ -449,10 +449,10 @@ fn the_token_that_holds_most_loses_responses_and_refreshes() {
     assert!(early.iter().all(|key| cache.has_response(key)));
     let late = Vec::from_iter((100..400).map(|path| read_cached(&mut cache, "team", path, 3)));
     assert_eq!(late.iter().filter(|key| cache.refresh(key).is_some()).count(), 256 - early.len());
-    let (started, _) = cache.take_new_refreshes();
-    let of_team = started.iter().filter(|key| key.token == "team");
-    assert!(of_team.into_iter().all(|key| cache.continue_refresh(key, responses::Refresh::Waiting, at(4))));
-    let running = started.iter().filter(|key| cache.continue_refresh(key, responses::Refresh::Waiting, at(4)));
+    let (started, _) = cache.refreshes.take_queue();
+    let of_team = started.iter().filter(|(key, _)| key.token == "team");
+    assert!(of_team.into_iter().all(|(key, _)| cache.continue_refresh(key, Refresh::Waiting, at(4))));
+    let running = started.iter().filter(|(key, _)| cache.continue_refresh(key, Refresh::Waiting, at(4)));
     assert!(running.count() <= 512);
 }
 

@@ -13,18 +13,20 @@ pub(crate) use poll::RECOVERY;
 pub(crate) use tally::Tally;
 pub(crate) use worker::Worker;
 
-use crate::state::signal::{Listener, Signal};
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_config::MonitorConfig;
 use std::sync::{Arc, Mutex, MutexGuard};
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 
 /// Operators filter these lines by the module `agent.state`.
 const LOG: &str = "lictor_api::state";
 
 #[derive(Debug, Default)]
 pub struct Monitoring {
-    config: Mutex<(Arc<MonitorConfig>, Signal)>,
+    config: Mutex<Arc<MonitorConfig>>,
+    config_change: Notify,
     worker: Mutex<Worker>,
     tally: Mutex<Tally>,
 }
@@ -32,15 +34,16 @@ pub struct Monitoring {
 impl Monitoring {
     pub fn configure(&self, config: MonitorConfig) {
         let mut current = lock(&self.config);
-        if *current.0 != config {
-            *current = (Arc::new(config), Signal::default());
+        if **current != config {
+            *current = Arc::new(config);
+            self.config_change.notify_waiters();
         }
     }
 
     /// With a listener for its next change.
-    pub(crate) fn config(&self) -> (Arc<MonitorConfig>, Listener) {
-        let (config, signal) = &mut *lock(&self.config);
-        (Arc::clone(config), signal.listener())
+    pub(crate) fn config(&self) -> (Arc<MonitorConfig>, Notified<'_>) {
+        let change = self.config_change.notified();
+        (Arc::clone(&lock(&self.config)), change)
     }
 
     pub(crate) fn worker(&self) -> MutexGuard<'_, Worker> {

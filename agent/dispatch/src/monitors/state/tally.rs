@@ -3,7 +3,6 @@
 
 use super::callers::Callers;
 use super::poll::{ABSENCE_MAX, Ballot, Choice, Poll, ReceivedVote};
-use crate::state::signal::Signal;
 use lictor_api::acl::Permissions;
 use lictor_api::http::wire::votes::{WireMonitoredCheck, WireVote};
 use lictor_api::rpc::monitor::{Acceptance, Assignment, BATCH_MAX, Report, Response, TEXT_MAX, Vote, digest};
@@ -16,6 +15,7 @@ use lictor_catalog::{SplitMix64, Status, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::Notify;
 
 const MONITORS_PER_TARGET: usize = 3;
 /// How long after the first report nothing is assigned, so that the first monitor does not get all targets.
@@ -46,8 +46,8 @@ pub(crate) struct Tally {
     /// The state that the targets are from.
     source: Option<(NodeVersions, TargetBasis)>,
     pub(crate) callers: Callers,
-    /// Replaced when a monitor appears, or the first caller reports.
-    pub(crate) signal: Signal,
+    /// Notified when a monitor appears, or the first caller reports.
+    pub(crate) work: Arc<Notify>,
 }
 
 fn hash(seed: u64, name: &str) -> u64 {
@@ -58,7 +58,7 @@ impl Tally {
     /// Forgets everything from another leadership term.
     pub(crate) fn set_epoch(&mut self, epoch: u64) {
         if self.epoch != epoch {
-            *self = Self { epoch, ..Self::default() };
+            *self = Self { epoch, work: Arc::clone(&self.work), ..Self::default() };
         }
     }
 
@@ -87,7 +87,7 @@ impl Tally {
     ) -> Response {
         let has_peers = self.monitors.len() > 1 || self.awaits_monitors(now);
         let monitor = self.monitors.entry(Arc::clone(node)).or_insert_with(|| {
-            self.signal = Signal::default();
+            self.work.notify_waiters();
             Monitor { first_heard: now, had_peers: report.has_peers, ..Monitor::default() }
         });
         let zone = &report.zone[..report.zone.floor_char_boundary(TEXT_MAX)];
