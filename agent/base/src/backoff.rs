@@ -4,7 +4,7 @@ use crate::rng::Rng;
 use std::time::Duration;
 
 /// Up to this many members, delays are not stretched.
-const SMALL_CLUSTER: usize = 128;
+pub const SMALL_CLUSTER: usize = 128;
 
 /// The factor by which a cluster of this size lengthens delays: one more for each doubling beyond a small cluster.
 pub const fn stretch(members: usize) -> u32 {

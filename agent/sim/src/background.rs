@@ -16,6 +16,7 @@ use lictor_dispatch::dispatch::leaves;
 use lictor_dispatch::forward::hand_over;
 use lictor_dispatch::host::Host as _;
 use lictor_dispatch::monitors::{monitor, protection, verdicts};
+use lictor_dispatch::servers::connections;
 use lictor_dispatch::sync::registration;
 use lictor_dispatch::tasks::{Task, acl, ca, conditions, contacts, dependencies, enrol, starvation};
 use lictor_dispatch::wan::{probes, replication, secondaries};
@@ -90,6 +91,7 @@ async fn run(host: &SimHost, task: Task, peers: Vec<std::net::SocketAddr>, cache
             let persist = subscription::persist(host, cache, || async { save_cache(host, cache_file) });
             join(subscription::run(host, cache), persist).await;
         }
+        Task::Connections => connections::run(host).await,
         Task::Trust => {
             let trust = |roots: &[&Authority]| {
                 lock(&host.tls).trusted = roots.iter().map(|root| root.id.clone()).collect();

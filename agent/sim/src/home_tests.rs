@@ -3,7 +3,6 @@
 use crate::production::Token;
 use crate::{MS, SECOND, Setup, World};
 use lictor_api::call::Method;
-use lictor_base::sync::lock;
 use lictor_catalog::Status;
 use lictor_consensus::Algorithm;
 use lictor_dispatch::host::Host as _;
@@ -18,8 +17,8 @@ fn cluster(seed: u64) -> World {
     world
 }
 
-fn home(world: &World, client: usize) -> Option<usize> {
-    world.node_at(world.process(client)?.host.state.cache().subscribed_server()?.ip())
+pub(super) fn home(world: &World, client: usize) -> Option<usize> {
+    world.node_at(world.process(client)?.host.state.servers().lock().subscribed_server()?.ip())
 }
 
 fn subscribers(world: &World, server: usize) -> usize {
@@ -30,11 +29,9 @@ fn subscribers(world: &World, server: usize) -> usize {
 fn an_agent_at_rest_has_one_connection_and_renews_its_token_without_requests() {
     let mut world = cluster(0);
     for client in CLIENTS {
-        world.process(client).unwrap().host.pool.get_or_init(Default::default);
         assert_eq!(world.resolve(client, "db").0, Some(3 + CLIENTS.len()));
     }
     world.run(60 * SECOND);
-    let mut other_connections = 0;
     for _ in 0..30 {
         world.run(3 * SECOND);
         for client in CLIENTS {
@@ -44,17 +41,10 @@ fn an_agent_at_rest_has_one_connection_and_renews_its_token_without_requests() {
         }
         for client in CLIENTS {
             let host = &world.process(client).unwrap().host;
-            let home = host.state.cache().subscribed_server();
-            let pool = host.pool.get().unwrap();
-            host.close_idle(pool);
-            let pool = lock(pool);
-            let others = pool.keys().filter(|(to, _)| Some(*to) != home).count();
-            assert!(others <= 1 && pool.len() - others <= 1, "{:?}", Vec::from_iter(pool.keys()));
-            other_connections += others;
+            let home = host.state.servers().lock().subscribed_server();
+            assert_eq!(Vec::from_iter(host.connections().iter().map(|key| Some(key.server))), [home]);
         }
     }
-    // Each agent renews its short-lived certificate about three times, at a random server. That leaves a connection for two samples.
-    assert!(other_connections <= 3 * 2 * CLIENTS.len(), "{other_connections}");
 }
 
 #[test]

@@ -3,9 +3,9 @@
 //! While a task is polled, its requests are collected here. The world carries them out (`sim/src/task.rs`), stores the
 //! responses here, and polls the task again.
 
-use super::connection::{Class, Pool};
+use super::connection::Pool;
 use super::node::Process;
-use super::rpc::Request;
+use super::rpc::{PortFault, Request};
 use super::stream::Outbox;
 use super::tls::{self, Tls};
 use bytes::Bytes;
@@ -13,27 +13,29 @@ use lictor_api::acl::TokenResolver;
 use lictor_api::ca::authority::Key;
 use lictor_api::call::{AgentAction, Call, Certify, LeafRead, Read, Reply, Survey};
 use lictor_api::hub::{Found, Recent, Thresholds, Unheard};
-use lictor_api::rpc::{self, Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
+use lictor_api::rpc::transport::{ConnectionKey, RpcError, RpcRequest, RpcResponse};
+use lictor_api::rpc::{self, Failed};
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
-use lictor_catalog::{Authority, Command, Index, Scope, Store};
+use lictor_catalog::{Authority, Command, Index};
 use lictor_config::Options;
 use lictor_config::facts::Facts;
 use lictor_core::effect::Answer;
 use lictor_core::event::Event;
 use lictor_core::unserved::Unserved;
 use lictor_core::view::{LocalView, View};
-use lictor_dispatch::cache::state::CachedRows;
 use lictor_dispatch::dispatch::leaves::{self, KeyGenerator};
 use lictor_dispatch::host::{Attempt, ClusterMember, Host, Operation};
+use lictor_dispatch::servers::state::Timing;
 use lictor_dispatch::state::State;
 use lictor_dispatch::tasks::dependencies::Dependencies;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Poll, Waker};
 use std::time::Duration;
 use uuid::Uuid;
@@ -57,7 +59,7 @@ pub(super) enum TaskResponse {
     Answer(Answer),
     Reached(bool),
     Found(Result<Found, Unheard>),
-    Remote(Result<Bytes, Failed>),
+    Remote(Result<RpcResponse, RpcError>),
     Paused,
 }
 
@@ -72,8 +74,10 @@ pub(super) struct SimHost {
     pub(super) dependencies: Dependencies,
     pub(super) tls: Mutex<Tls>,
     pub(super) outbox: Outbox,
+    pub(super) pool: Pool,
+    pub(super) port_fault: Mutex<PortFault>,
     /// Set in worlds that charge time.
-    pub(super) pool: OnceLock<Pool>,
+    pub(super) is_charged: AtomicBool,
     poll_state: Mutex<PollState>,
 }
 
@@ -123,7 +127,9 @@ impl SimHost {
             dependencies: Dependencies::default(),
             tls: Mutex::default(),
             outbox: Outbox::default(),
-            pool: OnceLock::new(),
+            pool: Pool::default(),
+            port_fault: Mutex::default(),
+            is_charged: AtomicBool::new(false),
             poll_state: Mutex::new(poll_state),
         }
     }
@@ -200,33 +206,16 @@ impl SimHost {
     }
 
     /// Sends a request on an open connection.
-    pub(super) async fn exchange(&self, to: SocketAddr, request: Request, timeout: Duration) -> Result<Bytes, Failed> {
-        match self.submit(TaskRequest::Remote { to, request, timeout }).await {
-            TaskResponse::Remote(answer) => answer,
-            _ => Err(Failed::Lost),
-        }
-    }
-
-    pub(super) async fn remote(&self, to: SocketAddr, request: Request, timeout: Duration) -> Result<Bytes, Failed> {
-        self.remote_on(self.own_class(), to, request, timeout).await
-    }
-
-    pub(super) async fn remote_on(
+    pub(super) async fn send(
         &self,
-        class: Class,
         to: SocketAddr,
         request: Request,
         timeout: Duration,
-    ) -> Result<Bytes, Failed> {
-        let timeout = timeout + self.timeout_extension(class);
-        let response = match self.connect(to, class).await {
-            Ok(_used) => self.exchange(to, request, timeout).await,
-            Err(failed) => Err(failed),
-        };
-        if matches!(response, Err(Failed::NotSent | Failed::Lost)) {
-            self.state.servers().failed(to, self.now());
+    ) -> Result<RpcResponse, RpcError> {
+        match self.submit(TaskRequest::Remote { to, request, timeout }).await {
+            TaskResponse::Remote(answer) => answer,
+            _ => Err(RpcError::Lost),
         }
-        response
     }
 }
 
@@ -284,11 +273,6 @@ impl Host for SimHost {
         None
     }
 
-    async fn identify(&self, _: SocketAddr, _: &str, _: Duration) -> Result<Told, Failed> {
-        // Only servers of earlier releases get this request.
-        Err(Failed::NotSent)
-    }
-
     fn rng(&self) -> Rng {
         self.poll_state().rng.split()
     }
@@ -313,7 +297,7 @@ impl Host for SimHost {
 
     async fn yield_now(&self) {
         // The end of a pause wakes the task behind all that is in the queue. Without costs, nothing is.
-        if self.pool.get().is_some() {
+        if self.is_charged.load(Ordering::Relaxed) {
             self.submit(TaskRequest::Pause(Duration::ZERO)).await;
         }
     }
@@ -362,43 +346,21 @@ impl Host for SimHost {
         &self.state
     }
 
-    async fn forward_call(&self, to: SocketAddr, forwarded: &Forwarded, waiting: bool) -> Result<Answered, Failed> {
-        let timeout = Duration::from_millis(forwarded.budget_ms);
-        let class = if waiting { Class::Waiting } else { Class::Short };
-        let request = Request::Unary { path: "/call", body: rpc::encode(forwarded) };
-        let response = self.remote_on(class, to, request, timeout).await?;
-        rpc::decode_answered(&response).or(Err(Failed::Lost))
+    async fn exchange(&self, request: RpcRequest<'_>) -> Result<RpcResponse, RpcError> {
+        let RpcRequest { to, path, body, timeout, .. } = request;
+        let _connection = self.connect(to).await?;
+        let result = self.send(to.server, Request::Unary { path, body }, timeout).await;
+        if result == Err(RpcError::NotSent) {
+            self.pool.close(|key| key == to);
+        }
+        result
     }
 
-    async fn forward_command(&self, to: SocketAddr, submission: &Submission) -> Result<Submitted, Failed> {
-        let timeout = Duration::from_millis(submission.budget_ms);
-        let request = Request::Unary { path: "/submit/2", body: rpc::encode(&(submission, &submission.token)) };
-        let response = decoded(&self.remote(to, request, timeout).await?)?;
-        self.state.cache().submitted(&submission.command, &response, self.now());
-        Ok(response)
+    fn connections(&self) -> Vec<ConnectionKey> {
+        self.pool.open()
     }
 
-    async fn request(
-        &self,
-        to: SocketAddr,
-        path: &'static str,
-        body: Bytes,
-        timeout: Duration,
-    ) -> Result<Option<Bytes>, Failed> {
-        self.remote(to, Request::Unary { path, body }, timeout).await.map(Some)
-    }
-
-    fn held(&self, scope: &Scope, late: bool) -> Option<CachedRows> {
-        self.state.cache().held(self, scope, late)
-    }
-
-    fn want(&self, scope: Scope) {
-        self.state.cache().subscribe(scope, self.now());
-    }
-
-    async fn fetch(&self, to: SocketAddr, request: &AskedPart, timeout: Duration) -> Result<Option<Store>, Failed> {
-        let path = if request.current { "/part/current" } else { "/part/3" };
-        let chunks = self.remote(to, Request::Unary { path, body: rpc::encode(request) }, timeout).await?;
-        rpc::read_part(&chunks, request.known)
+    fn close_idle(&self, timing: Timing) {
+        self.pool.close_idle(self.now(), timing);
     }
 }

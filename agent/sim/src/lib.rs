@@ -38,6 +38,8 @@ mod hub;
 mod invariant;
 pub mod large;
 pub mod linear;
+#[cfg(test)]
+mod link_tests;
 mod locks;
 mod logs;
 mod net;

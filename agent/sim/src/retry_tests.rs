@@ -20,7 +20,7 @@ fn cluster(seed: u64) -> (World, usize) {
 }
 
 fn subscribed_server(world: &World) -> Option<usize> {
-    world.node_at(world.process(CLIENT)?.host.state.cache().subscribed_server()?.ip())
+    world.node_at(world.process(CLIENT)?.host.state.servers().lock().subscribed_server()?.ip())
 }
 
 #[test]

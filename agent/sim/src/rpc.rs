@@ -1,20 +1,24 @@
 //! Calls between agents (`runtime/rpc`): encoded, delayed, refused, or lost in either direction.
 
 use super::cpu::MESSAGE;
-use super::host::TaskResponse;
+use super::host::{SimHost, TaskResponse};
 use super::node::Process;
 use super::stream::Pipes;
 use super::task::{Awaited, Origin, TaskOutput};
 use super::world::{MS, SECOND, SimEvent, World};
 use super::{bug, tls};
 use bytes::Bytes;
-use lictor_api::rpc::{self, Answered, AskedCertificate, Failed, Submitted, wan};
+use lictor_api::rpc::transport::{RpcError, RpcResponse};
+use lictor_api::rpc::views::{HOME_SUBSCRIBE, REGISTRATION};
+use lictor_api::rpc::{self, Answered, AskedCertificate, Submitted, wan};
+use lictor_base::sync::lock;
 use lictor_dispatch::admission;
 use lictor_dispatch::admission::state::Class;
 use lictor_dispatch::cache::views;
-use lictor_dispatch::port::{self, Endpoint, HeartbeatFormat};
-use std::fmt::Display;
+use lictor_dispatch::host::sleep;
+use lictor_dispatch::port::{self, Endpoint, HeartbeatFormat, PeerConnection, PortError};
 use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
 
 /// As `runtime/src/rpc/client.rs`.
 pub(super) const CONNECT_TIMEOUT: u64 = 1_500 * MS;
@@ -47,8 +51,37 @@ pub(super) struct Requester {
     pub(super) id: u64,
 }
 
-fn response(result: Result<Bytes, impl Display>) -> TaskOutput {
-    result.map_or_else(|error| TaskOutput::Refusal(error.to_string()), TaskOutput::Response)
+/// How a server's port fails client agents, while it still takes part in consensus.
+#[derive(Clone, Default)]
+pub(super) struct PortFault {
+    /// Added to every request.
+    pub(super) delay: Duration,
+    /// The response to all requests but probes, and its delay.
+    pub(super) refusal: Option<(RpcError, Duration)>,
+    /// The paths that its release lacks.
+    pub(super) missing_paths: &'static [&'static str],
+    pub(super) drops_handshakes: bool,
+}
+
+async fn serve_unary(host: &SimHost, caller: &PeerConnection, path: &str, body: Bytes, fault: PortFault) -> TaskOutput {
+    sleep(host, fault.delay).await;
+    if let Some((refusal, delay)) = fault.refusal
+        && path != REGISTRATION
+    {
+        sleep(host, delay).await;
+        return TaskOutput::Refusal(refusal);
+    }
+    let message = match port::admit(host, caller, path) {
+        Ok(Endpoint::Unary(request)) => port::serve(host, caller, request, body).await,
+        Ok(other) => unreachable!("{other:?} is sent as a request of its own kind"),
+        Err(error) => Err(error),
+    };
+    match message.map(|message| message.0.concat().into()) {
+        Ok(body) if is_unserved(path, &body) => TaskOutput::Unserved(body),
+        Ok(body) => TaskOutput::Response(body),
+        Err(PortError::Unserved(reason)) => TaskOutput::Refusal(reason.into()),
+        Err(error) => TaskOutput::Refusal(RpcError::Denied(error.to_string())),
+    }
 }
 
 /// Whether a response says that the request was not served.
@@ -84,7 +117,7 @@ impl World {
         let refusal = target.filter(|_| !is_remote).and_then(|target| self.handshake_error(node, target));
         let respond_with = |answer| SimEvent::Response { id, answer };
         match (refusal, target) {
-            (Some(reason), _) => self.schedule(now + 2 * latency, node, respond_with(Err(Failed::Refused(reason)))),
+            (Some(reason), _) => self.schedule(now + 2 * latency, node, respond_with(Err(RpcError::Denied(reason)))),
             (None, Some(target)) if self.net.reaches(node, target) => {
                 self.schedule_for_node(
                     now + latency,
@@ -95,7 +128,7 @@ impl World {
             (None, Some(_)) if was_connected => {
                 self.schedule(now + RESEND, node, SimEvent::ResendRequest { id, request })
             }
-            (None, _) => self.schedule(now + CONNECT_TIMEOUT, node, respond_with(Err(Failed::NotSent))),
+            (None, _) => self.schedule(now + CONNECT_TIMEOUT, node, respond_with(Err(RpcError::NotSent))),
         }
         self.schedule(now + KEEP_ALIVE, node, SimEvent::KeepAlive { id, unanswered: false });
         self.schedule(now + timeout, node, SimEvent::Timeout { id });
@@ -113,7 +146,7 @@ impl World {
         if let Some((to, life)) = self.peer(node, id).filter(|_| self.costs.is_some()) {
             self.send_abandoned(node, id, to, life);
         }
-        self.handle_response(node, id, Err(Failed::Lost));
+        self.handle_response(node, id, Err(RpcError::Lost));
     }
 
     /// Tells the process `life` on the node `to` that a request was given up.
@@ -152,7 +185,7 @@ impl World {
 
     /// Refuses a request, because nothing listens there.
     pub(super) fn refuse_connection(&mut self, node: usize, requester: Requester) {
-        self.respond_to_connection(node, requester, Err(Failed::NotSent));
+        self.respond_to_connection(node, requester, Err(RpcError::NotSent));
     }
 
     pub(super) fn finish_handshake(&mut self, node: usize, requester: Requester, is_admitted: bool) {
@@ -163,7 +196,8 @@ impl World {
         self.respond_to_connection(node, requester, Ok(Bytes::new()));
     }
 
-    fn respond_to_connection(&mut self, node: usize, requester: Requester, answer: Result<Bytes, Failed>) {
+    fn respond_to_connection(&mut self, node: usize, requester: Requester, answer: Result<Bytes, RpcError>) {
+        let answer = answer.map(|body| RpcResponse { leader: None, retry_after: None, body: Ok(body) });
         if self.net.reaches(node, requester.node) {
             let latency = self.net.way(&mut self.rng);
             self.schedule_for_process(
@@ -182,7 +216,13 @@ impl World {
         }
         let origin = Origin::Remote(requester);
         let caller = self.caller(requester.node, node);
+        let server = self.nodes[node].rpc_address();
+        let fault = match self.process(node) {
+            Some(process) if !self.nodes[requester.node].server => lock(&process.host.port_fault).clone(),
+            _ => PortFault::default(),
+        };
         match request {
+            Request::Handshake if fault.drops_handshakes => {}
             Request::Handshake => {
                 let client = Some(&self.nodes[requester.node]).filter(|from| !from.server).map(|from| from.ip);
                 // The task is the server's own, since nothing tells it that the client has given up.
@@ -199,26 +239,25 @@ impl World {
                 self.respond_to_connection(node, requester, Ok(Bytes::new()));
             }
             Request::Certificate(request) => {
-                self.spawn(node, origin, async move |host| response(tls::sign(&host, &request)))
-            }
-            _ if !self.handshake(requester.node, node) => self.respond(node, requester, Err(Failed::NotSent)),
-            Request::Unary { path, body } => {
-                self.spawn(node, origin, async move |host| match port::admit(&*host, &caller, path) {
-                    Ok(Endpoint::Unary(request)) => {
-                        let message = port::serve(&*host, &caller, request, body).await;
-                        match response(message.map(|message| message.0.concat().into())) {
-                            TaskOutput::Response(body) if is_unserved(path, &body) => TaskOutput::Unserved(body),
-                            output => output,
-                        }
-                    }
-                    Ok(other) => unreachable!("{other:?} is sent as a request of its own kind"),
-                    Err(error) => response(Err(error)),
+                self.spawn(node, origin, async move |host| match tls::sign(&host, &request) {
+                    Ok(certificate) => TaskOutput::Response(certificate),
+                    Err(error) => TaskOutput::Refusal(RpcError::Denied(error.to_string())),
                 })
+            }
+            _ if !self.handshake(requester.node, node) => self.respond(node, requester, Err(RpcError::NotSent)),
+            Request::Unary { path, .. } if fault.missing_paths.contains(&path) => {
+                self.respond(node, requester, Err(RpcError::Unsupported { server, path }))
+            }
+            Request::Subscribe { .. } if fault.missing_paths.contains(&HOME_SUBSCRIBE) => {
+                self.respond(node, requester, Err(RpcError::Unsupported { server, path: HOME_SUBSCRIBE }))
+            }
+            Request::Unary { path, body } => {
+                self.spawn(node, origin, async move |host| serve_unary(&host, &caller, path, body, fault).await)
             }
             Request::Subscribe { token, pipes } => {
                 let client = self.nodes[requester.node].ip;
                 if let Some(Err(error)) = self.process(node).map(|server| caller.check_cluster(&*server.host)) {
-                    return self.respond(node, requester, Err(Failed::Refused(error.to_string())));
+                    return self.respond(node, requester, Err(RpcError::Denied(error.to_string())));
                 }
                 self.spawn(node, Origin::Own, async move |host| {
                     let stream = pipes.accept(&host, client);
@@ -234,12 +273,9 @@ impl World {
         }
     }
 
-    pub(super) fn respond(&mut self, node: usize, requester: Requester, response: Result<Bytes, Failed>) {
+    pub(super) fn respond(&mut self, node: usize, requester: Requester, response: Result<Bytes, RpcError>) {
         let latency = self.latency(node, Some(requester.node));
         if self.net.reaches(node, requester.node) {
-            if self.nodes[node].datacenter == self.nodes[requester.node].datacenter {
-                self.pass_headers(node, requester.node, response.is_ok());
-            }
             let transfer = self.transfer_time(node, requester.node, response.as_ref().map_or(0, Bytes::len));
             let is_slow = transfer > 0 && self.nodes[requester.node].life == requester.life;
             if let Some(pending) =
@@ -247,7 +283,8 @@ impl World {
             {
                 pending.is_arriving |= is_slow;
             }
-            let arrival = SimEvent::Response { id: requester.id, answer: response };
+            let arrival =
+                SimEvent::Response { id: requester.id, answer: self.with_headers(node, requester.node, response) };
             self.schedule_for_process(self.now + latency + transfer, requester.node, requester.life, arrival);
         } else if self.nodes[requester.node].life == requester.life {
             // TCP sends it again. If the partition lasts, the keep-alive of the waiting agent ends the connection.
@@ -255,25 +292,25 @@ impl World {
         }
     }
 
-    /// Passes on the server's delay for retries, and with a success its leader, as the headers of a real response do.
-    fn pass_headers(&self, server: usize, client: usize, is_success: bool) {
-        let address = self.nodes[server].rpc_address();
-        let [server_now, client_now] = [server, client].map(|node| self.nodes[node].local_now(self.now));
-        let Some((server, client)) = self.process(server).zip(self.process(client)) else { return };
-        let known = client.host.state.servers();
-        let state = &server.host.state;
-        let is_client = !client.facts.config.server;
-        if let Some(delay) =
-            if is_client { state.retry_after(server_now) } else { state.admission().retry_after(server_now) }
-        {
-            known.set_retry_after(delay, client_now);
+    /// Adds the server's delay for retries and its leader, as the headers of a real response do.
+    fn with_headers(
+        &self,
+        server: usize,
+        client: usize,
+        body: Result<Bytes, RpcError>,
+    ) -> Result<RpcResponse, RpcError> {
+        if body == Err(RpcError::NotSent) {
+            return Err(RpcError::NotSent);
         }
-        if is_success {
-            known.responded(address, server.view.leader.as_ref().map(|leader| leader.rpc), client_now);
-        }
+        let now = self.nodes[server].local_now(self.now);
+        let process = self.process(server).ok_or(RpcError::Lost)?;
+        let state = &process.host.state;
+        let retry_after =
+            if self.nodes[client].server { state.admission().retry_after(now) } else { state.retry_after(now) };
+        Ok(RpcResponse { leader: process.view.leader.as_ref().map(|leader| leader.rpc), retry_after, body })
     }
 
-    pub(super) fn handle_response(&mut self, node: usize, id: u64, answer: Result<Bytes, Failed>) {
+    pub(super) fn handle_response(&mut self, node: usize, id: u64, answer: Result<RpcResponse, RpcError>) {
         let answer = bug::answered(self.setup.bug, answer);
         self.complete_request(node, id, TaskResponse::Remote(answer));
     }
@@ -281,8 +318,9 @@ impl World {
     pub(super) fn keep_alive(&mut self, node: usize, id: u64, unanswered: bool) {
         let Some((to, life)) = self.peer(node, id) else { return };
         let is_same_process = self.nodes.get(to).is_some_and(|target| target.life == life && target.process.is_some());
-        let reachable = self.net.reaches(node, to) && self.net.reaches(to, node);
-        // A ping is reset at once by a machine whose process is gone, and times out in a partition.
+        let is_paused = self.nodes.get(to).is_some_and(|target| target.paused_until > self.now);
+        let reachable = self.net.reaches(node, to) && self.net.reaches(to, node) && !is_paused;
+        // A ping is reset at once by a machine whose process is gone, and times out in a partition or a pause.
         let alive = if reachable { is_same_process } else { !unanswered };
         // A ping also times out in the server's queue.
         if alive && self.queue_delay(to) < KEEP_ALIVE {
@@ -297,7 +335,7 @@ impl World {
     pub(super) fn disconnect(&mut self, node: usize) {
         let requests = self.process(node).into_iter().flat_map(|process| process.requests.keys().copied());
         for id in requests.filter(|id| self.peer(node, *id).is_some()).collect::<Vec<_>>() {
-            self.schedule(self.now, node, SimEvent::Response { id, answer: Err(Failed::Lost) });
+            self.schedule(self.now, node, SimEvent::Response { id, answer: Err(RpcError::Lost) });
         }
     }
 
@@ -314,7 +352,7 @@ impl World {
             self.close_connections(other, node);
             for id in lost {
                 let latency = self.net.way(&mut self.rng);
-                self.schedule(self.now + latency, other, SimEvent::Response { id, answer: Err(Failed::Lost) });
+                self.schedule(self.now + latency, other, SimEvent::Response { id, answer: Err(RpcError::Lost) });
             }
         }
         for task in process.tasks.values() {

@@ -1,12 +1,13 @@
 //! The streams of subscriptions (`runtime/src/rpc/subscription.rs`): ordered, delayed, and held up by partitions as TCP
 //! is.
 
-use super::connection::{Class, ConnectionUse};
+use super::connection::Connection;
 use super::cpu::MESSAGE;
 use super::host::{SimHost, decoded};
 use super::rpc::{CONNECT_TIMEOUT, RESEND, Request};
 use super::world::{SimEvent, World};
 use bytes::Bytes;
+use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError};
 use lictor_api::rpc::views::{self, Duplex, Update};
 use lictor_api::rpc::{self, Failed};
 use lictor_base::sync::lock;
@@ -63,7 +64,7 @@ pub(super) struct StreamEnd {
     outbox: Outbox,
     outgoing: Pipe,
     incoming: Pipe,
-    _connection: ConnectionUse,
+    _connection: Option<Connection>,
 }
 
 impl StreamEnd {
@@ -119,15 +120,16 @@ impl Duplex<Bytes, views::Request> for StreamEnd {
 impl Subscriber for SimHost {
     type Stream = StreamEnd;
 
-    async fn subscribe(&self, server: SocketAddr, token: &str) -> Result<Option<StreamEnd>, Failed> {
+    async fn subscribe(&self, server: SocketAddr, token: &str) -> Result<StreamEnd, RpcError> {
         let pipes = Pipes::default();
         let request = Request::Subscribe { token: token.to_owned(), pipes: pipes.clone() };
         let outbox = Arc::clone(&self.outbox);
-        let _connection = self.connect(server, Class::Own).await?;
+        let _connection = Some(self.connect(ConnectionKey { server, kind: ConnectionKind::Shared }).await?);
         let stream =
             StreamEnd { peer: server.ip(), outbox, outgoing: pipes.requests, incoming: pipes.responses, _connection };
-        self.remote_on(Class::Own, server, request, Duration::from_nanos(CONNECT_TIMEOUT)).await?;
-        Ok(Some(stream))
+        let extension = self.state.servers().lock().timing().timeout_extension();
+        self.send(server, request, Duration::from_nanos(CONNECT_TIMEOUT) + extension).await?.body?;
+        Ok(stream)
     }
 }
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use lictor_api::call::{AgentAction, Call, Reply};
 use lictor_api::http::answer;
 use lictor_api::hub::{Unheard, Waiter};
-use lictor_api::rpc::Failed;
+use lictor_api::rpc::transport::RpcError;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_catalog::Index;
@@ -44,7 +44,7 @@ pub(super) enum TaskOutput {
     Response(Bytes),
     /// A response that took no work.
     Unserved(Bytes),
-    Refusal(String),
+    Refusal(RpcError),
     Handshake {
         requester: Requester,
         is_admitted: bool,
@@ -187,9 +187,7 @@ impl World {
                 self.respond(node, requester, Ok(response));
             }
             (Origin::Remote(requester), TaskOutput::Unserved(response)) => self.respond(node, requester, Ok(response)),
-            (Origin::Remote(requester), TaskOutput::Refusal(why)) => {
-                self.respond(node, requester, Err(Failed::Refused(why)))
-            }
+            (Origin::Remote(requester), TaskOutput::Refusal(why)) => self.respond(node, requester, Err(why)),
             (_, TaskOutput::Handshake { requester, is_admitted }) => {
                 self.finish_handshake(node, requester, is_admitted)
             }
@@ -288,7 +286,7 @@ impl World {
             Awaited::Index(_) => TaskResponse::Reached(false),
             Awaited::Hub => TaskResponse::Found(Err(Unheard::Stopped)),
             Awaited::Pause => TaskResponse::Paused,
-            Awaited::Remote { .. } => TaskResponse::Remote(Err(Failed::Lost)),
+            Awaited::Remote { .. } => TaskResponse::Remote(Err(RpcError::Lost)),
         };
         self.complete_request(node, id, response);
     }

@@ -81,9 +81,8 @@ pub(super) fn sign(server: &SimHost, request: &AskedCertificate) -> Result<Bytes
 
 impl AgentCertificate for SimHost {
     async fn request(&self, server: SocketAddr, request: AskedCertificate) -> Result<(), Failed> {
-        let response =
-            self.remote(server, Request::Certificate(request), Duration::from_nanos(CONNECT_TIMEOUT)).await?;
-        lock(&self.tls).certificate = decoded(&response)?;
+        let response = self.send(server, Request::Certificate(request), Duration::from_nanos(CONNECT_TIMEOUT)).await?;
+        lock(&self.tls).certificate = decoded(&response.body?)?;
         Ok(())
     }
 

@@ -2,6 +2,7 @@
 
 use super::rpc::Request;
 use super::world::{SECOND, SimEvent, World};
+use lictor_api::rpc::transport::RpcResponse;
 use lictor_base::sync::lock;
 use lictor_core::effect::Effect;
 use lictor_core::event::Event;
@@ -42,7 +43,7 @@ impl World {
             }
             SimEvent::Request { .. } if at_server => self.count_port(1, 0),
             // Only servers answer requests, and every stream has a server at one end.
-            SimEvent::Response { answer: Ok(body), .. } => self.count_port(0, body.len()),
+            SimEvent::Response { answer: Ok(RpcResponse { body: Ok(body), .. }), .. } => self.count_port(0, body.len()),
             SimEvent::Frame { pipe, .. } => {
                 let size = lock(pipe).next_size();
                 self.count_port(u64::from(at_server && size > 0), size);

@@ -18,10 +18,11 @@ use super::trace::Trace;
 use super::traffic::Traffic;
 use bytes::Bytes;
 use lictor_api::call::Method;
-use lictor_api::rpc::Failed;
+use lictor_api::rpc::transport::{RpcError, RpcResponse};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-use lictor_consensus::{self as consensus, Algorithm};
+use lictor_consensus as consensus;
+use lictor_consensus::Algorithm;
 use lictor_core::agent::TURN_INTERVAL_MAX;
 use lictor_core::effect::Effect;
 use lictor_core::event::{Event, Lane};
@@ -29,6 +30,7 @@ use lictor_gossip::Member;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 pub const MS: u64 = 1_000_000;
 pub const SECOND: u64 = 1_000 * MS;
@@ -89,12 +91,12 @@ pub(super) enum SimEvent {
     /// The response to a request arrives, or its failure.
     Response {
         id: u64,
-        answer: Result<Bytes, Failed>,
+        answer: Result<RpcResponse, RpcError>,
     },
     /// A response that was delayed by a partition.
     ResendResponse {
         requester: Requester,
-        response: Result<Bytes, Failed>,
+        response: Result<Bytes, RpcError>,
     },
     /// A request fails, unless its response is arriving.
     Timeout {
@@ -441,7 +443,7 @@ impl World {
             self.observe(node, Observation::Cluster(cluster));
         }
         if let Some(process) = self.process(node).filter(|_| self.costs.is_some()) {
-            process.host.pool.get_or_init(Default::default);
+            process.host.is_charged.store(true, Ordering::Relaxed);
             self.charge_upkeep(node);
         }
         self.schedule_turn(node);

@@ -92,7 +92,7 @@ const SYSTEM_INTERFACES: &[&str] = &[
 ];
 
 /// The modules that log without a `target`. Scripts filter by a line's module, so a line that moves names its old one.
-const LOGGING: &[&str] = &["agent", "forward", "http", "owned", "server"];
+const LOGGING: &[&str] = &["agent", "forward", "http", "server"];
 
 fn is_product(path: &str) -> bool {
     let is_test = path.contains("/tests/") || path.ends_with("tests.rs");

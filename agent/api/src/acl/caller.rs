@@ -113,6 +113,11 @@ impl Caller {
                  not specify a token."
             ),
             Principal::Anyone => format!("Permission denied: the client {lacks}"),
+            // `down_policy` has decided.
+            Principal::Token(accessor) if accessor.is_nil() => format!(
+                "Permission denied: token with AccessorID '{accessor}' {lacks}. This agent cannot resolve the token, because \
+                 it reaches no server with a leader; acl.down_policy applies until it does."
+            ),
             Principal::Token(accessor) => format!("Permission denied: token with AccessorID '{accessor}' {lacks}"),
             Principal::Recovery(node) => {
                 format!("Permission denied: token with AccessorID 'agent-recovery:{node}' {lacks}")

@@ -45,6 +45,7 @@ mod bounded;
 pub mod leader;
 pub mod monitor;
 pub mod status;
+pub mod transport;
 pub mod views;
 pub mod wan;
 
@@ -115,12 +116,6 @@ pub const LEADER: &str = "x-lictor-leader";
 pub const RETRY_AFTER: &str = "x-lictor-retry-after";
 /// Maximum number of times that a call may be forwarded inside a datacenter.
 pub const HOPS_MAX: u8 = 2;
-
-/// Whether a request may share a connection with a subscription. These others can be large, and are not sent twice.
-pub fn is_shared(path: &str) -> bool {
-    ![monitor::MONITOR, monitor::LEGACY_MONITOR, wan::RELAY_PART, wan::RELAY_PART_WITH_AGE, wan::RELAY_SAVE]
-        .contains(&path)
-}
 
 /// The agent that opens a connection, and its cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

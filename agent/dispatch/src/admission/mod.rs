@@ -8,10 +8,10 @@
 pub mod state;
 
 use crate::admission::state::{Admission, Class, Gate, Permit, Requester};
-use crate::forward::{CALL_TIMEOUT, RequestContext, unserved_response};
+use crate::forward::{CALL_TIMEOUT, RequestContext};
 use crate::host::{Host, Operation, sleep, unless};
 use lictor_api::acl::Principal;
-use lictor_api::call::{Call, Reply};
+use lictor_api::call::Call;
 use lictor_api::http::properties::Property;
 use lictor_api::http::route::ServedBy;
 use lictor_api::http::{options, reports};
@@ -189,17 +189,6 @@ pub(crate) async fn write<H: Host>(
         Ok(()) => gates.log.permit(cost, host.now()).cover(host.write(command, deadline)).await,
         Err(reason) => Answer::Unserved(reason),
     }
-}
-
-/// The response to a request that was not served. If the servers are overloaded, it says when to return.
-pub(crate) fn refusal<H: Host>(host: &H, reason: Unserved) -> Reply {
-    let response = unserved_response(reason);
-    if reason != Unserved::Busy {
-        return response;
-    }
-    let now = host.now();
-    let named = host.state().retry_after(now);
-    response.with("retry-after", named.map_or(1, |delay| delay.as_secs().max(1)).to_string())
 }
 
 pub(crate) fn is_report(request: &RequestContext<'_>) -> bool {

@@ -11,17 +11,17 @@ pub(crate) use execute::{Grant, execute};
 pub(crate) use filtered::Filtered;
 
 use crate::bridge::consul;
-use crate::forward::{
-    CALL_TIMEOUT, RequestContext, confirmed_view, forwarding_targets, place_write, servers, servers_from_home,
-};
+use crate::forward::{CALL_TIMEOUT, RequestContext, Target, confirmed_view, place_write};
 use crate::host::{Attempt, Host, with_timeout};
+use crate::servers::request::TokenLookup;
+use crate::servers::state::READ_TIMEOUT;
+use crate::servers::{self, Policy, Prefer, Urgency, Verdict};
 use lictor_api::acl::{self, Caller, Permissions, TokenError};
 use lictor_api::call::{AgentAction, Read, Reply, Subject};
 use lictor_api::http::acl::{MISSING_RULE, denied, token_error};
 use lictor_api::http::answer;
 use lictor_api::http::route::Permission;
-use lictor_api::rpc::views::IDENTIFY;
-use lictor_api::rpc::{self, Told};
+use lictor_api::rpc::Told;
 use lictor_catalog::acl::{Access, Denied, Resource, Right};
 use lictor_catalog::{AclCommand, Authorizer as _, Index, Query, Scope, Store, query};
 use lictor_config::DownPolicy;
@@ -34,11 +34,6 @@ use std::time::Duration;
 
 /// The description of an enrolled agent's DNS token, before its quoted node name.
 pub const DNS_TOKEN: &str = "Auto Config DNS Token for Node";
-
-/// How long one server may take to resolve a token before the next one is tried.
-const IDENTIFY_TIMEOUT: Duration = Duration::from_millis(900);
-/// Maximum number of servers that are tried for one token.
-const SERVERS_MAX: usize = 5;
 
 /// Resolves a token from this server's own state.
 pub fn identify_locally<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Caller>, TokenError> {
@@ -82,13 +77,23 @@ pub fn by_down_policy<H: Host>(host: &H, secret: &str) -> Arc<Caller> {
 
 /// As [`identify`], but `None` where `down_policy` has to decide.
 pub async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Option<Arc<Caller>>, TokenError> {
+    resolve_with(host, view, secret, Urgency::Caller).await
+}
+
+pub(crate) async fn resolve_with<H: Host>(
+    host: &H,
+    view: &View,
+    secret: &str,
+    urgency: Urgency,
+) -> Result<Option<Arc<Caller>>, TokenError> {
     let resolver = host.resolver();
     if let Some(known) = resolver.without_catalog(secret)? {
         return Ok(Some(known));
     }
     if host.facts().config.server {
         if let Some(ahead) = servers_ahead(host, view)
-            && let Some((response, Duration::ZERO)) = Box::pin(freshest_identity(host, ahead, secret)).await
+            && let policy = (Policy { among: Some(&ahead), ..Policy::read(urgency) })
+            && let Some((response, Duration::ZERO)) = Box::pin(freshest_identity(host, policy, secret)).await
         {
             return Ok(Some(Arc::new(response?.into())));
         }
@@ -102,21 +107,29 @@ pub async fn resolve<H: Host>(host: &H, view: &View, secret: &str) -> Result<Opt
         return Ok(Some(caller));
     }
     // Boxed, so that a cache miss does not make every waiting query larger.
-    Box::pin(refresh(host, secret)).await.transpose()
+    Box::pin(refresh(host, secret, urgency)).await.transpose()
 }
 
 /// On a client agent: resolves a token at a server, and caches the result.
-pub(crate) async fn refresh<H: Host>(host: &H, secret: &str) -> Option<Result<Arc<Caller>, TokenError>> {
+pub(crate) async fn refresh<H: Host>(
+    host: &H,
+    secret: &str,
+    urgency: Urgency,
+) -> Option<Result<Arc<Caller>, TokenError>> {
     let requested = host.now();
-    let (response, age) = freshest_identity(host, servers_from_home(host), secret).await?;
+    let (response, age) = freshest_identity(host, Policy::read(urgency), secret).await?;
     host.resolver().admit(secret, response, requested, age, host.unix_ms())
 }
 
 /// Resolves a token at the presumed leader, unless that is this server.
 pub async fn identify_at_leader<H: Host>(host: &H, secret: &str) -> Option<Caller> {
     host.resolver().without_catalog(secret).ok()?;
-    let servers = forwarding_targets(host, place_write(&host.view()), 0).ok()??;
-    let (response, _age) = with_timeout(host, IDENTIFY_TIMEOUT, freshest_identity(host, servers, secret)).await??;
+    let target = Target::of(host, place_write(&host.view()), 0).ok()?;
+    if matches!(target, Target::Here) {
+        return None;
+    }
+    let policy = Policy { prefer: Prefer::Leader, among: target.servers(), ..Policy::read(Urgency::Caller) };
+    let (response, _age) = with_timeout(host, READ_TIMEOUT, freshest_identity(host, policy, secret)).await??;
     response.ok().map(Caller::from)
 }
 
@@ -126,30 +139,24 @@ fn servers_ahead<H: Host>(host: &H, view: &View) -> Option<Vec<SocketAddr>> {
     let leader = view.leader.as_ref().filter(|_| !view.caught_up || view.is_outdated(host.now()))?.rpc;
     // A leader that has stalled does not know its successor.
     Some(if view.leading {
-        servers(host).into_iter().filter(|server| *server != leader).collect()
+        servers::addresses(host).into_iter().filter(|server| *server != leader).collect()
     } else {
         vec![leader]
     })
 }
 
 /// Resolves a token at the first server that a quorum confirms, else at the one with the lowest age.
-async fn freshest_identity<H: Host>(host: &H, servers: Vec<SocketAddr>, secret: &str) -> Option<(Told, Duration)> {
-    let mut responses = Vec::new();
-    for server in servers.into_iter().take(SERVERS_MAX) {
-        let response = match host.request(server, IDENTIFY, rpc::encode(&secret), IDENTIFY_TIMEOUT).await {
-            Ok(Some(response)) => rpc::decode(&response).ok(),
-            // Earlier releases report no age.
-            Ok(None) => {
-                host.identify(server, secret, IDENTIFY_TIMEOUT).await.ok().map(|response| (response, Duration::ZERO))
-            }
-            Err(_) => None,
-        };
-        if response.as_ref().is_some_and(|(_, age)| age.is_zero()) {
-            return response;
+async fn freshest_identity<H: Host>(host: &H, policy: Policy<'_>, secret: &str) -> Option<(Told, Duration)> {
+    let mut unconfirmed = Vec::new();
+    let judge = |(token, age): (Told, Duration)| {
+        if age.is_zero() {
+            return Verdict::Accept((token, age));
         }
-        responses.extend(response);
-    }
-    responses.into_iter().min_by_key(|(_, age)| *age)
+        unconfirmed.push((token, age));
+        Verdict::Outdated
+    };
+    let confirmed = servers::request(host, policy, &TokenLookup(secret), READ_TIMEOUT, judge).await;
+    confirmed.ok().or_else(|| unconfirmed.into_iter().min_by_key(|(_, age)| *age))
 }
 
 /// Checks in this server's state that a token may save a backup. That needs `acl:write`, since a backup holds all

@@ -2,8 +2,9 @@
 
 use super::consul::{Consul, ConsulError, connection_limit};
 use super::state::{Findings, Link};
-use crate::forward::{RequestContext, confirmed_view, proposal_attempt, servers};
+use crate::forward::{RequestContext, confirmed_view, proposal_attempt};
 use crate::host::{Attempt, Host, sleep};
+use crate::servers;
 use lictor_api::call::{Method, Reply};
 use lictor_api::http::bridge::{self, Connection, Status};
 use lictor_api::http::{self, refusal, wire};
@@ -164,7 +165,7 @@ async fn verify_server<H: Host>(host: &H, connection: Connection, is_running: bo
     if agent["Config"]["Server"] != true || agent["Config"]["Datacenter"] != **datacenter || is_own {
         return Err(BridgeError::NoServer(address, datacenter.clone()));
     }
-    let limit_min = Link::limit_min(servers(host).len());
+    let limit_min = Link::limit_min(servers::addresses(host).len());
     match connection_limit(&agent) {
         Some(limit) if limit < limit_min && !is_running => Err(BridgeError::Limit(address, limit, limit_min)),
         _ => consul.index().await.map_err(failed),

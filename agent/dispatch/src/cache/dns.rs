@@ -5,10 +5,11 @@
 
 use super::outage::{self, KnownRows};
 use super::remote;
+use super::state::decision::Decision;
 use super::state::remote::RemoteRows;
 use super::state::{CachedRows, STALE};
 use crate::authorize::identify_locally;
-use crate::forward::{confirmed_view, servers};
+use crate::forward::confirmed_view;
 use crate::host::{Host, with_timeout};
 use crate::state::State;
 use crate::sync::rows;
@@ -107,14 +108,11 @@ impl<'a, H: Host> DnsLookup<'a, H> {
     pub fn load(&self, scope: &Scope) -> Result<Option<DnsRows>, Unavailable> {
         let Self { host, state, max_age } = *self;
         if !host.facts().config.server {
-            let view = state.cache().cached(host, scope, max_age);
-            let needs_no_fetch = view.is_some() || self.is_offline();
-            if !needs_no_fetch {
-                return Ok(None);
-            }
-            return match self.client_rows(scope, view) {
-                None if state.cache().lock().has_no_source(host.now()) => Err(Unavailable),
-                rows => Ok(rows),
+            return match state.cache().decide(host, scope, max_age) {
+                Decision::Serve(view) => Ok(self.client_rows(scope, Some(view))),
+                Decision::Wait | Decision::Fetch => Ok(None),
+                Decision::FetchLast => Ok(self.client_rows(scope, None)),
+                Decision::Fail => self.client_rows(scope, None).map(Some).ok_or(Unavailable),
             };
         }
         let view = host.view();
@@ -158,16 +156,6 @@ impl<'a, H: Host> DnsLookup<'a, H> {
         let Origin::Remote(RemoteRows { datacenter, .. }) = &rows.origin else { return None };
         let translate = self.state.federation().translates();
         (**datacenter != self.host.facts().config.datacenter).then_some(Provenance { datacenter, translate })
-    }
-
-    fn is_offline(&self) -> bool {
-        let cache = self.state.cache();
-        // Listing the servers is too costly for every miss.
-        if !cache.lock().is_offline() {
-            return false;
-        }
-        let has_servers = !servers(self.host).is_empty();
-        cache.lock().is_fetch_hopeless(has_servers, self.host.now())
     }
 
     fn client_rows(&self, scope: &Scope, view: Option<CachedRows>) -> Option<DnsRows> {

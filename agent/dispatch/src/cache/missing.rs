@@ -4,10 +4,12 @@
 //! of all services, so that real ones still resolve. Other names wait for their turn, or fail.
 
 use super::state::ClientCache;
+use super::state::decision::MISSING_TTL;
 use super::state::fetches::Fetch;
-use crate::forward::{budget_ms, servers};
+use crate::forward::budget_ms;
 use crate::host::{Host, sleep, with_timeout};
-use crate::sync::rows::PART_TIMEOUT;
+use crate::servers::state::READ_TIMEOUT;
+use crate::servers::{self, Policy, Traffic, Urgency, Verdict};
 use lictor_api::call::{Call, Method, Params};
 use lictor_api::http::meta::{ResponseKind, ResponseMeta};
 use lictor_api::rpc::{Answered, Forwarded};
@@ -17,8 +19,6 @@ use serde::de::IgnoredAny;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-/// How long a negative result is cached without a subscription.
-pub(super) const MISSING_TTL: Duration = Duration::from_secs(1);
 /// Maximum time that a query waits for its turn.
 const DELAY_MAX: Duration = Duration::from_secs(1);
 
@@ -71,7 +71,7 @@ async fn has_service<H: Host>(host: &H, cache: &ClientCache, name: &str) -> Opti
             Ok(_guard) => {
                 let requested = host.now();
                 let token = host.resolver().secret_for_dns();
-                let names = with_timeout(host, PART_TIMEOUT, service_names(host, &token)).await.flatten();
+                let names = with_timeout(host, READ_TIMEOUT, service_names(host, &token)).await.flatten();
                 let mut entries = cache.lock();
                 if !entries.is_for(&token) {
                     return None;
@@ -86,14 +86,14 @@ async fn has_service<H: Host>(host: &H, cache: &ClientCache, name: &str) -> Opti
 async fn service_names<H: Host>(host: &H, token: &str) -> Option<HashSet<String>> {
     let mut call = Call::new(Method::Get, "/v1/catalog/services", Params::parse("stale"));
     token.clone_into(&mut call.token);
-    let forwarded = Forwarded { call, hops: 1, budget_ms: budget_ms(host, host.now() + PART_TIMEOUT) };
-    for server in servers(host) {
-        let Ok(Answered::Reply(reply)) = host.forward_call(server, &forwarded, false).await else { continue };
+    let forwarded = Forwarded { call, hops: 1, budget_ms: budget_ms(host, host.now() + READ_TIMEOUT) };
+    let judge = |response| {
+        let Answered::Reply(reply) = response else { return Verdict::Next };
         let meta = ResponseMeta::of(&reply);
-        if meta.kind == ResponseKind::Success && !meta.is_outdated() {
-            let names: HashMap<String, IgnoredAny> = serde_json::from_slice(&reply.body).ok()?;
-            return Some(names.keys().map(|name| folded(name).into_owned()).collect());
-        }
-    }
-    None
+        if meta.kind == ResponseKind::Success && !meta.is_outdated() { Verdict::Accept(reply) } else { Verdict::Next }
+    };
+    let policy = Policy { traffic: Traffic::Application, ..Policy::read(Urgency::Caller) };
+    let reply = servers::request(host, policy, &forwarded, READ_TIMEOUT, judge).await.ok()?;
+    let names: HashMap<String, IgnoredAny> = serde_json::from_slice(&reply.body).ok()?;
+    Some(names.keys().map(|name| folded(name).into_owned()).collect())
 }

@@ -1,7 +1,7 @@
 //! The rows for a DNS answer while no leader confirms any: what the servers last said, with the agent's own
 //! registrations as they are now.
 
-use super::lookup::{UNKNOWN_AGE, is_authorized};
+use super::lookup::{UNKNOWN_AGE, validity};
 use super::state::{CachedRows, ClientCache, STALE};
 use crate::host::Host;
 use lictor_api::acl::Permissions;
@@ -39,7 +39,7 @@ pub(super) fn known_rows<H: Host>(
         Scope::Address(_) if view.is_none() => entries.newer_node(scope, host.now()),
         _ => None,
     };
-    let is_usable = |rows: &CachedRows| rows.age < max_age && is_authorized(host, &entries, rows, STALE);
+    let is_usable = |rows: &CachedRows| rows.age < max_age && entries.is_authorized(validity(host), rows.age, STALE);
     let cached = node.filter(is_usable).or(view);
     let base = cached.clone().or_else(|| {
         let age = entries.silence(host.now()).unwrap_or(UNKNOWN_AGE);

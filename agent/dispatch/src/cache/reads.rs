@@ -3,6 +3,7 @@
 //! A read of one service is evaluated on its view, if the cache has one for the same permissions. Any other read has
 //! its last response cached under its token. For `?cached`, a blocking query keeps that current (`tasks::refresh`).
 
+use super::lookup::validity;
 use super::state::fetches::Fetch;
 use super::state::responses::{CachedResponse, ReadKey, Refresh};
 use super::state::{CachedRows, Entries, ROW_BYTES, STALE, row_count};
@@ -23,7 +24,6 @@ use lictor_base::time::Instant;
 use lictor_catalog::model::folded;
 use lictor_catalog::query::{EndpointQuery, Origin};
 use lictor_catalog::{MeshQuery, Query, Scope};
-use lictor_config::DownPolicy;
 use lictor_core::view::View;
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -145,9 +145,9 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         let Self { host, limits, .. } = self;
         let acl = host.resolver().config();
         if let Some((scope, read)) = self.exact_view_read() {
-            let rows = host.held(&scope, false);
+            let rows = host.cached_rows(&scope, false);
             if rows.is_none() && limits.is_cached && self.may_subscribe(&scope) {
-                host.want(scope);
+                host.cache_view(scope);
             }
             let rows = rows.filter(|rows| rows.age < limits.normal())?;
             return Some(self.evaluate(read, &rows, true));
@@ -279,9 +279,8 @@ impl<'a, H: Host> CacheableRead<'a, H> {
     }
 
     fn last_response(&self) -> Option<(Reply, Duration)> {
-        let acl = self.host.resolver().config();
-        let ttl = if acl.enabled && acl.down == DownPolicy::Deny { acl.ttl } else { Duration::MAX };
-        self.response().filter(|(_, age)| *age < self.limits.in_outage().min(ttl))
+        let validity = validity(self.host);
+        self.response().filter(|(_, age)| *age < self.limits.in_outage() && validity.allows(*age, validity.token_ttl))
     }
 
     fn last_view(&self) -> Option<(Read, CachedRows)> {
@@ -290,7 +289,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
             return None;
         }
         let (scope, read) = self.view_read()?;
-        Some((read, self.host.held(&scope, true).filter(|rows| rows.age < self.limits.in_outage())?))
+        Some((read, self.host.cached_rows(&scope, true).filter(|rows| rows.age < self.limits.in_outage())?))
     }
 
     /// As [`Self::view_read`], if the result is what a server would respond. Views lack the definitions of checks.
@@ -299,7 +298,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
             return None;
         }
         let lacks_definitions =
-            |scope| self.host.held(scope, true).is_some_and(|rows| rows.store.has_hidden_definitions());
+            |scope| self.host.cached_rows(scope, true).is_some_and(|rows| rows.store.has_hidden_definitions());
         let (scope, read) = self.view_read()?;
         (!lacks_definitions(&scope)).then_some((scope, read))
     }

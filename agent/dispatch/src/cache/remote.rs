@@ -3,17 +3,21 @@
 //! Each query starts a fetch or shares the running one, which a background task completes. The last rows are served
 //! while a slow link delivers new ones, and at a client agent also while their datacenter is unreachable.
 
-use super::missing::{self, Admission, MISSING_TTL};
+use super::lookup::validity;
+use super::missing::{self, Admission};
+use super::state::decision::MISSING_TTL;
 use super::state::fetches::Fetch;
 use super::state::remote::{RemoteFetch, RemoteKey, RemoteRows};
 use super::state::{ClientCache, row_count};
 use crate::host::{Host, with_timeout};
+use crate::servers::request::RemoteRowsRequest;
+use crate::servers::{self, Policy, Traffic, Urgency, Verdict};
 use crate::state::State;
 use crate::wan::rows::{self, PART_TIMEOUT, Part};
 use crate::wan::{self, federated_servers};
+use bytes::Bytes;
 use lictor_api::rpc;
 use lictor_api::rpc::wan::{PartRequest, RELAY_PART, RELAY_PART_WITH_AGE, WanError};
-use lictor_config::DownPolicy;
 use lictor_core::unserved::Unserved;
 use lictor_core::wan::was_federated;
 use std::sync::Arc;
@@ -86,15 +90,20 @@ pub(super) async fn fetch<H: Host>(
     if is_charged && missing::wait_for_turn(host, cache, &charge).await == Admission::Refused {
         return Err(Unserved::Busy.into());
     }
-    let acl = host.resolver().config();
-    let stale_max = if acl.enabled && acl.down == DownPolicy::Deny { max_age.min(acl.ttl) } else { max_age };
-    let has_expired = cache.lock().token_expires_ms().is_some_and(|expiry| expiry <= host.unix_ms());
+    let validity = validity(host);
     let is_slow = last.as_ref().is_some_and(|(rows, _)| rows.duration > REFRESH_TIMEOUT);
-    let may_be_stale = !has_expired && (is_slow || !host.facts().config.server);
-    let is_usable = |(rows, age): &(RemoteRows, Duration)| {
-        may_be_stale && rows.age_after(*age) <= stale_max && row_count(&rows.store) > 0
+    let may_be_stale = is_slow || !host.facts().config.server;
+    let is_usable = |(rows, elapsed): &(RemoteRows, Duration)| {
+        let age = rows.age_after(*elapsed);
+        may_be_stale
+            && age <= max_age
+            && row_count(&rows.store) > 0
+            && cache.lock().is_authorized(validity, age, validity.token_ttl)
     };
-    let stale = last.filter(is_usable).or_else(|| cache.lock().remote_node(&key, host.now()).filter(is_usable));
+    let stale = last.filter(is_usable).or_else(|| {
+        let node = cache.lock().remote_node(&key, host.now());
+        node.filter(is_usable)
+    });
     let timeout = match &stale {
         // No new fetch yet, so that this view occupies a slow link at most half of the time.
         Some((rows, age)) if is_slow && *age < rows.duration * 2 => {
@@ -198,18 +207,23 @@ async fn request<H: Host>(
 
 /// Has a server of this datacenter fetch the rows. Another one may know or reach a datacenter that the first does not.
 async fn relayed<H: Host>(host: &H, datacenter: &str, request: PartRequest) -> Result<Part, WanError> {
-    let body = rpc::encode(&(datacenter, request));
-    let servers = federated_servers(host);
-    let mut error =
-        if servers.is_empty() && may_be_federated(host) { Unserved::Unreachable.into() } else { WanError::Unknown };
-    for server in servers {
-        let response =
-            wan::request_rows(host, server, [RELAY_PART_WITH_AGE, RELAY_PART], body.clone(), RELAY_TIMEOUT).await;
-        match response.map_or_else(|_| Err(Unserved::Unreachable.into()), |response| rows::decode(&response)) {
-            result @ (Ok(_) | Err(WanError::Denied(_))) => return result,
-            Err(WanError::Unknown) => {}
+    let request = RemoteRowsRequest([RELAY_PART_WITH_AGE, RELAY_PART], rpc::encode(&(datacenter, request)));
+    let federated = federated_servers(host);
+    // The datacenter is unknown only if every server says so.
+    let mut unknown = 0;
+    let mut error = Unserved::Unreachable.into();
+    let judge = |response: Bytes| {
+        match rows::decode(&response) {
+            result @ (Ok(_) | Err(WanError::Denied(_))) => return Verdict::Accept(result),
+            Err(WanError::Unknown) => unknown += 1,
             Err(other) => error = other,
         }
+        Verdict::Next
+    };
+    let policy = Policy { traffic: Traffic::Bulk, among: Some(&federated), ..Policy::read(Urgency::Caller) };
+    if let Ok(result) = servers::request(host, policy, &request, RELAY_TIMEOUT, judge).await {
+        return result;
     }
-    Err(error)
+    let is_unknown = if federated.is_empty() { !may_be_federated(host) } else { unknown == federated.len() };
+    Err(if is_unknown { WanError::Unknown } else { error })
 }

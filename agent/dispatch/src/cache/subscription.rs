@@ -6,13 +6,17 @@ mod heartbeats;
 use self::heartbeats::HeartbeatReader;
 use super::state::ClientCache;
 use crate::forward;
-use crate::host::{Host, member_count, sleep, unless};
+use crate::host::{Host, sleep, unless, with_timeout};
+use crate::servers::state::{Observation, Problem, READ_TIMEOUT, SubscriptionState};
+use crate::servers::{self, Link, Policy, Prefer, Urgency, Verdict};
 use futures_util::future::{Either, join, select};
+use lictor_api::rpc::transport::{ConnectionKind, RpcError};
 use lictor_api::rpc::views::{Content, Duplex, Registration, Request, Update};
 use lictor_api::rpc::{BEAT, Failed};
 use lictor_base::backoff::Backoff;
 use lictor_base::time::Instant;
 use lictor_catalog::Store;
+use lictor_core::unserved::Unserved;
 use lictor_core::view::OUTDATED_AFTER;
 use lictor_gossip::Lineage;
 use std::net::SocketAddr;
@@ -21,29 +25,16 @@ use std::time::Duration;
 /// The delays between two attempts to return to the assigned server.
 const RETURN: Backoff = Backoff::new(Duration::from_secs(4), RETURN_MAX);
 const RETURN_MAX: Duration = Duration::from_secs(300);
-/// Lengthens them in a large cluster: a server that has returned gets about 70 agents a second.
-const RETURN_PER_MEMBER: Duration = Duration::from_millis(5);
 /// The delays between two searches for a better server, while this one has no leader.
 const SEARCH: Backoff = Backoff::new(BEAT, Duration::from_secs(5));
-/// In a large cluster, the first search is spread over this time, since it costs each agent handshakes.
-const SEARCH_SPREAD_PER_MEMBER: Duration = Duration::from_millis(2);
-/// How often an agent in a large cluster tries a server that is not ready, before it tries the others too.
-const NOT_READY_ATTEMPTS_MAX: u32 = 4;
-/// How long another server may take to report its age.
-const SEARCH_TIMEOUT: Duration = Duration::from_millis(900);
 /// How long a server may take to respond to the first heartbeat.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long a server may be silent after any later heartbeat.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
-/// In a very large cluster, agents spread their next watches over this time after an update. Otherwise the first to
-/// receive a change would delay it for the others.
-const WATCH_SPREAD_PER_MEMBER: Duration = Duration::from_micros(150);
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
-/// Maximum delay after a subscription has ended, since all subscribers of a failed server lose it at once.
-const RECONNECT_JITTER: Duration = Duration::from_millis(250);
-const RECONNECT_JITTER_PER_MEMBER: Duration = Duration::from_micros(500);
 /// Delay when the servers are of a release without subscriptions.
 const RETRY_UNSUPPORTED: Duration = Duration::from_secs(60);
+const POLICY: Policy<'_> = Policy { prefer: Prefer::Assigned, ..Policy::read(Urgency::Background) };
 /// How often the cache is persisted while its rows change.
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);
 /// After this many intervals it is persisted anyway, for the times of confirmation.
@@ -53,12 +44,9 @@ const SAVE_ALWAYS_EVERY: u32 = 10;
 pub trait Subscriber: Host {
     type Stream: Duplex<Vec<Request>, (Update, Store)>;
 
-    /// Opens a stream within a bounded time. `None`: the server's release has no subscriptions.
-    fn subscribe(
-        &self,
-        server: SocketAddr,
-        token: &str,
-    ) -> impl Future<Output = Result<Option<Self::Stream>, Failed>> + Send;
+    /// Opens a stream within a bounded time.
+    fn subscribe(&self, server: SocketAddr, token: &str)
+    -> impl Future<Output = Result<Self::Stream, RpcError>> + Send;
 }
 
 struct Connection<S> {
@@ -71,13 +59,6 @@ struct Connection<S> {
     age: Duration,
 }
 
-enum ConnectError {
-    Unreachable,
-    Unsupported,
-    /// The first server that responds has refused, and the others were not tried.
-    NotReady,
-}
-
 pub async fn run<H: Subscriber>(host: &H, cache: &ClientCache) {
     join(subscribe(host, cache), super::refresh::run(host, cache)).await;
 }
@@ -85,31 +66,24 @@ pub async fn run<H: Subscriber>(host: &H, cache: &ClientCache) {
 async fn subscribe<H: Subscriber>(host: &H, cache: &ClientCache) {
     let mut backoff = RETRY;
     let mut better_server = None;
-    let mut attempts = 0_u32;
     loop {
         let leadership = host.leadership();
         let started = host.now();
-        let token = cache.token(host);
-        cache.lock().note_servers(!forward::servers(host).is_empty());
-        let waits_if_not_ready = attempts < NOT_READY_ATTEMPTS_MAX && forward::is_in_large_cluster(host);
-        let connection = connect(host, cache, &token, better_server.take(), waits_if_not_ready).await;
-        attempts = if matches!(connection, Err(ConnectError::NotReady)) { attempts + 1 } else { 0 };
-        cache.lock().set_offline(matches!(connection, Err(ConnectError::Unreachable)));
-        match connection {
+        match connect(host, cache, better_server.take()).await {
             Ok(connection) => {
                 better_server = stay_subscribed(host, cache, connection).await;
                 if host.now().since(started) > BEAT {
                     backoff = RETRY;
-                    let jitter = RECONNECT_JITTER.max(RECONNECT_JITTER_PER_MEMBER * member_count(host));
-                    sleep(host, host.rng().span(jitter)).await;
+                    sleep(host, host.rng().span(servers::timing(host).resubscribe_spread())).await;
                     continue;
                 }
             }
-            Err(ConnectError::Unsupported) => {
+            Err(RpcError::Unsupported { .. }) => {
+                servers::table(host).home.forget_failure();
                 cache.lock().follow_none();
                 host.pause(RETRY_UNSUPPORTED, leadership).await;
             }
-            Err(ConnectError::Unreachable | ConnectError::NotReady) => {}
+            Err(_) => servers::table(host).home.subscription = SubscriptionState::Failed,
         }
         host.pause(forward::retry_delay(host, backoff.delay(&mut host.rng())), leadership).await;
     }
@@ -123,25 +97,26 @@ async fn stay_subscribed<H: Subscriber>(
 ) -> Option<SocketAddr> {
     let better_server = loop {
         let server = connection.server;
-        cache.lock().server = Some(server);
-        set_home(host, server);
+        servers::table(host).home.current = Some(server);
+        servers::table(host).home.subscription = SubscriptionState::Open;
         // Boxed, since both are large.
         let updates = Box::pin(receive_updates(host, cache, connection));
         match select(updates, Box::pin(return_home(host, cache, server))).await {
             Either::Left((Ok(better_server), _)) => break better_server,
             Either::Left((Err(_), _)) => {
-                host.state().servers().unserved(server, host.now());
+                let silence = Observation::Problem(Problem::Silent(ConnectionKind::Shared));
+                servers::table(host).record(server, silence, host.now());
                 break None;
             }
             Either::Right((successor, _)) => connection = successor,
         }
     };
-    cache.lock().server = None;
-    host.state().home.set_heartbeat(None);
+    let open = host.connections();
+    let mut table = servers::table(host);
+    table.home.subscription = SubscriptionState::Connecting;
+    table.home.heartbeat = None;
     // Requests that come before the next subscription already go to its server.
-    if let Some(next) = candidates(host, better_server).first() {
-        set_home(host, *next);
-    }
+    table.home.current = better_server.or_else(|| Some(table.choose(&POLICY, &open, &[], host.now())?.key.server));
     better_server
 }
 
@@ -150,13 +125,13 @@ async fn return_home<H: Subscriber>(host: &H, cache: &ClientCache, current: Sock
     let mut backoff = RETURN;
     loop {
         let leadership = host.leadership();
-        let assigned = forward::assigned_server(host, &forward::servers(host)).filter(|server| *server != current);
-        let delay = backoff.delay(&mut host.rng()) + host.rng().span(RETURN_PER_MEMBER * member_count(host));
+        let assigned = servers::table(host).home.assigned.filter(|server| *server != current);
+        let delay = backoff.delay(&mut host.rng()) + host.rng().span(servers::timing(host).return_spread());
         host.pause(if assigned.is_some() { delay } else { RETURN_MAX }, leadership).await;
         if host.leadership() != leadership {
             backoff = RETURN;
         } else if let Some(assigned) = assigned
-            && let Ok(Some(connection)) = open(host, cache, assigned, lineage(host), &cache.token(host)).await
+            && let Ok(connection) = open(host, cache, Link::background(host, assigned)).await
             && connection.age < OUTDATED_AFTER
         {
             return connection;
@@ -164,90 +139,74 @@ async fn return_home<H: Subscriber>(host: &H, cache: &ClientCache, current: Sock
     }
 }
 
-/// The servers in the order in which they are tried: the assigned one first, unless it has just failed.
-fn candidates<H: Host>(host: &H, first: Option<SocketAddr>) -> Vec<SocketAddr> {
-    let mut servers = forward::servers(host);
-    let assigned = forward::assigned_server(host, &servers);
-    let current = host.state().home.current();
-    servers.sort_by_key(|server| (Some(*server) != assigned, Some(*server) != current));
-    host.state().servers().postpone_unhelpful(&mut servers, host.now());
-    servers.sort_by_key(|server| Some(*server) != first);
-    servers
-}
-
-/// Subscribes to the first server that responds.
+/// Subscribes at the first server that accepts, or at the `chosen` one.
 async fn connect<H: Subscriber>(
     host: &H,
     cache: &ClientCache,
-    token: &str,
-    first: Option<SocketAddr>,
-    waits_if_not_ready: bool,
-) -> Result<Connection<H::Stream>, ConnectError> {
-    let mut error = ConnectError::Unreachable;
-    let cluster = lineage(host);
-    for server in candidates(host, first) {
-        set_home(host, server);
-        match open(host, cache, server, cluster, token).await {
-            Ok(Some(connection)) => return Ok(connection),
-            Ok(None) => error = ConnectError::Unsupported,
-            Err(Failed::Refused(_)) if waits_if_not_ready => return Err(ConnectError::NotReady),
-            Err(_) => {}
-        }
+    chosen: Option<SocketAddr>,
+) -> Result<Connection<H::Stream>, RpcError> {
+    if let Some(server) = chosen
+        && let Ok(connection) = Box::pin(open(host, cache, Link::background(host, server))).await
+    {
+        return Ok(connection);
     }
-    Err(error)
+    let attempts = servers::send(
+        host,
+        POLICY,
+        |link| {
+            // The agent's other requests share this handshake.
+            servers::table(host).home.current = Some(link.server());
+            open(host, cache, link)
+        },
+        Verdict::Accept,
+    );
+    attempts.await
 }
 
 /// A server that has a leader, or has lost it much later than `own`, whose state has this age. The others are only
-/// asked, since a subscription costs each a handshake.
+/// probed, since a connection cannot be used again after a subscription.
 async fn find_better_server<H: Host>(host: &H, own: SocketAddr, age: Duration) -> Option<SocketAddr> {
     let is_better = |other: Registration| other.stamp.age < OUTDATED_AFTER || other.stamp.age + OUTDATED_AFTER < age;
-    for server in forward::servers(host).into_iter().filter(|server| *server != own) {
-        let Ok(response) = forward::request_registration(host, server, SEARCH_TIMEOUT).await else { continue };
-        // A server of an earlier release shows its age only to a subscriber.
-        if response.is_none_or(is_better) {
-            return Some(server);
-        }
-    }
-    None
-}
-
-fn timeout_extension<H: Host>(host: &H) -> Duration {
-    host.state().servers().timeout_extension()
-}
-
-/// Has the agent's own requests go to this server.
-fn set_home<H: Host>(host: &H, server: SocketAddr) {
-    host.state().home.set_current(server);
-}
-
-fn first_search<H: Host>(host: &H) -> Instant {
-    let members = if forward::is_in_large_cluster(host) { member_count(host) } else { 0 };
-    host.now() + host.rng().span(SEARCH_SPREAD_PER_MEMBER * members)
+    // A server of an earlier release shows its age only to a subscriber.
+    let judge = |(server, response): (_, Option<_>)| {
+        if response.is_none_or(is_better) { Verdict::Accept(server) } else { Verdict::Next }
+    };
+    let mut others = servers::addresses(host);
+    others.retain(|server| *server != own);
+    let policy = Policy { among: Some(&others), ..Policy::read(Urgency::Background) };
+    let search = servers::send(
+        host,
+        policy,
+        |link| async move { Ok((link.server(), link.registration(READ_TIMEOUT).await?)) },
+        judge,
+    );
+    search.await.ok()
 }
 
 fn lineage<H: Host>(host: &H) -> Option<Lineage> {
-    host.state().servers().lineage()
+    host.state().servers().lock().lineage()
 }
 
 async fn open<H: Subscriber>(
     host: &H,
     cache: &ClientCache,
-    server: SocketAddr,
-    cluster: Option<Lineage>,
-    token: &str,
-) -> Result<Option<Connection<H::Stream>>, Failed> {
+    link: Link<'_, H>,
+) -> Result<Connection<H::Stream>, RpcError> {
+    let server = link.server();
+    let cluster = lineage(host);
+    let token = cache.token(host);
     // A subscription that a server ends because it has not caught up would cost the connection.
-    forward::request_registration(host, server, CONNECT_TIMEOUT).await?;
-    let Some(mut stream) = host.subscribe(server, token).await? else { return Ok(None) };
+    link.registration(CONNECT_TIMEOUT).await?;
+    let mut stream = host.subscribe(server, &token).await?;
     let sent = cache.lock().next_request(host.now());
     stream.send(vec![Request::Heartbeat { sent }]).await?;
-    let timeout = sleep(host, CONNECT_TIMEOUT + timeout_extension(host));
-    let (greeting, _) = unless(timeout, stream.receive()).await.ok_or(Failed::Lost)??;
+    let (greeting, _) =
+        with_timeout(host, link.extended(CONNECT_TIMEOUT), stream.receive()).await.ok_or(RpcError::Lost)??;
     let greeting = heartbeats::for_cache(greeting);
     if cache.lock().awaits_restore(&greeting, host.now()) {
-        return Err(Failed::Lost);
+        return Err(Unserved::NotCaughtUp.into());
     }
-    Ok(Some(Connection { server, stream, token: token.to_owned(), cluster, age: greeting.stamp.age }))
+    Ok(Connection { server, stream, token, cluster, age: greeting.stamp.age })
 }
 
 /// Sends watches and heartbeats and admits the responses, until another subscription is due. Returns the server for
@@ -258,7 +217,7 @@ async fn receive_updates<H: Subscriber>(
     Connection { server, mut stream, token, mut age, cluster }: Connection<H::Stream>,
 ) -> Result<Option<SocketAddr>, Failed> {
     let mut search_backoff = SEARCH;
-    let mut next_search = None;
+    let mut next_search = host.now();
     let mut heartbeats = HeartbeatReader::new(server);
     cache.lock().follow_another();
     // When the next heartbeat is due or, while one is in flight, when the server counts as failed.
@@ -267,14 +226,15 @@ async fn receive_updates<H: Subscriber>(
     let mut buffered = 0;
     let mut watches_due: Option<Instant> = None;
     while host.resolver().secret_for_dns() == token {
+        let timing = servers::timing(host);
         if age < OUTDATED_AFTER {
             search_backoff = SEARCH;
-            next_search = None;
-        } else if in_flight.is_none() && host.now() >= *next_search.get_or_insert_with(|| first_search(host)) {
+            next_search = host.now();
+        } else if in_flight.is_none() && host.now() >= next_search && servers::table(host).may_fail_over(host.now()) {
             if let Some(better) = find_better_server(host, server, age).await {
                 return Ok(Some(better));
             }
-            next_search = Some(host.now() + forward::retry_delay(host, search_backoff.delay(&mut host.rng())));
+            next_search = host.now() + forward::retry_delay(host, search_backoff.delay(&mut host.rng()));
         }
         watches_due.take_if(|due| *due <= host.now());
         let watches = if watches_due.is_some() { Vec::new() } else { cache.lock().watches(host.now()) };
@@ -292,7 +252,7 @@ async fn receive_updates<H: Subscriber>(
             } else if !is_arriving {
                 return Err(Failed::Lost);
             }
-            deadline = host.now() + SILENCE_MAX + timeout_extension(host);
+            deadline = host.now() + SILENCE_MAX + timing.timeout_extension();
         }
         let wake = watches_due.map_or(deadline, |due| due.min(deadline));
         let interrupt = unless(cache.next_change(), sleep(host, wake.since(host.now())));
@@ -304,11 +264,8 @@ async fn receive_updates<H: Subscriber>(
         buffered = stream.buffered();
         let request = update.request;
         age = update.stamp.age;
-        if matches!(update.content, Content::Rows { .. } | Content::Delta { .. })
-            && forward::is_in_very_large_cluster(host)
-        {
-            watches_due
-                .get_or_insert_with(|| host.now() + host.rng().span(WATCH_SPREAD_PER_MEMBER * member_count(host)));
+        if matches!(update.content, Content::Rows { .. } | Content::Delta { .. }) {
+            watches_due.get_or_insert_with(|| host.now() + host.rng().span(timing.watch_spread()));
         }
         heartbeats.read(host, &update);
         let update = heartbeats::for_cache(update);
@@ -319,7 +276,7 @@ async fn receive_updates<H: Subscriber>(
             in_flight = None;
             deadline = Instant(request) + heartbeats.interval();
         } else if in_flight.is_some() {
-            deadline = host.now() + SILENCE_MAX + timeout_extension(host);
+            deadline = host.now() + SILENCE_MAX + timing.timeout_extension();
         }
         if abandons_watches || cache.lock().has_many_abandoned_watches() {
             break;

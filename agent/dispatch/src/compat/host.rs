@@ -2,18 +2,21 @@
 
 use crate::cache::state::CachedRows;
 use crate::host::{self, Attempt, Operation};
+use crate::servers::state::Timing;
 use crate::state::State;
 use bytes::Bytes;
 use lictor_api::acl::TokenResolver;
 use lictor_api::call::{AgentAction, Call, Certify, LeafRead, Read, Reply, Survey};
 use lictor_api::hub::{Found, Thresholds, Unheard};
-use lictor_api::rpc::{Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
+use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError, RpcRequest, RpcResponse};
+use lictor_api::rpc::{self, Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::{Command, Index, Scope, Store};
 use lictor_config::Options;
 use lictor_config::facts::Facts;
 use lictor_core::effect::Answer;
+use lictor_core::server::rpc_addresses;
 use lictor_core::view::{LocalView, View};
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -106,6 +109,12 @@ pub trait Host: Sync {
     #[doc(hidden)]
     fn state(&self) -> Option<&State> {
         None
+    }
+
+    /// Lets the agent's own host pass on what the released methods cannot, such as a server's leader.
+    #[doc(hidden)]
+    fn exchange_rpc(&self, request: RpcRequest<'_>) -> impl Future<Output = Result<RpcResponse, RpcError>> + Send {
+        async { Ok(RpcResponse { leader: None, retry_after: None, body: Ok(send_typed(self, request).await?) }) }
     }
 
     /// Forwards a request. `waiting` is set for a blocking query, whose response may take long.
@@ -201,15 +210,6 @@ impl<H: Host> host::Host for Adapter<'_, H> {
         self.host.reset_file(last)
     }
 
-    fn identify(
-        &self,
-        server: SocketAddr,
-        secret: &str,
-        timeout: Duration,
-    ) -> impl Future<Output = Result<Told, Failed>> + Send {
-        self.host.identify(server, secret, timeout)
-    }
-
     fn rng(&self) -> Rng {
         self.host.rng()
     }
@@ -270,47 +270,44 @@ impl<H: Host> host::Host for Adapter<'_, H> {
         self.host.certify(request, view)
     }
 
-    fn forward_call(
-        &self,
-        to: SocketAddr,
-        forwarded: &Forwarded,
-        waiting: bool,
-    ) -> impl Future<Output = Result<Answered, Failed>> + Send {
-        self.host.forward_call(to, forwarded, waiting)
+    fn exchange(&self, request: RpcRequest<'_>) -> impl Future<Output = Result<RpcResponse, RpcError>> + Send {
+        self.host.exchange_rpc(request)
     }
 
-    fn forward_command(
-        &self,
-        to: SocketAddr,
-        submission: &Submission,
-    ) -> impl Future<Output = Result<Submitted, Failed>> + Send {
-        self.host.forward_command(to, submission)
+    /// A released host opens its connections by itself, so all count as open.
+    fn connections(&self) -> Vec<ConnectionKey> {
+        let servers = rpc_addresses(&self.host.local().members, &self.host.facts().config.datacenter);
+        let keys = |server| [ConnectionKind::Bulk, ConnectionKind::Blocking].map(|kind| ConnectionKey { server, kind });
+        servers.into_iter().flat_map(keys).collect()
     }
 
-    fn request(
-        &self,
-        server: SocketAddr,
-        path: &'static str,
-        body: Bytes,
-        timeout: Duration,
-    ) -> impl Future<Output = Result<Option<Bytes>, Failed>> + Send {
-        self.host.request(server, path, body, timeout)
-    }
+    fn close_idle(&self, _: Timing) {}
 
-    fn held(&self, scope: &Scope, late: bool) -> Option<CachedRows> {
+    fn cached_rows(&self, scope: &Scope, late: bool) -> Option<CachedRows> {
         self.host.held(scope, late)
     }
 
-    fn want(&self, scope: Scope) {
-        self.host.want(scope)
+    fn cache_view(&self, scope: Scope) {
+        self.host.want(scope);
     }
+}
 
-    fn fetch(
-        &self,
-        to: SocketAddr,
-        request: &AskedPart,
-        timeout: Duration,
-    ) -> impl Future<Output = Result<Option<Store>, Failed>> + Send {
-        self.host.fetch(to, request, timeout)
-    }
+/// Sends an encoded request through the released method for its path.
+async fn send_typed<H: Host + ?Sized>(host: &H, request: RpcRequest<'_>) -> Result<Bytes, RpcError> {
+    let RpcRequest { to: ConnectionKey { server, kind }, path, body, timeout, .. } = request;
+    Ok(match path {
+        "/call" => {
+            rpc::encode(&host.forward_call(server, &rpc::decode(&body)?, kind == ConnectionKind::Blocking).await?)
+        }
+        "/submit/2" => {
+            let (submission, token) = rpc::decode(&body)?;
+            rpc::encode(&host.forward_command(server, &Submission { token, ..submission }).await?)
+        }
+        "/identify" => rpc::encode(&host.identify(server, &rpc::decode::<String>(&body)?, timeout).await?),
+        "/part/current" | "/part/3" => {
+            let request = AskedPart { current: path == "/part/current", ..rpc::decode(&body)? };
+            host.fetch(server, &request, timeout).await?.map(|rows| rpc::write_part(&rows, None)).unwrap_or_default()
+        }
+        _ => host.request(server, path, body, timeout).await?.ok_or(RpcError::Unsupported { server, path })?,
+    })
 }

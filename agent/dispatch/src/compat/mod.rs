@@ -184,7 +184,7 @@ pub async fn confirmed_view<H: Host>(host: &H, deadline: Instant) -> Result<Arc<
 
 /// The live servers of this datacenter, in random order. Those that have lately served nothing come last.
 pub fn servers<H: Host>(host: &H) -> Vec<SocketAddr> {
-    forward::servers(&Adapter::new(host))
+    crate::servers::addresses(&Adapter::new(host))
 }
 
 /// A certificate for a client agent in DER, signed by the cluster's own CA.

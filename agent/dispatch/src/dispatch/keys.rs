@@ -20,7 +20,7 @@ use lictor_gossip::{KeyringError, KeyringOperation};
 pub(super) async fn respond<H: Host>(host: &H, request: &RequestContext<'_>) -> Attempt<Reply> {
     let facts = host.facts();
     let Some(federation) = federated(host) else {
-        return forward_to_any(host, request, federated_servers(host)).await;
+        return forward_to_any(host, request, &federated_servers(host)).await;
     };
     let datacenters = [vec![facts.config.datacenter.clone()], federation.by_distance()].concat();
     let order = match keyring::parse_operation(request.call, &datacenters) {

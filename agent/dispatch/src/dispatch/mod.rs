@@ -20,9 +20,10 @@ use crate::authorize::{self, Grant};
 use crate::bridge::routing;
 use crate::cache::cached;
 use crate::forward::{
-    Placement, RequestContext, Wait, deadline, forward_to_leader, outcome_unknown, place, with_blocking_retries,
+    Placement, RequestContext, Wait, deadline, forward_to_leader, outcome_unknown, place, refusal, retry,
 };
 use crate::host::{Attempt, Host, Operation};
+use crate::servers::Urgency;
 use crate::{admission, wan};
 use lictor_api::acl::Principal;
 use lictor_api::call::{Call, Method, Plan, Reply};
@@ -72,7 +73,7 @@ async fn serve_route<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static 
             let request = RequestContext::new(host, rewritten.as_deref().unwrap_or(call), route, rest);
             let reply = match request.over_rate(host) {
                 Some(refusal) => refusal,
-                None => dispatch(host, &request).await.unwrap_or_else(|reason| admission::refusal(host, reason)),
+                None => dispatch(host, &request).await.unwrap_or_else(|reason| refusal(host, reason)),
             };
             (translate::translated(host, route, call, reply), Some(route))
         }
@@ -178,7 +179,7 @@ async fn dispatch<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Rep
     };
     let attempt = || attempt(host, request);
     let result =
-        with_blocking_retries(host, request.hops, request.operation(), blocks_until, is_final, attempt).await?;
+        retry(host, request.hops, request.operation(), Urgency::Caller, blocks_until, is_final, attempt).await?;
     let mut reply =
         result.map_or_else(outcome_unknown, |reply| answer::refused_read(reply, request.route, || host.view().applied));
     if reply.status == 500 && http::options::remote_datacenter(host.facts(), request.call).is_some() {

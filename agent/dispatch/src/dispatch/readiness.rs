@@ -4,13 +4,12 @@
 
 use crate::host::Host;
 use lictor_api::call::Reply;
-use std::sync::atomic::Ordering::Relaxed;
 
 pub(super) fn reply<H: Host>(host: &H, needs_quorum: bool) -> Reply {
     let facts = host.facts();
     let view = host.view();
     let problem = if !facts.config.server {
-        let has_seen_leader = host.state().has_seen_leader.load(Relaxed);
+        let has_seen_leader = host.state().servers().lock().has_seen_leader();
         (!has_seen_leader).then_some("this agent has not reached a server with a leader since its start")
     } else if needs_quorum && view.is_outdated(host.now()) {
         Some("this server is not part of a quorum: it is cut off, has no leader, or cannot write")

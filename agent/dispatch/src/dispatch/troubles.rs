@@ -5,9 +5,9 @@
 //! complete.
 
 use super::serve_route;
-use crate::authorize;
-use crate::forward::{servers, status};
+use crate::forward::status;
 use crate::host::{Host, with_timeout};
+use crate::{authorize, servers};
 use lictor_api::acl::{Permissions, Principal};
 use lictor_api::call::{Call, Params, Reply};
 use lictor_api::conditions::{self, Active, Conditions, is_public, no_leader};
@@ -117,7 +117,7 @@ async fn read<H: Host>(host: &H, call: &Call) -> (Option<Reply>, Option<&'static
     let view = host.view();
     let params = &call.params;
     let is_strict = params.has("consistent");
-    let has_leader = if config.server { view.leader.is_some() } else { !servers(host).is_empty() };
+    let has_leader = if config.server { view.leader.is_some() } else { !servers::addresses(host).is_empty() };
     let has_state = if config.server { view.caught_up || has_leader } else { has_leader };
     let within = async |timeout, call| with_timeout(host, timeout, Box::pin(serve_route(host, call))).await;
     let is_served = |(reply, _): &(Reply, _)| is_strict || ResponseKind::of(reply) != ResponseKind::ServerError;

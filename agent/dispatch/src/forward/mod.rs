@@ -1,7 +1,7 @@
-//! Forwards calls to where they can be answered: which servers to ask, how often, and when to give up.
+//! Forwards requests to where they can be served, and decides when to retry them and when to give up.
 //!
-//! A call is forwarded at most twice inside a datacenter: to the leader, and by a client agent that does not know or
-//! reach it, to any server first. A client agent sends its own requests to its home server.
+//! A request is forwarded at most twice inside a datacenter: by a client agent to one of the [servers](crate::servers),
+//! and from there to the leader.
 //!
 //! While there is no leader, the origin retries for the hold time (7 s), then answers `No cluster leader`. The first
 //! server holds each attempt for a while, so that it is served as soon as there is one. A write is retried only if it
@@ -10,7 +10,6 @@
 
 mod consistency;
 mod handover;
-mod home;
 mod request;
 mod retry;
 mod servers;
@@ -18,7 +17,6 @@ pub(crate) mod status;
 
 pub use consistency::*;
 pub use handover::*;
-pub(crate) use home::*;
 pub use request::*;
 pub use retry::*;
 pub use servers::*;

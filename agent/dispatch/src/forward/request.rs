@@ -1,12 +1,16 @@
 //! The context of a request: its route, its token and its deadlines.
 
 use crate::host::{Host, Operation};
+use crate::servers::{Policy, Prefer, Traffic, Urgency};
 use lictor_api::call::{Call, Reply};
 use lictor_api::http::meta::ResponseMeta;
 use lictor_api::http::options;
+use lictor_api::http::properties::Property;
 use lictor_api::http::route::{Route, ServedBy};
+use lictor_api::rpc::SHARED_BODY_MAX;
 use lictor_base::time::Instant;
 use std::borrow::Cow;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// Maximum duration of a request that does not block.
@@ -43,7 +47,31 @@ impl<'a> RequestContext<'a> {
 
     /// Whether this request may be repeated if its response is lost.
     pub(crate) fn operation(&self) -> Operation {
-        if self.route.only_reads() { Operation::Read } else { Operation::Write }
+        if self.route.only_reads() {
+            Operation::Read
+        } else if self.route.has(Property::Repeatable) {
+            Operation::Repeatable
+        } else {
+            Operation::Write
+        }
+    }
+
+    /// How it is sent to the servers.
+    pub(crate) fn policy<'p>(&self, among: Option<&'p [SocketAddr]>) -> Policy<'p> {
+        let params = &self.call.params;
+        let traffic = if params.has("index") {
+            Traffic::Blocking
+        } else if self.call.body.len() > SHARED_BODY_MAX {
+            Traffic::Bulk
+        } else {
+            Traffic::Application
+        };
+        let operation = self.operation();
+        // A follower moves a blocking query to the new leader after an election, whereas a client agent would take much
+        // longer to notice a silent leader.
+        let is_for_any_server = params.has("stale") || params.has("max_stale") || traffic == Traffic::Blocking;
+        let prefer = if is_for_any_server && operation == Operation::Read { Prefer::Home } else { Prefer::Leader };
+        Policy { prefer, traffic, urgency: Urgency::Caller, operation, among }
     }
 
     /// The deadline that applies when the request is forwarded.

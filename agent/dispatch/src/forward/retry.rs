@@ -1,9 +1,10 @@
 //! When a request is repeated, and when it is given up. [`retry_delay`] is the policy for all that agents repeat.
 
 use crate::host::{Attempt, Host, Operation};
+use crate::servers::{self, SERVER_HOLD, Urgency};
 use lictor_api::call::Reply;
 use lictor_api::hub::RELEASE_INTERVAL;
-use lictor_base::backoff::{self, Backoff};
+use lictor_base::backoff::Backoff;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::Outcome;
@@ -15,9 +16,6 @@ use std::time::Duration;
 /// An attempt that took this long is assumed to have blocked at a server, and restarts the hold time. It is shorter
 /// than the interval at which the hub releases waiters, so that stale queries survive any time without a leader.
 pub(crate) const BLOCKED_MIN: Duration = RELEASE_INTERVAL.saturating_sub(Duration::from_secs(1));
-/// How long the first server holds a request that it cannot serve. It outlasts most elections, and slows the agents of
-/// earlier releases too. It is not longer, since this server may be the only one without a leader.
-pub(crate) const SERVER_HOLD: Duration = Duration::from_millis(1500);
 const _: () = assert!(SERVER_HOLD.as_millis() < BLOCKED_MIN.as_millis());
 const RETRY: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_secs(1));
 /// A server retries only at its leader, and is not told when a new one becomes ready.
@@ -81,7 +79,9 @@ impl RetryState {
 
     /// Decides what to do after an attempt. A forwarded request is not retried unless it has a hold time.
     pub fn after<T>(&mut self, attempt: Attempt<T>, now: Instant, rng: &mut Rng) -> Decision<T> {
-        let has_blocked = now.since(self.attempt_start) >= BLOCKED_MIN;
+        // Connections that cannot be opened take as long.
+        let has_blocked = now.since(self.attempt_start) >= BLOCKED_MIN
+            && !matches!(attempt, Attempt::Unserved(Unserved::Unreachable));
         if has_blocked && self.blocks_until.is_some_and(|until| self.attempt_start < until) {
             let attempt_start = self.attempt_start;
             *self =
@@ -98,9 +98,9 @@ impl RetryState {
             Attempt::Unserved(reason) => reason,
         };
         let is_held = now < self.hold_until && (self.hops == 0 || !self.hold.is_zero());
-        // The hold time must not end with the first server, which may be the only one without a leader.
+        // The hold time must not end with the first server, which may be the only one without a leader or a response.
         let needs_second_server =
-            self.hops == 0 && self.tries == 1 && reason == Unserved::NoLeader && !self.hold.is_zero();
+            self.hops == 0 && self.tries == 1 && (reason == Unserved::NoLeader || self.lost) && !self.hold.is_zero();
         if !is_held && !needs_second_server {
             return if self.lost { Decision::Unknown } else { Decision::GiveUp(reason) };
         }
@@ -133,6 +133,27 @@ pub fn unserved_response(reason: Unserved) -> Reply {
     }
 }
 
+/// As [`unserved_response`], with what this agent knows about the cause.
+pub fn refusal<H: Host>(host: &H, reason: Unserved) -> Reply {
+    match reason {
+        Unserved::Busy => {
+            let seconds = host.state().retry_after(host.now()).map_or(1, |delay| delay.as_secs().max(1));
+            unserved_response(reason).with("retry-after", seconds.to_string())
+        }
+        Unserved::Unreachable if !host.facts().config.server => {
+            let mut servers = Vec::from_iter(servers::addresses(host).iter().map(ToString::to_string));
+            servers.sort_unstable();
+            let cause = if servers.is_empty() {
+                "this agent knows no live one; check the servers and retry_join".to_owned()
+            } else {
+                format!("no response from {}; check the servers and the network", servers.join(", "))
+            };
+            Reply::text(500, format!("Cannot connect to a server: {cause}"))
+        }
+        _ => unserved_response(reason),
+    }
+}
+
 /// The response to a write whose result was lost.
 pub fn outcome_unknown() -> Reply {
     Reply::text(
@@ -149,19 +170,24 @@ pub async fn with_retries<H: Host, T, F: Future<Output = Attempt<T>>>(
     operation: Operation,
     attempt: impl Fn() -> F,
 ) -> Result<Option<T>, Unserved> {
-    with_blocking_retries(host, hops, operation, None, |_| false, attempt).await
+    retry(host, hops, operation, Urgency::Caller, None, |_| false, attempt).await
 }
 
 /// As [`with_retries`]. Until `blocks_until`, the hold time starts again after each attempt that has waited at a server.
 /// A server does not hold a request for a reason that `is_final`.
-pub(crate) async fn with_blocking_retries<H: Host, T, F: Future<Output = Attempt<T>>>(
+pub(crate) async fn retry<H: Host, T, F: Future<Output = Attempt<T>>>(
     host: &H,
     hops: u8,
     operation: Operation,
+    urgency: Urgency,
     blocks_until: Option<Instant>,
     is_final: impl Fn(Unserved) -> bool,
     attempt: impl Fn() -> F,
 ) -> Result<Option<T>, Unserved> {
+    let stretched = |delay| match urgency {
+        Urgency::Caller => delay,
+        Urgency::Background => servers::timing(host).stretched(delay),
+    };
     let mut retry = RetryState::starting(hops, operation, host.hold(), blocks_until, host.now());
     loop {
         // Read before the attempt, so that a change of leadership during it ends the backoff after it.
@@ -178,10 +204,10 @@ pub(crate) async fn with_blocking_retries<H: Host, T, F: Future<Output = Attempt
         let delay = match retry.after(failure, host.now(), &mut host.rng()) {
             Decision::Unknown => return Ok(None),
             Decision::GiveUp(reason) => return Err(reason),
-            Decision::Retry(delay) if is_busy => retry_delay(host, delay),
+            Decision::Retry(delay) if is_busy => stretched(delay.max(overload_delay(host))),
             Decision::Retry(delay) if host.facts().config.server => delay.min(SERVER_RETRY_MAX),
             // The time that a server has held the attempt counts, or a failover would take longer.
-            Decision::Retry(delay) => stretched(host, delay).saturating_sub(host.now().since(retry.attempt_start)),
+            Decision::Retry(delay) => stretched(delay).saturating_sub(host.now().since(retry.attempt_start)),
         };
         host.pause(delay.min(retry.hold_until.since(host.now())), leadership).await;
         if hops > 0 && host.now() > retry.hold_until + SERVER_HOLD {
@@ -197,20 +223,15 @@ fn is_own_problem<H: Host>(host: &H, reason: Unserved) -> bool {
     reason == Unserved::NotCaughtUp && host.view().leader.is_some()
 }
 
-/// A delay of a backoff, stretched with the number of client agents that may retry at the same time.
-pub(crate) fn stretched<H: Host>(host: &H, delay: Duration) -> Duration {
-    if host.facts().config.server { delay } else { delay * backoff::stretch(host.local().members.len()) }
-}
-
-/// The time until a retry: the stretched delay of a backoff, or about the one that an overloaded server has named.
+/// The time until a retry of background work: the delay of its backoff or of an overloaded server, stretched.
 pub fn retry_delay<H: Host>(host: &H, delay: Duration) -> Duration {
-    let named = named_delay(host).map(|named| named / 2 + host.rng().span(named));
-    stretched(host, delay.max(named.unwrap_or_default()))
+    servers::timing(host).stretched(delay.max(overload_delay(host)))
 }
 
-/// The delay that an overloaded server has named, while it lasts.
-pub(crate) fn named_delay<H: Host>(host: &H) -> Option<Duration> {
-    host.state().servers().retry_after(host.now())
+/// About the delay that an overloaded server has set, while that lasts.
+fn overload_delay<H: Host>(host: &H) -> Duration {
+    let retry_after = servers::table(host).retry_after(host.now());
+    retry_after.map_or(Duration::ZERO, |delay| delay / 2 + host.rng().span(delay))
 }
 
 pub(crate) const fn not_applied<T>(response: &Answer) -> Attempt<T> {

@@ -1,145 +1,119 @@
-//! Chooses the servers for a request, and sends it to one after the other.
+//! Sends an HTTP request to another agent.
 
-use super::{CALL_TIMEOUT, Placement, RequestContext, SERVER_HOLD, Wait, budget_ms, place_write};
+use super::{CALL_TIMEOUT, Placement, RequestContext, Wait, budget_ms, outcome_unknown, place_write};
 use crate::host::{Attempt, Host, Operation, unless};
+use crate::servers::{self, Link, Verdict};
 use lictor_api::call::Reply;
-use lictor_api::rpc::{Answered, Failed, Forwarded, HOPS_MAX};
+use lictor_api::http::properties::Property;
+use lictor_api::rpc::transport::RpcError;
+use lictor_api::rpc::{Answered, Forwarded, HOPS_MAX};
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
 use std::net::SocketAddr;
+use std::time::Duration;
 
-/// The live servers of this datacenter, in random order. Those that have lately served nothing come last.
-pub fn servers<H: Host>(host: &H) -> Vec<SocketAddr> {
-    let members = &host.local().members;
-    let datacenter = &host.facts().config.datacenter;
-    let mut servers = host.state().servers().addresses(members, datacenter);
-    host.rng().shuffle(&mut servers);
-    host.state().servers().postpone_unhelpful(&mut servers, host.now());
-    servers
+/// Where an agent sends a request.
+#[derive(Clone, Copy, Debug)]
+pub enum Target {
+    Here,
+    /// From a follower.
+    Leader([SocketAddr; 1]),
+    /// From a client agent.
+    AnyServer,
 }
 
-/// As [`servers`], beginning with `first` if it is among them.
-pub(crate) fn servers_from<H: Host>(host: &H, first: Option<SocketAddr>) -> Vec<SocketAddr> {
-    let mut servers = servers(host);
-    servers.sort_by_key(|server| Some(*server) != first);
-    servers
-}
-
-/// As [`servers`], with the presumed leader first.
-pub(crate) fn servers_from_leader<H: Host>(host: &H) -> Vec<SocketAddr> {
-    let mut servers = servers(host);
-    host.state().servers().order(&mut servers, host.now());
-    servers
-}
-
-/// The servers to forward to for this placement; `None` if the request is served here. A client agent always forwards,
-/// and tries the presumed leader first.
-pub fn forwarding_targets<H: Host>(
-    host: &H,
-    placement: Placement,
-    hops: u8,
-) -> Result<Option<Vec<SocketAddr>>, Unserved> {
-    if !host.facts().config.server {
-        return Ok(Some(servers_from_leader(host)));
-    }
-    match placement {
-        Placement::Here => Ok(None),
-        Placement::There(leader) if hops < HOPS_MAX => Ok(Some(vec![leader])),
-        Placement::There(_) => Err(Unserved::NoLeader),
-        Placement::Nowhere(reason) => Err(reason),
-    }
-}
-
-/// One attempt at a request. It goes to the first server that serves it, holds it or is overloaded; the others cannot be
-/// reached, have not caught up, or belong to another cluster. A write whose response is lost is not sent to another.
-///
-/// `Err` is the reason of a server that refused this agent, if no other responded.
-pub async fn try_each<H: Host, T, F: Future<Output = Result<Attempt<T>, Failed>>>(
-    host: &H,
-    servers: Vec<SocketAddr>,
-    operation: Operation,
-    send: impl Fn(SocketAddr) -> F,
-) -> Result<Attempt<T>, String> {
-    let mut refusal = None;
-    let mut unserved = None;
-    for server in servers {
-        let sent = host.now();
-        match send(server).await {
-            Ok(Attempt::Done(response)) => return Ok(Attempt::Done(response)),
-            Ok(Attempt::Lost) | Err(Failed::Lost) if operation != Operation::Read => return Ok(Attempt::Lost),
-            Ok(Attempt::Unserved(reason)) => {
-                unserved = Some(reason);
-                host.state().servers().unserved(server, host.now());
-                if reason == Unserved::Busy || host.now().since(sent) >= SERVER_HOLD / 2 {
-                    break;
-                }
-            }
-            Err(Failed::Refused(reason)) => refusal = Some(reason),
-            Ok(Attempt::Lost) | Err(Failed::Lost | Failed::NotSent) => {}
+impl Target {
+    /// For a request with this placement, which has been forwarded `hops` times.
+    pub fn of<H: Host>(host: &H, placement: Placement, hops: u8) -> Result<Self, Unserved> {
+        match placement {
+            _ if !host.facts().config.server => Ok(Self::AnyServer),
+            Placement::Here => Ok(Self::Here),
+            Placement::There(leader) if hops < HOPS_MAX => Ok(Self::Leader([leader])),
+            Placement::There(_) => Err(Unserved::NoLeader),
+            Placement::Nowhere(reason) => Err(reason),
         }
     }
-    match (unserved, refusal) {
-        (None, Some(reason)) => Err(reason),
-        (unserved, _) => Ok(Attempt::Unserved(unserved.unwrap_or(Unserved::Unreachable))),
+
+    /// The value for [`Policy::among`](servers::Policy::among).
+    pub const fn servers(&self) -> Option<&[SocketAddr]> {
+        if let Self::Leader(leader) = self { Some(leader) } else { None }
     }
 }
 
-/// Forwards a request to these servers, one after the other.
+/// The result of an attempt that no server has served. `denied` gives it for a server that has refused this agent.
+pub fn failed_attempt<T>(error: RpcError, denied: impl FnOnce(String) -> Attempt<T>) -> Attempt<T> {
+    match error {
+        RpcError::Lost => Attempt::Lost,
+        RpcError::NotSent | RpcError::NotShareable => Attempt::Unserved(Unserved::Unreachable),
+        // This agent has reached a server, which has not reached its leader.
+        RpcError::Unserved(Unserved::Unreachable) => Attempt::Unserved(Unserved::NoLeader),
+        RpcError::Unserved(reason) => Attempt::Unserved(reason),
+        RpcError::Denied(_) | RpcError::Unsupported { .. } => denied(error.to_string()),
+    }
+}
+
+pub(crate) fn failed_call(error: RpcError) -> Attempt<Reply> {
+    failed_attempt(error, |reason| Attempt::Done(Reply::text(500, reason)))
+}
+
+/// Forwards a request to one of these servers.
 pub(crate) async fn forward_to_any<H: Host>(
     host: &H,
     request: &RequestContext<'_>,
-    servers: Vec<SocketAddr>,
+    among: &[SocketAddr],
 ) -> Attempt<Reply> {
     if request.hops >= HOPS_MAX {
         return Attempt::Unserved(Unserved::NoLeader);
     }
-    // Boxed, so that requests that are not forwarded, such as most blocking queries at a server, stay small.
-    let attempts = Box::pin(try_each(host, servers, request.operation(), |server| forward_to(host, request, server)));
-    attempts.await.unwrap_or_else(|reason| Attempt::Done(Reply::text(500, reason)))
+    let attempts =
+        servers::send(host, request.policy(Some(among)), |link| forward_on(host, request, link), Verdict::Accept);
+    attempts.await.map_or_else(failed_call, Attempt::Done)
 }
 
-pub(crate) async fn forward_to<H: Host>(
+pub(crate) async fn forward_on<H: Host>(
     host: &H,
     request: &RequestContext<'_>,
-    server: SocketAddr,
-) -> Result<Attempt<Reply>, Failed> {
-    let is_blocking = request.call.params.has("index");
-    let deadline = request.remote_deadline(host);
-    let mut forwarded =
-        Forwarded::of(request.call, &host.facts().node_name, request.hops + 1, budget_ms(host, deadline));
+    link: Link<'_, H>,
+) -> Result<Reply, RpcError> {
+    let budget_ms = budget_ms(host, request.remote_deadline(host));
+    let mut forwarded = Forwarded::of(request.call, &host.facts().node_name, request.hops + 1, budget_ms);
     forwarded.call.token.clone_from(&request.secret);
     let wait = Wait::of(host, request);
     if let Some(wait) = wait {
         wait.shorten(&mut forwarded.call, host.now());
     }
-    host.forward_call(server, &forwarded, is_blocking).await.map(|response| match response {
-        Answered::Reply(reply) if wait.is_some_and(|wait| wait.is_cut_short(&reply, host.now())) => {
-            Attempt::Unserved(Unserved::NoLeader)
-        }
-        Answered::Reply(reply) => Attempt::Done(reply),
-        Answered::Unserved(reason) => Attempt::Unserved(reason),
-    })
+    let reply = match link.send(&forwarded, Duration::from_millis(budget_ms)).await? {
+        Answered::Reply(reply) => reply,
+        Answered::Unserved(reason) => return Err(reason.into()),
+    };
+    if wait.is_some_and(|wait| wait.is_cut_short(&reply, host.now())) {
+        return Err(Unserved::NoLeader.into());
+    }
+    if request.operation() == Operation::Repeatable && reply.status == 500 && reply.body == outcome_unknown().body {
+        return Err(RpcError::Lost);
+    }
+    if request.route.has(Property::ChangesDns) && !request.route.only_reads() {
+        host.state().cache().lock().wrote(host.now());
+    }
+    Ok(reply)
 }
 
-/// Forwards a request to the leader. A blocking query is withdrawn when that server no longer leads, since a leader
-/// that is cut off cannot return it.
+/// Forwards a request to the leader. One that may be repeated is withdrawn when that server no longer leads, since a
+/// leader that is cut off cannot return it.
 pub(crate) async fn forward_to_leader<H: Host>(
     host: &H,
     request: &RequestContext<'_>,
     leader: SocketAddr,
 ) -> Attempt<Reply> {
-    if Wait::of(host, request).is_none() {
-        return forward_to_any(host, request, vec![leader]).await;
-    }
     let deposed = async {
         let mut seen = host.leadership();
-        while place_write(&host.view()) == Placement::There(leader) {
+        while request.operation() == Operation::Write || place_write(&host.view()) == Placement::There(leader) {
             host.pause(CALL_TIMEOUT, seen).await;
             seen = host.leadership();
         }
     };
     // Boxed, so that queries that are not forwarded stay small.
-    Box::pin(unless(deposed, forward_to_any(host, request, vec![leader])))
+    Box::pin(unless(deposed, forward_to_any(host, request, &[leader])))
         .await
         .unwrap_or(Attempt::Unserved(Unserved::NoLeader))
 }

@@ -1,4 +1,4 @@
-//! The result of one attempt at a request, and whether the request may be repeated.
+//! The result of one attempt at a request.
 
 use lictor_core::unserved::Unserved;
 
@@ -21,15 +21,4 @@ impl<T> Attempt<T> {
             Self::Lost => Attempt::Lost,
         }
     }
-}
-
-/// Whether a request may be retried after its response was lost.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Operation {
-    /// It changes nothing: repeat it.
-    Read,
-    /// It must not happen twice: the outcome stays unknown.
-    Write,
-    /// It may happen twice: repeat it. If that fails too, the outcome stays unknown.
-    Repeatable,
 }

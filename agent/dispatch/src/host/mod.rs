@@ -3,25 +3,25 @@
 mod attempt;
 mod timing;
 
-pub use attempt::{Attempt, Operation};
+pub use crate::servers::state::Operation;
+pub use attempt::Attempt;
 pub(crate) use timing::await_store;
 pub use timing::{sleep, unless, with_timeout};
 
 use crate::cache::state::CachedRows;
+use crate::servers::state::Timing;
 use crate::state::State;
-use bytes::Bytes;
 use lictor_api::acl::TokenResolver;
 use lictor_api::ca::intermediate;
 use lictor_api::call::{AgentAction, Call, Certify, LeafRead, Read, Reply, Survey};
 use lictor_api::hub::{Found, Unheard};
-use lictor_api::rpc::{Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
+use lictor_api::rpc::transport::{ConnectionKey, RpcError, RpcRequest, RpcResponse};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-use lictor_catalog::{Authority, Command, Index, Scope, Store};
+use lictor_catalog::{Authority, Command, Index, Scope};
 use lictor_config::facts::Facts;
 use lictor_core::effect::Answer;
 use lictor_core::view::{LocalView, View};
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +29,7 @@ use uuid::Uuid;
 
 /// The environment of a request: threads and sockets in the real agent, a simulated process in tests. It does I/O, and
 /// makes no decisions.
-pub trait Host: Sync {
+pub trait Host: Sized + Sync {
     /// The agent's configuration and identity.
     fn facts(&self) -> &Facts;
     /// The latest snapshot of the catalog and of this server's role.
@@ -50,14 +50,6 @@ pub trait Host: Sync {
 
     /// The index in the ACL bootstrap reset file, if there is one. The file is removed if the index equals `last`.
     fn reset_file(&self, last: Index) -> Option<Index>;
-
-    /// Has a server resolve a token.
-    fn identify(
-        &self,
-        server: SocketAddr,
-        secret: &str,
-        timeout: Duration,
-    ) -> impl Future<Output = Result<Told, Failed>> + Send;
 
     fn rng(&self) -> Rng;
 
@@ -108,46 +100,25 @@ pub trait Host: Sync {
     /// The state between requests.
     fn state(&self) -> &State;
 
-    /// Forwards a request. `waiting` is set for a blocking query, whose response may take long.
-    fn forward_call(
-        &self,
-        to: SocketAddr,
-        forwarded: &Forwarded,
-        waiting: bool,
-    ) -> impl Future<Output = Result<Answered, Failed>> + Send;
+    /// Sends a request to a server port, and opens its connection first if necessary. `Err`: no response has arrived.
+    fn exchange(&self, request: RpcRequest<'_>) -> impl Future<Output = Result<RpcResponse, RpcError>> + Send;
 
-    /// Forwards a command.
-    fn forward_command(
-        &self,
-        to: SocketAddr,
-        submission: &Submission,
-    ) -> impl Future<Output = Result<Submitted, Failed>> + Send;
+    /// The open connections to server ports.
+    fn connections(&self) -> Vec<ConnectionKey>;
 
-    /// Sends an encoded request that is safe to repeat. `None` if the server, or this host, lacks the path: the caller
-    /// then falls back to an older request. For another datacenter, the timeout ends when the response begins.
-    fn request(
-        &self,
-        _server: SocketAddr,
-        _path: &'static str,
-        _body: Bytes,
-        _timeout: Duration,
-    ) -> impl Future<Output = Result<Option<Bytes>, Failed>> + Send {
-        std::future::ready(Ok(None))
-    }
+    /// Closes those that have had no request for [`Timing::idle_timeout`].
+    fn close_idle(&self, timing: Timing);
 
     /// The rows of a scope from the client cache, if a subscription keeps them current. With `late`, also outdated ones.
-    fn held(&self, scope: &Scope, late: bool) -> Option<CachedRows>;
+    /// Only a released host has a cache of its own, and overrides this and the next method.
+    fn cached_rows(&self, scope: &Scope, late: bool) -> Option<CachedRows> {
+        self.state().cache().held(self, scope, late)
+    }
 
     /// Subscribes the client cache to a view.
-    fn want(&self, scope: Scope);
-
-    /// Fetches the rows of a scope; `None` if they still have the fingerprint that the request names.
-    fn fetch(
-        &self,
-        to: SocketAddr,
-        request: &AskedPart,
-        timeout: Duration,
-    ) -> impl Future<Output = Result<Option<Store>, Failed>> + Send;
+    fn cache_view(&self, scope: Scope) {
+        self.state().cache().subscribe(scope, self.now());
+    }
 }
 
 /// An agent that knows which cluster its log belongs to.
@@ -159,9 +130,4 @@ pub trait ClusterMember: Host {
     fn sign_intermediate(&self, root: &Authority, datacenter: &str, key: &[u8]) -> Result<Authority, String> {
         intermediate::sign(root, datacenter, key, self.unix_ms() / 1000).map_err(|error| error.to_string())
     }
-}
-
-/// The number of members, as a factor for delays.
-pub(crate) fn member_count<H: Host>(host: &H) -> u32 {
-    u32::try_from(host.local().members.len()).unwrap_or(u32::MAX)
 }

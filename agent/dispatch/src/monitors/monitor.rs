@@ -2,19 +2,18 @@
 
 use super::leader;
 use super::state::Worker;
-use crate::forward;
-use crate::host::{Host, sleep, unless, with_timeout};
+use crate::host::{Host, Operation, sleep, unless, with_timeout};
+use crate::servers::{self, Policy, Prefer, Traffic, Urgency, Verdict};
 use crate::state::State;
 use futures_util::future::{FutureExt as _, abortable, join};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use lictor_api::conditions::Source;
-use lictor_api::rpc::Failed;
-use lictor_api::rpc::monitor::{LEGACY_MONITOR, MONITOR, Report, Response};
+use lictor_api::rpc::monitor::{Report, Response};
+use lictor_api::rpc::transport::RpcError;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_config::MonitorConfig;
 use lictor_local::checks::{Outcome, Probe, Start};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,7 +66,6 @@ async fn check<H: Host, F: Future<Output = Outcome>>(host: &H, state: &State, pr
 
 async fn report<H: Host>(host: &H, state: &State, config: &MonitorConfig) {
     let worker = || state.monitoring().worker();
-    let mut leader = None;
     let mut refusal = None;
     let zone = host.facts().config.locality.as_ref().map(|place| format!("{}/{}", place.region, place.zone));
     loop {
@@ -78,7 +76,7 @@ async fn report<H: Host>(host: &H, state: &State, config: &MonitorConfig) {
             zone: zone.as_deref().unwrap_or_default().trim_matches('/').to_owned(),
             ..worker().report(host.now())
         };
-        let response = send(host, report, &mut leader).await;
+        let response = send(host, report).await;
         let is_accepted = matches!(response, Response::Accepted(_));
         match response {
             Response::Accepted(response) => {
@@ -104,31 +102,24 @@ async fn report<H: Host>(host: &H, state: &State, config: &MonitorConfig) {
     }
 }
 
-/// Tries the last `leader` first.
-async fn send<H: Host>(host: &H, report: Report, leader: &mut Option<SocketAddr>) -> Response {
+/// Sends a report to the leader itself, since followers do not forward it.
+async fn send<H: Host>(host: &H, report: Report) -> Response {
     if host.view().leading {
         return leader::receive(host, Some(&host.facts().node_name), report);
     }
-    for server in forward::servers_from(host, leader.take()) {
+    let report = &report;
+    let policy = Policy {
+        prefer: Prefer::Leader,
+        traffic: Traffic::Bulk,
+        operation: Operation::Write,
+        ..Policy::read(Urgency::Caller)
+    };
+    let judge = |response| match response {
+        Ok(Response::NotLeader) | Err(RpcError::Unsupported { .. } | RpcError::Denied(_)) => Verdict::Next,
+        Ok(response) => Verdict::Accept(response),
         // After a failure the votes are older than they say, so a new report is made.
-        let Ok(response) = request(host, server, &report).await else { break };
-        match response {
-            None | Some(Response::NotLeader) => {}
-            Some(response) => {
-                *leader = Some(server);
-                return response;
-            }
-        }
-    }
-    Response::NotLeader
-}
-
-/// `None` if the server's release has no monitors.
-async fn request<H: Host>(host: &H, server: SocketAddr, report: &Report) -> Result<Option<Response>, Failed> {
-    for (path, is_legacy) in [(MONITOR, false), (LEGACY_MONITOR, true)] {
-        if let Some(response) = host.request(server, path, report.encode(is_legacy), TIMEOUT).await? {
-            return Ok(Response::decode(&response, is_legacy).ok());
-        }
-    }
-    Ok(None)
+        Err(_) => Verdict::Accept(Response::NotLeader),
+    };
+    let response = servers::send(host, policy, |link| async move { Ok(link.send(report, TIMEOUT).await) }, judge);
+    response.await.unwrap_or(Response::NotLeader)
 }

@@ -6,8 +6,7 @@ use super::leader;
 use super::state::RECOVERY;
 use crate::forward;
 use crate::host::{Host, sleep};
-use bytes::Bytes;
-use lictor_api::rpc;
+use crate::servers::{self, Policy, Urgency, Verdict};
 use lictor_api::rpc::monitor::PROTECTED;
 use lictor_catalog::Status;
 use lictor_catalog::model::ServiceId;
@@ -33,7 +32,7 @@ async fn report_minimums<H: Host>(host: &H) {
         let minimums = if forward::follows_log(host) {
             Some(host.view().store.minimums_on(&host.facts().node_name))
         } else {
-            host.state().home.heartbeat().and_then(|heartbeat| Some(heartbeat.status?.minimums.clone()))
+            host.state().servers().heartbeat().and_then(|heartbeat| Some(heartbeat.status?.minimums.clone()))
         };
         if let Some(minimums) = minimums.filter(|minimums| *minimums != applied)
             && host.act(AgentAction::SetMinimums(minimums.clone()), host.now() + TIMEOUT).await == Answer::Done
@@ -76,16 +75,16 @@ async fn request<H: Host>(host: &H) -> Option<Vec<ServiceId>> {
     if forward::follows_log(host) {
         return leader::protected(host, Some(&host.facts().node_name));
     }
-    let heartbeat = host.state().home.heartbeat();
+    let heartbeat = host.state().servers().heartbeat();
     if let Some(protected) = heartbeat.and_then(|heartbeat| heartbeat.status?.protected.clone()) {
         return Some(protected);
     }
-    for server in forward::servers_from_home(host) {
-        let Ok(response) = host.request(server, PROTECTED, Bytes::new(), TIMEOUT).await else { continue };
+    let judge = |response| match response {
+        Some(Some(protected)) => Verdict::Accept(protected),
+        Some(None) => Verdict::Next,
         // With a server of an earlier release, no minimum applies.
-        if let Ok(Some(protected)) = response.map_or(Ok(Some(Vec::new())), |response| rpc::decode(&response)) {
-            return Some(protected);
-        }
-    }
-    None
+        None => Verdict::Accept(Vec::new()),
+    };
+    let policy = Policy::read(Urgency::Background);
+    servers::send(host, policy, |link| async move { link.get(PROTECTED, TIMEOUT).await }, judge).await.ok()
 }

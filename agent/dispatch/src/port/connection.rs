@@ -3,14 +3,15 @@
 use super::PortError;
 use crate::authorize::{self, Filtered};
 use crate::forward::status;
-use crate::host::{ClusterMember, Host, member_count};
+use crate::host::{ClusterMember, Host};
 use crate::monitors::leader;
+use crate::servers;
 use crate::sync::rows;
 use lictor_api::acl::Permissions;
 use lictor_api::ca::identity::AgentIdentity;
 use lictor_api::rpc::views::{Content, HomeStatus};
 use lictor_api::rpc::wan::Greeting;
-use lictor_api::rpc::{AskedPart, BEAT, Hello};
+use lictor_api::rpc::{AskedPart, Hello};
 use lictor_base::sync::lock;
 use lictor_catalog::model::folded;
 use lictor_catalog::{Scope, Store};
@@ -22,10 +23,6 @@ use std::time::Duration;
 
 /// Minimum time between two contacts that are recorded for a connection.
 const CONTACT_INTERVAL: Duration = Duration::from_millis(250);
-/// The interval of heartbeats grows with the cluster from [`BEAT`] on. At its maximum, cached views do not yet count as
-/// stale, and the brake on mass failures tolerates one lost heartbeat.
-const HEARTBEAT_PER_MEMBER: Duration = Duration::from_millis(60);
-const HEARTBEAT_MAX: Duration = Duration::from_secs(4);
 
 /// What the response to a heartbeat contains, oldest format first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -184,8 +181,7 @@ impl PeerConnection {
             HeartbeatFormat::Empty => Content::Unchanged,
             HeartbeatFormat::Registration => Content::Status { node, leader },
             HeartbeatFormat::Home => {
-                let members = member_count(host);
-                let interval = (HEARTBEAT_PER_MEMBER * members).clamp(BEAT, HEARTBEAT_MAX);
+                let interval = servers::timing(host).heartbeat_interval();
                 Content::Home(Box::new(HomeStatus {
                     node,
                     leader,

@@ -1,6 +1,6 @@
 //! Replaces the catalog by a backup, step by step through the log.
 
-use crate::forward::{confirmed_view, outcome_unknown, unserved_response};
+use crate::forward::{self, confirmed_view, outcome_unknown};
 use crate::host::Host;
 use crate::sync::{Submitter, submit, submit_for_client};
 use crate::wan::shared::FOREIGN_ID;
@@ -86,7 +86,7 @@ impl Origin {
 
     /// The ids that identify the cluster which saved the backup; empty if that is this one.
     fn predecessors<H: Host>(&self, host: &H) -> Vec<Uuid> {
-        let own = host.state().servers().lineage();
+        let own = host.state().servers().lock().lineage();
         match self.source.cluster {
             Some(cluster) if own == Some(Lineage::of(cluster)) => Vec::new(),
             Some(cluster) => vec![cluster],
@@ -143,7 +143,7 @@ async fn commit_as_successor<H: Host>(
     }
     match submit_for_client(host, &Command::Restore(command), submitter).await {
         Ok(Some(Outcome::Refused(Refusal::Level { needed: SUCCESSOR_LEVEL, .. }))) => Ok(false),
-        result => applied(result).map(|()| true),
+        result => applied(host, result).map(|()| true),
     }
 }
 
@@ -171,15 +171,15 @@ pub async fn stage<H: Host>(host: &H, id: u64, store: &Store, submitter: Submitt
 
 /// Repeats a step until it has certainly been applied.
 async fn apply<H: Host>(host: &H, command: RestoreCommand, submitter: Submitter<'_>) -> Result<(), Reply> {
-    applied(submit_for_client(host, &Command::Restore(command), submitter).await)
+    applied(host, submit_for_client(host, &Command::Restore(command), submitter).await)
 }
 
-fn applied(result: Result<Option<Outcome>, Unserved>) -> Result<(), Reply> {
+fn applied<H: Host>(host: &H, result: Result<Option<Outcome>, Unserved>) -> Result<(), Reply> {
     match result {
         Ok(Some(Outcome::Refused(refusal))) => Err(Reply::text(500, refusal::text(&refusal))),
         Ok(Some(_done)) => Ok(()),
         Ok(None) => Err(outcome_unknown()),
-        Err(reason) => Err(unserved_response(reason)),
+        Err(reason) => Err(forward::refusal(host, reason)),
     }
 }
 

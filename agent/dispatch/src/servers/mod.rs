@@ -1,3 +1,63 @@
-//! The servers of this datacenter.
+//! How an agent sends requests to the servers of its datacenter.
+//!
+//! A caller describes its request in a [`Policy`], and [`send`] tries the servers. The [`state::ServerTable`] chooses each
+//! connection, and a [`Link`] sends on it and records the result in the table. The host only carries bytes.
+//!
+//! # States of a server
+//!
+//! | State | After | Until |
+//! |---|---|---|
+//! | ready | a response that names a leader | |
+//! | not serving | a response without a leader, from an old state, or that reports overload | its next good response |
+//! | silent | a lost response or probe, or none for half a second | any response |
+//! | down | a connection that could not be opened | any response; new connections have a backoff |
+//!
+//! Servers are tried in this order, so a state never excludes one. A state expires after 30 s, and when gossip
+//! lists the server anew.
+//!
+//! # Connections
+//!
+//! A client agent at rest has one connection, to its *home server*. It carries the subscription of the cache, whose
+//! heartbeats bring all else that such an agent needs, so no task polls. A small request takes an open connection, since
+//! every server forwards to the leader. If a direct connection is worth its handshake, [`connections::run`] opens one in
+//! the background. Blocking queries and large requests have connections of their own.
+//!
+//! # Invariants
+//!
+//! - A write that may have been sent goes to no other server. So it is sent only to one that has just responded, if
+//!   necessary to a probe.
+//! - A repeatable request that a caller waits for goes to the next server as well when a probe shows that the first is
+//!   silent. A server that is merely slow responds to the probe, so overload does not multiply requests.
+//! - The number of members only lengthens the delays of background work ([`state::Timing`]). It selects no code.
 
+mod client;
+pub mod connections;
+mod link;
+pub mod request;
 pub mod state;
+
+pub(crate) use client::{SERVER_HOLD, request};
+pub use client::{Verdict, send};
+pub use link::Link;
+pub use state::{Policy, Prefer, Traffic, Urgency};
+
+use crate::host::Host;
+use state::{ServerTable, Timing};
+use std::net::SocketAddr;
+use std::sync::MutexGuard;
+
+/// The table, with the servers that gossip lists now.
+pub(crate) fn table<H: Host>(host: &H) -> MutexGuard<'_, ServerTable> {
+    let mut table = host.state().servers().lock();
+    table.update(&host.local().members, host.facts(), || host.rng());
+    table
+}
+
+/// The live servers of this datacenter, in random order. Those with a problem come last.
+pub fn addresses<H: Host>(host: &H) -> Vec<SocketAddr> {
+    table(host).addresses(host.now(), &mut host.rng())
+}
+
+pub fn timing<H: Host>(host: &H) -> Timing {
+    table(host).timing()
+}

@@ -9,7 +9,7 @@ use crate::bridge::state::{BridgeState, Transport};
 use crate::cache::state::ClientCache;
 use crate::cache::state::server_views::ServerViews;
 use crate::monitors::state::Monitoring;
-use crate::servers::state::{KnownServers, home};
+use crate::servers::state::Servers;
 use crate::wan::state::Federation;
 use leaves::LeafCache;
 use lictor_api::acl::Issuers;
@@ -34,21 +34,18 @@ pub struct State {
     bridge: Option<BridgeState>,
     pub(crate) leaves: LeafCache,
     pub(crate) contacts: contacts::Contacts,
-    pub(crate) home: home::Home,
     /// The latest applied index for which the hub is known to have woken all waiters.
     hub_index: AtomicU64,
     /// When this server last gave leadership up for lack of CPU time.
     pub(crate) last_handover: Mutex<Option<Instant>>,
     pub(crate) date: date::DateMonitor,
     pub(crate) server_views: ServerViews,
-    /// Whether a server has reported a leader since the start.
-    pub(crate) has_seen_leader: AtomicBool,
     /// Whether this agent has lost the leader or its rows since it last examined the servers.
     pub(crate) is_examination_due: AtomicBool,
     denied_services: Mutex<DeniedServices>,
     options: Options,
     admission: Admission,
-    servers: KnownServers,
+    servers: Servers,
     federation: Federation,
     cache: ClientCache,
     conditions: Conditions,
@@ -68,11 +65,9 @@ impl State {
             issuers,
             vault: None,
             bridge: None,
-            has_seen_leader: AtomicBool::new(false),
             is_examination_due: AtomicBool::new(false),
             leaves: LeafCache::default(),
             contacts: contacts::Contacts::default(),
-            home: home::Home::default(),
             hub_index: AtomicU64::new(0),
             last_handover: Mutex::new(None),
             date: date::DateMonitor::default(),
@@ -80,7 +75,7 @@ impl State {
             denied_services: Mutex::default(),
             options,
             admission: Admission::default(),
-            servers: KnownServers::default(),
+            servers: Servers::default(),
             federation,
             cache: ClientCache::default(),
             conditions: Conditions::default(),
@@ -99,7 +94,7 @@ impl State {
 
     /// The delay for an agent's retries: this server's own, or else that of a leader to which it forwards.
     pub fn retry_after(&self, now: Instant) -> Option<Duration> {
-        self.admission.retry_after(now).or_else(|| self.servers.retry_after(now))
+        self.admission.retry_after(now).or_else(|| self.servers.lock().retry_after(now))
     }
 
     pub(crate) fn has_hub_passed(&self, applied: Index) -> bool {
@@ -136,7 +131,7 @@ impl State {
         &self.monitoring
     }
 
-    pub const fn servers(&self) -> &KnownServers {
+    pub const fn servers(&self) -> &Servers {
         &self.servers
     }
 

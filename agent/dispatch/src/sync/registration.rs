@@ -7,8 +7,9 @@
 use crate::cache::state::{Position, Relation};
 use crate::cache::views;
 use crate::forward;
-use crate::host::{ClusterMember, Host, member_count, unless};
-use crate::servers::state::home::Heartbeat;
+use crate::host::{ClusterMember, Host, unless};
+use crate::servers::state::{Heartbeat, READ_TIMEOUT};
+use crate::servers::{self, Link, Policy, Urgency, Verdict};
 use crate::tasks::dependencies::Dependencies;
 use futures_util::future::join_all;
 use lictor_api::call::AgentAction;
@@ -22,17 +23,15 @@ use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-const INTERVAL: Duration = Duration::from_secs(2);
-/// Lengthens the interval in large clusters: all agents together poll at most 500 times a second.
-const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(2);
+/// How long after the first poll the node should be in the catalog.
+const FIRST_SYNC_TIME: Duration = Duration::from_secs(2);
 /// Maximum number of failed servers that one poll tries.
 const FAILED_MAX: usize = 7;
-const TIMEOUT: Duration = Duration::from_millis(900);
 
 pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
     let state = host.state();
     // While gossip lists the servers as failed, only a poll finds those that respond.
-    let is_alive = |server| forward::servers(host).contains(&server) && !state.servers().uses_failed();
+    let is_alive = |server| servers::table(host).agrees_with_gossip(server);
     let mut position = Position::default();
     let mut node = None;
     let mut first_poll = None;
@@ -40,7 +39,8 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
     let mut known_change = None;
     loop {
         let leadership = host.leadership();
-        let (requested, registration) = match state.home.heartbeat().filter(|one| is_alive(one.server)) {
+        let (requested, registration) = match state.servers().heartbeat().filter(|heartbeat| is_alive(heartbeat.server))
+        {
             Some(Heartbeat { requested, registration, .. }) => (requested, Some(registration)),
             None => (host.now(), poll(host, &position).await),
         };
@@ -59,54 +59,57 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
             // Before the first poll that found the node, it may already have been removed once.
             let recreated = node != previous && (previous.is_some() || !host.local().services.is_empty());
             // A restore between the first sync and the first poll shows only in a node that does not appear.
-            let is_overdue = is_newest && requested.since(*first_poll.get_or_insert(requested)) >= INTERVAL;
+            let is_overdue = is_newest && requested.since(*first_poll.get_or_insert(requested)) >= FIRST_SYNC_TIME;
             let is_missing = is_overdue && std::mem::take(&mut is_new) && node.is_none();
             if replaced || recreated || is_missing {
                 state.is_examination_due.store(true, Relaxed);
                 dependencies.resend(host.now());
-                host.act(AgentAction::Resync, host.now() + TIMEOUT).await;
+                host.act(AgentAction::Resync, host.now() + READ_TIMEOUT).await;
             }
         }
         let change = last_change(host);
         if change.is_some() && change != known_change {
             known_change = change;
-            host.act(AgentAction::Resync, host.now() + TIMEOUT).await;
+            host.act(AgentAction::Resync, host.now() + READ_TIMEOUT).await;
         }
-        // A server reads its own replica.
-        let members = if forward::follows_log(host) { 0 } else { member_count(host) };
-        let interval = INTERVAL.max(INTERVAL_PER_MEMBER * members);
-        unless(host.pause(interval, leadership), state.home.next_heartbeat()).await;
+        unless(host.pause(servers::timing(host).poll_interval(), leadership), state.servers().new_heartbeat.notified())
+            .await;
     }
 }
 
 fn last_change<H: Host>(host: &H) -> Option<Index> {
     match host.facts().config.server {
         true => host.view().store.last_change_for_agent(&host.facts().node_name),
-        false => host.state().home.heartbeat()?.status?.last_change,
+        false => host.state().servers().heartbeat()?.status?.last_change,
     }
 }
 
 /// This node's registration, from a server that is in contact with a leader.
 async fn poll<H: ClusterMember>(host: &H, position: &Position) -> Option<Registration> {
-    let set_reachable = |servers| host.state().servers().set_reachable(servers);
+    let set_responding = |servers| servers::table(host).set_responding(servers);
     if forward::follows_log(host) {
-        set_reachable(Vec::new());
+        set_responding(Vec::new());
         return views::registration(host, Some(&host.facts().node_name)).ok();
     }
     let is_current = |registration: &Registration| registration.stamp.age < OUTDATED_AFTER;
     let failed = failed_servers(host);
-    for server in forward::servers_from_home(host).into_iter().filter(|server| !failed.contains(server)) {
-        if let Some(registration) = request(host, server).await.filter(is_current) {
-            set_reachable(Vec::new());
-            return Some(registration);
-        }
+    let mut live = servers::addresses(host);
+    live.retain(|server| !failed.contains(server));
+    let policy = Policy { among: Some(&live), ..Policy::read(Urgency::Background) };
+    let judge = |response: Option<Registration>| response.filter(is_current).map_or(Verdict::Next, Verdict::Accept);
+    if let Ok(registration) =
+        servers::send(host, policy, |link| async move { link.registration(READ_TIMEOUT).await }, judge).await
+    {
+        set_responding(Vec::new());
+        return Some(registration);
     }
     // Perhaps only gossip is cut off. But another cluster may have these addresses by now.
     let probe = async |server: &SocketAddr| {
-        Some((*server, request(host, *server).await.filter(|response| position.is_same_cluster(&response.stamp))?))
+        let response = Link::background(host, *server).registration(READ_TIMEOUT).await.ok()??;
+        position.is_same_cluster(&response.stamp).then_some((*server, response))
     };
     let responses: Vec<_> = join_all(failed.iter().take(FAILED_MAX).map(probe)).await.into_iter().flatten().collect();
-    set_reachable(responses.iter().map(|(server, _)| *server).collect());
+    set_responding(responses.iter().map(|(server, _)| *server).collect());
     responses.into_iter().map(|(_, registration)| registration).find(is_current)
 }
 
@@ -121,8 +124,4 @@ fn failed_servers<H: Host>(host: &H) -> Vec<SocketAddr> {
         host.rng().shuffle(&mut servers);
     }
     servers
-}
-
-async fn request<H: Host>(host: &H, server: SocketAddr) -> Option<Registration> {
-    forward::request_registration(host, server, TIMEOUT).await.ok()?
 }

@@ -1,8 +1,10 @@
 //! Fetches rows of the catalog for the agent's own use, without the client cache: for anti-entropy and alias checks.
 
 use crate::authorize::{self, Filtered};
-use crate::forward::{confirmed_view, follows_log, named_delay, retry_delay, servers_from_home};
+use crate::forward::{confirmed_view, follows_log, retry_delay};
 use crate::host::Host;
+use crate::servers::state::READ_TIMEOUT;
+use crate::servers::{self, Policy, Urgency, Verdict};
 use lictor_api::acl::{Permissions, TokenError};
 use lictor_api::rpc::AskedPart;
 use lictor_base::backoff::Backoff;
@@ -14,10 +16,6 @@ use lictor_local::checks::{Outcome, alias};
 use lictor_local::{Credential, FetchResult};
 use std::time::Duration;
 
-/// How long a server may take to send rows before the next one is tried.
-pub(crate) const PART_TIMEOUT: Duration = Duration::from_millis(900);
-/// Maximum number of servers tried for one fetch.
-const SERVERS_MAX: usize = 3;
 /// The backoff between the attempts of one fetch. Servers that have just started need a moment.
 const RETRY: Backoff = Backoff::new(Duration::from_millis(70), Duration::from_secs(2));
 const RETRIES_MAX: usize = 6;
@@ -56,22 +54,13 @@ pub(crate) fn of_own_node(view: &View, node: &str) -> Filtered<Store> {
 
 /// Requests rows from the servers. `Some(None)`: they still have the known fingerprint.
 async fn request_from_servers<H: Host>(host: &H, request: &AskedPart) -> Option<Option<Store>> {
-    for server in servers_from_home(host).into_iter().take(SERVERS_MAX) {
-        if let Ok(rows) = host.fetch(server, request, PART_TIMEOUT).await {
-            return Some(rows);
-        }
-        // A full sync can wait, and each server would ask the same leader.
-        if request.current && named_delay(host).is_some() {
-            break;
-        }
-    }
-    None
+    servers::request(host, Policy::read(Urgency::Background), request, READ_TIMEOUT, Verdict::Accept).await.ok()
 }
 
 /// One attempt to get this node's rows in the catalog, or to confirm that they are unchanged.
 async fn try_own_rows<H: Host>(host: &H, request: &AskedPart) -> Option<FetchResult> {
     if follows_log(host) {
-        let view = confirmed_view(host, host.now() + PART_TIMEOUT).await.ok()?;
+        let view = confirmed_view(host, host.now() + READ_TIMEOUT).await.ok()?;
         return view.caught_up.then(|| FetchResult::Rows(Box::new(view.store.clone())));
     }
     let rows = request_from_servers(host, request).await?;

@@ -2,18 +2,19 @@
 
 use crate::authorize::{Filtered, Grant, execute, identify_locally};
 use crate::forward::{
-    CALL_TIMEOUT, budget_ms, consistent_view, deadline, forwarding_targets, not_applied, place_write,
-    servers_for_own_write, servers_from_home, try_each, with_retries,
+    CALL_TIMEOUT, Target, budget_ms, consistent_view, deadline, failed_attempt, not_applied, place_write, retry,
+    with_retries,
 };
 use crate::host::{Attempt, Host, Operation};
+use crate::servers::{self, Link, Policy, Prefer, Traffic, Urgency, Verdict};
 use lictor_api::acl::{self, Permissions};
 use lictor_api::call::Consistency;
-use lictor_api::rpc::{Failed, Submission, Submitted};
+use lictor_api::rpc::transport::RpcError;
+use lictor_api::rpc::{Submission, Submitted};
 use lictor_base::time::Instant;
 use lictor_catalog::{Command, Outcome};
 use lictor_core::effect::PushResult;
 use lictor_core::unserved::Unserved;
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -39,21 +40,13 @@ pub async fn submit<H: Host>(
     let until = host.now() + CALL_TIMEOUT;
     let has_failed = AtomicBool::new(false);
     let attempt = async || {
-        let attempt = if host.facts().config.server {
-            submit_once(host, &command, submitter, 0, until).await
-        } else if matches!(command, Command::Coordinate(_)) {
-            // It is frequent, and so is sent without a probe. It may be lost, but must not delay other writes for long.
-            let deadline = host.now() + COORDINATE_TIMEOUT;
-            forward(host, servers_from_home(host), &command, submitter, 0, deadline).await
-        } else {
-            forward(host, servers_for_own_write(host).await, &command, submitter, 0, until).await
-        };
+        let attempt = submit_once(host, &command, submitter, Urgency::Background, 0, until).await;
         if !matches!(attempt, Attempt::Done(_)) && !has_failed.swap(true, Ordering::Relaxed) {
             on_retry();
         }
         attempt
     };
-    match with_retries(host, 0, Operation::Repeatable, attempt).await {
+    match retry(host, 0, Operation::Repeatable, Urgency::Background, None, |_| false, attempt).await {
         Ok(Some(outcome)) => PushResult::Applied(outcome.into_inner()),
         Ok(None) | Err(_) => PushResult::Failed,
     }
@@ -66,8 +59,10 @@ pub(crate) async fn submit_for_client<H: Host>(
     submitter: Submitter<'_>,
 ) -> Result<Option<Outcome>, Unserved> {
     let until = host.now() + CALL_TIMEOUT;
-    let outcome =
-        with_retries(host, 0, Operation::Repeatable, || submit_once(host, command, submitter, 0, until)).await?;
+    let outcome = with_retries(host, 0, Operation::Repeatable, || {
+        submit_once(host, command, submitter, Urgency::Caller, 0, until)
+    })
+    .await?;
     Ok(outcome.map(Filtered::into_inner))
 }
 
@@ -75,7 +70,7 @@ pub(crate) async fn submit_for_client<H: Host>(
 pub async fn submit_forwarded<H: Host>(host: &H, submission: Submission) -> Submitted {
     let Submission { command, hops, budget_ms, token } = submission;
     let deadline = deadline(host, budget_ms);
-    let attempt = || submit_once(host, &command, Submitter::Token(&token), hops, deadline);
+    let attempt = || submit_once(host, &command, Submitter::Token(&token), Urgency::Caller, hops, deadline);
     // A sender that claims to be the origin must not make this server retry for as long as one.
     match with_retries(host, hops.max(1), Operation::Write, attempt).await {
         Ok(Some(outcome)) => Submitted::Applied(outcome.into_inner()),
@@ -89,32 +84,38 @@ async fn submit_once<H: Host>(
     host: &H,
     command: &Command,
     submitter: Submitter<'_>,
+    urgency: Urgency,
     hops: u8,
-    deadline: Instant,
+    mut deadline: Instant,
 ) -> Attempt<Filtered<Outcome>> {
-    match forwarding_targets(host, place_write(&host.view()), hops) {
-        Ok(Some(servers)) => forward(host, servers, command, submitter, hops, deadline).await,
-        Ok(None) => execute_here(host, command, submitter, deadline).await,
-        Err(reason) => Attempt::Unserved(reason),
+    let target = match Target::of(host, place_write(&host.view()), hops) {
+        Ok(Target::Here) => return execute_here(host, command, submitter, deadline).await,
+        Ok(target) => target,
+        Err(reason) => return Attempt::Unserved(reason),
+    };
+    // Even a repeatable command goes to one server at a time, or a late copy could undo a newer command.
+    let mut policy = Policy {
+        prefer: Prefer::Leader,
+        traffic: Traffic::Own,
+        urgency,
+        operation: Operation::Write,
+        among: target.servers(),
+    };
+    if matches!((command, target), (Command::Coordinate(_), Target::AnyServer)) {
+        // It is frequent, and so is sent without a probe. It may be lost, but must not delay other writes for long.
+        policy = Policy::read(urgency);
+        deadline = host.now() + COORDINATE_TIMEOUT;
     }
-}
-
-async fn forward<H: Host>(
-    host: &H,
-    servers: Vec<SocketAddr>,
-    command: &Command,
-    submitter: Submitter<'_>,
-    hops: u8,
-    deadline: Instant,
-) -> Attempt<Filtered<Outcome>> {
     let token = match submitter {
         Submitter::Leader => String::new(),
         Submitter::Token(token) => token.to_owned(),
     };
-    let budget_ms = budget_ms(host, deadline);
-    let submission = Submission { command: command.clone(), hops: hops + 1, budget_ms, token };
-    let attempts = try_each(host, servers, Operation::Repeatable, |server| forward_to(host, &submission, server));
-    attempts.await.unwrap_or(Attempt::Unserved(Unserved::Unreachable))
+    let submission =
+        Submission { command: command.clone(), hops: hops + 1, budget_ms: budget_ms(host, deadline), token };
+    match servers::send(host, policy, |link| forward_on(host, &submission, link), Verdict::Accept).await {
+        Ok(outcome) => Attempt::Done(Filtered::relayed(outcome)),
+        Err(error) => failed_attempt(error, |_denial| Attempt::Unserved(Unserved::Unreachable)),
+    }
 }
 
 async fn execute_here<H: Host>(
@@ -139,14 +140,12 @@ async fn execute_here<H: Host>(
     }
 }
 
-async fn forward_to<H: Host>(
-    host: &H,
-    submission: &Submission,
-    server: SocketAddr,
-) -> Result<Attempt<Filtered<Outcome>>, Failed> {
-    host.forward_command(server, submission).await.map(|submitted| match submitted {
-        Submitted::Applied(outcome) => Attempt::Done(Filtered::relayed(outcome)),
-        Submitted::Unserved(reason) => Attempt::Unserved(reason),
-        Submitted::Unknown => Attempt::Lost,
-    })
+async fn forward_on<H: Host>(host: &H, submission: &Submission, link: Link<'_, H>) -> Result<Outcome, RpcError> {
+    let response = link.send(submission, Duration::from_millis(submission.budget_ms)).await?;
+    host.state().cache().submitted(&submission.command, &response, host.now());
+    match response {
+        Submitted::Applied(outcome) => Ok(outcome),
+        Submitted::Unserved(reason) => Err(reason.into()),
+        Submitted::Unknown => Err(RpcError::Lost),
+    }
 }

@@ -10,8 +10,9 @@ use self::schedule::Schedule;
 use super::announcement::Announcement;
 use super::{LOG, date};
 use crate::authorize;
-use crate::forward::{self, status};
-use crate::host::{Host, member_count, sleep};
+use crate::forward::status;
+use crate::host::{Host, sleep};
+use crate::servers::{self, Urgency};
 use crate::sync::{self, Submitter};
 use futures_util::future::{join, join_all};
 use lictor_api::acl::TokenError;
@@ -36,17 +37,8 @@ use std::time::Duration;
 /// Delay of the first examination, which gives a new agent time to find its servers.
 const FIRST_DELAY: Duration = Duration::from_secs(1);
 const INTERVAL: Duration = Duration::from_secs(2);
-/// Lengthens the interval in large clusters.
-const INTERVAL_PER_MEMBER: Duration = Duration::from_millis(4);
 /// Servers without a problem are examined once in this many intervals.
 const HEALTHY_INTERVALS: u32 = 5;
-/// Without heartbeats, a client agent that has no problem and reaches a leader waits longer in a larger cluster.
-const QUIET_PER_MEMBER: Duration = Duration::from_millis(500);
-const QUIET_MAX: Duration = Duration::from_secs(60);
-/// All client agents may find the same problem. Beyond a small cluster, their writes and their repeated examinations
-/// are spread over this time for each member.
-const SPREAD_PER_MEMBER: Duration = Duration::from_millis(20);
-const SPREAD_MAX: Duration = Duration::from_secs(60);
 /// Leadership may return to a server with a wrong date, for example by its priority.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(300);
 /// How long a follower may take to apply a write.
@@ -218,7 +210,12 @@ async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
     let default = tokens.default.reveal();
     let dns = tokens.dns.reveal();
     for (key, secret) in [("acl.tokens.default", default), ("acl.tokens.dns", dns)] {
-        if !secret.is_empty() && matches!(authorize::resolve(host, &view, secret).await, Err(TokenError::Unknown)) {
+        if !secret.is_empty()
+            && matches!(
+                authorize::resolve_with(host, &view, secret, Urgency::Background).await,
+                Err(TokenError::Unknown)
+            )
+        {
             found.push(Condition::new(ConditionKind::UnknownToken, format!("the servers do not know {key}")));
         }
     }
@@ -229,9 +226,9 @@ async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
     // In an outage, outdated permissions would bring back an instance that the servers have hidden.
     let is_suspect = std::mem::take(&mut host.state().cache().lock().may_have_lost_permission);
     if is_suspect && !config.server {
-        authorize::refresh(host, &secret).await;
+        authorize::refresh(host, &secret, Urgency::Background).await;
     }
-    let caller = authorize::resolve(host, &view, &secret).await.transpose()?.ok();
+    let caller = authorize::resolve_with(host, &view, &secret, Urgency::Background).await.transpose()?.ok();
     host.state().cache().lock().set_permissions(&secret, caller.as_ref().map(|caller| caller.may.clone()));
     let Some(caller) = caller else { return Some(found) };
     if let Some(resource) = [Resource::Service, Resource::Node].into_iter().find(|of| !caller.may.reads_any(*of)) {
@@ -255,7 +252,7 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
     let mut last_write = None;
     let mut is_skewed = false;
     loop {
-        let members = member_count(host);
+        let timing = servers::timing(host);
         if stored.is_none() || host.state().is_examination_due.swap(false, Relaxed) {
             quiet_until = host.now();
         }
@@ -286,9 +283,7 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
             has_lasting_problem = std::mem::replace(&mut had_problem, !is_settled) && !is_settled;
             stored = digest;
             intervals_left = if is_settled { HEALTHY_INTERVALS } else { 1 };
-            let is_quiet = found.is_empty() && !host.facts().config.server;
-            quiet_until =
-                host.now() + if is_quiet { QUIET_MAX.min(QUIET_PER_MEMBER * members) } else { Duration::ZERO };
+            quiet_until = host.now() + if found.is_empty() { timing.quiet_interval() } else { Duration::ZERO };
             conditions.set(Source::Servers, found, host.now());
         }
         if let Some(digest) = stored {
@@ -301,16 +296,13 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
             spread(host).await;
         }
         intervals_left = intervals_left.saturating_sub(1);
-        sleep(host, host.now().until_tick(INTERVAL.max(INTERVAL_PER_MEMBER * members))).await;
+        sleep(host, host.now().until_tick(timing.examination_interval())).await;
     }
 }
 
 /// Makes a client agent in a large cluster wait for a random time.
 async fn spread<H: Host>(host: &H) {
-    if forward::is_in_large_cluster(host) {
-        let window = SPREAD_MAX.min(SPREAD_PER_MEMBER * member_count(host));
-        sleep(host, host.rng().span(window)).await;
-    }
+    sleep(host, host.rng().span(servers::timing(host).report_spread())).await;
 }
 
 /// Writes the conditions if they differ from the `stored` ones. Returns what is stored now, if that is known.
@@ -358,9 +350,6 @@ async fn examine_servers<H: Host>(host: &H, mut servers: Vec<SocketAddr>) -> (Ve
     let others = responses.iter().flatten().flatten();
     let own = config.server.then(|| status::of(host, Some(&facts.node_name)));
     let statuses: Vec<ServerStatus> = own.into_iter().chain(others.clone().map(|(status, _)| *status)).collect();
-    if statuses.iter().any(|status| status.has_leader) {
-        host.state().has_seen_leader.store(true, Relaxed);
-    }
 
     let mut found = Vec::new();
     if !config.server && servers.is_empty() {

@@ -2,6 +2,8 @@
 //! any server.
 
 use crate::host::Host;
+use crate::servers::Link;
+use crate::servers::request::EncodedRequest;
 use crate::state::State;
 use futures_util::future::join_all;
 use lictor_api::call::AgentAction;
@@ -58,12 +60,11 @@ async fn last_contacts<H: Host>(host: &H, state: &State, nodes: &[Uuid]) -> Vec<
     let mut ages = state.contacts.ages(nodes, start);
     // A follower's contact is its response to the log.
     ages.extend(servers.iter().filter_map(|server| Some((server.id, server.health?.last_contact?))));
-    let body = rpc::encode(&nodes);
+    let request = &EncodedRequest(CONTACTS, rpc::encode(&nodes));
     let others = servers.iter().filter(|server| server.id != host.facts().node_id);
-    let requests: Vec<_> = others
-        .filter_map(|server| Some(host.request(server.address.parse().ok()?, CONTACTS, body.clone(), TIMEOUT)))
-        .collect();
-    for response in join_all(requests).await.into_iter().flatten().flatten() {
+    let addresses: Vec<_> = others.filter_map(|server| server.address.parse().ok()).collect();
+    let send = |server| async move { Link::background(host, server).send(request, TIMEOUT).await };
+    for response in join_all(addresses.into_iter().map(send)).await.into_iter().flatten() {
         ages.extend(rpc::decode::<Vec<(Uuid, Duration)>>(&response).into_iter().flatten());
     }
     ages.into_iter().map(|(node, age)| (node, start - age)).collect()

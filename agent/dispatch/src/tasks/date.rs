@@ -1,10 +1,10 @@
 //! The date that the leader trusts for deleting expired data. One machine's clock is not enough.
 
 use crate::host::Host;
-use bytes::Bytes;
+use crate::servers::Link;
 use futures_util::future::join_all;
+use lictor_api::rpc::Failed;
 use lictor_api::rpc::status::{STATUS, ServerStatus};
-use lictor_api::rpc::{self, Failed};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -21,8 +21,7 @@ pub(crate) fn steady_for<H: Host>(host: &H) -> Duration {
 
 /// `None` for an earlier release.
 pub(crate) async fn server_status<H: Host>(host: &H, server: SocketAddr) -> Result<Option<ServerStatus>, Failed> {
-    let response = host.request(server, STATUS, Bytes::new(), TIMEOUT).await?;
-    response.map(|response| rpc::decode(&response).or(Err(Failed::Lost))).transpose()
+    Link::background(host, server).get(STATUS, TIMEOUT).await.map_err(Failed::from)
 }
 
 /// The Unix time in ms that a majority of the voters has reached, if they agree on it.

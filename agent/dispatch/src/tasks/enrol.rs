@@ -1,9 +1,9 @@
 //! When a client agent requests its settings and its certificate from the servers, and how it retries.
 
 use super::LOG;
-use crate::forward;
 use crate::host::{Host, sleep, unless};
 use crate::state::leaves::RENEWAL_BACKOFF;
+use crate::{forward, servers};
 use lictor_api::rpc::{AskedCertificate, Failed};
 use lictor_base::backoff::Backoff;
 use lictor_base::rng::Rng;
@@ -114,7 +114,7 @@ pub async fn renew<H: Host>(host: &H, certificate: &impl AgentCertificate) {
         }
         let mut retry = Retry::new("the agent's certificate is not renewed", host.rng());
         while let Err(problem) =
-            obtain(certificate, host.facts(), forward::servers(host), host.resolver().tokens().for_agent()).await
+            obtain(certificate, host.facts(), servers::addresses(host), host.resolver().tokens().for_agent()).await
         {
             host.pause(forward::retry_delay(host, retry.failed(&problem)), host.leadership()).await;
         }

@@ -1,6 +1,7 @@
 //! Keeps an agent joined: whenever it lacks its servers, it tries the configured addresses again.
 
-use crate::host::{ClusterMember, Host, member_count, sleep, unless, with_timeout};
+use crate::host::{ClusterMember, Host, sleep, unless, with_timeout};
+use crate::servers;
 use futures_util::future::join;
 use lictor_base::backoff::Backoff;
 use lictor_base::redact;
@@ -17,9 +18,6 @@ use tokio::sync::Notify;
 const LOG: &str = "lictor_api::forward::join";
 /// The first delay after the start. Delays are stretched in a large pool, and double up to `retry_interval`.
 pub(crate) const FIRST_DELAY: Duration = Duration::from_millis(100);
-/// The first delay after a loss, which all members notice together.
-const LOSS_DELAY_PER_MEMBER: Duration = Duration::from_millis(100);
-const LOSS_DELAY_MIN: Duration = Duration::from_secs(1);
 /// A change of the servers ends a wait at once, so a short `retry_interval` needs no faster polling.
 const POLL_INTERVAL_MIN: Duration = Duration::from_secs(2);
 /// Gossip ends an attempt when no address responds. While a live member has this node's name, it keeps the attempt
@@ -75,8 +73,7 @@ async fn maintain<H: Host, P: Pool>(host: &H, mut pool: P, interval: Duration, r
             unless(until(host, interval, || !pool.needs_attempt()), sleep(host, next.since(host.now()))).await;
         }
         until(host, interval, || pool.needs_attempt()).await;
-        let members = member_count(host);
-        let delay = (LOSS_DELAY_PER_MEMBER * members).max(LOSS_DELAY_MIN).min(interval);
+        let delay = servers::timing(host).rejoin_spread().min(interval);
         backoff = backoff_from(delay);
         sleep(host, host.rng().span(delay)).await;
     }
@@ -340,7 +337,7 @@ pub fn peers(members: &[Member], own_id: uuid::Uuid) -> Vec<SocketAddr> {
 /// one.
 pub fn set_cluster<H: Host>(host: &H, lineage: Lineage) -> bool {
     let state = host.state();
-    let has_changed = state.servers().set_lineage(lineage);
+    let has_changed = state.servers().lock().set_lineage(lineage);
     let history = state.servers().history().clone();
     state.cache().lock().set_cluster(lineage, has_changed, &history);
     if has_changed {

@@ -35,6 +35,8 @@ pub enum Task {
     RootsWatch,
     /// Stays subscribed to the home server, and updates and persists the client cache.
     Cache,
+    /// Opens and closes the connections to servers.
+    Connections,
     /// Trusts the current roots on the server port.
     Trust,
     /// Renews the agent's own certificate.
@@ -81,6 +83,7 @@ impl Task {
             (Self::Conditions, true),
             (Self::RootsWatch, true),
             (Self::Cache, !config.server),
+            (Self::Connections, !config.server),
             (Self::Trust, config.certifies_agents()),
             (Self::AgentCertificate, config.tls.auto_encrypt.take),
             (Self::ServerAddresses, config.auto_config.introduction.is_some()),

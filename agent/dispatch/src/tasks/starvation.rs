@@ -2,11 +2,10 @@
 
 use super::LOG;
 use crate::host::{Host, sleep};
+use crate::servers::Link;
 use crate::state::State;
-use bytes::Bytes;
 use futures_util::future::join_all;
 use lictor_api::call::AgentAction;
-use lictor_api::rpc;
 use lictor_api::rpc::leader::{PROMPTNESS, Promptness};
 use lictor_base::sync::lock;
 use lictor_catalog::model::ConditionKind;
@@ -59,6 +58,6 @@ async fn successor<H: Host>(host: &H, starved_for: Duration) -> Option<Server> {
 
 /// `None` also for an earlier release.
 async fn request<H: Host>(host: &H, server: Server) -> Option<(Server, Promptness)> {
-    let response = host.request(server.address.parse().ok()?, PROMPTNESS, Bytes::new(), TIMEOUT).await.ok()??;
-    Some((server, rpc::decode(&response).ok()?))
+    let promptness = Link::background(host, server.address.parse().ok()?).get(PROMPTNESS, TIMEOUT).await.ok()??;
+    Some((server, promptness))
 }

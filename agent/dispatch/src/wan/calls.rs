@@ -1,9 +1,9 @@
 //! Which datacenter a request is for, and forwarding it there.
 
 use super::{federated, is_secondary, outgoing_token, send};
-use crate::admission;
-use crate::forward::{RequestContext, Wait, budget_ms, forward_to_any, servers};
+use crate::forward::{RequestContext, Wait, budget_ms, forward_to_any, refusal};
 use crate::host::{Attempt, Host, Operation, await_store};
+use crate::servers;
 use lictor_api::call::{Call, Method, Params, Reply};
 use lictor_api::http::options;
 use lictor_api::http::properties::Property;
@@ -79,7 +79,7 @@ pub fn federated_servers<H: Host>(host: &H) -> Vec<SocketAddr> {
     let local = host.local();
     let federated: Vec<_> =
         local.members.iter().filter(|member| is_federated(member)).filter_map(ServerTags::of).collect();
-    servers(host).into_iter().filter(|server| federated.iter().any(|tags| tags.rpc == *server)).collect()
+    servers::addresses(host).into_iter().filter(|server| federated.iter().any(|tags| tags.rpc == *server)).collect()
 }
 
 /// The servers for a client agent's request that names another datacenter, if any know one.
@@ -94,7 +94,7 @@ pub(crate) async fn forward<H: Host>(
     destination: Destination,
 ) -> Attempt<Reply> {
     match destination {
-        Destination::Server => forward_to_any(host, request, federated_servers(host)).await,
+        Destination::Server => forward_to_any(host, request, &federated_servers(host)).await,
         Destination::Datacenter(name) => Attempt::Done(send_call(host, request, &name, false).await),
         Destination::Primary => Attempt::Done(to_primary(host, request).await),
     }
@@ -169,7 +169,7 @@ async fn send_call<H: Host>(host: &H, request: &RequestContext<'_>, datacenter: 
     let lost = |_malformed| WanError::Lost(datacenter.to_owned());
     match response.and_then(|bytes| rpc::decode_answered(&bytes).map_err(lost)) {
         Ok(Answered::Reply(reply)) => reply,
-        Ok(Answered::Unserved(reason)) => admission::refusal(host, reason),
+        Ok(Answered::Unserved(reason)) => refusal(host, reason),
         Err(error @ WanError::Unreachable { .. }) => {
             Reply::text(500, error.to_string()).with(MISSING, datacenter.to_owned())
         }

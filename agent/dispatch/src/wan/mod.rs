@@ -15,10 +15,12 @@ pub mod state;
 pub use calls::*;
 
 use crate::host::{Host, Operation, sleep, unless};
+use crate::servers::request::{self, EncodedRequest, RemoteRowsRequest};
 use crate::wan::state::Federation;
 use bytes::Bytes;
 use futures_util::future::Either;
 use lictor_api::acl::digest;
+use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcRequest};
 use lictor_api::rpc::wan::{REQUEST, REQUEST_WITH_AGE, Request, WanError};
 use lictor_api::rpc::{self, Failed};
 use lictor_catalog::Store;
@@ -60,33 +62,17 @@ pub fn outgoing_token<H: Host>(host: &H, secret: &str) -> String {
     if is_recovery || is_local { String::new() } else { secret.to_owned() }
 }
 
-/// Sends an encoded [`Request`] to one server.
-pub(crate) async fn send_to<H: Host>(
+/// Sends a request to one server of another datacenter.
+pub(crate) async fn send_to<H: Host, R: request::Request>(
     host: &H,
     server: SocketAddr,
-    body: Bytes,
+    request: R,
     timeout: Duration,
-) -> Result<Bytes, Failed> {
-    host.request(server, REQUEST, body, timeout).await?.ok_or_else(|| unsupported(server))
-}
-
-/// Requests rows with their age. Those of a server that has only the `legacy` path count as current.
-pub(crate) async fn request_rows<H: Host>(
-    host: &H,
-    server: SocketAddr,
-    [path, legacy]: [&'static str; 2],
-    body: Bytes,
-    timeout: Duration,
-) -> Result<Bytes, Failed> {
-    if let Some(response) = host.request(server, path, body.clone(), timeout).await? {
-        return Ok(response);
-    }
-    let response = host.request(server, legacy, body, timeout).await?.ok_or_else(|| unsupported(server))?;
-    Ok(rpc::encode_with_rows(&Duration::ZERO, &response))
-}
-
-fn unsupported(server: SocketAddr) -> Failed {
-    Failed::Refused(format!("the server at {server} serves no other datacenters: upgrade it"))
+) -> Result<R::Response, Failed> {
+    let to = ConnectionKey { server, kind: ConnectionKind::Remote };
+    let exchange =
+        |path, body| async move { host.exchange(RpcRequest { to, path, body, timeout, has_begun: None }).await?.body };
+    Ok(request::negotiate(&request, exchange).await?)
 }
 
 /// The output of `future`, or `None` as soon as this server of another datacenter is silent.
@@ -121,9 +107,9 @@ async fn send<H: Host>(
         let body = rpc::encode(&request);
         let sent = match request {
             Request::Part(_) | Request::Failover { .. } => {
-                Either::Left(request_rows(host, server, [REQUEST_WITH_AGE, REQUEST], body, timeout))
+                Either::Left(send_to(host, server, RemoteRowsRequest([REQUEST_WITH_AGE, REQUEST], body), timeout))
             }
-            _ => Either::Right(send_to(host, server, body, timeout)),
+            _ => Either::Right(send_to(host, server, EncodedRequest(REQUEST, body), timeout)),
         };
         drop(request);
         match unless_silent(host, server, sent).await {

@@ -2,9 +2,10 @@
 
 use super::state::{Contact, Federation, SILENCE_MAX};
 use crate::host::{Host, sleep, unless};
+use crate::servers::request::EncodedRequest;
 use crate::wan;
 use futures_util::future::join_all;
-use lictor_api::rpc::wan::Request;
+use lictor_api::rpc::wan::{REQUEST, Request};
 use lictor_api::rpc::{self, Failed};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -35,7 +36,8 @@ pub async fn probe<H: Host>(host: &H) {
 async fn probe_one<H: Host>(host: &H, federation: &Federation, server: SocketAddr) {
     loop {
         let sent = host.now();
-        let response = wan::send_to(host, server, rpc::encode(&Request::Probe), SILENCE_MAX).await;
+        let response =
+            wan::send_to(host, server, EncodedRequest(REQUEST, rpc::encode(&Request::Probe)), SILENCE_MAX).await;
         let leads = response.and_then(|response| rpc::decode(&response).or(Err(Failed::Lost)));
         let round_trip = host.now().since(sent);
         federation.probed(

@@ -1,6 +1,6 @@
 //! Spawns the background tasks.
 
-use crate::background::{acl, ca, cache, conditions, connections, dependencies, enrol, metrics, statsd};
+use crate::background::{acl, ca, cache, conditions, dependencies, enrol, metrics, statsd};
 use crate::driver::dispatch::Dispatcher;
 use crate::os::service_manager;
 use crate::probe::Prober;
@@ -14,6 +14,7 @@ use lictor_dispatch::admission;
 use lictor_dispatch::cache::refresh;
 use lictor_dispatch::dispatch::leaves;
 use lictor_dispatch::monitors::{monitor, protection, verdicts};
+use lictor_dispatch::servers::connections;
 use lictor_dispatch::sync::registration;
 use lictor_dispatch::tasks::{Task, contacts, join, mesh, starvation};
 use lictor_dispatch::wan::{probes, replication, secondaries};
@@ -34,9 +35,6 @@ pub(super) fn spawn(
     tasks.spawn(metrics::run(Arc::clone(&dispatcher.handle)));
     tasks.spawn(statsd::run(Arc::clone(&dispatcher.handle)));
     tasks.spawn(service_manager::ready_without_join());
-    if !config.server {
-        tasks.spawn(connections::close_idle(Arc::clone(dispatcher)));
-    }
     dispatcher.state.servers().history().clone_from(&peers.history);
     for task in Task::all(config) {
         let host = Arc::clone(dispatcher);
@@ -63,6 +61,7 @@ pub(super) fn spawn(
                 }
                 tasks.spawn(cache::run(host))
             }
+            Task::Connections => tasks.spawn(async move { connections::run(&*host).await }),
             Task::Trust => tasks.spawn(enrol::trust(host, tls)),
             Task::AgentCertificate => tasks.spawn(enrol::renew(host, tls)),
             Task::ServerAddresses => tasks.spawn(enrol::follow_servers(host)),

@@ -11,7 +11,7 @@ use lictor_api::conditions::{Conditions, Source};
 use lictor_base::backoff::stretch;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_dispatch::host::Host as _;
-use lictor_dispatch::{forward, tasks};
+use lictor_dispatch::{servers, tasks};
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::sync::Arc;
@@ -78,7 +78,7 @@ async fn detect_large_packet_loss(dispatcher: &Dispatcher) {
             let delay = dispatcher.rng().span(window);
             tokio::time::sleep(delay).await;
         }
-        let mut servers = forward::servers(dispatcher);
+        let mut servers = servers::addresses(dispatcher);
         servers.sort_unstable();
         let probes = servers.iter().map(|server| dispatcher.client.loses_large_packets(*server));
         let found = servers.iter().zip(join_all(probes).await).find_map(|(server, loses)| loses.then_some(*server));

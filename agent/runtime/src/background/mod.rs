@@ -4,7 +4,6 @@ pub mod acl;
 pub mod ca;
 pub mod cache;
 pub mod conditions;
-pub(crate) mod connections;
 pub mod dependencies;
 pub mod enrol;
 pub mod liveness;

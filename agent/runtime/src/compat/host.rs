@@ -3,9 +3,11 @@
 use crate::driver::dispatch::Dispatcher;
 use bytes::Bytes;
 use lictor_api::acl::TokenResolver;
-use lictor_api::call::{AgentAction, Call, Certify, LeafRead, Read, Reply, Survey};
+use lictor_api::call::{AgentAction, Call, Certify, LeafRead, Method, Read, Reply, Survey};
+use lictor_api::http::properties::Property;
 use lictor_api::hub::{Found, Unheard};
-use lictor_api::rpc::{Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
+use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError, RpcRequest, RpcResponse};
+use lictor_api::rpc::{Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told, wan};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::{Command, Index, Scope, Store};
@@ -15,6 +17,7 @@ use lictor_core::view::{LocalView, View};
 use lictor_dispatch::cache::state::CachedRows;
 use lictor_dispatch::compat;
 use lictor_dispatch::host::{Attempt, Host, Operation};
+use lictor_dispatch::servers::request::if_supported;
 use lictor_dispatch::state::State;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -57,15 +60,6 @@ impl compat::Host for Dispatcher {
 
     fn reset_file(&self, last: Index) -> Option<Index> {
         Host::reset_file(self, last)
-    }
-
-    fn identify(
-        &self,
-        server: SocketAddr,
-        secret: &str,
-        timeout: Duration,
-    ) -> impl Future<Output = Result<Told, Failed>> + Send {
-        Host::identify(self, server, secret, timeout)
     }
 
     fn rng(&self) -> Rng {
@@ -128,47 +122,49 @@ impl compat::Host for Dispatcher {
         Host::certify(self, request, view)
     }
 
-    fn forward_call(
-        &self,
-        to: SocketAddr,
-        forwarded: &Forwarded,
-        waiting: bool,
-    ) -> impl Future<Output = Result<Answered, Failed>> + Send {
-        Host::forward_call(self, to, forwarded, waiting)
+    fn held(&self, scope: &Scope, late: bool) -> Option<CachedRows> {
+        Host::cached_rows(self, scope, late)
     }
 
-    fn forward_command(
-        &self,
-        to: SocketAddr,
-        submission: &Submission,
-    ) -> impl Future<Output = Result<Submitted, Failed>> + Send {
-        Host::forward_command(self, to, submission)
+    fn want(&self, scope: Scope) {
+        Host::cache_view(self, scope)
     }
 
-    fn request(
+    fn exchange_rpc(&self, request: RpcRequest<'_>) -> impl Future<Output = Result<RpcResponse, RpcError>> + Send {
+        self.exchange(request)
+    }
+
+    async fn identify(&self, server: SocketAddr, secret: &str, timeout: Duration) -> Result<Told, Failed> {
+        self.count_rpc(self.client.identify(server, secret, timeout).await)
+    }
+
+    async fn forward_call(&self, to: SocketAddr, forwarded: &Forwarded, waiting: bool) -> Result<Answered, Failed> {
+        let response = self.count_rpc(self.client.call(to, forwarded, waiting).await)?;
+        if forwarded.call.method != Method::Get && Property::ChangesDns.applies_to(&forwarded.call.path) {
+            self.followed.lock().wrote(Host::now(self));
+        }
+        Ok(response)
+    }
+
+    async fn forward_command(&self, to: SocketAddr, submission: &Submission) -> Result<Submitted, Failed> {
+        let response = self.count_rpc(self.client.submit(to, submission).await)?;
+        self.followed.submitted(&submission.command, &response, Host::now(self));
+        Ok(response)
+    }
+
+    async fn request(
         &self,
         server: SocketAddr,
         path: &'static str,
         body: Bytes,
         timeout: Duration,
-    ) -> impl Future<Output = Result<Option<Bytes>, Failed>> + Send {
-        Host::request(self, server, path, body, timeout)
+    ) -> Result<Option<Bytes>, Failed> {
+        let kind = if wan::is_remote(path) { ConnectionKind::Remote } else { ConnectionKind::Bulk };
+        let request = RpcRequest { to: ConnectionKey { server, kind }, path, body, timeout, has_begun: None };
+        Ok(if_supported(self.exchange(request).await.and_then(|response| response.body))?)
     }
 
-    fn held(&self, scope: &Scope, late: bool) -> Option<CachedRows> {
-        Host::held(self, scope, late)
-    }
-
-    fn want(&self, scope: Scope) {
-        Host::want(self, scope)
-    }
-
-    fn fetch(
-        &self,
-        to: SocketAddr,
-        request: &AskedPart,
-        timeout: Duration,
-    ) -> impl Future<Output = Result<Option<Store>, Failed>> + Send {
-        Host::fetch(self, to, request, timeout)
+    async fn fetch(&self, to: SocketAddr, request: &AskedPart, timeout: Duration) -> Result<Option<Store>, Failed> {
+        self.client.part(to, request, timeout).await
     }
 }

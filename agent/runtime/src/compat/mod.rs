@@ -1,5 +1,6 @@
 //! Released items that the agent itself no longer uses.
 
+mod client;
 mod host;
 
 use crate::assemble::{self, RunningAgent};

@@ -26,6 +26,7 @@ use lictor_core::event::Event;
 use lictor_core::report::{Digest, ReplicaReport};
 use lictor_core::view::{LocalView, View};
 use lictor_dispatch::forward;
+use lictor_dispatch::servers::request::EncodedRequest;
 use lictor_dispatch::sync::rows;
 use lictor_dispatch::tasks::join;
 use lictor_gossip::{Key, Lineage, ListJob};
@@ -191,7 +192,7 @@ impl EffectRunner {
     fn report(&self, address: SocketAddr, report: &ReplicaReport) {
         let client = Arc::clone(&self.client);
         let body = rpc::encode(report);
-        task::spawn(async move { client.request(address, rpc::REPLICA, body, REPORT_TIMEOUT).await });
+        task::spawn(async move { client.request(address, &EncodedRequest(rpc::REPLICA, body), REPORT_TIMEOUT).await });
     }
 
     fn digest(&self, store: Store) {
@@ -278,7 +279,7 @@ impl EffectRunner {
             self.peers.clone_from(&peers);
             let servers = self.dispatcher.state.servers();
             let history = servers.history().clone();
-            self.files.persist_cluster(Peers { lineage: servers.lineage(), addresses: peers, history });
+            self.files.persist_cluster(Peers { lineage: servers.lock().lineage(), addresses: peers, history });
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::Error;
 use crate::assemble::request_state;
-use crate::background::{connections, dependencies};
+use crate::background::dependencies;
 use crate::driver::anti_entropy;
 use crate::driver::dispatch::{Dispatcher, DispatcherParts};
 use crate::driver::hub::Hub;
@@ -28,6 +28,7 @@ use lictor_dispatch::cache::dns::DnsLookup;
 use lictor_dispatch::cache::subscription;
 use lictor_dispatch::host::Host as _;
 use lictor_dispatch::monitors::protection;
+use lictor_dispatch::servers::connections;
 use lictor_dispatch::sync::registration;
 use lictor_dispatch::tasks::conditions;
 use lictor_gossip::{Gossip, GossipConfig, Identity, Member};
@@ -102,7 +103,7 @@ impl LightAgent {
     /// Starts the state machine, and the tasks of a client agent that talk to servers.
     pub fn start(&mut self) {
         self.tasks.spawn(run(Arc::clone(&self.state_machine), Arc::clone(&self.dispatcher)));
-        self.tasks.spawn(connections::close_idle(Arc::clone(&self.dispatcher)));
+        self.spawn(|host| async move { connections::run(&*host).await });
         self.tasks.spawn(dependencies::run(Arc::clone(&self.dispatcher)));
         self.spawn(|host| async move { subscription::run(&*host, &host.followed).await });
         self.spawn(|host| async move { registration::run(&*host, &host.dependencies).await });
@@ -131,7 +132,7 @@ impl LightAgent {
 
     /// Whether all checks of a service pass, according to the cache; `None` if that lacks the service.
     pub fn is_passing(&self, service: &str) -> Option<bool> {
-        let rows = self.dispatcher.held(&Scope::Service(service.into()), true)?;
+        let rows = self.dispatcher.cached_rows(&Scope::Service(service.into()), true)?;
         let mut checks = rows.store.nodes().flat_map(|node| rows.store.checks_of(&node.name)).peekable();
         checks.peek()?;
         Some(checks.all(|check| check.status == lictor_catalog::Status::Passing))
@@ -139,7 +140,7 @@ impl LightAgent {
 
     /// The server port to which the agent is subscribed.
     pub fn home(&self) -> Option<SocketAddr> {
-        self.dispatcher.followed.subscribed_server()
+        self.dispatcher.state.servers().lock().subscribed_server()
     }
 }
 

@@ -6,6 +6,7 @@ use crate::body::FrameReader;
 use crate::body::channel::ChannelBody;
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode};
+use lictor_api::rpc::transport::ConnectionKind;
 use lictor_api::rpc::{self, AskedToSave, Failed, Saved};
 use lictor_core::unserved::Unserved;
 use lictor_dispatch::forward::CALL_TIMEOUT;
@@ -63,7 +64,8 @@ impl Client {
 
     /// As [`Client::save`], for the paths that lead to another datacenter.
     pub(crate) async fn save_by(&self, to: SocketAddr, path: &'static str, body: Bytes) -> Result<Backup, BackupError> {
-        begin_backup(self.connect_for(to, self.class_of(path)).await?.sender, path, body, CALL_TIMEOUT).await
+        let kind = if rpc::wan::is_remote(path) { ConnectionKind::Remote } else { ConnectionKind::Bulk };
+        begin_backup(self.connect_for(to, kind).await?.sender, path, body, CALL_TIMEOUT).await
     }
 }
 
@@ -79,7 +81,7 @@ async fn begin_backup(
         let response = post(&mut sender, path, full(body)).await.or(Err(Failed::Lost))?;
         if response.status() != StatusCode::OK {
             let denied = response.headers().get(DENIED).cloned();
-            return Err(BackupError::of_refusal(denied.as_ref(), refusal(response).await));
+            return Err(BackupError::of_refusal(denied.as_ref(), refusal(response).await.into()));
         }
         let mut frames = FrameReader::new(response.into_body(), 4096);
         let head = frames.next().await.ok().flatten().ok_or(Failed::Lost)?;

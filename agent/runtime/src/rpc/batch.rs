@@ -4,19 +4,20 @@
 //! in a batch, such as a large read, had no effect and is sent again by itself. A batch is withdrawn once all its
 //! callers have their responses or have gone away.
 
-use super::client::{Candidate, Client};
-use super::pool::Class;
+use super::client::Client;
+use super::pool::PooledConnection;
 use crate::body::{FrameReader, frame};
 use crate::os::task;
 use bytes::Bytes;
-use lictor_api::rpc::{self, Answered, CALL_MAX, CALLS, Failed, Forwarded};
+use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError, RpcRequest, RpcResponse};
+use lictor_api::rpc::{self, Answered, CALL_MAX, CALLS};
 use lictor_base::sync::lock;
 use lictor_core::unserved::Unserved;
 use lictor_dispatch::host::unless;
 use lictor_dispatch::port::MESSAGE_MAX;
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, LazyLock, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
@@ -24,6 +25,8 @@ use tokio::sync::oneshot;
 pub(crate) const CALLS_MAX: usize = 32;
 /// How often a batch in progress looks whether it still has a caller.
 const ABANDON_INTERVAL: Duration = Duration::from_millis(100);
+
+static BUSY: LazyLock<Bytes> = LazyLock::new(|| rpc::encode(&Answered::Unserved(Unserved::Busy)));
 
 /// The calls that wait for the next batch to each server.
 #[derive(Debug, Default)]
@@ -33,7 +36,7 @@ pub(super) struct PendingBatches(Mutex<HashMap<SocketAddr, Vec<PendingCall>>>);
 struct PendingCall {
     request: Bytes,
     timeout: Duration,
-    response: oneshot::Sender<Result<Bytes, Failed>>,
+    response: oneshot::Sender<Result<RpcResponse, RpcError>>,
 }
 
 impl PendingBatches {
@@ -43,36 +46,33 @@ impl PendingBatches {
 }
 
 impl Client {
-    /// As [`Client::call`] for a call that does not block. While others are in progress, it joins a batch.
-    pub(crate) async fn call_batched(
+    /// Sends a small call in a batch, while others are in progress. `None`: it had no effect, and must be sent alone.
+    pub(super) async fn try_batch(
         self: &Arc<Self>,
-        to: SocketAddr,
-        forwarded: &Forwarded,
-    ) -> Result<Answered, Failed> {
-        let pooled = self.pool.get(to, Class::Short);
-        let has_batches = pooled
-            .get()
-            .is_some_and(|connection| connection.as_ref().is_ok_and(|connection| connection.paths.serve(CALLS)));
+        pooled: &PooledConnection,
+        request: &RpcRequest<'_>,
+    ) -> Option<Result<RpcResponse, RpcError>> {
+        let is_small_call =
+            request.path == "/call" && request.to.kind == ConnectionKind::Bulk && request.body.len() <= MESSAGE_MAX;
         // The list of connections and this call hold two references.
-        let is_busy = Arc::strong_count(&pooled) > 2;
-        if has_batches
-            && is_busy
-            && forwarded.call.body.len() < MESSAGE_MAX
-            && let request = rpc::encode(forwarded)
-            && request.len() <= MESSAGE_MAX
-        {
-            match self.enqueue(to, request, Duration::from_millis(forwarded.budget_ms)).await {
-                // Neither had an effect, and both may be due to the batch.
-                Ok(Answered::Unserved(Unserved::Busy)) | Err(Failed::Refused(_)) => {}
-                result => return result,
-            }
+        let is_busy = Arc::strong_count(pooled) > 2;
+        if !is_small_call || !is_busy || !pooled.get()?.as_ref().ok()?.has_batches {
+            return None;
         }
-        drop(pooled);
-        // Boxed, as most calls of a busy agent do not need it.
-        Box::pin(self.call(to, forwarded, false)).await
+        match self.enqueue(request.to.server, request.body.clone(), request.timeout).await {
+            // These may be due to the batch.
+            Ok(RpcResponse { body: Ok(body), .. }) if body == *BUSY => None,
+            Err(RpcError::Denied(_) | RpcError::Unserved(_)) => None,
+            result => Some(result),
+        }
     }
 
-    async fn enqueue(self: &Arc<Self>, to: SocketAddr, request: Bytes, timeout: Duration) -> Result<Answered, Failed> {
+    async fn enqueue(
+        self: &Arc<Self>,
+        to: SocketAddr,
+        request: Bytes,
+        timeout: Duration,
+    ) -> Result<RpcResponse, RpcError> {
         let (response, received) = oneshot::channel();
         let is_first = {
             let mut batches = self.batches.lock();
@@ -84,7 +84,7 @@ impl Client {
             task::spawn(Arc::clone(self).flush(to));
         }
         let response = tokio::time::timeout(timeout, received).await.ok().and_then(Result::ok);
-        rpc::decode_answered(&response.unwrap_or(Err(Failed::Lost))?).or(Err(Failed::Lost))
+        response.unwrap_or(Err(RpcError::Lost))
     }
 
     async fn flush(self: Arc<Self>, to: SocketAddr) {
@@ -102,11 +102,15 @@ impl Client {
         let timeout = batch.iter().map(|call| call.timeout).max().unwrap_or_default();
         let body = Bytes::from(batch.iter().map(|call| frame(&call.request)).collect::<Vec<_>>().concat());
         let callers = &Mutex::new(Vec::from_iter(batch.into_iter().map(|call| Some(call.response))));
-        let receive = |response| async move {
-            let mut frames = FrameReader::new(response, CALL_MAX);
-            while let Some(frame) = frames.next().await.or(Err(Failed::Lost))? {
+        let receive = |RpcResponse { leader, retry_after, body }| async move {
+            let mut frames = FrameReader::new(body?, CALL_MAX);
+            while let Some(frame) = frames.next().await.or(Err(RpcError::Lost))? {
                 let caller = frame.first().and_then(|position| lock(callers).get_mut(usize::from(*position))?.take());
-                let _ = caller.ok_or(Failed::Lost)?.send(Ok(frame.slice(1..)));
+                let _ = caller.ok_or(RpcError::Lost)?.send(Ok(RpcResponse {
+                    leader,
+                    retry_after,
+                    body: Ok(frame.slice(1..)),
+                }));
             }
             Ok(())
         };
@@ -115,9 +119,9 @@ impl Client {
                 tokio::time::sleep(ABANDON_INTERVAL).await;
             }
         };
-        let requests: [Candidate<'_>; 1] = [(CALLS, &|| body.clone())];
-        if let Some(Err(failed)) = unless(abandoned, self.exchange(to, Class::Short, &requests, timeout, receive)).await
-        {
+        let to = ConnectionKey { server: to, kind: ConnectionKind::Bulk };
+        let request = RpcRequest { to, path: CALLS, body, timeout, has_begun: None };
+        if let Some(Err(failed)) = unless(abandoned, self.send(&self.pool.get(to), request, receive)).await {
             for caller in lock(callers).drain(..).flatten() {
                 let _ = caller.send(Err(failed.clone()));
             }

@@ -12,6 +12,7 @@ use lictor_api::rpc::{self, Failed, Hello, Signature};
 use lictor_config::TlsConfig;
 use lictor_core::effect::ServerClaim;
 use lictor_core::event::Event;
+use lictor_dispatch::servers::request::EncodedRequest;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,10 +38,10 @@ pub(crate) async fn confirm(claim: ServerClaim, client: Arc<Client>, handle: Arc
         let client = Client::new(Hello { cluster: Some(cluster), ..hello.clone() }, Arc::clone(&tls))
             .bound_to(handle.facts.config.addresses.bind);
         let signature = signature.clone();
-        async move { client.request(claim.address, "/letters", signature, TIMEOUT).await }
+        async move { client.request(claim.address, &EncodedRequest("/letters", signature), TIMEOUT).await }
     };
     let response = probe(claim.cluster.or(hello.cluster).unwrap_or_default()).await;
-    if !matches!(response, Ok(Some(_))) {
+    if response.is_err() {
         return tracing::debug!("{} is not confirmed as a server: {response:?}", claim.address);
     }
     // A server without a cluster accepts any greeting.

@@ -5,7 +5,9 @@ use crate::body::{FrameReader, frame};
 use futures_util::FutureExt as _;
 use hyper::service::service_fn;
 use lictor_api::call::{Call, Method, Params, Reply};
-use lictor_api::rpc::Paths;
+use lictor_api::hub::BULK;
+use lictor_api::rpc::transport::RpcRequest;
+use lictor_api::rpc::{Answered, CALL_MAX, Forwarded, Paths};
 use lictor_config::TlsConfig;
 use lictor_core::unserved::Unserved;
 use std::task::Poll;
@@ -44,13 +46,13 @@ fn seen(connections: &mut mpsc::UnboundedReceiver<()>) -> usize {
     std::iter::from_fn(|| connections.try_recv().ok()).count()
 }
 
-async fn connection(client: &Client, to: SocketAddr, class: Class) -> Result<ServerConnection, Failed> {
-    client.pool.get(to, class).get_or_init(|| client.connect(to)).await.clone()
+async fn connection(client: &Client, to: SocketAddr, kind: ConnectionKind) -> Result<ServerConnection, Failed> {
+    client.pool.get(ConnectionKey { server: to, kind }).get_or_init(|| client.connect(to)).await.clone()
 }
 
 /// Requests a connection this many times at once, before the first attempt can finish.
-async fn at_once(client: &Client, to: SocketAddr, class: Class) -> Vec<Result<ServerConnection, Failed>> {
-    let mut callers: Vec<_> = (0..CALLERS).map(|_| Box::pin(connection(client, to, class))).collect();
+async fn at_once(client: &Client, to: SocketAddr, kind: ConnectionKind) -> Vec<Result<ServerConnection, Failed>> {
+    let mut callers: Vec<_> = (0..CALLERS).map(|_| Box::pin(connection(client, to, kind))).collect();
     std::future::poll_fn(|context| {
         for caller in &mut callers {
             assert!(caller.as_mut().poll(context).is_pending(), "no connection is open yet");
@@ -69,11 +71,11 @@ async fn at_once(client: &Client, to: SocketAddr, class: Class) -> Vec<Result<Se
 async fn many_callers_at_once_make_one_connection_of_each_class() {
     let (address, mut connections) = server().await;
     let client = client();
-    for class in [Class::Waiting, Class::Short] {
-        assert!(at_once(&client, address, class).await.iter().all(Result::is_ok));
-        assert_eq!(seen(&mut connections), 1, "{class:?}");
-        assert!(connection(&client, address, class).await.is_ok());
-        assert_eq!(seen(&mut connections), 0, "{class:?}, later");
+    for kind in [ConnectionKind::Blocking, ConnectionKind::Bulk] {
+        assert!(at_once(&client, address, kind).await.iter().all(Result::is_ok));
+        assert_eq!(seen(&mut connections), 1, "{kind:?}");
+        assert!(connection(&client, address, kind).await.is_ok());
+        assert_eq!(seen(&mut connections), 0, "{kind:?}, later");
     }
 }
 
@@ -88,7 +90,7 @@ async fn a_failed_attempt_is_told_to_all_who_waited_and_repeated_for_those_who_c
     });
     let client = client();
     for _ in 0..2 {
-        let got = at_once(&client, address, Class::Waiting).await;
+        let got = at_once(&client, address, ConnectionKind::Blocking).await;
         assert!(got.iter().all(|got| matches!(got, Err(Failed::NotSent))));
         assert_eq!(seen(&mut connections), 1);
     }
@@ -99,11 +101,11 @@ async fn whoever_gives_up_connecting_leaves_it_to_the_next_and_nothing_behind() 
     let (address, mut connections) = server().await;
     let (elsewhere, _) = server().await;
     let client = client();
-    let mut first = Box::pin(connection(&client, elsewhere, Class::Short));
+    let mut first = Box::pin(connection(&client, elsewhere, ConnectionKind::Bulk));
     let begun = std::future::poll_fn(|context| Poll::Ready(first.as_mut().poll(context).is_pending())).await;
     assert!(begun);
     drop(first);
-    assert!(at_once(&client, address, Class::Short).await.iter().all(Result::is_ok));
+    assert!(at_once(&client, address, ConnectionKind::Bulk).await.iter().all(Result::is_ok));
     assert_eq!(seen(&mut connections), 1);
     assert_eq!(client.pool.count(), 1);
 }
@@ -112,14 +114,16 @@ async fn whoever_gives_up_connecting_leaves_it_to_the_next_and_nothing_behind() 
 async fn more_calls_than_one_connection_takes_get_another_which_closes_after_them() {
     let (address, mut connections) = server().await;
     let client = client();
-    let crowd: Vec<_> = (0..2 * CALLS_MAX).map(|_| client.pool.get(address, Class::Waiting)).collect();
+    let crowd: Vec<_> = (0..2 * CALLS_MAX)
+        .map(|_| client.pool.get(ConnectionKey { server: address, kind: ConnectionKind::Blocking }))
+        .collect();
     for pooled in [&crowd[0], &crowd[CALLS_MAX]] {
         assert!(pooled.get_or_init(|| client.connect(address)).await.is_ok());
     }
     assert!(crowd.iter().all(|pooled| pooled.get().is_some()), "two connections for all");
     assert_eq!((seen(&mut connections), client.pool.count()), (2, 2));
     drop(crowd);
-    assert!(connection(&client, address, Class::Waiting).await.is_ok());
+    assert!(connection(&client, address, ConnectionKind::Blocking).await.is_ok());
     assert_eq!((seen(&mut connections), client.pool.count()), (0, 1));
 }
 
@@ -128,14 +132,15 @@ async fn what_an_older_server_does_not_serve_is_not_sent() {
     // It answers the greeting with an empty body, as the first release does.
     let (address, _connections) = server().await;
     let client = client();
-    let send = async |paths: &[&'static str]| {
-        let requests: Vec<Candidate<'_>> = paths.iter().map(|path| (*path, &Bytes::new as _)).collect();
-        client.send(address, Class::Short, &requests, CONNECT_TIMEOUT).await
-    };
-    assert_eq!(send(&["/of-a-later-release", "/submit"]).await, Ok(Bytes::new()), "the newest that it has");
-    assert!(
-        matches!(send(&["/of-a-later-release"]).await, Err(Failed::Refused(reason)) if reason.contains("upgrade it"))
-    );
+    let send = async |path| client.request(address, &EncodedRequest(path, Bytes::new()), CONNECT_TIMEOUT).await;
+    assert_eq!(send("/submit").await, Ok(Bytes::new()));
+    assert!(matches!(send("/of-a-later-release").await, Err(Failed::Refused(reason)) if reason.contains("upgrade it")));
+    let part = rpc::AskedPart::without_token(lictor_catalog::Scope::Servers, Some(1));
+    assert!(matches!(client.part(address, &part, CONNECT_TIMEOUT).await, Ok(None)), "the newest path that it has");
+}
+
+async fn exchange(client: &Arc<Client>, to: ConnectionKey, path: &'static str, body: Bytes) -> Result<Bytes, RpcError> {
+    client.exchange(RpcRequest { to, path, body, timeout: Duration::from_secs(60), has_begun: None }).await?.body
 }
 
 /// A server that answers a batch in reverse order, each call as its path says. It reports calls that come alone.
@@ -202,13 +207,17 @@ fn write(path: &str) -> Forwarded {
 async fn a_call_in_a_batch_is_sent_again_only_if_the_batch_had_no_room_for_it() {
     let (address, mut alone) = batch_server().await;
     let client = Arc::new(client());
-    connection(&client, address, Class::Short).await.unwrap();
-    let _call_in_progress = client.pool.get(address, Class::Short);
+    connection(&client, address, ConnectionKind::Bulk).await.unwrap();
+    let _call_in_progress = client.pool.get(ConnectionKey { server: address, kind: ConnectionKind::Bulk });
     let writes = ["a", "lost", "busy", "leaderless", "b"].map(write);
-    let results = futures_util::future::join_all(writes.iter().map(|write| client.call_batched(address, write))).await;
+    let to = ConnectionKey { server: address, kind: ConnectionKind::Bulk };
+    let call = async |write| {
+        exchange(&client, to, "/call", rpc::encode(write)).await.map(|body| rpc::decode_answered(&body).unwrap())
+    };
+    let results = futures_util::future::join_all(writes.iter().map(call)).await;
     let reply = |body| Ok(Answered::Reply(Reply::json(body)));
     let leaderless = Ok(Answered::Unserved(Unserved::NoLeader));
-    assert_eq!(results, [reply("a"), Err(Failed::Lost), reply("alone"), leaderless, reply("b")]);
+    assert_eq!(results, [reply("a"), Err(RpcError::Lost), reply("alone"), leaderless, reply("b")]);
     assert_eq!(std::iter::from_fn(|| alone.try_recv().ok()).collect::<Vec<_>>(), ["busy"]);
 }
 
@@ -230,10 +239,12 @@ async fn a_large_response_of_another_datacenter_waits_for_memory_and_a_small_one
         let serving = hyper::server::conn::http2::Builder::new(task::Executor);
         serving.serve_connection(TokioIo::new(stream), serve).await
     });
-    let client = client();
-    connection(&client, address, Class::Remote).await.unwrap();
+    let client = Arc::new(client());
+    connection(&client, address, ConnectionKind::Remote).await.unwrap();
     let fetch = async |body: &'static str| {
-        client.request(address, wan::REQUEST, body.into(), Duration::from_secs(60)).await.unwrap().unwrap()
+        exchange(&client, ConnectionKey { server: address, kind: ConnectionKind::Remote }, wan::REQUEST, body.into())
+            .await
+            .unwrap()
     };
     let all_memory = client.responses.reserve(usize::MAX).await;
     let mut large = std::pin::pin!(fetch("large"));

@@ -6,6 +6,7 @@ pub(crate) mod batch;
 pub(crate) mod claims;
 pub mod client;
 mod consensus;
+mod exchange;
 pub mod follow;
 mod pool;
 mod revocable;

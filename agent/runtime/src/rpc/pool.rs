@@ -4,47 +4,27 @@
 use super::client::Sender;
 use crate::limits::pacing::Pacer;
 use crate::os::clock;
+use lictor_api::rpc::transport::ConnectionKey;
 use lictor_api::rpc::views::HOME_SUBSCRIBE;
-use lictor_api::rpc::{Failed, Paths};
+use lictor_api::rpc::{CALLS, Failed, Paths};
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
-use std::collections::HashMap;
-use std::net::SocketAddr;
+use lictor_dispatch::servers::state::Timing;
+use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 use tokio::sync::OnceCell;
 
 /// Maximum number of concurrent calls on one connection; further calls get another. Servers allow twice as many, so
 /// that no call waits for a free stream.
 pub(super) const CALLS_MAX: usize = 8192;
 
-/// Kind of calls on a connection: short calls must not queue behind waiting ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Class {
-    /// A client agent's own small requests, and at its home server also its subscription. Its frames are small, so
-    /// that a large update shows progress on a slow link.
-    Own,
-    /// Other calls that do not block.
-    Short,
-    Waiting,
-    /// To another datacenter. Probes and calls share it, so that a probe shows whether calls get through.
-    Remote,
-    /// For probes while an upload delays those on the `Remote` connection.
-    RemoteProbe,
-}
-
-impl Class {
-    pub(super) const fn is_remote(self) -> bool {
-        matches!(self, Self::Remote | Self::RemoteProbe)
-    }
-}
-
 /// An open connection, and what the server at its end serves.
 #[derive(Clone, Debug)]
 pub(super) struct ServerConnection {
     pub(super) sender: Sender,
     pub(super) paths: Arc<Paths>,
+    pub(super) has_batches: bool,
     /// Only to another datacenter.
     pub(super) pacer: Option<Pacer>,
     /// A large update of the subscription is arriving, behind which a response would have to wait.
@@ -53,7 +33,8 @@ pub(super) struct ServerConnection {
 
 impl ServerConnection {
     pub(super) fn new(sender: Sender, greeting: &[u8], pacer: Option<Pacer>) -> Self {
-        Self { sender, paths: Arc::new(Paths::read(greeting)), pacer, is_congested: Arc::default() }
+        let paths = Arc::new(Paths::read(greeting));
+        Self { sender, has_batches: paths.serve(CALLS), paths, pacer, is_congested: Arc::default() }
     }
 }
 
@@ -63,7 +44,7 @@ pub(super) type PooledConnection = Arc<OnceCell<Result<ServerConnection, Failed>
 
 /// All shared connections.
 #[derive(Debug, Default)]
-pub(super) struct ConnectionPool(Mutex<HashMap<(SocketAddr, Class), Connections>>);
+pub(super) struct ConnectionPool(Mutex<BTreeMap<ConnectionKey, Connections>>);
 
 #[derive(Debug, Default)]
 struct Connections {
@@ -87,10 +68,10 @@ fn is_polled(pooled: &PooledConnection) -> bool {
 
 impl ConnectionPool {
     /// A connection to this server with capacity for one more call.
-    pub(super) fn get(&self, to: SocketAddr, class: Class) -> PooledConnection {
+    pub(super) fn get(&self, key: ConnectionKey) -> PooledConnection {
         let mut pool = lock(&self.0);
         let has_capacity = |pooled: &&PooledConnection| is_usable(pooled) && Arc::strong_count(pooled) <= CALLS_MAX;
-        if let Some(Connections { all, last_used }) = pool.get_mut(&(to, class)) {
+        if let Some(Connections { all, last_used }) = pool.get_mut(&key) {
             *last_used = clock::now();
             // Additional connections are closed when they have no calls left.
             while all.len() > 1 && all.last().is_some_and(|last| Arc::strong_count(last) == 1) {
@@ -106,10 +87,19 @@ impl ConnectionPool {
             !connections.all.is_empty()
         });
         let pooled = PooledConnection::default();
-        let connections = pool.entry((to, class)).or_default();
+        let connections = pool.entry(key).or_default();
         connections.last_used = clock::now();
         connections.all.push(Arc::clone(&pooled));
         pooled
+    }
+
+    pub(super) fn open(&self) -> Vec<ConnectionKey> {
+        let is_open = |pooled: &PooledConnection| pooled.initialized() && is_usable(pooled);
+        lock(&self.0)
+            .iter()
+            .filter(|(_, connections)| connections.all.iter().any(is_open))
+            .map(|(key, _)| *key)
+            .collect()
     }
 
     /// Gives a connection no further calls. It closes when those that it has are answered.
@@ -119,13 +109,13 @@ impl ConnectionPool {
         }
     }
 
-    /// Closes the connections that have had no call for `timeout`. Calls that are still open count as of now.
-    pub(super) fn close_idle(&self, now: Instant, timeout: Duration) {
-        lock(&self.0).retain(|_, connections| {
+    /// Closes the connections that have had no call for their idle timeout. Calls that are still open count as of now.
+    pub(super) fn close_idle(&self, now: Instant, timing: Timing) {
+        lock(&self.0).retain(|key, connections| {
             if connections.all.iter().any(|pooled| Arc::strong_count(pooled) > 1 || is_polled(pooled)) {
                 connections.last_used = now;
             }
-            now.since(connections.last_used) < timeout
+            now.since(connections.last_used) < timing.idle_timeout(key.kind)
         });
     }
 

@@ -4,11 +4,12 @@
 use super::client::{Client, post, refusal};
 use super::consensus::{BodyItem, QueueBody};
 use super::follow::{self, Feed, FeedAdapter};
-use super::pool::{Class, ConnectionPool, PooledConnection, ServerConnection};
+use super::pool::{ConnectionPool, PooledConnection, ServerConnection};
 use crate::body::{FrameReader, frame};
 use http::StatusCode;
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
+use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError};
 use lictor_api::rpc::views::{Duplex, HOME_SUBSCRIBE, LEGACY_SUBSCRIBE, Request, SUBSCRIBE, Update};
 use lictor_api::rpc::{self, CALL_MAX, Failed, SHARED_BODY_MAX};
 use lictor_catalog::Store;
@@ -56,14 +57,14 @@ impl ClientEnd {
         path: &'static str,
         token: &str,
         timeout: Duration,
-    ) -> Result<Self, Failed> {
+    ) -> Result<Self, RpcError> {
         let (requests, queue) = mpsc::channel(QUEUE);
         let body = QueueBody { first: Some(frame(&rpc::encode(&token))), queue, dequeued: Arc::default() };
         let accepted = async {
             let response = post(&mut connection.sender, path, body.boxed_unsync()).await.or(Err(Failed::Lost))?;
             if response.status() == StatusCode::OK { Ok(response.into_body()) } else { Err(refusal(response).await) }
         };
-        let body = tokio::time::timeout(timeout, accepted).await.unwrap_or(Err(Failed::Lost))?;
+        let body = tokio::time::timeout(timeout, accepted).await.unwrap_or(Err(RpcError::Lost))?;
         Ok(Self { requests, responses: FrameReader::new(body, CALL_MAX), connection, _pool_entry: None })
     }
 
@@ -115,27 +116,29 @@ impl Duplex<Vec<Request>, (Update, Store)> for Stream {
 }
 
 impl Client {
-    /// `None` if the server's release has no subscriptions.
-    pub(crate) async fn subscribe(&self, server: SocketAddr, token: &str) -> Result<Option<Stream>, Failed> {
-        let pooled = self.pool.get(server, Class::Own);
-        let connection = self.connected(&pooled, server, Class::Own).await?;
-        let timeout = TIMEOUT + self.timeout_extension(Class::Own);
+    pub(crate) async fn subscribe(&self, server: SocketAddr, token: &str) -> Result<Stream, RpcError> {
+        let to = ConnectionKey { server, kind: ConnectionKind::Shared };
+        let pooled = self.pool.get(to);
+        let connection = self.connected(&pooled, to).await?.clone();
+        let timeout = TIMEOUT + self.timeout_extension(to.kind);
         let mut entry = PoolEntry { pool: Arc::clone(&self.pool), pooled: Some(pooled) };
         if connection.paths.serve(HOME_SUBSCRIBE) {
             let stream = ClientEnd::open(connection, HOME_SUBSCRIBE, token, timeout).await;
             // A busy server must not get another handshake for each attempt.
-            entry.pooled.take_if(|_| matches!(stream, Err(Failed::Refused(_))));
-            return Ok(Some(Stream::Subscribe(ClientEnd { _pool_entry: Some(entry), ..stream? })));
+            if matches!(stream, Err(RpcError::Unserved(_) | RpcError::Denied(_))) {
+                entry.pooled = None;
+            }
+            return Ok(Stream::Subscribe(ClientEnd { _pool_entry: Some(entry), ..stream? }));
         }
         // An earlier release would send large responses beside the heartbeats.
         drop(entry);
         let paths = [SUBSCRIBE, LEGACY_SUBSCRIBE];
-        Ok(if let Some(path) = paths.into_iter().find(|path| connection.paths.serve(path)) {
-            Some(Stream::Subscribe(ClientEnd::open(connection, path, token, timeout).await?))
+        if let Some(path) = paths.into_iter().find(|path| connection.paths.serve(path)) {
+            Ok(Stream::Subscribe(ClientEnd::open(connection, path, token, timeout).await?))
         } else if connection.paths.serve(follow::PATH) {
-            Some(Stream::Follow(Feed::open(connection, token).await?.into()))
+            Ok(Stream::Follow(Feed::open(connection, token).await?.into()))
         } else {
-            None
-        })
+            Err(RpcError::Unsupported { server, path: follow::PATH })
+        }
     }
 }

@@ -12,7 +12,7 @@ pub(super) use engine::engine;
 pub(super) use storage::storage;
 
 use bytes::Bytes;
-use lictor_api::rpc::Failed;
+use lictor_api::rpc::transport::{RpcError, RpcResponse};
 use lictor_catalog::Outcome;
 use lictor_core::effect::PushResult;
 use uuid::Uuid;
@@ -158,9 +158,9 @@ pub(super) fn pushed(bug: Option<Bug>, result: PushResult) -> PushResult {
 }
 
 /// The result of a call, as reported to the agent that forwarded it.
-pub(super) fn answered(bug: Option<Bug>, answer: Result<Bytes, Failed>) -> Result<Bytes, Failed> {
+pub(super) fn answered(bug: Option<Bug>, answer: Result<RpcResponse, RpcError>) -> Result<RpcResponse, RpcError> {
     match (bug, answer) {
-        (Some(Bug::LostTakenForUnsent), Err(Failed::Lost)) => Err(Failed::NotSent),
+        (Some(Bug::LostTakenForUnsent), Err(RpcError::Lost)) => Err(RpcError::NotSent),
         (_, answer) => answer,
     }
 }

@@ -69,7 +69,7 @@ impl Class {
     }
 
     /// How long a request waits before it is refused.
-    const fn wait_max(self) -> Duration {
+    pub(crate) const fn wait_max(self) -> Duration {
         match self {
             Self::Health | Self::Read | Self::Write => Duration::from_secs(10),
             // Agents give these up after 900 ms, and should get the refusal first.

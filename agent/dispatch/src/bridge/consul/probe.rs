@@ -2,8 +2,8 @@
 
 use super::Consul;
 use crate::bridge::state::ProbeResult;
-use crate::forward::servers;
 use crate::host::{Host, sleep, with_timeout};
+use crate::servers;
 use futures_util::future::{join, join_all};
 use lictor_api::call::{Call, Method};
 use serde_json::Value;
@@ -51,9 +51,9 @@ impl<H: Host> Consul<'_, H> {
         };
         let mut was_short = false;
         loop {
-            self.link.divide(servers(self.host).len());
+            self.link.divide(servers::addresses(self.host).len());
             join_all(self.addresses().iter().map(|address| read(address))).await;
-            self.link.divide(servers(self.host).len());
+            self.link.divide(servers::addresses(self.host).len());
             let shortage = self.shortage(0);
             if let Some(shortage) = shortage.as_ref().filter(|_| !was_short) {
                 tracing::warn!(target: "lictor_api::forward", "{shortage}");

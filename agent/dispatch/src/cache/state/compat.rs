@@ -17,6 +17,11 @@ impl super::ClientCache {
 }
 
 impl Entries {
+    /// A view that can be served without a fetch.
+    pub fn get(&mut self, scope: &Scope, now: Instant) -> Option<CachedRows> {
+        self.without_fetch(scope, false, now)
+    }
+
     /// The time since any view was last confirmed; zero before the first.
     pub fn age(&self, now: Instant) -> Duration {
         self.silence(now).unwrap_or_default()

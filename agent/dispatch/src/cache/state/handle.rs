@@ -2,7 +2,6 @@
 
 use super::Entries;
 use lictor_base::sync::lock;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::Notify;
 
@@ -17,12 +16,6 @@ struct Shared {
 }
 
 impl ClientCache {
-    /// The server of the subscription, if there is one.
-    #[doc(hidden)]
-    pub fn subscribed_server(&self) -> Option<SocketAddr> {
-        self.lock().server
-    }
-
     #[doc(hidden)]
     pub fn lock(&self) -> MutexGuard<'_, Entries> {
         lock(&self.0.entries)

@@ -6,6 +6,7 @@
 
 mod budget;
 mod compat;
+pub(crate) mod decision;
 pub(crate) mod fetches;
 mod file;
 mod handle;
@@ -42,7 +43,6 @@ use remote::{RemoteKey, RemoteView};
 use responses::{CachedResponse, ReadKey, Refresh};
 use shared::SharedFetches;
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use view::{CachedView, Replacement, Subscription, Watch};
@@ -99,9 +99,6 @@ pub struct Entries {
     unwatched: BTreeSet<Scope>,
     /// Whether all subscribed views need a watch, because a new subscription has started.
     resubscribe: bool,
-    /// Whether no server is reachable, so that a fetch would only wait for its timeout.
-    offline: bool,
-    has_servers: bool,
     position: Position,
     /// The highest index of any dropped view. A new view accepts no older state, since it may replace a dropped one.
     evicted_index: Index,
@@ -115,8 +112,6 @@ pub struct Entries {
     /// When this agent last wrote to the catalog.
     own_write: Option<Instant>,
     last_request: u64,
-    /// The server that is subscribed to.
-    pub(crate) server: Option<SocketAddr>,
     /// Whether a view has shown the mesh's feature level.
     pub(crate) has_mesh: bool,
     /// Whether any rows have changed since the last save.
@@ -134,11 +129,11 @@ impl Entries {
         self.subscribed_views == 0
     }
 
-    /// A view that can be served without a fetch.
-    pub fn get(&mut self, scope: &Scope, now: Instant) -> Option<CachedRows> {
+    /// A view that a subscription keeps current. While the agent `is_offline`, also the last known one.
+    fn without_fetch(&mut self, scope: &Scope, is_offline: bool, now: Instant) -> Option<CachedRows> {
         let own_write = self.recent_write(now);
         let is_served =
-            |view: &&mut CachedView| view.is_live() || (self.offline && view.is_fallback(self.position.confirmed));
+            |view: &&mut CachedView| view.is_live() || (is_offline && view.is_fallback(self.position.confirmed));
         let view = self.views.get_mut(scope).filter(is_served)?;
         view.used = now;
         // After a write by this agent, only a view confirmed since then may be served.
@@ -169,32 +164,9 @@ impl Entries {
         self.views.values().filter(in_use).count() < FEW_MISSING_NAMES
     }
 
-    /// Notes whether gossip shows any server. Those that have just appeared are likely to respond.
-    pub(crate) fn note_servers(&mut self, has_servers: bool) {
-        if !std::mem::replace(&mut self.has_servers, has_servers) {
-            self.set_offline(!has_servers);
-        }
-    }
-
-    /// Whether a look-up should be answered without trying the servers. The subscription notices them only after its backoff, so
-    /// one failure of it must not make answers incomplete.
-    pub(crate) fn is_fetch_hopeless(&mut self, has_servers: bool, now: Instant) -> bool {
-        self.note_servers(has_servers);
-        self.offline && (!has_servers || self.silence(now).is_some_and(|silence| silence >= STALE))
-    }
-
-    /// Whether a fetch could add nothing to [`Self::get`]: no server is known, and no own write hides a view.
-    pub(crate) fn has_no_source(&self, now: Instant) -> bool {
-        self.offline && !self.has_servers && self.recent_write(now).is_none()
-    }
-
     /// The time since a leader last confirmed any state.
     pub(crate) fn silence(&self, now: Instant) -> Option<Duration> {
         (self.position.confirmed != Confirmation::default()).then(|| self.position.confirmed.age(now))
-    }
-
-    pub(crate) const fn is_offline(&self) -> bool {
-        self.offline
     }
 
     /// Notes a write by this agent, which its clients expect to read at once.
@@ -209,10 +181,6 @@ impl Entries {
 
     pub(crate) fn is_for(&self, token: &str) -> bool {
         self.token == token
-    }
-
-    pub(crate) const fn token_expires_ms(&self) -> Option<u64> {
-        self.token_expires_ms
     }
 
     pub(crate) const fn permissions(&self) -> Option<&Permissions> {
@@ -456,10 +424,6 @@ impl Entries {
                 self.unwatched.insert(scope.clone());
             }
         }
-    }
-
-    pub(crate) const fn set_offline(&mut self, offline: bool) {
-        self.offline = offline;
     }
 
     /// No server offers subscriptions, so every query needs a fetch.

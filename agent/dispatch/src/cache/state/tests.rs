@@ -315,8 +315,7 @@ fn views_from_the_file_need_no_fetch_while_servers_are_unreachable() {
     let mut cache = Entries::default();
     cache.restore(&file, at(30), 30_000).unwrap();
     for offline in [true, false] {
-        cache.set_offline(offline);
-        assert_eq!(summary(cache.get(&scope("web"), at(30))), offline.then_some((1, 20)));
+        assert_eq!(summary(cache.without_fetch(&scope("web"), offline, at(30))), offline.then_some((1, 20)));
     }
 }
 

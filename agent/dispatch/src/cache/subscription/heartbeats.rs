@@ -1,7 +1,8 @@
 //! Passes what the responses to heartbeats report on to the agent's other tasks.
 
 use crate::host::Host;
-use crate::servers::state::home::Heartbeat;
+use crate::servers;
+use crate::servers::state::{Heartbeat, Observation};
 use lictor_api::rpc::BEAT;
 use lictor_api::rpc::views::{Content, History, HomeStatus, Registration, Update};
 use lictor_base::time::Instant;
@@ -9,7 +10,6 @@ use lictor_catalog::Index;
 use lictor_core::view::OUTDATED_AFTER;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// The bounds of the interval that a server may set.
@@ -43,24 +43,27 @@ impl HeartbeatReader {
         if let Some(status) = &status {
             self.interval = Duration::from_millis(status.interval_ms.into()).clamp(INTERVAL_MIN, INTERVAL_MAX);
         }
-        let state = host.state();
+        let mut table = servers::table(host);
+        table.record(self.server, Observation::Response { leader }, host.now());
+        table.record(self.server, Observation::Confirmation(host.now() - update.stamp.age), host.now());
         if update.stamp.age >= OUTDATED_AFTER {
-            return state.home.set_heartbeat(None);
+            table.home.heartbeat = None;
+            return;
         }
-        state.servers().responded(self.server, leader, host.now());
-        let mut ahead_ms = 0;
-        if let Some(status) = &status {
-            ahead_ms = i128::from(host.unix_ms()) - i128::from(status.server.unix_ms);
-            state.has_seen_leader.fetch_or(status.server.has_leader, Relaxed);
-            self.renew_tokens(host, update, status);
-        }
-        state.home.set_heartbeat(Some(Heartbeat {
+        table.home.heartbeat = Some(Heartbeat {
             server: self.server,
             requested: Instant(update.request),
             registration: Registration { stamp: update.stamp, node },
-            status,
-            ahead_ms,
-        }));
+            ahead_ms: status
+                .as_ref()
+                .map_or(0, |status| i128::from(host.unix_ms()) - i128::from(status.server.unix_ms)),
+            status: status.clone(),
+        });
+        drop(table);
+        if let Some(status) = &status {
+            self.renew_tokens(host, update, status);
+        }
+        host.state().servers().new_heartbeat.notify_one();
     }
 
     /// While no ACL changes, the tokens that the agent itself keeps resolving need no requests.

@@ -9,6 +9,7 @@ use hyper::body::Incoming;
 use lictor_api::call::{Consistency, Reply};
 use lictor_api::http::answer::Freshness;
 use lictor_api::http::wire;
+use lictor_api::rpc::transport::RpcError;
 use lictor_api::rpc::wan::{RELAY_SAVE, SAVE, WanError};
 use lictor_api::rpc::{self, AskedToSave, Failed, Saved};
 use lictor_base::time::Instant;
@@ -16,13 +17,12 @@ use lictor_catalog::Index;
 use lictor_core::archive::{self, ARCHIVE_MAX};
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
-use lictor_dispatch::forward::{
-    self, CALL_TIMEOUT, budget_ms, consistent_view, deadline, forwarding_targets, try_each, with_retries,
-};
+use lictor_dispatch::forward::{self, CALL_TIMEOUT, Target, budget_ms, consistent_view, deadline, with_retries};
 use lictor_dispatch::host::{Attempt, Host as _, Operation};
 use lictor_dispatch::port::restore;
+use lictor_dispatch::servers::{self, Policy, Prefer, Traffic, Urgency, Verdict};
 use lictor_dispatch::{authorize, wan};
-use lictor_migrate::snapshot::{self, Snapshot, Target};
+use lictor_migrate::snapshot::{self, Snapshot};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
@@ -53,8 +53,8 @@ impl Dispatcher {
             Ok(Some(Ok((saved, archive)))) => Ok((saved, archive.seated(permit))),
             Ok(Some(Err(refused))) => Err(Reply::text(403, refused)),
             // A lost read is repeated, so its outcome is never unknown.
-            Ok(None) => Err(forward::unserved_response(Unserved::Unreachable)),
-            Err(reason) => Err(forward::unserved_response(reason)),
+            Ok(None) => Err(forward::refusal(self, Unserved::Unreachable)),
+            Err(reason) => Err(forward::refusal(self, reason)),
         }
     }
 
@@ -128,10 +128,8 @@ impl Dispatcher {
         deadline: Instant,
     ) -> Attempt<SaveResult> {
         let view = self.view();
-        let servers = match forwarding_targets(self, forward::place_read(consistency, &view), hops) {
-            Ok(Some(_)) if consistency == Consistency::Stale && !self.facts().config.server => forward::servers(self),
-            Ok(Some(servers)) => servers,
-            Ok(None) => {
+        let target = match Target::of(self, forward::place_read(consistency, &view), hops) {
+            Ok(Target::Here) => {
                 return match consistent_view(self, view, consistency, deadline).await {
                     // The agent that was called may know no tokens, or only cached ones.
                     Ok(view) => Attempt::Done(
@@ -141,11 +139,17 @@ impl Dispatcher {
                     Err(reason) => Attempt::Unserved(reason),
                 };
             }
+            Ok(target) => target,
             Err(reason) => return Attempt::Unserved(reason),
         };
         let request = AskedToSave { consistency, hops: hops + 1, budget_ms: budget_ms(self, deadline) };
-        let response = try_each(self, servers, Operation::Read, |server| self.save_at(server, request, token));
-        response.await.unwrap_or_else(|refused| Attempt::Done(Err(refused)))
+        let prefer = if consistency == Consistency::Stale { Prefer::Home } else { Prefer::Leader };
+        let policy =
+            Policy { prefer, traffic: Traffic::Blocking, among: target.servers(), ..Policy::read(Urgency::Caller) };
+        match servers::send(self, policy, |link| self.save_at(link.server(), request, token), Verdict::Accept).await {
+            Ok(backup) => Attempt::Done(Ok(backup)),
+            Err(error) => forward::failed_attempt(error, |denial| Attempt::Done(Err(denial))),
+        }
     }
 
     async fn save_at(
@@ -153,9 +157,8 @@ impl Dispatcher {
         server: SocketAddr,
         request: AskedToSave,
         token: &str,
-    ) -> Result<Attempt<SaveResult>, Failed> {
-        let response = self.count_rpc(self.client.save(server, &request, token).await)?;
-        Ok(response.map_or_else(Attempt::Unserved, |result| Attempt::Done(Ok(result))))
+    ) -> Result<(Saved, ChannelBody), RpcError> {
+        Ok(self.count_rpc(self.client.save(server, &request, token).await)??)
     }
 
     /// Replaces the catalog by the archive in a body, once all of it was found valid. `token`: that of the client.
@@ -165,7 +168,7 @@ impl Dispatcher {
         let unpack = move |input| {
             let datacenter = Some(facts.config.datacenter.as_str());
             let http = &facts.config.http_config;
-            snapshot::unpack(input, Target { datacenter, session_ttl_exact: http.session_ttl_exact })
+            snapshot::unpack(input, snapshot::Target { datacenter, session_ttl_exact: http.session_ttl_exact })
         };
         let Snapshot { store, report, source, meta, .. } = match channel::read(body, ARCHIVE_MAX, unpack).await {
             Ok(Ok(snapshot)) => snapshot,

@@ -9,26 +9,25 @@ use crate::os::{machine, task};
 use crate::rpc::subscription;
 use crate::storage::datadir;
 use crate::telemetry::meter::{Meter, Metric};
-use bytes::Bytes;
 use lictor_api::acl::{ANYONE, TokenResolver};
 use lictor_api::ca::{authority, ingress, intermediate};
-use lictor_api::call::{AgentAction, Call, Certify, LeafRead, Method, Read, Reply, Subject, Survey};
+use lictor_api::call::{AgentAction, Call, Certify, LeafRead, Read, Reply, Subject, Survey};
 use lictor_api::http::{self, Context, autopilot, wire};
 use lictor_api::hub::{Found, Unheard};
+use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError, RpcRequest, RpcResponse};
 use lictor_api::rpc::views::IDENTIFY;
-use lictor_api::rpc::{Answered, AskedPart, Failed, Forwarded, Submission, Submitted, Told};
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
-use lictor_catalog::{Command, Index, Scope, Store};
+use lictor_catalog::{Command, Index};
 use lictor_config::facts::Facts;
 use lictor_core::effect::Answer;
 use lictor_core::unserved::Unserved;
 use lictor_core::view::{LocalView, View};
-use lictor_dispatch::cache::state::CachedRows;
 use lictor_dispatch::cache::subscription::Subscriber;
 use lictor_dispatch::dispatch::leaves::{self, KeyGenerator};
 use lictor_dispatch::host::{Attempt, ClusterMember, Host, Operation};
+use lictor_dispatch::servers::state::Timing;
 use lictor_dispatch::state::State;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -45,7 +44,7 @@ impl ClusterMember for Dispatcher {
 impl Subscriber for Dispatcher {
     type Stream = subscription::Stream;
 
-    async fn subscribe(&self, server: SocketAddr, token: &str) -> Result<Option<Self::Stream>, Failed> {
+    async fn subscribe(&self, server: SocketAddr, token: &str) -> Result<Self::Stream, RpcError> {
         self.client.subscribe(server, token).await
     }
 }
@@ -98,10 +97,6 @@ impl Host for Dispatcher {
             }
             Some(index)
         })
-    }
-
-    async fn identify(&self, server: SocketAddr, secret: &str, timeout: Duration) -> Result<Told, Failed> {
-        self.count_rpc(self.client.identify(server, secret, timeout).await)
     }
 
     fn rng(&self) -> Rng {
@@ -251,52 +246,24 @@ impl Host for Dispatcher {
         &self.state
     }
 
-    async fn forward_call(&self, to: SocketAddr, forwarded: &Forwarded, waiting: bool) -> Result<Answered, Failed> {
-        /// Writes to these paths may change what DNS returns.
-        const DNS_RELEVANT_PATHS: [&str; 3] = ["/v1/catalog/", "/v1/query", "/v1/txn"];
-        let _in_flight = (!waiting).then(|| self.handle.in_flight.subscribe());
-        let answered = match waiting {
-            true => self.client.call(to, forwarded, true).await,
-            false => self.client.call_batched(to, forwarded).await,
-        };
-        let answered = self.count_rpc(answered);
-        let Call { method, path, .. } = &forwarded.call;
-        if answered.is_ok()
-            && *method != Method::Get
-            && DNS_RELEVANT_PATHS.iter().any(|prefix| path.starts_with(prefix))
-        {
-            self.followed.lock().wrote(clock::now());
+    async fn exchange(&self, request: RpcRequest<'_>) -> Result<RpcResponse, RpcError> {
+        let is_forwarded = matches!(request.path, "/call" | "/submit/2" | "/submit");
+        let is_counted = is_forwarded || matches!(request.path, IDENTIFY | "/identify");
+        // A stop waits for these.
+        let _in_flight =
+            (is_forwarded && request.to.kind != ConnectionKind::Blocking).then(|| self.handle.in_flight.subscribe());
+        let result = self.client.exchange(request).await;
+        if is_counted && !matches!(result, Err(RpcError::Unsupported { .. } | RpcError::NotShareable)) {
+            let _ = self.count_rpc(result.as_ref().and_then(|response| response.body.as_ref()));
         }
-        answered
+        result
     }
 
-    async fn forward_command(&self, to: SocketAddr, submission: &Submission) -> Result<Submitted, Failed> {
-        let _in_flight = self.handle.in_flight.subscribe();
-        let response = self.count_rpc(self.client.submit(to, submission).await)?;
-        self.followed.submitted(&submission.command, &response, clock::now());
-        Ok(response)
+    fn connections(&self) -> Vec<ConnectionKey> {
+        self.client.connections()
     }
 
-    async fn request(
-        &self,
-        server: SocketAddr,
-        path: &'static str,
-        body: Bytes,
-        timeout: Duration,
-    ) -> Result<Option<Bytes>, Failed> {
-        let response = self.client.request(server, path, body, timeout).await;
-        if path == IDENTIFY && !matches!(response, Ok(None)) { self.count_rpc(response) } else { response }
-    }
-
-    fn held(&self, scope: &Scope, late: bool) -> Option<CachedRows> {
-        self.followed.held(self, scope, late)
-    }
-
-    fn want(&self, scope: Scope) {
-        self.followed.subscribe(scope, clock::now());
-    }
-
-    async fn fetch(&self, to: SocketAddr, request: &AskedPart, timeout: Duration) -> Result<Option<Store>, Failed> {
-        self.client.part(to, request, timeout).await
+    fn close_idle(&self, timing: Timing) {
+        self.client.close_idle(timing);
     }
 }

@@ -25,7 +25,6 @@ use lictor_api::http::answer;
 use lictor_api::http::properties::Property;
 use lictor_api::http::route::{Route, ServedBy};
 use lictor_api::hub::{Recent, Unheard};
-use lictor_api::rpc::Failed;
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
@@ -297,7 +296,7 @@ impl Dispatcher {
     }
 
     /// Counts a request to another server.
-    fn count_rpc<T>(&self, result: Result<T, Failed>) -> Result<T, Failed> {
+    pub(crate) fn count_rpc<T, E>(&self, result: Result<T, E>) -> Result<T, E> {
         self.handle.meter.count(Metric::ClientRpc, 1);
         if result.is_err() {
             self.handle.meter.count(Metric::ClientRpcFailed, 1);

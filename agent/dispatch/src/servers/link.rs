@@ -1,0 +1,147 @@
+//! Requests to one server. Each result enters the table here.
+
+use super::request::{EncodedRequest, Request, if_supported, negotiate};
+use super::state::{Choice, Observation, Problem, Traffic, Urgency};
+use super::{connections, table};
+use crate::host::Host;
+use bytes::Bytes;
+use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError, RpcRequest, RpcResponse};
+use lictor_api::rpc::views::{REGISTRATION, Registration};
+use lictor_api::rpc::{self, SHARED_BODY_MAX};
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+/// A connection to a server of this datacenter. The first request opens it if necessary.
+pub struct Link<'a, H> {
+    pub(super) host: &'a H,
+    pub(super) choice: Choice,
+    pub(super) urgency: Urgency,
+    /// Set when a response begins.
+    pub(super) has_begun: Option<Arc<AtomicBool>>,
+}
+
+impl<'a, H: Host> Link<'a, H> {
+    /// For a request that is meant for this server, and no other.
+    pub fn to(host: &'a H, server: SocketAddr, traffic: Traffic, urgency: Urgency) -> Self {
+        let open = host.connections();
+        Self::new(host, table(host).connection(server, traffic, &open, host.now()), urgency)
+    }
+
+    /// As [`Link::to`], for a small request of a background task.
+    pub(crate) fn background(host: &'a H, server: SocketAddr) -> Self {
+        Self::to(host, server, Traffic::Own, Urgency::Background)
+    }
+
+    pub(super) const fn new(host: &'a H, choice: Choice, urgency: Urgency) -> Self {
+        Self { host, choice, urgency, has_begun: None }
+    }
+
+    pub const fn server(&self) -> SocketAddr {
+        self.choice.key.server
+    }
+
+    pub fn send<R: Request>(
+        &self,
+        request: &R,
+        timeout: Duration,
+    ) -> impl Future<Output = Result<R::Response, RpcError>> + Send {
+        negotiate(request, move |path, body| self.send_encoded(path, body, timeout))
+    }
+
+    /// Sends a request that has no body. `None` from a release without it.
+    pub(crate) async fn get<T: serde::de::DeserializeOwned>(
+        &self,
+        path: &'static str,
+        timeout: Duration,
+    ) -> Result<Option<T>, RpcError> {
+        let response = if_supported(self.send(&EncodedRequest(path, Bytes::new()), timeout).await)?;
+        Ok(response.map(|body| rpc::decode(&body)).transpose()?)
+    }
+
+    /// The age of the server's state, and this agent's node in it. It passes no gate at the server, so it is also the
+    /// probe.
+    pub(crate) async fn registration(&self, timeout: Duration) -> Result<Option<Registration>, RpcError> {
+        let registration: Option<Registration> = self.get(REGISTRATION, timeout).await?;
+        if let Some(registration) = registration {
+            self.record(Observation::Confirmation(self.host.now() - registration.stamp.age));
+        }
+        Ok(registration)
+    }
+
+    pub(crate) fn record(&self, observation: Observation) {
+        self.host.state().servers().lock().record(self.server(), observation, self.host.now());
+    }
+
+    /// A timeout, with the extension for background work.
+    pub(crate) fn extended(&self, timeout: Duration) -> Duration {
+        match self.urgency {
+            Urgency::Caller => timeout,
+            Urgency::Background => timeout + self.host.state().servers().lock().timing().timeout_extension(),
+        }
+    }
+
+    async fn send_encoded(&self, path: &'static str, body: Bytes, timeout: Duration) -> Result<Bytes, RpcError> {
+        let Choice { key: mut to, mut is_open, .. } = self.choice;
+        let timeout = self.extended(timeout);
+        loop {
+            let is_shared = to.kind == ConnectionKind::Shared;
+            if !is_shared || body.len() <= SHARED_BODY_MAX {
+                self.begin(to, is_open)?;
+                let request =
+                    RpcRequest { to, path, body: body.clone(), timeout, has_begun: self.has_begun.as_deref() };
+                match self.finish(to, is_open, self.host.exchange(request).await) {
+                    Err(RpcError::NotShareable) if is_shared => {}
+                    Ok(response) if is_shared && response.len() > SHARED_BODY_MAX => {
+                        // More of these would delay the heartbeats.
+                        connections::open_soon(self.host, to.server);
+                        return Ok(response);
+                    }
+                    result => return result,
+                }
+            }
+            to.kind = ConnectionKind::Bulk;
+            is_open = self.host.connections().contains(&to);
+        }
+    }
+
+    /// Fails at once during the backoff after a failed connection.
+    fn begin(&self, to: ConnectionKey, is_open: bool) -> Result<(), RpcError> {
+        let now = self.host.now();
+        let mut table = self.host.state().servers().lock();
+        if !is_open && !table.may_dial(to.server, self.urgency, now) {
+            return Err(RpcError::NotSent);
+        }
+        if to.kind != ConnectionKind::Blocking {
+            table.record(to.server, Observation::Request(to.kind), now);
+        }
+        Ok(())
+    }
+
+    fn finish(
+        &self,
+        to: ConnectionKey,
+        was_open: bool,
+        result: Result<RpcResponse, RpcError>,
+    ) -> Result<Bytes, RpcError> {
+        let now = self.host.now();
+        let mut table = self.host.state().servers().lock();
+        let mut record = |observation| table.record(to.server, observation, now);
+        let RpcResponse { leader, retry_after, body } =
+            result.unwrap_or_else(|error| RpcResponse { leader: None, retry_after: None, body: Err(error) });
+        if !was_open && body != Err(RpcError::NotSent) {
+            record(Observation::Connection);
+        }
+        if let Some(delay) = retry_after {
+            record(Observation::RetryAfter(delay));
+        }
+        record(match &body {
+            Ok(_) => Observation::Response { leader },
+            Err(RpcError::NotSent) => Observation::DialFailure,
+            Err(RpcError::Lost) => Observation::Problem(Problem::Silent(to.kind)),
+            Err(_) => Observation::Refusal,
+        });
+        body
+    }
+}

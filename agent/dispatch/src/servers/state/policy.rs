@@ -1,0 +1,67 @@
+//! What a caller says about its request, so that the table can choose a server and a connection.
+
+use std::net::SocketAddr;
+
+/// The server to try first, unless it has a problem.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Prefer {
+    Leader,
+    /// For a request that any server can serve.
+    Home,
+    /// The server that should be the home server. For the subscription, which makes it that.
+    Assigned,
+}
+
+/// Decides which connections can carry a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Traffic {
+    /// A small request of the agent itself.
+    Own,
+    /// A small request of an application.
+    Application,
+    /// A request or response that may be large.
+    Bulk,
+    /// A request whose response may take long.
+    Blocking,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Urgency {
+    /// A client of this agent waits for the response.
+    Caller,
+    /// The agent repeats the request by itself, and so may all other agents at the same time.
+    Background,
+}
+
+/// Whether a request may be retried after its response was lost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Operation {
+    /// It changes nothing: repeat it.
+    Read,
+    /// It must not happen twice: the outcome stays unknown.
+    Write,
+    /// It may happen twice: repeat it. If that fails too, the outcome stays unknown.
+    Repeatable,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Policy<'a> {
+    pub prefer: Prefer,
+    pub traffic: Traffic,
+    pub urgency: Urgency,
+    pub operation: Operation,
+    /// The servers to try, in place of all that are alive.
+    pub among: Option<&'a [SocketAddr]>,
+}
+
+impl Policy<'_> {
+    /// For a small read of the agent itself, which any server can serve.
+    pub const fn read(urgency: Urgency) -> Self {
+        Self { prefer: Prefer::Home, traffic: Traffic::Own, urgency, operation: Operation::Read, among: None }
+    }
+
+    /// Whether an open connection to any server is better than a handshake with the preferred one.
+    pub(crate) fn avoids_handshakes(&self) -> bool {
+        matches!(self.traffic, Traffic::Own | Traffic::Application) && self.prefer != Prefer::Assigned
+    }
+}

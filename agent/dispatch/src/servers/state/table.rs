@@ -1,0 +1,398 @@
+//! The servers of this datacenter: what is known of each, and which connection a request takes next.
+
+use super::home::{Connectivity, Home, SubscriptionState};
+use super::policy::{Policy, Prefer, Traffic, Urgency};
+use super::record::{PROBLEM_TTL, Problem, ServerRecord};
+use super::timing::Timing;
+use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind};
+use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
+use lictor_config::facts::Facts;
+use lictor_core::view::OUTDATED_AFTER;
+use lictor_gossip::{Lineage, Member};
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The longest delay that a server may set for retries.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
+
+/// Something that has happened between this agent and a server.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Observation {
+    /// A request that does not block is sent.
+    Request(ConnectionKind),
+    /// A new connection is open.
+    Connection,
+    DialFailure,
+    /// The server has served a request or a heartbeat.
+    Response {
+        leader: Option<SocketAddr>,
+    },
+    /// It has refused one. The cause may be the request's own.
+    Refusal,
+    /// It was in contact with a leader at this time.
+    Confirmation(Instant),
+    RetryAfter(Duration),
+    Problem(Problem),
+}
+
+/// The connection for one attempt.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Choice {
+    pub(crate) key: ConnectionKey,
+    pub(crate) is_open: bool,
+    pub(crate) problem: Option<Problem>,
+    /// When the server was last known to be in contact with a leader.
+    pub(crate) confirmed: Option<Instant>,
+}
+
+#[derive(Debug)]
+pub struct ServerTable {
+    /// The last list of members. It is long, and rarely changes.
+    members: Option<Arc<[Member]>>,
+    /// The timing is that of at least so many members.
+    members_min: usize,
+    is_server: bool,
+    /// The servers that gossip lists as alive, in an order of this agent's own.
+    live: Vec<SocketAddr>,
+    /// Servers that respond although gossip lists them as failed.
+    responding: Vec<SocketAddr>,
+    records: BTreeMap<SocketAddr, ServerRecord>,
+    /// Only a hint: every server forwards what it cannot serve.
+    leader: Option<SocketAddr>,
+    has_seen_leader: bool,
+    pub(crate) home: Home,
+    lineage: Option<Lineage>,
+    /// The connections to any server that have failed since one has last responded.
+    dial_failures: u32,
+    /// Background work opens no connection before then.
+    next_dial: Instant,
+    /// Nor one to another server than the home server before then. `None` until it needs one.
+    next_failover: Option<Instant>,
+    /// The delay that an overloaded server has set, and when.
+    retry_after: Option<(Duration, Instant)>,
+    rng: Rng,
+}
+
+impl Default for ServerTable {
+    fn default() -> Self {
+        Self {
+            members: None,
+            members_min: 0,
+            is_server: false,
+            live: Vec::new(),
+            responding: Vec::new(),
+            records: BTreeMap::new(),
+            leader: None,
+            has_seen_leader: false,
+            home: Home::default(),
+            lineage: None,
+            dial_failures: 0,
+            next_dial: Instant(0),
+            next_failover: None,
+            retry_after: None,
+            // Seeded by the first update.
+            rng: Rng::new(0),
+        }
+    }
+}
+
+/// Which servers there are.
+impl ServerTable {
+    pub(crate) fn update(&mut self, members: &Arc<[Member]>, facts: &Facts, rng: impl FnOnce() -> Rng) {
+        match &self.members {
+            Some(known) if Arc::ptr_eq(known, members) => return,
+            Some(_) => {}
+            None => self.rng = rng(),
+        }
+        self.members = Some(Arc::clone(members));
+        self.is_server = facts.config.server;
+        let live = lictor_core::server::rpc_addresses(members, &facts.config.datacenter);
+        if live.len() != self.live.len() || live.iter().any(|server| !self.live.contains(server)) {
+            // Unlike a hash, the rank divides even a few agents evenly.
+            let is_before = |member: &&Member| member.is_live() && member.id < facts.node_id && !member.is_server();
+            self.set_live(live, members.iter().filter(is_before).count());
+        }
+    }
+
+    fn set_live(&mut self, mut live: Vec<SocketAddr>, rank: usize) {
+        live.sort_unstable();
+        if !self.is_server {
+            self.home.assign(&self.live, &live, rank);
+        }
+        // A server that has returned is tried at once.
+        self.records.retain(|server, _| self.live.contains(server) && live.contains(server));
+        self.next_failover = None;
+        self.rng.shuffle(&mut live);
+        self.live = live;
+    }
+
+    /// Sets the servers that respond although gossip lists them as failed.
+    pub(crate) fn set_responding(&mut self, servers: Vec<SocketAddr>) {
+        self.responding = servers;
+    }
+
+    /// Whether gossip lists this server as alive, and none as failed that is in use.
+    pub(crate) fn agrees_with_gossip(&self, server: SocketAddr) -> bool {
+        self.responding.is_empty() && self.live.contains(&server)
+    }
+
+    pub(crate) fn contains(&self, server: SocketAddr) -> bool {
+        self.live.contains(&server) || self.responding.contains(&server)
+    }
+
+    fn servers(&self) -> impl Iterator<Item = SocketAddr> {
+        self.live.iter().chain(self.responding.iter().filter(|server| !self.live.contains(server))).copied()
+    }
+
+    pub(crate) fn addresses(&self, now: Instant, rng: &mut Rng) -> Vec<SocketAddr> {
+        let mut servers = Vec::from_iter(self.servers());
+        rng.shuffle(&mut servers);
+        servers.sort_by_key(|server| self.get(*server).problem(true, now).map(|(_, since)| since));
+        servers
+    }
+
+    /// The agent's cluster, once it has one.
+    pub const fn lineage(&self) -> Option<Lineage> {
+        self.lineage
+    }
+
+    /// Returns whether the agent had another cluster, whose servers it then forgets.
+    pub(crate) fn set_lineage(&mut self, lineage: Lineage) -> bool {
+        let has_changed = self.lineage.is_some_and(|former| former != lineage);
+        self.lineage = Some(lineage);
+        if has_changed {
+            self.responding.clear();
+            self.records.clear();
+            self.leader = None;
+        }
+        has_changed
+    }
+
+    pub fn timing(&self) -> Timing {
+        let members = self.members.as_ref().map_or(0, |members| members.len());
+        Timing::new(members.max(self.members_min), self.is_server)
+    }
+
+    /// Lets a simulation of a few agents have the timing of a large cluster.
+    pub const fn assume_members(&mut self, members: usize) {
+        self.members_min = members;
+    }
+}
+
+/// What is known of them.
+impl ServerTable {
+    pub(crate) fn record(&mut self, server: SocketAddr, observation: Observation, now: Instant) {
+        let is_home = self.home_server() == Some(server);
+        let record = self.records.entry(server).or_default();
+        match observation {
+            Observation::Request(kind) => {
+                record.unanswered.take_if(|(_, sent)| now.since(*sent) >= PROBLEM_TTL);
+                record.unanswered.get_or_insert((kind, now));
+            }
+            Observation::Connection => {
+                record.dial_failure = None;
+                self.dial_failures = 0;
+                self.next_dial = now;
+                if is_home {
+                    self.next_failover = None;
+                }
+            }
+            Observation::DialFailure => {
+                record.set_problem(Some(Problem::Down), now);
+                // The attempts of callers must not postpone background work again and again.
+                if record.fail_dial(now, &mut self.rng) && now >= self.next_dial {
+                    self.dial_failures = self.dial_failures.saturating_add(1);
+                    let spread = self.timing().dial_spread(self.dial_failures);
+                    self.next_dial = now + self.rng.span(spread);
+                }
+            }
+            Observation::Response { leader } => {
+                record.set_problem(if leader.is_some() { None } else { Some(Problem::NotServing) }, now);
+                record.last_response = Some(now);
+                if leader == Some(server) {
+                    record.confirmed = Some(now);
+                }
+                // A server that is cut off knows no leader, which says nothing about the others.
+                if leader.is_some() || self.leader == Some(server) {
+                    self.leader = leader;
+                }
+                self.has_seen_leader |= leader.is_some();
+                self.dial_failures = 0;
+                self.next_dial = now;
+            }
+            Observation::Refusal => {
+                record.problem.take_if(|(problem, _)| *problem != Problem::NotServing);
+                record.unanswered = None;
+                record.last_response = Some(now);
+            }
+            Observation::Confirmation(at) => {
+                record.confirmed = record.confirmed.max(Some(at));
+                if now.since(at) >= OUTDATED_AFTER {
+                    record.set_problem(Some(Problem::NotServing), now);
+                } else if is_home {
+                    self.next_failover = None;
+                }
+            }
+            Observation::RetryAfter(delay) => self.retry_after = Some((delay.min(RETRY_AFTER_MAX), now)),
+            Observation::Problem(problem) => record.set_problem(Some(problem), now),
+        }
+    }
+
+    fn get(&self, server: SocketAddr) -> ServerRecord {
+        self.records.get(&server).copied().unwrap_or_default()
+    }
+
+    pub(crate) const fn leader(&self) -> Option<SocketAddr> {
+        self.leader
+    }
+
+    /// Whether a server has named a leader since this agent's start.
+    pub(crate) const fn has_seen_leader(&self) -> bool {
+        self.has_seen_leader
+    }
+
+    /// The server to which a client agent is subscribed, or will subscribe next.
+    pub(crate) fn home_server(&self) -> Option<SocketAddr> {
+        self.home.current.filter(|current| self.contains(*current)).or(self.home.assigned)
+    }
+
+    pub fn subscribed_server(&self) -> Option<SocketAddr> {
+        if self.home.subscription == SubscriptionState::Open { self.home.current } else { None }
+    }
+
+    pub(crate) fn connectivity(&self) -> Connectivity {
+        match self.home.subscription {
+            SubscriptionState::Open => Connectivity::Online,
+            _ if self.servers().next().is_none() => Connectivity::NoServers,
+            SubscriptionState::Connecting => Connectivity::Online,
+            SubscriptionState::Failed => Connectivity::Offline,
+        }
+    }
+
+    pub(crate) fn has_responded_since(&self, server: SocketAddr, since: Instant) -> bool {
+        self.get(server).last_response >= Some(since)
+    }
+
+    /// Whether the last connection to any live server has failed.
+    pub(crate) fn has_dial_failure(&self, now: Instant) -> bool {
+        self.servers().any(|server| matches!(self.get(server).problem(true, now), Some((Problem::Down, _))))
+    }
+
+    /// The delay that an overloaded server has set, until it has passed.
+    pub(crate) fn retry_after(&self, now: Instant) -> Option<Duration> {
+        let (delay, since) = self.retry_after?;
+        (now.since(since) < delay).then_some(delay)
+    }
+}
+
+/// Which one a request goes to.
+impl ServerTable {
+    /// The best connection to a server that has not been `tried`.
+    pub(crate) fn choose(
+        &mut self,
+        policy: &Policy<'_>,
+        open: &[ConnectionKey],
+        tried: &[SocketAddr],
+        now: Instant,
+    ) -> Option<Choice> {
+        let home = self.home_server();
+        let stays_home = |choice: &Choice| choice.is_open || home.is_none_or(|home| choice.key.server == home);
+        let is_untried = |choice: &Choice| !tried.contains(&choice.key.server);
+        let best = self.best(policy, open, is_untried, now)?;
+        // The subscription leaves a home server that does not respond at once, and other background work follows it.
+        let is_home_responding =
+            || home.is_some_and(|home| matches!(self.get(home).problem(false, now), Some((Problem::NotServing, _))));
+        let may_leave =
+            policy.urgency == Urgency::Caller || (policy.prefer == Prefer::Assigned && !is_home_responding());
+        if stays_home(&best) || may_leave || self.may_fail_over(now) {
+            return Some(best);
+        }
+        self.best(policy, open, |choice| is_untried(choice) && stays_home(choice), now)
+    }
+
+    fn best(
+        &self,
+        policy: &Policy<'_>,
+        open: &[ConnectionKey],
+        is_allowed: impl Fn(&Choice) -> bool,
+        now: Instant,
+    ) -> Option<Choice> {
+        let home = self.home_server();
+        let preferred = match policy.prefer {
+            Prefer::Leader => self.leader,
+            Prefer::Home => home,
+            Prefer::Assigned => self.home.assigned,
+        };
+        let rank = |choice: &Choice| {
+            let server = Some(choice.key.server);
+            // Servers with the same kind of problem take turns, the one with the oldest first.
+            let problem = match self.get(choice.key.server).problem(!choice.is_open, now) {
+                // The other servers would only forward the request to it.
+                Some((Problem::NotServing, _)) if policy.prefer == Prefer::Leader && server == preferred => None,
+                problem => problem.map(|(problem, since)| (problem != Problem::NotServing, since)),
+            };
+            let needs_handshake = policy.avoids_handshakes() && !choice.is_open;
+            // The subscription needs a connection to the home server anyway.
+            let needs_extra_handshake = needs_handshake && server != home;
+            (problem, needs_handshake, needs_extra_handshake, server != preferred, server != home, !choice.is_open)
+        };
+        let choice = |server| self.connection(server, policy.traffic, open, now);
+        match policy.among {
+            Some(servers) => servers.iter().copied().map(choice).filter(is_allowed).min_by_key(rank),
+            None => self.servers().map(choice).filter(is_allowed).min_by_key(rank),
+        }
+    }
+
+    /// The connection to this server for a kind of request.
+    pub(crate) fn connection(
+        &self,
+        server: SocketAddr,
+        traffic: Traffic,
+        open: &[ConnectionKey],
+        now: Instant,
+    ) -> Choice {
+        use ConnectionKind::{Blocking, Bulk, Shared};
+        let record = self.get(server);
+        let is_open = |kind| open.contains(&ConnectionKey { server, kind });
+        let is_silent = |kind| record.problem(false, now).is_some_and(|(problem, _)| problem == Problem::Silent(kind));
+        let kind = match traffic {
+            Traffic::Blocking => Blocking,
+            Traffic::Bulk => Bulk,
+            _ if self.is_server => Bulk,
+            // A firewall may have dropped only that connection.
+            Traffic::Application if is_open(Shared) && is_silent(Shared) => Bulk,
+            Traffic::Application if is_open(Bulk) && !is_silent(Bulk) => Bulk,
+            Traffic::Own if is_open(Bulk) && !is_open(Shared) => Bulk,
+            Traffic::Application | Traffic::Own => Shared,
+        };
+        let is_open = is_open(kind);
+        let problem = record.problem(!is_open, now).map(|(problem, _)| problem);
+        Choice { key: ConnectionKey { server, kind }, is_open, problem, confirmed: record.confirmed }
+    }
+
+    /// Whether background work may connect to other servers than the home server. The first call begins the wait.
+    pub(crate) fn may_fail_over(&mut self, now: Instant) -> bool {
+        let spread = self.timing().failover_spread();
+        now >= *self.next_failover.get_or_insert_with(|| now + self.rng.span(spread))
+    }
+
+    /// Whether a connection may be opened now. All requests of a client agent share one backoff for each server.
+    pub(crate) fn may_dial(&self, server: SocketAddr, urgency: Urgency, now: Instant) -> bool {
+        let failure = self.get(server).dial_failure;
+        match urgency {
+            _ if self.is_server => true,
+            Urgency::Caller => failure.is_none_or(|failure| now >= failure.at + failure.delay),
+            Urgency::Background => {
+                now >= self.next_dial
+                    && failure.is_none_or(|failure| now >= failure.at + self.timing().stretched(failure.delay))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "tests.rs"]
+mod tests;

@@ -1,0 +1,153 @@
+//! The delays that grow with the cluster. They keep the background work of all agents together within what the servers
+//! can do. A handshake costs a server about 2 ms, as much as a minute of an idle connection.
+
+use lictor_api::rpc::BEAT;
+use lictor_api::rpc::transport::ConnectionKind;
+use lictor_base::backoff::{SMALL_CLUSTER, stretch};
+use std::time::Duration;
+
+/// How long a server may take for one of the agent's own reads.
+pub(crate) const READ_TIMEOUT: Duration = Duration::from_millis(900);
+/// The servers can take the handshakes or watches of this many agents at once.
+const BURST: usize = 1024;
+
+/// The delays for a cluster of some size. A *spread* is the upper bound of a random delay.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Timing {
+    members: usize,
+    /// How many agents may do the same as this one at the same time. Servers are few, so it is 0 for them.
+    peers: usize,
+}
+
+fn times(count: usize, duration: Duration) -> Duration {
+    duration * u32::try_from(count).unwrap_or(u32::MAX)
+}
+
+impl Timing {
+    pub(crate) const fn new(members: usize, is_server: bool) -> Self {
+        Self { members, peers: if is_server { 0 } else { members } }
+    }
+
+    /// `each` for every peer beyond the first `free` ones.
+    fn beyond(self, free: usize, each: Duration) -> Duration {
+        times(self.peers.saturating_sub(free), each)
+    }
+
+    /// The delay of a backoff, once more for each doubling of a small cluster.
+    pub fn stretched(self, delay: Duration) -> Duration {
+        delay * stretch(self.peers)
+    }
+
+    /// What is added to timeouts. Among many agents, a slow server is more likely busy than gone, and its work for those
+    /// that give up is wasted.
+    pub fn timeout_extension(self) -> Duration {
+        times(self.peers, Duration::from_micros(400))
+    }
+
+    /// How long a client agent keeps a connection without requests.
+    pub fn idle_timeout(self, kind: ConnectionKind) -> Duration {
+        match kind {
+            // Every agent opens one to each server when it examines them.
+            ConnectionKind::Shared => self.stretched(Duration::from_secs(6)),
+            _ => Duration::from_secs(120),
+        }
+    }
+
+    /// Before the next connection, after so many have failed in a row. After an outage, all agents connect again.
+    pub(crate) fn dial_spread(self, failures: u32) -> Duration {
+        self.beyond(BURST, Duration::from_millis(1)) * failures.saturating_sub(1).min(4)
+    }
+
+    /// Before a connection to another server than the home server. If all agents of a slow server turned to the others
+    /// at once, their handshakes would slow those too.
+    pub(crate) fn failover_spread(self) -> Duration {
+        self.beyond(SMALL_CLUSTER, Duration::from_millis(3))
+    }
+
+    /// After the end of a subscription, since all subscribers of a failed server lose theirs at once.
+    pub(crate) fn resubscribe_spread(self) -> Duration {
+        times(self.peers, Duration::from_micros(500)).max(Duration::from_millis(250))
+    }
+
+    /// Before a return to the assigned server, which then gets about 70 agents a second.
+    pub(crate) fn return_spread(self) -> Duration {
+        times(self.peers, Duration::from_millis(5))
+    }
+
+    /// Before the next watches after an update. Otherwise the first agents to get a change would delay it for the others.
+    pub(crate) fn watch_spread(self) -> Duration {
+        self.beyond(BURST, Duration::from_micros(150))
+    }
+
+    /// The interval that a server sets for its subscribers.
+    pub(crate) fn heartbeat_interval(self) -> Duration {
+        times(self.members, Duration::from_millis(60)).clamp(BEAT, Duration::from_secs(4))
+    }
+
+    /// Between two polls of the registration, without heartbeats. All agents together poll at most 500 times a second.
+    pub(crate) fn poll_interval(self) -> Duration {
+        times(self.peers, Duration::from_millis(2)).max(BEAT)
+    }
+
+    /// Before a new join after the loss of the servers, which all members notice together.
+    pub(crate) fn rejoin_spread(self) -> Duration {
+        times(self.members, Duration::from_millis(100)).max(Duration::from_secs(1))
+    }
+
+    /// Between two examinations of the servers while they have a problem.
+    pub(crate) fn examination_interval(self) -> Duration {
+        times(self.members, Duration::from_millis(4)).max(BEAT)
+    }
+
+    /// The same without a problem, and without heartbeats.
+    pub(crate) fn quiet_interval(self) -> Duration {
+        times(self.peers, Duration::from_millis(500)).min(Duration::from_secs(60))
+    }
+
+    /// The same with heartbeats. All agents together examine the servers less than once in two seconds.
+    pub(crate) fn routine_interval(self) -> Duration {
+        times(self.members, Duration::from_secs(2)).max(Duration::from_secs(180))
+    }
+
+    /// Before an examination after a server has joined.
+    pub(crate) fn new_server_spread(self) -> Duration {
+        self.beyond(SMALL_CLUSTER, Duration::from_millis(500))
+    }
+
+    /// Before an examination after a connection has failed.
+    pub(crate) fn failed_server_spread(self) -> Duration {
+        self.beyond(BURST, Duration::from_millis(500))
+    }
+
+    /// Before the report or the next examination of a problem, which all agents may have found.
+    pub(crate) fn report_spread(self) -> Duration {
+        self.beyond(SMALL_CLUSTER, Duration::from_millis(20)).min(Duration::from_secs(60))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::admission::state::Class;
+    use crate::cache::state::STALE;
+
+    #[test]
+    fn heartbeats_keep_the_cache_fresh_and_the_connection_in_use_at_every_size() {
+        for timing in [1, 5, 200, 5_000, 1_000_000].map(|members| Timing::new(members, false)) {
+            assert!(timing.heartbeat_interval() < STALE);
+            assert!(timing.heartbeat_interval() < timing.idle_timeout(ConnectionKind::Shared));
+        }
+    }
+
+    #[test]
+    fn a_server_refuses_a_queued_read_before_its_agent_gives_up() {
+        assert!(Class::Subscription.wait_max().max(Class::Background.wait_max()) < READ_TIMEOUT);
+    }
+
+    #[test]
+    fn servers_and_small_clusters_connect_without_a_delay() {
+        for timing in [Timing::new(SMALL_CLUSTER, false), Timing::new(10_000, true)] {
+            assert_eq!(timing.dial_spread(9) + timing.failover_spread(), Duration::ZERO);
+        }
+    }
+}
