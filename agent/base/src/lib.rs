@@ -16,6 +16,7 @@ pub mod metrics;
 pub mod nearest;
 pub mod origin;
 pub mod os;
+pub mod rate;
 pub mod redact;
 pub mod rng;
 pub mod sync;

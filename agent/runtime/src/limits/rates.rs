@@ -2,34 +2,19 @@
 
 use arc_swap::ArcSwap;
 use lictor_api::call::Reply;
+use lictor_base::rate::LeakyBucket;
 use lictor_base::time::Instant;
 use lictor_config::{Enforcement, Rate, RateLimits};
 use lictor_dispatch::host::Operation;
-use std::sync::atomic::AtomicU64;
-use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
-/// The generic cell rate algorithm: each request is scheduled one interval after the last, and one that would have to wait
-/// longer than the burst allows is over the limit.
-#[derive(Debug, Default)]
-struct Schedule {
-    /// When the interval of the last request ends, in ns.
-    free_at: AtomicU64,
-}
-
-impl Schedule {
-    fn admit(&self, now: Instant, Rate { per_second, burst }: Rate) -> bool {
-        if per_second.is_infinite() {
-            return true;
-        }
-        // A rate of 0 allows nothing.
-        let interval = if per_second > 0.0 { 1e9 / per_second } else { return false };
-        let wait_max = interval * (f64::from(burst) - 1.0).max(0.0);
-        let enter = |free_at: u64| {
-            let from = free_at.max(now.0);
-            ((from - now.0) as f64 <= wait_max).then_some(from.saturating_add(interval as u64))
-        };
-        self.free_at.fetch_update(Relaxed, Relaxed, enter).is_ok()
+fn is_within(bucket: &LeakyBucket, Rate { per_second, burst }: Rate, now: Instant) -> bool {
+    if per_second.is_infinite() {
+        return true;
     }
+    let interval = Duration::from_nanos((1e9 / per_second) as u64);
+    // A rate of 0 allows nothing.
+    per_second > 0.0 && bucket.add(interval, interval.saturating_mul(burst.saturating_sub(1)), now).is_some()
 }
 
 /// The limits of this agent, and how far they are used.
@@ -37,9 +22,9 @@ impl Schedule {
 pub struct RateLimiter {
     limits: ArcSwap<RateLimits>,
     server: bool,
-    reads: Schedule,
-    writes: Schedule,
-    forwarded: Schedule,
+    reads: LeakyBucket,
+    writes: LeakyBucket,
+    forwarded: LeakyBucket,
 }
 
 /// A request that is over a limit.
@@ -55,9 +40,9 @@ impl RateLimiter {
         Self {
             limits: ArcSwap::from_pointee(limits),
             server,
-            reads: Schedule::default(),
-            writes: Schedule::default(),
-            forwarded: Schedule::default(),
+            reads: LeakyBucket::default(),
+            writes: LeakyBucket::default(),
+            forwarded: LeakyBucket::default(),
         }
     }
 
@@ -65,8 +50,8 @@ impl RateLimiter {
     pub fn set(&self, limits: RateLimits) {
         if **self.limits.load() != limits {
             self.limits.store(limits.into());
-            for schedule in [&self.reads, &self.writes, &self.forwarded] {
-                schedule.free_at.store(0, Relaxed);
+            for bucket in [&self.reads, &self.writes, &self.forwarded] {
+                bucket.clear();
             }
         }
     }
@@ -74,7 +59,7 @@ impl RateLimiter {
     /// Counts a request to the catalog, which a server serves or a client agent forwards.
     pub fn count(&self, now: Instant, operation: Operation) -> Option<RateExceeded> {
         let limits = self.limits.load();
-        let (schedule, rate, limit, enforced) = match operation {
+        let (bucket, rate, limit, enforced) = match operation {
             _ if !self.server => (&self.forwarded, limits.rpc, "limits.rpc_rate", true),
             _ if limits.enforcement == Enforcement::Disabled => return None,
             Operation::Read => (&self.reads, limits.read, "limits.request_limits.read_rate", false),
@@ -82,7 +67,7 @@ impl RateLimiter {
                 (&self.writes, limits.write, "limits.request_limits.write_rate", false)
             }
         };
-        if schedule.admit(now, rate) {
+        if is_within(bucket, rate, now) {
             return None;
         }
         let text = format!(
@@ -97,7 +82,6 @@ impl RateLimiter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::time::Duration;
 
     #[test]
     fn calls_beyond_the_rate_are_refused_after_a_burst_and_let_in_again_later() {

@@ -2,6 +2,7 @@
 
 use super::ClientCache;
 use super::shared::SharedFetches;
+use lictor_base::rate::LeakyBucket;
 use lictor_base::time::Instant;
 use lictor_catalog::Scope;
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -24,9 +25,8 @@ pub(crate) enum Fetch {
 #[derive(Debug, Default)]
 pub(crate) struct Fetches {
     pub(crate) running: SharedFetches<Fetch, ()>,
-    /// A leaky bucket for each kind of name (whether it is remote, and its kind of scope): the time at which it will be
-    /// empty. A flood of one kind delays no other.
-    empty_at: HashMap<(bool, Option<Discriminant<Scope>>), Instant>,
+    /// One for each kind of name (whether it is remote, and its kind of scope), so that a flood delays no other kind.
+    buckets: HashMap<(bool, Option<Discriminant<Scope>>), LeakyBucket>,
     /// The latest scopes whose fetch got no response. A scope that is requested again is unlikely to be a random name.
     lost: VecDeque<Scope>,
     /// The folded names of all services, and when they were requested. `None` inside: the request failed.
@@ -36,19 +36,13 @@ pub(crate) struct Fetches {
 impl Fetches {
     /// Charges the fetch of a name that may not exist. Returns its delay, or `None` if that would exceed `max`.
     pub(crate) fn charge(&mut self, fetch: &Fetch, now: Instant, max: Duration) -> Option<Duration> {
-        let empty_at = self.empty_at(fetch);
-        let delay = empty_at.since(now).saturating_sub(MISS_INTERVAL * MISS_BURST);
-        if delay > max {
-            return None;
-        }
-        *empty_at = (*empty_at).max(now) + MISS_INTERVAL;
-        Some(delay)
+        let burst = MISS_INTERVAL * MISS_BURST;
+        Some(self.bucket(fetch).add(MISS_INTERVAL, burst + max, now)?.saturating_sub(burst))
     }
 
     /// Takes back the charge for a name that turned out to exist.
     pub(crate) fn refund(&mut self, fetch: &Fetch) {
-        let empty_at = self.empty_at(fetch);
-        *empty_at = *empty_at - MISS_INTERVAL;
+        self.bucket(fetch).refund(MISS_INTERVAL);
     }
 
     pub(crate) fn note_lost(&mut self, scope: &Scope) {
@@ -61,13 +55,13 @@ impl Fetches {
         self.lost.contains(scope)
     }
 
-    fn empty_at(&mut self, fetch: &Fetch) -> &mut Instant {
+    fn bucket(&mut self, fetch: &Fetch) -> &mut LeakyBucket {
         let kind = match fetch {
             Fetch::View(scope) => (false, Some(discriminant(scope))),
             Fetch::Remote((_, scope)) => (true, Some(discriminant(scope))),
             Fetch::ServiceNames => (false, None),
         };
-        self.empty_at.entry(kind).or_default()
+        self.buckets.entry(kind).or_default()
     }
 }
 
