@@ -3,9 +3,11 @@
 #[cfg_attr(unix, path = "unix.rs")]
 #[cfg_attr(windows, path = "windows.rs")]
 mod system;
+mod temporary;
 
 pub(crate) use system::error_text;
 pub use system::{FileOptions, create_private_dir, create_private_dir_all, options_with_mode};
+pub use temporary::TemporaryFile;
 
 use std::io;
 use std::path::Path;

@@ -20,7 +20,7 @@ use super::deferred;
 use super::peers::Peers;
 use crate::os::clock;
 use crate::os::fs::is_full;
-use lictor_base::os::{create_private_dir_all, private_file_options, sync_directory};
+use lictor_base::os::{TemporaryFile, create_private_dir_all, private_file_options, sync_directory};
 use lictor_consensus::file::{self, FileBackend};
 use lictor_consensus::store::{OpenError, stored_node};
 use ring::rand::{SecureRandom as _, SystemRandom};
@@ -209,15 +209,7 @@ pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
 /// As [`replace`], through the temporary file `fresh` in the same directory, which must exist and is not synced.
 /// Only its owner may read the file.
 pub fn replace_via(path: &Path, fresh: &Path, content: &[u8]) -> io::Result<()> {
-    // A leftover may be a link, or readable by others.
-    let _ = fs::remove_file(fresh);
-    let mut file = private_file_options().write(true).create_new(true).open(fresh)?;
-    let written = file.write_all(content).and_then(|()| file.sync_all());
-    drop(file);
-    written.and_then(|()| fs::rename(fresh, path)).inspect_err(|_| {
-        // It would take up the last free space.
-        let _ = fs::remove_file(fresh);
-    })
+    TemporaryFile::write(fresh.to_owned(), content)?.rename(path)
 }
 
 /// Lets `create` make a database under a temporary name, so that an interrupted first start leaves nothing that looks damaged.

@@ -1,15 +1,13 @@
 //! Reads and writes files, so that the agent's user can read them and no other user can read a secret.
 
 use crate::cli::os;
-use crate::cli::tls::create;
 use crate::cli::verb::CommandError;
 use lictor_base::cause::cause;
-use lictor_base::os::create_private_dir_all;
+use lictor_base::os::{TemporaryFile, create_private_dir_all};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 /// The files of an agent.
 pub(super) const CONFIG: &str = "agent.json";
@@ -59,11 +57,10 @@ pub(super) fn write(dir: &Path, name: &str, mode: u32, text: &str) -> Result<(),
     if fs::read_to_string(&path).is_ok_and(|old| old == text) {
         return Ok(());
     }
-    let temporary = dir.join(format!(".new.{name}"));
     let model = fs::metadata(&path).or_else(|_| fs::metadata(dir)).map_err(cannot("write into", dir))?;
-    let _ = fs::remove_file(&temporary);
-    create(&temporary, PRIVATE, text)?;
-    os::fs::inherit_permissions(&temporary, &model, mode)
-        .and_then(|()| fs::rename(&temporary, &path))
+    let temporary =
+        TemporaryFile::write(dir.join(format!(".new.{name}")), text.as_bytes()).map_err(cannot("write", &path))?;
+    os::fs::inherit_permissions(temporary.path(), &model, mode)
+        .and_then(|()| temporary.rename(&path))
         .map_err(cannot("write", &path))
 }

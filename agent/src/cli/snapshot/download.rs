@@ -4,10 +4,9 @@ use crate::cli::client::{Client, ClientError};
 use crate::cli::progress::Progress;
 use crate::cli::verb::CommandError;
 use lictor_base::cause::cause;
-use lictor_base::os;
+use lictor_base::os::{self, TemporaryFile};
 use lictor_core::view::OUTDATED_AFTER;
 use lictor_migrate::snapshot::{self, Target};
-use std::fs::{self, File};
 use std::io::{self, BufReader, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -41,29 +40,11 @@ impl From<SaveError> for CommandError {
     }
 }
 
-/// A private file that is removed with this value, unless it was renamed.
-pub(super) struct UnverifiedFile(PathBuf);
-
-impl UnverifiedFile {
-    pub(super) fn create(target: &Path) -> io::Result<(Self, File)> {
-        let mut path = target.as_os_str().to_owned();
-        path.push(UNVERIFIED);
-        // A leftover may be a link, or readable by others.
-        let _ = fs::remove_file(&path);
-        let file = os::private_file_options().read(true).write(true).create_new(true).open(&path)?;
-        Ok((Self(path.into()), file))
-    }
-
-    fn rename(self, target: &Path) -> io::Result<()> {
-        fs::rename(&self.0, target)?;
-        os::sync_directory_if_readable(&target.with_file_name("."))
-    }
-}
-
-impl Drop for UnverifiedFile {
-    fn drop(&mut self) {
-        let _ = fs::remove_file(&self.0);
-    }
+/// The name of a backup until it is verified.
+pub(super) fn unverified_path(target: &Path) -> PathBuf {
+    let mut path = target.as_os_str().to_owned();
+    path.push(UNVERIFIED);
+    path.into()
 }
 
 /// If this is cancelled, it leaves no file.
@@ -74,7 +55,7 @@ pub(super) async fn save(
     progress: &Progress,
 ) -> Result<Saved, SaveError> {
     let unwritten = |source| SaveError::Write { path: path.to_owned(), source };
-    let (unverified, mut file) = UnverifiedFile::create(path).map_err(unwritten)?;
+    let (unverified, mut file) = TemporaryFile::create(unverified_path(path)).map_err(unwritten)?;
     let mut response = client.open("/v1/snapshot", query).await?;
     let may_be_outdated = may_be_outdated(response.headers());
     while let Some(chunk) = client.chunk(&mut response).await? {
@@ -88,8 +69,9 @@ pub(super) async fn save(
         Ok(snapshot::unpack(BufReader::new(file), Target::default()).map(|snapshot| snapshot.meta.index))
     });
     let verified = verified.await.unwrap_or_else(|error| Err(io::Error::other(error))).map_err(unwritten)?;
-    let index = verified.map_err(|source| SaveError::Verify { path: unverified.0.clone(), source })?;
+    let index = verified.map_err(|source| SaveError::Verify { path: unverified.path().to_owned(), source })?;
     unverified.rename(path).map_err(unwritten)?;
+    os::sync_directory_if_readable(&path.with_file_name(".")).map_err(unwritten)?;
     Ok(Saved { index, may_be_outdated })
 }
 

@@ -1,12 +1,11 @@
 //! The directory of snapshots. A file is named `lictor-ID.snap`, where the ID is the Unix time in nanoseconds at which its
 //! save began. Files with other names are never touched.
 
-use crate::cli::snapshot::download::{UNVERIFIED, UnverifiedFile};
+use crate::cli::snapshot::download::{UNVERIFIED, unverified_path};
 use lictor_base::cause::cause;
-use lictor_base::os;
-use std::fs;
-use std::io::{self, Write as _};
+use lictor_base::os::{self, TemporaryFile};
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 const NANOS_PER_MS: u64 = 1_000_000;
 /// Number of digits of an ID, so that names sort by time.
@@ -47,9 +46,8 @@ impl<'a> Directory<'a> {
 
     /// Tests whether a file can be written.
     pub(super) fn probe(&self, now_ms: u64) -> Result<(), DirectoryError> {
-        let written = UnverifiedFile::create(&self.next_path(now_ms)?)
-            .and_then(|(_removed, mut file)| file.write_all(&vec![0; PROBE_BYTES]).and_then(|()| file.sync_all()));
-        written.map_err(failed("write to", self.0))
+        let written = TemporaryFile::write(unverified_path(&self.next_path(now_ms)?), &vec![0; PROBE_BYTES]);
+        written.map(drop).map_err(failed("write to", self.0))
     }
 
     /// Removes all but the newest `count` snapshots.
