@@ -1,16 +1,16 @@
 //! Turns the reports of callers into votes, and decides for how long these remove an instance.
 
-use super::poll::{Ballot, Choice, Poll, ReceivedVote};
+use super::poll::{Choice, majority, vote_ttl};
 use super::tally::VERDICTS_MAX;
 use lictor_api::acl::Permissions;
 use lictor_api::http::reports::{CallerReport, InstanceResults};
-use lictor_api::rpc::monitor::Finding;
+use lictor_api::http::wire::votes::{WireMonitoredCheck, WireVote};
 use lictor_base::time::Instant;
 use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::command::LIVENESS_LEVEL;
-use lictor_catalog::health::{Contact, Decision, Target, Test, Verdict};
+use lictor_catalog::health::{Decision, Target, Test, Verdict};
 use lictor_catalog::mesh::or;
-use lictor_catalog::{Authorizer as _, Service, Status, Store};
+use lictor_catalog::{Authorizer as _, Check, Service, Status, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,8 +52,9 @@ pub(crate) struct Callers {
 
 #[derive(Debug)]
 struct ReportedInstance {
-    /// Its ballots are sorted by node.
-    poll: Poll,
+    target: Target,
+    /// By folded node name.
+    votes: BTreeMap<Arc<str>, CallerVote>,
     /// The address and the port that the votes are about.
     endpoint: (String, u16),
     /// The end and the length of its last removal.
@@ -63,13 +64,40 @@ struct ReportedInstance {
     obstacle: &'static str,
 }
 
-fn finding(results: &InstanceResults) -> Finding {
+/// What the callers on one node have reported of an instance.
+#[derive(Debug)]
+struct CallerVote {
+    has_failed: bool,
+    text: String,
+    /// Whether the service lists the caller among its reporters.
+    is_listed: bool,
+    /// Whether other instances serve the caller.
+    is_served: bool,
+    /// The accessor of the token that the vote is charged to.
+    token: Option<Uuid>,
+    received: Instant,
+}
+
+impl CallerVote {
+    fn choice(&self, now: Instant) -> Choice {
+        if now.since(self.received) > vote_ttl(&Test::Reports) {
+            Choice::Pending
+        } else if !self.is_listed {
+            Choice::Unlisted
+        } else if !self.has_failed {
+            Choice::Status(Status::Passing)
+        } else if self.is_served {
+            Choice::Status(Status::Critical)
+        } else {
+            Choice::Ignored
+        }
+    }
+}
+
+fn summary(results: &InstanceResults) -> String {
     let reason = results.reason[..results.reason.floor_char_boundary(REASON_MAX)].replace(char::is_control, " ");
     let count = format!("{} of {} requests failed", results.failures, results.requests());
-    Finding {
-        status: Some(if results.has_failed() { Status::Critical } else { Status::Passing }),
-        text: if results.failures == 0 || reason.is_empty() { count } else { format!("{reason} ({count})") },
-    }
+    if results.failures == 0 || reason.is_empty() { count } else { format!("{reason} ({count})") }
 }
 
 /// Whether the caller's own network and requests work. The better half of the instances that do not fail decides: the
@@ -121,27 +149,26 @@ impl Callers {
             if !(results.has_failed() || has_spare_room || is_suspected()) {
                 continue;
             }
-            let reached = if is_local(instance) { is_served_anywhere } else { is_served_remotely }.then_some(now);
             let is_listed = |name| reporter.permissions.allows(Access::Write, Resource::Service, name);
-            let vote = ReceivedVote {
-                finding: finding(results),
-                is_allowed: store.reporters_of(instance).any(is_listed),
+            let vote = CallerVote {
+                has_failed: results.has_failed(),
+                text: summary(results),
+                is_listed: store.reporters_of(instance).any(is_listed),
+                is_served: if is_local(instance) { is_served_anywhere } else { is_served_remotely },
                 token: reporter.token,
-                contact: Contact::Unknown,
-                ended: now,
-                duration: Duration::ZERO,
+                received: now,
             };
-            let ballot = Ballot { monitor: Arc::clone(&reporter.node), vote: Some(vote), reached };
-            if self.instance(target, instance, store, now).cast(ballot) {
+            if self.instance(target, instance).cast(&reporter.node, vote) {
                 *self.charges.entry(reporter.token).or_default() += 1;
             }
         }
         Ok(())
     }
 
-    fn instance(&mut self, target: Target, instance: &Service, store: &Store, now: Instant) -> &mut ReportedInstance {
+    fn instance(&mut self, target: Target, instance: &Service) -> &mut ReportedInstance {
         self.instances.entry(target.id()).or_insert_with(|| ReportedInstance {
-            poll: Poll::new(target, store, now),
+            target,
+            votes: BTreeMap::new(),
             endpoint: (instance.address.clone(), instance.port),
             removal: None,
             is_removed: false,
@@ -161,7 +188,7 @@ impl Callers {
         }
         self.charges.remove(&largest);
         for instance in self.instances.values_mut() {
-            instance.poll.ballots.retain(|ballot| ballot.vote.as_ref().is_some_and(|vote| vote.token != largest));
+            instance.votes.retain(|_, vote| vote.token != largest);
         }
         Ok(total)
     }
@@ -177,14 +204,13 @@ impl Callers {
             self.searched = Some(now);
             for instance in store.removed_by_callers() {
                 let Some(target) = store.caller_target(instance) else { continue };
-                let reported = self.instance(target.clone(), instance, store, now);
-                reported.poll.target = target;
+                let reported = self.instance(target.clone(), instance);
+                reported.target = target;
             }
         }
         self.instances.retain(|_, instance| instance.refresh(store, now));
         self.charges.clear();
-        for vote in self.instances.values().flat_map(|instance| &instance.poll.ballots).flat_map(|ballot| &ballot.vote)
-        {
+        for vote in self.instances.values().flat_map(|instance| instance.votes.values()) {
             *self.charges.entry(vote.token).or_default() += 1;
         }
         // The first reports that reach a new leader may be a minority.
@@ -193,13 +219,13 @@ impl Callers {
         let mut decided = BTreeSet::new();
         let mut verdicts = Vec::new();
         for reported in self.instances.values_mut().filter(|instance| instance.is_suspected()) {
-            let check = reported.poll.target.check();
+            let check = reported.target.check();
             let Some(instance) = store.service(&check.node, &check.service_id) else { continue };
             let left = || *removals_left.entry(instance.name.folded()).or_insert_with(|| store.removals_left(instance));
             let Some(decision) = reported.decide(store, instance, left, now) else { continue };
             let is_due = store.feature_level() >= LIVENESS_LEVEL && (is_ready || decision == Decision::Unknown);
             if is_due && decided.insert(instance.name.folded()) {
-                let check = reported.poll.name();
+                let check = format!("{}/{}", reported.target.check().node, reported.target.check().id);
                 match &decision {
                     Decision::Status(_, output) => {
                         tracing::warn!(target: super::LOG, ?check, ?output, "removing an instance for its callers")
@@ -208,16 +234,33 @@ impl Callers {
                         tracing::info!(target: super::LOG, ?check, "ending the removal of an instance for its callers")
                     }
                 }
-                verdicts.push(reported.poll.target.verdict(decision));
+                verdicts.push(reported.target.verdict(decision));
             }
         }
         verdicts.truncate(VERDICTS_MAX);
         verdicts
     }
 
-    /// The polls with a failure or a verdict, and why that instance is not removed.
-    pub(super) fn polls(&self) -> impl Iterator<Item = (&Poll, &str)> {
-        self.instances.values().filter(|instance| instance.is_suspected()).map(|one| (&one.poll, one.obstacle))
+    /// The selected instances with a failure or a verdict, and why each is not removed.
+    pub(super) fn list(
+        &self,
+        is_selected: impl Fn(&Check) -> bool,
+        zone: impl Fn(&str) -> String,
+        now: Instant,
+    ) -> Vec<WireMonitoredCheck> {
+        let shown = |(node, vote): (&Arc<str>, &CallerVote)| WireVote {
+            monitor: node.to_string(),
+            zone: zone(node),
+            status: vote.choice(now).as_str(),
+            output: vote.text.clone(),
+        };
+        let listed =
+            self.instances.values().filter(|instance| instance.is_suspected() && is_selected(instance.target.check()));
+        listed
+            .map(|instance| {
+                WireMonitoredCheck::new(&instance.target, instance.obstacle, instance.votes.iter().map(shown).collect())
+            })
+            .collect()
     }
 
     /// The selected instances that fail for a caller, each with a description. Of those whose callers fail everywhere, one
@@ -229,7 +272,7 @@ impl Callers {
     ) -> impl Iterator<Item = (&Target, String)> {
         let mut services = BTreeSet::new();
         let listed = self.instances.values().filter(move |one| {
-            let target = &one.poll.target;
+            let target = &one.target;
             one.is_suspected()
                 && is_selected(target)
                 && (one.is_removed
@@ -237,8 +280,8 @@ impl Callers {
                     || services.insert(target.check().service_name.folded()))
         });
         listed.map(move |one| {
-            let votes = one.poll.ballots.iter().flat_map(|ballot| &ballot.vote);
-            let failures = || describe(votes.clone().filter(|vote| is_failure(vote)), votes.clone().count());
+            let votes = one.votes.values();
+            let failures = || describe(votes.clone().filter(|vote| vote.has_failed), votes.clone().count());
             let description = match one.removal.filter(|_| one.is_removed) {
                 Some((end, _)) => {
                     format!("has failed its callers, and is removed for another {} s", end.since(now).as_secs())
@@ -246,77 +289,65 @@ impl Callers {
                 None if one.obstacle.is_empty() => failures(),
                 None => format!("{}; it stays, as {}", failures(), one.obstacle),
             };
-            (&one.poll.target, description)
+            (&one.target, description)
         })
     }
 }
 
-fn is_failure(vote: &ReceivedVote) -> bool {
-    vote.finding.status == Some(Status::Critical)
-}
-
-fn describe<'a>(failures: impl Iterator<Item = &'a ReceivedVote> + Clone, voters: usize) -> String {
-    let example = failures.clone().max_by_key(|vote| vote.is_allowed).map_or("", |vote| &vote.finding.text);
+fn describe<'a>(failures: impl Iterator<Item = &'a CallerVote> + Clone, voters: usize) -> String {
+    let example = failures.clone().max_by_key(|vote| vote.is_listed).map_or("", |vote| &vote.text);
     format!("fails for {} of {voters} reporting nodes: {example}", failures.count())
 }
 
 impl ReportedInstance {
     /// Each node has one vote, which a listed token keeps against others. Returns whether the node is new.
-    fn cast(&mut self, ballot: Ballot) -> bool {
-        let is_listed = |ballot: &Ballot| ballot.vote.as_ref().is_some_and(|vote| vote.is_allowed);
-        let ballots = &mut self.poll.ballots;
-        let position = ballots.binary_search_by(|other| other.monitor.cmp(&ballot.monitor));
-        match position {
-            Ok(position) if is_listed(&ballots[position]) && !is_listed(&ballot) => {}
-            Ok(position) => ballots[position] = ballot,
-            Err(position) => ballots.insert(position, ballot),
+    fn cast(&mut self, node: &Arc<str>, vote: CallerVote) -> bool {
+        if !vote.is_listed && self.votes.get(node).is_some_and(|earlier| earlier.is_listed) {
+            return false;
         }
-        position.is_err()
+        self.votes.insert(Arc::clone(node), vote).is_none()
     }
 
     fn is_suspected(&self) -> bool {
-        self.is_removed
-            || self.poll.target.status().is_some()
-            || self.poll.ballots.iter().flat_map(|ballot| &ballot.vote).any(is_failure)
+        self.is_removed || self.target.status().is_some() || self.votes.values().any(|vote| vote.has_failed)
     }
 
     fn fails_a_served_caller(&self) -> bool {
-        self.poll.ballots.iter().any(|ballot| ballot.reached.is_some() && ballot.vote.as_ref().is_some_and(is_failure))
+        self.votes.values().any(|vote| vote.is_served && vote.has_failed)
     }
 
     /// Follows the catalog, and returns whether anything is left to remember.
     fn refresh(&mut self, store: &Store, now: Instant) -> bool {
         if self.is_suspected() {
-            let check = self.poll.target.check();
+            let check = self.target.check();
             let Some(instance) = store.service(&check.node, &check.service_id) else { return false };
-            let target = store.caller_target(instance).filter(|target| target.id() == self.poll.target.id());
+            let target = store.caller_target(instance).filter(|target| target.id() == self.target.id());
             let Some(target) = target else { return false };
             // The votes say nothing about an instance that has restarted or moved since.
             let has_moved = self.endpoint.0 != instance.address || self.endpoint.1 != instance.port;
             if has_moved || (target.status().is_none() && store.is_critical(instance)) {
-                self.poll.ballots.clear();
+                self.votes.clear();
             }
             if has_moved {
                 self.endpoint = (instance.address.clone(), instance.port);
                 self.removal = None;
             }
-            self.poll.target = target;
+            self.target = target;
         }
         let recent = self.removal.filter(|(end, _)| now.since(*end) < LONGEST_REMOVAL);
-        let mut ballots = std::mem::take(&mut self.poll.ballots);
-        let is_removed = self.poll.target.status().is_some();
-        match (std::mem::replace(&mut self.is_removed, is_removed), is_removed) {
+        let is_removed = self.target.status().is_some();
+        match (self.is_removed, is_removed) {
             (false, true) => {
                 let length = recent.map_or(FIRST_REMOVAL, |(_, length)| (length * 2).min(LONGEST_REMOVAL));
                 self.removal = Some((now + length, length));
             }
             // Another removal needs new evidence.
-            (true, false) => ballots.clear(),
+            (true, false) => self.votes.clear(),
             (true, true) | (false, false) => {}
         }
-        ballots.retain(|ballot| self.poll.choice(ballot, now) != Choice::Pending);
-        self.poll.ballots = ballots;
-        is_removed || recent.is_some() || !self.poll.ballots.is_empty()
+        self.is_removed = is_removed;
+        self.votes.retain(|_, vote| vote.choice(now) != Choice::Pending);
+        is_removed || recent.is_some() || !self.votes.is_empty()
     }
 
     fn decide(
@@ -331,20 +362,24 @@ impl ReportedInstance {
             let is_over = self.removal.is_none_or(|(end, _)| now >= end) || removals_left() < 0;
             return is_over.then_some(Decision::Unknown);
         }
-        let choices = self.poll.ballots.iter().map(|ballot| self.poll.choice(ballot, now));
-        let voters = choices.filter(|choice| matches!(choice, Choice::Status(_))).count();
-        let is_listed = self.poll.ballots.iter().flat_map(|ballot| &ballot.vote).any(|vote| vote.is_allowed);
-        let majority = self.poll.majority(now).filter(|(choice, _)| *choice == Choice::Status(Status::Critical));
-        let obstacle = match majority.filter(|_| voters >= VOTERS_MIN) {
-            _ if !self.fails_a_served_caller() => "these callers succeed at no other instance",
-            _ if store.reporters_of(instance).next().is_none() => "the service has no lictor-reporters",
-            _ if store.feature_level() < LIVENESS_LEVEL => "the upgrade of the servers has not finished",
-            None if !is_listed => "no token of these callers may write a service in lictor-reporters",
-            None => "too few votes count; `lictor check votes` shows them",
-            Some(_) if removals_left() <= 0 => "the service would lose more than a third, or fall below its minimum",
-            Some((_, votes)) => {
-                return Some(Decision::Status(Status::Critical, format!("It {}", describe(votes, voters))));
-            }
+        let counted = self.votes.values().filter(|vote| matches!(vote.choice(now), Choice::Status(_)));
+        let voters = counted.clone().count();
+        let choice = majority(counted.clone().map(|vote| vote.choice(now)));
+        let obstacle = if !self.fails_a_served_caller() {
+            "these callers succeed at no other instance"
+        } else if store.reporters_of(instance).next().is_none() {
+            "the service has no lictor-reporters"
+        } else if store.feature_level() < LIVENESS_LEVEL {
+            "the upgrade of the servers has not finished"
+        } else if !self.votes.values().any(|vote| vote.is_listed) {
+            "no token of these callers may write a service in lictor-reporters"
+        } else if voters < VOTERS_MIN || choice != Some(Choice::Status(Status::Critical)) {
+            "too few votes count; `lictor check votes` shows them"
+        } else if removals_left() <= 0 {
+            "the service would lose more than a third, or fall below its minimum"
+        } else {
+            let failures = describe(counted.filter(|vote| vote.has_failed), voters);
+            return Some(Decision::Status(Status::Critical, format!("It {failures}")));
         };
         self.obstacle = obstacle;
         None

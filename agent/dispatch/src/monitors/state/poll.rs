@@ -1,4 +1,4 @@
-//! The votes on one target, and what they decide.
+//! The monitors' votes on one target, and what they decide.
 
 use lictor_api::rpc::monitor::Finding;
 use lictor_base::time::Instant;
@@ -9,7 +9,6 @@ use lictor_catalog::{Status, Store};
 use std::cmp::Reverse;
 use std::sync::Arc;
 use std::time::Duration;
-use uuid::Uuid;
 
 /// How long a monitor may be silent, and how long the last one then waits before it decides alone.
 pub(super) const ABSENCE_MAX: Duration = Duration::from_secs(30);
@@ -21,21 +20,19 @@ pub(crate) const RECOVERY: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(super) struct ReceivedVote {
     pub(super) finding: Finding,
-    /// Of a monitor: it may test the address. Of a caller: the service lists it.
+    /// Whether the monitor may test the address.
     pub(super) is_allowed: bool,
-    /// The accessor of the token that a caller's vote is charged to.
-    pub(super) token: Option<Uuid>,
     pub(super) contact: Contact,
     pub(super) ended: Instant,
     pub(super) duration: Duration,
 }
 
-/// One of the monitors of a target, or a node that reports on it.
+/// One of the monitors of a target.
 #[derive(Debug)]
 pub(super) struct Ballot {
     pub(super) monitor: Arc<str>,
     pub(super) vote: Option<ReceivedVote>,
-    /// When this monitor last reached any instance of the service, by a valid vote, or this caller was served by one.
+    /// When this monitor last reached any instance of the service, by a valid vote.
     pub(super) reached: Option<Instant>,
 }
 
@@ -70,6 +67,19 @@ impl Choice {
     }
 }
 
+/// What more than half of these voters have chosen.
+pub(super) fn majority(choices: impl Iterator<Item = Choice> + Clone) -> Option<Choice> {
+    let wins = |choice: &Choice| 2 * choices.clone().filter(|other| other == choice).count() > choices.clone().count();
+    let statuses = [Status::Passing, Status::Warning, Status::Critical].map(Choice::Status);
+    statuses.into_iter().chain([Choice::Ignored]).find(wins)
+}
+
+/// How long a vote counts.
+pub(super) fn vote_ttl(test: &Test) -> Duration {
+    let (interval, timeout) = test.timing();
+    interval.saturating_mul(3).saturating_add(timeout)
+}
+
 #[derive(Debug)]
 pub(super) struct Poll {
     pub(super) target: Target,
@@ -98,18 +108,12 @@ impl Poll {
         matches!(self.target.test(), Test::Connect(..))
     }
 
-    const fn is_reported(&self) -> bool {
-        matches!(self.target.test(), Test::Reports)
-    }
-
     pub(super) fn choice(&self, ballot: &Ballot, now: Instant) -> Choice {
         let Some(vote) = &ballot.vote else { return Choice::Pending };
-        let (interval, timeout) = self.target.test().timing();
+        let (_, timeout) = self.target.test().timing();
         match (vote.finding.status, ballot.reached) {
             (None, _) => Choice::Refused,
-            _ if now.since(vote.ended) > interval.saturating_mul(3).saturating_add(timeout) => Choice::Pending,
-            _ if self.is_reported() && !vote.is_allowed => Choice::Unlisted,
-            (Some(Status::Critical), None) if self.is_reported() => Choice::Ignored,
+            _ if now.since(vote.ended) > vote_ttl(self.target.test()) => Choice::Pending,
             (Some(status), _) if status == Status::Passing || !self.is_reachability() => Choice::Status(status),
             (_, None) => Choice::Ignored,
             // It has failed twice, and has reached another instance since the first time.
@@ -123,16 +127,9 @@ impl Poll {
     }
 
     /// What more than half of the voters that count have chosen, and their votes.
-    pub(super) fn majority(&self, now: Instant) -> Option<(Choice, impl Iterator<Item = &ReceivedVote> + Clone)> {
-        let counts = |choice: &Choice| match choice {
-            Choice::Status(_) => true,
-            Choice::Ignored | Choice::Pending => !self.is_reported(),
-            Choice::Refused | Choice::Unlisted => false,
-        };
-        let choices = self.ballots.iter().map(|ballot| self.choice(ballot, now)).filter(counts);
-        let wins = |choice: &Choice| 2 * choices.clone().filter(|one| one == choice).count() > choices.clone().count();
-        let statuses = [Status::Passing, Status::Warning, Status::Critical].map(Choice::Status);
-        let choice = statuses.into_iter().chain([Choice::Ignored]).find(wins)?;
+    fn majority(&self, now: Instant) -> Option<(Choice, impl Iterator<Item = &ReceivedVote> + Clone)> {
+        let choices = self.ballots.iter().map(|ballot| self.choice(ballot, now));
+        let choice = majority(choices.filter(|choice| *choice != Choice::Refused))?;
         Some((choice, self.ballots.iter().filter(move |one| self.choice(one, now) == choice).flat_map(|one| &one.vote)))
     }
 

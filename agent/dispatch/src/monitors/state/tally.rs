@@ -104,8 +104,7 @@ impl Tally {
             let Some(poll) = self.polls.get_mut(&target) else { continue };
             if let Some(ballot) = poll.ballots.iter_mut().find(|ballot| ballot.monitor == *node) {
                 poll.needs_monitors |= ballot.refusal().is_some() != finding.status.is_none();
-                ballot.vote =
-                    Some(ReceivedVote { finding, is_allowed, token: None, ended: now - age, duration, contact });
+                ballot.vote = Some(ReceivedVote { finding, is_allowed, ended: now - age, duration, contact });
             }
         }
         let mut size = 0;
@@ -246,17 +245,19 @@ impl Tally {
     /// The selected targets, by node.
     pub(crate) fn list(&self, is_selected: impl Fn(&Check) -> bool, now: Instant) -> Vec<WireMonitoredCheck> {
         let polls = self.by_node.values().flatten().filter_map(|id| self.polls.get(id));
-        let monitored = polls.map(|poll| (poll, poll.problem(now).map_or("", |(text, _)| text)));
-        let shown = |(poll, problem): (&Poll, &str)| {
+        let zone = |node: &str| self.monitors.get(node).map(|monitor| monitor.zone.clone()).unwrap_or_default();
+        let shown = |poll: &Poll| {
             let ballot = |ballot: &Ballot| WireVote {
                 monitor: ballot.monitor.to_string(),
-                zone: self.monitors.get(&ballot.monitor).map(|monitor| monitor.zone.clone()).unwrap_or_default(),
+                zone: zone(&ballot.monitor),
                 status: poll.choice(ballot, now).as_str(),
                 output: ballot.vote.as_ref().map(|vote| vote.finding.text.clone()).unwrap_or_default(),
             };
+            let problem = poll.problem(now).map_or("", |(text, _)| text);
             WireMonitoredCheck::new(&poll.target, problem, poll.ballots.iter().map(ballot).collect())
         };
-        monitored.chain(self.callers.polls()).filter(|(poll, _)| is_selected(poll.target.check())).map(shown).collect()
+        let monitored = polls.filter(|poll| is_selected(poll.target.check())).map(shown);
+        monitored.chain(self.callers.list(&is_selected, zone, now)).collect()
     }
 }
 
