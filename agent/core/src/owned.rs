@@ -3,6 +3,9 @@
 //! A registration passes through three stages. [`LocalRegistry::change`] validates it and has it written to disk.
 //! [`LocalRegistry::persisted`] applies it, and anti-entropy pushes it to the catalog. [`LocalRegistry::finish`]
 //! responds once nothing is left to push for its service, or after a short timeout.
+//!
+//! A drain with a minimum goes to the servers first, in order with the writes of anti-entropy. Its log entry decides
+//! (`catalog/src/store/drain.rs`), and it is applied here only once it is accepted.
 
 use crate::effect::{Answer, Effect, PushResult, Ticket};
 use lictor_base::rng::Rng;

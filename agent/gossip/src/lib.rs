@@ -13,6 +13,14 @@
 //! cluster foca probes a random `sample` of them, and `merge` takes long lists in slices. `rekey` changes the keyring in
 //! two rounds: every live member agrees, then all apply the change. `cluster` keeps clusters apart. `budget` limits the
 //! time that lists take, and `job` moves long ones to another thread. `pacing` limits the bytes that are gossiped.
+//!
+//! When a member is silent, `swim` suspects it, and declares it dead unless it refutes before the timeout of
+//! `suspicion`. Push/pull (`exchange`) repairs what gossip has missed, and is skipped while the lists have the same
+//! `digest`. A change of one member updates only that digest and one encoded row.
+//!
+//! Each agent holds every member and receives every change, which limits the size of a cluster. Segments would lift
+//! that limit, but are not implemented: each client agent would join one of several pools of about 5,000 members, the
+//! servers would join all of them, and the leader would reconcile from their union.
 
 mod budget;
 mod check;

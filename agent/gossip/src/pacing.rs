@@ -1,4 +1,6 @@
 //! When this agent gossips, and how it allows for its own delays.
+//!
+//! Gossip has a budget of bytes, which shrinks while timers are late.
 
 use super::core::Gossip;
 use super::output::Output;

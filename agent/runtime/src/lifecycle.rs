@@ -1,4 +1,7 @@
 //! The life of an agent, whether it has a process to itself or is embedded: enrolment, start, reloads and stop.
+//!
+//! A stop leaves the cluster or hands leadership over, lets writes in progress finish, saves the client cache, and
+//! closes the mailbox.
 
 use crate::assemble::{self, RunningAgent, STOP_TIMEOUT, StartError};
 use crate::background::enrol;

@@ -6,6 +6,9 @@
 //!
 //! The store runs the chain compiler, the checks of `graph.rs` and the validation of intentions when it applies a
 //! command. A change in what they accept needs a feature level, and so does a new field of an entry.
+//!
+//! A write is applied only if every chain that it touches still compiles. Chains and central defaults are not stored,
+//! but computed on read. Proxies read them by ordinary blocking queries with their own token.
 
 #[macro_use]
 mod document;

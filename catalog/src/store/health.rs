@@ -1,4 +1,7 @@
 //! Updates the retention table at the end of each entry, at the cost of the instances that the entry has changed.
+//!
+//! An instance's state comes from the typed result in its failing checks, which its agent
+//! (`agent/local/src/contact.rs`) or a verdict of monitors records.
 
 use super::apply::Change;
 use super::key::Key;

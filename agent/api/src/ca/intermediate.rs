@@ -1,4 +1,6 @@
 //! The CA of a datacenter that has no key for its root. Its key is generated there, and never leaves its servers.
+//!
+//! Its certificate is signed by the primary datacenter or by Vault.
 
 use super::authority::{PublicKey, SKEW, date, fingerprint, issuer, root, serial_of};
 use bytes::Bytes;

@@ -3,6 +3,8 @@
 //!
 //! Time counts only as far as the servers' contacts have been collected, so that a missing report never passes for
 //! silence.
+//!
+//! `mass_failure_brake` enables it, and `agent/dispatch/src/tasks/contacts.rs` collects the contacts.
 
 use super::roster::Roster;
 use lictor_base::time::Instant;

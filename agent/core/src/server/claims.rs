@@ -1,6 +1,8 @@
 //! Confirms over the server port what members claim in gossip, where anyone with the key can pose as a server.
 //!
 //! Until its claim is confirmed, a live member appears as it was last confirmed, or else without tags.
+//!
+//! This applies if the server port has `verify_incoming`.
 
 use super::lineage;
 use super::tags::ServerTags;

@@ -3,7 +3,11 @@
 //! Each request needs a start. The server grants so many of those in one round of its event loop that a round takes
 //! about `ROUND_TIME`, which is then all that consensus and urgent requests wait for. A large read also needs a place
 //! among the few in progress, and a write room in the log. A large write first waits at the agent that forwards it.
-//! The queues are in [`state::admission`](crate::admission::state).
+//! The queues are in `state`.
+//!
+//! These four gates keep the queues of tokio, the hub, the log and the connection to the leader short. Requests wait at
+//! the gates instead, where classes have shares and requesters take turns. Consensus passes no gate, and has a reserve
+//! of connections (`agent/runtime/src/serve/rpc/slots.rs`).
 
 pub mod state;
 

@@ -3,6 +3,10 @@
 //! The server that executes a request decides from its own state. A follower may not have applied a new token or rule
 //! yet, so it confirms its state with a quorum before it refuses. Without a quorum it reports the age of its state, so
 //! that a client agent can try another server.
+//!
+//! A route names the permission that it needs, and so does every `Command` and `Query` (`catalog/src/acl/needs.rs`).
+//! Both are checked at execution, and again after a blocking query or a wait for an issuer. Callers' commands enter the
+//! log through `execute`, and rows leave a server as `Filtered` values or from the hub.
 
 mod execute;
 mod filtered;

@@ -1,5 +1,7 @@
 //! The rows for a DNS answer while no leader confirms any: what the servers last said, with the agent's own
 //! registrations as they are now.
+//!
+//! Registrations that the servers have denied are left out. Only nodes are taken from the views of other names.
 
 use super::lookup::{UNKNOWN_AGE, validity};
 use super::state::{CachedRows, ClientCache, STALE};

@@ -1,7 +1,7 @@
 //! `?cached` and `?stale` at a client agent.
 //!
 //! A read of one service is evaluated on its view, if the cache has one for the same permissions. Any other read has
-//! its last response cached under its token. For `?cached`, a blocking query keeps that current (`tasks::refresh`).
+//! its last response cached under its token. For `?cached`, a blocking query keeps that current (`cache::refresh`).
 
 use super::lookup::validity;
 use super::state::fetches::Fetch;

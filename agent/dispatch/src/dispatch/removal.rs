@@ -1,5 +1,8 @@
 //! Deregisters an instance through any agent. A live agent would write its instance to the catalog again, so the leader
 //! asks that agent to deregister it, by a [check](Check::removal_request), and waits.
+//!
+//! A heartbeat announces the request (`sync::registration`). The agent's anti-entropy then reads it, and
+//! `agent/local/src/removal.rs` carries it out or refuses it.
 
 use super::composite;
 use super::write::write;

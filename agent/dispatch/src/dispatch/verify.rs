@@ -1,4 +1,6 @@
 //! Executes the plans that wait for the issuer of an auth method before they write.
+//!
+//! These are logins and changes of auth methods. They run at the leader, which caches the keys of each issuer.
 
 use super::write::write;
 use crate::authorize::{self, Grant};

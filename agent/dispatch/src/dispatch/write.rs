@@ -1,4 +1,7 @@
 //! Executes the plans that change the catalog or this agent.
+//!
+//! A `Command` has its times and IDs before the leader proposes it, so all servers apply it alike. Once a quorum has it
+//! on disk, it is applied and published in a new view. Only then does the client get its response.
 
 use crate::authorize::{self, Filtered, Grant, execute};
 use crate::forward::{CALL_TIMEOUT, RequestContext, not_applied};

@@ -1,4 +1,7 @@
 //! Where a request can be served, and which state is recent enough for it.
+//!
+//! A stale read uses the view of any server that has caught up. A default read uses the leader's while its lease lasts.
+//! Without a lease, and for a consistent read, a quorum first confirms the leader's view.
 
 use crate::host::Host;
 use lictor_api::call::{Consistency, Plan, Read, Subject};

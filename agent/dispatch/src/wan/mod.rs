@@ -3,6 +3,12 @@
 //! Only servers talk across datacenters; a client agent forwards to its own servers as always. The server there handles
 //! a request as if its own client had made it, so it holds the request during an election, and authorizes it by its own
 //! rules. [`Federation`] knows the servers.
+//!
+//! A second gossip pool finds them (`agent/core/src/wan.rs`), and `probes` decides whether they respond. Connections
+//! between datacenters cannot carry consensus, and pace large bodies.
+//!
+//! A secondary's leader polls the primary for the shared rows (`replication`), and its store refuses other writes to
+//! them. The primary polls the progress of its `secondaries`.
 
 mod calls;
 pub mod probes;

@@ -1,4 +1,7 @@
 //! Joins that reach another cluster: when they are refused, and when an agent changes its cluster.
+//!
+//! A restore records the cluster of its backup. The client agents of that cluster move to the restored one once they
+//! have lost their own servers.
 
 use super::PendingJoin;
 use crate::core::Gossip;

@@ -2,6 +2,9 @@
 //!
 //! Neither that wait nor a hold can be in the log, which earlier releases must still read. Each server measures the time
 //! since its own start. A hold spreads by a tag, each server stores it, and it ends only when the level has risen.
+//!
+//! Each new kind of log entry and each new disk format has a feature level, to which the leader raises the cluster
+//! after every server offers it. Until then, every data directory must open in the previous release.
 
 use super::Role;
 use crate::effect::Effect;

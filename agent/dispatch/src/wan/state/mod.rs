@@ -1,7 +1,7 @@
 //! What an agent knows about other datacenters: their servers, which of them respond, and how replication goes.
 //!
 //! Gossip only says where the servers are. Whether one responds is found by probes on the connection that requests use
-//! (`tasks::wan`), which notice a frozen server within seconds.
+//! (`wan::probes`), which notice a frozen server within seconds.
 
 mod sent_rows;
 

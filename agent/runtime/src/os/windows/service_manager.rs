@@ -1,4 +1,6 @@
 //! Runs the agent as a Windows service, if the service control manager has started this process.
+//!
+//! Another thread receives the service's controls, and passes them on as signals.
 
 use super::signals::Signal;
 use lictor_base::sync::lock;
