@@ -161,7 +161,7 @@ fn check(fault: Fault, algorithm: Algorithm, seed: u64) {
                 let context = format!("{request:?} {number} among {members} members took {took_ms} ms");
                 assert_eq!(is_served, (request, fault) != (BlockingQuery, Fault::NoNewConnections), "{context}");
                 let limit_ms = match (request, fault) {
-                    (Registration, _) if members > 5 => 30_000,
+                    (Registration, _) if members > 5 => 6_000,
                     (BlockingQuery, _) => 12_000,
                     // It holds a request for as long as an election takes.
                     (Renewal | Read | Write | Registration, Fault::CutOff) => 4_000,
@@ -267,4 +267,17 @@ fn an_agent_without_servers_says_that_it_cannot_connect() {
         let reply = world.read(CLIENTS.start, Token::Management, target, "");
         assert!(reply.status == status && String::from_utf8_lossy(&reply.body).contains(text), "{reply:?}");
     }
+}
+
+#[test]
+fn a_subscription_leaves_a_server_that_responds_to_probes_but_is_overloaded() {
+    each_seed(2, |algorithm, seed| {
+        let mut trial = Trial::start(algorithm, seed, 5_000);
+        let (client, server) = trial.agent_at_rest();
+        trial.inject(Fault::Overloaded, server);
+        // A new DNS token ends the subscription.
+        let resolver = trial.world.process(client).unwrap().host.resolver();
+        resolver.set_tokens(|tokens| tokens.dns = Token::Management.secret().into());
+        assert!(trial.world.run_until(40 * SECOND, |world| home(world, client).is_some_and(|home| home != server)));
+    });
 }

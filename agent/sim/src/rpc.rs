@@ -255,6 +255,9 @@ impl World {
                 self.spawn(node, origin, async move |host| serve_unary(&host, &caller, path, body, fault).await)
             }
             Request::Subscribe { token, pipes } => {
+                if let Some((refusal, _)) = fault.refusal {
+                    return self.respond(node, requester, Err(refusal));
+                }
                 let client = self.nodes[requester.node].ip;
                 if let Some(Err(error)) = self.process(node).map(|server| caller.check_cluster(&*server.host)) {
                     return self.respond(node, requester, Err(RpcError::Denied(error.to_string())));

@@ -7,7 +7,7 @@ use super::state::fetches::Fetch;
 use super::state::{CachedRows, ClientCache, STALE};
 use crate::authorize;
 use crate::host::{Host, with_timeout};
-use crate::servers::state::READ_TIMEOUT;
+use crate::servers::state::{Connectivity, READ_TIMEOUT};
 use crate::servers::{self, Link, Policy, Traffic, Urgency, Verdict};
 use lictor_api::rpc::transport::RpcError;
 use lictor_api::rpc::views::{Content, Update, ViewRequest};
@@ -62,7 +62,13 @@ impl ClientCache {
     /// How to get a view that is at most this old.
     pub(super) fn decide<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Decision {
         let lookup = lookup(host, scope, max_age);
-        self.lock().decide(lookup)
+        let decision = self.lock().decide(lookup, Connectivity::Online);
+        // A hit must not wait for the table of servers.
+        if matches!(decision, Decision::Serve(_)) {
+            return decision;
+        }
+        let connectivity = servers::table(host).connectivity();
+        if connectivity == Connectivity::Online { decision } else { self.lock().decide(lookup, connectivity) }
     }
 
     /// See [`Host::cached_rows`].
@@ -255,8 +261,7 @@ pub fn own_coordinate<H: Host>(host: &H) -> Option<NodeCoordinate> {
 }
 
 fn lookup<'a, H: Host>(host: &H, scope: &'a Scope, max_age: Duration) -> Lookup<'a> {
-    let connectivity = servers::table(host).connectivity();
-    Lookup { scope, max_age, now: host.now(), validity: validity(host), connectivity }
+    Lookup { scope, max_age, now: host.now(), validity: validity(host) }
 }
 
 /// The cache's only reading of `down_policy`.

@@ -83,6 +83,9 @@ async fn subscribe<H: Subscriber>(host: &H, cache: &ClientCache) {
                 cache.lock().follow_none();
                 host.pause(RETRY_UNSUPPORTED, leadership).await;
             }
+            // The other servers have not been tried.
+            Err(RpcError::Unserved(reason))
+                if reason == Unserved::Busy || !servers::table(host).may_fail_over(host.now()) => {}
             Err(_) => servers::table(host).home.subscription = SubscriptionState::Failed,
         }
         host.pause(forward::retry_delay(host, backoff.delay(&mut host.rng())), leadership).await;
@@ -201,7 +204,9 @@ async fn open<H: Subscriber>(
     let sent = cache.lock().next_request(host.now());
     stream.send(vec![Request::Heartbeat { sent }]).await?;
     let (greeting, _) =
-        with_timeout(host, link.extended(CONNECT_TIMEOUT), stream.receive()).await.ok_or(RpcError::Lost)??;
+        with_timeout(host, CONNECT_TIMEOUT + servers::timing(host).timeout_extension(), stream.receive())
+            .await
+            .ok_or(RpcError::Lost)??;
     let greeting = heartbeats::for_cache(greeting);
     if cache.lock().awaits_restore(&greeting, host.now()) {
         return Err(Unserved::NotCaughtUp.into());

@@ -281,6 +281,11 @@ impl<H: Host> host::Host for Adapter<'_, H> {
         servers.into_iter().flat_map(keys).collect()
     }
 
+    /// A released host may not expect calls beside the request itself.
+    fn supervises_requests(&self) -> bool {
+        self.host.state().is_some()
+    }
+
     fn close_idle(&self, _: Timing) {}
 
     fn cached_rows(&self, scope: &Scope, late: bool) -> Option<CachedRows> {

@@ -106,8 +106,12 @@ pub(crate) async fn forward_to_leader<H: Host>(
     leader: SocketAddr,
 ) -> Attempt<Reply> {
     let deposed = async {
+        let is_supervised = host.supervises_requests() || Wait::of(host, request).is_some();
+        if request.operation() == Operation::Write || !is_supervised {
+            return std::future::pending().await;
+        }
         let mut seen = host.leadership();
-        while request.operation() == Operation::Write || place_write(&host.view()) == Placement::There(leader) {
+        while place_write(&host.view()) == Placement::There(leader) {
             host.pause(CALL_TIMEOUT, seen).await;
             seen = host.leadership();
         }

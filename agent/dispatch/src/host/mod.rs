@@ -110,7 +110,7 @@ pub trait Host: Sized + Sync {
     fn close_idle(&self, timing: Timing);
 
     /// The rows of a scope from the client cache, if a subscription keeps them current. With `late`, also outdated ones.
-    /// Only a released host has a cache of its own, and overrides this and the next method.
+    /// Only a released host has a cache of its own, and overrides this and the next methods.
     fn cached_rows(&self, scope: &Scope, late: bool) -> Option<CachedRows> {
         self.state().cache().held(self, scope, late)
     }
@@ -118,6 +118,11 @@ pub trait Host: Sized + Sync {
     /// Subscribes the client cache to a view.
     fn cache_view(&self, scope: Scope) {
         self.state().cache().subscribe(scope, self.now());
+    }
+
+    /// Whether timers and probes may accompany a forwarded request.
+    fn supervises_requests(&self) -> bool {
+        true
     }
 }
 

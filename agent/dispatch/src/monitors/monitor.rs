@@ -2,7 +2,7 @@
 
 use super::leader;
 use super::state::Worker;
-use crate::host::{Host, Operation, sleep, unless, with_timeout};
+use crate::host::{Host, sleep, unless, with_timeout};
 use crate::servers::{self, Policy, Prefer, Traffic, Urgency, Verdict};
 use crate::state::State;
 use futures_util::future::{FutureExt as _, abortable, join};
@@ -108,12 +108,7 @@ async fn send<H: Host>(host: &H, report: Report) -> Response {
         return leader::receive(host, Some(&host.facts().node_name), report);
     }
     let report = &report;
-    let policy = Policy {
-        prefer: Prefer::Leader,
-        traffic: Traffic::Bulk,
-        operation: Operation::Write,
-        ..Policy::read(Urgency::Caller)
-    };
+    let policy = Policy { prefer: Prefer::Leader, traffic: Traffic::Bulk, ..Policy::read(Urgency::Caller) };
     let judge = |response| match response {
         Ok(Response::NotLeader) | Err(RpcError::Unsupported { .. } | RpcError::Denied(_)) => Verdict::Next,
         Ok(response) => Verdict::Accept(response),

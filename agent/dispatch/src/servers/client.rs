@@ -1,9 +1,9 @@
 //! The loop that tries the servers.
 
 use super::request::Request;
-use super::state::{Choice, Observation, Operation, Policy, Prefer, Problem, Traffic, Urgency};
-use super::{Link, connections, table};
-use crate::host::{Host, sleep, unless};
+use super::state::{Choice, Observation, Operation, Policy, Prefer, Problem, READ_TIMEOUT, Traffic, Urgency};
+use super::{Link, connections, probe, table};
+use crate::host::{Host, unless, with_timeout};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use lictor_api::rpc::transport::RpcError;
@@ -11,17 +11,9 @@ use lictor_base::time::Instant;
 use lictor_core::unserved::Unserved;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
-/// How long a caller waits before its server is probed. The interval doubles while the server responds.
-const PROBE_DELAY: Duration = Duration::from_millis(250);
-const PROBE_DELAY_MAX: Duration = Duration::from_secs(2);
-const PROBE_TIMEOUT: Duration = Duration::from_millis(400);
-/// The timeout when no better server is left. A handshake may take as long.
-const LAST_PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
-/// A write needs no probe if its server was in contact with this agent and with the leader this recently.
-const CONFIRMATION_TTL: Duration = Duration::from_millis(400);
 /// How long the first server holds a request that it cannot serve. It outlasts most elections, and slows the agents of
 /// earlier releases too. It is not longer, since this server may be the only one without a leader.
 pub(crate) const SERVER_HOLD: Duration = Duration::from_millis(1500);
@@ -58,11 +50,13 @@ pub async fn send<'a, H: Host, R, T, F: Future<Output = Result<R, RpcError>>>(
                 let sent = host.now();
                 attempts.push(request(link).map(move |result| (choice, sent, result)));
                 current = Some(CurrentAttempt { choice, has_begun });
-            } else if attempts.is_empty() || round.has_response {
+            } else if attempts.is_empty() || (round.has_response && !policy.is_lookup()) {
                 return Err(round.error);
             }
         }
-        let Some(Some((choice, sent, result))) = unless(silence(host, current.as_ref()), attempts.next()).await else {
+        let Some(Some((choice, sent, result))) =
+            unless(overdue(host, &policy, current.as_ref()), attempts.next()).await
+        else {
             current = None;
             round.note_silence();
             continue;
@@ -115,8 +109,8 @@ impl<'a, H: Host> Round<'a, H> {
 
     fn leaves_silent_servers(&self) -> bool {
         let Policy { urgency, operation, traffic, .. } = self.policy;
-        let is_client = !self.host.facts().config.server;
-        is_client && urgency == Urgency::Caller && operation != Operation::Write && traffic != Traffic::Blocking
+        let is_supervised = !self.host.facts().config.server && self.host.supervises_requests();
+        is_supervised && urgency == Urgency::Caller && operation != Operation::Write && traffic != Traffic::Blocking
     }
 
     async fn next(&mut self) -> Option<Choice> {
@@ -125,13 +119,11 @@ impl<'a, H: Host> Round<'a, H> {
         loop {
             let open = host.connections();
             let choice = table(host).choose(&self.policy, &open, &self.tried, host.now())?;
-            // After an overloaded server, only one without a problem is worth another request.
-            if self.error == RpcError::Unserved(Unserved::Busy) && choice.problem.is_some() {
-                return None;
-            }
+            let needs_probe = self.policy.operation == Operation::Write && probe::is_needed_for_write(host, choice);
             let is_last_probe = choice.problem.is_some() || probed.contains(&choice.key.server);
+            let link = Link::new(host, choice, self.policy.urgency);
             // Boxed, since most requests need no probe.
-            let is_fit = !self.needs_probe(choice) || Box::pin(self.is_fit_for_write(choice, is_last_probe)).await;
+            let is_fit = !needs_probe || Box::pin(probe::is_fit_for_write(link, is_last_probe)).await;
             if is_fit || is_last_probe {
                 self.tried.push(choice.key.server);
             }
@@ -139,30 +131,6 @@ impl<'a, H: Host> Round<'a, H> {
                 return Some(choice);
             }
             probed.push(choice.key.server);
-        }
-    }
-
-    /// Whether a write could be lost at this server. The handshake of a new connection shows that it responds.
-    fn needs_probe(&self, choice: Choice) -> bool {
-        if self.policy.operation != Operation::Write || !choice.is_open || choice.problem == Some(Problem::NotServing) {
-            return false;
-        }
-        let now = self.host.now();
-        let is_confirmed = choice.confirmed.is_some_and(|confirmed| now.since(confirmed) < CONFIRMATION_TTL);
-        // A follower hears from its leader all the time.
-        let hears_leader = || self.host.facts().config.server && self.host.view().age(now) < CONFIRMATION_TTL;
-        !is_confirmed && !hears_leader()
-    }
-
-    async fn is_fit_for_write(&self, choice: Choice, is_last_probe: bool) -> bool {
-        let link = Link::new(self.host, choice, self.policy.urgency);
-        match probe(&link, if is_last_probe { LAST_PROBE_TIMEOUT } else { PROBE_TIMEOUT }).await {
-            ProbeResult::Silence => false,
-            ProbeResult::Age(age) if age >= CONFIRMATION_TTL && !is_last_probe => {
-                link.record(Observation::Problem(Problem::NotServing));
-                false
-            }
-            ProbeResult::Age(_) | ProbeResult::Unknown => true,
         }
     }
 
@@ -186,12 +154,13 @@ impl<'a, H: Host> Round<'a, H> {
         }
         let is_final = match error {
             RpcError::Lost => self.policy.operation == Operation::Write,
+            _ if self.policy.is_lookup() => false,
+            // The server has held the request, which counts as the delay before a retry.
+            RpcError::Unserved(_) if self.host.now().since(sent) >= SERVER_HOLD / 2 => true,
             RpcError::Unserved(Unserved::Busy) => {
                 let is_leader = table(self.host).leader() == Some(choice.key.server);
                 self.policy.urgency == Urgency::Background || (self.policy.prefer == Prefer::Leader && is_leader)
             }
-            // The server has held the request, which counts as the delay before a retry.
-            RpcError::Unserved(_) => self.host.now().since(sent) >= SERVER_HOLD / 2,
             _ => false,
         };
         if is_final {
@@ -215,45 +184,16 @@ const fn significance(error: &RpcError) -> u8 {
     }
 }
 
-/// Completes if the server of this attempt stops responding before its response begins.
-async fn silence<H: Host>(host: &H, attempt: Option<&CurrentAttempt>) {
-    if let Some(CurrentAttempt { choice, has_begun: Some(has_begun) }) = attempt {
-        let has_begun = || has_begun.load(Ordering::Relaxed);
-        let mut delay = PROBE_DELAY;
-        while !has_begun() {
-            sleep(host, delay).await;
-            delay = PROBE_DELAY_MAX.min(delay * 2);
-            if has_begun() || table(host).has_responded_since(choice.key.server, host.now() - PROBE_DELAY) {
-                continue;
-            }
-            match Box::pin(probe(&Link::new(host, *choice, Urgency::Caller), PROBE_TIMEOUT)).await {
-                ProbeResult::Silence if !has_begun() => return,
-                ProbeResult::Unknown => break,
-                ProbeResult::Silence | ProbeResult::Age(_) => {}
-            }
-        }
-    }
-    std::future::pending().await
-}
-
-enum ProbeResult {
-    /// The time since the server was in contact with a leader.
-    Age(Duration),
-    Silence,
-    /// The server refuses the probe, or its release lacks it.
-    Unknown,
-}
-
-async fn probe<H: Host>(link: &Link<'_, H>, timeout: Duration) -> ProbeResult {
-    // Unlike the request's own timeout, this one covers a handshake. A new leader ends the wait for the old one.
-    let timer = async { link.host.pause(link.extended(timeout), link.host.leadership()).await };
-    match unless(timer, link.registration(timeout * 2)).await {
-        Some(Ok(Some(registration))) => ProbeResult::Age(registration.stamp.age),
-        Some(Err(RpcError::NotSent | RpcError::Lost)) => ProbeResult::Silence,
-        Some(Ok(None) | Err(_)) => ProbeResult::Unknown,
-        None => {
-            link.record(Observation::Problem(Problem::Silent(link.choice.key.kind)));
-            ProbeResult::Silence
-        }
+/// Completes when the next server should be tried as well.
+async fn overdue<H: Host>(host: &H, policy: &Policy<'_>, attempt: Option<&CurrentAttempt>) {
+    let Some(CurrentAttempt { choice, has_begun: Some(has_begun) }) = attempt else {
+        return std::future::pending().await;
+    };
+    let silence = probe::silence(host, *choice, has_begun);
+    if policy.is_lookup() {
+        // Boxed, so that it does not make other requests larger.
+        Box::pin(with_timeout(host, READ_TIMEOUT, silence)).await;
+    } else {
+        silence.await;
     }
 }

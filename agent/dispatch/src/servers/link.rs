@@ -74,21 +74,12 @@ impl<'a, H: Host> Link<'a, H> {
         self.host.state().servers().lock().record(self.server(), observation, self.host.now());
     }
 
-    /// A timeout, with the extension for background work.
-    pub(crate) fn extended(&self, timeout: Duration) -> Duration {
-        match self.urgency {
-            Urgency::Caller => timeout,
-            Urgency::Background => timeout + self.host.state().servers().lock().timing().timeout_extension(),
-        }
-    }
-
     async fn send_encoded(&self, path: &'static str, body: Bytes, timeout: Duration) -> Result<Bytes, RpcError> {
         let Choice { key: mut to, mut is_open, .. } = self.choice;
-        let timeout = self.extended(timeout);
         loop {
             let is_shared = to.kind == ConnectionKind::Shared;
             if !is_shared || body.len() <= SHARED_BODY_MAX {
-                self.begin(to, is_open)?;
+                let timeout = timeout + self.begin(to, is_open)?;
                 let request =
                     RpcRequest { to, path, body: body.clone(), timeout, has_begun: self.has_begun.as_deref() };
                 match self.finish(to, is_open, self.host.exchange(request).await) {
@@ -106,17 +97,20 @@ impl<'a, H: Host> Link<'a, H> {
         }
     }
 
-    /// Fails at once during the backoff after a failed connection.
-    fn begin(&self, to: ConnectionKey, is_open: bool) -> Result<(), RpcError> {
+    /// Returns the extension of the timeout. Fails at once during the backoff after a failed connection.
+    fn begin(&self, to: ConnectionKey, is_open: bool) -> Result<Duration, RpcError> {
         let now = self.host.now();
         let mut table = self.host.state().servers().lock();
-        if !is_open && !table.may_dial(to.server, self.urgency, now) {
+        let is_blocking = to.kind == ConnectionKind::Blocking;
+        // After an outage, the watchers of all agents return at once.
+        let urgency = if is_blocking { Urgency::Background } else { self.urgency };
+        if !is_open && !table.may_dial(to.server, urgency, now) {
             return Err(RpcError::NotSent);
         }
-        if to.kind != ConnectionKind::Blocking {
+        if is_open && !is_blocking {
             table.record(to.server, Observation::Request(to.kind), now);
         }
-        Ok(())
+        Ok(table.timing().timeout_extension())
     }
 
     fn finish(
@@ -138,8 +132,8 @@ impl<'a, H: Host> Link<'a, H> {
         }
         record(match &body {
             Ok(_) => Observation::Response { leader },
-            Err(RpcError::NotSent) => Observation::DialFailure,
-            Err(RpcError::Lost) => Observation::Problem(Problem::Silent(to.kind)),
+            Err(RpcError::NotSent) if !was_open => Observation::DialFailure,
+            Err(RpcError::NotSent | RpcError::Lost) => Observation::Problem(Problem::Silent(to.kind)),
             Err(_) => Observation::Refusal,
         });
         body

@@ -1,7 +1,7 @@
 //! How an agent sends requests to the servers of its datacenter.
 //!
-//! A caller describes its request in a [`Policy`], and [`send`] tries the servers. The [`state::ServerTable`] chooses each
-//! connection, and a [`Link`] sends on it and records the result in the table. The host only carries bytes.
+//! A caller describes its request in a [`Policy`], and [`send`] tries the servers. The [`state::ServerTable`] chooses
+//! each connection, and a [`Link`] sends on it and records the result in the table. The host only carries bytes.
 //!
 //! # States of a server
 //!
@@ -10,7 +10,7 @@
 //! | ready | a response that names a leader | |
 //! | not serving | a response without a leader, from an old state, or that reports overload | its next good response |
 //! | silent | a lost response or probe, or none for half a second | any response |
-//! | down | a connection that could not be opened | any response; new connections have a backoff |
+//! | down | a connection that could not be opened | a new one, after a backoff; open ones stay in use |
 //!
 //! Servers are tried in this order, so a state never excludes one. A state expires after 30 s, and when gossip
 //! lists the server anew.
@@ -24,15 +24,17 @@
 //!
 //! # Invariants
 //!
-//! - A write that may have been sent goes to no other server. So it is sent only to one that has just responded, if
-//!   necessary to a probe.
+//! - [`send`] never repeats a write that may have been sent. So it probes a server that has not responded a moment ago,
+//!   and sends no write to a silent one.
 //! - A repeatable request that a caller waits for goes to the next server as well when a probe shows that the first is
 //!   silent. A server that is merely slow responds to the probe, so overload does not multiply requests.
-//! - The number of members only lengthens the delays of background work ([`state::Timing`]). It selects no code.
+//! - The number of members selects no code. It lengthens timeouts and the delays of background work
+//!   ([`state::Timing`]), but not the time until a caller's request goes to the next server.
 
 mod client;
 pub mod connections;
 mod link;
+mod probe;
 pub mod request;
 pub mod state;
 

@@ -101,7 +101,7 @@ impl Client {
             let leader = header(&response, rpc::LEADER);
             let retry_after = header(&response, rpc::RETRY_AFTER).map(Duration::from_millis);
             if let Some(has_begun) = has_begun {
-                has_begun.store(true, Ordering::Relaxed);
+                has_begun.store(response.status() == StatusCode::OK, Ordering::Relaxed);
             }
             let body = if response.status() == StatusCode::OK {
                 Ok(response.into_body())

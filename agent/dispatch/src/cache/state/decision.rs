@@ -27,14 +27,13 @@ impl Validity {
     }
 }
 
-/// A request for a view, and the agent's situation.
+/// A request for a view.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Lookup<'a> {
     pub(crate) scope: &'a Scope,
     pub(crate) max_age: Duration,
     pub(crate) now: Instant,
     pub(crate) validity: Validity,
-    pub(crate) connectivity: Connectivity,
 }
 
 #[derive(Debug)]
@@ -50,8 +49,8 @@ pub(crate) enum Decision {
 }
 
 impl Entries {
-    pub(crate) fn decide(&mut self, lookup: Lookup<'_>) -> Decision {
-        let Lookup { scope, max_age, now, connectivity, .. } = lookup;
+    pub(crate) fn decide(&mut self, lookup: Lookup<'_>, connectivity: Connectivity) -> Decision {
+        let Lookup { scope, max_age, now, .. } = lookup;
         let substitute = self.substitute(scope, now);
         let key = substitute.as_ref().unwrap_or(scope);
         let mut view = self.without_fetch(key, connectivity != Connectivity::Online, now);

@@ -50,7 +50,7 @@ impl HeartbeatReader {
             table.home.heartbeat = None;
             return;
         }
-        table.home.heartbeat = Some(Heartbeat {
+        table.set_heartbeat(Heartbeat {
             server: self.server,
             requested: Instant(update.request),
             registration: Registration { stamp: update.stamp, node },

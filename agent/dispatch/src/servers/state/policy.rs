@@ -60,6 +60,11 @@ impl Policy<'_> {
         Self { prefer: Prefer::Home, traffic: Traffic::Own, urgency, operation: Operation::Read, among: None }
     }
 
+    /// Whether this is the look-up of a name or a token. Nothing retries one, so it must try every server.
+    pub(crate) fn is_lookup(&self) -> bool {
+        self.traffic == Traffic::Own && self.urgency == Urgency::Caller && self.operation == Operation::Read
+    }
+
     /// Whether an open connection to any server is better than a handshake with the preferred one.
     pub(crate) fn avoids_handshakes(&self) -> bool {
         matches!(self.traffic, Traffic::Own | Traffic::Application) && self.prefer != Prefer::Assigned

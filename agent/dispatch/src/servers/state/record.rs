@@ -64,6 +64,10 @@ impl ServerRecord {
         self.problem.filter(|(_, since)| is_current(*since))
     }
 
+    pub(super) fn is_down(&self, now: Instant) -> bool {
+        matches!(self.problem(true, now), Some((Problem::Down, _)))
+    }
+
     pub(super) fn set_problem(&mut self, problem: Option<Problem>, now: Instant) {
         self.problem = problem.map(|problem| (problem, now));
         self.unanswered = None;

@@ -1,7 +1,7 @@
 //! The servers of this datacenter: what is known of each, and which connection a request takes next.
 
-use super::home::{Connectivity, Home, SubscriptionState};
-use super::policy::{Policy, Prefer, Traffic, Urgency};
+use super::home::{Connectivity, Heartbeat, Home, SubscriptionState};
+use super::policy::{Operation, Policy, Prefer, Traffic, Urgency};
 use super::record::{PROBLEM_TTL, Problem, ServerRecord};
 use super::timing::Timing;
 use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind};
@@ -21,7 +21,7 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 /// Something that has happened between this agent and a server.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Observation {
-    /// A request that does not block is sent.
+    /// A request that does not block is sent on an open connection.
     Request(ConnectionKind),
     /// A new connection is open.
     Connection,
@@ -44,8 +44,6 @@ pub(crate) struct Choice {
     pub(crate) key: ConnectionKey,
     pub(crate) is_open: bool,
     pub(crate) problem: Option<Problem>,
-    /// When the server was last known to be in contact with a leader.
-    pub(crate) confirmed: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -201,7 +199,6 @@ impl ServerTable {
                 }
             }
             Observation::DialFailure => {
-                record.set_problem(Some(Problem::Down), now);
                 // The attempts of callers must not postpone background work again and again.
                 if record.fail_dial(now, &mut self.rng) && now >= self.next_dial {
                     self.dial_failures = self.dial_failures.saturating_add(1);
@@ -232,13 +229,17 @@ impl ServerTable {
                 record.confirmed = record.confirmed.max(Some(at));
                 if now.since(at) >= OUTDATED_AFTER {
                     record.set_problem(Some(Problem::NotServing), now);
-                } else if is_home {
-                    self.next_failover = None;
                 }
             }
             Observation::RetryAfter(delay) => self.retry_after = Some((delay.min(RETRY_AFTER_MAX), now)),
             Observation::Problem(problem) => record.set_problem(Some(problem), now),
         }
+    }
+
+    /// A home server that sends heartbeats needs no failover, so the next wait for one begins anew.
+    pub(crate) fn set_heartbeat(&mut self, heartbeat: Heartbeat) {
+        self.home.heartbeat = Some(heartbeat);
+        self.next_failover = None;
     }
 
     fn get(&self, server: SocketAddr) -> ServerRecord {
@@ -276,9 +277,13 @@ impl ServerTable {
         self.get(server).last_response >= Some(since)
     }
 
+    pub(crate) fn is_confirmed_since(&self, server: SocketAddr, since: Instant) -> bool {
+        self.get(server).confirmed >= Some(since)
+    }
+
     /// Whether the last connection to any live server has failed.
     pub(crate) fn has_dial_failure(&self, now: Instant) -> bool {
-        self.servers().any(|server| matches!(self.get(server).problem(true, now), Some((Problem::Down, _))))
+        self.servers().any(|server| self.get(server).is_down(now))
     }
 
     /// The delay that an overloaded server has set, until it has passed.
@@ -302,11 +307,13 @@ impl ServerTable {
         let stays_home = |choice: &Choice| choice.is_open || home.is_none_or(|home| choice.key.server == home);
         let is_untried = |choice: &Choice| !tried.contains(&choice.key.server);
         let best = self.best(policy, open, is_untried, now)?;
-        // The subscription leaves a home server that does not respond at once, and other background work follows it.
-        let is_home_responding =
-            || home.is_some_and(|home| matches!(self.get(home).problem(false, now), Some((Problem::NotServing, _))));
-        let may_leave =
-            policy.urgency == Urgency::Caller || (policy.prefer == Prefer::Assigned && !is_home_responding());
+        let is_responding =
+            |home| self.connection(home, policy.traffic, open, now).problem == Some(Problem::NotServing);
+        let may_leave = policy.urgency == Urgency::Caller
+// Other agents' callers wait for a change of health.
+|| policy.operation == Operation::Write
+// The subscription leaves a home server that does not respond at once, and other background work follows it.
+|| (policy.prefer == Prefer::Assigned && !home.is_some_and(is_responding));
         if stays_home(&best) || may_leave || self.may_fail_over(now) {
             return Some(best);
         }
@@ -363,14 +370,14 @@ impl ServerTable {
             Traffic::Bulk => Bulk,
             _ if self.is_server => Bulk,
             // A firewall may have dropped only that connection.
-            Traffic::Application if is_open(Shared) && is_silent(Shared) => Bulk,
+            Traffic::Application if is_open(Shared) && is_silent(Shared) && !record.is_down(now) => Bulk,
             Traffic::Application if is_open(Bulk) && !is_silent(Bulk) => Bulk,
             Traffic::Own if is_open(Bulk) && !is_open(Shared) => Bulk,
             Traffic::Application | Traffic::Own => Shared,
         };
         let is_open = is_open(kind);
         let problem = record.problem(!is_open, now).map(|(problem, _)| problem);
-        Choice { key: ConnectionKey { server, kind }, is_open, problem, confirmed: record.confirmed }
+        Choice { key: ConnectionKey { server, kind }, is_open, problem }
     }
 
     /// Whether background work may connect to other servers than the home server. The first call begins the wait.

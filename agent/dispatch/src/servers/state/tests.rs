@@ -145,3 +145,13 @@ fn a_returning_server_takes_its_share_and_the_other_agents_stay() {
     assert_eq!(assign(&servers), first);
     assert_eq!(assign(&[]), []);
 }
+
+#[test]
+fn failed_dials_do_not_demote_an_open_connection() {
+    let table = &mut table(5, 0);
+    for port in [2, 3, 1] {
+        table.record(server(port), Observation::DialFailure, START);
+    }
+    assert_eq!(table.get(server(1)).problem(false, START), None);
+    assert_eq!(order(table, AT_LEADER, HOME, START)[0], 1);
+}

@@ -39,7 +39,7 @@ impl Timing {
     }
 
     /// What is added to timeouts. Among many agents, a slow server is more likely busy than gone, and its work for those
-    /// that give up is wasted.
+    /// that give up is wasted. Callers do not wait for it before they try the next server.
     pub fn timeout_extension(self) -> Duration {
         times(self.peers, Duration::from_micros(400))
     }
