@@ -6,6 +6,8 @@ use std::time::Duration;
 
 pub const KNOWN_LEADER: &str = "x-consul-knownleader";
 pub const LAST_CONTACT: &str = "x-consul-lastcontact";
+/// In the 404 of a deregistration: how many other nodes have the instance.
+pub const OTHER_NODES: &str = "x-lictor-other-nodes";
 /// A server whose state is at least this old may be partitioned from its leader.
 pub const CUT_OFF_AGE: Duration = Duration::from_millis(500);
 

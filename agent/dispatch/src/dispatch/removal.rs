@@ -11,6 +11,7 @@ use crate::forward::RequestContext;
 use crate::host::{Attempt, Host, await_store, with_timeout};
 use lictor_api::acl::Caller;
 use lictor_api::call::{Params, Reply, WriteAnswer};
+use lictor_api::http::meta::OTHER_NODES;
 use lictor_catalog::command::Register;
 use lictor_catalog::model::SERF_HEALTH;
 use lictor_catalog::{Check, Command, Deregister, Node, Service, Status, Store};
@@ -133,4 +134,5 @@ pub(super) async fn with_owners<H: Host>(host: &H, request: &RequestContext<'_>,
         404,
         format!("{} The instance is registered on {nodes}: {remedy}.", String::from_utf8_lossy(&reply.body)),
     )
+    .with(OTHER_NODES, names.len().to_string())
 }

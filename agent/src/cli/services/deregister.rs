@@ -1,11 +1,12 @@
 //! `services deregister`: by id, or by the definitions in files, at this agent or on any node.
 
 use crate::cli::args::text;
-use crate::cli::client::Client;
+use crate::cli::client::{self, Client};
+use crate::cli::maint;
 use crate::cli::verb::{CommandError, Environment, Output};
-use crate::cli::{client, maint};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgMatches, Command};
+use lictor_api::http::meta::OTHER_NODES;
 use lictor_catalog::model::SERF_HEALTH;
 use reqwest::Method;
 use serde_json::Value;
@@ -48,10 +49,12 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             Some(node) => (Method::DELETE, format!("/v1/catalog/instances/{escaped}"), vec![("node", node.clone())]),
             None => (Method::PUT, format!("/v1/agent/service/deregister/{escaped}"), Vec::new()),
         };
-        if let Err(error) = client.send_ok(method, &path, &query, Vec::new()) {
-            let may_be_typo = error.is_not_found() && node.is_none() && !error.to_string().contains("-node=");
+        let failed = || CommandError::context(format!("Error deregistering service {id:?}"));
+        let response = client.send_blocking(method, &path, &query, Vec::new()).map_err(failed())?;
+        if response.status != 200 {
+            let may_be_typo = response.status == 404 && node.is_none() && response.header(OTHER_NODES).is_none();
             let hint = if may_be_typo { maint::nearest_service(&client, &id) } else { None };
-            return Err(CommandError::context(format!("Error deregistering service {id:?}"))(error).hint(hint));
+            return Err(failed()(response.into()).hint(hint));
         }
         lines.push_str(&format!("Deregistered service: {id}\n"));
     }
