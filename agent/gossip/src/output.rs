@@ -113,7 +113,7 @@ pub enum JoinError {
     Refused(#[from] JoinRefused),
     #[error("the answer could not be read: is that port lictor's gossip port, and is `encrypt` the same there?")]
     Unreadable,
-    #[error("the member is busy, or is still asking after the holders of our id and name")]
+    #[error("the member is busy, or is still checking whether another agent has this agent's ID or name")]
     Waited,
     #[error("too many addresses at once")]
     TooMany,

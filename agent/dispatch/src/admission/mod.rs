@@ -116,7 +116,10 @@ async fn pass<H: Host>(
 
 /// Waits until an HTTP request may start.
 pub(crate) async fn start_call<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<(), Unserved> {
-    let Some(gates) = gates(host).filter(|_| request.route.served_by == ServedBy::Catalog) else { return Ok(()) };
+    if request.route.served_by != ServedBy::Catalog {
+        return Ok(());
+    }
+    let Some(gates) = gates(host) else { return Ok(()) };
     pass(host, &gates.starts, class_of_call(request), 1, request.deadline, || requester_of(host, request)).await
 }
 

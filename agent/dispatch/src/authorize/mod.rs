@@ -140,7 +140,10 @@ pub async fn identify_at_leader<H: Host>(host: &H, secret: &str) -> Option<Calle
 /// The servers that should resolve tokens if this one may have missed changes, because it is catching up, has a full
 /// disk, or has stalled.
 fn servers_ahead<H: Host>(host: &H, view: &View) -> Option<Vec<SocketAddr>> {
-    let leader = view.leader.as_ref().filter(|_| !view.caught_up || view.is_outdated(host.now()))?.rpc;
+    if view.caught_up && !view.is_outdated(host.now()) {
+        return None;
+    }
+    let leader = view.leader.as_ref()?.rpc;
     // A leader that has stalled does not know its successor.
     Some(if view.leading {
         servers::addresses(host).into_iter().filter(|server| *server != leader).collect()
@@ -220,9 +223,10 @@ pub(crate) async fn route<H: Host>(
             }
             Err(reason) => token_error(reason, request.route.permission),
         };
-        if std::mem::replace(&mut is_confirmed, true) {
+        if is_confirmed {
             return Err(Attempt::Done(refused));
         }
+        is_confirmed = true;
         match confirmed_view(host, request.deadline).await {
             Ok(newer) => view = newer,
             // Entries may have arrived meanwhile.

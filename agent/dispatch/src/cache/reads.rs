@@ -132,7 +132,7 @@ impl<'a, H: Host> CacheableRead<'a, H> {
             path: call.path.clone(),
             params: params.map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
             gzip: call.gzip,
-            source: call.source.filter(|_| is_near_client),
+            source: if is_near_client { call.source } else { None },
         };
         let limits = AgeLimits::of(call).ok()?;
         // Other reads update an existing entry too, so that a later stale read does not go back behind what they have
@@ -236,7 +236,8 @@ impl<'a, H: Host> CacheableRead<'a, H> {
                 if meta.kind == ResponseKind::ServerError || (is_incomplete && may_still_hold()) {
                     return;
                 }
-                cached_permissions(host, &request.secret).filter(|_| !is_incomplete).and_then(|permissions| {
+                let permissions = if is_incomplete { None } else { cached_permissions(host, &request.secret) };
+                permissions.and_then(|permissions| {
                     CachedResponse::new(
                         &*self.merged_reply(reply, &permissions)?,
                         permissions,
@@ -274,7 +275,10 @@ impl<'a, H: Host> CacheableRead<'a, H> {
     }
 
     fn response(&self) -> Option<(Reply, Duration)> {
-        let permissions = cached_permissions(self.host, &self.request.secret).filter(|_| !self.wants_changes())?;
+        if self.wants_changes() {
+            return None;
+        }
+        let permissions = cached_permissions(self.host, &self.request.secret)?;
         entries(self.host).response(&self.key, &permissions, self.host.now())
     }
 

@@ -107,7 +107,10 @@ pub(crate) struct Wait {
 impl Wait {
     /// `None` unless the request is a blocking query.
     pub(crate) fn of<H: Host>(host: &H, request: &RequestContext<'_>) -> Option<Self> {
-        let blocking = options::blocking(host.facts(), request.call).ok()?.filter(|_| request.route.only_reads())?;
+        if !request.route.only_reads() {
+            return None;
+        }
+        let blocking = options::blocking(host.facts(), request.call).ok()??;
         Some(Self { index: blocking.min_index.0, begun: request.begun, until: request.begun + blocking.wait })
     }
 

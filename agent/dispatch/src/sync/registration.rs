@@ -60,7 +60,8 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
             let recreated = node != previous && (previous.is_some() || !host.local().services.is_empty());
             // A restore between the first sync and the first poll shows only in a node that does not appear.
             let is_overdue = is_newest && requested.since(*first_poll.get_or_insert(requested)) >= FIRST_SYNC_TIME;
-            let is_missing = is_overdue && std::mem::take(&mut is_new) && node.is_none();
+            let is_missing = is_overdue && is_new && node.is_none();
+            is_new &= !is_overdue;
             if replaced || recreated || is_missing {
                 state.is_examination_due.store(true, Relaxed);
                 dependencies.resend(host.now());

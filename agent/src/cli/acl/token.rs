@@ -72,7 +72,7 @@ pub(crate) fn create(matches: &ArgMatches, environment: &Environment) -> Result<
 pub(crate) fn read_arguments(command: Command) -> Command {
     let flags = [
         switch("self", "The token that the command itself has"),
-        switch("expanded", "With the rules that it comes to"),
+        switch("expanded", "Also show the rules of its policies, roles and identities"),
     ];
     client::server_options(command.args(selector_flags()).args(flags).args(show::flags()))
 }

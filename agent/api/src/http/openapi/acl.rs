@@ -87,7 +87,7 @@ pub struct RoleDefinition {
     returned: Returned,
 }
 
-/// A token. What is not said is drawn at random, or empty.
+/// A token. Omitted IDs are generated, and other omitted fields are empty.
 #[derive(JsonSchema)]
 #[schemars(rename = "AclTokenDefinition", rename_all = "PascalCase", deny_unknown_fields)]
 #[schemars(example = json!({"Description": "for web", "ServiceIdentities": [{"ServiceName": "web"}]}))]

@@ -123,7 +123,7 @@ impl Gate {
     pub(crate) fn try_enter(&self, class: Class, cost: usize) -> bool {
         let mut state = lock(&self.state);
         let has_room = match class {
-            // It has a reserve, and need not wait for other work to end.
+            // Health requests may use twice the capacity, so that they need not wait for other work to end.
             Class::Health => state.queues[class as usize].waiting.len() == 0 && state.used / 2 < state.capacity,
             _ => state.used < state.capacity,
         };

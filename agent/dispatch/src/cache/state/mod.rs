@@ -137,8 +137,10 @@ impl Entries {
         let view = self.views.get_mut(scope).filter(is_served)?;
         view.used = now;
         // After a write by this agent, only a view confirmed since then may be served.
-        let rows =
-            view.cached_rows(now).filter(|_| own_write.is_none_or(|written| view.confirmed.age(written).is_zero()));
+        if own_write.is_some_and(|written| !view.confirmed.age(written).is_zero()) {
+            return None;
+        }
+        let rows = view.cached_rows(now);
         if view.is_live() { rows } else { rows.map(CachedRows::into_stale) }
     }
 
@@ -449,7 +451,8 @@ impl Entries {
 
     /// The watches to send. Each is returned once.
     pub(crate) fn watches(&mut self, now: Instant) -> Vec<Request> {
-        if std::mem::take(&mut self.resubscribe) {
+        if self.resubscribe {
+            self.resubscribe = false;
             for (scope, view) in self.views.iter_mut().filter(|(_, view)| view.is_subscribed()) {
                 view.watch = Watch::Closed;
                 self.unwatched.insert(scope.clone());
@@ -470,7 +473,8 @@ impl Entries {
         if view.confirmed.age(now) < STALE {
             view.subscription = Subscription::Live;
         }
-        let known = view.version().filter(|_| !view.needs_full_update).map(|version| (version, view.last_change));
+        let known =
+            if view.needs_full_update { None } else { view.version().map(|version| (version, view.last_change)) };
         Some(Request::Watch { sent, view: AskedToFollow { scope, known }, min_index: view.index })
     }
 }

@@ -182,11 +182,12 @@ impl Entries {
         response.used = now;
         // A flood of random names must leave room for real ones. Being requested twice is the better sign of a real
         // name: any name has a discovery chain, so random ones are not always missing.
-        let limit = match (std::mem::replace(&mut response.was_requested, true), response.is_missing()) {
+        let limit = match (response.was_requested, response.is_missing()) {
             (true, false) => REFRESHES_MAX,
             (true, true) => REFRESHES_MAX / 2,
             (false, _) => REFRESHES_MAX / 4,
         };
+        response.was_requested = true;
         if self.refresh(key).is_some_and(|state| state != Refresh::Displaced) || !self.make_room(&key.token, limit) {
             return;
         }
