@@ -116,7 +116,7 @@ impl SimHost {
         let token_resolver = TokenResolver::new(&facts.config.acl, &facts.config.datacenter, &facts.node_name);
         let state = State::new(Options::from_debug(&facts.config), thresholds, None);
         #[cfg(test)]
-        let state = state.with_bridge(crate::bridge_tests::Link);
+        let state = state.with_bridge(crate::scenarios::bridge::Link);
 
         Self {
             network_view: Mutex::default(),

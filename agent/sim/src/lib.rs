@@ -12,11 +12,7 @@
 //! of a seed, and [`violated_invariants`] then lists the invariants that it violated. [`large`] measures the servers' work in
 //! clusters of many agents, and whether loaded servers recover. Only there does work take time (`cpu`).
 
-#[cfg(test)]
-mod ageing_tests;
 mod background;
-#[cfg(test)]
-mod bridge_tests;
 mod bug;
 mod client;
 mod clock;
@@ -28,47 +24,27 @@ mod dns;
 mod effects;
 mod fault;
 mod federation;
-#[cfg(test)]
-mod health_tests;
 mod history;
-#[cfg(test)]
-mod home_tests;
 mod host;
 mod hub;
 mod invariant;
 pub mod large;
 pub mod linear;
-#[cfg(test)]
-mod link_tests;
 mod locks;
 mod logs;
 mod net;
-#[cfg(test)]
-mod network_tests;
 mod node;
-#[cfg(test)]
-mod outage_tests;
 mod production;
-#[cfg(test)]
-mod quorum_tests;
-#[cfg(test)]
-mod read_tests;
-#[cfg(test)]
-mod registry_tests;
-#[cfg(test)]
-mod removal_tests;
-#[cfg(test)]
-mod retry_tests;
 mod roster;
 mod rpc;
+#[cfg(test)]
+mod scenarios;
 mod simulation;
 mod stream;
 mod task;
 mod tls;
 mod trace;
 mod traffic;
-#[cfg(test)]
-mod upgrade_tests;
 mod watchers;
 mod world;
 

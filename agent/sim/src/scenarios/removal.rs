@@ -1,7 +1,7 @@
 //! Deregistration through any agent, in a production cluster.
 
 use crate::production::Token;
-use crate::read_tests::{CLIENT, cluster};
+use crate::scenarios::read::{CLIENT, cluster};
 use crate::{SECOND, World, call};
 use lictor_api::call::{Call, Method};
 use lictor_dispatch::dispatch;

@@ -1,8 +1,8 @@
 //! Reports of callers, which are lost at random while leaders fail.
 
 use super::{CLIENTS, address, cluster};
-use crate::network_tests::each_seed;
 use crate::production::Token;
+use crate::scenarios::network::each_seed;
 use crate::{SECOND, World};
 use lictor_api::call::Method;
 use lictor_base::rng::Rng;

@@ -3,9 +3,9 @@
 //! - A restart or an unchanged reload changes no tag and no unexpired status, in either direction.
 //! - The loss of the servers changes no records of a cached answer, apart from the agent's own instances.
 
-use crate::network_tests::each_seed;
 use crate::production::Token;
-use crate::read_tests::CLIENT;
+use crate::scenarios::network::each_seed;
+use crate::scenarios::read::CLIENT;
 use crate::{SECOND, Setup, World, dns};
 use hickory_proto::rr::{Name, RecordType};
 use lictor_api::call::Method;

@@ -1,7 +1,7 @@
 //! No change of the servers costs the remaining ones their leader.
 
 use super::cluster;
-use crate::network_tests::each_seed;
+use crate::scenarios::network::each_seed;
 use crate::{SECOND, World};
 use lictor_api::call::Method;
 use lictor_api::conditions::Source;

@@ -5,8 +5,8 @@ mod callers;
 mod fleet;
 
 use crate::net::Endpoint;
-use crate::network_tests::each_seed;
 use crate::production::Token;
+use crate::scenarios::network::each_seed;
 use crate::{MS, SECOND, Setup, World};
 use lictor_api::call::Method;
 use lictor_base::rng::Rng;

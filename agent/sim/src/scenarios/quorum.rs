@@ -5,7 +5,7 @@ mod interruptions;
 mod voters;
 
 use crate::disk::Space;
-use crate::network_tests::each_seed;
+use crate::scenarios::network::each_seed;
 use crate::{MS, OpKind, OpResult, SECOND, Setup, World};
 use lictor_api::call::Method;
 use lictor_consensus::Algorithm;

@@ -1,6 +1,6 @@
 //! When the feature level rises after an upgrade. A server stands for the previous release by announcing its level.
 
-use crate::network_tests::each_seed;
+use crate::scenarios::network::each_seed;
 use crate::{SECOND, Setup, World};
 use lictor_api::call::Method;
 use lictor_catalog::command::FEATURE_LEVEL;

@@ -1,8 +1,8 @@
 //! A long life: machines are replaced, booted and paused all along, leaders change, and dates jump. `.ci/seeds` runs it
 //! for 100 times `reconnect_timeout`.
 
-use crate::network_tests::{each_seed, setting};
 use crate::production::Token;
+use crate::scenarios::network::{each_seed, setting};
 use crate::{SECOND, Setup, World, dns};
 use lictor_api::call::Method;
 use lictor_base::time::Instant;

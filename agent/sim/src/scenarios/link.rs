@@ -1,10 +1,10 @@
 //! Each kind of request at a client agent, crossed with each fault of its home server, with the timing of a small and of
 //! a large cluster. The leader and a majority stay well.
 
-use crate::home_tests::home;
-use crate::network_tests::each_seed;
 use crate::production::{TOKEN_TTL, Token};
 use crate::rpc::PortFault;
+use crate::scenarios::home::home;
+use crate::scenarios::network::each_seed;
 use crate::{MS, SECOND, Setup, World};
 use lictor_api::call::Method;
 use lictor_api::rpc::transport::{ConnectionKind, RpcError};

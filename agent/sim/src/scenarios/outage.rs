@@ -1,7 +1,7 @@
 //! What DNS answers in a production cluster without servers.
 
 use crate::production::Token;
-use crate::read_tests::{CLIENT, STRICT_CLIENT, cluster};
+use crate::scenarios::read::{CLIENT, STRICT_CLIENT, cluster};
 use crate::{SECOND, Setup, World, dns};
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::{Name, RecordType};

@@ -31,7 +31,7 @@ thread_local! {
 }
 
 #[derive(Debug)]
-pub(super) struct Link;
+pub(crate) struct Link;
 
 impl Transport for Link {
     fn send<'a>(

@@ -1,0 +1,15 @@
+//! Scripted situations that random faults rarely reach. `.ci/seeds` runs some with many seeds.
+
+mod ageing;
+pub(crate) mod bridge;
+mod health;
+mod home;
+mod link;
+mod network;
+mod outage;
+mod quorum;
+mod read;
+mod registry;
+mod removal;
+mod retry;
+mod upgrade;
