@@ -6,7 +6,7 @@ use crate::forward::{
     with_retries,
 };
 use crate::host::{Attempt, Host, Operation};
-use crate::servers::{self, Link, Policy, Prefer, Traffic, Urgency, Verdict};
+use crate::servers::{self, Link, Policy, Prefer, SERVER_HOLD, Traffic, Urgency, Verdict};
 use lictor_api::acl::{self, Permissions};
 use lictor_api::call::Consistency;
 use lictor_api::rpc::transport::RpcError;
@@ -18,7 +18,8 @@ use lictor_core::unserved::Unserved;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-const COORDINATE_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longer than a server without a leader holds the write, which would otherwise count as lost.
+const COORDINATE_TIMEOUT: Duration = SERVER_HOLD.saturating_add(Duration::from_millis(500));
 
 /// On whose behalf a command is submitted.
 #[derive(Clone, Copy, Debug)]
