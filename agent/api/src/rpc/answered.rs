@@ -2,6 +2,7 @@
 
 use super::{Answered, Malformed, encode};
 use crate::call::Reply;
+use crate::http::meta::{KNOWN_LEADER, LAST_CONTACT};
 use bytes::Bytes;
 use lictor_core::unserved::Unserved;
 use serde::{Deserialize, Serialize};
@@ -12,8 +13,8 @@ const SHARED_MIN: usize = 16 << 10;
 
 /// [`Answered`] up to its body, which comes last.
 #[derive(Serialize, Deserialize)]
-enum Head {
-    Reply { status: u16, headers: Vec<(Cow<'static, str>, Cow<'static, str>)>, length: usize },
+enum Head<T> {
+    Reply { status: u16, headers: Vec<(T, T)>, length: usize },
     Unserved(Unserved),
 }
 
@@ -42,11 +43,30 @@ impl From<Answered> for Message {
 pub fn decode_answered(bytes: &Bytes) -> Result<Answered, Malformed> {
     match postcard::take_from_bytes(bytes).or(Err(Malformed))? {
         (Head::Reply { status, headers, length }, body) if body.len() == length => {
+            let headers = headers.into_iter().map(|(name, value)| (interned(name), interned(value))).collect();
             Ok(Answered::Reply(Reply { status, headers, body: bytes.slice_ref(body), stream: None }))
         }
         (Head::Unserved(reason), []) => Ok(Answered::Unserved(reason)),
         _ => Err(Malformed),
     }
+}
+
+/// Saves an allocation for each name and value that the responses to most reads have.
+fn interned(text: &str) -> Cow<'static, str> {
+    const COMMON: [&str; 11] = [
+        "0",
+        "true",
+        "content-type",
+        "application/json",
+        "x-consul-index",
+        KNOWN_LEADER,
+        LAST_CONTACT,
+        "x-consul-query-backend",
+        "blocking-query",
+        "x-consul-effective-consistency",
+        "leader",
+    ];
+    COMMON.into_iter().find(|common| *common == text).map_or_else(|| text.to_owned().into(), Cow::Borrowed)
 }
 
 #[cfg(test)]

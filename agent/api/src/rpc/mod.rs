@@ -410,7 +410,10 @@ pub struct Malformed;
 
 #[must_use]
 pub fn encode(message: &impl Serialize) -> Bytes {
-    postcard::to_allocvec(message).expect("a message is a plain value and memory is the only sink").into()
+    // Growing the buffer costs more than a pass that only counts.
+    let mut encoded = vec![0; postcard::experimental::serialized_size(message).unwrap_or_default()];
+    postcard::to_slice(message, &mut encoded).expect("a message is a plain value and memory is the only sink");
+    encoded.into()
 }
 
 /// # Errors

@@ -66,6 +66,16 @@ pub trait Host: Sized + Sync {
     /// Waits for `span`, or until [`Host::leadership`] differs from `seen`.
     fn pause(&self, span: Duration, seen: u64) -> impl Future<Output = ()> + Send;
 
+    /// Waits for all of `duration`.
+    fn sleep(&self, duration: Duration) -> impl Future<Output = ()> + Send {
+        async move {
+            let deadline = self.now() + duration;
+            while self.now() < deadline {
+                self.pause(deadline.since(self.now()), self.leadership()).await;
+            }
+        }
+    }
+
     /// Waits until the tasks that are ready now have run.
     fn yield_now(&self) -> impl Future<Output = ()> + Send;
 

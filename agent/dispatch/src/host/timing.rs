@@ -7,11 +7,8 @@ use std::pin::pin;
 use std::time::Duration;
 
 /// Waits for all of `duration`, unlike [`Host::pause`].
-pub async fn sleep<H: Host>(host: &H, duration: Duration) {
-    let deadline = host.now() + duration;
-    while host.now() < deadline {
-        host.pause(deadline.since(host.now()), host.leadership()).await;
-    }
+pub fn sleep<H: Host>(host: &H, duration: Duration) -> impl Future<Output = ()> + Send {
+    host.sleep(duration)
 }
 
 /// Waits until this server's store satisfies a condition, and returns whether it does.

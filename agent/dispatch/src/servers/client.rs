@@ -4,14 +4,14 @@ use super::request::Request;
 use super::state::{Choice, Observation, Operation, Policy, Prefer, Problem, READ_TIMEOUT, Traffic, Urgency};
 use super::{Link, connections, probe, table};
 use crate::host::{Host, unless, with_timeout};
-use futures_util::stream::FuturesUnordered;
-use futures_util::{FutureExt as _, StreamExt as _};
+use futures_util::FutureExt as _;
 use lictor_api::rpc::transport::RpcError;
 use lictor_base::time::Instant;
 use lictor_core::unserved::Unserved;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::task::Poll;
 use std::time::Duration;
 
 /// How long the first server holds a request that it cannot serve. It outlasts most elections, and slows the agents of
@@ -40,7 +40,7 @@ pub async fn send<'a, H: Host, R, T, F: Future<Output = Result<R, RpcError>>>(
 ) -> Result<T, RpcError> {
     let mut round = Round::new(host, policy);
     // The attempts at silent servers go on, since the next server may fail too.
-    let mut attempts = FuturesUnordered::new();
+    let mut attempts = Vec::new();
     let mut current: Option<CurrentAttempt> = None;
     loop {
         if current.is_none() {
@@ -48,14 +48,14 @@ pub async fn send<'a, H: Host, R, T, F: Future<Output = Result<R, RpcError>>>(
                 let has_begun = round.leaves_silent_servers().then(Arc::default);
                 let link = Link { has_begun: has_begun.clone(), ..Link::new(host, choice, policy.urgency) };
                 let sent = host.now();
-                attempts.push(request(link).map(move |result| (choice, sent, result)));
+                attempts.push(Box::pin(request(link).map(move |result| (choice, sent, result))));
                 current = Some(CurrentAttempt { choice, has_begun });
             } else if attempts.is_empty() || (round.has_response && !policy.is_lookup()) {
                 return Err(round.error);
             }
         }
-        let Some(Some((choice, sent, result))) =
-            unless(overdue(host, &policy, current.as_ref()), attempts.next()).await
+        let Some((choice, sent, result)) =
+            unless(overdue(host, &policy, current.as_ref()), take_first(&mut attempts)).await
         else {
             current = None;
             round.note_silence();
@@ -83,6 +83,19 @@ pub(crate) async fn request<H: Host, R: Request, T>(
     judge: impl FnMut(R::Response) -> Verdict<T>,
 ) -> Result<T, RpcError> {
     send(host, policy, |link| async move { link.send(request, timeout).await }, judge).await
+}
+
+/// Waits for one of a few futures, and removes it. `FuturesUnordered` would poll every request once more.
+fn take_first<F: Future + Unpin>(futures: &mut Vec<F>) -> impl Future<Output = F::Output> {
+    std::future::poll_fn(|context| {
+        for position in 0..futures.len() {
+            if let Poll::Ready(output) = futures[position].poll_unpin(context) {
+                futures.swap_remove(position);
+                return Poll::Ready(output);
+            }
+        }
+        Poll::Pending
+    })
 }
 
 struct CurrentAttempt {

@@ -113,10 +113,19 @@ where
 
 /// Prefixes the payload with its length.
 pub fn frame(payload: &[u8]) -> Bytes {
-    let mut framed = BytesMut::with_capacity(4 + payload.len());
-    framed.extend_from_slice(&u32::try_from(payload.len()).unwrap_or(u32::MAX).to_be_bytes());
-    framed.extend_from_slice(payload);
-    framed.freeze()
+    let mut framed = Vec::new();
+    push_frame(&mut framed, &[payload]);
+    framed.into()
+}
+
+/// Appends one frame, whose payload consists of these parts.
+pub(crate) fn push_frame(frames: &mut Vec<u8>, parts: &[&[u8]]) {
+    let length: usize = parts.iter().map(|part| part.len()).sum();
+    frames.reserve(4 + length);
+    frames.extend_from_slice(&u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes());
+    for part in parts {
+        frames.extend_from_slice(part);
+    }
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@
 
 use super::client::Client;
 use super::pool::PooledConnection;
-use crate::body::{FrameReader, frame};
+use crate::body::{FrameReader, push_frame};
 use crate::os::task;
 use bytes::Bytes;
 use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError, RpcRequest, RpcResponse};
@@ -83,8 +83,7 @@ impl Client {
         if is_first {
             task::spawn(Arc::clone(self).flush(to));
         }
-        let response = tokio::time::timeout(timeout, received).await.ok().and_then(Result::ok);
-        response.unwrap_or(Err(RpcError::Lost))
+        received.await.unwrap_or(Err(RpcError::Lost))
     }
 
     async fn flush(self: Arc<Self>, to: SocketAddr) {
@@ -97,10 +96,13 @@ impl Client {
         self.send_batch(to, queue).await;
     }
 
-    /// A call that gets no response here counts as lost.
+    /// A call that gets no response here counts as lost. All have the longest timeout among them.
     async fn send_batch(self: Arc<Self>, to: SocketAddr, batch: Vec<PendingCall>) {
         let timeout = batch.iter().map(|call| call.timeout).max().unwrap_or_default();
-        let body = Bytes::from(batch.iter().map(|call| frame(&call.request)).collect::<Vec<_>>().concat());
+        let mut body = Vec::with_capacity(batch.iter().map(|call| 4 + call.request.len()).sum());
+        for call in &batch {
+            push_frame(&mut body, &[&call.request]);
+        }
         let callers = &Mutex::new(Vec::from_iter(batch.into_iter().map(|call| Some(call.response))));
         let receive = |RpcResponse { leader, retry_after, body }| async move {
             let mut frames = FrameReader::new(body?, CALL_MAX);
@@ -120,7 +122,7 @@ impl Client {
             }
         };
         let to = ConnectionKey { server: to, kind: ConnectionKind::Bulk };
-        let request = RpcRequest { to, path: CALLS, body, timeout, has_begun: None };
+        let request = RpcRequest { to, path: CALLS, body: body.into(), timeout, has_begun: None };
         if let Some(Err(failed)) = unless(abandoned, self.send(&self.pool.get(to), request, receive)).await {
             for caller in lock(callers).drain(..).flatten() {
                 let _ = caller.send(Err(failed.clone()));

@@ -125,6 +125,12 @@ impl Host for Dispatcher {
         let _ = tokio::time::timeout(span, leadership.wait_for(|changes| *changes != seen)).await;
     }
 
+    async fn sleep(&self, duration: Duration) {
+        if !duration.is_zero() {
+            tokio::time::sleep(duration).await;
+        }
+    }
+
     async fn yield_now(&self) {
         task::yield_to_all().await;
     }

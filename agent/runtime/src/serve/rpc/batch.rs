@@ -3,7 +3,7 @@
 use super::{BODY_TIMEOUT, Connection};
 use crate::body::channel::ChannelBody;
 use crate::body::slices::SlicedBody;
-use crate::body::{BodyError, FrameReader, frame};
+use crate::body::{BodyError, FrameReader, push_frame};
 use crate::os::task;
 use crate::rpc::batch::CALLS_MAX;
 use bytes::Bytes;
@@ -65,7 +65,9 @@ async fn read(body: Incoming) -> Result<Vec<Bytes>, BodyError> {
 async fn respond(connection: Arc<Connection>, position: u8, request: Bytes) -> Bytes {
     let served = connection.serve(Unary::BatchedCall, request).await;
     let Message([head, body]) = served.unwrap_or_else(|_| Answered::Unserved(Unserved::Busy).into());
-    frame(&[&[position][..], &head, &body].concat())
+    let mut frame = Vec::new();
+    push_frame(&mut frame, &[&[position], &head, &body]);
+    frame.into()
 }
 
 /// Waits for a call, and returns the frames of all that are done. `None` if none is left.
