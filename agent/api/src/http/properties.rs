@@ -10,6 +10,8 @@ pub enum Property {
     OnlyReads,
     /// A write may be applied twice, so it is sent again if its response is lost.
     Repeatable,
+    /// The ID in the path may be unprintable: a body can register any ID, so its removal must accept any too.
+    AnyId,
     /// An overloaded server serves it first. Operators need their routes to end an overload.
     Urgent,
     /// The refusal of a read has no index, as in Consul.
@@ -89,7 +91,7 @@ const TABLE: &[(&str, &[Property])] = &[
     ("/v1/acl/token/{id}/clone", &[CopiedWrite]),
     ("/v1/acl/tokens", &[CopiedRead]),
     ("/v1/acl/why", &[]),
-    ("/v1/agent/check/deregister/{check}", &[]),
+    ("/v1/agent/check/deregister/{check}", &[AnyId]),
     ("/v1/agent/check/fail/{check}", &[]),
     ("/v1/agent/check/history/{check}", &[]),
     ("/v1/agent/check/pass/{check}", &[]),
@@ -117,7 +119,7 @@ const TABLE: &[(&str, &[Property])] = &[
     ("/v1/agent/ready", &[]),
     ("/v1/agent/reload", &[]),
     ("/v1/agent/self", &[]),
-    ("/v1/agent/service/deregister/{id}", &[]),
+    ("/v1/agent/service/deregister/{id}", &[AnyId]),
     ("/v1/agent/service/maintenance/{id}", &[]),
     ("/v1/agent/service/register", &[]),
     ("/v1/agent/service/{id}", &[]),
@@ -128,7 +130,7 @@ const TABLE: &[(&str, &[Property])] = &[
     ("/v1/catalog/datacenters", &[Discovery, ServerCache, ClientCache, NoRefresh, SameEverywhere]),
     ("/v1/catalog/deregister", &[Urgent, ChangesDns, DcInBody, IgnoresDc]),
     ("/v1/catalog/gateway-services/{service}", &[Discovery, ServerCache]),
-    ("/v1/catalog/instances/{id}", &[Discovery, ChangesDns, ServerCache]),
+    ("/v1/catalog/instances/{id}", &[AnyId, Discovery, ChangesDns, ServerCache]),
     ("/v1/catalog/node-services/{node}", &[Discovery, ServerCache, OneNode]),
     ("/v1/catalog/node/{node}", &[Discovery, ServerCache, OneNode]),
     ("/v1/catalog/nodes", &[Discovery, ServerCache, ManyNodes]),

@@ -2,10 +2,10 @@
 
 use super::ROUTES;
 use crate::call::{Call, Method, Params, Plan, Reply};
-use crate::http::Context;
-use crate::http::answer;
 use crate::http::pattern::Pattern;
+use crate::http::properties::Property;
 use crate::http::route::{Body, Route};
+use crate::http::{Context, answer};
 use lictor_config::facts::Facts;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -18,9 +18,6 @@ const ENTERPRISE_SCOPES: [(&str, &str, &str); 4] = [
     ("x-consul-namespace", "header: \"X-Consul-Namespace\"", "Namespaces"),
     ("x-consul-partition", "header: \"X-Consul-Partition\"", "Partitions"),
 ];
-
-const REMOVAL_PATHS: [&str; 3] =
-    ["/v1/agent/service/deregister/", "/v1/agent/check/deregister/", "/v1/catalog/instances/"];
 
 /// The result of looking up a request.
 #[derive(Debug)]
@@ -37,9 +34,7 @@ pub fn find<'c>(facts: &Facts, call: &'c Call) -> Found<'c> {
     let Some(decoded) = decode(path) else {
         return Found::Answer(Reply::text(400, format!("invalid URL escape or encoding in {path:?}")));
     };
-    // A body can register any ID, so its removal must accept any too.
-    let is_removal = || REMOVAL_PATHS.iter().any(|prefix| path.starts_with(prefix));
-    if !facts.config.http_config.unprintable_paths && !printable(&decoded) && !is_removal() {
+    if !facts.config.http_config.unprintable_paths && !printable(&decoded) && !Property::AnyId.applies_to(path) {
         return Found::Answer(Reply::empty(400));
     }
     if let Cow::Owned(clean) = clean(path) {
@@ -65,8 +60,9 @@ pub fn find<'c>(facts: &Facts, call: &'c Call) -> Found<'c> {
             ));
         }
     }
-    let Some((pattern, id)) = best_match(path) else { return Found::Answer(no_route(path)) };
-    let mut methods = candidates(path).filter(|route| route.pattern == pattern);
+    let routes = candidates(path);
+    let Some((pattern, id)) = best_match(routes, path) else { return Found::Answer(no_route(path)) };
+    let mut methods = routes.iter().filter(|route| route.pattern == pattern);
     match methods.clone().find(|route| route.method == call.method) {
         Some(route) => Found::Route(route, decode(id).unwrap_or_default()),
         None => {
@@ -99,7 +95,7 @@ fn is_blocked(prefixes: &[String], path: &str) -> bool {
         return false;
     }
     // `/v1/kv` is served as `/v1/kv/`.
-    let path = best_match(path).map_or_else(|| path.to_owned(), |(pattern, id)| pattern.path(id));
+    let path = best_match(candidates(path), path).map_or_else(|| path.to_owned(), |(pattern, id)| pattern.path(id));
     let decoded = decode(&path).unwrap_or_default();
     prefixes.iter().any(|prefix| {
         path.starts_with(prefix)
@@ -121,13 +117,14 @@ fn may_write(facts: &Facts, call: &Call) -> bool {
 
 /// The kind of body that a request may have, known before the body is read.
 pub fn body(method: Method, path: &str) -> Body {
-    best_match(path)
-        .and_then(|(pattern, _)| candidates(path).find(|route| route.pattern == pattern && route.method == method))
+    let routes = candidates(path);
+    best_match(routes, path)
+        .and_then(|(pattern, _)| routes.iter().find(|route| route.pattern == pattern && route.method == method))
         .map_or(Body::None, |route| route.body)
 }
 
 /// The routes that have this path's second segment, such as `kv`. No pattern has its id there.
-fn candidates(path: &str) -> impl Iterator<Item = &'static Route> + Clone {
+fn candidates(path: &str) -> &'static [&'static Route] {
     static BY_SEGMENT: LazyLock<BTreeMap<&str, Vec<&Route>>> = LazyLock::new(|| {
         let mut routes = BTreeMap::<_, Vec<_>>::new();
         for route in ROUTES {
@@ -138,12 +135,12 @@ fn candidates(path: &str) -> impl Iterator<Item = &'static Route> + Clone {
     fn segment(path: &str) -> &str {
         path.split('/').nth(2).unwrap_or_default()
     }
-    BY_SEGMENT.get(segment(path)).into_iter().flatten().copied()
+    BY_SEGMENT.get(segment(path)).map_or(&[], Vec::as_slice)
 }
 
 /// The most specific pattern for a path, and the id in it.
-fn best_match(path: &str) -> Option<(Pattern, &str)> {
-    let matching = candidates(path).filter_map(|route| Some((route.pattern, route.pattern.id_in(path)?)));
+fn best_match<'p>(routes: &[&Route], path: &'p str) -> Option<(Pattern, &'p str)> {
+    let matching = routes.iter().filter_map(|route| Some((route.pattern, route.pattern.id_in(path)?)));
     matching.max_by_key(|(pattern, _)| pattern.weight())
 }
 

@@ -448,14 +448,18 @@ fn respond(reply: Reply, gzip: bool) -> HttpResponse {
     let mut response = Response::new(Either::Left(SlicedBody::default()));
     *response.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
     response.headers_mut().reserve(headers.len() + 2);
+    let is_plain =
+        |text: &str| !text.is_empty() && text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
     for (name, value) in headers {
         let name = match name {
-            // Not `from_static`, which panics on a capital letter.
+            // `from_static` saves a copy, but panics on other characters.
+            std::borrow::Cow::Borrowed(name) if is_plain(name) => Ok(HeaderName::from_static(name)),
             std::borrow::Cow::Borrowed(name) => HeaderName::from_bytes(name.as_bytes()),
             std::borrow::Cow::Owned(name) => HeaderName::try_from(name),
         };
         // A value that HTTP cannot carry is left out.
         let value = match value {
+            std::borrow::Cow::Borrowed(value) if is_plain(value) => Ok(HeaderValue::from_static(value)),
             std::borrow::Cow::Borrowed(value) => HeaderValue::from_str(value),
             std::borrow::Cow::Owned(value) => HeaderValue::try_from(value),
         };
