@@ -346,8 +346,8 @@ impl Host for SimHost {
         &self.state
     }
 
-    async fn exchange(&self, request: RpcRequest<'_>) -> Result<RpcResponse, RpcError> {
-        let RpcRequest { to, path, body, timeout, .. } = request;
+    async fn exchange(&self, request: RpcRequest) -> Result<RpcResponse, RpcError> {
+        let RpcRequest { to, path, body, timeout } = request;
         let _connection = self.connect(to).await?;
         let result = self.send(to.server, Request::Unary { path, body }, timeout).await;
         if result == Err(RpcError::NotSent) {

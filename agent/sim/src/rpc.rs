@@ -54,7 +54,7 @@ pub(super) struct Requester {
 /// How a server's port fails client agents, while it still takes part in consensus.
 #[derive(Clone, Default)]
 pub(super) struct PortFault {
-    /// Added to every request.
+    /// Added to every response and heartbeat.
     pub(super) delay: Duration,
     /// The response to all requests but probes, and its delay.
     pub(super) refusal: Option<(RpcError, Duration)>,

@@ -138,7 +138,8 @@ impl World {
         for (peer, pipe) in std::mem::take(&mut *lock(outbox)) {
             if let Some(to) = self.node_at(peer) {
                 self.charge(from, MESSAGE);
-                let delay = self.net.way(&mut self.rng);
+                let added = self.process(from).map_or(Duration::ZERO, |process| lock(&process.host.port_fault).delay);
+                let delay = self.net.way(&mut self.rng) + added.as_nanos() as u64;
                 self.schedule(self.now + delay, to, SimEvent::Frame { from, pipe });
             }
         }

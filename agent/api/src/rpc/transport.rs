@@ -4,7 +4,6 @@ use super::{Failed, Malformed};
 use bytes::Bytes;
 use lictor_core::unserved::Unserved;
 use std::net::SocketAddr;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 /// An agent has separate connections to one server, so that small requests do not queue behind others.
@@ -35,14 +34,12 @@ pub struct ConnectionKey {
 }
 
 #[derive(Clone)]
-pub struct RpcRequest<'a> {
+pub struct RpcRequest {
     pub to: ConnectionKey,
     pub path: &'static str,
     pub body: Bytes,
     /// Begins when the connection is open. For another datacenter, it ends when the response begins.
     pub timeout: Duration,
-    /// Set when the response begins, since its body may take long on a slow link.
-    pub has_begun: Option<&'a AtomicBool>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

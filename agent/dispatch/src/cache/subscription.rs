@@ -10,7 +10,7 @@ use crate::host::{Host, sleep, unless, with_timeout};
 use crate::servers::state::{Observation, Problem, READ_TIMEOUT, SubscriptionState};
 use crate::servers::{self, Link, Policy, Prefer, Urgency, Verdict};
 use futures_util::future::{Either, join, select};
-use lictor_api::rpc::transport::{ConnectionKind, RpcError};
+use lictor_api::rpc::transport::RpcError;
 use lictor_api::rpc::views::{Content, Duplex, Registration, Request, Update};
 use lictor_api::rpc::{BEAT, Failed};
 use lictor_base::backoff::Backoff;
@@ -107,7 +107,7 @@ async fn stay_subscribed<H: Subscriber>(
         match select(updates, Box::pin(return_home(host, cache, server))).await {
             Either::Left((Ok(better_server), _)) => break better_server,
             Either::Left((Err(_), _)) => {
-                let silence = Observation::Problem(Problem::Silent(ConnectionKind::Shared));
+                let silence = Observation::Problem(Problem::Silent);
                 servers::table(host).record(server, silence, host.now());
                 break None;
             }

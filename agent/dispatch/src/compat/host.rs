@@ -113,7 +113,7 @@ pub trait Host: Sync {
 
     /// Lets the agent's own host pass on what the released methods cannot, such as a server's leader.
     #[doc(hidden)]
-    fn exchange_rpc(&self, request: RpcRequest<'_>) -> impl Future<Output = Result<RpcResponse, RpcError>> + Send {
+    fn exchange_rpc(&self, request: RpcRequest) -> impl Future<Output = Result<RpcResponse, RpcError>> + Send {
         async { Ok(RpcResponse { leader: None, retry_after: None, body: Ok(send_typed(self, request).await?) }) }
     }
 
@@ -270,7 +270,7 @@ impl<H: Host> host::Host for Adapter<'_, H> {
         self.host.certify(request, view)
     }
 
-    fn exchange(&self, request: RpcRequest<'_>) -> impl Future<Output = Result<RpcResponse, RpcError>> + Send {
+    fn exchange(&self, request: RpcRequest) -> impl Future<Output = Result<RpcResponse, RpcError>> + Send {
         self.host.exchange_rpc(request)
     }
 
@@ -298,8 +298,8 @@ impl<H: Host> host::Host for Adapter<'_, H> {
 }
 
 /// Sends an encoded request through the released method for its path.
-async fn send_typed<H: Host + ?Sized>(host: &H, request: RpcRequest<'_>) -> Result<Bytes, RpcError> {
-    let RpcRequest { to: ConnectionKey { server, kind }, path, body, timeout, .. } = request;
+async fn send_typed<H: Host + ?Sized>(host: &H, request: RpcRequest) -> Result<Bytes, RpcError> {
+    let RpcRequest { to: ConnectionKey { server, kind }, path, body, timeout } = request;
     Ok(match path {
         "/call" => {
             rpc::encode(&host.forward_call(server, &rpc::decode(&body)?, kind == ConnectionKind::Blocking).await?)

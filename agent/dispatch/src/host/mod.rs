@@ -111,7 +111,7 @@ pub trait Host: Sized + Sync {
     fn state(&self) -> &State;
 
     /// Sends a request to a server port, and opens its connection first if necessary. `Err`: no response has arrived.
-    fn exchange(&self, request: RpcRequest<'_>) -> impl Future<Output = Result<RpcResponse, RpcError>> + Send;
+    fn exchange(&self, request: RpcRequest) -> impl Future<Output = Result<RpcResponse, RpcError>> + Send;
 
     /// The open connections to server ports.
     fn connections(&self) -> Vec<ConnectionKey>;

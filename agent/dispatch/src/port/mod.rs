@@ -21,6 +21,7 @@ use crate::monitors::leader;
 use crate::wan::rows;
 use bytes::Bytes;
 use lictor_api::acl::TokenError;
+use lictor_api::call::Method;
 use lictor_api::http::registration;
 use lictor_api::rpc::status::STATUS;
 use lictor_api::rpc::views::{HOME_SUBSCRIBE, IDENTIFY, LEGACY_SUBSCRIBE, LEGACY_VIEW, REGISTRATION, SUBSCRIBE, VIEW};
@@ -184,8 +185,12 @@ impl Unary {
     }
 
     /// Whether an agent's connection to its home server carries it, and it is safe to repeat on another.
-    pub const fn may_move(self) -> bool {
-        matches!(self, Self::Identify { .. } | Self::Part(_) | Self::View(_) | Self::Protected)
+    pub fn may_move(self, body: &[u8]) -> bool {
+        match self {
+            // The method is the first field.
+            Self::Call => matches!(postcard::take_from_bytes(body), Ok((Method::Get, _))),
+            _ => matches!(self, Self::Identify { .. } | Self::Part(_) | Self::View(_) | Self::Protected),
+        }
     }
 
     /// The response to a request that this server has no room for.

@@ -9,8 +9,6 @@ use lictor_api::rpc::transport::RpcError;
 use lictor_base::time::Instant;
 use lictor_core::unserved::Unserved;
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::task::Poll;
 use std::time::Duration;
 
@@ -41,27 +39,25 @@ pub async fn send<'a, H: Host, R, T, F: Future<Output = Result<R, RpcError>>>(
     let mut round = Round::new(host, policy);
     // The attempts at silent servers go on, since the next server may fail too.
     let mut attempts = Vec::new();
-    let mut current: Option<CurrentAttempt> = None;
+    let mut current: Option<Choice> = None;
     loop {
         if current.is_none() {
             if let Some(choice) = round.next().await {
-                let has_begun = round.leaves_silent_servers().then(Arc::default);
-                let link = Link { has_begun: has_begun.clone(), ..Link::new(host, choice, policy.urgency) };
+                let link = Link::new(host, choice, policy.urgency);
                 let sent = host.now();
                 attempts.push(Box::pin(request(link).map(move |result| (choice, sent, result))));
-                current = Some(CurrentAttempt { choice, has_begun });
+                current = Some(choice);
             } else if attempts.is_empty() || (round.has_response && !policy.is_lookup()) {
                 return Err(round.error);
             }
         }
-        let Some((choice, sent, result)) =
-            unless(overdue(host, &policy, current.as_ref()), take_first(&mut attempts)).await
+        let Some((choice, sent, result)) = unless(overdue(host, &policy, current), take_first(&mut attempts)).await
         else {
             current = None;
             round.note_silence();
             continue;
         };
-        current.take_if(|current| current.choice.key == choice.key);
+        current.take_if(|current| current.key == choice.key);
         match result.map(&mut judge) {
             Ok(Verdict::Accept(response)) => {
                 connections::note_use(host, &policy, choice.key);
@@ -98,12 +94,6 @@ fn take_first<F: Future + Unpin>(futures: &mut Vec<F>) -> impl Future<Output = F
     })
 }
 
-struct CurrentAttempt {
-    choice: Choice,
-    /// `None` if the request must wait for this server.
-    has_begun: Option<Arc<AtomicBool>>,
-}
-
 /// The state of one [`send`].
 struct Round<'a, H> {
     host: &'a H,
@@ -118,12 +108,6 @@ struct Round<'a, H> {
 impl<'a, H: Host> Round<'a, H> {
     const fn new(host: &'a H, policy: Policy<'a>) -> Self {
         Self { host, policy, tried: Vec::new(), error: RpcError::NotSent, has_response: false, has_met_silence: false }
-    }
-
-    fn leaves_silent_servers(&self) -> bool {
-        let Policy { urgency, operation, traffic, .. } = self.policy;
-        let is_supervised = !self.host.facts().config.server && self.host.supervises_requests();
-        is_supervised && urgency == Urgency::Caller && operation != Operation::Write && traffic != Traffic::Blocking
     }
 
     async fn next(&mut self) -> Option<Choice> {
@@ -198,11 +182,15 @@ const fn significance(error: &RpcError) -> u8 {
 }
 
 /// Completes when the next server should be tried as well.
-async fn overdue<H: Host>(host: &H, policy: &Policy<'_>, attempt: Option<&CurrentAttempt>) {
-    let Some(CurrentAttempt { choice, has_begun: Some(has_begun) }) = attempt else {
-        return std::future::pending().await;
+async fn overdue<H: Host>(host: &H, policy: &Policy<'_>, current: Option<Choice>) {
+    let is_supervised = !host.facts().config.server && host.supervises_requests();
+    let may_move = policy.urgency == Urgency::Caller
+        && policy.operation != Operation::Write
+        && policy.traffic != Traffic::Blocking;
+    let silence = match current {
+        Some(choice) if is_supervised && may_move => probe::silence(host, choice),
+        _ => return std::future::pending().await,
     };
-    let silence = probe::silence(host, *choice, has_begun);
     if policy.is_lookup() {
         // Boxed, so that it does not make other requests larger.
         Box::pin(with_timeout(host, READ_TIMEOUT, silence)).await;

@@ -9,8 +9,6 @@ use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError, RpcReq
 use lictor_api::rpc::views::{REGISTRATION, Registration};
 use lictor_api::rpc::{self, SHARED_BODY_MAX};
 use std::net::SocketAddr;
-use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 /// A connection to a server of this datacenter. The first request opens it if necessary.
@@ -18,8 +16,6 @@ pub struct Link<'a, H> {
     pub(super) host: &'a H,
     pub(super) choice: Choice,
     pub(super) urgency: Urgency,
-    /// Set when a response begins.
-    pub(super) has_begun: Option<Arc<AtomicBool>>,
 }
 
 impl<'a, H: Host> Link<'a, H> {
@@ -35,7 +31,7 @@ impl<'a, H: Host> Link<'a, H> {
     }
 
     pub(super) const fn new(host: &'a H, choice: Choice, urgency: Urgency) -> Self {
-        Self { host, choice, urgency, has_begun: None }
+        Self { host, choice, urgency }
     }
 
     pub const fn server(&self) -> SocketAddr {
@@ -80,12 +76,11 @@ impl<'a, H: Host> Link<'a, H> {
             let is_shared = to.kind == ConnectionKind::Shared;
             if !is_shared || body.len() <= SHARED_BODY_MAX {
                 let timeout = timeout + self.begin(to, is_open)?;
-                let request =
-                    RpcRequest { to, path, body: body.clone(), timeout, has_begun: self.has_begun.as_deref() };
+                let request = RpcRequest { to, path, body: body.clone(), timeout };
                 match self.finish(to, is_open, self.host.exchange(request).await) {
                     Err(RpcError::NotShareable) if is_shared => {}
                     Ok(response) if is_shared && response.len() > SHARED_BODY_MAX => {
-                        // More of these would delay the heartbeats.
+                        // A server of an earlier release sends it here. More of these would delay the heartbeats.
                         connections::open_soon(self.host, to.server);
                         return Ok(response);
                     }
@@ -130,12 +125,14 @@ impl<'a, H: Host> Link<'a, H> {
         if let Some(delay) = retry_after {
             record(Observation::RetryAfter(delay));
         }
-        record(match &body {
-            Ok(_) => Observation::Response { leader },
-            Err(RpcError::NotSent) if !was_open => Observation::DialFailure,
-            Err(RpcError::NotSent | RpcError::Lost) => Observation::Problem(Problem::Silent(to.kind)),
-            Err(_) => Observation::Refusal,
-        });
+        match &body {
+            Err(RpcError::NotSent) if !was_open => record(Observation::DialFailure),
+            Err(RpcError::NotSent | RpcError::Lost) => record(Observation::Problem(Problem::Silent)),
+            _ => record(Observation::Arrival(to.kind)),
+        }
+        if body.is_ok() {
+            record(Observation::Response { leader });
+        }
         body
     }
 }

@@ -9,7 +9,7 @@
 //! |---|---|---|
 //! | ready | a response that names a leader | |
 //! | not serving | a response without a leader, from an old state, or that reports overload | its next good response |
-//! | silent | a lost response or probe, or none for half a second | any response |
+//! | silent | a lost response, or no bytes for 0.4 s and a round trip after a request | any bytes |
 //! | down | a connection that could not be opened | a new one, after a backoff; open ones stay in use |
 //!
 //! Servers are tried in this order, so a state never excludes one. A state expires after 30 s, and when gossip

@@ -1,17 +1,15 @@
 //! Probes tell a silent server from a slow one: before a write, and while a caller waits.
 
-use super::state::{Choice, Observation, Problem, READ_TIMEOUT, Urgency};
+use super::state::{Choice, Observation, Problem, Urgency};
 use super::{Link, SERVER_HOLD, table, timing};
 use crate::host::{Host, sleep, unless};
-use lictor_api::rpc::transport::RpcError;
-use std::sync::atomic::{AtomicBool, Ordering};
+use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError};
+use lictor_base::time::Instant;
 use std::time::Duration;
 
 /// How long a caller waits before its server is probed. The interval doubles while the server responds.
 const DELAY: Duration = Duration::from_millis(250);
 const DELAY_MAX: Duration = Duration::from_secs(2);
-const TIMEOUT: Duration = Duration::from_millis(400);
-const _: () = assert!(DELAY.as_millis() + TIMEOUT.as_millis() < READ_TIMEOUT.as_millis());
 /// The timeout when no better server is left. The connection's own pings have the same.
 const LAST_TIMEOUT: Duration = Duration::from_secs(3);
 /// A write needs no probe if its server was in contact with this agent and with the leader this recently.
@@ -24,13 +22,19 @@ pub(super) fn is_needed_for_write<H: Host>(host: &H, choice: Choice) -> bool {
     }
     let now = host.now();
     // A follower hears from its leader all the time.
-    let hears_leader = host.facts().config.server && host.view().age(now) < CONFIRMATION_TTL;
-    !hears_leader && !table(host).is_confirmed_since(choice.key.server, now - CONFIRMATION_TTL)
+    if host.facts().config.server && host.view().age(now) < CONFIRMATION_TTL {
+        return false;
+    }
+    let table = table(host);
+    let since = now - CONFIRMATION_TTL;
+    let reaches_leader =
+        table.leader() == Some(choice.key.server) || table.is_confirmed_since(choice.key.server, since);
+    !reaches_leader || !table.has_arrival_since(choice.key, since)
 }
 
 /// Whether a server responds and, unless it `is_last` in line, is in contact with the leader.
 pub(super) async fn is_fit_for_write<H: Host>(link: Link<'_, H>, is_last: bool) -> bool {
-    let mut timeout = if is_last { LAST_TIMEOUT } else { TIMEOUT };
+    let mut timeout = if is_last { LAST_TIMEOUT } else { table(link.host).silence_max() };
     if link.urgency == Urgency::Background {
         timeout += timing(link.host).timeout_extension();
     }
@@ -40,13 +44,12 @@ pub(super) async fn is_fit_for_write<H: Host>(link: Link<'_, H>, is_last: bool) 
             link.record(Observation::Problem(Problem::NotServing));
             false
         }
-        ProbeResult::Age(_) | ProbeResult::Unknown => true,
+        ProbeResult::Age(_) | ProbeResult::Queued | ProbeResult::Unknown => true,
     }
 }
 
-/// Completes if a server stops responding, or waits for a leader that has, before its response `has_begun`.
-pub(super) async fn silence<H: Host>(host: &H, choice: Choice, has_begun: &AtomicBool) {
-    let has_begun = || has_begun.load(Ordering::Relaxed);
+/// Completes if a server stops responding, or waits for a leader that has.
+pub(super) async fn silence<H: Host>(host: &H, choice: Choice) {
     let server = choice.key.server;
     let mut delay = DELAY;
     let mut waited = Duration::ZERO;
@@ -54,31 +57,37 @@ pub(super) async fn silence<H: Host>(host: &H, choice: Choice, has_begun: &Atomi
         sleep(host, delay).await;
         waited += delay;
         delay = DELAY_MAX.min(delay * 2);
-        if has_begun() {
-            break;
-        }
         // A server that knows that it has no leader would have returned the request by now.
         let needs_leader = waited > SERVER_HOLD && !table(host).is_confirmed_since(server, host.now() - SERVER_HOLD);
-        if !needs_leader && table(host).has_responded_since(server, host.now() - DELAY) {
+        if !needs_leader && is_receiving(host, choice.key, host.now() - DELAY) {
             continue;
         }
+        let timeout = table(host).silence_max();
         // Boxed, since most requests need no probe.
-        match Box::pin(probe(&Link::new(host, choice, Urgency::Caller), TIMEOUT)).await {
-            _ if has_begun() => break,
+        match Box::pin(probe(&Link::new(host, choice, Urgency::Caller), timeout)).await {
             ProbeResult::Unknown => break,
-            ProbeResult::Silence => return,
+            ProbeResult::Silence if !is_receiving(host, choice.key, host.now() - timeout) => return,
             ProbeResult::Age(age) if needs_leader && age > SERVER_HOLD => {
                 return table(host).record(server, Observation::Problem(Problem::NotServing), host.now());
             }
-            ProbeResult::Age(_) => {}
+            ProbeResult::Age(_) | ProbeResult::Queued | ProbeResult::Silence => {}
         }
     }
     std::future::pending().await
 }
 
+/// A request on the shared connection may have moved to the other one for the size of its response.
+fn is_receiving<H: Host>(host: &H, key: ConnectionKey, since: Instant) -> bool {
+    let table = table(host);
+    table.has_arrival_since(key, since)
+        || table.has_arrival_since(ConnectionKey { kind: ConnectionKind::Bulk, ..key }, since)
+}
+
 enum ProbeResult {
     /// The time since the server was in contact with a leader.
     Age(Duration),
+    /// Other bytes have arrived, behind which its response may wait.
+    Queued,
     Silence,
     /// The server refuses the probe, or its release lacks it.
     Unknown,
@@ -86,6 +95,7 @@ enum ProbeResult {
 
 async fn probe<H: Host>(link: &Link<'_, H>, timeout: Duration) -> ProbeResult {
     let Link { host, choice: Choice { key, .. }, .. } = *link;
+    let sent = host.now();
     // Unlike the request's own timeout, this one covers a handshake.
     let timer = async {
         if host.facts().config.server {
@@ -99,13 +109,10 @@ async fn probe<H: Host>(link: &Link<'_, H>, timeout: Duration) -> ProbeResult {
         Some(Ok(Some(registration))) => ProbeResult::Age(registration.stamp.age),
         Some(Err(RpcError::NotSent | RpcError::Lost)) => ProbeResult::Silence,
         Some(Ok(None) | Err(_)) => ProbeResult::Unknown,
+        None if table(host).has_arrival_since(key, sent) => ProbeResult::Queued,
         None => {
             let is_open = host.connections().contains(&key);
-            link.record(if is_open {
-                Observation::Problem(Problem::Silent(key.kind))
-            } else {
-                Observation::DialFailure
-            });
+            link.record(if is_open { Observation::Problem(Problem::Silent) } else { Observation::DialFailure });
             ProbeResult::Silence
         }
     }

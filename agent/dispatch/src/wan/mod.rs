@@ -76,8 +76,7 @@ pub(crate) async fn send_to<H: Host, R: request::Request>(
     timeout: Duration,
 ) -> Result<R::Response, Failed> {
     let to = ConnectionKey { server, kind: ConnectionKind::Remote };
-    let exchange =
-        |path, body| async move { host.exchange(RpcRequest { to, path, body, timeout, has_begun: None }).await?.body };
+    let exchange = |path, body| async move { host.exchange(RpcRequest { to, path, body, timeout }).await?.body };
     Ok(request::negotiate(&request, exchange).await?)
 }
 

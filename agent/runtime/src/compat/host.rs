@@ -130,7 +130,7 @@ impl compat::Host for Dispatcher {
         Host::cache_view(self, scope)
     }
 
-    fn exchange_rpc(&self, request: RpcRequest<'_>) -> impl Future<Output = Result<RpcResponse, RpcError>> + Send {
+    fn exchange_rpc(&self, request: RpcRequest) -> impl Future<Output = Result<RpcResponse, RpcError>> + Send {
         self.exchange(request)
     }
 
@@ -160,7 +160,7 @@ impl compat::Host for Dispatcher {
         timeout: Duration,
     ) -> Result<Option<Bytes>, Failed> {
         let kind = if wan::is_remote(path) { ConnectionKind::Remote } else { ConnectionKind::Bulk };
-        let request = RpcRequest { to: ConnectionKey { server, kind }, path, body, timeout, has_begun: None };
+        let request = RpcRequest { to: ConnectionKey { server, kind }, path, body, timeout };
         Ok(if_supported(self.exchange(request).await.and_then(|response| response.body))?)
     }
 

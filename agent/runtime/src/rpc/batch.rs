@@ -50,7 +50,7 @@ impl Client {
     pub(super) async fn try_batch(
         self: &Arc<Self>,
         pooled: &PooledConnection,
-        request: &RpcRequest<'_>,
+        request: &RpcRequest,
     ) -> Option<Result<RpcResponse, RpcError>> {
         let is_small_call =
             request.path == "/call" && request.to.kind == ConnectionKind::Bulk && request.body.len() <= MESSAGE_MAX;
@@ -122,7 +122,7 @@ impl Client {
             }
         };
         let to = ConnectionKey { server: to, kind: ConnectionKind::Bulk };
-        let request = RpcRequest { to, path: CALLS, body: body.into(), timeout, has_begun: None };
+        let request = RpcRequest { to, path: CALLS, body: body.into(), timeout };
         if let Some(Err(failed)) = unless(abandoned, self.send(&self.pool.get(to), request, receive)).await {
             for caller in lock(callers).drain(..).flatten() {
                 let _ = caller.send(Err(failed.clone()));

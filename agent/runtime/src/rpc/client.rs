@@ -161,12 +161,17 @@ impl Client {
     }
 
     pub(super) async fn connect(&self, to: SocketAddr) -> Result<ServerConnection, Failed> {
-        self.connect_local(to, ConnectionKind::Bulk).await
+        self.connect_local(to, ConnectionKind::Bulk, None).await
     }
 
-    /// Connects to a server of this datacenter.
-    async fn connect_local(&self, to: SocketAddr, kind: ConnectionKind) -> Result<ServerConnection, Failed> {
-        let mut sender = self.open(kind, self.tls.connect_from(self.source, to, false)).await?;
+    /// Connects to a server of this datacenter. `key` names a connection of the pool.
+    async fn connect_local(
+        &self,
+        to: SocketAddr,
+        kind: ConnectionKind,
+        key: Option<ConnectionKey>,
+    ) -> Result<ServerConnection, Failed> {
+        let mut sender = self.open(kind, key, self.tls.connect_from(self.source, to, false)).await?;
         let mut hello = request("/hello", full(rpc::encode(&self.hello())));
         let lineage =
             self.state.get().filter(|_| self.engine().is_none()).and_then(|state| state.servers().lock().lineage());
@@ -187,14 +192,18 @@ impl Client {
         let datacenter =
             self.state.get().and_then(|state| state.federation().datacenter_at(to)).ok_or(Failed::NotSent)?;
         let mut sender =
-            self.open(ConnectionKind::Remote, self.tls.connect_remote(self.source, to, &datacenter)).await?;
+            self.open(ConnectionKind::Remote, None, self.tls.connect_remote(self.source, to, &datacenter)).await?;
         let greeting = rpc::encode(&Greeting { from: self.hello(), to: datacenter });
         let response_body = first_request(&mut sender, request(wan::HELLO, full(greeting)), SILENCE_MAX).await?;
         Ok(ServerConnection::new(sender, &response_body, Some(Pacer::default())))
     }
 
     pub(super) async fn connect_for(&self, to: SocketAddr, kind: ConnectionKind) -> Result<ServerConnection, Failed> {
-        if kind.is_remote() { self.connect_remote(to).await } else { self.connect_local(to, kind).await }
+        if kind.is_remote() {
+            self.connect_remote(to).await
+        } else {
+            self.connect_local(to, kind, Some(ConnectionKey { server: to, kind })).await
+        }
     }
 
     /// Whether a new connection carries the greeting, but no message that fills a packet.
@@ -209,7 +218,7 @@ impl Client {
 
     /// Requests a certificate, which an agent may do before it has one.
     pub async fn certificate(&self, to: SocketAddr, message: &AskedCertificate) -> Result<Bytes, Failed> {
-        let mut sender = self.open(ConnectionKind::Bulk, self.tls.connect_from(self.source, to, true)).await?;
+        let mut sender = self.open(ConnectionKind::Bulk, None, self.tls.connect_from(self.source, to, true)).await?;
         first_request(&mut sender, request("/certificate", full(rpc::encode(message))), ENROLMENT_TIMEOUT).await
     }
 
@@ -229,7 +238,7 @@ impl Client {
         if let Some(machine) = machine.and_then(|id| id.to_string().try_into().ok()) {
             request.headers_mut().insert(rpc::MACHINE, machine);
         }
-        let mut sender = self.open(ConnectionKind::Bulk, self.tls.connect_from(self.source, to, true)).await?;
+        let mut sender = self.open(ConnectionKind::Bulk, None, self.tls.connect_from(self.source, to, true)).await?;
         let response_body = first_request(&mut sender, request, ENROLMENT_TIMEOUT).await?;
         String::from_utf8(response_body.into()).or(Err(Failed::Lost))
     }
@@ -238,6 +247,7 @@ impl Client {
     async fn open(
         &self,
         kind: ConnectionKind,
+        key: Option<ConnectionKey>,
         connect: impl Future<Output = Result<Box<dyn tls::Stream>, ConnectError>>,
     ) -> Result<Sender, Failed> {
         let permit = Arc::downgrade(&self.permit.load());
@@ -268,7 +278,7 @@ impl Client {
             // Many callers may give up at once; responses that still arrive for them are no fault of the server.
             .max_concurrent_reset_streams(CALLS_MAX)
             .max_local_error_reset_streams(None)
-            .handshake(TokioIo::new(RevocableStream { stream, permit }))
+            .handshake(TokioIo::new(RevocableStream { stream, permit, observer: self.state.get().cloned().zip(key) }))
             .await;
         let Ok((sender, connection)) = handshake else { return Err(Failed::NotSent) };
         task::spawn(connection);

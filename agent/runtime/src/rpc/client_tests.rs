@@ -140,7 +140,7 @@ async fn what_an_older_server_does_not_serve_is_not_sent() {
 }
 
 async fn exchange(client: &Arc<Client>, to: ConnectionKey, path: &'static str, body: Bytes) -> Result<Bytes, RpcError> {
-    client.exchange(RpcRequest { to, path, body, timeout: Duration::from_secs(60), has_begun: None }).await?.body
+    client.exchange(RpcRequest { to, path, body, timeout: Duration::from_secs(60) }).await?.body
 }
 
 /// A server that answers a batch in reverse order, each call as its path says. It reports calls that come alone.

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 impl Client {
     /// See [`Host::exchange`](lictor_dispatch::host::Host::exchange).
-    pub(crate) async fn exchange(self: &Arc<Self>, request: RpcRequest<'_>) -> Result<RpcResponse, RpcError> {
+    pub(crate) async fn exchange(self: &Arc<Self>, request: RpcRequest) -> Result<RpcResponse, RpcError> {
         // Held until the response is complete: its references count the requests on the connection.
         let pooled = self.pool.get(request.to);
         // Boxed, as most requests of a busy agent need neither of the others.
@@ -53,16 +53,12 @@ impl Client {
         timeout: Duration,
     ) -> Result<R::Response, Failed> {
         let exchange = |path, body| async move {
-            self.exchange_alone(&self.pool.get(to), RpcRequest { to, path, body, timeout, has_begun: None }).await?.body
+            self.exchange_alone(&self.pool.get(to), RpcRequest { to, path, body, timeout }).await?.body
         };
         Ok(negotiate(request, exchange).await?)
     }
 
-    async fn exchange_alone(
-        &self,
-        pooled: &PooledConnection,
-        request: RpcRequest<'_>,
-    ) -> Result<RpcResponse, RpcError> {
+    async fn exchange_alone(&self, pooled: &PooledConnection, request: RpcRequest) -> Result<RpcResponse, RpcError> {
         let is_call = request.path == "/call";
         let receive = |response: RpcResponse<Incoming>| async move {
             let body = match response.body {
@@ -79,10 +75,10 @@ impl Client {
     pub(super) async fn send<T, F: Future<Output = Result<T, RpcError>>>(
         &self,
         pooled: &PooledConnection,
-        request: RpcRequest<'_>,
+        request: RpcRequest,
         receive: impl FnOnce(RpcResponse<Incoming>) -> F,
     ) -> Result<T, RpcError> {
-        let RpcRequest { to, path, body, timeout, has_begun } = request;
+        let RpcRequest { to, path, body, timeout } = request;
         let connection = self.connected(pooled, to).await?;
         if !connection.paths.serve(path) {
             return Err(RpcError::Unsupported { server: to.server, path });
@@ -100,9 +96,6 @@ impl Client {
             let response = post(&mut sender, path, body).await.map_err(|error| failure(&error))?;
             let leader = header(&response, rpc::LEADER);
             let retry_after = header(&response, rpc::RETRY_AFTER).map(Duration::from_millis);
-            if let Some(has_begun) = has_begun {
-                has_begun.store(response.status() == StatusCode::OK, Ordering::Relaxed);
-            }
             let body = if response.status() == StatusCode::OK {
                 Ok(response.into_body())
             } else {
@@ -127,11 +120,7 @@ impl Client {
     }
 
     /// The body of the response has no timeout: the caller gives up when the server is silent.
-    async fn exchange_remote(
-        &self,
-        pooled: &PooledConnection,
-        request: RpcRequest<'_>,
-    ) -> Result<RpcResponse, RpcError> {
+    async fn exchange_remote(&self, pooled: &PooledConnection, request: RpcRequest) -> Result<RpcResponse, RpcError> {
         let server = request.to.server;
         let is_upload = request.body.len() > pacing::SLICE;
         let body = tokio::select! {

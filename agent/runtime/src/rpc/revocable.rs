@@ -1,8 +1,11 @@
-//! Connections that can all be ended at once, with the requests that wait on them.
+//! Connections that can all be ended at once, with the requests that wait on them. They also report what arrives.
 
+use crate::os::clock;
+use lictor_api::rpc::transport::ConnectionKey;
+use lictor_dispatch::state::State;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::Weak;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
@@ -10,6 +13,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 pub(super) struct RevocableStream<S> {
     pub(super) stream: S,
     pub(super) permit: Weak<()>,
+    /// Arriving bytes show that a server is not silent, while responses queue on a slow link.
+    pub(super) observer: Option<(Arc<State>, ConnectionKey)>,
 }
 
 impl<S: Unpin> RevocableStream<S> {
@@ -28,7 +33,14 @@ impl<S: AsyncRead + Unpin> AsyncRead for RevocableStream<S> {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        self.stream()?.poll_read(context, buffer)
+        let filled = buffer.filled().len();
+        let result = self.stream()?.poll_read(context, buffer);
+        if let Some((state, key)) = &self.observer
+            && buffer.filled().len() > filled
+        {
+            state.servers().note_arrival(*key, clock::now());
+        }
+        result
     }
 }
 

@@ -167,8 +167,8 @@ fn check(fault: Fault, algorithm: Algorithm, seed: u64) {
                     (Renewal | Read | Write | Registration, Fault::CutOff) => 4_000,
                     (Registration, _) => 2_000,
                     (_, Fault::Silent | Fault::Stopped) if number > 0 => 50,
-                    // A heartbeat still arrives in time, and may postpone the first probe.
-                    (_, Fault::Slow) => 1_500,
+                    // A late heartbeat may arrive during the first probe.
+                    (_, Fault::Slow) => 1_800,
                     _ => 1_000,
                 };
                 assert!(took_ms <= limit_ms, "{context}");
@@ -280,4 +280,19 @@ fn a_subscription_leaves_a_server_that_responds_to_probes_but_is_overloaded() {
         resolver.set_tokens(|tokens| tokens.dns = Token::Management.secret().into());
         assert!(trial.world.run_until(40 * SECOND, |world| home(world, client).is_some_and(|home| home != server)));
     });
+}
+
+#[test]
+fn distance_is_not_taken_for_silence() {
+    let mut trial = Trial::start(Algorithm::Raft, 1, 5);
+    let (client, _) = trial.agent_at_rest();
+    let delay = Duration::from_millis(800);
+    (0..3).for_each(|server| trial.set_port_fault(server, PortFault { delay, ..PortFault::default() }));
+    trial.world.run(15 * SECOND);
+    for _ in 0..5 {
+        let begun = trial.world.now;
+        assert!(trial.send(Request::Write, client, ""));
+        assert!(trial.world.now - begun < 1700 * MS, "a probe and the write took {} ns", trial.world.now - begun);
+        trial.world.run(2 * SECOND);
+    }
 }

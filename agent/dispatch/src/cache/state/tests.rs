@@ -483,3 +483,28 @@ fn permissions_are_saved_for_their_token_until_it_is_unknown() {
     server.respond(&mut cache, 11, Content::UnknownToken, Store::default());
     assert_eq!(cache.to_save(at(11), 0).unwrap().encode_permissions(), None);
 }
+
+#[test]
+fn a_look_up_is_decided_by_the_cache_the_servers_and_down_policy() {
+    use crate::servers::state::Connectivity::{NoServers, Offline, Online};
+    let file = watching(&Server::new(&["a"], 10)).to_save(at(10), 10_000).unwrap().encode();
+    let mut cache = Entries::default();
+    cache.restore(&file, at(30), 30_000).unwrap();
+    cache.fetches.running.set(&fetches::Fetch::View(scope("running")), ());
+    for (name, max_age_s, connectivity, denies_unconfirmed, expected) in [
+        ("web", 60, Online, false, "Fetch"),
+        ("web", 60, Offline, false, "Serve"),
+        ("web", 60, NoServers, false, "Serve"),
+        ("web", 10, NoServers, false, "Fail"),
+        ("web", 60, NoServers, true, "Fail"),
+        ("other", 60, Offline, false, "FetchLast"),
+        ("running", 60, Online, false, "Wait"),
+        ("running", 0, Online, false, "Fetch"),
+    ] {
+        let validity = decision::Validity { unix_ms: 30_000, token_ttl: Duration::from_secs(30), denies_unconfirmed };
+        let lookup =
+            decision::Lookup { scope: &scope(name), max_age: Duration::from_secs(max_age_s), now: at(30), validity };
+        let decision = format!("{:?}", cache.decide(lookup, connectivity));
+        assert_eq!(decision.split('(').next(), Some(expected), "{lookup:?} {connectivity:?}");
+    }
+}

@@ -4,6 +4,7 @@ use crate::host::Host;
 use crate::servers;
 use crate::servers::state::{Heartbeat, Observation};
 use lictor_api::rpc::BEAT;
+use lictor_api::rpc::transport::ConnectionKind;
 use lictor_api::rpc::views::{Content, History, HomeStatus, Registration, Update};
 use lictor_base::time::Instant;
 use lictor_catalog::Index;
@@ -44,21 +45,25 @@ impl HeartbeatReader {
             self.interval = Duration::from_millis(status.interval_ms.into()).clamp(INTERVAL_MIN, INTERVAL_MAX);
         }
         let mut table = servers::table(host);
+        table.record(self.server, Observation::Arrival(ConnectionKind::Shared), host.now());
         table.record(self.server, Observation::Response { leader }, host.now());
         table.record(self.server, Observation::Confirmation(host.now() - update.stamp.age), host.now());
         if update.stamp.age >= OUTDATED_AFTER {
             table.home.heartbeat = None;
             return;
         }
-        table.set_heartbeat(Heartbeat {
-            server: self.server,
-            requested: Instant(update.request),
-            registration: Registration { stamp: update.stamp, node },
-            ahead_ms: status
-                .as_ref()
-                .map_or(0, |status| i128::from(host.unix_ms()) - i128::from(status.server.unix_ms)),
-            status: status.clone(),
-        });
+        table.set_heartbeat(
+            Heartbeat {
+                server: self.server,
+                requested: Instant(update.request),
+                registration: Registration { stamp: update.stamp, node },
+                ahead_ms: status
+                    .as_ref()
+                    .map_or(0, |status| i128::from(host.unix_ms()) - i128::from(status.server.unix_ms)),
+                status: status.clone(),
+            },
+            host.now(),
+        );
         drop(table);
         if let Some(status) = &status {
             self.renew_tokens(host, update, status);

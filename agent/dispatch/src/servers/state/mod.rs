@@ -14,6 +14,7 @@ pub(crate) use table::{Choice, Observation};
 pub(crate) use timing::READ_TIMEOUT;
 pub use timing::Timing;
 
+use lictor_api::rpc::transport::ConnectionKey;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_gossip::ClusterHistory;
@@ -50,6 +51,11 @@ impl Servers {
     /// What gossip has last reported of earlier servers and clusters.
     pub fn history(&self) -> MutexGuard<'_, ClusterHistory> {
         lock(&self.history)
+    }
+
+    /// Notes that bytes have arrived on a connection.
+    pub fn note_arrival(&self, key: ConnectionKey, now: Instant) {
+        self.lock().record(key.server, Observation::Arrival(key.kind), now);
     }
 
     /// The last heartbeat. The subscription ends if the next one is overdue.

@@ -8,9 +8,6 @@ use std::time::Duration;
 
 /// How long a problem lasts if no response ends it.
 pub(super) const PROBLEM_TTL: Duration = Duration::from_secs(30);
-/// How long a server may leave all requests unanswered before it counts as silent. It is less than an election takes,
-/// and far less than a connection needs to notice a machine that is gone.
-pub(super) const SILENCE_MAX: Duration = Duration::from_millis(500);
 const RECONNECT: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
 
 /// Why a server is tried after others.
@@ -18,8 +15,8 @@ const RECONNECT: Backoff = Backoff::new(Duration::from_millis(50), Duration::fro
 pub(crate) enum Problem {
     /// It responds, but has no leader or an old state, or is overloaded.
     NotServing,
-    /// It does not respond on this connection.
-    Silent(ConnectionKind),
+    /// Nothing has arrived from it since a request.
+    Silent,
     /// No connection could be opened.
     Down,
 }
@@ -28,13 +25,27 @@ pub(crate) enum Problem {
 pub(super) struct ServerRecord {
     /// With the time at which it was last observed.
     pub(super) problem: Option<(Problem, Instant)>,
-    /// The first request since the last response. Its caller may give up before it counts as lost.
-    pub(super) unanswered: Option<(ConnectionKind, Instant)>,
-    pub(super) last_response: Option<Instant>,
+    shared: Activity,
+    bulk: Activity,
+    blocking: Activity,
     /// When the server was last known to lead, or to be in contact with a leader.
     pub(super) confirmed: Option<Instant>,
     /// Separate from `problem`, since open connections may work while new ones fail.
     pub(super) dial_failure: Option<DialFailure>,
+}
+
+/// The traffic on one connection. A firewall may drop it while the others work.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Activity {
+    pub(super) last_arrival: Option<Instant>,
+    /// The first request since then. Its caller may give up before it counts as lost.
+    unanswered: Option<Instant>,
+}
+
+impl Activity {
+    pub(super) fn silent_since(self, limit: Duration, now: Instant) -> Option<Instant> {
+        self.unanswered.filter(|sent| (limit..PROBLEM_TTL).contains(&now.since(*sent)))
+    }
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -46,31 +57,57 @@ pub(super) struct DialFailure {
 }
 
 impl ServerRecord {
-    /// The current problem, for a request that may need a new connection.
-    pub(super) fn problem(&self, needs_dial: bool, now: Instant) -> Option<(Problem, Instant)> {
-        let is_current = |since| now.since(since) < PROBLEM_TTL;
-        if let Some(failure) = self.dial_failure
-            && needs_dial
-            && is_current(failure.at)
-        {
-            return Some((Problem::Down, failure.at));
+    pub(super) const fn activity(&self, kind: ConnectionKind) -> Activity {
+        match kind {
+            ConnectionKind::Shared => self.shared,
+            ConnectionKind::Bulk => self.bulk,
+            _ => self.blocking,
         }
-        if let Some((kind, sent)) = self.unanswered
-            && now.since(sent) > SILENCE_MAX
-            && is_current(sent)
-        {
-            return Some((Problem::Silent(kind), sent));
-        }
-        self.problem.filter(|(_, since)| is_current(*since))
     }
 
-    pub(super) fn is_down(&self, now: Instant) -> bool {
-        matches!(self.problem(true, now), Some((Problem::Down, _)))
+    const fn activity_mut(&mut self, kind: ConnectionKind) -> &mut Activity {
+        match kind {
+            ConnectionKind::Shared => &mut self.shared,
+            ConnectionKind::Bulk => &mut self.bulk,
+            _ => &mut self.blocking,
+        }
     }
 
-    pub(super) fn set_problem(&mut self, problem: Option<Problem>, now: Instant) {
-        self.problem = problem.map(|problem| (problem, now));
-        self.unanswered = None;
+    pub(super) fn note_request(&mut self, kind: ConnectionKind, now: Instant) {
+        let activity = self.activity_mut(kind);
+        activity.unanswered = activity.silent_since(Duration::ZERO, now).or(Some(now));
+    }
+
+    pub(super) fn note_arrival(&mut self, kind: ConnectionKind, now: Instant) {
+        *self.activity_mut(kind) = Activity { last_arrival: Some(now), unanswered: None };
+        self.problem.take_if(|(problem, _)| *problem == Problem::Silent);
+    }
+
+    /// The current problem for a request on this `open` connection, or on a new one.
+    pub(super) fn problem(
+        &self,
+        open: Option<ConnectionKind>,
+        silence_max: Duration,
+        now: Instant,
+    ) -> Option<(Problem, Instant)> {
+        if open.is_none()
+            && let Some(since) = self.down_since(now)
+        {
+            return Some((Problem::Down, since));
+        }
+        let last_arrival = self.shared.last_arrival.max(self.bulk.last_arrival).max(self.blocking.last_arrival);
+        for kind in [ConnectionKind::Shared, ConnectionKind::Bulk] {
+            if let Some(sent) = self.activity(kind).silent_since(silence_max, now)
+                && (open == Some(kind) || last_arrival <= Some(sent))
+            {
+                return Some((Problem::Silent, sent));
+            }
+        }
+        self.problem.filter(|(_, since)| now.since(*since) < PROBLEM_TTL)
+    }
+
+    pub(super) fn down_since(&self, now: Instant) -> Option<Instant> {
+        self.dial_failure.map(|failure| failure.at).filter(|at| now.since(*at) < PROBLEM_TTL)
     }
 
     /// Returns `false` if the failure is known already: all requests that have waited for one connection report it.

@@ -2,7 +2,7 @@
 
 use super::home::{Connectivity, Heartbeat, Home, SubscriptionState};
 use super::policy::{Operation, Policy, Prefer, Traffic, Urgency};
-use super::record::{PROBLEM_TTL, Problem, ServerRecord};
+use super::record::{Problem, ServerRecord};
 use super::timing::Timing;
 use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind};
 use lictor_base::rng::Rng;
@@ -18,6 +18,11 @@ use std::time::Duration;
 /// The longest delay that a server may set for retries.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 
+/// How long a connection may be silent after a request, beside the round trip. It is less than an election takes, and
+/// far less than pings need to notice a machine that is gone.
+const SILENCE_MAX: Duration = Duration::from_millis(400);
+const ROUND_TRIP_MAX: Duration = Duration::from_secs(2);
+
 /// Something that has happened between this agent and a server.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Observation {
@@ -30,8 +35,8 @@ pub(crate) enum Observation {
     Response {
         leader: Option<SocketAddr>,
     },
-    /// It has refused one. The cause may be the request's own.
-    Refusal,
+    /// A response has arrived on this connection, or a part of one.
+    Arrival(ConnectionKind),
     /// It was in contact with a leader at this time.
     Confirmation(Instant),
     RetryAfter(Duration),
@@ -44,6 +49,7 @@ pub(crate) struct Choice {
     pub(crate) key: ConnectionKey,
     pub(crate) is_open: bool,
     pub(crate) problem: Option<Problem>,
+    problem_since: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -71,6 +77,8 @@ pub struct ServerTable {
     next_failover: Option<Instant>,
     /// The delay that an overloaded server has set, and when.
     retry_after: Option<(Duration, Instant)>,
+    /// The durations of the last heartbeats.
+    round_trips: [Option<Duration>; 3],
     rng: Rng,
 }
 
@@ -91,6 +99,7 @@ impl Default for ServerTable {
             next_dial: Instant(0),
             next_failover: None,
             retry_after: None,
+            round_trips: [None; 3],
             // Seeded by the first update.
             rng: Rng::new(0),
         }
@@ -148,7 +157,7 @@ impl ServerTable {
     pub(crate) fn addresses(&self, now: Instant, rng: &mut Rng) -> Vec<SocketAddr> {
         let mut servers = Vec::from_iter(self.servers());
         rng.shuffle(&mut servers);
-        servers.sort_by_key(|server| self.get(*server).problem(true, now).map(|(_, since)| since));
+        servers.sort_by_key(|server| self.get(*server).problem(None, self.silence_max(), now).map(|(_, since)| since));
         servers
     }
 
@@ -186,10 +195,7 @@ impl ServerTable {
         let is_home = self.home_server() == Some(server);
         let record = self.records.entry(server).or_default();
         match observation {
-            Observation::Request(kind) => {
-                record.unanswered.take_if(|(_, sent)| now.since(*sent) >= PROBLEM_TTL);
-                record.unanswered.get_or_insert((kind, now));
-            }
+            Observation::Request(kind) => record.note_request(kind, now),
             Observation::Connection => {
                 record.dial_failure = None;
                 self.dial_failures = 0;
@@ -207,8 +213,7 @@ impl ServerTable {
                 }
             }
             Observation::Response { leader } => {
-                record.set_problem(if leader.is_some() { None } else { Some(Problem::NotServing) }, now);
-                record.last_response = Some(now);
+                record.problem = if leader.is_some() { None } else { Some((Problem::NotServing, now)) };
                 if leader == Some(server) {
                     record.confirmed = Some(now);
                 }
@@ -220,24 +225,22 @@ impl ServerTable {
                 self.dial_failures = 0;
                 self.next_dial = now;
             }
-            Observation::Refusal => {
-                record.problem.take_if(|(problem, _)| *problem != Problem::NotServing);
-                record.unanswered = None;
-                record.last_response = Some(now);
-            }
+            Observation::Arrival(kind) => record.note_arrival(kind, now),
             Observation::Confirmation(at) => {
                 record.confirmed = record.confirmed.max(Some(at));
                 if now.since(at) >= OUTDATED_AFTER {
-                    record.set_problem(Some(Problem::NotServing), now);
+                    record.problem = Some((Problem::NotServing, now));
                 }
             }
             Observation::RetryAfter(delay) => self.retry_after = Some((delay.min(RETRY_AFTER_MAX), now)),
-            Observation::Problem(problem) => record.set_problem(Some(problem), now),
+            Observation::Problem(problem) => record.problem = Some((problem, now)),
         }
     }
 
     /// A home server that sends heartbeats needs no failover, so the next wait for one begins anew.
-    pub(crate) fn set_heartbeat(&mut self, heartbeat: Heartbeat) {
+    pub(crate) fn set_heartbeat(&mut self, heartbeat: Heartbeat, now: Instant) {
+        self.round_trips.rotate_right(1);
+        self.round_trips[0] = Some(now.since(heartbeat.requested));
         self.home.heartbeat = Some(heartbeat);
         self.next_failover = None;
     }
@@ -273,8 +276,15 @@ impl ServerTable {
         }
     }
 
-    pub(crate) fn has_responded_since(&self, server: SocketAddr, since: Instant) -> bool {
-        self.get(server).last_response >= Some(since)
+    /// How long a response to a probe may take.
+    pub(crate) fn silence_max(&self) -> Duration {
+        // The shortest, so that a pause of the server does not count as distance.
+        let round_trip = self.round_trips.into_iter().flatten().min().unwrap_or_default();
+        SILENCE_MAX + round_trip.min(ROUND_TRIP_MAX)
+    }
+
+    pub(crate) fn has_arrival_since(&self, key: ConnectionKey, since: Instant) -> bool {
+        self.get(key.server).activity(key.kind).last_arrival >= Some(since)
     }
 
     pub(crate) fn is_confirmed_since(&self, server: SocketAddr, since: Instant) -> bool {
@@ -283,7 +293,7 @@ impl ServerTable {
 
     /// Whether the last connection to any live server has failed.
     pub(crate) fn has_dial_failure(&self, now: Instant) -> bool {
-        self.servers().any(|server| self.get(server).is_down(now))
+        self.servers().any(|server| self.get(server).down_since(now).is_some())
     }
 
     /// The delay that an overloaded server has set, until it has passed.
@@ -336,7 +346,7 @@ impl ServerTable {
         let rank = |choice: &Choice| {
             let server = Some(choice.key.server);
             // Servers with the same kind of problem take turns, the one with the oldest first.
-            let problem = match self.get(choice.key.server).problem(!choice.is_open, now) {
+            let problem = match choice.problem.zip(choice.problem_since) {
                 // The other servers would only forward the request to it.
                 Some((Problem::NotServing, _)) if policy.prefer == Prefer::Leader && server == preferred => None,
                 problem => problem.map(|(problem, since)| (problem != Problem::NotServing, since)),
@@ -364,20 +374,21 @@ impl ServerTable {
         use ConnectionKind::{Blocking, Bulk, Shared};
         let record = self.get(server);
         let is_open = |kind| open.contains(&ConnectionKey { server, kind });
-        let is_silent = |kind| record.problem(false, now).is_some_and(|(problem, _)| problem == Problem::Silent(kind));
+        let silence_max = self.silence_max();
+        let works = |kind| is_open(kind) && record.activity(kind).silent_since(silence_max, now).is_none();
         let kind = match traffic {
             Traffic::Blocking => Blocking,
             Traffic::Bulk => Bulk,
             _ if self.is_server => Bulk,
-            // A firewall may have dropped only that connection.
-            Traffic::Application if is_open(Shared) && is_silent(Shared) && !record.is_down(now) => Bulk,
-            Traffic::Application if is_open(Bulk) && !is_silent(Bulk) => Bulk,
-            Traffic::Own if is_open(Bulk) && !is_open(Shared) => Bulk,
+            Traffic::Own if works(Shared) => Shared,
+            _ if works(Bulk) => Bulk,
+            // Perhaps only that connection is broken.
+            Traffic::Application if is_open(Shared) && !works(Shared) && record.down_since(now).is_none() => Bulk,
             Traffic::Application | Traffic::Own => Shared,
         };
         let is_open = is_open(kind);
-        let problem = record.problem(!is_open, now).map(|(problem, _)| problem);
-        Choice { key: ConnectionKey { server, kind }, is_open, problem }
+        let (problem, problem_since) = record.problem(is_open.then_some(kind), silence_max, now).unzip();
+        Choice { key: ConnectionKey { server, kind }, is_open, problem, problem_since }
     }
 
     /// Whether background work may connect to other servers than the home server. The first call begins the wait.

@@ -1,7 +1,7 @@
 //! The order of the servers after each kind of observation.
 
 use super::*;
-use crate::servers::state::record::SILENCE_MAX;
+use crate::servers::state::record::PROBLEM_TTL;
 use ConnectionKind::{Blocking, Bulk, Shared};
 
 const START: Instant = Instant(1_000_000_000_000);
@@ -61,7 +61,7 @@ fn a_silent_server_comes_last_whatever_the_others_report() {
     table.record(server(1), Observation::Response { leader: Some(server(3)) }, late);
     assert_eq!(order(table, AT_LEADER, BOTH, late), [1, 2, 3]);
     assert_eq!(order(table, AT_LEADER, BOTH, START + PROBLEM_TTL), [3, 1, 2]);
-    table.record(server(3), Observation::Response { leader: Some(server(3)) }, late);
+    table.record(server(3), Observation::Arrival(Bulk), late);
     assert_eq!(order(table, AT_LEADER, BOTH, late), [3, 1, 2]);
 }
 
@@ -97,7 +97,7 @@ fn a_large_cluster_delays_only_background_work() {
     let agents_that_leave = |members, urgency, seconds| {
         let leaves = |seed: &u64| {
             let table = &mut table(members, *seed);
-            table.record(server(1), Observation::Problem(Problem::Silent(Shared)), START);
+            table.record(server(1), Observation::Problem(Problem::Silent), START);
             order(table, Policy::read(urgency), HOME, START);
             order(table, Policy::read(urgency), HOME, START + Duration::from_secs(seconds)).len() == 3
         };
@@ -152,6 +152,19 @@ fn failed_dials_do_not_demote_an_open_connection() {
     for port in [2, 3, 1] {
         table.record(server(port), Observation::DialFailure, START);
     }
-    assert_eq!(table.get(server(1)).problem(false, START), None);
+    assert_eq!(table.get(server(1)).problem(Some(Shared), SILENCE_MAX, START), None);
     assert_eq!(order(table, AT_LEADER, HOME, START)[0], 1);
+}
+
+#[test]
+fn a_silent_connection_is_avoided_while_another_to_its_server_works() {
+    let open = [Shared, Bulk].map(|kind| ConnectionKey { server: server(1), kind });
+    for (traffic, silent, other) in [(Traffic::Application, Bulk, Shared), (Traffic::Own, Shared, Bulk)] {
+        let mut table = table(5, 0);
+        assert_eq!(table.connection(server(1), traffic, &open, START).key.kind, silent);
+        table.record(server(1), Observation::Request(silent), START);
+        table.record(server(1), Observation::Arrival(other), START + SILENCE_MAX);
+        let choice = table.connection(server(1), traffic, &open, START + SILENCE_MAX);
+        assert_eq!((choice.key.kind, choice.problem), (other, None));
+    }
 }

@@ -252,7 +252,7 @@ impl Host for Dispatcher {
         &self.state
     }
 
-    async fn exchange(&self, request: RpcRequest<'_>) -> Result<RpcResponse, RpcError> {
+    async fn exchange(&self, request: RpcRequest) -> Result<RpcResponse, RpcError> {
         let is_forwarded = matches!(request.path, "/call" | "/submit/2" | "/submit");
         let is_counted = is_forwarded || matches!(request.path, IDENTIFY | "/identify");
         // A stop waits for these.

@@ -259,12 +259,16 @@ impl Connection {
         Ok(rpc::decode_request(&body)?)
     }
 
-    async fn unary(&self, request: Unary, body: Incoming) -> Result<Message, PortError> {
+    /// `None` if the response would delay the subscription on this connection, so that the agent must use another.
+    async fn unary(&self, request: Unary, body: Incoming) -> Result<Option<Message>, PortError> {
         let Some((body, _permit)) = self.read(body, request.body_max()).await? else {
             admission::refuse_upload(&*self.dispatcher, self.caller.name()).await;
-            return request.busy().map(Message::from);
+            return Ok(Some(request.busy()?.into()));
         };
-        self.serve(request, body).await
+        let may_move = self.is_home.load(Ordering::Relaxed) && request.may_move(&body);
+        let response = self.serve(request, body).await?;
+        let is_large = response.0.iter().map(Bytes::len).sum::<usize>() > SHARED_BODY_MAX;
+        Ok(if is_large && may_move { None } else { Some(response) })
     }
 
     pub(super) async fn serve(&self, request: Unary, body: Bytes) -> Result<Message, PortError> {
@@ -340,18 +344,13 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
                 Err(failure) => refuse_backup(failure.body, failure.status == 403),
             }
         }
-        Endpoint::Unary(request @ Unary::Remote { .. }) => {
-            let Message(parts) = connection.unary(request, body).await?;
-            Response::new(Either::Right(connection.pacer.pace(parts)))
-        }
-        Endpoint::Unary(request) => {
-            let Message(parts) = connection.unary(request, body).await?;
-            let is_large = parts.iter().map(Bytes::len).sum::<usize>() > SHARED_BODY_MAX;
-            if is_large && request.may_move() && connection.is_home.load(Ordering::Relaxed) {
-                return Ok(reply(StatusCode::PAYLOAD_TOO_LARGE, Bytes::new()));
+        Endpoint::Unary(request) => match connection.unary(request, body).await? {
+            Some(Message(parts)) if matches!(request, Unary::Remote { .. }) => {
+                Response::new(Either::Right(connection.pacer.pace(parts)))
             }
-            connection.with_leader(Either::Left(SlicedBody(parts)))
-        }
+            Some(Message(parts)) => connection.with_leader(Either::Left(SlicedBody(parts))),
+            None => reply(StatusCode::PAYLOAD_TOO_LARGE, Bytes::new()),
+        },
         Endpoint::Calls => connection.with_leader(batch::serve(body, connection).await?),
         Endpoint::Follow => {
             admission::start(&**dispatcher, Class::Subscription, caller.name()).await?;
