@@ -29,7 +29,7 @@ pub enum Verdict<T> {
 /// fallbacks. Dropping the future withdraws the request.
 ///
 /// # Errors
-/// The most telling one of all attempts. For an [`Operation::Write`], only [`RpcError::Lost`] may have had an effect.
+/// The most significant one of all attempts. For an [`Operation::Write`], only [`RpcError::Lost`] may have had an effect.
 pub async fn send<'a, H: Host, R, T, F: Future<Output = Result<R, RpcError>>>(
     host: &'a H,
     policy: Policy<'_>,
@@ -100,7 +100,7 @@ struct Round<'a, H> {
     policy: Policy<'a>,
     tried: Vec<SocketAddr>,
     error: RpcError,
-    /// Whether a server has said that it cannot serve the request. A retry is then better than a wait for silent ones.
+    /// Whether a server has reported that it cannot serve the request. A retry is then better than a wait for silent ones.
     has_response: bool,
     has_met_silence: bool,
 }
@@ -170,7 +170,7 @@ impl<'a, H: Host> Round<'a, H> {
     }
 }
 
-/// What a server has said counts more than silence, and a passing cause more than a lasting one.
+/// A response outranks silence, and a temporary cause a permanent one.
 const fn significance(error: &RpcError) -> u8 {
     match error {
         RpcError::NotSent | RpcError::NotShareable => 0,

@@ -74,7 +74,7 @@ impl Timing {
         times(self.peers, Duration::from_millis(5))
     }
 
-    /// Before the next watches after an update. Otherwise the first agents to get a change would delay it for the others.
+    /// Before the next watches after an update. Otherwise the first agents would delay the change for the others.
     pub(crate) fn watch_spread(self) -> Duration {
         self.beyond(BURST, Duration::from_micros(150))
     }

@@ -38,7 +38,7 @@ impl Schedule {
         heartbeat(host).filter(|heartbeat| !self.has_problem && !self.is_due(host, heartbeat))
     }
 
-    /// The servers for the next examination. In an outage all agents have a problem, so they begin with their home server.
+    /// The servers for the next examination. In an outage all agents have a problem, so the home server comes first.
     pub(super) fn servers_to_examine<H: Host>(&mut self, host: &H) -> Vec<SocketAddr> {
         let needs_all =
             heartbeat(host).is_some_and(|heartbeat| self.has_other_problem || self.is_due(host, &heartbeat));
