@@ -51,6 +51,7 @@ pub(super) async fn is_fit_for_write<H: Host>(link: Link<'_, H>, is_last: bool) 
 /// Completes if a server stops responding, or waits for a leader that has.
 pub(super) async fn silence<H: Host>(host: &H, choice: Choice) {
     let server = choice.key.server;
+    let sent = host.now();
     let mut delay = DELAY;
     let mut waited = Duration::ZERO;
     loop {
@@ -59,14 +60,14 @@ pub(super) async fn silence<H: Host>(host: &H, choice: Choice) {
         delay = DELAY_MAX.min(delay * 2);
         // A server that knows that it has no leader would have returned the request by now.
         let needs_leader = waited > SERVER_HOLD && !table(host).is_confirmed_since(server, host.now() - SERVER_HOLD);
-        if !needs_leader && is_receiving(host, choice.key, host.now() - DELAY) {
+        if !needs_leader && is_receiving(host, choice.key, sent, host.now() - DELAY) {
             continue;
         }
         let timeout = table(host).silence_max();
         // Boxed, since most requests need no probe.
         match Box::pin(probe(&Link::new(host, choice, Urgency::Caller), timeout)).await {
             ProbeResult::Unknown => break,
-            ProbeResult::Silence if !is_receiving(host, choice.key, host.now() - timeout) => return,
+            ProbeResult::Silence if !is_receiving(host, choice.key, sent, host.now() - timeout) => return,
             ProbeResult::Age(age) if needs_leader && age > SERVER_HOLD => {
                 return table(host).record(server, Observation::Problem(Problem::NotServing), host.now());
             }
@@ -76,11 +77,13 @@ pub(super) async fn silence<H: Host>(host: &H, choice: Choice) {
     std::future::pending().await
 }
 
-/// A request on the shared connection may have moved to the other one for the size of its response.
-fn is_receiving<H: Host>(host: &H, key: ConnectionKey, since: Instant) -> bool {
+/// Whether bytes have arrived `since` that may belong to the response to a request that was `sent` on this connection.
+fn is_receiving<H: Host>(host: &H, key: ConnectionKey, sent: Instant, since: Instant) -> bool {
     let table = table(host);
-    table.has_arrival_since(key, since)
-        || table.has_arrival_since(ConnectionKey { kind: ConnectionKind::Bulk, ..key }, since)
+    // A request moves to the other connection when the server responds that its result is too large for this one.
+    let may_have_moved = table.has_arrival_since(key, sent);
+    let bulk = ConnectionKey { kind: ConnectionKind::Bulk, ..key };
+    table.has_arrival_since(key, since) || (may_have_moved && table.has_arrival_since(bulk, since))
 }
 
 enum ProbeResult {
