@@ -113,7 +113,7 @@ where
 
 /// Prefixes the payload with its length.
 pub fn frame(payload: &[u8]) -> Bytes {
-    let mut framed = Vec::new();
+    let mut framed = Vec::with_capacity(4 + payload.len());
     push_frame(&mut framed, &[payload]);
     framed.into()
 }
