@@ -320,10 +320,10 @@ impl ServerTable {
         let is_responding =
             |home| self.connection(home, policy.traffic, open, now).problem == Some(Problem::NotServing);
         let may_leave = policy.urgency == Urgency::Caller
-// Other agents' callers wait for a change of health.
-|| policy.operation == Operation::Write
-// The subscription leaves a home server that does not respond at once, and other background work follows it.
-|| (policy.prefer == Prefer::Assigned && !home.is_some_and(is_responding));
+            // Other agents' callers wait for a change of health.
+            || policy.operation == Operation::Write
+            // The subscription leaves an unresponsive home server at once, and other background work follows it.
+            || (policy.prefer == Prefer::Assigned && !home.is_some_and(is_responding));
         if stays_home(&best) || may_leave || self.may_fail_over(now) {
             return Some(best);
         }
