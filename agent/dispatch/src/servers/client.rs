@@ -117,7 +117,7 @@ impl<'a, H: Host> Round<'a, H> {
             let open = host.connections();
             let choice = table(host).choose(&self.policy, &open, &self.tried, host.now())?;
             let needs_probe = self.policy.operation == Operation::Write && probe::is_needed_for_write(host, choice);
-            let is_last_probe = choice.problem.is_some() || probed.contains(&choice.key.server);
+            let is_last_probe = choice.problem().is_some() || probed.contains(&choice.key.server);
             let link = Link::new(host, choice, self.policy.urgency);
             // Boxed, since most requests need no probe.
             let is_fit = !needs_probe || Box::pin(probe::is_fit_for_write(link, is_last_probe)).await;

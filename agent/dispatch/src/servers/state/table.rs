@@ -48,8 +48,14 @@ pub(crate) enum Observation {
 pub(crate) struct Choice {
     pub(crate) key: ConnectionKey,
     pub(crate) is_open: bool,
-    pub(crate) problem: Option<Problem>,
-    problem_since: Option<Instant>,
+    /// With the time at which it began.
+    problem: Option<(Problem, Instant)>,
+}
+
+impl Choice {
+    pub(crate) fn problem(&self) -> Option<Problem> {
+        self.problem.map(|(problem, _)| problem)
+    }
 }
 
 #[derive(Debug)]
@@ -318,7 +324,7 @@ impl ServerTable {
         let is_untried = |choice: &Choice| !tried.contains(&choice.key.server);
         let best = self.best(policy, open, is_untried, now)?;
         let is_responding =
-            |home| self.connection(home, policy.traffic, open, now).problem == Some(Problem::NotServing);
+            |home| self.connection(home, policy.traffic, open, now).problem() == Some(Problem::NotServing);
         let may_leave = policy.urgency == Urgency::Caller
             // Other agents' callers wait for a change of health.
             || policy.operation == Operation::Write
@@ -346,7 +352,7 @@ impl ServerTable {
         let rank = |choice: &Choice| {
             let server = Some(choice.key.server);
             // Servers with the same kind of problem take turns, the one with the oldest first.
-            let problem = match choice.problem.zip(choice.problem_since) {
+            let problem = match choice.problem {
                 // The other servers would only forward the request to it.
                 Some((Problem::NotServing, _)) if policy.prefer == Prefer::Leader && server == preferred => None,
                 problem => problem.map(|(problem, since)| (problem != Problem::NotServing, since)),
@@ -387,8 +393,8 @@ impl ServerTable {
             Traffic::Application | Traffic::Own => Shared,
         };
         let is_open = is_open(kind);
-        let (problem, problem_since) = record.problem(is_open.then_some(kind), silence_max, now).unzip();
-        Choice { key: ConnectionKey { server, kind }, is_open, problem, problem_since }
+        let problem = record.problem(is_open.then_some(kind), silence_max, now);
+        Choice { key: ConnectionKey { server, kind }, is_open, problem }
     }
 
     /// Whether background work may connect to other servers than the home server. The first call begins the wait.
