@@ -13,7 +13,7 @@ use lictor_api::acl::TokenResolver;
 use lictor_api::ca::authority::Key;
 use lictor_api::call::{AgentAction, Call, Certify, LeafRead, Read, Reply, Survey};
 use lictor_api::hub::{Found, Recent, Thresholds, Unheard};
-use lictor_api::rpc::transport::{ConnectionKey, RpcError, RpcRequest, RpcResponse};
+use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError, RpcRequest, RpcResponse};
 use lictor_api::rpc::{self, Failed};
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
@@ -76,6 +76,8 @@ pub(super) struct SimHost {
     pub(super) outbox: Outbox,
     pub(super) pool: Pool,
     pub(super) port_fault: Mutex<PortFault>,
+    /// Its requests and frames on connections of this kind are lost without an error.
+    pub(super) silent_connections: Mutex<Option<ConnectionKind>>,
     /// Set in worlds that charge time.
     pub(super) is_charged: AtomicBool,
     poll_state: Mutex<PollState>,
@@ -129,6 +131,7 @@ impl SimHost {
             outbox: Outbox::default(),
             pool: Pool::default(),
             port_fault: Mutex::default(),
+            silent_connections: Mutex::default(),
             is_charged: AtomicBool::new(false),
             poll_state: Mutex::new(poll_state),
         }
@@ -349,6 +352,10 @@ impl Host for SimHost {
     async fn exchange(&self, request: RpcRequest) -> Result<RpcResponse, RpcError> {
         let RpcRequest { to, path, body, timeout } = request;
         let _connection = self.connect(to).await?;
+        if *lock(&self.silent_connections) == Some(to.kind) {
+            lictor_dispatch::host::sleep(self, timeout).await;
+            return Err(RpcError::Lost);
+        }
         let result = self.send(to.server, Request::Unary { path, body }, timeout).await;
         if result == Err(RpcError::NotSent) {
             self.pool.close(|key| key == to);

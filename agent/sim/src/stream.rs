@@ -147,7 +147,10 @@ impl World {
 
     /// Delivers the oldest frame in flight, so that the order holds whatever the delays are.
     pub(super) fn deliver_frame(&mut self, node: usize, from: usize, pipe: Pipe) {
-        if !self.net.reaches(from, node) || self.net.lost(&mut self.rng) {
+        let is_silent = self
+            .process(from)
+            .is_some_and(|sender| *lock(&sender.host.silent_connections) == Some(ConnectionKind::Shared));
+        if is_silent || !self.net.reaches(from, node) || self.net.lost(&mut self.rng) {
             return self.schedule(self.now + RESEND, node, SimEvent::Frame { from, pipe });
         }
         lock(&pipe).arrived += 1;

@@ -296,3 +296,20 @@ fn distance_is_not_taken_for_silence() {
         trial.world.run(2 * SECOND);
     }
 }
+
+#[test]
+fn a_read_leaves_a_silent_connection_although_another_to_its_server_works() {
+    let mut world = World::started(Setup::new(Algorithm::Raft, 1, 1, 1));
+    world.run(200 * SECOND);
+    *lock(&world.process(1).unwrap().host.silent_connections) = Some(ConnectionKind::Shared);
+    // The heartbeats use that connection too.
+    *lock(&world.process(0).unwrap().host.silent_connections) = Some(ConnectionKind::Shared);
+    let mut reads = Vec::new();
+    for _ in 0..20 {
+        reads.push(world.call(1, Method::Get, "/v1/catalog/nodes", ""));
+        world.run(100 * MS);
+    }
+    for read in reads {
+        assert_eq!(world.history[read].reply.as_ref().map(|reply| reply.status), Some(200), "read {read}");
+    }
+}
