@@ -1,5 +1,8 @@
 //! Reports an upstream's results to the agent while one of its instances fails, so that other callers can avoid it too.
 
+#[cfg(test)]
+mod tests;
+
 use crate::agent::Retry;
 use crate::balancer::{Address, Results};
 use crate::proxy::Registry;
@@ -11,7 +14,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 const TICK: Duration = Duration::from_secs(1);
-/// In ticks: how often a report is repeated unless it changes, and after how long results count half.
+/// In ticks: how often a report is repeated unless it changes.
 const INTERVAL: u64 = 5;
 const INSTANCES_MAX: usize = 200;
 /// Up to this number, each further instance that serves is reported at once. The first may be on this node.
@@ -27,9 +30,6 @@ pub(crate) async fn send(agent: &impl Agent, registry: &Registry, is_mesh: bool)
         sent.retain(|_, (last, _)| tick - *last < INTERVAL);
         let upstreams = registry.load_full();
         for upstream in upstreams.iter().filter(|one| one.spec.datacenter.is_none() && one.is_in_mesh() == is_mesh) {
-            if tick % INTERVAL == 0 {
-                upstream.age_results();
-            }
             let results = upstream.results();
             let failing = results.iter().filter(|(_, results)| results.successes == 0).count();
             let summary = (failing, (results.len() - failing).min(SERVING_MAX));
@@ -47,13 +47,17 @@ pub(crate) async fn send(agent: &impl Agent, registry: &Registry, is_mesh: bool)
     }
 }
 
-async fn report(agent: &impl Agent, upstream: &Upstream, results: &[(Address, Results)]) -> Result<(), AgentError> {
-    let entry = |(address, Results { successes, failures, fault, .. }): &(Address, Results)| {
+fn body(service: &str, results: &[(Address, Results)]) -> Value {
+    let entry = |(address, Results { successes, failures, fault }): &(Address, Results)| {
         let reason = if *failures > 0 { fault.to_string() } else { String::new() };
         json!({"Address": address.host, "Port": address.port, "Successes": successes, "Failures": failures, "Reason": reason})
     };
     let instances: Value = results.iter().take(INSTANCES_MAX).map(entry).collect();
-    let body = json!({"Service": upstream.current_spec().service, "Instances": instances});
+    json!({"Service": service, "Instances": instances})
+}
+
+async fn report(agent: &impl Agent, upstream: &Upstream, results: &[(Address, Results)]) -> Result<(), AgentError> {
+    let body = body(&upstream.current_spec().service, results);
     let response = agent.send(Request::new(Method::PUT, "/v1/health/reports", "").json(&body)).await?;
     // Agents of earlier releases take no reports.
     if response.status == 404 { Ok(()) } else { response.success().map(drop) }

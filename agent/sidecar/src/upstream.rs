@@ -260,10 +260,6 @@ impl Upstream {
         self.state().balancer.results(clock::now())
     }
 
-    pub(crate) fn age_results(&self) {
-        self.state().balancer.age_results();
-    }
-
     /// The service that its instances belong to at present.
     pub(crate) fn current_spec(&self) -> UpstreamSpec {
         self.spec.dotted().filter(|_| self.is_dotted.load(Relaxed)).unwrap_or_else(|| self.spec.clone())

@@ -21,11 +21,21 @@ const ERROR_SMOOTHING: f64 = 0.0625;
 const FIRST_EJECTION: Duration = Duration::from_secs(5);
 const LONGEST_EJECTION: Duration = Duration::from_secs(60);
 /// How long failures are reported without a new one.
-pub(super) const FAILURE_MEMORY: Duration = Duration::from_secs(10);
+const FAILURE_MEMORY: Duration = Duration::from_secs(10);
 /// The share of its weight with which an instance begins to ramp up.
 const RAMP_START: f64 = 0.1;
 /// Weights are scaled so that a fraction of weight 1 is a whole number.
 const WEIGHT_SCALE: f64 = 1000.0;
+
+/// The state of an instance that has been an outlier, and has served nothing since.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Suspicion {
+    /// It first was one at this time, which a few bad requests can cause too.
+    Unconfirmed(Instant),
+    /// It has failed again, but the other instances were not seen to serve then.
+    FailsWithOthers,
+    FailsAlone,
+}
 
 pub(super) struct Member<T> {
     pub(super) id: MemberId,
@@ -44,9 +54,11 @@ pub(super) struct Member<T> {
     latency_expired: bool,
     failures: u32,
     failed_at: Instant,
-    /// When its failures last reached the limit.
-    pub(super) outlier_at: Instant,
+    pub(super) suspicion: Option<Suspicion>,
+    /// Since it became a suspect, or else since the last other instance did.
     pub(super) results: Results,
+    /// Whether it was ejected when it last was an outlier.
+    was_ejected: bool,
     /// The moving average of the share of errors and failures.
     pub(super) error_rate: f64,
     /// The end and the length of the last ejection.
@@ -67,7 +79,8 @@ impl<T> Member<T> {
             latency_expired: false,
             failures: 0,
             failed_at: Instant(0),
-            outlier_at: Instant(0),
+            suspicion: None,
+            was_ejected: false,
             results: Results::default(),
             error_rate: 0.0,
             ejection: None,
@@ -88,6 +101,9 @@ impl<T> Member<T> {
     pub(super) fn begin(&mut self, now: Instant) {
         self.latency_expired |= self.latency(now).is_none();
         self.picked_at = now;
+        if self.time_without_failure(now) > OUTCOME_LIFETIME {
+            self.suspicion = None;
+        }
         self.active += 1;
     }
 
@@ -107,7 +123,7 @@ impl<T> Member<T> {
             Outcome::Started(latency) => {
                 // A started stream may still hang, so it does not usually reset the failures. But a connection can last
                 // for days, and failures from an earlier outage must not stay for that long.
-                if self.is_outlier() || now.since(self.failed_at) > OUTCOME_LIFETIME {
+                if now.since(self.failed_at) > OUTCOME_LIFETIME {
                     self.failures = 0;
                 }
                 self.add_sample(latency);
@@ -128,11 +144,28 @@ impl<T> Member<T> {
         }
     }
 
+    /// Updates the results, and ends a suspicion that the outcome disproves.
+    pub(super) const fn count(&mut self, outcome: Outcome) {
+        match outcome {
+            Outcome::Failure(fault) => {
+                self.results.failures = self.results.failures.saturating_add(1);
+                self.results.fault = fault;
+            }
+            // The other faults can follow the start of a stream.
+            Outcome::Started(_)
+                if self.suspicion.is_some() && !matches!(self.results.fault, Fault::Connect | Fault::Status(_)) => {}
+            Outcome::Success(_) | Outcome::Started(_) => {
+                self.results.successes = self.results.successes.saturating_add(1);
+                self.suspicion = None;
+            }
+            Outcome::Finished | Outcome::Inconclusive | Outcome::Error => self.suspicion = None,
+            Outcome::Abandoned(_) | Outcome::Stalled(_) => {}
+        }
+    }
+
     /// A hang costs its client the whole timeout, so it counts as several failures.
     pub(super) fn observe_hang(&mut self, now: Instant) {
-        // Soon after an ejection, one hang is enough to eject the instance again.
-        let is_on_probation = self.ejection.is_some_and(|(end, length)| now.since(end) < length);
-        let failures = if is_on_probation { FAILURE_LIMIT } else { HANG_WEIGHT };
+        let failures = if self.suspicion == Some(Suspicion::FailsAlone) { FAILURE_LIMIT } else { HANG_WEIGHT };
         for _ in 0..failures {
             self.observe(now, Outcome::Failure(Fault::Timeout));
         }
@@ -155,22 +188,43 @@ impl<T> Member<T> {
         self.ejection.is_some_and(|(end, _)| now < end)
     }
 
-    /// Since when it is ejected, or would be if the limit of ejections allowed that. With little traffic, it takes a while
-    /// after an ejection to find out whether it still fails.
-    pub(super) fn failing_since(&self, now: Instant) -> Option<Instant> {
-        let is_unproven = |(end, _)| now.since(end) < FAILURE_MEMORY && self.results.succeeded_at < self.outlier_at;
-        let is_failing = self.is_ejected(now)
-            || self.ejection.is_some_and(is_unproven)
-            || (self.is_outlier() && now.since(self.failed_at) < FIRST_EJECTION);
-        is_failing.then_some(self.outlier_at)
+    /// Whether it is a suspect whose ejection has ended.
+    pub(super) fn is_on_trial(&self, now: Instant) -> bool {
+        self.suspicion.is_some() && self.was_ejected && !self.is_ejected(now)
+    }
+
+    pub(super) fn has_failed_recently(&self, now: Instant) -> bool {
+        self.time_without_failure(now) < FAILURE_MEMORY
+    }
+
+    /// An ejection does not count, since it gets no requests then.
+    fn time_without_failure(&self, now: Instant) -> Duration {
+        now.since(self.ejection.map_or(self.failed_at, |(end, _)| end.max(self.failed_at)))
+    }
+
+    /// Begins or confirms the suspicion of an outlier, and ejects it if `may_eject`.
+    pub(super) fn suspect(&mut self, now: Instant, others_serve: bool, may_eject: bool) {
+        self.suspicion = Some(match self.suspicion {
+            None => Suspicion::Unconfirmed(now),
+            // These requests may belong to the first burst.
+            Some(Suspicion::Unconfirmed(since)) if self.picked_at < since + FIRST_EJECTION => {
+                Suspicion::Unconfirmed(since)
+            }
+            Some(_) if others_serve => Suspicion::FailsAlone,
+            Some(_) => Suspicion::FailsWithOthers,
+        });
+        self.failures = 0;
+        self.was_ejected = may_eject;
+        if may_eject {
+            self.eject(now);
+        }
     }
 
     /// An ejection that soon follows another takes twice as long.
-    pub(super) fn eject(&mut self, now: Instant) {
+    fn eject(&mut self, now: Instant) {
         let recent = self.ejection.filter(|(end, _)| now.since(*end) < LONGEST_EJECTION);
         let length = recent.map_or(FIRST_EJECTION, |(_, length)| (length * 2).min(LONGEST_EJECTION));
         self.ejection = Some((now + length, length));
-        self.failures = 0;
     }
 
     /// Ends an ejection early.

@@ -3,6 +3,10 @@
 //! [`Balancer::pick`] draws two instances by weight. It takes the first, unless the second is less loaded or clearly
 //! faster. So idle instances get traffic in proportion to their weights, and noise in their latencies does not matter.
 //! Each pick must be followed by [`Balancer::release`], and may be followed by [`Balancer::report`] before that.
+//!
+//! An instance with five failures in a row is ejected, and is a *suspect* until it serves again. After the ejection it
+//! is *on trial*: it takes turns with the others, so that a burst of bad requests fails at those too. If it then fails
+//! five more times while the others serve, [`Balancer::results`] names it for a vote.
 
 mod budget;
 mod instance;
@@ -17,7 +21,8 @@ pub(crate) use results::{Fault, Results};
 
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-use member::{FAILURE_MEMORY, Member};
+use member::{Member, Suspicion};
+use results::RecentAttempts;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -82,6 +87,9 @@ pub(crate) struct Balancer<T> {
     usual_latency: Option<Duration>,
     /// When any instance last completed an exchange.
     completed_at: Option<Instant>,
+    recent: RecentAttempts,
+    /// Whether the last pick was an instance on trial.
+    follows_trial: bool,
     rng: Rng,
 }
 
@@ -97,6 +105,8 @@ impl<T> Balancer<T> {
             refresh_at: Instant(0),
             usual_latency: None,
             completed_at: None,
+            recent: RecentAttempts::default(),
+            follows_trial: false,
             rng,
         }
     }
@@ -145,6 +155,10 @@ impl<T> Balancer<T> {
                 chosen = second;
             }
         }
+        let is_trial = self.members[chosen.member].is_on_trial(now);
+        if std::mem::replace(&mut self.follows_trial, is_trial) != is_trial {
+            self.invalidate();
+        }
         let member = &mut self.members[chosen.member];
         member.begin(now);
         Some((member.id, &member.value))
@@ -163,7 +177,6 @@ impl<T> Balancer<T> {
             Outcome::Stalled(_) => return false,
             _ => {}
         }
-        let was_outlier = self.members[position].is_outlier();
         self.members[position].observe(now, outcome);
         match (outcome, self.usual_latency) {
             (Outcome::Success(latency) | Outcome::Started(latency), usual) => {
@@ -184,20 +197,32 @@ impl<T> Balancer<T> {
             }
             _ => {}
         }
-        self.members[position].results.count(now, outcome);
-        let is_outlier = self.members[position].is_outlier();
-        if is_outlier && !was_outlier {
-            self.members[position].outlier_at = now;
-            for Member { results, .. } in &mut self.members {
-                results.failures_at_onset = results.failures;
+        self.members[position].count(outcome);
+        match outcome {
+            _ if self.members[position].suspicion.is_some() => {}
+            Outcome::Success(_) | Outcome::Started(_) => self.recent.push(true),
+            Outcome::Failure(_) => self.recent.push(false),
+            // At a suspect, which has served nothing meanwhile, the same request could count as a hang.
+            Outcome::Abandoned(waited) if waited >= HANG_MIN => self.recent.push(false),
+            _ => {}
+        }
+        self.members[position].is_outlier() && self.suspect(now, position)
+    }
+
+    /// Returns whether this outlier is ejected.
+    fn suspect(&mut self, now: Instant, position: usize) -> bool {
+        if self.members[position].suspicion.is_none() {
+            // Earlier results say nothing about this fault.
+            for member in self.members.iter_mut().filter(|member| member.suspicion.is_none()) {
+                member.results = Results { fault: member.results.fault, ..Results::default() };
             }
         }
-        let eject = is_outlier && self.ejected(now) < self.ejection_limit();
-        if eject {
-            self.members[position].eject(now);
+        let may_eject = self.ejected(now) < self.ejection_limit();
+        self.members[position].suspect(now, self.recent.are_served(), may_eject);
+        if may_eject {
             self.invalidate();
         }
-        eject
+        may_eject
     }
 
     pub(crate) fn release(&mut self, id: MemberId) {
@@ -214,35 +239,18 @@ impl<T> Balancer<T> {
         self.members.iter().filter(|member| member.is_ejected(now)).count()
     }
 
-    /// The failing instances, and then those that have served since the last of them began to fail. Earlier successes
-    /// would not show that the fault is theirs. Empty while none fails.
+    /// The instances that fail alone, and then those that serve. While the others fail too, it has only failing ones, which
+    /// operators see but the leader does not count. Empty while none has failed a trial.
     pub(crate) fn results(&self, now: Instant) -> Vec<(Address, Results)> {
-        let Some(since) = self.members.iter().filter_map(|member| member.failing_since(now)).max() else {
-            return Vec::new();
-        };
-        let entry = |member: &Member<T>| {
-            let Results { successes, mut failures, succeeded_at, failures_at_onset, .. } = member.results;
-            // A brief outage of all instances is soon forgotten at the others, but not at one that it has ejected.
-            if now.since(since) < FAILURE_MEMORY {
-                failures = failures.max(failures_at_onset);
-            }
-            let results = match member.failing_since(now) {
-                Some(_) => Results { successes: 0, failures: failures.max(1), ..member.results },
-                None if succeeded_at > since => Results { successes: successes.max(1), failures, ..member.results },
-                None => return None,
-            };
-            Some((member.instance.address.clone(), results))
-        };
-        let mut all = Vec::from_iter(self.members.iter().filter_map(entry));
-        all.sort_by_key(|(_, results)| results.successes > 0);
-        all
-    }
-
-    /// Makes earlier results count half.
-    pub(crate) fn age_results(&mut self) {
-        for member in &mut self.members {
-            member.results.halve();
+        let members = |suspicion| self.members.iter().filter(move |member| member.suspicion == suspicion);
+        let failing = |suspicion| members(Some(suspicion)).filter(|member| member.has_failed_recently(now));
+        let mut listed = Vec::from_iter(failing(Suspicion::FailsAlone));
+        if !listed.is_empty() {
+            listed.extend(members(None).filter(|member| member.results.successes > member.results.failures));
+        } else if !self.recent.are_served() {
+            listed.extend(failing(Suspicion::FailsWithOthers));
         }
+        listed.into_iter().map(|member| (member.instance.address.clone(), member.results)).collect()
     }
 
     const fn ejection_limit(&self) -> usize {
@@ -257,10 +265,13 @@ impl<T> Balancer<T> {
         self.refresh_at = Instant(0);
     }
 
-    /// The candidates are the untried members of the best rank: own zone, then other zones, then ejected ones.
+    /// The candidates are the untried members of the best rank: own zone, other zones, those on trial whose turn it is not,
+    /// and ejected ones.
     fn refresh(&mut self, now: Instant, tried: &[MemberId]) {
-        let rank =
-            |member: &Member<T>| (member.is_ejected(now), !self.zone.is_empty() && member.instance.zone != self.zone);
+        let rank = |member: &Member<T>| {
+            let is_remote = !self.zone.is_empty() && member.instance.zone != self.zone;
+            (member.is_ejected(now), self.follows_trial && member.is_on_trial(now), is_remote)
+        };
         let untried = || self.members.iter().enumerate().filter(|(_, member)| !tried.contains(&member.id));
         let best = untried().map(|(_, member)| rank(member)).min();
         self.candidates.clear();

@@ -1,10 +1,4 @@
-//! The recent successes and failures of an instance, which the sidecar reports while one fails.
-
-use super::Outcome;
-use lictor_base::time::Instant;
-
-/// Results count half at this number, so that much earlier traffic does not hide new failures.
-const WINDOW: u32 = 40;
+//! What the sidecar has counted of an instance, and reports while one fails.
 
 /// How an attempt has failed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, thiserror::Error)]
@@ -18,8 +12,8 @@ pub(crate) enum Fault {
     Timeout,
     #[error("status {0}")]
     Status(u16),
-    #[error("gRPC status UNAVAILABLE")]
-    Unavailable,
+    #[error("gRPC status {0}")]
+    Grpc(&'static str),
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -28,36 +22,21 @@ pub(crate) struct Results {
     pub(crate) failures: u32,
     /// Of the last failure.
     pub(crate) fault: Fault,
-    pub(super) succeeded_at: Instant,
-    /// Its failures when an instance last became an outlier.
-    pub(super) failures_at_onset: u32,
 }
 
-impl Results {
-    pub(super) const fn count(&mut self, now: Instant, outcome: Outcome) {
-        if self.successes + self.failures >= WINDOW {
-            self.halve();
-        }
-        match outcome {
-            Outcome::Success(_) | Outcome::Started(_) => {
-                self.successes += 1;
-                self.succeeded_at = now;
-            }
-            Outcome::Failure(fault) => {
-                self.failures += 1;
-                self.fault = fault;
-            }
-            // A stream was counted at its start, and the others do not show whether the instance serves.
-            Outcome::Finished
-            | Outcome::Inconclusive
-            | Outcome::Error
-            | Outcome::Abandoned(_)
-            | Outcome::Stalled(_) => {}
-        }
+/// One bit for each of the last attempts at any instance that is no suspect: whether it has succeeded.
+#[derive(Default)]
+pub(super) struct RecentAttempts(u32);
+
+impl RecentAttempts {
+    const LENGTH: u32 = 20;
+
+    pub(super) fn push(&mut self, has_succeeded: bool) {
+        self.0 = (self.0 << 1 | u32::from(has_succeeded)) % (1 << Self::LENGTH);
     }
 
-    pub(super) const fn halve(&mut self) {
-        self.successes /= 2;
-        self.failures /= 2;
+    /// Whether all but one have succeeded, which is the leader's limit of 5 %.
+    pub(super) const fn are_served(&self) -> bool {
+        self.0.count_ones() >= Self::LENGTH - 1
     }
 }

@@ -232,34 +232,46 @@ fn endless_streams_and_past_outages_eject_nothing() {
 }
 
 #[test]
-fn results_name_the_failing_instances_and_only_later_successes() {
-    let summary = |simulation: &Simulation| {
+fn results_have_only_counts_from_after_the_first_ejection() {
+    let counts = |simulation: &Simulation| {
         let results = simulation.balancer.results(simulation.now);
-        Vec::from_iter(results.iter().map(|(address, results)| (address.port, results.successes > 0)))
+        Vec::from_iter(results.iter().map(|(address, results)| (address.port, results.successes, results.failures)))
     };
     for seed in SEEDS {
         let mut simulation = Simulation::new(seed, (0..3).map(instance));
-        simulation.run(100, 5, |_| Some(MS));
-        assert_eq!(summary(&simulation), []);
+        simulation.run(100, 20, |_| Some(MS));
+        simulation.run(100, 4, |port| (port != 1).then_some(MS));
+        assert_eq!(counts(&simulation), []);
         simulation.run(100, 3, |port| (port != 1).then_some(MS));
-        assert_eq!(summary(&simulation), [(1, false), (0, true), (2, true)]);
-        simulation.run(100, 1, |_| None);
-        assert_eq!(summary(&simulation), [(0, false), (1, false), (2, false)]);
-        simulation.run(100, 30, |_| Some(MS));
-        assert_eq!(summary(&simulation), []);
+        assert!(matches!(counts(&simulation)[..], [(1, 0, 5), (0, 280..400, 0), (2, 280..400, 0)]));
+        simulation.run(100, 15, |_| None);
+        assert!(matches!(counts(&simulation)[..], [(0, 0, 5..), (1, 0, 5..), (2, 0, 5..)]));
+        simulation.run(100, 1, |_| Some(MS));
+        assert_eq!(counts(&simulation), []);
     }
 }
 
 #[test]
-fn results_show_a_brief_outage_of_all_instances_for_as_long_as_it_has_ejected_one() {
-    for seed in SEEDS {
-        let mut simulation = Simulation::new(seed, (0..6).map(instance));
-        simulation.run(1000, 10, |_| Some(MS));
-        simulation.run(30, 1, |_| None);
-        simulation.run(1000, 2, |_| Some(MS));
-        let results = simulation.balancer.results(simulation.now);
-        let served = results.iter().map(|(_, results)| results).filter(|results| results.successes > 0);
-        let (successes, failures) = served.fold((0, 0), |sums, one| (sums.0 + one.successes, sums.1 + one.failures));
-        assert!(successes > 0 && failures * 20 > successes + failures, "seed {seed}: {results:?}");
+fn a_restart_of_a_few_seconds_is_not_reported() {
+    let mut simulation = Simulation::new(1, (0..3).map(instance));
+    for second in 0..60 {
+        simulation.run(100, 1, |port| (port != second / 20 || second % 20 >= 4).then_some(MS));
+        assert_eq!(simulation.balancer.results(simulation.now), []);
     }
+}
+
+#[test]
+fn streams_that_start_and_then_fail_are_reported() {
+    let Simulation { mut balancer, mut now, .. } = Simulation::new(1, (0..3).map(instance));
+    for _ in 0..1000 {
+        now = now + 10 * MS;
+        let (id, &port) = balancer.pick(now, &[]).unwrap();
+        balancer.report(now, id, Outcome::Started(MS));
+        balancer.report(now, id, if port == 0 { Outcome::Failure(Fault::Grpc("INTERNAL")) } else { Outcome::Finished });
+        balancer.release(id);
+    }
+    assert_eq!(
+        Vec::from_iter(balancer.results(now).iter().map(|(_, results)| results.successes > 0)),
+        [false, true, true]
+    );
 }

@@ -26,6 +26,28 @@ const CONTINUE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The same for a body that costs less to send than to wait for.
 const SHORT_CONTINUE_TIMEOUT: Duration = Duration::from_millis(50);
 
+const GRPC_UNKNOWN: (&str, u16) = ("UNKNOWN", 500);
+/// By code, each with the HTTP status that `google/rpc/code.proto` gives it.
+const GRPC_STATUSES: [(&str, u16); 17] = [
+    ("OK", 200),
+    ("CANCELLED", 499),
+    GRPC_UNKNOWN,
+    ("INVALID_ARGUMENT", 400),
+    ("DEADLINE_EXCEEDED", 504),
+    ("NOT_FOUND", 404),
+    ("ALREADY_EXISTS", 409),
+    ("PERMISSION_DENIED", 403),
+    ("RESOURCE_EXHAUSTED", 429),
+    ("FAILED_PRECONDITION", 400),
+    ("ABORTED", 409),
+    ("OUT_OF_RANGE", 400),
+    ("UNIMPLEMENTED", 501),
+    ("INTERNAL", 500),
+    ("UNAVAILABLE", 503),
+    ("DATA_LOSS", 500),
+    ("UNAUTHENTICATED", 401),
+];
+
 /// What an upload waits for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum UploadWait {
@@ -110,9 +132,19 @@ pub(super) struct Exchange {
     overdue_since: Option<Instant>,
 }
 
+/// `None` if the status is no error.
+const fn http_error(status: u16, fault: Fault) -> Option<Outcome> {
+    match status {
+        ..400 => None,
+        400..500 | 501 => Some(Outcome::Error),
+        _ => Some(Outcome::Failure(fault)),
+    }
+}
+
 fn grpc_error(headers: &HeaderMap) -> Option<Outcome> {
-    let status = headers.get("grpc-status").filter(|status| *status != "0")?;
-    Some(if status == headers::GRPC_UNAVAILABLE { Outcome::Failure(Fault::Unavailable) } else { Outcome::Error })
+    let code = headers.get("grpc-status")?.to_str().ok().and_then(|text| text.parse::<usize>().ok());
+    let &(name, status) = code.and_then(|code| GRPC_STATUSES.get(code)).unwrap_or(&GRPC_UNKNOWN);
+    http_error(status, Fault::Grpc(name))
 }
 
 impl Exchange {
@@ -125,13 +157,11 @@ impl Exchange {
         upgrade: &mut Option<(OnUpgrade, Owner)>,
     ) -> Response<Body> {
         let (mut head, mut body) = response.into_parts();
-        let error = match head.status.as_u16() {
-            400..500 | 501 => Some(Outcome::Error),
-            status @ 500.. => Some(Outcome::Failure(Fault::Status(status))),
-            _ => grpc_error(body.trailers().unwrap_or(&head.headers)),
-        };
+        let status = head.status.as_u16();
+        let error =
+            http_error(status, Fault::Status(status)).or_else(|| grpc_error(body.trailers().unwrap_or(&head.headers)));
         if let Some(access) = &mut lease.access {
-            access.status = Some(head.status.as_u16());
+            access.status = Some(status);
         }
         let is_complete = body.is_complete() && head.status != StatusCode::SWITCHING_PROTOCOLS;
         lease.report(|time| error.unwrap_or(if is_complete { Outcome::Success(time) } else { Outcome::Started(time) }));
@@ -201,5 +231,18 @@ impl Drop for Exchange {
         if let Some(sender) = self.sender.take() {
             self.lease.endpoint.recycle(sender);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn grpc_statuses_fail_where_their_http_statuses_do() {
+        let outcome = |code: u16| grpc_error(&headers::grpc_status(code.to_string().leak(), ""));
+        let failures = Vec::from_iter((0..18).filter(|code| matches!(outcome(*code), Some(Outcome::Failure(_)))));
+        assert_eq!(failures, [2, 4, 13, 14, 15, 17]);
+        assert_eq!((outcome(0), outcome(5)), (None, Some(Outcome::Error)));
     }
 }
