@@ -46,6 +46,8 @@ pub(crate) struct Listing {
     pub(crate) retained: usize,
     /// The numbers of instances that get no traffic, by reason.
     pub(crate) excluded: BTreeMap<&'static str, usize>,
+    /// The instances in maintenance.
+    pub(crate) drained: Vec<Address>,
     /// The token may not read some instances.
     pub(crate) filtered: bool,
 }
@@ -59,6 +61,11 @@ impl Listing {
         }
         if reasons.is_empty() { "none is registered".to_owned() } else { reasons.join(", ") }
     }
+}
+
+pub(crate) fn drained(instances: &[lictor_mesh::Instance]) -> Vec<Address> {
+    let drained = instances.iter().filter(|instance| instance.health == Health::Maintenance);
+    drained.map(|instance| Address { host: instance.host.clone(), port: instance.port }).collect()
 }
 
 /// The instance for the balancer, or why it gets no traffic. As in DNS, an instance with a warning is used.
@@ -110,6 +117,7 @@ async fn fetch(agent: &impl Agent, upstream: &Upstream, index: u64) -> Result<Li
     let mut listing = Listing {
         index: response.index().unwrap_or_default().max(LOWEST_INDEX),
         filtered: response.is_filtered(),
+        drained: drained(&instances),
         ..Listing::default()
     };
     for instance in instances {

@@ -48,6 +48,7 @@ struct State {
     /// The last lookup has succeeded.
     is_current: bool,
     has_healthy: bool,
+    drained: Vec<Address>,
     /// The reason to give while there is no instance.
     absence_reason: String,
     /// Set while it is suspended.
@@ -82,6 +83,7 @@ impl Upstream {
             index: 0,
             is_current: false,
             has_healthy: false,
+            drained: Vec::new(),
             absence_reason: "the agent has not responded yet".to_owned(),
             probe_at: None,
             unserved: 0,
@@ -138,6 +140,7 @@ impl Upstream {
         state.is_current = true;
         state.absence_reason = listing.absence_reason();
         state.has_healthy = listing.instances.len() > listing.retained;
+        state.drained = listing.drained;
         let create = |address: &Address| Arc::new(Endpoint::new(address.clone(), Arc::clone(&self.connector)));
         state.balancer.update(clock::now(), listing.instances, create);
         let count = state.balancer.values().len();
@@ -244,6 +247,10 @@ impl Upstream {
 
     pub(crate) fn lists(&self, address: &Address) -> bool {
         self.state().balancer.values().any(|endpoint| endpoint.address == *address)
+    }
+
+    pub(crate) fn drains(&self, address: &Address) -> bool {
+        self.state().drained.contains(address)
     }
 
     pub(crate) fn endpoints(&self) -> Vec<Arc<Endpoint>> {

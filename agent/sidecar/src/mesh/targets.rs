@@ -2,7 +2,7 @@
 
 use crate::balancer::{Address, Instance};
 use crate::definition::SLOW_START_KEY;
-use crate::discovery::Listing;
+use crate::discovery::{Listing, drained};
 use crate::proxy::{Credentials, Peer, Proxy};
 use crate::settings::{Protocol, Settings, UpstreamSpec};
 use crate::upstream::Upstream;
@@ -73,7 +73,7 @@ impl<'a> Targets<'a> {
 
 /// The instances that get traffic, and why the others do not.
 pub(super) fn listing(instances: &[lictor_mesh::Instance], only_passing: bool) -> Listing {
-    let mut listing = Listing { index: 1, ..Listing::default() };
+    let mut listing = Listing { index: 1, drained: drained(instances), ..Listing::default() };
     for instance in instances {
         let reason = match instance.health {
             _ if instance.is_usable(only_passing) => {

@@ -62,12 +62,19 @@ pub(crate) struct Connector {
 pub(crate) struct Endpoint {
     pub(crate) address: Address,
     connector: Arc<Connector>,
-    /// Since when the sweep has missed it in its upstream's list.
-    missing_since: Mutex<Option<Instant>>,
+    removal: Mutex<Option<Removal>>,
     pool: Mutex<Pool>,
     /// Locked while an HTTP/2 connection is opened, so that concurrent requests share the result. Holds the time and
     /// cause of the last failure.
     opening: tokio::sync::Mutex<Option<(Instant, String)>>,
+}
+
+/// A running `-removal-timeout`.
+#[derive(Clone, Copy)]
+struct Removal {
+    since: Instant,
+    /// A drain also counts after the deregistration that follows it.
+    is_drain: bool,
 }
 
 /// Returns the instance's current `SETTINGS_MAX_CONCURRENT_STREAMS`, or 0 if it is unknown.
@@ -124,20 +131,32 @@ impl Endpoint {
         Self {
             address,
             connector,
-            missing_since: Mutex::default(),
+            removal: Mutex::default(),
             pool: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
         }
     }
 
-    /// Whether it has been out of the list for `-removal-timeout`. An instance that has returned has a new endpoint, and in the mesh
-    /// also its upstream may be new.
+    /// Whether it has been drained or replaced for `-removal-timeout`. An instance that has returned has a new endpoint, and in the
+    /// mesh also its upstream may be new.
     pub(super) fn is_overdue(&self, upstreams: &[Arc<Upstream>], now: Instant) -> bool {
-        let is_listed =
-            upstreams.iter().any(|upstream| upstream.spec == self.connector.spec && upstream.lists(&self.address));
-        let mut missing_since = lock(&self.missing_since);
-        *missing_since = missing_since.or(Some(now)).filter(|_| !is_listed);
-        missing_since.is_some_and(|since| now.since(since) >= self.connector.options.removal_timeout)
+        let Connector { spec, options, .. } = &*self.connector;
+        let own = || upstreams.iter().filter(|upstream| upstream.spec == *spec);
+        let mut removal = lock(&self.removal);
+        let earlier = removal.take();
+        if own().any(|upstream| upstream.lists(&self.address)) {
+            return false;
+        }
+        let is_drain =
+            earlier.is_some_and(|earlier| earlier.is_drain) || own().any(|upstream| upstream.drains(&self.address));
+        // A failover target has the same local port.
+        let has_successor = upstreams.iter().any(|upstream| upstream.spec.listen == spec.listen && upstream.size() > 0);
+        if !is_drain && !has_successor {
+            return false;
+        }
+        let since = earlier.map_or(now, |earlier| earlier.since);
+        *removal = Some(Removal { since, is_drain });
+        now.since(since) >= options.removal_timeout
     }
 
     pub(super) async fn connect(self: &Arc<Self>) -> Result<Stream, ConnectError> {

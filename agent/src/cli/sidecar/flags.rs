@@ -97,7 +97,7 @@ pub(crate) fn proxy_flags() -> [Arg; 9] {
         texts(
             "removal-timeout",
             "[UPSTREAM=]DURATION",
-            "Time limit for connections to an instance that has left the list",
+            "Time limit for connections to an instance that is drained or replaced",
         ),
         texts("ping-interval", "[UPSTREAM=]DURATION", "Silence after which an HTTP/2 instance is pinged [default: 6m]"),
         switch("access-log", "Log each request and connection with its instance"),

@@ -52,11 +52,7 @@ async fn connections_end_once_their_instance_has_stayed_out_of_the_list() {
         read_until(&mut client, "\r\n\r\n").await;
         let mut echoes = async || client.write_u8(1).await.is_ok() && client.read_u8().await.is_ok();
         for (seconds, is_listed) in [(0, false), (4, false), (6, true), (10, false), (14, false)] {
-            setup.upstream.update(if is_listed {
-                listing(instance)
-            } else {
-                Listing { index: 1, ..Listing::default() }
-            });
+            setup.upstream.update(listing(if is_listed { instance } else { setup.listen }));
             setup.sweep_after(seconds);
             assert!(echoes().await, "{protocol:?} at {seconds}");
         }
@@ -67,6 +63,31 @@ async fn connections_end_once_their_instance_has_stayed_out_of_the_list() {
             assert!(echoes().await);
         }
     }
+}
+
+#[tokio::test]
+async fn only_a_successor_or_a_drain_starts_the_removal_timeout() {
+    let (_listener, instance) = loopback();
+    let timeout = Duration::from_secs(5);
+    let Setup { upstream, connections, .. } = start(Protocol::Tcp, timeout, instance);
+    let endpoint = upstream.endpoints().remove(0);
+    let remote = UpstreamSpec { datacenter: Some("dc2".to_owned()), ..upstream.spec.clone() };
+    let remote = Arc::new(Upstream::new(remote, upstream.options, connections));
+    let unrelated = start(Protocol::Tcp, timeout, instance).upstream;
+    let upstreams = [Arc::clone(&upstream), Arc::clone(&remote), unrelated];
+    let is_overdue = |seconds| endpoint.is_overdue(&upstreams, clock::now() + Duration::from_secs(seconds));
+
+    upstream.update(Listing::default());
+    assert_eq!([0, 100].map(is_overdue), [false, false]);
+    remote.update(listing(instance));
+    assert_eq!([200, 210].map(is_overdue), [false, true]);
+    remote.update(Listing::default());
+    assert!(!is_overdue(220));
+
+    upstream.update(Listing { drained: vec![endpoint.address.clone()], ..Listing::default() });
+    assert!(!is_overdue(300));
+    upstream.update(Listing::default());
+    assert!(is_overdue(310));
 }
 
 #[tokio::test]
