@@ -18,8 +18,10 @@ use tokio::net::TcpStream;
 
 /// After so many sweeps of silence, the kernel is asked.
 const SILENT_SWEEPS: u8 = 5;
-/// With their backoff, these take 25 s in a local network.
-const RETRANSMISSIONS_MAX: u8 = 7;
+/// After so many, an unresponsive peer counts as gone. By default, Linux retransmits once more 25 s after the first loss.
+const SILENT_SWEEPS_MAX: u8 = 32;
+/// A peer that does not read is probed rarely, so that a short gap in the network can leave it silent for that long.
+const RETRANSMISSIONS_MIN: u8 = 3;
 
 /// The open connections to other machines.
 #[derive(Default)]
@@ -99,11 +101,34 @@ impl Link {
             return Ok(());
         }
         // Where the kernel cannot be asked, its own limit applies.
-        let state = tcp::send_state(socket).unwrap_or_default();
-        if state.retransmissions >= RETRANSMISSIONS_MAX {
-            return Err(ErrorKind::TimedOut.into());
+        self.judge(tcp::send_state(socket).unwrap_or_default())
+    }
+
+    fn judge(&self, state: tcp::SendState) -> io::Result<()> {
+        if state.retransmissions == 0 || state.unacknowledged == 0 {
+            self.silent_sweeps.store(u8::from(state.unacknowledged > 0), Relaxed);
         }
-        self.silent_sweeps.store(u8::from(state.unacknowledged > 0), Relaxed);
-        Ok(())
+        let is_gone =
+            self.silent_sweeps.load(Relaxed) >= SILENT_SWEEPS_MAX && state.retransmissions >= RETRANSMISSIONS_MIN;
+        if is_gone { Err(ErrorKind::TimedOut.into()) } else { Ok(()) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limit_is_a_time_however_often_the_kernel_retransmits() {
+        for (retransmissions, expected) in [(0, None), (1, None), (4, Some(31)), (12, Some(31))] {
+            let connections = Arc::<Connections>::default();
+            let link = Link::new(&connections, Weak::new());
+            link.note_write();
+            let end = (1..100).find(|_| {
+                connections.links.sweep(|_| false);
+                link.judge(tcp::SendState { unacknowledged: 1, retransmissions }).is_err()
+            });
+            assert_eq!(end, expected, "{retransmissions}");
+        }
     }
 }
