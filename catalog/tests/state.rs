@@ -2,6 +2,7 @@
 
 use lictor_catalog::acl::{Access, Noting, Resource};
 use lictor_catalog::command::{Command, Deregister, Entry, KvCommand, Register};
+use lictor_catalog::health::PRIMARY_SUFFIX;
 use lictor_catalog::model::{Condition, ConditionKind, Dependency, EventKind, Node, ServerState};
 use lictor_catalog::query::{Asker, Cause, JournalQuery, Rows, Standing, Standings, Trouble};
 use lictor_catalog::{
@@ -92,6 +93,9 @@ impl Scene {
             let since = trouble.since_ms.map_or(0, |since| (ZERO + self.time_ms - since) / 1000);
             let what = match trouble.cause {
                 Cause::BelowMinimum { .. } => unreachable!("no minimum is set"),
+                Cause::SeveralPrimaries { service, instances, of } => {
+                    format!("{service} has {} primaries of {of}", instances.len())
+                }
                 Cause::Node(check) => format!("{} of {}", check.name, check.node),
                 Cause::Service { check, failing, of } => {
                     format!("{} of {}, {} of {of}", check.name, check.service_name, failing.len())
@@ -404,4 +408,36 @@ fn dead_dependencies_make_room_from_level_12_on_and_a_lack_of_room_is_a_trouble(
         ask(&mut scene, (0..512).map(|n| ("new".into(), format!("live-{n}"))).collect());
         assert!(is_full(&scene));
     }
+}
+
+#[test]
+fn primaries_are_a_trouble_while_discovery_offers_several() {
+    fn register(scene: &mut Scene, node: &str, address: &str, suffix: &str) {
+        let output = format!("TCP connect redis://localhost?role=primary: Success{suffix}");
+        let check =
+            Check { id: "role".into(), service_id: "db".into(), status: Status::Passing, output, ..Check::default() };
+        let service = Some(Service { id: "db".into(), name: "db".into(), ..Service::default() });
+        let node = Node { name: node.into(), address: address.into(), ..Node::default() };
+        scene.apply(Command::Register(Box::new(Register {
+            node,
+            skip_node_update: false,
+            service,
+            checks: vec![check],
+        })));
+    }
+    let mut scene = Scene::new(4);
+    register(&mut scene, "n1", "a", PRIMARY_SUFFIX);
+    register(&mut scene, "alias", "a", PRIMARY_SUFFIX);
+    register(&mut scene, "shard", "b", "");
+    assert_eq!(scene.troubles(), []);
+    register(&mut scene, "n2", "c", PRIMARY_SUFFIX);
+    assert_eq!(scene.wrong(), ["db has 2 primaries of 4: critical for 0 s"]);
+    assert_eq!(Query::Troubles.run(&scene.store, &Without("db")).1, Rows::Troubles(Vec::new()));
+    let saved = scene.store.clone();
+    scene.checked("n2: serfHealth fails");
+    assert!(!scene.wrong().concat().contains("primaries"));
+    scene.restore(&saved);
+    assert!(scene.wrong().concat().contains("primaries"));
+    register(&mut scene, "n2", "c", "");
+    assert_eq!(scene.troubles(), []);
 }

@@ -6,11 +6,13 @@
 mod callers;
 mod compat;
 mod contact;
+mod database;
 mod settings;
 mod target;
 
 pub use compat::{REFUSALS, is_refusal};
 pub use contact::Contact;
+pub use database::{PRIMARY_SUFFIX, is_mysql_url};
 pub(crate) use settings::Settings;
 pub use target::{Subject, Target, TargetBasis, Test};
 

@@ -178,6 +178,16 @@ impl Store {
         subjects.into_iter().filter_map(|subject| self.target(&node.name, subject)).collect()
     }
 
+    /// Whether its test is a bare connection to MySQL, which blocks a host that makes many of those.
+    pub fn is_mysql_address(&self, target: &Target) -> bool {
+        let Target { test: Test::Connect(_, port), check: Check { node, service_id, .. }, .. } = target else {
+            return false;
+        };
+        // In the mesh, the port is that of the proxy.
+        self.service(node, service_id).is_some_and(|instance| instance.port == *port)
+            && self.checks.of_instance(&node.folded(), &service_id.folded()).iter().any(|check| check.is_mysql())
+    }
+
     fn has_esm(&self) -> bool {
         self.services.of_name("consul-esm").any(|instance| self.status_of(instance) == Status::Passing)
     }

@@ -4,6 +4,7 @@ use super::dependencies::{ServiceConsumer, consumers};
 use super::standing::{self, since_ms};
 use super::{may_read, may_read_instance};
 use crate::acl::{Access, Authorizer, Resource};
+use crate::mesh::or;
 use crate::model::{
     Check, Condition, ConditionKind, EventKind, Index, Node, NodeName, SERF_HEALTH, ServerState, Service, ServiceName,
     Status, folded,
@@ -72,6 +73,15 @@ pub enum Cause {
         /// How many instances the service has.
         of: usize,
     },
+    /// Discovery offers several instances of a database that each say that they are its primary.
+    SeveralPrimaries {
+        /// The service.
+        service: ServiceName,
+        /// These instances.
+        instances: Vec<(Arc<Node>, Arc<Service>)>,
+        /// How many instances the service has.
+        of: usize,
+    },
 }
 
 impl Cause {
@@ -80,7 +90,9 @@ impl Cause {
             Self::Node(check) => &check.node,
             Self::Service { check, .. } => &check.service_name,
             Self::Server(node, _) | Self::Agent(node, _) => node,
-            Self::Maintenance { service, .. } | Self::BelowMinimum { service, .. } => service,
+            Self::Maintenance { service, .. }
+            | Self::BelowMinimum { service, .. }
+            | Self::SeveralPrimaries { service, .. } => service,
         }
     }
 
@@ -90,7 +102,7 @@ impl Cause {
             Self::Service { failing, of, .. } => failing.len() == *of,
             Self::Maintenance { .. } => true,
             Self::BelowMinimum { passing, .. } => *passing == 0,
-            Self::Node(_) | Self::Server(..) | Self::Agent(..) => false,
+            Self::Node(_) | Self::Server(..) | Self::Agent(..) | Self::SeveralPrimaries { .. } => false,
         }
     }
 }
@@ -132,12 +144,12 @@ pub(super) fn all(store: &Store, permissions: &dyn Authorizer) -> (Index, Vec<Tr
     }
     let mut sizes = BTreeMap::new();
     let failing = of_services.iter().filter_map(|((name, _), checks)| {
-        let count = || store.services.of_name(name).filter(|service| uncounted.node_read(&service.node)).count();
-        of_service(store, checks, *sizes.entry(name).or_insert_with(count))
+        of_service(store, checks, *sizes.entry(name).or_insert_with(|| visible_size(store, name, permissions)))
     });
     let mut of_services: Vec<_> = failing
         .chain(of_maintenance(store, &maintenance, permissions))
         .chain(of_minimums(store, permissions))
+        .chain(of_primaries(store, permissions))
         .collect();
     if !of_services.is_empty() {
         let consumers = consumers(store, uncounted);
@@ -153,6 +165,11 @@ pub(super) fn all(store: &Store, permissions: &dyn Authorizer) -> (Index, Vec<Tr
         rank(a).cmp(&rank(b)).then_with(|| a.cause.name().cmp(b.cause.name()))
     });
     (index, troubles)
+}
+
+/// How many instances of a service are on nodes that the reader may see.
+fn visible_size(store: &Store, name: &str, permissions: &dyn Authorizer) -> usize {
+    store.services.of_name(name).filter(|instance| Uncounted(permissions).node_read(&instance.node)).count()
 }
 
 fn is_serf_health(check: &Check) -> bool {
@@ -227,8 +244,7 @@ fn of_maintenance(store: &Store, checks: &[&Arc<Check>], permissions: &dyn Autho
         affected.retain(|(instance, _)| seen.insert((instance.node.folded(), instance.id.folded())));
         let with_node = |instance: &Arc<Service>| Some((Arc::clone(store.node(&instance.node)?), Arc::clone(instance)));
         let instances = affected.iter().filter_map(|(instance, _)| with_node(instance)).collect();
-        let of =
-            store.services.of_name(&name).filter(|instance| Uncounted(permissions).node_read(&instance.node)).count();
+        let of = visible_size(store, &name, permissions);
         let cause = Cause::Maintenance { service, reasons, instances, of };
         Some(Trouble { cause, status: Status::Critical, since_ms, touches: BTreeSet::new(), asked_by: BTreeSet::new() })
     };
@@ -264,6 +280,38 @@ fn of_minimums<'a>(store: &'a Store, permissions: &'a dyn Authorizer) -> impl It
             asked_by: BTreeSet::new(),
         })
     })
+}
+
+fn of_primaries(store: &Store, permissions: &dyn Authorizer) -> Vec<Trouble> {
+    // By address too, since one server may have several checks or registrations.
+    let mut services: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
+    for check in store.checks.of_primaries() {
+        if let Some((node, instance)) = store.node(&check.node).zip(store.service(&check.node, &check.service_id))
+            && store.status_of(instance) != Status::Critical
+        {
+            let address = (or(&instance.address, &node.address), instance.port);
+            services.entry(instance.name.folded()).or_default().insert(address, (node, instance, check));
+        }
+    }
+    let mut troubles = Vec::new();
+    for (name, mut primaries) in services.into_iter().filter(|(_, primaries)| primaries.len() > 1) {
+        primaries.retain(|_, (_, instance, _)| may_read_instance(permissions, instance));
+        let instances =
+            Vec::from_iter(primaries.values().map(|(node, instance, _)| (Arc::clone(node), Arc::clone(instance))));
+        let [(_, first), _, ..] = &instances[..] else { continue };
+        troubles.push(Trouble {
+            cause: Cause::SeveralPrimaries {
+                service: first.name.clone(),
+                instances,
+                of: visible_size(store, &name, permissions),
+            },
+            status: Status::Critical,
+            since_ms: primaries.values().filter_map(|(.., check)| since_ms(store, check)).max(),
+            touches: BTreeSet::new(),
+            asked_by: BTreeSet::new(),
+        });
+    }
+    troubles
 }
 
 /// The conditions of agents. Those of a lost node are outdated, unless they explain why it is lost.

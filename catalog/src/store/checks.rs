@@ -18,6 +18,8 @@ pub(crate) struct Checks {
     failing: OrdMap<Key<2>, Arc<Check>>,
     /// Those of the type `session`.
     of_sessions: OrdMap<Key<2>, Arc<Check>>,
+    /// Those that have found the primary of a database.
+    of_primaries: OrdMap<Key<2>, Arc<Check>>,
     /// Last change of any check.
     pub(crate) index: Index,
 }
@@ -63,6 +65,10 @@ impl Checks {
         under(&self.of_sessions, [node])
     }
 
+    pub(crate) fn of_primaries(&self) -> impl Iterator<Item = &Arc<Check>> {
+        self.of_primaries.values()
+    }
+
     /// The checks of one instance; with an empty `service` those of the node itself.
     pub(crate) fn of_instance(&self, node: &str, service: &str) -> &[Arc<Check>] {
         at(&self.by_instance, &[node, service]).map_or(&[], |checks| checks)
@@ -72,16 +78,16 @@ impl Checks {
     pub(crate) fn insert(&mut self, check: Arc<Check>) {
         let (node, id, service) = (check.node.folded(), check.id.folded(), check.service_id.folded());
         let old = self.rows.insert(Key([Arc::clone(&node), Arc::clone(&id)]), Arc::clone(&check));
-        if check.status != Status::Passing {
-            self.failing.insert(Key([Arc::clone(&node), Arc::clone(&id)]), Arc::clone(&check));
-        } else if old.as_ref().is_some_and(|old| old.status != Status::Passing) {
-            self.failing.remove(&[&*node, &*id] as &dyn Parts<2>);
-        }
-        if check.kind == "session" {
-            self.of_sessions.insert(Key([Arc::clone(&node), Arc::clone(&id)]), Arc::clone(&check));
-        } else if old.as_ref().is_some_and(|old| old.kind == "session") {
-            self.of_sessions.remove(&[&*node, &*id] as &dyn Parts<2>);
-        }
+        let update = |subset: &mut OrdMap<Key<2>, Arc<Check>>, belongs: fn(&Check) -> bool| {
+            if belongs(&check) {
+                subset.insert(Key([Arc::clone(&node), Arc::clone(&id)]), Arc::clone(&check));
+            } else if old.as_deref().is_some_and(belongs) {
+                subset.remove(&[&*node, &*id] as &dyn Parts<2>);
+            }
+        };
+        update(&mut self.failing, |check| check.status != Status::Passing);
+        update(&mut self.of_sessions, |check| check.kind == "session");
+        update(&mut self.of_primaries, Check::has_found_primary);
         if let Some(old_service) = old.map(|old| old.service_id.folded()).filter(|old| *old != service) {
             self.list(node.clone(), old_service, &id, None);
         }
@@ -94,6 +100,7 @@ impl Checks {
             self.failing.remove(&key);
         }
         self.of_sessions.remove(&key);
+        self.of_primaries.remove(&key);
         let Key([node, id]) = key;
         self.list(node, check.service_id.folded(), &id, None);
         Some(check)

@@ -11,6 +11,7 @@ use super::udp::UdpCheck;
 use crate::os;
 use lictor_base::json::{BadField, Object};
 use lictor_catalog::Status;
+use lictor_catalog::health::is_mysql_url;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -118,7 +119,7 @@ impl Kind {
     /// Adds `expect`, unless it is empty. A mistake that an earlier release accepted is not refused: the check fails
     /// with it instead.
     pub(super) fn with_expect(self, pattern: String) -> Result<Self, InvalidProtocol> {
-        let is_mysql = matches!(&self, Self::Tcp(check) if Database::is_mysql(&check.address));
+        let is_mysql = matches!(&self, Self::Tcp(check) if is_mysql_url(&check.address));
         if !pattern.is_empty() && Pattern::validate_length(&pattern).is_ok() {
             Pattern::new(&pattern)?;
         }

@@ -3,7 +3,7 @@
 use super::database::Database;
 use super::protocol::InvalidProtocol;
 use super::{CheckSpec, HttpCheck, Kind, TcpCheck, TlsOptions, UdpCheck, host_and_port};
-use lictor_catalog::health::{EXTRA_HEADER, Test};
+use lictor_catalog::health::{EXTRA_HEADER, Test, is_mysql_url};
 use lictor_catalog::model::{CheckDefinition, ServiceId};
 use serde_json::Value;
 
@@ -27,7 +27,7 @@ pub fn kind(definition: &CheckDefinition) -> Result<Kind, InvalidProtocol> {
         match Database::parse(&tcp) {
             Ok(Some(database)) if database.has_password() => return Err(InvalidProtocol::PublishedPassword),
             // Such a URL may have a password too.
-            Err(invalid) if !Database::is_mysql(&tcp) => return Err(invalid),
+            Err(invalid) if !is_mysql_url(&tcp) => return Err(invalid),
             _ => {}
         }
         Kind::Tcp(TcpCheck { address: tcp, use_tls: definition.tcp_use_tls, tls })

@@ -127,6 +127,8 @@ pub enum Outcome {
     Denied(String),
     /// As [`Self::Failed`], with what the probe has found at its address.
     Failure { cause: String, contact: Contact },
+    /// A database that should have only one primary says that it is the primary.
+    Primary,
 }
 
 #[doc(hidden)]
@@ -134,7 +136,7 @@ impl Outcome {
     /// `None` if it says nothing about an address.
     pub fn contact(&self) -> Option<Contact> {
         match self {
-            Self::Answered { .. } | Self::Connected | Self::Denied(_) => Some(Contact::Responds),
+            Self::Answered { .. } | Self::Connected | Self::Denied(_) | Self::Primary => Some(Contact::Responds),
             Self::Failure { contact, .. } => Some(*contact),
             Self::Expiring { outcome, .. } => outcome.contact(),
             _ => None,

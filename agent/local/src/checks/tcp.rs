@@ -5,6 +5,7 @@ use super::database::Database;
 use super::kind::TlsOptions;
 use super::probe::{Outcome, Probe, Verdict};
 use lictor_catalog::Status;
+use lictor_catalog::health::PRIMARY_SUFFIX;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -32,6 +33,7 @@ impl TcpCheck {
         let success = || format!("TCP connect {}: Success", Address::parse(&self.address));
         match outcome {
             Outcome::Connected => Verdict::of(Status::Passing, success()),
+            Outcome::Primary => Verdict::of(Status::Passing, success() + PRIMARY_SUFFIX),
             Outcome::Denied(what) => Verdict::of(Status::Passing, format!("{}, but denied: {what}", success())),
             other => Verdict::failure(other),
         }

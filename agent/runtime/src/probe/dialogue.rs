@@ -32,7 +32,11 @@ impl Execution<'_> {
                 return self.expect_greeting(stream, deadline).await?.map(|()| Outcome::Connected).map_err(failure);
             };
             let database = self.with_login(database, tls.as_ref());
-            let stream = self.dial(database.address(), None, &[], limit / 2).await?;
+            let stream = match self.dial(database.address(), None, &[], limit / 2).await {
+                // The servers recognize the check of a database by the URL in its output.
+                Err(Outcome::Failure { cause, contact }) => return Err(failure((cause, contact))),
+                result => result?,
+            };
             let stream = Box::pin(self.secure(stream, &database, tls))
                 .await
                 .map_err(|error| failed(&format!("TCP check {address}"), "", &error))?;
@@ -99,7 +103,7 @@ async fn converse(
         let exchange = database.exchange(&response.bytes);
         response.send(exchange.requests.get(sent..).unwrap_or_default()).await;
         sent = exchange.requests.len();
-        let success = exchange.denial.map_or(Outcome::Connected, Outcome::Denied);
+        let success = database.success(&exchange);
         if let Some(result) = exchange.result {
             break result.map(|()| success);
         }

@@ -53,6 +53,10 @@ pub(super) fn examine(client: &Client, troubles: Troubles, report: &mut Report) 
                 let title = format!("{} is below its minimum", trouble.service);
                 report.add(Finding::critical(WireTrouble::BELOW_MINIMUM, &title, trouble.output, trouble.remedy));
             }
+            WireTrouble::SERVICE if trouble.condition == WireTrouble::SEVERAL_PRIMARIES => {
+                let title = format!("{} has several primaries", trouble.service);
+                report.add(Finding::critical(WireTrouble::SEVERAL_PRIMARIES, &title, trouble.output, trouble.remedy));
+            }
             WireTrouble::SERVICE if trouble.condition == WireTrouble::CALLER_REPORTS => report.add(of_callers(trouble)),
             WireTrouble::SERVICE if down.contains(&trouble.service) => {}
             _ => checks += 1,
@@ -67,7 +71,7 @@ pub(super) fn examine(client: &Client, troubles: Troubles, report: &mut Report) 
 /// Reports the services that have no usable instance, and returns their names.
 fn services_down(client: &Client, troubles: &[WireTrouble], report: &mut Report) -> BTreeSet<String> {
     let mut services: BTreeMap<&str, Vec<&WireTrouble>> = BTreeMap::new();
-    for trouble in troubles.iter().filter(|trouble| trouble.is_critical()) {
+    for trouble in troubles.iter().filter(|one| one.is_critical() && one.condition != WireTrouble::SEVERAL_PRIMARIES) {
         let own = (trouble.kind == WireTrouble::SERVICE).then_some(&trouble.service);
         for service in own.into_iter().chain(&trouble.touches) {
             services.entry(service).or_default().push(trouble);

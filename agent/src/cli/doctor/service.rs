@@ -127,12 +127,14 @@ pub(super) fn examine(client: &Client, given: &str, dns: &Listener, has_catalog:
         let is_refused = finding.name == ConditionKind::RegistrationRefused.name() && finding.cause.contains(name);
         is_refused || (finding.is_critical() && BLOCKING_WRITES.iter().any(|kind| kind.name() == finding.name))
     };
-    let matters = |finding: &Finding| has_problem || (nodes.contains(&finding.node) && blocks_updates(finding));
+    let is_of_service = |finding: &Finding| finding.title.starts_with(&format!("{name} "));
+    let matters = |finding: &Finding| match &*finding.name {
+        WireTrouble::SEVERAL_PRIMARIES => is_of_service(finding),
+        _ => has_problem || (nodes.contains(&finding.node) && blocks_updates(finding)),
+    };
     let is_below_minimum = |finding: &Finding| finding.name == WireTrouble::BELOW_MINIMUM;
     let lists_retained = report.findings.iter().any(is_below_minimum);
-    let is_redundant = |finding: &Finding| {
-        is_below_minimum(finding) && (lists_retained || !finding.title.starts_with(&format!("{name} ")))
-    };
+    let is_redundant = |finding: &Finding| is_below_minimum(finding) && (lists_retained || !is_of_service(finding));
     let (related, others): (Vec<_>, Vec<_>) = machine
         .findings
         .into_iter()

@@ -71,6 +71,9 @@ impl WireTrouble {
     /// The condition of an instance that fails for its callers, and is not removed.
     #[doc(hidden)]
     pub const CALLER_REPORTS: &str = "caller-reports";
+    /// The condition of a database with more than one passing primary. Its instances are those.
+    #[doc(hidden)]
+    pub const SEVERAL_PRIMARIES: &str = "several-primaries";
     /// The condition of a list that has nothing from the catalog.
     pub const NO_CATALOG: &str = "no-catalog";
     /// The output of a condition whose detail the reader may not see.
@@ -158,6 +161,21 @@ impl WireTrouble {
                 remedy: "Repair the failing instances, and deregister those that are gone. One is not retained if it is in maintenance, has never passed and replaces no other, refuses connections, is unreachable, or has failed for 10 minutes without monitors.".to_owned(),
                 ..Self::default()
             },
+            Cause::SeveralPrimaries { service, instances: primaries, of } => {
+                let names = Vec::from_iter(primaries.iter().map(|(node, one)| format!("{} on {}", one.id, node.name)));
+                let output = format!("{} instances pass as the primary, so writes can be lost: {}", names.len(), names.join(", "));
+                Self {
+                    kind: Self::SERVICE.to_owned(),
+                    service: service.to_string(),
+                    check: "Several primaries".to_owned(),
+                    output: truncate(&output, OUTPUT_MAX).to_owned(),
+                    instances: instances(primaries),
+                    of: *of,
+                    condition: Self::SEVERAL_PRIMARIES.to_owned(),
+                    remedy: "lictor does not choose between them. Ask the database's failover manager which one it has elected, and demote the others or take them out with `lictor maint`.".to_owned(),
+                    ..Self::default()
+                }
+            }
             Cause::Maintenance { service, reasons, instances: affected, of } => {
                 let reasons: Vec<&str> = reasons.iter().map(String::as_str).collect();
                 Self {

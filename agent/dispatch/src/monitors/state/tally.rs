@@ -43,6 +43,8 @@ pub(crate) struct Tally {
     monitors: BTreeMap<Arc<str>, Monitor>,
     polls: BTreeMap<u64, Poll>,
     by_node: BTreeMap<Arc<str>, Vec<u64>>,
+    /// By node. They end the verdicts on addresses that monitors no longer test.
+    withdrawals: BTreeMap<Arc<str>, Vec<Verdict>>,
     /// The state that the targets are from.
     source: Option<(NodeVersions, TargetBasis)>,
     pub(crate) callers: Callers,
@@ -66,6 +68,7 @@ impl Tally {
     pub(crate) fn forget_targets(&mut self) {
         self.polls.clear();
         self.by_node.clear();
+        self.withdrawals.clear();
         self.source = None;
     }
 
@@ -147,13 +150,20 @@ impl Tally {
         let changed =
             self.source.take().filter(|(_, old)| *old == basis).and_then(|(old, _)| store.changed_nodes(&old));
         let all = || {
-            let gone = self.by_node.keys().filter(|node| store.node(node).is_none());
+            let gone = self.by_node.keys().chain(self.withdrawals.keys()).filter(|node| store.node(node).is_none());
             gone.chain(store.node_names(NodeRange::ALL)).cloned().collect()
         };
         for node in changed.unwrap_or_else(all) {
             let ids = self.by_node.remove(&node).into_iter().flatten();
             let mut old: BTreeMap<_, _> = ids.filter_map(|id| self.polls.remove_entry(&id)).collect();
+            self.withdrawals.remove(&node);
             for target in store.targets_on(&node) {
+                if store.is_mysql_address(&target) {
+                    if target.status().is_some() && target.takes_verdicts() {
+                        self.withdrawals.entry(Arc::clone(&node)).or_default().push(target.verdict(Decision::Unknown));
+                    }
+                    continue;
+                }
                 let id = target.id();
                 let mut poll = old.remove(&id).unwrap_or_else(|| Poll::new(target.clone(), store, now));
                 poll.target = target;
@@ -195,7 +205,7 @@ impl Tally {
             }
             Some(poll.target.verdict(decision))
         });
-        verdicts.take(VERDICTS_MAX).collect()
+        verdicts.chain(self.withdrawals.values().flatten().cloned()).take(VERDICTS_MAX).collect()
     }
 
     /// Updates [`Ballot::reached`].

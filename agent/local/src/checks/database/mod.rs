@@ -6,6 +6,7 @@ mod redis;
 #[cfg(test)]
 mod tests;
 
+use super::Outcome;
 use super::protocol::InvalidProtocol;
 use lictor_catalog::model::Secret;
 use percent_encoding::percent_decode_str;
@@ -53,17 +54,15 @@ pub struct Exchange {
     /// Whether it passes if the server closes the connection now, as proxies do after a command that they do not know.
     pub passes_if_closed: bool,
     /// What the server has denied to the check, which may pass nevertheless.
-    pub denial: Option<String>,
-}
-
-fn scheme_of(url: &str) -> Option<String> {
-    url.split_once("://").map(|(scheme, _)| scheme.to_ascii_lowercase())
+    denial: Option<String>,
+    /// Whether the server is part of a Redis Cluster, which has a primary for each shard.
+    is_shard: bool,
 }
 
 impl Database {
     /// `None` without a known scheme.
     pub fn parse(url: &str) -> Result<Option<Self>, InvalidProtocol> {
-        let scheme = scheme_of(url);
+        let scheme = url.split_once("://").map(|(scheme, _)| scheme.to_ascii_lowercase());
         let (protocol, default_user, default_port) = match scheme.as_deref() {
             Some("postgres" | "postgresql") => (Protocol::Postgres, "postgres", 5432),
             Some("redis" | "rediss") => (Protocol::Redis, "", 6379),
@@ -99,11 +98,6 @@ impl Database {
             name: uri.path().trim_start_matches('/').to_owned(),
             role,
         }))
-    }
-
-    /// Whether a URL has a scheme of MySQL, even if the rest is not valid.
-    pub(super) fn is_mysql(url: &str) -> bool {
-        matches!(scheme_of(url).as_deref(), Some("mysql" | "mariadb"))
     }
 
     /// `host:port`
@@ -149,6 +143,15 @@ impl Database {
             Protocol::Mysql => mysql::judge(self, response, &mut exchange),
         };
         exchange
+    }
+
+    /// The outcome of an exchange that passes.
+    pub fn success(&self, exchange: &Exchange) -> Outcome {
+        match &exchange.denial {
+            Some(denial) => Outcome::Denied(denial.clone()),
+            None if self.role == Some(Role::Primary) && !exchange.is_shard => Outcome::Primary,
+            None => Outcome::Connected,
+        }
     }
 
     /// The result for a server that serves. The error says why its role is not known.

@@ -8,17 +8,21 @@ use crate::checks::protocol::{RESPONSE_MAX, quote};
 const CAPABILITIES: u32 = 0x1 | 0x200 | 0x8000 | 0x8_0000;
 const UTF8: u8 = 33;
 const QUIT: u8 = 1;
+/// `COM_QUERY` with a statement that does nothing, and needs no privilege. A Galera node without a quorum refuses it, but
+/// accepts logins, `SHOW` and `SELECT 1`.
+const QUERY: &[u8] = b"\x03DO 1";
 const ED25519_SIGNATURE: [u8; 64] = [0; 64];
 /// The errors of a server that serves no client: it has too many connections, lacks memory, is not part of its Galera
 /// cluster, is shutting down, lacks a thread, or is in offline mode.
 const OUTAGES: [u16; 6] = [1040, 1041, 1047, 1053, 1135, 3032];
 
 pub(super) fn judge(database: &Database, mut response: &[u8], exchange: &mut Exchange) -> Option<Result<(), String>> {
-    loop {
+    let mut has_session = false;
+    let result = loop {
         let (&[low, middle, high, sequence], rest) = response.split_first_chunk::<4>()?;
         let length = u32::from_le_bytes([low, middle, high, 0]) as usize;
         if length >= RESPONSE_MAX {
-            break;
+            break Err("the response is not MySQL's".to_owned());
         }
         let body;
         (body, response) = rest.split_at_checked(length)?;
@@ -32,24 +36,29 @@ pub(super) fn judge(database: &Database, mut response: &[u8], exchange: &mut Exc
                 let text = if let [b'#', _, _, _, _, _, text @ ..] = text { text } else { text };
                 let error = format!("{} (error {code})", quote(text));
                 if OUTAGES.contains(&code) {
-                    return Some(Err(format!("MySQL refuses sessions: {error}")));
+                    break Err(format!("MySQL refuses {}: {error}", if has_session { "queries" } else { "sessions" }));
                 }
                 exchange.denial = Some(error);
-                return Some(Ok(()));
+                break Ok(());
             }
+            _ if has_session => break Ok(()),
             [0, ..] if is_greeted => {
-                exchange.requests.extend(packet(0, &[QUIT]));
-                return Some(Ok(()));
+                has_session = true;
+                exchange.requests.extend(packet(0, QUERY));
+                exchange.passes_if_closed = true;
             }
             // The server asks for the password by another method. For this one, another length breaks the handshake.
             [0xfe, method @ ..] if is_greeted && method.starts_with(b"client_ed25519\0") => {
                 exchange.requests.extend(packet(next, &ED25519_SIGNATURE));
             }
             [0xfe | 1, ..] if is_greeted => exchange.requests.extend(packet(next, &[])),
-            _ => break,
+            _ => break Err("the response is not MySQL's".to_owned()),
         }
+    };
+    if has_session {
+        exchange.requests.extend(packet(0, &[QUIT]));
     }
-    Some(Err("the response is not MySQL's".to_owned()))
+    Some(result)
 }
 
 fn handshake_response(database: &Database) -> Vec<u8> {

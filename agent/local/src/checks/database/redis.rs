@@ -3,6 +3,8 @@
 use super::{Database, Exchange, Role, decode};
 use crate::checks::protocol::{RESPONSE_MAX, quote};
 
+const FULL: &[u8] = b"ERR max number of clients";
+
 enum Reply<'a> {
     Status(&'a [u8]),
     Error(&'a [u8]),
@@ -19,7 +21,7 @@ impl Reply<'_> {
 }
 
 pub(super) fn judge(database: &Database, mut response: &[u8], exchange: &mut Exchange) -> Option<Result<(), String>> {
-    let Exchange { requests, passes_if_closed, denial, .. } = exchange;
+    let Exchange { requests, passes_if_closed, denial, is_shard, .. } = exchange;
     let mut call = |words: &[&[u8]]| {
         requests.extend(format!("*{}\r\n", words.len()).bytes());
         for word in words {
@@ -36,9 +38,10 @@ pub(super) fn judge(database: &Database, mut response: &[u8], exchange: &mut Exc
         let password = decode(password.reveal());
         let reply = if user.is_empty() { call(&[b"AUTH", &password]) } else { call(&[b"AUTH", &user, &password]) };
         if let Reply::Error(error) = reply? {
-            // The rest of an error may repeat the command.
+            // The rest of another error may repeat the command.
             let code = error.split(|byte| *byte == b' ').next().unwrap_or_default();
-            return Some(Err(format!("Redis refuses the login with {}", quote(code))));
+            let shown = if error.starts_with(FULL) { error } else { code };
+            return Some(Err(format!("Redis refuses the login with {}", quote(shown))));
         }
     }
     match call(&[b"PING"])? {
@@ -53,15 +56,21 @@ pub(super) fn judge(database: &Database, mut response: &[u8], exchange: &mut Exc
     *passes_if_closed = database.role.is_none();
 
     let replication = call(&[b"INFO", b"replication"])?;
-    if replication.has("master_link_status:down") {
+    // A replica that has had a link still serves its copy, unless it has refused the `PING`.
+    let needs_link = database.role.is_some() || replication.has("master_link_down_since_seconds:-1");
+    if needs_link && replication.has("master_link_status:down") {
         return Some(Err("Redis is a replica without a link to its master".to_owned()));
     }
     let roles = [("role:master", Role::Primary), ("role:slave", Role::Replica)];
     let Some((_, role)) = roles.into_iter().find(|(field, _)| replication.has(field)) else {
         return Some(database.judge_role(Err("`INFO replication` does not show it")));
     };
-    if call(&[b"INFO", b"cluster"])?.has("cluster_enabled:1") && call(&[b"CLUSTER", b"INFO"])?.has("cluster_state:fail")
-    {
+    // The field exists only with `min-replicas-to-write`, whose value `INFO` does not show.
+    if role == Role::Primary && database.role == Some(role) && replication.has("min_slaves_good_slaves:0") {
+        return Some(Err("Redis refuses writes: it has no replica, and min-replicas-to-write is set".to_owned()));
+    }
+    *is_shard = call(&[b"INFO", b"cluster"])?.has("cluster_enabled:1");
+    if *is_shard && call(&[b"CLUSTER", b"INFO"])?.has("cluster_state:fail") {
         return Some(Err("the Redis cluster is down (CLUSTERDOWN)".to_owned()));
     }
     Some(database.judge_role(Ok(role)))

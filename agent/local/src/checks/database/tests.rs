@@ -81,7 +81,20 @@ fn redis_fails_without_its_master_or_its_cluster() {
     check(url, &[b"-LOADING\r\n"], "LOADING");
     check(url, &[b"-NOPERM\r\n", b"-NOPERM\r\n"], "");
     check(url, &[pong, &master, &alone], "");
-    check(url, &[pong, &text("role:slave\r\nmaster_link_status:down\r\n")], "without a link");
+    let orphan =
+        |since| text(&format!("role:slave\r\nmaster_link_status:down\r\nmaster_link_down_since_seconds:{since}"));
+    check(url, &[pong, &orphan(-1)], "without a link");
+    check(url, &[pong, &orphan(10), &alone], "");
+    check("redis://cache?role=replica", &[pong, &orphan(10)], "without a link");
+    let guarded = |replicas| text(&format!("role:master\r\nmin_slaves_good_slaves:{replicas}\r\n"));
+    check(url, &[pong, &guarded(0), &alone], "");
+    check("redis://cache?role=primary", &[pong, &guarded(1), &alone], "");
+    check("redis://cache?role=primary", &[pong, &guarded(0)], "refuses writes");
+    check("redis://:secret@cache", &[b"-ERR max number of clients reached\r\n"], "max number of clients");
+    for (cluster, outcome) in [(&alone, Outcome::Primary), (&text("cluster_enabled:1"), Outcome::Connected)] {
+        let primary = database("redis://cache?role=primary");
+        assert_eq!(primary.success(&primary.exchange(&[&pong[..], &master, cluster].concat())), outcome);
+    }
     check(url, &[pong, &master, &text("cluster_enabled:1"), &text("cluster_state:fail")], "CLUSTERDOWN");
     check("redis://cache?role=replica", &[pong, &master, &alone], "is a primary, not a replica");
     check("redis://cache?role=primary", &[b"-NOAUTH no\r\n"], "asks for a password");
@@ -109,7 +122,10 @@ fn mysql_completes_its_handshake() {
     let greeting = packet(0, b"\x0a8.4.0\0");
     check(url, &[&packet(0, b"\xff\x10\x04Too many connections")], "Too many connections");
     check(url, &[b"SSH-"], "not MySQL's");
-    let (reason, requests) = run(url, &[&greeting, &packet(2, b"\0")]);
+    let login = packet(2, b"\0");
+    check(url, &[&greeting, &login, &packet(1, b"\xff\x17\x04#08S01WSREP has not yet prepared")], "refuses queries");
+    check(url, &[&greeting, &login, &packet(1, b"\xff\x1c\x07#HY000You must SET PASSWORD")], "");
+    let (reason, requests) = run(url, &[&greeting, &login, &packet(1, b"\0")]);
     assert!(reason.is_empty() && requests.ends_with(&packet(0, &[1])));
     let (reason, requests) = run(url, &[&greeting, &packet(2, b"\xfesha2\0"), &packet(4, b"\xff\x15\x04#28000no")]);
     assert!(reason.is_empty() && requests.ends_with(&packet(3, &[])));
