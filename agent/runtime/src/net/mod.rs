@@ -11,4 +11,6 @@ pub(crate) mod lookup;
 pub mod mdns;
 #[doc(hidden)]
 pub mod metrics_port;
+#[doc(hidden)]
+pub mod request_first;
 pub mod sockets;

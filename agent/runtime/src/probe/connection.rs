@@ -1,6 +1,7 @@
 //! The HTTP connection of a check. The check's task drives it, since a task of its own would cost more than most requests.
 
 use crate::limits::HEADERS_MAX;
+use crate::net::request_first::RequestFirst;
 use crate::os::task;
 use crate::tls::Stream;
 use bytes::Bytes;
@@ -45,7 +46,7 @@ impl Connection {
             .allow_spaces_after_header_name_in_responses(true)
             .ignore_invalid_headers_in_responses(true)
             .max_headers(HEADERS_MAX)
-            .handshake(TokioIo::new(stream))
+            .handshake(TokioIo::new(RequestFirst::new(stream)))
             .await?;
         Ok(Self { sender: Sender::Http1(sender), driver: driver.boxed().fuse(), certificates: Vec::new() })
     }
@@ -96,5 +97,20 @@ impl Connection {
 impl fmt::Debug for Connection {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.sender.fmt(formatter)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::AsyncWriteExt as _;
+
+    #[tokio::test]
+    async fn a_response_may_arrive_before_its_request_is_sent() {
+        let (client, mut server) = tokio::io::duplex(1024);
+        server.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+        server.shutdown().await.unwrap();
+        let mut connection = Connection::http1(client).await.unwrap();
+        assert_eq!(connection.send(Request::default()).await.unwrap().status(), 200);
     }
 }

@@ -20,6 +20,7 @@ use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_runtime::limits::HEADERS_MAX;
 use lictor_runtime::net::dial;
+use lictor_runtime::net::request_first::RequestFirst;
 use lictor_runtime::os::clock;
 use lictor_runtime::os::socket::limit_unsent;
 use socket2::{SockRef, TcpKeepalive};
@@ -246,7 +247,7 @@ impl Endpoint {
         let mut stream = self.open_stream().await?;
         stream.set_reset_on_close(true);
         stream.ignores_write_errors = true;
-        let stream = TokioIo::new(stream);
+        let stream = TokioIo::new(RequestFirst::new(stream));
         let (sender, connection) =
             http1::Builder::new().max_headers(HEADERS_MAX).handshake(stream).await.map_err(io::Error::other)?;
         tokio::spawn(connection.with_upgrades());

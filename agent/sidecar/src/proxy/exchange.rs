@@ -14,6 +14,7 @@ use hyper::body::{Body as _, Frame};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use lictor_base::time::Instant;
+use lictor_runtime::net::request_first::RequestFirst;
 use lictor_runtime::os::clock;
 use std::error::Error as _;
 use std::sync::Arc;
@@ -186,8 +187,8 @@ impl Exchange {
 
     async fn tunnel(mut self, client: OnUpgrade, instance: OnUpgrade, owner: Owner) {
         let Ok((client, instance)) = tokio::try_join!(client, instance) else { return };
-        let Ok(parts) = instance.downcast::<TokioIo<super::Stream>>() else { return };
-        let mut stream = parts.io.into_inner();
+        let Ok(parts) = instance.downcast::<TokioIo<RequestFirst<super::Stream>>>() else { return };
+        let mut stream = parts.io.into_inner().into_inner();
         stream.ignores_write_errors = false;
         let instance = super::connection::Socket::new(stream, parts.read_buf, &owner);
         let outcome = relay(TokioIo::new(client), instance, self.idle.take(), &owner).await;
