@@ -4,6 +4,7 @@ use super::connection::{Connection, Failure};
 use super::matching::Matcher;
 use super::pool::{ClearGuard, LIFETIME, Target};
 use super::proxy::{self, basic_credentials};
+use super::redirect::Redirect;
 use super::{Execution, failed};
 use crate::limits::HEADERS_MAX;
 use crate::net::dial;
@@ -13,8 +14,8 @@ use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::header::{
-    ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, HOST, HeaderMap,
-    HeaderName, HeaderValue, LOCATION, PROXY_AUTHORIZATION, TRANSFER_ENCODING, USER_AGENT,
+    ACCEPT, AUTHORIZATION, CONNECTION, CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE, HOST, HeaderMap, HeaderName,
+    HeaderValue, PROXY_AUTHORIZATION, TRANSFER_ENCODING, USER_AGENT,
 };
 use hyper::{Method, Request, Response, StatusCode};
 use lictor_base::time::Instant;
@@ -79,7 +80,7 @@ impl HttpProbe<'_> {
 /// The result of one request of a check.
 enum Step {
     Done(Outcome),
-    Redirect { to: Url, keeps_method: bool },
+    Redirect(Redirect),
 }
 
 impl Execution<'_> {
@@ -224,7 +225,8 @@ impl Execution<'_> {
         limit: Duration,
         error_prefix: &mut String,
     ) -> Result<Outcome, Failure> {
-        let mut url = Url::parse(&with_host(&probe.url))?;
+        let first = Url::parse(&with_host(&probe.url))?;
+        let mut url = first.clone();
         let mut method = Method::from_bytes(probe.method.as_bytes())?;
         let mut headers = headers(&probe.headers)?;
         // Strict servers refuse these methods without a length (RFC 9110, 8.6).
@@ -249,16 +251,17 @@ impl Execution<'_> {
             };
             match step {
                 Step::Done(outcome) => return Ok(outcome),
-                Step::Redirect { to, keeps_method } => {
+                Step::Redirect(redirect) => {
                     // As in Go, any redirect but 307 and 308 is followed without the body.
-                    if !keeps_method && method != Method::HEAD {
+                    if !redirect.keeps_method && method != Method::HEAD {
                         method = Method::GET;
                         probe.body.clear();
                         for name in [CONTENT_TYPE, CONTENT_LENGTH, CONTENT_ENCODING, TRANSFER_ENCODING] {
                             headers.remove(name);
                         }
                     }
-                    apply_redirect(&mut url, to, &mut headers);
+                    redirect.filter_headers(&first, &url, &mut headers);
+                    url = redirect.to;
                 }
             }
         }
@@ -266,19 +269,9 @@ impl Execution<'_> {
     }
 }
 
-fn apply_redirect(url: &mut Url, next: Url, headers: &mut HeaderMap) {
-    if authority(&next) != authority(url) || (url.scheme(), next.scheme()) == ("https", "http") {
-        // These are meant for the first host alone, and must not lose the protection of TLS.
-        for name in [AUTHORIZATION, PROXY_AUTHORIZATION, COOKIE, HOST] {
-            headers.remove(name);
-        }
-    }
-    *url = next;
-}
-
 async fn receive(response: Response<Incoming>, url: &Url, probe: &HttpProbe<'_>) -> Step {
-    match redirect(url, &response).filter(|_| probe.follow_redirects) {
-        Some(to) => Step::Redirect { to, keeps_method: matches!(response.status().as_u16(), 307 | 308) },
+    match Redirect::of(url, &response).filter(|_| probe.follow_redirects) {
+        Some(redirect) => Step::Redirect(redirect),
         None => Step::Done(read_outcome(response, probe).await),
     }
 }
@@ -331,14 +324,8 @@ async fn read_outcome(mut response: Response<Incoming>, probe: &HttpProbe<'_>) -
     Outcome::Answered { code: code.as_u16(), reason, body: body.finish() }
 }
 
-/// Where a response redirects to. As in Go, one with an empty `Location` is final.
-fn redirect(from: &Url, response: &Response<Incoming>) -> Option<Url> {
-    let to = response.headers().get(LOCATION).filter(|to| !to.is_empty() && response.status().is_redirection())?;
-    from.join(std::str::from_utf8(to.as_bytes()).ok()?).ok()
-}
-
 /// The host of a URL, with its port if that is not the usual one.
-fn authority(url: &Url) -> String {
+pub(super) fn authority(url: &Url) -> String {
     let port = url.port().map(|port| format!(":{port}")).unwrap_or_default();
     format!("{}{port}", url.host_str().unwrap_or_default())
 }

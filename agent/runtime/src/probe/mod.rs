@@ -14,6 +14,7 @@ mod matching;
 mod ping;
 mod pool;
 mod proxy;
+mod redirect;
 mod script;
 mod stream;
 

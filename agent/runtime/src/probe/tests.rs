@@ -165,7 +165,8 @@ async fn credentials_reach_their_host_and_no_other() {
         assert!(asked.contains(&format!("authorization: basic {credentials}").to_ascii_lowercase()), "{user}: {asked}");
     }
     let (elsewhere, task) = server(vec![end()]).await;
-    let hop = format!("HTTP/1.1 302 Found\r\nlocation: http://{elsewhere}/\r\nconnection: close\r\n\r\n");
+    let hop =
+        format!("HTTP/1.1 302 Found\r\nlocation: http://localhost:{}/\r\nconnection: close\r\n\r\n", elsewhere.port());
     let (address, first) = server(vec![hop]).await;
     let mut probe = http(format!("http://{address}/"));
     if let Probe::Http { headers, .. } = &mut probe {
