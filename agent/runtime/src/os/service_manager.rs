@@ -2,11 +2,12 @@
 
 use lictor_catalog::Status;
 use sd_notify::NotifyState;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// The manager's environment variables. Child processes must not inherit them, or they report in the agent's name.
@@ -59,14 +60,23 @@ fn socket_name() -> Option<OsString> {
     std::env::var_os("NOTIFY_SOCKET").filter(|name| !name.is_empty())
 }
 
+/// `None` without a service manager.
+pub(super) fn address() -> io::Result<Option<SocketAddr>> {
+    socket_name().as_deref().map(parse_address).transpose()
+}
+
+/// Reads a value of `NOTIFY_SOCKET`.
+pub(super) fn parse_address(name: &OsStr) -> io::Result<SocketAddr> {
+    match name.as_encoded_bytes() {
+        #[cfg(target_os = "linux")]
+        [b'@', name @ ..] => <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name),
+        _ => SocketAddr::from_pathname(name),
+    }
+}
+
 /// As `sd_notify::notify`, which does not know abstract socket names.
 fn notify(states: &[NotifyState<'_>]) -> io::Result<()> {
-    let Some(name) = socket_name() else { return Ok(()) };
-    let address = match name.as_encoded_bytes() {
-        #[cfg(target_os = "linux")]
-        [b'@', name @ ..] => <SocketAddr as std::os::linux::net::SocketAddrExt>::from_abstract_name(name)?,
-        _ => SocketAddr::from_pathname(&name)?,
-    };
+    let Some(address) = address()? else { return Ok(()) };
     let message: String = states.iter().map(|state| state.to_string() + "\n").collect();
     UnixDatagram::unbound()?.send_to_addr(message.as_bytes(), &address).map(drop)
 }

@@ -3,6 +3,8 @@
 use crate::error::Error;
 use crate::os::{self, executable};
 use lictor_runtime::os::exec;
+#[cfg(target_os = "linux")]
+use lictor_runtime::os::notify_relay::NotifyRelay;
 use lictor_runtime::os::open_files::OpenFiles;
 use lictor_runtime::os::process::{self, Pid};
 use lictor_runtime::os::signals::Signal;
@@ -20,6 +22,8 @@ pub(crate) struct Program {
     name: String,
     arguments: Vec<String>,
     open_files: Option<OpenFiles>,
+    #[cfg(target_os = "linux")]
+    relay: Option<NotifyRelay>,
 }
 
 impl Program {
@@ -37,7 +41,13 @@ impl Program {
         {
             return Err(Error::Interpreter { program: name.clone(), interpreter, source });
         }
-        Ok(Some(Self { name: name.clone(), arguments: arguments.to_vec(), open_files }))
+        Ok(Some(Self {
+            name: name.clone(),
+            arguments: arguments.to_vec(),
+            open_files,
+            #[cfg(target_os = "linux")]
+            relay: NotifyRelay::start().map_err(Error::system("relay the program's messages to $NOTIFY_SOCKET"))?,
+        }))
     }
 
     /// `grace` applies if the sidecar is killed.
@@ -45,6 +55,10 @@ impl Program {
         let failed = |source| Error::Program { program: self.name.clone(), source };
         let command = exec::supervised(self.open_files, &self.name, &self.arguments).map_err(failed)?;
         let mut command = tokio::process::Command::from(command);
+        #[cfg(target_os = "linux")]
+        if let Some(relay) = &self.relay {
+            command.env("NOTIFY_SOCKET", relay.name());
+        }
         // In its own group, the program does not get a signal for the sidecar's group before the drain. But only the
         // foreground group can read from a terminal.
         let has_group = !io::stdin().is_terminal();

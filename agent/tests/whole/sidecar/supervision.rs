@@ -359,5 +359,9 @@ async fn only_the_program_tells_the_service_manager_that_it_is_ready() {
     until("its registration", async || (states(&cluster, &server, "", "web").await == ["passing"]).then_some(())).await;
     let output = sidecar.stdout();
     assert!(matches!(Vec::from_iter(output.split(' '))[..], [own, watched, _] if own == watched), "{output}");
-    assert!(manager.recv(&mut [0; 100]).is_err());
+    let mut message = [0; 100];
+    assert!(manager.recv(&mut message).is_err());
+    manager.send_to(b"MAINPID=1\nREADY=1", output.split_whitespace().last().unwrap()).unwrap();
+    let length = until("the relayed message", async || manager.recv(&mut message).ok()).await;
+    assert!(message[..length] == *b"READY=1" || !cfg!(target_os = "linux"));
 }
