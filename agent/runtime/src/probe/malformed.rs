@@ -32,17 +32,27 @@ pub fn grpc_health(bytes: &[u8]) -> Verdict {
     }
 }
 
-/// A response of a database. More bytes never change a result, or what was sent.
-pub fn database_response(bytes: &[u8]) -> Verdict {
-    let results = ["mysql://db", "postgres://db", "redis://db"].map(|url| {
-        let database = lictor_local::checks::database::Database::parse(url).ok().flatten().expect("a database");
-        let start = database.exchange(&bytes[..bytes.len() / 2]);
-        let whole = database.exchange(bytes);
-        assert!(start.result.is_none() || start == whole);
-        assert!(whole.requests.starts_with(&start.requests));
-        let at_end = if whole.passes_if_closed { Ok(()) } else { Err("incomplete".to_owned()) };
-        whole.result.unwrap_or(at_end)
-    });
-    let [mysql, postgres, redis] = results;
-    mysql.or(postgres).or(redis)
+pub fn mysql_response(bytes: &[u8]) -> Verdict {
+    database_response("mysql://db", bytes)
+}
+
+pub fn postgres_response(bytes: &[u8]) -> Verdict {
+    let with_role = database_response("postgres://db?role=primary", bytes);
+    database_response("postgres://db", bytes).or(with_role)
+}
+
+pub fn redis_response(bytes: &[u8]) -> Verdict {
+    let with_login = database_response("redis://app:secret@db?role=primary", bytes);
+    database_response("redis://db", bytes).or(with_login)
+}
+
+/// More bytes never change a result, or what was sent.
+fn database_response(url: &str, bytes: &[u8]) -> Verdict {
+    let database = lictor_local::checks::database::Database::parse(url).ok().flatten().expect("a database");
+    let start = database.exchange(&bytes[..bytes.len() / 2]);
+    let whole = database.exchange(bytes);
+    assert!(start.result.is_none() || start == whole);
+    assert!(whole.requests.starts_with(&start.requests));
+    let at_end = if whole.passes_if_closed { Ok(()) } else { Err("incomplete".to_owned()) };
+    whole.result.unwrap_or(at_end)
 }

@@ -208,3 +208,22 @@ fn vanished_machines_are_retained_only_without_monitors_and_for_ten_minutes() {
         assert!(world.run_until(30 * SECOND, |world| world.offered() == [address(3)]), "{monitors:?}");
     }
 }
+
+#[test]
+fn monitors_leave_an_instance_alone_while_it_has_a_mysql_check() {
+    let mut world = cluster(Algorithm::Raft, 1, true);
+    (3..6).for_each(|node| world.monitor(node, |to| to != address(8)));
+    let has_verdict = |world: &World| world.newest_store().check(&world.nodes[8].name, "_reachable:web").is_some();
+    assert!(world.run_until(30 * SECOND, has_verdict));
+
+    let url = "mysql://10.9.0.8:80";
+    lock(&world.process(8).unwrap().host.network_view).endpoints.insert(url.to_owned(), Endpoint::Open);
+    let check = json!({"Name": "login", "ServiceID": "web", "TCP": url, "Interval": "1s"}).to_string();
+    world.answer(8, Method::Put, "/v1/agent/check/register", &check, 10 * SECOND).unwrap();
+    assert!(world.run_until(5 * SECOND, |world| !has_verdict(world)));
+    world.run(10 * SECOND);
+    world.assert_steady();
+
+    world.answer(8, Method::Put, "/v1/agent/check/deregister/login", "", 10 * SECOND).unwrap();
+    assert!(world.run_until(30 * SECOND, has_verdict));
+}
