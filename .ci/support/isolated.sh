@@ -71,18 +71,18 @@ start_etcd() {
 
 # debian: installs a minimal Debian with systemd in $tools/debian, once. It has no procps, on which the package must not rely.
 debian() {
-  [[ ! -d $tools/debian ]] || return 0
+  [[ ! -x $tools/debian/usr/sbin/haproxy ]] || return 0
   mkdir -p "$tools"
-  rm -rf "$tools/debian.partial"
-  debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,sudo,curl,bind9-dnsutils,iproute2,python3,adduser \
+  rm -rf "$tools/debian" "$tools/debian.partial"
+  debootstrap --variant=minbase --include=systemd,systemd-sysv,dbus,sudo,curl,bind9-dnsutils,iproute2,python3,adduser,haproxy \
     bookworm "$tools/debian.partial" >"$tools/debootstrap.log" || fail "debootstrap: see $tools/debootstrap.log"
   mv "$tools/debian.partial" "$tools/debian"
 }
 
-# block PAGE HEADING: prints the first fenced block below that heading of the manual.
+# block PAGE HEADING [NUMBER]: prints that fenced block below a heading of the manual, by default the first.
 block() {
-  awk -v heading="$2" '/^#+ / && substr($0, index($0, " ") + 1) == heading { found = 1 }
-    found && /^```/ { if (inside) exit; inside = 1; next } inside' "$(dirname "${BASH_SOURCE[0]}")/../../docs/$1" | grep .
+  awk -v heading="$2" -v number="${3:-1}" '/^#+ / && substr($0, index($0, " ") + 1) == heading { found = 1 }
+    found && /^```/ { fences++; next } fences == 2 * number - 1' "$(dirname "${BASH_SOURCE[0]}")/../../docs/$1" | grep .
 }
 
 # expect WHAT COMMAND...: runs a command once, and fails if it does.
