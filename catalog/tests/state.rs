@@ -432,7 +432,10 @@ fn primaries_are_a_trouble_while_discovery_offers_several() {
     assert_eq!(scene.troubles(), []);
     register(&mut scene, "n2", "c", PRIMARY_SUFFIX);
     assert_eq!(scene.wrong(), ["db has 2 primaries of 4: critical for 0 s"]);
-    assert_eq!(Query::Troubles.run(&scene.store, &Without("db")).1, Rows::Troubles(Vec::new()));
+    assert_eq!(
+        Query::Troubles.run(&scene.store, &lictor_catalog::acl::Rights::new(false, &[])).1,
+        Rows::Troubles(Vec::new())
+    );
     let saved = scene.store.clone();
     scene.checked("n2: serfHealth fails");
     assert!(!scene.wrong().concat().contains("primaries"));

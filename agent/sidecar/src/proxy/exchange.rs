@@ -137,7 +137,7 @@ pub(super) struct Exchange {
 const fn http_error(status: u16, fault: Fault) -> Option<Outcome> {
     match status {
         ..400 => None,
-        400..500 | 501 => Some(Outcome::Error),
+        400..=499 | 501 => Some(Outcome::Error),
         _ => Some(Outcome::Failure(fault)),
     }
 }
