@@ -126,7 +126,12 @@ fn at_most_half_are_ejected() {
             simulation.update((0..count).map(instance));
             assert!(simulation.balancer.ejected(simulation.now) <= usize::from(count / 2));
             simulation.run(1000, 1, |_| None);
-            assert_eq!(simulation.balancer.ejected(simulation.now), usize::from(count / 2));
+            // An ejection may just have ended, and the next one takes five failures.
+            let Simulation { balancer, now, .. } = &mut simulation;
+            for number in 0..5 * count {
+                balancer.report(*now, MemberId((number % count).into()), Outcome::Failure(Fault::Broken));
+            }
+            assert_eq!(balancer.ejected(*now), usize::from(count / 2));
         }
     }
 }

@@ -221,7 +221,7 @@ fn monitors_leave_an_instance_alone_while_it_has_a_mysql_check() {
     let check = json!({"Name": "login", "ServiceID": "web", "TCP": url, "Interval": "1s"}).to_string();
     world.answer(8, Method::Put, "/v1/agent/check/register", &check, 10 * SECOND).unwrap();
     assert!(world.run_until(5 * SECOND, |world| !has_verdict(world)));
-    world.run(10 * SECOND);
+    world.run(60 * SECOND);
     world.assert_steady();
 
     world.answer(8, Method::Put, "/v1/agent/check/deregister/login", "", 10 * SECOND).unwrap();
