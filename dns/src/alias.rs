@@ -9,10 +9,10 @@ use crate::rows::{Key, Loaded, RowOrigin};
 use crate::settings::Settings;
 use crate::source::{Source, Unavailable};
 use crate::trim::points_to;
+use crate::visible::VisibleRows;
 use futures_util::future::{Either, join_all, select};
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::{Name, RData};
-use lictor_catalog::Store;
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::pin::pin;
@@ -50,15 +50,15 @@ pub(crate) struct PartialAnswer<'a> {
 impl<'a> PartialAnswer<'a> {
     pub(crate) fn new(
         question: &'a Question,
-        store: &Store,
+        rows: VisibleRows<'_>,
         row_origin: RowOrigin<'_>,
         settings: &'a Settings,
         now_unix: u32,
         rng: &mut impl FnMut(u64) -> u64,
     ) -> Self {
         let aliases = RefCell::default();
-        let mut answer = Context { row_origin, ..question.context(store, settings, now_unix, &aliases) }
-            .answer(&question.asked, rng);
+        let mut answer =
+            Context { row_origin, ..question.context(rows, settings, now_unix, &aliases) }.answer(&question.asked, rng);
         if row_origin.is_incomplete {
             answer.forbid_caching();
         }
@@ -129,10 +129,10 @@ impl<'a> PartialAnswer<'a> {
 
     fn resolve<S: Source>(&mut self, alias: &Alias, section: Section, source: &S, rows: Option<S::Held>) {
         // Rows that do not cover the alias would yield the same alias again, forever.
-        let Some(rows) = &rows.filter(|rows| rows.covers(&alias.key.scope)) else { return };
+        let Some(rows) = &rows.filter(|rows| alias.key.visible(source, rows).covers(&alias.key.scope)) else { return };
         self.stale = self.stale || source.is_stale(rows);
         let nested = RefCell::default();
-        let context = self.question.context(rows, self.settings, self.now_unix, &nested);
+        let context = self.question.context(alias.key.visible(source, rows), self.settings, self.now_unix, &nested);
         let records = Context { depth: alias.depth, row_origin: alias.key.row_origin(source, rows), ..context }
             .follow(&alias.target, if source.is_incomplete(rows) { 0 } else { alias.ttl });
         let is_used = |alias: &Alias| records.iter().any(|record| points_to(&record.data) == Some(&alias.target));

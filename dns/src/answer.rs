@@ -5,6 +5,7 @@ use crate::message::ExtendedError;
 use crate::name::{Asked, Subject};
 use crate::rows::{Key, RowOrigin};
 use crate::settings::Settings;
+use crate::visible::VisibleRows;
 use crate::{authority, node, record, reverse, service};
 use hickory_proto::op::{Query, ResponseCode};
 use hickory_proto::rr::rdata::{CNAME, SOA};
@@ -64,7 +65,7 @@ pub struct AnswerLimits {
 pub use AnswerLimits as Room;
 /// The inputs of an answer.
 pub(crate) struct Context<'a> {
-    pub(crate) store: &'a Store,
+    pub(crate) rows: VisibleRows<'a>,
     pub(crate) row_origin: RowOrigin<'a>,
     pub(crate) settings: &'a Settings,
     /// The queried domain. Names in the answer are built under it.
@@ -82,7 +83,7 @@ pub(crate) struct Context<'a> {
     pub(crate) now_unix: u32,
     /// Number of CNAMEs that were followed to get here.
     pub(crate) depth: u8,
-    /// Collects the names that the answer points to and `store` does not cover.
+    /// Collects the names that the answer points to and `rows` does not cover.
     pub(crate) aliases: &'a RefCell<Vec<Alias>>,
 }
 
@@ -98,7 +99,7 @@ pub fn answer(
 ) -> Answer {
     let (query, asked, client_address) = question;
     let aliases = RefCell::default();
-    let context = Context::new(store, settings, query, asked, limits, now_unix, &aliases);
+    let context = Context::new(VisibleRows::all(store), settings, query, asked, limits, now_unix, &aliases);
     Context { client_address, ..context }.answer(asked, rng)
 }
 
@@ -108,7 +109,7 @@ pub(crate) fn is_arpa(name: &Name) -> bool {
 
 impl<'a> Context<'a> {
     pub(crate) fn new(
-        store: &'a Store,
+        rows: VisibleRows<'a>,
         settings: &'a Settings,
         query: &'a Query,
         asked: &Asked,
@@ -120,7 +121,7 @@ impl<'a> Context<'a> {
         let owner = query.name();
         let query_type = query.query_type();
         Self {
-            store,
+            rows,
             row_origin: RowOrigin::default(),
             settings,
             domain,
@@ -170,7 +171,7 @@ impl<'a> Context<'a> {
 
     /// As in Consul, the address is the answer whatever type was asked for, and every name exists.
     fn virtual_address(&self, service: &str, asked: &Asked) -> Answer {
-        let address = self.store.virtual_address(service).filter(|_| asked.elsewhere.is_none());
+        let address = self.rows.virtual_address(service).filter(|_| asked.elsewhere.is_none());
         let record =
             |address| record::address_record(self.owner.clone(), self.settings.node_ttl(), IpAddr::V4(address));
         Answer { answers: address.map(record).into_iter().collect(), ..self.no_error() }
@@ -243,7 +244,7 @@ impl<'a> Context<'a> {
         records
     }
 
-    /// Resolves a name in our own domain. If `store` does not cover it, it is added to `aliases` for the caller to
+    /// Resolves a name in our own domain. If `rows` does not cover it, it is added to `aliases` for the caller to
     /// fetch.
     pub(crate) fn follow(&self, target: &Name, ttl: u32) -> Vec<Record> {
         if self.depth >= CNAME_DEPTH_MAX {
@@ -254,7 +255,7 @@ impl<'a> Context<'a> {
             return Vec::new();
         }
         let is_missing =
-            |key: &Key| key.datacenter.as_deref() != self.row_origin.requested || !self.store.covers(&key.scope);
+            |key: &Key| key.datacenter.as_deref() != self.row_origin.requested || !self.rows.covers(&key.scope);
         if let Some(key) = asked.key(RecordType::ANY).filter(is_missing) {
             self.aliases.borrow_mut().push(Alias { target: target.clone(), key, ttl, depth: self.depth });
             return Vec::new();

@@ -4,7 +4,6 @@ use crate::answer::{Answer, Context};
 use crate::{node, record};
 use hickory_proto::rr::rdata::NS;
 use hickory_proto::rr::{Name, RData, Record};
-use lictor_catalog::query;
 
 /// Maximum number of NS records in an answer.
 const NAME_SERVERS_MAX: usize = 3;
@@ -23,15 +22,15 @@ pub(crate) fn name_servers(context: &Context<'_>, rng: &mut impl FnMut(u64) -> u
 /// The NS records of up to three random servers, and their glue records.
 fn ns_records(context: &Context<'_>, rng: &mut impl FnMut(u64) -> u64) -> (Vec<Record>, Vec<Record>) {
     let ttl = context.settings.node_ttl();
-    let mut servers: Vec<_> = query::instances(context.store, "consul").collect();
+    let mut servers: Vec<_> = context.rows.instances("consul").collect();
     let mut names = Vec::new();
     let mut glue = Vec::new();
     let mut rest = servers.as_mut_slice();
     while names.len() < NAME_SERVERS_MAX
-        && let Some(server) = crate::service::take_random(&mut rest, rng)
+        && let Some(server) = crate::service::take_random(context, &mut rest, rng)
     {
         if let Some(name) = server_name(context, &server.node.name) {
-            glue.extend(node::glue(context, &name, &server.node, ttl));
+            glue.extend(node::glue(context, &name, server.node, ttl));
             names.push(Record::from_rdata(context.domain.clone(), ttl, RData::NS(NS(name))));
         }
     }

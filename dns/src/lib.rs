@@ -27,6 +27,7 @@ pub mod settings;
 pub mod source;
 mod target;
 mod trim;
+mod visible;
 mod wire;
 
 pub use ages::Ages;

@@ -9,6 +9,7 @@ use crate::rows::{Key, Loaded, RowOrigin};
 use crate::settings::Settings;
 use crate::source::{Source, Unavailable};
 use crate::trim::SizeLimits;
+use crate::visible::VisibleRows;
 use crate::{selection, wire};
 use hickory_proto::op::{Edns, Header, HeaderCounts, Message, MessageType, Metadata, OpCode, Query, ResponseCode};
 use hickory_proto::rr::rdata::opt::{EdnsCode, EdnsOption, NSIDPayload};
@@ -106,6 +107,8 @@ pub struct Question {
     client: Client,
     /// Whether the rows for its answer may be out of date.
     pub(crate) stale: bool,
+    /// Whether it is answered by a task, since its service has very many instances.
+    pub(crate) is_large: bool,
 }
 
 /// The result of [`respond`].
@@ -138,7 +141,7 @@ pub fn respond<S: Source>(
     out: &mut Vec<u8>,
 ) -> Outcome {
     let decoded = read(message, client, settings);
-    let (outcome, _) = respond_with_dependencies(decoded, settings, source, rng, out);
+    let (outcome, _) = respond_with_dependencies(decoded, false, settings, source, rng, out);
     outcome
 }
 
@@ -151,9 +154,11 @@ pub(crate) enum Dependencies {
     Aliases,
 }
 
-/// As [`respond`] for a decoded message. Also returns what the response depends on.
+/// As [`respond`] for a decoded message. Also returns what the response depends on. With `defers_large`, a query for a very
+/// large service waits, so that it leaves the calling thread.
 pub(crate) fn respond_with_dependencies<S: Source>(
     message: Read,
+    defers_large: bool,
     settings: &Settings,
     source: &S,
     rng: &mut impl FnMut(u64) -> u64,
@@ -180,9 +185,19 @@ pub(crate) fn respond_with_dependencies<S: Source>(
             // An empty store yields the negative answer.
             Ok(Loaded::UnknownDatacenter) => finish(&question, Ok(&Store::default()), settings, now_unix, rng, out),
             Ok(Loaded::Rows(store)) => {
-                question.record_lookup(source, &store);
-                let mut partial =
-                    PartialAnswer::new(&question, &store, key.row_origin(source, &store), settings, now_unix, rng);
+                question.is_large = defers_large && key.visible(source, &store).is_large(&key.scope);
+                if question.is_large {
+                    return (Outcome::Waits(question, Needs::Part(key.scope)), dependencies);
+                }
+                question.record_lookup(source, &key, &store);
+                let mut partial = PartialAnswer::new(
+                    &question,
+                    key.visible(source, &store),
+                    key.row_origin(source, &store),
+                    settings,
+                    now_unix,
+                    rng,
+                );
                 if !partial.is_complete() {
                     dependencies = Dependencies::Aliases;
                     partial.load(source);
@@ -226,8 +241,15 @@ pub async fn resolve<S: Source>(
     let now_unix = source.now_unix();
     if let Ok(rows) = rows {
         let Some(rows) = rows else { return finish(question, Ok(&Store::default()), settings, now_unix, rng, out) };
-        question.record_lookup(source, &rows);
-        let mut partial = PartialAnswer::new(question, &rows, key.row_origin(source, &rows), settings, now_unix, rng);
+        question.record_lookup(source, &key, &rows);
+        let mut partial = PartialAnswer::new(
+            question,
+            key.visible(source, &rows),
+            key.row_origin(source, &rows),
+            settings,
+            now_unix,
+            rng,
+        );
         if partial.fetch(source, additionals_timeout).await.is_ok() {
             let PartialAnswer { answer, stale, .. } = partial;
             question.stale = stale;
@@ -333,6 +355,7 @@ pub(crate) fn read_decoded(
         dnssec_ok,
         client,
         stale: false,
+        is_large: false,
     }))
 }
 
@@ -402,12 +425,12 @@ fn scope_to_subnet(edns: &mut Edns) {
 
 impl Question {
     /// Records whether the rows are stale. If the queried service has instances, reports the lookup to the source.
-    fn record_lookup<S: Source>(&mut self, source: &S, store: &S::Held) {
+    fn record_lookup<S: Source>(&mut self, source: &S, key: &Key, store: &S::Held) {
         self.stale = self.stale || source.is_stale(store);
-        if let (Some(address), Some(Scope::Service(name) | Scope::Connect(name))) = (self.client.address, self.scope())
-            && query::instances(store, &name).next().is_some()
+        if let (Some(address), Scope::Service(name) | Scope::Connect(name)) = (self.client.address, &key.scope)
+            && key.visible(source, store).instances(name).next().is_some()
         {
-            source.looked_up(address, &name);
+            source.looked_up(address, name);
         }
     }
 
@@ -430,20 +453,20 @@ impl Question {
         rng: &mut impl FnMut(u64) -> u64,
         out: &mut Vec<u8>,
     ) -> Result<(), Recursion> {
-        let partial = PartialAnswer::new(self, store, RowOrigin::default(), settings, now_unix, rng);
+        let partial = PartialAnswer::new(self, VisibleRows::all(store), RowOrigin::default(), settings, now_unix, rng);
         self.write_or_recurse(partial.answer, settings, out)
     }
 
-    /// The inputs for answering from `store`.
+    /// The inputs for answering from `rows`.
     pub(crate) fn context<'a>(
         &'a self,
-        store: &'a Store,
+        rows: VisibleRows<'a>,
         settings: &'a Settings,
         now_unix: u32,
         aliases: &'a RefCell<Vec<Alias>>,
     ) -> Context<'a> {
         let limits = self.size_limits(settings).answer_limits;
-        let context = Context::new(store, settings, &self.query, &self.asked, limits, now_unix, aliases);
+        let context = Context::new(rows, settings, &self.query, &self.asked, limits, now_unix, aliases);
         Context { client_address: self.client_address(), ..context }
     }
 

@@ -4,14 +4,12 @@ use crate::answer::{Answer, Context};
 use crate::record;
 use hickory_proto::rr::{Name, Record, RecordType};
 use lictor_catalog::Node;
-use lictor_catalog::model::is_below;
 use std::net::IpAddr;
 
 pub(crate) fn node(context: &Context<'_>, name: &str) -> Answer {
-    let Some(node) = context.store.node(name) else {
+    let Some(node) = context.rows.node(name) else {
         // If a node `a.b` exists, then `b.node` is an empty non-terminal, which must not get NXDOMAIN (RFC 8020).
-        let above = context.store.nodes().any(|node| is_below(&node.name, name));
-        return if above { context.no_data() } else { context.nx_domain() };
+        return if context.rows.has_node_below(name) { context.no_data() } else { context.nx_domain() };
     };
     let mut answer = context.no_error();
     if !matches!(

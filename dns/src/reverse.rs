@@ -4,11 +4,10 @@ use crate::answer::{Answer, Context};
 use crate::record;
 use hickory_proto::rr::rdata::PTR;
 use hickory_proto::rr::{RData, Record, RecordType};
-use lictor_catalog::query;
 use std::net::IpAddr;
 
 pub(crate) fn reverse(context: &Context<'_>, address: IpAddr) -> Answer {
-    let (nodes, services) = query::at_address(context.store, address);
+    let (nodes, services) = context.rows.first_at_address(address);
     let datacenter = &context.settings.datacenter;
     let node = nodes.iter().find_map(|node| record::node_name(&node.name, datacenter, context.domain));
     let node = node.or_else(|| nodes.first().and_then(|_| record::address_name(address, datacenter, context.domain)));

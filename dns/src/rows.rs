@@ -3,8 +3,9 @@
 
 use crate::settings::Settings;
 use crate::source::{NoDatacenter, Provenance, Source, Unavailable};
+use crate::visible::VisibleRows;
+use lictor_catalog::Execution;
 use lictor_catalog::store::Scope;
-use lictor_catalog::{AllowAll, Execution, Store, query};
 
 /// Identifies the rows that an answer needs.
 #[derive(Clone, Debug)]
@@ -51,15 +52,19 @@ impl Key {
         Some(Execution { name: name.clone(), ..Execution::default() })
     }
 
-    fn fails_over(&self, rows: &Store) -> bool {
-        self.execution().and_then(|execution| query::failover(rows, &execution, &AllowAll)).is_some()
+    pub(crate) fn visible<'a, S: Source>(&'a self, source: &S, rows: &'a S::Held) -> VisibleRows<'a> {
+        VisibleRows::of(source, rows, &self.scope)
+    }
+
+    fn fails_over<S: Source>(&self, source: &S, rows: &S::Held) -> bool {
+        self.execution().is_some_and(|execution| self.visible(source, rows).fails_over(&execution))
     }
 
     /// Whether a prepared query that fails over still has local instances, which are retained ones.
-    fn finds_retained(&self, rows: &Store) -> bool {
+    fn finds_retained<S: Source>(&self, source: &S, rows: &S::Held) -> bool {
         self.execution()
-            .and_then(|execution| query::execute(rows, &execution, &AllowAll))
-            .is_some_and(|found| !found.instances.is_empty())
+            .and_then(|execution| self.visible(source, rows).execute(&execution))
+            .is_some_and(|(_, instances)| !instances.is_empty())
     }
 
     /// Returns the rows if they are available without waiting.
@@ -68,7 +73,7 @@ impl Key {
             Some(remote_name) => (remote_name, None),
             None => match source.load(&self.scope)? {
                 // The source takes the name of the local datacenter as a request to fail over.
-                Some(local) if self.fails_over(&local) => (&settings.datacenter, Some(local)),
+                Some(local) if self.fails_over(source, &local) => (&settings.datacenter, Some(local)),
                 Some(local) => return Ok(Loaded::Rows(local)),
                 None => return Ok(Loaded::Missing),
             },
@@ -96,11 +101,11 @@ impl Key {
             Some(local) => local,
             None => source.fetch(self.scope.clone()).await?,
         };
-        if !self.fails_over(&local) || source.load_remote(&settings.datacenter, &self.scope).is_err() {
+        if !self.fails_over(source, &local) || source.load_remote(&settings.datacenter, &self.scope).is_err() {
             return Ok(Some(local));
         }
         match source.fetch_remote(&settings.datacenter, &self.scope).await {
-            Err(Unavailable) if self.finds_retained(&local) => Ok(Some(local)),
+            Err(Unavailable) if self.finds_retained(source, &local) => Ok(Some(local)),
             remote => Ok(remote?.or(Some(local))),
         }
     }

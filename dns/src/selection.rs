@@ -1,6 +1,6 @@
 //! Which instances and which port the labels before a service's name select.
 
-use lictor_catalog::query::Instance;
+use lictor_catalog::Service;
 
 const PROTOCOLS: [&str; 2] = ["_tcp", "_udp"];
 
@@ -15,9 +15,9 @@ pub(crate) struct Selection<'a> {
 
 impl<'a> Selection<'a> {
     /// A tag may contain dots, so the labels are one tag if any instance has that, healthy or not.
-    pub(crate) fn of(prefix: Option<&'a str>, mut instances: impl Iterator<Item = Instance>) -> Self {
+    pub(crate) fn of<'s>(prefix: Option<&'a str>, mut instances: impl Iterator<Item = &'s Service>) -> Self {
         let Some(prefix) = prefix else { return Self::default() };
-        if !prefix.contains('.') || instances.any(|instance| has_tag(&instance, prefix)) {
+        if !prefix.contains('.') || instances.any(|instance| has_tag(instance, prefix)) {
             return Self { tags: vec![prefix], port: None };
         }
         match port_form(prefix) {
@@ -33,11 +33,11 @@ impl<'a> Selection<'a> {
 
     /// An instance without a port of the selected name gives its default port. If `is_strict`, it then needs a tag or a
     /// service of that name.
-    pub(crate) fn includes(&self, instance: &Instance, is_strict: bool) -> bool {
+    pub(crate) fn includes(&self, instance: &Service, is_strict: bool) -> bool {
         let is_named = |name: &str| {
             port(instance, Some(name), None).is_some()
                 || has_tag(instance, name)
-                || instance.service.name.eq_ignore_ascii_case(name)
+                || instance.name.eq_ignore_ascii_case(name)
         };
         let offers = |name| port(instance, None, Some(name)) != Some(0) && (!is_strict || is_named(name));
         self.tags.iter().all(|tag| has_tag(instance, tag)) && self.port.is_none_or(offers)
@@ -63,16 +63,16 @@ fn tags(labels: &str) -> Vec<&str> {
 }
 
 /// Tags are compared case-insensitively, as in Consul.
-fn has_tag(instance: &Instance, tag: &str) -> bool {
-    instance.service.tags.iter().any(|own| own.eq_ignore_ascii_case(tag))
+fn has_tag(instance: &Service, tag: &str) -> bool {
+    instance.tags.iter().any(|own| own.eq_ignore_ascii_case(tag))
 }
 
 /// The port of an instance. It must have the `required` one, and may have the `preferred` one.
-pub(crate) fn port(instance: &Instance, required: Option<&str>, preferred: Option<&str>) -> Option<u16> {
-    let ports = &instance.service.extension.ports;
+pub(crate) fn port(instance: &Service, required: Option<&str>, preferred: Option<&str>) -> Option<u16> {
+    let ports = &instance.extension.ports;
     let named = |name: &str| ports.iter().find(|named| named.name.eq_ignore_ascii_case(name)).map(|named| named.port);
     match required {
         Some(name) => named(name),
-        None => preferred.and_then(named).or(Some(instance.service.port)),
+        None => preferred.and_then(named).or(Some(instance.port)),
     }
 }

@@ -93,6 +93,8 @@ struct Shared<S, F> {
     fetches: Arc<Semaphore>,
     /// A separate limit, so that an unresponsive datacenter cannot starve local queries.
     remote_fetches: Arc<Semaphore>,
+    /// The same for very large services.
+    large_answers: Arc<Semaphore>,
     recursions: Arc<Semaphore>,
     resolver: Resolver,
     limiter: Limiter,
@@ -116,8 +118,18 @@ impl<S: Source, F: CurrentSettings> Server<S, F> {
         let limiter = Limiter::default();
         let fetches = Arc::new(Semaphore::new(FETCHES_MAX));
         let remote_fetches = Arc::new(Semaphore::new(FETCHES_MAX));
+        let large_answers = Arc::new(Semaphore::new(FETCHES_MAX));
         let recursions = Arc::new(Semaphore::new(RECURSIONS_MAX));
-        Self(Arc::new(Shared { source, settings, fetches, remote_fetches, recursions, resolver, limiter }))
+        Self(Arc::new(Shared {
+            source,
+            settings,
+            fetches,
+            remote_fetches,
+            large_answers,
+            recursions,
+            resolver,
+            limiter,
+        }))
     }
 
     /// The request handler, for use under another hickory server. It shares this server's recursion cache and its
@@ -173,6 +185,7 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
     /// A permit to wait for `needs`; `None` if too many queries already do.
     fn try_permit(&self, question: &Question, needs: &Needs) -> Option<OwnedSemaphorePermit> {
         let permits = match needs {
+            Needs::Part(_) if question.is_large => &self.large_answers,
             Needs::Part(_) if question.may_be_remote() => &self.remote_fetches,
             Needs::Part(_) => &self.fetches,
             Needs::Recursion(_) => &self.recursions,

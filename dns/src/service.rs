@@ -3,14 +3,15 @@
 use crate::answer::{Answer, Context};
 use crate::message::ExtendedError;
 use crate::selection::{Selection, port};
-use crate::settings::{Near, Settings, Unhealthy};
-use crate::{node, record, settings};
+use crate::settings::{self, Near, Settings, Unhealthy};
+use crate::{node, record};
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::rdata::SRV;
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 use lictor_catalog::model::is_below;
-use lictor_catalog::query::{self, Instance, Origin, order};
-use lictor_catalog::{AllowAll, Execution, Status};
+use lictor_catalog::query::order::Ranked as _;
+use lictor_catalog::query::{Candidate, Origin};
+use lictor_catalog::{Execution, Node, Service, Status};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -21,11 +22,11 @@ pub(crate) fn service(
     prefix: Option<&str>,
     rng: &mut impl FnMut(u64) -> u64,
 ) -> Answer {
-    let has_port = |instance: &Instance| port(instance, context.port, None).is_some();
-    let instances = || query::instances(context.store, name).filter(has_port);
-    let selection = Selection::of(prefix, instances());
+    let has_port = |instance: &Candidate<'_>| port(instance.service(), context.port, None).is_some();
+    let instances = || context.rows.instances(name).filter(has_port);
+    let selection = Selection::of(prefix, instances().map(|instance| &**instance.service()));
     let is_strict = context.row_origin.requires_port_name;
-    let candidates = instances().filter(|instance| selection.includes(instance, is_strict));
+    let candidates = instances().filter(|instance| selection.includes(instance.service(), is_strict));
     let Some(prefix) = prefix else { return answer_with_healthy(context, name, candidates, rng) };
 
     let port_form = selection.port.map(|port| PortForm { port, prefix_labels: prefix.split('.').count() });
@@ -35,15 +36,17 @@ pub(crate) fn service(
     }
     // Like a node's name, a target resolves whatever the health of its instance.
     if prefix.bytes().all(|digit| digit.is_ascii_hexdigit())
-        && let Some(instance) = instances().find(|instance| label(context, instance).as_deref() == Some(prefix))
+        && let Some(instance) = instances().find(|instance| {
+            Instance::of(context, instance).and_then(|instance| label(context, instance)).as_deref() == Some(prefix)
+        })
     {
         return self::answer(context, &mut [instance], ttl(context, name), rng);
     }
     // If `a.b.<service>` exists, then `b.<service>` is an empty non-terminal, which must not get NXDOMAIN (RFC 8020).
     let below = Selection::below(prefix);
     let is_above = instances().filter(|instance| is_included(context.settings, instance)).any(|instance| {
-        below.as_ref().is_some_and(|below| below.includes(&instance, is_strict))
-            || instance.service.tags.iter().any(|tag| is_below(tag, prefix))
+        below.as_ref().is_some_and(|below| below.includes(instance.service(), is_strict))
+            || instance.service().tags.iter().any(|tag| is_below(tag, prefix))
     });
     if is_above { context.no_data() } else { answer }
 }
@@ -58,37 +61,37 @@ pub(crate) struct PortForm<'a> {
 
 /// The instances through which a service is reached in the mesh, or from outside it.
 pub(crate) fn endpoints(context: &Context<'_>, name: &str, origin: Origin, rng: &mut impl FnMut(u64) -> u64) -> Answer {
-    answer_with_healthy(context, name, query::endpoints(context.store, name, origin).into_iter(), rng)
+    answer_with_healthy(context, name, context.rows.endpoints(name, origin), rng)
 }
 
-fn is_included(settings: &Settings, instance: &Instance) -> bool {
+fn is_included(settings: &Settings, instance: &Candidate<'_>) -> bool {
     is_healthy(settings, instance) || instance.is_retained()
 }
 
-fn is_healthy(settings: &Settings, instance: &Instance) -> bool {
+fn is_healthy(settings: &Settings, instance: &Candidate<'_>) -> bool {
     instance.status() <= if settings.only_passing { Status::Passing } else { Status::Warning }
 }
 
 /// Selects the healthy and the retained instances. If there are none, the settings may select all that are not in
 /// maintenance.
-pub(crate) fn select_instances(
+pub(crate) fn select_instances<'a>(
     settings: &Settings,
     name: &str,
-    candidates: impl Iterator<Item = Instance>,
-) -> (Vec<Instance>, Option<ExtendedError>) {
+    candidates: impl Iterator<Item = Candidate<'a>>,
+) -> (Vec<Candidate<'a>>, Option<ExtendedError>) {
     let (chosen, mut others): (Vec<_>, Vec<_>) = candidates.partition(|instance| is_included(settings, instance));
     if chosen.is_empty() && settings.unhealthy(name) == Unhealthy::All {
-        others.retain(|instance| !instance.checks.iter().any(|check| check.id.is_maintenance()));
+        others.retain(|instance| !instance.failing_checks().any(|check| check.id.is_maintenance()));
         return (others, Some(ExtendedError::Unhealthy));
     }
     let remark = chosen.iter().any(|instance| !is_healthy(settings, instance)).then_some(ExtendedError::Retained);
     (chosen, remark)
 }
 
-fn answer_with_healthy(
+fn answer_with_healthy<'a>(
     context: &Context<'_>,
     name: &str,
-    candidates: impl Iterator<Item = Instance>,
+    candidates: impl Iterator<Item = Candidate<'a>>,
     rng: &mut impl FnMut(u64) -> u64,
 ) -> Answer {
     let mut candidates = candidates.peekable();
@@ -119,20 +122,24 @@ fn ttl(context: &Context<'_>, service: &str) -> u32 {
     if ttl == 0 || !context.settings.adaptive_ttl || context.row_origin.provenance.is_some() {
         return ttl;
     }
-    ttl.min(context.settings.ages.of(service, query::service_index(context.store, service), context.now_unix))
+    ttl.min(context.settings.ages.of(service, context.rows.service_index(service), context.now_unix))
 }
 
 /// Sorts instances by weight and proximity. Returns `false`, and does nothing, if neither applies.
-fn sort_by_preference(context: &Context<'_>, instances: &mut [Instance], rng: &mut impl FnMut(u64) -> u64) -> bool {
+fn sort_by_preference(
+    context: &Context<'_>,
+    instances: &mut [Candidate<'_>],
+    rng: &mut impl FnMut(u64) -> u64,
+) -> bool {
     let near = &context.settings.near;
-    if *near == Near::Any && !order::are_weighted(instances) {
+    if *near == Near::Any && !Candidate::are_weighted(instances) {
         return false;
     }
-    order::shuffle(instances, rng);
+    Candidate::shuffle(instances, rng);
     match near {
         Near::Any => {}
-        Near::Agent => order::bring_near(context.store, instances, &context.settings.node),
-        Near::Zone(zone) => order::bring_zone(instances, zone),
+        Near::Agent => context.rows.bring_near(instances, &context.settings.node),
+        Near::Zone(zone) => Candidate::bring_zone(instances, zone),
     }
     true
 }
@@ -146,17 +153,22 @@ pub(crate) fn prepared(context: &Context<'_>, name: &str, rng: &mut impl FnMut(u
         seed: rng(u64::MAX),
         ..Execution::default()
     };
-    let Some(mut found) = query::execute(context.store, &execution, &AllowAll) else { return context.nx_domain() };
-    let ttl = if found.dns_ttl.text.is_empty() {
-        ttl(context, &found.service)
+    let Some((query, mut instances)) = context.rows.execute(&execution) else { return context.nx_domain() };
+    let ttl = if query.dns_ttl.text.is_empty() {
+        ttl(context, &query.service.service)
     } else {
-        settings::seconds(found.dns_ttl.span)
+        settings::seconds(query.dns_ttl.span)
     };
-    let remark = found.instances.iter().any(Instance::is_retained).then_some(ExtendedError::Retained);
-    Answer { remark, ..answer(context, &mut found.instances, ttl, &mut |_| 0) }
+    let remark = instances.iter().any(Candidate::is_retained).then_some(ExtendedError::Retained);
+    Answer { remark, ..answer(context, &mut instances, ttl, &mut |_| 0) }
 }
 
-fn answer(context: &Context<'_>, instances: &mut [Instance], ttl: u32, rng: &mut impl FnMut(u64) -> u64) -> Answer {
+fn answer(
+    context: &Context<'_>,
+    instances: &mut [Candidate<'_>],
+    ttl: u32,
+    rng: &mut impl FnMut(u64) -> u64,
+) -> Answer {
     if instances.is_empty() {
         return context.nx_domain();
     }
@@ -168,9 +180,28 @@ fn answer(context: &Context<'_>, instances: &mut [Instance], ttl: u32, rng: &mut
     if answer.answers.is_empty() { context.no_data() } else { answer }
 }
 
+/// A candidate that is part of the answer. Only these have their nodes looked up.
+#[derive(Clone, Copy)]
+pub(crate) struct Instance<'a> {
+    pub(crate) node: &'a Node,
+    service: &'a Service,
+    weight: u16,
+}
+
+impl<'a> Instance<'a> {
+    fn of(context: &Context<'a>, candidate: &Candidate<'a>) -> Option<Self> {
+        let service = candidate.service();
+        Some(Self { node: context.rows.node(&service.node)?, service, weight: candidate.weight() })
+    }
+}
+
 /// Takes a random instance out of `rest`: one step of a Fisher-Yates shuffle, which can so stop when the answer is
 /// full. If `rng` always returns 0, the order is preserved.
-pub(crate) fn take_random<'l>(rest: &mut &'l mut [Instance], rng: &mut impl FnMut(u64) -> u64) -> Option<&'l Instance> {
+pub(crate) fn take_random<'a, 'c: 'a>(
+    context: &Context<'a>,
+    rest: &mut &mut [Candidate<'c>],
+    rng: &mut impl FnMut(u64) -> u64,
+) -> Option<Instance<'a>> {
     let all = std::mem::take(rest);
     let chosen = if all.len() > 1 { usize::try_from(rng(all.len() as u64)).unwrap_or(0) } else { 0 };
     if chosen < all.len() {
@@ -178,7 +209,7 @@ pub(crate) fn take_random<'l>(rest: &mut &'l mut [Instance], rng: &mut impl FnMu
     }
     let (first, others) = all.split_first_mut()?;
     *rest = others;
-    Some(first)
+    Instance::of(context, first)
 }
 
 /// The address of an instance.
@@ -191,9 +222,8 @@ enum Endpoint<'a> {
     Nowhere,
 }
 
-fn endpoint<'a>(context: &Context<'_>, instance: &'a Instance) -> Endpoint<'a> {
-    let service = &*instance.service;
-    let node = &*instance.node;
+fn endpoint<'a>(context: &Context<'_>, instance: Instance<'a>) -> Endpoint<'a> {
+    let Instance { node, service, .. } = instance;
     let tagged = |network: &str| service.tagged_addresses.get(network).map(|tagged| &tagged.address);
     let own = record::of_family(context, &service.address, tagged);
     let node_address = node::address(context, node);
@@ -216,7 +246,7 @@ fn endpoint<'a>(context: &Context<'_>, instance: &'a Instance) -> Endpoint<'a> {
 /// instance has an IP address.
 fn address_records(
     context: &Context<'_>,
-    instances: &mut [Instance],
+    instances: &mut [Candidate<'_>],
     ttl: u32,
     rng: &mut impl FnMut(u64) -> u64,
 ) -> Answer {
@@ -229,7 +259,7 @@ fn address_records(
     let mut seen = BTreeSet::new();
     let mut rest = instances;
     while answer.answers.len() < limit
-        && let Some(instance) = take_random(&mut rest, rng)
+        && let Some(instance) = take_random(context, &mut rest, rng)
     {
         match endpoint(context, instance) {
             Endpoint::Node(address) | Endpoint::Other(address) => {
@@ -250,7 +280,7 @@ fn address_records(
 /// SRV records, with the addresses of their targets and the metadata of their nodes in the additional section.
 fn srv_records(
     context: &Context<'_>,
-    instances: &mut [Instance],
+    instances: &mut [Candidate<'_>],
     ttl: u32,
     rng: &mut impl FnMut(u64) -> u64,
 ) -> Answer {
@@ -259,10 +289,10 @@ fn srv_records(
     let mut added = Additionals::default();
     let mut rest = instances;
     while answer.answers.len() < context.limits.answers_max
-        && let Some(instance) = take_random(&mut rest, rng)
+        && let Some(instance) = take_random(context, &mut rest, rng)
     {
-        let service = &instance.service;
-        let Some(port) = port(instance, context.port, context.port_form.map(|form| form.port)) else { continue };
+        let service = instance.service;
+        let Some(port) = port(service, context.port, context.port_form.map(|form| form.port)) else { continue };
         if !seen.insert((instance.node.name.as_str(), service.address.as_str(), port)) {
             continue;
         }
@@ -272,7 +302,7 @@ fn srv_records(
             .tagged_addresses
             .get("wan")
             .filter(|wan| context.translates() && wan.port != 0 && port == service.port);
-        let data = SRV::new(1, instance.weight(), wan.map_or(port, |wan| wan.port), target);
+        let data = SRV::new(1, instance.weight, wan.map_or(port, |wan| wan.port), target);
         answer.answers.push(Record::from_rdata(context.owner.clone(), ttl, RData::SRV(data)));
         answer.additionals.extend(additionals);
         if context.settings.enable_additional_node_meta_txt
@@ -297,7 +327,7 @@ struct Additionals<'a> {
 }
 
 /// The label that names an instance's address below its service: the address in hexadecimal, or a hash of its host name.
-fn label(context: &Context<'_>, instance: &Instance) -> Option<String> {
+fn label(context: &Context<'_>, instance: Instance<'_>) -> Option<String> {
     match endpoint(&Context { query_type: RecordType::SRV, ..*context }, instance) {
         Endpoint::Node(address) | Endpoint::Other(address) => Some(record::hexadecimal(address)),
         Endpoint::Host(host) => Some(format!("{:010x}", crc32c::crc32c(host.as_bytes()))),
@@ -309,7 +339,7 @@ fn label(context: &Context<'_>, instance: &Instance) -> Option<String> {
 fn target_below_service(
     context: &Context<'_>,
     form: PortForm<'_>,
-    instance: &Instance,
+    instance: Instance<'_>,
     ttl: u32,
     added: &mut Additionals<'_>,
 ) -> Option<(Name, Vec<Record>)> {
@@ -328,7 +358,7 @@ fn target_below_service(
 /// The name to connect to, and the records with its address unless they are already in the reply.
 fn target<'a>(
     context: &Context<'_>,
-    instance: &'a Instance,
+    instance: Instance<'a>,
     ttl: u32,
     added: &mut Additionals<'a>,
 ) -> Option<(Name, Vec<Record>)> {
@@ -341,7 +371,7 @@ fn target<'a>(
         && let Some(name) = record::node_name(&instance.node.name, datacenter, context.domain)
     {
         let is_new = added.nodes.insert(&instance.node.name);
-        let additionals = if is_new { node::glue(context, &name, &instance.node, ttl) } else { Vec::new() };
+        let additionals = if is_new { node::glue(context, &name, instance.node, ttl) } else { Vec::new() };
         return Some((name, additionals));
     }
     match endpoint {

@@ -1,7 +1,7 @@
 //! Access to the catalog: a server has it, a client agent asks a server for the part that it needs.
 
-use lictor_catalog::Store;
 use lictor_catalog::store::Scope;
+use lictor_catalog::{Authorizer, Store};
 use std::fmt;
 use std::future::Future;
 use std::net::IpAddr;
@@ -36,6 +36,13 @@ pub trait Source: Send + Sync + 'static {
         _scope: &Scope,
     ) -> impl Future<Output = Result<Option<Self::Held>, Unavailable>> + Send {
         std::future::ready(Ok(None))
+    }
+
+    /// A store that has more than these rows, and the permissions that select them from it. Answers are then read from
+    /// there, and `held` is not dereferenced.
+    #[doc(hidden)]
+    fn unfiltered<'a>(&self, _held: &'a Self::Held) -> Option<(&'a Store, &'a dyn Authorizer)> {
+        None
     }
 
     /// Where a store is from, if that is another datacenter.

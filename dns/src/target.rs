@@ -5,7 +5,8 @@ use crate::selection::{self, Selection};
 use crate::service;
 use crate::settings::{Settings, domain};
 use hickory_proto::rr::RecordType;
-use lictor_catalog::query::Instance;
+use lictor_catalog::Service;
+use lictor_catalog::query::{Candidate, Instance};
 
 /// A service, or those of its instances that have a tag or a named port.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -48,11 +49,11 @@ impl Target {
     }
 
     /// The name of the instance's port with the target's number. The Kubernetes sync puts a Service's numbers into the meta.
-    fn numbered_port<'a>(&self, instance: &'a Instance) -> Option<&'a str> {
+    fn numbered_port<'a>(&self, instance: &'a Service) -> Option<&'a str> {
         let number = self.number?;
-        let own = instance.service.extension.ports.iter().find(|named| named.port == number);
+        let own = instance.extension.ports.iter().find(|named| named.port == number);
         own.map(|named| named.name.as_str()).or_else(|| {
-            let mut equal = instance.service.meta.iter().filter(|(_, value)| value.parse() == Ok(number));
+            let mut equal = instance.meta.iter().filter(|(_, value)| value.parse() == Ok(number));
             equal.find_map(|(key, _)| key.strip_prefix("port-"))
         })
     }
@@ -60,13 +61,16 @@ impl Target {
     /// Those of the service's instances that an SRV answer would list by default, with their ports.
     pub fn select(&self, instances: impl Iterator<Item = Instance>, settings: &Settings) -> Vec<(Instance, u16)> {
         let instances: Vec<_> = instances.collect();
-        let selection = Selection::of(self.tag.as_deref(), instances.iter().cloned());
-        let port = |instance: &Instance| {
+        let selection = Selection::of(self.tag.as_deref(), instances.iter().map(|instance| &*instance.service));
+        let port = |instance: &Service| {
             selection::port(instance, self.port.as_deref(), selection.port.or_else(|| self.numbered_port(instance)))
         };
         let candidates =
-            instances.into_iter().filter(|instance| port(instance).is_some() && selection.includes(instance, false));
-        let (chosen, _) = service::select_instances(settings, &self.service, candidates);
-        chosen.into_iter().filter_map(|instance| port(&instance).map(|port| (instance, port))).collect()
+            instances.iter().filter(|one| port(&one.service).is_some() && selection.includes(&one.service, false));
+        let (chosen, _) = service::select_instances(settings, &self.service, candidates.map(Candidate::from));
+        // They have kept their order.
+        let mut chosen = chosen.iter().peekable();
+        let is_chosen = |one: &&Instance| chosen.next_if(|next| std::ptr::eq(next.service(), &one.service)).is_some();
+        instances.iter().filter(is_chosen).filter_map(|one| Some((one.clone(), port(&one.service)?))).collect()
     }
 }

@@ -4,7 +4,7 @@ use super::host::SimHost;
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
 use lictor_base::sync::lock;
-use lictor_catalog::{Scope, Status, Store, query};
+use lictor_catalog::{Authorizer, Scope, Status, Store, query};
 use lictor_dispatch::cache::dns::{DnsLookup, DnsRows};
 use lictor_dispatch::cache::lookup::Staleness;
 use lictor_dispatch::host::Host as _;
@@ -67,6 +67,10 @@ impl Source for CacheSource {
 
     async fn fetch_remote(&self, datacenter: &str, scope: &Scope) -> Result<Option<DnsRows>, Unavailable> {
         self.lookup().fetch_remote(datacenter, scope).await
+    }
+
+    fn unfiltered<'a>(&self, rows: &'a DnsRows) -> Option<(&'a Store, &'a dyn Authorizer)> {
+        rows.unfiltered()
     }
 
     fn is_stale(&self, rows: &DnsRows) -> bool {

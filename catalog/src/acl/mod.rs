@@ -31,6 +31,12 @@ pub trait Authorizer {
         self.allows(Access::Read, resource, name)
     }
 
+    /// Whether [`Self::shows`] is known to hold for every name, so that a read need not ask about each row.
+    #[doc(hidden)]
+    fn shows_all(&self, _resource: Resource) -> bool {
+        false
+    }
+
     /// Whether the node may be seen.
     fn node_read(&self, node: &str) -> bool {
         self.shows(Resource::Node, node)
@@ -65,6 +71,10 @@ impl Authorizer for AllowAll {
     fn allows(&self, _: Access, _: Resource, _: &str) -> bool {
         true
     }
+
+    fn shows_all(&self, _: Resource) -> bool {
+        true
+    }
 }
 
 /// Decides as another authorizer does, and remembers whether a row was left out.
@@ -96,5 +106,9 @@ impl Authorizer for Noting<'_> {
         let shown = self.may.shows(resource, name);
         self.left_out.set(self.left_out.get() || !shown);
         shown
+    }
+
+    fn shows_all(&self, resource: Resource) -> bool {
+        self.may.shows_all(resource)
     }
 }

@@ -76,7 +76,7 @@ pub(super) fn instance(store: &Store, node: &Arc<Node>, service: &Arc<Service>) 
 }
 
 /// The node's checks, and the instance's.
-fn checks_of<'a>(store: &'a Store, service: &Service) -> [&'a [Arc<Check>]; 2] {
+pub(super) fn checks_of<'a>(store: &'a Store, service: &Service) -> [&'a [Arc<Check>]; 2] {
     let (node, id) = (folded(&service.node), folded(&service.id));
     // An instance without an id has no checks of its own: those would be the node's.
     let own = if id.is_empty() { &[] } else { store.checks.of_instance(&node, &id) };

@@ -6,6 +6,8 @@
 //! waited for.)
 
 mod acl;
+mod addresses;
+mod candidates;
 mod coordinates;
 mod dependencies;
 mod dump;
@@ -25,7 +27,7 @@ mod summary;
 mod troubles;
 mod txn;
 
-use crate::acl::Authorizer;
+use crate::acl::{Authorizer, Resource};
 use crate::model::{
     Authority, Check, EventKind, Index, JournalEntry, KvRow, Node, NodeCoordinate, PreparedQuery, Service, Session,
     Status, Transition, folded,
@@ -33,7 +35,6 @@ use crate::model::{
 use crate::store::{NodeRange, Store, Watch};
 use crate::txn::{TxnLook, TxnResult};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -426,12 +427,14 @@ impl Query {
 }
 
 pub use acl::{AclBy, AclQuery, HIDDEN, Linked, WantedTokens};
+pub use addresses::{at_address, first_at_address, node_at, node_below};
+pub use candidates::{Candidate, candidates};
 pub use dependencies::{ServiceConsumer, ServiceConsumer as Asker};
 pub use dump::NodeDump;
 pub(crate) use endpoints::watches as endpoint_watches;
 pub use endpoints::{EndpointQuery, Origin, endpoints};
 pub use mesh::{MeshQuery, MeshRows, bare_name, qualified_name};
-pub use prepared::{Executed, Execution, execute, failover, finds_healthy, resolve};
+pub use prepared::{Executed, Execution, execute, failover, finds_healthy, resolve, select};
 pub use standing::{Standing, Standings};
 pub use summary::{Summary, SummaryQuery};
 pub use troubles::{Cause, Trouble};
@@ -445,24 +448,6 @@ pub fn service_index(store: &Store, name: &str) -> Index {
 /// Instances of a service with their checks, by node and id. Allocates for the checks only.
 pub fn instances<'a>(store: &'a Store, name: &str) -> impl Iterator<Item = Instance> + use<'a> {
     services::rows(store, &folded(name)).map(|(node, service)| health::instance(store, node, service))
-}
-
-/// The nodes, and the instances with their nodes, that have this address of their own: what a reverse look-up names.
-#[must_use]
-pub fn at_address(store: &Store, address: IpAddr) -> (Vec<Arc<Node>>, Vec<Arc<Service>>) {
-    let nodes = store.nodes().filter(|node| is_address(&node.address, address)).cloned().collect();
-    let services = store.services().filter(|service| is_address(&service.address, address)).cloned().collect();
-    (nodes, services)
-}
-
-/// The node that has the client's address (`near=_ip`).
-#[must_use]
-pub fn node_at(store: &Store, address: IpAddr) -> Option<&Arc<Node>> {
-    store.nodes().find(|node| is_address(&node.address, address))
-}
-
-fn is_address(text: &str, address: IpAddr) -> bool {
-    text.parse::<IpAddr>().is_ok_and(|parsed| parsed.to_canonical() == address.to_canonical())
 }
 
 fn with<T>((index, rows): (Index, T), shape: impl FnOnce(T) -> Rows) -> (Index, Rows) {
@@ -494,6 +479,10 @@ pub fn meta_match(meta: &BTreeMap<String, String>, wanted: &[(String, String)]) 
 /// Consul ignores the case of tags in look-ups.
 fn tags_match(tags: &[String], wanted: &[String]) -> bool {
     wanted.iter().all(|wanted| tags.iter().any(|tag| tag == wanted || folded(tag) == folded(wanted)))
+}
+
+fn shows_all_instances(may: &dyn Authorizer) -> bool {
+    may.shows_all(Resource::Node) && may.shows_all(Resource::Service)
 }
 
 fn may_read_instance(may: &dyn Authorizer, service: &Service) -> bool {

@@ -1,7 +1,11 @@
 //! The order in which clients get the instances of a service.
 
+mod compat;
+
+pub use compat::{are_weighted, bring_near, bring_zone, shuffle};
+
 use super::{Instance, coordinates};
-use crate::model::{Locality, folded};
+use crate::model::{Locality, Service, folded};
 use crate::store::Store;
 use std::collections::BTreeSet;
 
@@ -10,43 +14,63 @@ const MIN_WEIGHT: f64 = 1e-9;
 /// How much more than an even share of the clients a zone may have to serve alone, in percent.
 const OVERLOAD_PERCENT: u64 = 20;
 
-/// A weighted shuffle: an instance comes first with a probability proportional to its weight. `random(n)` returns a
-/// number below `n`.
-pub fn shuffle(instances: &mut [Instance], random: &mut impl FnMut(u64) -> u64) {
-    const STEPS: u64 = 1 << 53;
-    // Sort by an exponentially distributed key whose rate is the weight (Efraimidis and Spirakis, 2006). Positive
-    // floats sort as their bits do.
-    instances.sort_by_cached_key(|instance| {
-        let chance = (random(STEPS) + 1) as f64 / STEPS as f64;
-        (-chance.ln() / f64::from(instance.weight()).max(MIN_WEIGHT)).to_bits()
-    });
+/// An instance that can be ordered.
+#[doc(hidden)]
+pub trait Ranked: Sized {
+    fn row(&self) -> &Service;
+
+    /// How much of the load it takes.
+    fn weight(&self) -> u16;
+
+    /// A weighted shuffle: an instance comes first with a probability proportional to its weight. `random(n)` returns a
+    /// number below `n`.
+    fn shuffle(instances: &mut [Self], random: &mut impl FnMut(u64) -> u64) {
+        const STEPS: u64 = 1 << 53;
+        // Sort by an exponentially distributed key whose rate is the weight (Efraimidis and Spirakis, 2006). Positive
+        // floats sort as their bits do.
+        instances.sort_by_cached_key(|instance| {
+            let chance = (random(STEPS) + 1) as f64 / STEPS as f64;
+            (-chance.ln() / f64::from(instance.weight()).max(MIN_WEIGHT)).to_bits()
+        });
+    }
+
+    /// Whether clients should try some instances more often than others.
+    fn are_weighted(instances: &[Self]) -> bool {
+        instances.windows(2).any(|pair| pair[0].weight() != pair[1].weight())
+    }
+
+    /// Puts the instances on this node first, then the others by their estimated round-trip time.
+    fn bring_near(store: &Store, instances: &mut [Self], node: &str) {
+        let from = folded(node);
+        // The node itself comes first, even if its estimated distance to another node is smaller than to itself: heights count
+        // twice there.
+        instances.sort_by_cached_key(|instance| {
+            let node = &instance.row().node;
+            (folded(node) != from, coordinates::round_trip(store, &from, node))
+        });
+    }
+
+    /// Puts the instances of a zone first if they can serve its clients alone, assuming that all zones have equally many
+    /// clients.
+    fn bring_zone(instances: &mut [Self], own: &Locality) {
+        let is_own = |instance: &Self| instance.row().extension.locality.as_ref().is_some_and(|at| at.is_in(own));
+        let zone = |instance: &Self| (!is_own(instance)).then(|| instance.row().extension.locality.clone());
+        let weight = |instance: &Self| u64::from(instance.weight());
+        let zones = instances.iter().map(zone).collect::<BTreeSet<_>>().len() as u64;
+        let near: u64 = instances.iter().filter(|instance| is_own(instance)).map(weight).sum();
+        let all: u64 = instances.iter().map(weight).sum();
+        if near * zones * (100 + OVERLOAD_PERCENT) >= all * 100 {
+            instances.sort_by_key(|instance| !is_own(instance));
+        }
+    }
 }
 
-/// Whether clients should try some instances more often than others.
-pub fn are_weighted(instances: &[Instance]) -> bool {
-    instances.windows(2).any(|pair| pair[0].weight() != pair[1].weight())
-}
+impl Ranked for Instance {
+    fn row(&self) -> &Service {
+        &self.service
+    }
 
-/// Puts the instances on this node first, then the others by their estimated round-trip time.
-pub fn bring_near(store: &Store, instances: &mut [Instance], node: &str) {
-    let from = folded(node);
-    // The node itself comes first, even if its estimated distance to another node is smaller than to itself: heights count
-    // twice there.
-    instances.sort_by_cached_key(|Instance { node, .. }| {
-        (folded(&node.name) != from, coordinates::round_trip(store, &from, &node.name))
-    });
-}
-
-/// Puts the instances of a zone first if they can serve its clients alone, assuming that all zones have equally many
-/// clients.
-pub fn bring_zone(instances: &mut [Instance], own: &Locality) {
-    let is_own = |instance: &Instance| instance.service.extension.locality.as_ref().is_some_and(|at| at.is_in(own));
-    let zone = |instance: &Instance| (!is_own(instance)).then(|| instance.service.extension.locality.clone());
-    let weight = |instance: &Instance| u64::from(instance.weight());
-    let zones = instances.iter().map(zone).collect::<BTreeSet<_>>().len() as u64;
-    let near: u64 = instances.iter().filter(|instance| is_own(instance)).map(weight).sum();
-    let all: u64 = instances.iter().map(weight).sum();
-    if near * zones * (100 + OVERLOAD_PERCENT) >= all * 100 {
-        instances.sort_by_key(|instance| !is_own(instance));
+    fn weight(&self) -> u16 {
+        Self::weight(self)
     }
 }

@@ -1,9 +1,10 @@
 //! Reads of prepared queries, and running them.
 
 use super::acl::without_token;
-use super::{Instance, Origin, health, order, services};
+use super::order::Ranked as _;
+use super::{Candidate, Instance, Origin, candidates, health, services};
 use crate::acl::Authorizer;
-use crate::model::{Failover, Index, Node, PreparedQuery, Service, ServiceQuery, Status, Ttl, folded};
+use crate::model::{Failover, Index, PreparedQuery, Service, ServiceQuery, Status, Ttl, folded};
 use crate::splitmix::SplitMix64;
 use crate::store::Store;
 use std::collections::BTreeMap;
@@ -79,27 +80,44 @@ pub fn resolve(store: &Store, name: &str) -> Option<PreparedQuery> {
 /// Runs a query; `None`: there is none of this name. Failover is the caller's job: see [`failover`].
 pub fn execute(store: &Store, execution: &Execution, permissions: &dyn Authorizer) -> Option<Executed> {
     let PreparedQuery { service: wanted, dns_ttl, .. } = resolve(store, &execution.name)?;
-    let candidates = match wanted.connect || execution.connect {
-        true => store.endpoints(&wanted.service, Origin::Mesh),
-        false => store.services.of_name(&folded(&wanted.service)).collect(),
-    };
-    let mut instances: Vec<Instance> = candidates
-        .into_iter()
-        .filter_map(|service| Some((store.node(&service.node)?, service)))
-        .filter(|(node, service)| wanted.selects(node, service) && super::may_read_instance(permissions, service))
-        .map(|(node, service)| health::instance(store, node, service))
-        .filter(|instance| is_healthy(instance, &wanted) || instance.is_retained())
-        .collect();
+    let instance = |service: &Arc<Service>| Some(health::instance(store, store.node(&service.node)?, service));
+    let instances =
+        select(store, &wanted, execution, permissions).iter().map(Candidate::service).filter_map(instance).collect();
+    Some(Executed { service: wanted.service, instances, dns_ttl })
+}
+
+/// The instances that a query finds, in the order in which they should be tried.
+#[doc(hidden)]
+pub fn select<'a>(
+    store: &'a Store,
+    wanted: &ServiceQuery,
+    execution: &Execution,
+    permissions: &'a dyn Authorizer,
+) -> Vec<Candidate<'a>> {
+    let is_usable = |instance: &Candidate<'_>| is_healthy(instance, wanted) || instance.is_retained();
+    let mut instances = Vec::from_iter(matching(store, wanted, execution, permissions).filter(is_usable));
     let mut random = SplitMix64::new(execution.seed);
-    order::shuffle(&mut instances, &mut |below| random.below(below));
+    Candidate::shuffle(&mut instances, &mut |below| random.below(below));
     let near = if execution.near.is_empty() { &wanted.near } else { &execution.near };
     if let Some(near) = near_node(store, execution, near) {
-        order::bring_near(store, &mut instances, near);
+        Candidate::bring_near(store, &mut instances, near);
     }
     if execution.limit > 0 {
         instances.truncate(execution.limit);
     }
-    Some(Executed { service: wanted.service, instances, dns_ttl })
+    instances
+}
+
+/// The instances with the query's tags and metadata, whatever their health.
+fn matching<'a>(
+    store: &'a Store,
+    wanted: &ServiceQuery,
+    execution: &Execution,
+    permissions: &'a dyn Authorizer,
+) -> impl Iterator<Item = Candidate<'a>> {
+    let origin = (wanted.connect || execution.connect).then_some(Origin::Mesh);
+    candidates(store, &wanted.service, origin, permissions)
+        .filter(move |instance| wanted.selects(store, instance.service()))
 }
 
 /// The query, if it finds no healthy instance in this store and names other datacenters to try.
@@ -111,9 +129,9 @@ pub fn failover(store: &Store, execution: &Execution, permissions: &dyn Authoriz
 /// Whether a query finds an instance that it would also find without retention.
 #[doc(hidden)]
 pub fn finds_healthy(store: &Store, execution: &Execution, permissions: &dyn Authorizer) -> bool {
-    let found =
-        execute(store, &Execution { limit: 0, ..execution.clone() }, permissions).zip(resolve(store, &execution.name));
-    found.is_some_and(|(found, query)| found.instances.iter().any(|instance| is_healthy(instance, &query.service)))
+    resolve(store, &execution.name).is_some_and(|PreparedQuery { service: wanted, .. }| {
+        matching(store, &wanted, execution, permissions).any(|instance| is_healthy(&instance, &wanted))
+    })
 }
 
 pub(super) fn execution_index(store: &Store, name: &str) -> Index {
@@ -133,8 +151,9 @@ fn near_node<'a>(store: &'a Store, execution: &'a Execution, near: &'a str) -> O
 
 impl ServiceQuery {
     /// Whether an instance has the tags and metadata that the query requires.
-    pub(crate) fn selects(&self, node: &Node, service: &Service) -> bool {
-        meta_match(&node.meta, &self.node_meta)
+    pub(crate) fn selects(&self, store: &Store, service: &Service) -> bool {
+        (self.node_meta.is_empty()
+            || store.node(&service.node).is_some_and(|node| meta_match(&node.meta, &self.node_meta)))
             && meta_match(&service.meta, &self.service_meta)
             && tags_match(&service.tags, &self.tags)
     }
@@ -153,8 +172,8 @@ fn tags_match(tags: &[String], wanted: &[String]) -> bool {
     })
 }
 
-fn is_healthy(instance: &Instance, wanted: &ServiceQuery) -> bool {
+fn is_healthy(instance: &Candidate<'_>, wanted: &ServiceQuery) -> bool {
     let worst = if wanted.only_passing { Status::Passing } else { Status::Warning };
     let counts = |id: &str| !wanted.ignore_checks.iter().any(|ignored| ignored == id);
-    instance.checks.iter().all(|check| check.status <= worst || !counts(&check.id))
+    instance.failing_checks().all(|check| check.status <= worst || !counts(&check.id))
 }

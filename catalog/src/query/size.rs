@@ -57,15 +57,27 @@ impl Query {
 }
 
 impl Scope {
-    /// As [`Query::estimate_size`], for [`Store::part`].
+    /// About how many instances an answer must choose from.
+    #[doc(hidden)]
+    pub fn instance_count(&self, store: &Store) -> usize {
+        match self {
+            Self::Service(name) => instance_count(store, name),
+            Self::Connect(name) => store.services.in_mesh(&folded(name)).count(),
+            Self::Prepared(name) => {
+                resolve(store, name).map_or(0, |query| instance_count(store, &query.service.service))
+            }
+            Self::Node(_) | Self::Address(_) | Self::Servers | Self::Ingress(_) | Self::Virtual(_) => 0,
+        }
+    }
+
+    /// As [`Query::estimate_size`], for the part that a reader gets.
     pub fn estimate_size(&self, store: &Store) -> usize {
         match self {
             Self::Service(name) => service(store, name),
             Self::Node(name) => node(store, name),
             Self::Prepared(name) => prepared(store, name),
-            Self::Address(_) => (store.nodes.len() + store.services.len()) * SKIPPED_ROW,
             Self::Connect(name) => endpoints(store, name),
-            Self::Servers | Self::Ingress(_) | Self::Virtual(_) => ROW,
+            Self::Address(_) | Self::Servers | Self::Ingress(_) | Self::Virtual(_) => ROW,
         }
     }
 }
@@ -114,7 +126,11 @@ fn chain(entries: &ConfigEntries, request: &ChainRequest) -> usize {
 /// Each instance comes with its node, and with as many checks as instances have on average.
 fn service(store: &Store, name: &str) -> usize {
     let rows = 2 + (store.checks.len() / store.services.len().max(1)).max(1);
-    store.services.name(&folded(name)).map_or(0, |row| row.instances as usize) * rows * ROW
+    instance_count(store, name) * rows * ROW
+}
+
+fn instance_count(store: &Store, name: &str) -> usize {
+    store.services.name(&folded(name)).map_or(0, |row| row.instances as usize)
 }
 
 /// Gateways are few, and are not counted.

@@ -42,6 +42,15 @@ impl Checks {
         self.failing.len()
     }
 
+    pub(crate) fn failing(&self) -> impl Iterator<Item = &Arc<Check>> {
+        self.failing.values()
+    }
+
+    /// The first node from this one on that has a failing check. Both names are folded.
+    pub(crate) fn next_failing_node(&self, node: &str) -> Option<&str> {
+        from(&self.failing, [node, ""]).next().map(|(key, _)| &*key.0[0])
+    }
+
     /// The checks on these nodes that have this status, or any, by node and id.
     pub(crate) fn with_status<'a>(
         &'a self,

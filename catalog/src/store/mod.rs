@@ -4,6 +4,7 @@
 //! shared with readers. [`Store::apply`] is the only write. `tables.rs` lists the tables and explains how to add one.
 
 mod acl;
+mod addresses;
 mod admission;
 mod apply;
 mod bridge;

@@ -1,8 +1,10 @@
 //! The table of nodes.
 
 use super::NodeRange;
+use super::addresses::AddressIndex;
 use crate::model::{Index, Node};
 use imbl::OrdMap;
+use std::net::IpAddr;
 use std::ops::Bound;
 use std::sync::Arc;
 use uuid::Uuid;
@@ -14,13 +16,25 @@ pub(crate) struct NodeRow {
     pub(crate) index: Index,
 }
 
-/// Nodes by folded name and by id.
+/// Nodes by folded name, by id and by address.
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Nodes {
     rows: OrdMap<Arc<str>, NodeRow>,
     by_id: OrdMap<Uuid, Arc<str>>,
+    by_address: AddressIndex<Arc<str>, Arc<Node>>,
+    /// Those with a dot in their name, by [`reversed`].
+    by_domain: OrdMap<Arc<[u8]>, Arc<Node>>,
     /// Last change of any node's own row.
     pub(crate) index: Index,
+}
+
+/// The names below one domain have a common prefix in this form.
+fn reversed(name: &str) -> impl Iterator<Item = u8> {
+    name.bytes().rev().map(|byte| byte.to_ascii_lowercase())
+}
+
+fn domain_key(node: &Node) -> Option<Arc<[u8]>> {
+    node.name.contains('.').then(|| reversed(&node.name).collect())
 }
 
 impl Nodes {
@@ -34,6 +48,17 @@ impl Nodes {
 
     pub(crate) fn by_id(&self, id: Uuid) -> Option<&NodeRow> {
         self.by_id.get(&id).and_then(|key| self.rows.get(&**key))
+    }
+
+    pub(crate) fn at_address(&self, address: IpAddr) -> impl Iterator<Item = &Arc<Node>> {
+        self.by_address.get(address)
+    }
+
+    /// The nodes whose names lie below this one, as `db.east` does below `east`.
+    pub(crate) fn below(&self, name: &str) -> impl Iterator<Item = &Arc<Node>> + use<'_> {
+        let prefix: Arc<[u8]> = reversed(name).chain(*b".").collect();
+        let rows = self.by_domain.range(Arc::clone(&prefix)..);
+        rows.take_while(move |(key, _)| key.starts_with(&prefix)).map(|(_, node)| node)
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = &NodeRow> {
@@ -52,19 +77,22 @@ impl Nodes {
     /// Puts a row in place of whatever had its name.
     pub(crate) fn insert(&mut self, row: NodeRow) {
         let key = row.node.name.folded();
-        let id = row.node.id;
-        let old = self.rows.insert(Arc::clone(&key), row).and_then(|old| old.node.id);
-        if old != id {
-            self.forget(old, &key);
+        let node = Arc::clone(&row.node);
+        match self.rows.insert(Arc::clone(&key), row) {
+            Some(old) if Arc::ptr_eq(&old.node, &node) => return,
+            Some(old) => self.forget(&old.node, &key),
+            None => {}
         }
-        if let Some(id) = id {
+        self.by_address.insert(&node.address, &key, &node);
+        self.by_domain.extend(domain_key(&node).map(|name| (name, Arc::clone(&node))));
+        if let Some(id) = node.id {
             self.by_id.insert(id, key);
         }
     }
 
     pub(crate) fn remove(&mut self, key: &str) -> Option<NodeRow> {
-        let row = self.rows.remove(key)?;
-        self.forget(row.node.id, key);
+        let (key, row) = self.rows.remove_with_key(key)?;
+        self.forget(&row.node, &key);
         Some(row)
     }
 
@@ -75,8 +103,12 @@ impl Nodes {
         }
     }
 
-    fn forget(&mut self, id: Option<Uuid>, key: &str) {
-        if let Some(id) = id.filter(|id| self.by_id.get(id).is_some_and(|held| &**held == key)) {
+    fn forget(&mut self, node: &Node, key: &Arc<str>) {
+        self.by_address.remove(&node.address, key);
+        if let Some(name) = domain_key(node) {
+            self.by_domain.remove(&name);
+        }
+        if let Some(id) = node.id.filter(|id| self.by_id.get(id) == Some(key)) {
             self.by_id.remove(&id);
         }
     }

@@ -7,7 +7,7 @@ use super::prepared::Prepared;
 use super::{NodeRange, Store, Watch};
 use crate::acl::Authorizer;
 use crate::command::MESH_LEVEL;
-use crate::model::{Index, NodeCoordinate, PreparedQuery, Service, Template, folded, is_below};
+use crate::model::{Index, Node, NodeCoordinate, PreparedQuery, Service, Template, folded};
 use crate::query::{self, Origin};
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
@@ -89,6 +89,23 @@ impl Store {
         self.part_within(scope, &[NodeRange::ALL])
     }
 
+    /// As [`Self::part`]. Where an answer needs only the first of many rows, it has the first that this reader may see.
+    /// [`Self::seen_by`] must still be applied.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn part_for(&self, scope: &Scope, may: &dyn Authorizer) -> Self {
+        let owners = match scope {
+            Scope::Address(address) => query::first_at_address(self, *address, may),
+            Scope::Node(name) if self.node(name).is_none() => {
+                (Vec::from_iter(query::node_below(self, name, may).cloned()), Vec::new())
+            }
+            _ => return self.part(scope),
+        };
+        let mut part = Self { scope: Some(scope.canonical()), ..self.without_rows() };
+        part.take_owners(self, owners);
+        part
+    }
+
     /// The part that another datacenter's prepared query selects here, under the `name` by which it was asked for.
     #[must_use]
     pub fn part_for_query(&self, name: &str, query: PreparedQuery) -> Self {
@@ -110,7 +127,7 @@ impl Store {
         match scope {
             Scope::Service(name) => part.take_instances(self, &name, ranges),
             Scope::Node(name) => part.take_node(self, &name),
-            Scope::Address(address) => part.take_address(self, address),
+            Scope::Address(address) => part.take_owners(self, query::at_address(self, address)),
             Scope::Prepared(name) => part.take_prepared(self, &name, ranges),
             Scope::Servers => {}
             Scope::Connect(name) => part.take_endpoints(self, self.endpoints(&name, Origin::Mesh)),
@@ -352,7 +369,7 @@ impl Store {
         match whole.node(name) {
             Some(_) => self.take_node_row(whole, name),
             None => {
-                if let Some(below) = whole.nodes().find(|node| is_below(&node.name, name)) {
+                if let Some(below) = whole.nodes.below(name).next() {
                     self.take_node_row(whole, &folded(&below.name));
                 }
             }
@@ -366,8 +383,7 @@ impl Store {
         }
     }
 
-    fn take_address(&mut self, whole: &Self, address: IpAddr) {
-        let (nodes, services) = query::at_address(whole, address);
+    fn take_owners(&mut self, whole: &Self, (nodes, services): (Vec<Arc<Node>>, Vec<Arc<Service>>)) {
         for node in nodes {
             self.take_node_row(whole, &folded(&node.name));
         }
@@ -384,9 +400,7 @@ impl Store {
         if let Some(query) = query::resolve(whole, name) {
             let name = folded(&query.service.service);
             // The query's own token must not reveal the instances that the query leaves out.
-            let is_selected = |service: &&Arc<Service>| {
-                whole.node(&service.node).is_some_and(|node| query.service.selects(node, service))
-            };
+            let is_selected = |service: &&Arc<Service>| query.service.selects(whole, service);
             if query.service.connect {
                 self.take_endpoints(whole, whole.endpoints(&name, Origin::Mesh).into_iter().filter(is_selected));
             } else {
@@ -430,7 +444,7 @@ impl Store {
 mod tests {
     use super::*;
     use crate::acl::{Level, Resource, Rights, Rule};
-    use crate::{Check, Command, Entry, Node, Register};
+    use crate::{Check, Command, Entry, Register};
 
     fn store() -> Store {
         let mut store = Store::default();

@@ -1,9 +1,11 @@
 //! The table of instances, and the list of service names.
 
+use super::addresses::AddressIndex;
 use super::key::{Key, Parts, at, from, under};
 use super::{NodeRange, Watch};
 use crate::model::{Index, Service, ServiceKind, ServiceName};
 use imbl::OrdMap;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// What is known of a service as long as it has an instance.
@@ -21,6 +23,8 @@ pub(crate) struct Services {
     rows: OrdMap<Key<2>, Arc<Service>>,
     /// By service name, node, id.
     instances: OrdMap<Key<3>, Arc<Service>>,
+    /// Those with an address of their own.
+    by_address: AddressIndex<Key<2>, Arc<Service>>,
     names: OrdMap<Arc<str>, NameRow>,
     /// The number of uses of each tag, by service name, the name as instances spell it, and the tag as they spell it.
     /// An instance without tags counts under the empty one.
@@ -78,6 +82,10 @@ impl Services {
 
     pub(crate) fn of_name(&self, name: &str) -> impl Iterator<Item = &Arc<Service>> + use<'_> {
         under(&self.instances, [name])
+    }
+
+    pub(crate) fn at_address(&self, address: IpAddr) -> impl Iterator<Item = &Arc<Service>> {
+        self.by_address.get(address)
     }
 
     /// As [`Self::of_name`], on these nodes only.
@@ -142,7 +150,12 @@ impl Services {
     /// with whether that was its last instance.
     pub(crate) fn insert(&mut self, service: Arc<Service>) -> Option<(Arc<str>, bool)> {
         let (node, id, name) = (service.node.folded(), service.id.folded(), service.name.folded());
-        let old = self.rows.insert(Key([Arc::clone(&node), Arc::clone(&id)]), Arc::clone(&service));
+        let key = Key([Arc::clone(&node), Arc::clone(&id)]);
+        let old = self.rows.insert(key.clone(), Arc::clone(&service));
+        if let Some(old) = old.as_ref().filter(|old| old.address != service.address) {
+            self.by_address.remove(&old.address, &key);
+        }
+        self.by_address.insert(&service.address, &key, &service);
         if old.as_ref().is_none_or(|old| old.name != service.name || old.tags != service.tags) {
             self.count_tags(&name, &service);
             old.iter().for_each(|old| self.uncount_tags(old));
@@ -166,7 +179,8 @@ impl Services {
 
     /// The removed instance, and whether it was the last of its service.
     pub(crate) fn remove(&mut self, node: &str, id: &str) -> Option<(Arc<Service>, bool)> {
-        let service = self.rows.remove(&[node, id] as &dyn Parts<2>)?;
+        let (key, service) = self.rows.remove_with_key(&[node, id] as &dyn Parts<2>)?;
+        self.by_address.remove(&service.address, &key);
         self.uncount_tags(&service);
         self.leave_mesh(&service);
         let last = self.leave(&service.name.folded(), node, id);

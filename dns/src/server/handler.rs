@@ -67,7 +67,8 @@ impl<S: Source, F: CurrentSettings> Handler<S, F> {
         let mut rng = rng();
         let mut response = Vec::new();
         let random = &mut |bound| rng.below(bound);
-        let (outcome, _) = message::respond_with_dependencies(read, &settings, &*shared.source, random, &mut response);
+        let (outcome, _) =
+            message::respond_with_dependencies(read, false, &settings, &*shared.source, random, &mut response);
         if let Outcome::Waits(question, needs) = outcome {
             match shared.try_permit(&question, &needs) {
                 // Boxed, so that the future that is allocated for every request stays small.

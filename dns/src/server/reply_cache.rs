@@ -61,7 +61,8 @@ impl ReplyCache {
     ) -> Outcome {
         // A cached reply might exceed the size that the rate limiter allows this client.
         if client.answer_max.is_some() || !is_cacheable(message) {
-            return message::respond(message, client, settings, source, rng, out);
+            let read = message::read(message, client, settings);
+            return message::respond_with_dependencies(read, true, settings, source, rng, out).0;
         }
         self.expire(settings, source.now_unix());
         let (id, key) = message.split_at(ID_LEN);
@@ -102,7 +103,8 @@ impl ReplyCache {
             (Some(_), _) => rng(bound),
         };
         let read = message::read(message, client, settings);
-        let (outcome, dependencies) = message::respond_with_dependencies(read, settings, source, &mut random, out);
+        let (outcome, dependencies) =
+            message::respond_with_dependencies(read, true, settings, source, &mut random, out);
         if dependencies == Dependencies::Aliases {
             // The version of the question's own scope would not show a change of the other names.
             self.replies.remove(key);

@@ -65,6 +65,10 @@ impl Hash for Permissions {
 }
 
 impl Authorizer for Permissions {
+    fn shows_all(&self, resource: Resource) -> bool {
+        self.reads_all(resource)
+    }
+
     fn allows(&self, access: Access, resource: Resource, name: &str) -> bool {
         match &self.0 {
             Some((rights, _)) => rights.allows(access, resource, name),

@@ -49,7 +49,7 @@ impl<'a> ReadResult<'a> {
                 (Index(service.map_or(0, |(_, hash)| hash)), Self::Service(id, service))
             }
             Subject::Part { scope, since } => {
-                let part = view.store.part(scope).seen_by(permissions);
+                let part = view.store.part_for(scope, permissions).seen_by(permissions);
                 (Index(part.fingerprint().unwrap_or_default()), Self::Part(Box::new(part.changes(*since))))
             }
             Subject::View { scope, known, legacy } => {
@@ -74,7 +74,7 @@ impl<'a> ReadResult<'a> {
 
 /// The version and the rows of a scope, as far as these permissions may see them.
 pub(super) fn visible_part(store: &Store, scope: &Scope, permissions: &dyn Authorizer, legacy: bool) -> (u64, Store) {
-    let part = store.part(scope).seen_by(permissions);
+    let part = store.part_for(scope, permissions).seen_by(permissions);
     if legacy {
         return (part.fingerprint().unwrap_or_default(), part);
     }

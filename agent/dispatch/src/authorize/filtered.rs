@@ -28,7 +28,7 @@ impl<T> Deref for Filtered<T> {
 
 impl Filtered<Store> {
     pub(crate) fn rows(store: &Store, scope: &Scope, permissions: &Permissions) -> Self {
-        Self::part(store.part(scope), permissions)
+        Self::part(store.part_for(scope, permissions), permissions)
     }
 
     pub(crate) fn part(part: Store, permissions: &Permissions) -> Self {

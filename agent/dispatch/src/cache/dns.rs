@@ -8,18 +8,18 @@ use super::remote;
 use super::state::decision::Decision;
 use super::state::remote::RemoteRows;
 use super::state::{CachedRows, STALE};
-use crate::authorize::identify_locally;
+use crate::authorize::{identify_locally, permissions_for_scope};
 use crate::forward::confirmed_view;
 use crate::host::{Host, with_timeout};
 use crate::state::State;
-use crate::sync::rows;
+use lictor_api::acl::Permissions;
 use lictor_api::rpc::wan::WanError;
-use lictor_catalog::{Scope, Store};
+use lictor_catalog::{Authorizer, Scope, Store};
 use lictor_core::view::View;
 use lictor_dns::{NoDatacenter, Provenance, Unavailable};
 use std::ops::Deref;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// Maximum time that a server waits for a recent state. Resolvers then try the next server.
@@ -32,9 +32,18 @@ const KNOWN_NODE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The store for one answer.
 pub struct DnsRows {
     origin: Origin,
+    restriction: Option<Restriction>,
     age: Duration,
     version: u64,
     is_incomplete: bool,
+}
+
+/// What a server's token may see of its replica.
+struct Restriction {
+    scope: Scope,
+    permissions: Permissions,
+    /// A copy of those rows, for a reader that does not apply the permissions itself.
+    part: OnceLock<Box<Store>>,
 }
 
 enum Origin {
@@ -43,7 +52,23 @@ enum Origin {
     Remote(RemoteRows),
 }
 
+impl Origin {
+    fn store(&self) -> &Store {
+        match self {
+            Self::Replica(view) => &view.store,
+            Self::Partial(store) => store,
+            Self::Remote(remote) => &remote.store,
+        }
+    }
+}
+
 impl DnsRows {
+    /// See [`lictor_dns::Source::unfiltered`].
+    #[doc(hidden)]
+    pub fn unfiltered(&self) -> Option<(&Store, &dyn Authorizer)> {
+        Some((self.origin.store(), &self.restriction.as_ref()?.permissions))
+    }
+
     /// Differs whenever the rows do. `None` if they are stale.
     #[doc(hidden)]
     pub fn fresh_version(&self) -> Option<u64> {
@@ -61,17 +86,15 @@ impl Deref for DnsRows {
     type Target = Store;
 
     fn deref(&self) -> &Store {
-        match &self.origin {
-            Origin::Replica(view) => &view.store,
-            Origin::Partial(store) => store,
-            Origin::Remote(remote) => &remote.store,
-        }
+        let store = self.origin.store();
+        let Some(Restriction { scope, permissions, part }) = &self.restriction else { return store };
+        part.get_or_init(|| Box::new(store.part(scope).seen_by(permissions)))
     }
 }
 
 impl From<CachedRows> for DnsRows {
     fn from(CachedRows { store, age, version }: CachedRows) -> Self {
-        Self { origin: Origin::Partial(store), age, version, is_incomplete: false }
+        Self { origin: Origin::Partial(store), restriction: None, age, version, is_incomplete: false }
     }
 }
 
@@ -86,6 +109,7 @@ impl From<RemoteRows> for DnsRows {
         Self {
             age: if remote.is_stale { STALE } else { remote.source_age },
             origin: Origin::Remote(remote),
+            restriction: None,
             version: 0,
             is_incomplete: false,
         }
@@ -200,23 +224,22 @@ impl<'a, H: Host> DnsLookup<'a, H> {
 
     /// The rows from this server's replica that the DNS token may see. Fails if the token does not exist.
     fn replica_rows(&self, view: Arc<View>, scope: &Scope, age: Duration) -> Result<DnsRows, Unavailable> {
-        let Self { host, state, .. } = *self;
-        let version = view.applied.0;
+        let host = self.host;
         let token = || host.resolver().secret_for_dns();
-        let caller = || identify_locally(host, &view, &token());
-        let origin = match scope {
-            _ if !host.resolver().enabled() => Ok(Origin::Replica(Arc::clone(&view))),
-            // The query may have a token of its own.
-            Scope::Prepared(_) => rows::visible_rows(host, &view, scope, &token()).map(Arc::new).map(Origin::Partial),
-            _ => caller().map(|caller| Origin::Partial(state.server_views.get(&view, &caller.may, scope))),
-        };
-        let mut rows = DnsRows { origin: origin.or(Err(Unavailable))?, age, version, is_incomplete: false };
-        if age >= STALE
-            && let Ok(caller) = caller()
-            && let Some(store) = outage::with_own_rows(host, &rows, scope, &caller.may)
-        {
-            rows.origin = Origin::Partial(Arc::new(store));
+        let mut restriction = None;
+        if host.resolver().enabled() {
+            let permissions = permissions_for_scope(host, &view, scope, &token()).or(Err(Unavailable))?;
+            restriction = Some(Restriction { scope: scope.clone(), permissions, part: OnceLock::new() });
         }
-        Ok(rows)
+        let version = view.applied.0;
+        let origin = if age >= STALE
+            && let Ok(caller) = identify_locally(host, &view, &token())
+            && let Some(store) = outage::with_own_rows(host, &view.store, scope, &caller.may)
+        {
+            Origin::Partial(Arc::new(store))
+        } else {
+            Origin::Replica(view)
+        };
+        Ok(DnsRows { origin, restriction, age, version, is_incomplete: false })
     }
 }

@@ -7,7 +7,6 @@ pub(crate) mod leaves;
 use crate::admission::state::Admission;
 use crate::bridge::state::{BridgeState, Transport};
 use crate::cache::state::ClientCache;
-use crate::cache::state::server_views::ServerViews;
 use crate::monitors::state::Monitoring;
 use crate::servers::state::Servers;
 use crate::wan::state::Federation;
@@ -39,7 +38,6 @@ pub struct State {
     /// When this server last gave leadership up for lack of CPU time.
     pub(crate) last_handover: Mutex<Option<Instant>>,
     pub(crate) date: date::DateMonitor,
-    pub(crate) server_views: ServerViews,
     /// Whether this agent has lost the leader or its rows since it last examined the servers.
     pub(crate) is_examination_due: AtomicBool,
     denied_services: Mutex<DeniedServices>,
@@ -71,7 +69,6 @@ impl State {
             hub_index: AtomicU64::new(0),
             last_handover: Mutex::new(None),
             date: date::DateMonitor::default(),
-            server_views: ServerViews::default(),
             denied_services: Mutex::default(),
             options,
             admission: Admission::default(),

@@ -8,6 +8,7 @@ use crate::telemetry::meter::Metric;
 use arc_swap::ArcSwap;
 use lictor_base::time::Instant;
 use lictor_catalog::store::Scope;
+use lictor_catalog::{Authorizer, Store};
 use lictor_config::{DnsConfig, Resolved};
 use lictor_dispatch::cache::dns::{DnsLookup, DnsRows};
 use lictor_dns::{NoDatacenter, Provenance, Source, Unavailable};
@@ -104,6 +105,10 @@ impl Source for DnsSource {
     fn version(&self, rows: &DnsRows) -> Option<u64> {
         // Stale rows have no version, which keeps their replies out of the reply cache: the metric counts each one.
         rows.fresh_version()
+    }
+
+    fn unfiltered<'a>(&self, rows: &'a DnsRows) -> Option<(&'a Store, &'a dyn Authorizer)> {
+        rows.unfiltered()
     }
 
     fn is_stale(&self, rows: &DnsRows) -> bool {

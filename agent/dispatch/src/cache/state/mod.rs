@@ -14,7 +14,6 @@ mod history;
 mod nodes;
 pub(crate) mod remote;
 pub(crate) mod responses;
-pub(crate) mod server_views;
 mod shared;
 #[cfg(test)]
 mod tests;

@@ -1,0 +1,57 @@
+//! Look-ups by address, and by the end of a node's name.
+
+use super::may_read_instance;
+use crate::acl::Authorizer;
+use crate::model::{Node, Service};
+use crate::store::Store;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// The length of a label in DNS.
+const PLAIN_NAME_MAX: usize = 63;
+
+/// The nodes, and the instances with their nodes, that have this address of their own: what a reverse look-up names.
+#[must_use]
+pub fn at_address(store: &Store, address: IpAddr) -> (Vec<Arc<Node>>, Vec<Arc<Service>>) {
+    (store.nodes.at_address(address).cloned().collect(), store.services.at_address(address).cloned().collect())
+}
+
+/// As [`at_address`], with only the first readable rows. Thousands may share an address, and DNS takes the first whose name it
+/// can use.
+#[doc(hidden)]
+pub fn first_at_address(
+    store: &Store,
+    address: IpAddr,
+    permissions: &dyn Authorizer,
+) -> (Vec<Arc<Node>>, Vec<Arc<Service>>) {
+    let nodes = store.nodes.at_address(address).filter(|node| permissions.node_read(&node.name));
+    let services = store.services.at_address(address).filter(|service| may_read_instance(permissions, service));
+    (until_plain(nodes, |node| &node.name), until_plain(services, |service| &service.name))
+}
+
+/// The rows up to the first one whose name is surely valid in DNS.
+fn until_plain<'a, T: 'a>(rows: impl Iterator<Item = &'a Arc<T>>, name: fn(&T) -> &str) -> Vec<Arc<T>> {
+    let is_edge = |letter: char| letter.is_ascii_alphanumeric();
+    let is_inner = |letter: char| is_edge(letter) || matches!(letter, '-' | '_');
+    let is_label = |label: &str| label.starts_with(is_edge) && label.ends_with(is_edge) && label.chars().all(is_inner);
+    let mut first = Vec::new();
+    for row in rows {
+        first.push(Arc::clone(row));
+        if name(row).len() <= PLAIN_NAME_MAX && name(row).split('.').all(is_label) {
+            break;
+        }
+    }
+    first
+}
+
+/// The node that has the client's address (`near=_ip`).
+#[must_use]
+pub fn node_at(store: &Store, address: IpAddr) -> Option<&Arc<Node>> {
+    store.nodes.at_address(address).next()
+}
+
+/// A readable node whose name lies below this one, as `db.east` does below `east`.
+#[doc(hidden)]
+pub fn node_below<'a>(store: &'a Store, name: &str, permissions: &dyn Authorizer) -> Option<&'a Arc<Node>> {
+    store.nodes.below(name).find(|node| permissions.node_read(&node.name))
+}

@@ -1,0 +1,86 @@
+//! The rows that an answer may show. Every read of the store passes here, so that a server need not copy what its token sees.
+
+use crate::source::Source;
+use lictor_catalog::query::order::Ranked as _;
+use lictor_catalog::query::{self, Candidate, Origin};
+use lictor_catalog::store::Scope;
+use lictor_catalog::{AllowAll, Authorizer, Execution, Index, Node, PreparedQuery, Service, Store};
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+/// So many instances take about 0.1 ms to visit.
+const LARGE_INSTANCES: usize = 4096;
+
+#[derive(Clone, Copy)]
+pub(crate) struct VisibleRows<'a> {
+    store: &'a Store,
+    permissions: &'a dyn Authorizer,
+    /// Set if the permissions hold for only one scope: a prepared query may have a token of its own.
+    scope: Option<&'a Scope>,
+}
+
+impl<'a> VisibleRows<'a> {
+    pub(crate) const fn all(store: &'a Store) -> Self {
+        Self { store, permissions: &AllowAll, scope: None }
+    }
+
+    /// `held` has been loaded for `scope`.
+    pub(crate) fn of<S: Source>(source: &S, held: &'a S::Held, scope: &'a Scope) -> Self {
+        match source.unfiltered(held) {
+            Some((store, permissions)) => Self { store, permissions, scope: Some(scope) },
+            None => Self::all(held),
+        }
+    }
+
+    pub(crate) fn covers(self, scope: &Scope) -> bool {
+        self.scope.is_none_or(|own| own == scope) && self.store.covers(scope)
+    }
+
+    /// Whether an answer would delay other queries.
+    pub(crate) fn is_large(self, scope: &Scope) -> bool {
+        self.store.sizes().instances >= LARGE_INSTANCES && scope.instance_count(self.store) >= LARGE_INSTANCES
+    }
+
+    pub(crate) fn node(self, name: &str) -> Option<&'a Arc<Node>> {
+        self.store.node(name).filter(|node| self.permissions.node_read(&node.name))
+    }
+
+    pub(crate) fn has_node_below(self, name: &str) -> bool {
+        query::node_below(self.store, name, self.permissions).is_some()
+    }
+
+    pub(crate) fn first_at_address(self, address: IpAddr) -> (Vec<Arc<Node>>, Vec<Arc<Service>>) {
+        query::first_at_address(self.store, address, self.permissions)
+    }
+
+    pub(crate) fn instances(self, service: &str) -> impl Iterator<Item = Candidate<'a>> + use<'a> {
+        query::candidates(self.store, service, None, self.permissions)
+    }
+
+    pub(crate) fn endpoints(self, service: &str, origin: Origin) -> impl Iterator<Item = Candidate<'a>> + use<'a> {
+        let is_readable = self.permissions.service_read(service);
+        query::candidates(self.store, service, Some(origin), self.permissions).take_while(move |_| is_readable)
+    }
+
+    pub(crate) fn virtual_address(self, service: &str) -> Option<Ipv4Addr> {
+        self.store.virtual_address(service).filter(|_| self.permissions.service_read(service))
+    }
+
+    pub(crate) fn service_index(self, service: &str) -> Index {
+        query::service_index(self.store, service)
+    }
+
+    pub(crate) fn bring_near(self, instances: &mut [Candidate<'_>], node: &str) {
+        Candidate::bring_near(self.store, instances, node);
+    }
+
+    pub(crate) fn execute(self, execution: &Execution) -> Option<(PreparedQuery, Vec<Candidate<'a>>)> {
+        let query = query::resolve(self.store, &execution.name)?;
+        let instances = query::select(self.store, &query.service, execution, self.permissions);
+        Some((query, instances))
+    }
+
+    pub(crate) fn fails_over(self, execution: &Execution) -> bool {
+        query::failover(self.store, execution, self.permissions).is_some()
+    }
+}
