@@ -8,7 +8,7 @@ use super::{CONNECTION_WINDOW, HEADER_BYTES_MAX, STREAM_WINDOW};
 use crate::balancer::Address;
 use crate::options::UpstreamOptions;
 use crate::os;
-use crate::settings::UpstreamSpec;
+use crate::settings::{Protocol, UpstreamSpec};
 use crate::upstream::Upstream;
 use futures_util::future::Either;
 use http::{Request, Response, Version};
@@ -150,8 +150,11 @@ impl Endpoint {
         }
         let is_drain =
             earlier.is_some_and(|earlier| earlier.is_drain) || own().any(|upstream| upstream.drains(&self.address));
-        // A failover target has the same local port.
-        let has_successor = upstreams.iter().any(|upstream| upstream.spec.listen == spec.listen && upstream.size() > 0);
+        // A failover target has the same local port. With HTTP, so do the routes to other services.
+        let is_alternative = |other: &UpstreamSpec| {
+            other.listen == spec.listen && (spec.protocol == Protocol::Tcp || other.service == spec.service)
+        };
+        let has_successor = upstreams.iter().any(|upstream| is_alternative(&upstream.spec) && upstream.has_healthy());
         if !is_drain && !has_successor {
             return false;
         }

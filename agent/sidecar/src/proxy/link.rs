@@ -18,10 +18,10 @@ use tokio::net::TcpStream;
 
 /// After so many sweeps of silence, the kernel is asked.
 const SILENT_SWEEPS: u8 = 5;
-/// After so many, an unresponsive peer counts as gone. By default, Linux retransmits once more 25 s after the first loss.
+/// A peer is gone after both: the kernel's settings can make these retransmissions take 1 s instead of 25 s, and time alone
+/// would cut a connection whose next retransmission is not yet due.
 const SILENT_SWEEPS_MAX: u8 = 32;
-/// A peer that does not read is probed rarely, so that a short gap in the network can leave it silent for that long.
-const RETRANSMISSIONS_MIN: u8 = 3;
+const RETRANSMISSIONS_MIN: u8 = 7;
 
 /// The open connections to other machines.
 #[derive(Default)]
@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn the_limit_is_a_time_however_often_the_kernel_retransmits() {
-        for (retransmissions, expected) in [(0, None), (1, None), (4, Some(31)), (12, Some(31))] {
+        for (retransmissions, expected) in [(0, None), (6, None), (7, Some(31)), (12, Some(31))] {
             let connections = Arc::<Connections>::default();
             let link = Link::new(&connections, Weak::new());
             link.note_write();
