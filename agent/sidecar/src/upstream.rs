@@ -348,7 +348,8 @@ impl Lease {
             Outcome::Abandoned(_) | Outcome::Stalled(_) => Progress::Ended("cancelled"),
         };
         let mut state = self.upstream.state();
-        let ejected = state.balancer.report(now, self.id, outcome);
+        let report = if is_first { Balancer::report } else { Balancer::report_end };
+        let ejected = report(&mut state.balancer, now, self.id, outcome);
         state.counters.record(outcome, is_first.then_some(waited), ejected);
         if matches!(outcome, Outcome::Success(_) | Outcome::Started(_) | Outcome::Error) {
             state.probe_at = None;

@@ -20,6 +20,8 @@ const HANG_WEIGHT: u32 = 2;
 const ERROR_SMOOTHING: f64 = 0.0625;
 const FIRST_EJECTION: Duration = Duration::from_secs(5);
 const LONGEST_EJECTION: Duration = Duration::from_secs(60);
+/// The least time between two requests to an instance on trial.
+const TRIAL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long failures are reported without a new one.
 const FAILURE_MEMORY: Duration = Duration::from_secs(10);
 /// The share of its weight with which an instance begins to ramp up.
@@ -55,10 +57,12 @@ pub(super) struct Member<T> {
     failures: u32,
     failed_at: Instant,
     pub(super) suspicion: Option<Suspicion>,
-    /// Since it became a suspect, or else since the last other instance did.
+    /// Since it became a suspect, or else since another instance last was an outlier.
     pub(super) results: Results,
     /// Whether it was ejected when it last was an outlier.
     was_ejected: bool,
+    /// Whether its last failure came after the start of a stream, so that another start proves nothing.
+    fails_after_start: bool,
     /// The moving average of the share of errors and failures.
     pub(super) error_rate: f64,
     /// The end and the length of the last ejection.
@@ -81,6 +85,7 @@ impl<T> Member<T> {
             failed_at: Instant(0),
             suspicion: None,
             was_ejected: false,
+            fails_after_start: false,
             results: Results::default(),
             error_rate: 0.0,
             ejection: None,
@@ -145,15 +150,14 @@ impl<T> Member<T> {
     }
 
     /// Updates the results, and ends a suspicion that the outcome disproves.
-    pub(super) const fn count(&mut self, outcome: Outcome) {
+    pub(super) const fn count(&mut self, outcome: Outcome, has_started: bool) {
         match outcome {
             Outcome::Failure(fault) => {
                 self.results.failures = self.results.failures.saturating_add(1);
                 self.results.fault = fault;
+                self.fails_after_start = has_started;
             }
-            // The other faults can follow the start of a stream.
-            Outcome::Started(_)
-                if self.suspicion.is_some() && !matches!(self.results.fault, Fault::Connect | Fault::Status(_)) => {}
+            Outcome::Started(_) if self.suspicion.is_some() && self.fails_after_start => {}
             Outcome::Success(_) | Outcome::Started(_) => {
                 self.results.successes = self.results.successes.saturating_add(1);
                 self.suspicion = None;
@@ -191,6 +195,10 @@ impl<T> Member<T> {
     /// Whether it is a suspect whose ejection has ended.
     pub(super) fn is_on_trial(&self, now: Instant) -> bool {
         self.suspicion.is_some() && self.was_ejected && !self.is_ejected(now)
+    }
+
+    pub(super) fn was_just_picked(&self, now: Instant) -> bool {
+        now.since(self.picked_at) < TRIAL_INTERVAL
     }
 
     pub(super) fn has_failed_recently(&self, now: Instant) -> bool {

@@ -5,8 +5,8 @@
 //! Each pick must be followed by [`Balancer::release`], and may be followed by [`Balancer::report`] before that.
 //!
 //! An instance with five failures in a row is ejected, and is a *suspect* until it serves again. After the ejection it
-//! is *on trial*: it takes turns with the others, so that a burst of bad requests fails at those too. If it then fails
-//! five more times while the others serve, [`Balancer::results`] names it for a vote.
+//! is *on trial*: it gets single requests, apart in time and at random turns, so that bad requests fail at the others too.
+//! If it then fails five more times while the others serve, [`Balancer::results`] names it for a vote.
 
 mod budget;
 mod instance;
@@ -38,6 +38,9 @@ const HANG_FACTOR: u32 = 4;
 const HANG_MIN: Duration = Duration::from_millis(100);
 /// How long an outcome stays relevant for judging later ones.
 const OUTCOME_LIFETIME: Duration = Duration::from_secs(60);
+
+/// The most picks that lie between two trials.
+const TRIAL_GAP_MAX: u64 = 3;
 
 /// Names an instance for as long as it stays in the list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -88,8 +91,8 @@ pub(crate) struct Balancer<T> {
     /// When any instance last completed an exchange.
     completed_at: Option<Instant>,
     recent: RecentAttempts,
-    /// Whether the last pick was an instance on trial.
-    follows_trial: bool,
+    /// The picks until the next trial.
+    trial_gap: u64,
     rng: Rng,
 }
 
@@ -106,7 +109,7 @@ impl<T> Balancer<T> {
             usual_latency: None,
             completed_at: None,
             recent: RecentAttempts::default(),
-            follows_trial: false,
+            trial_gap: 0,
             rng,
         }
     }
@@ -155,9 +158,11 @@ impl<T> Balancer<T> {
                 chosen = second;
             }
         }
-        let is_trial = self.members[chosen.member].is_on_trial(now);
-        if std::mem::replace(&mut self.follows_trial, is_trial) != is_trial {
+        if self.members[chosen.member].is_on_trial(now) {
+            self.trial_gap = 1 + self.rng.below(TRIAL_GAP_MAX);
             self.invalidate();
+        } else {
+            self.trial_gap = self.trial_gap.saturating_sub(1);
         }
         let member = &mut self.members[chosen.member];
         member.begin(now);
@@ -165,7 +170,16 @@ impl<T> Balancer<T> {
     }
 
     /// Returns whether this outcome has ejected the instance.
-    pub(crate) fn report(&mut self, now: Instant, id: MemberId, mut outcome: Outcome) -> bool {
+    pub(crate) fn report(&mut self, now: Instant, id: MemberId, outcome: Outcome) -> bool {
+        self.record(now, id, outcome, false)
+    }
+
+    /// As [`Self::report`], for the outcome that follows [`Outcome::Started`].
+    pub(crate) fn report_end(&mut self, now: Instant, id: MemberId, outcome: Outcome) -> bool {
+        self.record(now, id, outcome, true)
+    }
+
+    fn record(&mut self, now: Instant, id: MemberId, mut outcome: Outcome, has_started: bool) -> bool {
         let Some(position) = self.position(id) else { return false };
         match outcome {
             Outcome::Success(_) | Outcome::Finished | Outcome::Inconclusive => self.completed_at = Some(now),
@@ -197,7 +211,7 @@ impl<T> Balancer<T> {
             }
             _ => {}
         }
-        self.members[position].count(outcome);
+        self.members[position].count(outcome, has_started);
         match outcome {
             _ if self.members[position].suspicion.is_some() => {}
             Outcome::Success(_) | Outcome::Started(_) => self.recent.push(true),
@@ -211,11 +225,9 @@ impl<T> Balancer<T> {
 
     /// Returns whether this outlier is ejected.
     fn suspect(&mut self, now: Instant, position: usize) -> bool {
-        if self.members[position].suspicion.is_none() {
-            // Earlier results say nothing about this fault.
-            for member in self.members.iter_mut().filter(|member| member.suspicion.is_none()) {
-                member.results = Results { fault: member.results.fault, ..Results::default() };
-            }
+        // Earlier results say nothing about this fault.
+        for member in self.members.iter_mut().filter(|member| member.suspicion.is_none()) {
+            member.results = Results::default();
         }
         let may_eject = self.ejected(now) < self.ejection_limit();
         self.members[position].suspect(now, self.recent.are_served(), may_eject);
@@ -270,7 +282,8 @@ impl<T> Balancer<T> {
     fn refresh(&mut self, now: Instant, tried: &[MemberId]) {
         let rank = |member: &Member<T>| {
             let is_remote = !self.zone.is_empty() && member.instance.zone != self.zone;
-            (member.is_ejected(now), self.follows_trial && member.is_on_trial(now), is_remote)
+            let must_wait = member.is_on_trial(now) && (self.trial_gap > 0 || member.was_just_picked(now));
+            (member.is_ejected(now), must_wait, is_remote)
         };
         let untried = || self.members.iter().enumerate().filter(|(_, member)| !tried.contains(&member.id));
         let best = untried().map(|(_, member)| rank(member)).min();

@@ -247,8 +247,8 @@ fn results_have_only_counts_from_after_the_first_ejection() {
         simulation.run(100, 20, |_| Some(MS));
         simulation.run(100, 4, |port| (port != 1).then_some(MS));
         assert_eq!(counts(&simulation), []);
-        simulation.run(100, 3, |port| (port != 1).then_some(MS));
-        assert!(matches!(counts(&simulation)[..], [(1, 0, 5), (0, 280..400, 0), (2, 280..400, 0)]));
+        simulation.run(100, 5, |port| (port != 1).then_some(MS));
+        assert!(matches!(counts(&simulation)[..], [(1, 0, 5), (0, 20..150, 0), (2, 20..150, 0)]));
         simulation.run(100, 15, |_| None);
         assert!(matches!(counts(&simulation)[..], [(0, 0, 5..), (1, 0, 5..), (2, 0, 5..)]));
         simulation.run(100, 1, |_| Some(MS));
@@ -272,11 +272,42 @@ fn streams_that_start_and_then_fail_are_reported() {
         now = now + 10 * MS;
         let (id, &port) = balancer.pick(now, &[]).unwrap();
         balancer.report(now, id, Outcome::Started(MS));
-        balancer.report(now, id, if port == 0 { Outcome::Failure(Fault::Grpc("INTERNAL")) } else { Outcome::Finished });
+        balancer.report_end(
+            now,
+            id,
+            if port == 0 { Outcome::Failure(Fault::Grpc("INTERNAL")) } else { Outcome::Finished },
+        );
         balancer.release(id);
     }
     assert_eq!(
         Vec::from_iter(balancer.results(now).iter().map(|(_, results)| results.successes > 0)),
         [false, true, true]
     );
+}
+
+#[test]
+fn concurrent_or_alternating_bad_requests_fail_no_trial() {
+    const BAD: Outcome = Outcome::Failure(Fault::Status(500));
+    for seed in SEEDS {
+        for (outcomes, pause) in [([BAD, BAD], Duration::ZERO), ([BAD, Outcome::Success(MS)], 100 * MS)] {
+            let mut simulation =
+                Simulation::new(seed, (0..3).map(|port| Instance { zone: port.to_string(), ..instance(port) }));
+            simulation.balancer.set_zone("0");
+            simulation.run(5, 1, |_| None);
+            simulation.run(10, 4, |_| Some(MS));
+            let Simulation { mut balancer, mut now, .. } = simulation;
+            now = now + SECOND;
+            let mut attempts = Vec::new();
+            for outcome in outcomes.repeat(5) {
+                now = now + pause;
+                attempts.push((balancer.pick(now, &[]).unwrap().0, outcome));
+            }
+            // The own zone responds first.
+            attempts.sort_by_key(|(id, _)| *id);
+            for (id, outcome) in attempts {
+                balancer.report(now, id, outcome);
+                assert_eq!(balancer.results(now), []);
+            }
+        }
+    }
 }

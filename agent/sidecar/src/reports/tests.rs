@@ -143,3 +143,11 @@ fn an_instance_that_alone_fails_or_hangs_is_removed_within_30_seconds() {
         }
     }
 }
+
+#[test]
+fn an_instance_that_does_not_recover_from_a_common_outage_is_removed() {
+    for scenario in scenarios(&[10]) {
+        let outcome = |number, port| if port == 3 || number < 30 * scenario.rate { BAD } else { GOOD };
+        assert_eq!(scenario.first_removal(30 + 60, outcome), Some(3), "{scenario:?}");
+    }
+}
