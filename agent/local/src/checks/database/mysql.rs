@@ -13,8 +13,8 @@ const QUIT: u8 = 1;
 const QUERY: &[u8] = b"\x03DO 1";
 const ED25519_SIGNATURE: [u8; 64] = [0; 64];
 /// The errors of a server that serves no client: it has too many connections, lacks memory, is not part of its Galera
-/// cluster, is shutting down, lacks a thread, or is in offline mode.
-const OUTAGES: [u16; 6] = [1040, 1041, 1047, 1053, 1135, 3032];
+/// cluster, is shutting down, lacks a thread, is in offline mode, or is a ProxySQL without backends.
+const OUTAGES: [u16; 7] = [1040, 1041, 1047, 1053, 1135, 3032, 9001];
 
 pub(super) fn judge(database: &Database, mut response: &[u8], exchange: &mut Exchange) -> Option<Result<(), String>> {
     let mut has_session = false;
