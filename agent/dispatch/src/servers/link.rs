@@ -87,6 +87,7 @@ impl<'a, H: Host> Link<'a, H> {
                     result => return result,
                 }
             }
+            self.record(Observation::Move);
             to.kind = ConnectionKind::Bulk;
             is_open = self.host.connections().contains(&to);
         }

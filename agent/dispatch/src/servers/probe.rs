@@ -80,8 +80,7 @@ pub(super) async fn silence<H: Host>(host: &H, choice: Choice) {
 /// Whether bytes have arrived `since` that may belong to the response to a request that was `sent` on this connection.
 fn is_receiving<H: Host>(host: &H, key: ConnectionKey, sent: Instant, since: Instant) -> bool {
     let table = table(host);
-    // A request moves to the other connection when the server responds that its result is too large for this one.
-    let may_have_moved = table.has_arrival_since(key, sent);
+    let may_have_moved = table.has_move_since(key.server, sent);
     let bulk = ConnectionKey { kind: ConnectionKind::Bulk, ..key };
     table.has_arrival_since(key, since) || (may_have_moved && table.has_arrival_since(bulk, since))
 }

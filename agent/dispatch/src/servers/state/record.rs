@@ -30,6 +30,8 @@ pub(super) struct ServerRecord {
     blocking: Activity,
     /// When the server was last known to lead, or to be in contact with a leader.
     pub(super) confirmed: Option<Instant>,
+    /// When a request last moved from the shared connection to the other one.
+    pub(super) last_move: Option<Instant>,
     /// Separate from `problem`, since open connections may work while new ones fail.
     pub(super) dial_failure: Option<DialFailure>,
 }

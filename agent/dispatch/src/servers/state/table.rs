@@ -37,6 +37,8 @@ pub(crate) enum Observation {
     },
     /// A response has arrived on this connection, or a part of one.
     Arrival(ConnectionKind),
+    /// A request or its result is too large for the shared connection, and moves to the other one.
+    Move,
     /// It was in contact with a leader at this time.
     Confirmation(Instant),
     RetryAfter(Duration),
@@ -232,6 +234,7 @@ impl ServerTable {
                 self.next_dial = now;
             }
             Observation::Arrival(kind) => record.note_arrival(kind, now),
+            Observation::Move => record.last_move = Some(now),
             Observation::Confirmation(at) => {
                 record.confirmed = record.confirmed.max(Some(at));
                 if now.since(at) >= OUTDATED_AFTER {
@@ -291,6 +294,10 @@ impl ServerTable {
 
     pub(crate) fn has_arrival_since(&self, key: ConnectionKey, since: Instant) -> bool {
         self.get(key.server).activity(key.kind).last_arrival >= Some(since)
+    }
+
+    pub(crate) fn has_move_since(&self, server: SocketAddr, since: Instant) -> bool {
+        self.get(server).last_move >= Some(since)
     }
 
     pub(crate) fn is_confirmed_since(&self, server: SocketAddr, since: Instant) -> bool {
