@@ -5,13 +5,15 @@
 //! names. Blocking and indexes ignore filters: they depend on the unfiltered rows.
 
 mod cache;
+mod evaluate;
+#[cfg(test)]
+mod model;
 mod parse;
 pub mod shape;
 
 use parse::Expr;
 use regex_lite::Regex;
 use serde::Serialize;
-use serde_json::Value;
 use shape::{Fields, Shape};
 use std::sync::Arc;
 
@@ -138,8 +140,18 @@ impl Filter {
 
     /// Whether the filter keeps a row, given as it would be sent.
     pub fn keeps<T: Serialize>(&self, row: &T) -> bool {
-        // Rows are our own types, whose keys are strings: they always serialise to JSON.
-        serde_json::to_value(row).is_ok_and(|row| self.root.matches(&row))
+        self.root.matches(row)
+    }
+
+    /// Whether a selector has one of these names, at any depth.
+    pub(crate) fn names_any(&self, fields: &[&str]) -> bool {
+        self.root.names_any(fields)
+    }
+
+    /// Where all rows are that the filter keeps, given an `index` that may know that for a selector and the text that it
+    /// equals. `None` if they can be anywhere.
+    pub(crate) fn look_up<T>(&self, mut index: impl FnMut(&[&str], &str) -> Option<Vec<T>>) -> Option<Vec<T>> {
+        self.root.look_up(&mut index)
     }
 }
 
@@ -213,55 +225,35 @@ fn compile_regex(pattern: String, budget: &mut usize) -> Result<Regex, CompileEr
 }
 
 impl Node {
-    fn matches(&self, row: &Value) -> bool {
+    fn matches<T: Serialize>(&self, row: &T) -> bool {
         match self {
             Self::All(parts) => parts.iter().all(|part| part.matches(row)),
             Self::Any(parts) => parts.iter().any(|part| part.matches(row)),
             Self::Not(inner) => !inner.matches(row),
-            Self::Match(one) => one.matches(row, &one.path),
+            Self::Match(one) => one.matches(row),
         }
     }
-}
 
-impl Match {
-    /// In a list of objects, one matching element is enough.
-    fn matches(&self, value: &Value, path: &[Step]) -> bool {
-        match (value, path.split_first()) {
-            (Value::Array(elements), Some(_)) => elements.iter().any(|element| self.matches(element, path)),
-            (value, Some((step, rest))) => match value.get(&step.name) {
-                Some(inner) => self.matches(inner, rest),
-                // A missing key equals nothing, not even the empty string.
-                None if step.key => matches!(self.predicate, Predicate::Empty) != self.negated,
-                None => self.predicate.accepts(&Value::Null) != self.negated,
-            },
-            (leaf, None) => self.predicate.accepts(leaf) != self.negated,
+    fn names_any(&self, fields: &[&str]) -> bool {
+        match self {
+            Self::All(parts) | Self::Any(parts) => parts.iter().any(|part| part.names_any(fields)),
+            Self::Not(inner) => inner.names_any(fields),
+            Self::Match(one) => one.path.iter().any(|step| fields.contains(&&*step.name)),
         }
     }
-}
 
-impl Predicate {
-    /// A field that is absent or null has its empty value.
-    fn accepts(&self, value: &Value) -> bool {
-        match (self, value) {
-            (Self::Text(text), Value::String(found)) => text == found,
-            (Self::Text(text), Value::Null) => text.is_empty(),
-            (Self::Number(number), Value::Number(found)) => found.as_i64() == Some(*number),
-            (Self::Number(number), Value::Null) => *number == 0,
-            (Self::Bool(flag), Value::Bool(found)) => flag == found,
-            (Self::Bool(flag), Value::Null) => !flag,
-            (Self::Contains(part), Value::String(found)) => found.contains(part.as_str()),
-            (Self::Contains(part), Value::Array(found)) => found.iter().any(|one| one.as_str() == Some(part)),
-            (Self::Contains(part), Value::Object(found)) => found.contains_key(part),
-            (Self::Empty, Value::Null) => true,
-            (Self::Empty, Value::String(found)) => found.is_empty(),
-            (Self::Empty, Value::Array(found)) => found.is_empty(),
-            (Self::Empty, Value::Object(found)) => found.is_empty(),
-            (Self::Matches(regex), Value::String(found)) => regex.is_match(found),
-            (Self::Matches(regex), Value::Null) => regex.is_match(""),
-            (Self::Matches(regex), Value::Array(found)) => {
-                found.iter().filter_map(Value::as_str).any(|one| regex.is_match(one))
+    fn look_up<T>(&self, index: &mut impl FnMut(&[&str], &str) -> Option<Vec<T>>) -> Option<Vec<T>> {
+        match self {
+            Self::All(parts) => parts.iter().filter_map(|part| part.look_up(index)).min_by_key(Vec::len),
+            Self::Any(parts) => {
+                let each: Vec<_> = parts.iter().map(|part| part.look_up(index)).collect::<Option<_>>()?;
+                Some(each.into_iter().flatten().collect())
             }
-            _ => false,
+            // The empty text also equals a field that is omitted.
+            Self::Match(Match { path, negated: false, predicate: Predicate::Text(text) }) if !text.is_empty() => {
+                index(&Vec::from_iter(path.iter().map(|step| &*step.name)), text)
+            }
+            Self::Not(_) | Self::Match(_) => None,
         }
     }
 }

@@ -1,7 +1,7 @@
 use super::shape::{CHECK, HEALTH, MEMBER, SERVICE};
 use super::*;
 use proptest::prelude::*;
-use serde_json::json;
+use serde_json::{Value, json};
 
 fn service() -> Value {
     json!({

@@ -1,7 +1,7 @@
 //! A service and a member as the agent shows them.
 
 use super::mesh::ProxyForm;
-use super::service::{Addresses, Proxy, WireConnect, WireLocality, WirePort, WireWeights};
+use super::service::{Addresses, Ports, Proxy, WireConnect, WireLocality, WireWeights};
 use super::{Encoded, go, is_zero};
 use crate::call::Encoding;
 use lictor_catalog::Service;
@@ -24,8 +24,8 @@ pub struct AgentService<'a> {
     tags: &'a [String],
     meta: &'a BTreeMap<String, String>,
     port: u16,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    ports: Vec<WirePort<'a>>,
+    #[serde(skip_serializing_if = "Ports::is_empty")]
+    ports: Ports<'a>,
     address: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
     socket_path: &'a str,
@@ -79,7 +79,7 @@ impl<'a> AgentService<'a> {
             tags,
             meta,
             port: *port,
-            ports: ports.iter().map(Into::into).collect(),
+            ports: Ports(ports),
             address,
             socket_path,
             tagged_addresses: Addresses(tagged_addresses),

@@ -28,8 +28,8 @@ pub struct WireCheck<'a> {
     service_tags: Option<&'a [String]>,
     #[serde(rename = "Type")]
     kind: &'a str,
-    interval: Timing,
-    timeout: Timing,
+    interval: Timing<'a>,
+    timeout: Timing<'a>,
     exposed_port: u16,
     definition: Definition<'a>,
     create_index: u64,
@@ -56,7 +56,6 @@ impl<'a> From<&'a Check> for WireCheck<'a> {
             create_index,
             modify_index,
         } = check;
-        let alone = Placement::of(check) == Placement::Standalone;
         Self {
             node,
             id,
@@ -68,8 +67,8 @@ impl<'a> From<&'a Check> for WireCheck<'a> {
             service_name,
             service_tags: Some(service_tags),
             kind,
-            interval: Timing { span: *interval, alone },
-            timeout: Timing { span: *timeout, alone },
+            interval: Timing { span: *interval, check },
+            timeout: Timing { span: *timeout, check },
             exposed_port: *exposed_port,
             definition: Definition(definition.as_deref()),
             create_index: create_index.0,
@@ -87,16 +86,16 @@ impl WireCheck<'_> {
 
 /// The interval or timeout of a check. If it is not set, a check that was registered alone has `0s`, one of a service
 /// or of the servers an empty text.
-struct Timing {
+struct Timing<'a> {
     span: Duration,
-    alone: bool,
+    check: &'a Check,
 }
 
-shown_as!(Timing, String);
+shown_as!(Timing<'_>, String);
 
-impl Serialize for Timing {
+impl Serialize for Timing<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if self.span.is_zero() && !self.alone {
+        if self.span.is_zero() && Placement::of(self.check) == Placement::Embedded {
             serializer.serialize_str("")
         } else {
             Span(self.span).serialize(serializer)

@@ -23,10 +23,10 @@ const TOO_LARGE: &str =
     "the result is too large to compute: request fewer names, or read the config entries themselves at /v1/config";
 
 pub(super) fn encode(query: &Query, rows: &MeshRows, encoding: &Encoding, datacenter: &str) -> Encoded {
-    let matches_filter = |text: &String| encoding.filter.as_ref().is_none_or(|filter| filter.keeps(&Verbatim(text)));
+    let filter = encoding.filter.as_deref();
     let list = |items: &mut dyn Iterator<Item = String>| {
         let mut list = "[".to_owned();
-        for item in items.filter(matches_filter) {
+        for item in items {
             if list != "[" {
                 list.push(',');
             }
@@ -40,12 +40,14 @@ pub(super) fn encode(query: &Query, rows: &MeshRows, encoding: &Encoding, datace
             Some(row) => entry(row),
             None => return Encoded::no(format!("Config entry not found for \"{kind}\" / {name:?}")),
         },
-        (MeshRows::Entries(rows), _) => list(&mut rows.iter().map(entry)),
+        (MeshRows::Entries(rows), _) => {
+            list(&mut rows.iter().map(entry).filter(|text| filter.is_none_or(|filter| filter.keeps(&Verbatim(text)))))
+        }
         (MeshRows::Chain(Ok(chain)), _) => format!("{{\"Chain\":{}}}", text(chain)),
         (MeshRows::Chain(Err(invalid)), _) => return Encoded { status: 500, ..Encoded::no(invalid.to_string()) },
         (MeshRows::TooLarge, _) => return Encoded { status: 500, ..Encoded::no(TOO_LARGE) },
         (MeshRows::Intentions(all), Some(MeshQuery::Intentions | MeshQuery::GatewayIntentions(_))) => {
-            list(&mut all.iter().map(text))
+            list(&mut all.iter().filter(|one| filter.is_none_or(|filter| filter.keeps(one))).map(text))
         }
         (MeshRows::Intentions(found), _) => match (&encoding.form, found.first()) {
             (Form::Decision { default }, found) => {

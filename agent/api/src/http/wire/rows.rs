@@ -72,7 +72,9 @@ pub(super) fn plain(query: &Query, rows: &Rows, encoding: &Encoding, datacenter:
             go::to_vec(&shown, pretty, capacity)
         }
         Rows::Instances(instances) => {
-            let shown = Each(instances.iter().map(|instance| CatalogService::of(instance, datacenter)));
+            let shown = Each(
+                instances.iter().map(|instance| CatalogService::of(&instance.node, &instance.service, datacenter)),
+            );
             go::to_vec(&shown, pretty, instances.len() * 2 * ROW + 2)
         }
         Rows::Checks(checks) => go::to_vec(&CheckList(checks), pretty, checks.len() * ROW + 2),
@@ -168,7 +170,8 @@ fn filtered(query: &Query, mut rows: Rows, filter: &Filter, datacenter: &str) ->
             instances.retain(|instance| filter.keeps(&HealthEntry::new(instance, datacenter, query.selects_passing())));
         }
         Rows::Instances(instances) => {
-            instances.retain(|instance| filter.keeps(&CatalogService::of(instance, datacenter)));
+            instances
+                .retain(|instance| filter.keeps(&CatalogService::of(&instance.node, &instance.service, datacenter)));
         }
         Rows::Checks(checks) => checks.retain(|check| filter.keeps(&WireCheck::from(&**check))),
         Rows::Standings(found) => found.rows.retain(|row| filter.keeps(&HealthEntry::of(&row.instance, datacenter))),
@@ -204,9 +207,7 @@ fn names<'a>(
     let mut names = BTreeMap::new();
     for dump in nodes.iter().filter(|dump| meta_match(&dump.node.meta, meta)) {
         for service in &dump.services {
-            let (node, service_row) = (Arc::clone(&dump.node), Arc::clone(service));
-            let instance = Instance { node, service: service_row, checks: Vec::new() };
-            if filter.is_none_or(|filter| filter.keeps(&CatalogService::of(&instance, datacenter))) {
+            if filter.is_none_or(|filter| filter.keeps(&CatalogService::of(&dump.node, service, datacenter))) {
                 let (_, tags) =
                     names.entry(folded(&service.name)).or_insert_with(|| (service.name.as_str(), BTreeSet::new()));
                 tags.extend(service.tags.iter().map(String::as_str).filter(|tag| !tag.is_empty()));
@@ -280,7 +281,20 @@ impl<'a> HealthEntry<'a> {
     /// `is_selected`: for its health. Clients such as consul-template filter such a list by `Checks` again.
     pub(super) fn new(instance: &'a Instance, datacenter: &'a str, is_selected: bool) -> Self {
         let Instance { node, service, checks } = instance;
-        let retained = instance.is_retained().then_some(SelectedChecks(checks, Status::Warning..=Status::Critical));
+        Self::of_rows(node, service, checks, datacenter, is_selected)
+    }
+
+    pub(super) fn of_rows(
+        node: &'a Node,
+        service: &'a Service,
+        checks: &'a [Arc<Check>],
+        datacenter: &'a str,
+        is_selected: bool,
+    ) -> Self {
+        let retained = checks
+            .iter()
+            .any(|check| check.is_marker())
+            .then_some(SelectedChecks(checks, Status::Warning..=Status::Critical));
         let worst = if is_selected && retained.is_some() { Status::Passing } else { Status::Critical };
         Self {
             node: WireNode::of(node, datacenter),

@@ -123,7 +123,7 @@ impl<'a> From<&'a Locality> for WireLocality<'a> {
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "Port")]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct WirePort<'a> {
+struct WirePort<'a> {
     name: &'a str,
     port: u16,
     default: bool,
@@ -135,6 +135,22 @@ impl<'a> From<&'a ServicePort> for WirePort<'a> {
         Self { name, port: *port, default: *default }
     }
 }
+
+pub(super) struct Ports<'a>(pub(super) &'a [ServicePort]);
+
+impl Ports<'_> {
+    pub(super) const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl Serialize for Ports<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.0.iter().map(WirePort::from))
+    }
+}
+
+shown_as!(Ports<'_>, Vec<WirePort<'_>>);
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]
 const fn is_no_port(port: &u16) -> bool {
@@ -158,8 +174,8 @@ pub(in crate::http) struct WireService<'a> {
     meta: Option<&'a BTreeMap<String, String>>,
     #[serde(skip_serializing_if = "is_no_port")]
     port: u16,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    ports: Vec<WirePort<'a>>,
+    #[serde(skip_serializing_if = "Ports::is_empty")]
+    ports: Ports<'a>,
     #[serde(skip_serializing_if = "str::is_empty")]
     socket_path: &'a str,
     weights: WireWeights,
@@ -203,7 +219,7 @@ impl<'a> WireService<'a> {
             tagged_addresses: Addresses(tagged_addresses),
             meta: Some(meta),
             port: *port,
-            ports: ports.iter().map(Into::into).collect(),
+            ports: Ports(ports),
             socket_path,
             weights: (*weights).into(),
             enable_tag_override: *enable_tag_override,
@@ -256,10 +272,9 @@ pub(in crate::http) struct CatalogService<'a> {
 }
 
 impl<'a> CatalogService<'a> {
-    pub(super) fn of(instance: &'a Instance, datacenter: &'a str) -> Self {
-        let Instance { node, service, checks: _ } = instance;
+    pub(super) fn of(node: &'a Node, service: &'a Service, datacenter: &'a str) -> Self {
         let Node { id, name: node_name, address: node_address, tagged_addresses: node_tagged, meta: node_meta, .. } =
-            &**node;
+            node;
         let Service {
             node: _,
             id: service_id,
@@ -278,7 +293,7 @@ impl<'a> CatalogService<'a> {
             extension: Extension { locality, ports: _ },
             create_index,
             modify_index,
-        } = &**service;
+        } = service;
         Self {
             id: NodeId(*id),
             node: node_name,
