@@ -15,8 +15,8 @@ use hickory_proto::op::{Edns, Header, HeaderCounts, Message, MessageType, Metada
 use hickory_proto::rr::rdata::opt::{EdnsCode, EdnsOption, NSIDPayload};
 use hickory_proto::rr::{Name, Record};
 use hickory_proto::serialize::binary::BinDecodable as _;
+use lictor_catalog::Store;
 use lictor_catalog::store::Scope;
-use lictor_catalog::{Store, query};
 use std::cell::RefCell;
 use std::hash::BuildHasher as _;
 use std::net::IpAddr;

@@ -1,7 +1,8 @@
 //! Nodes with all that is on them, for callers that show all of it at once.
 
 use super::dependencies::{ServiceConsumer, consumer};
-use super::{Instance, may_read};
+use super::scan::Scan;
+use super::{Instance, RowFilter, may_read, shows_all_instances};
 use crate::acl::Authorizer;
 use crate::model::{Check, Index, Node, Service, ServiceName, folded};
 use crate::store::Store;
@@ -42,22 +43,36 @@ impl NodeDump {
 }
 
 /// Every node, by name.
-pub(super) fn all(store: &Store, permissions: &dyn Authorizer) -> (Index, Vec<NodeDump>) {
+pub(super) fn all(store: &Store, scan: Scan<'_>, permissions: &dyn Authorizer) -> (Index, Vec<NodeDump>) {
     let index = store.nodes.index.max(store.services.index).max(store.checks.index).max(store.dependencies.index);
-    let readable = store.nodes().filter(|node| permissions.node_read(&node.name));
-    (index, readable.map(|node| dump(store, node, permissions)).collect())
+    let shows_all = shows_all_instances(permissions);
+    let selects_instances = matches!(scan.filter, RowFilter::Instances(_) | RowFilter::Health(_));
+    let mut keeps = scan.instance_filter(store);
+    let mut nodes = Vec::new();
+    for node in scan.nodes(store).filter(|node| shows_all || permissions.node_read(&node.name)) {
+        let is_kept = scan.keeps_node(node);
+        // Otherwise the authorizer must still see the node's services.
+        if shows_all && !is_kept {
+            continue;
+        }
+        let readable =
+            store.services_of(&node.name).filter(|service| shows_all || permissions.service_read(&service.name));
+        let services = Vec::from_iter(readable.filter(|service| is_kept && keeps(&(node, service))).cloned());
+        if is_kept && !(selects_instances && services.is_empty()) {
+            nodes.push(dump(store, node, services, permissions));
+        }
+    }
+    (index, nodes)
 }
 
 /// One node, if it is there.
 pub(super) fn one(store: &Store, name: &str, permissions: &dyn Authorizer) -> (Index, Vec<NodeDump>) {
     let (index, found) = super::nodes::node(store, name, permissions);
-    (index, found.iter().map(|(node, _)| dump(store, node, permissions)).collect())
+    (index, found.into_iter().map(|(node, services)| dump(store, &node, services, permissions)).collect())
 }
 
-fn dump(store: &Store, node: &Arc<Node>, permissions: &dyn Authorizer) -> NodeDump {
+fn dump(store: &Store, node: &Arc<Node>, services: Vec<Arc<Service>>, permissions: &dyn Authorizer) -> NodeDump {
     let key = node.name.folded();
-    let services =
-        store.services.of_node(&key).filter(|service| permissions.service_read(&service.name)).cloned().collect();
     let checks = store.checks.of_node(&key).filter(|check| may_read(permissions, check)).cloned().collect();
     let asks = store.dependencies.of_node(&key, store.time_ms()).filter_map(|[_, by, service]| {
         match consumer(store, &key, by, service)? {

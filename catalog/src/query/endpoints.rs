@@ -1,11 +1,12 @@
 //! The instances through which a service is reached in the mesh, and the services of gateways.
 
-use super::{Instance, Wanted, health, may_read_instance, services};
+use super::scan::Scan;
+use super::{Instance, Wanted, health, services};
 use crate::acl::Authorizer;
 use crate::cost::{Budget, Overrun, weight};
 use crate::mesh::{ConfigEntry, ConfigRow, GatewayService, Kind, Named, WILDCARD};
 use crate::model::{Index, Service, ServiceAddress, ServiceKind, folded};
-use crate::store::{NodeRange, Store, Watch};
+use crate::store::{Store, Watch};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -40,7 +41,7 @@ pub struct EndpointQuery {
 }
 
 impl EndpointQuery {
-    pub(super) fn run(&self, store: &Store, permissions: &dyn Authorizer) -> (Index, Vec<Instance>) {
+    pub(super) fn run(&self, store: &Store, scan: Scan<'_>, permissions: &dyn Authorizer) -> (Index, Vec<Instance>) {
         let rows = store.endpoints(&self.service, self.origin);
         // No index records that an instance has stopped serving this name, so the index of the whole table is used.
         let names = rows.iter().map(|service| services::service_index(store, &service.name, true));
@@ -48,14 +49,13 @@ impl EndpointQuery {
         if !permissions.service_read(&self.service) {
             return (index, Vec::new());
         }
-        let wanted = Wanted { native: false, tags: &self.tags, meta: &self.meta, range: NodeRange::ALL };
+        let wanted = Wanted { native: false, tags: &self.tags, meta: &self.meta, scan };
         // All rows but gateways serve this service, so their settings need not be parsed for its name.
         let address = store.virtual_address(&self.service);
         let address_of = |kind| address.filter(|_| matches!(kind, ServiceKind::Typical | ServiceKind::ConnectProxy));
-        let instances = rows
-            .into_iter()
-            .filter_map(|service| Some(health::instance(store, store.node(&service.node)?, service)))
-            .filter(|found| wanted.is(&found.node, &found.service) && may_read_instance(permissions, &found.service))
+        let instances = wanted
+            .select(store, rows.into_iter(), permissions)
+            .map(|(node, service)| health::instance(store, node, service))
             .filter(|found| !self.passing || found.counts_as_passing())
             .map(|found| Instance { checks: if self.with_checks { found.checks } else { Vec::new() }, ..found })
             .map(|found| with_address(address_of(found.service.kind), found));

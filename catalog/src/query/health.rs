@@ -1,11 +1,12 @@
 //! Reads of checks, and of services with their checks.
 
 use super::endpoints::with_virtual_address;
-use super::services::{rows_within, service_index};
-use super::{Instance, Wanted, may_read, may_read_instance, meta_match};
+use super::scan::Scan;
+use super::services::{service_index, wanted_rows};
+use super::{Instance, Wanted, may_read, meta_match, shows_all_instances};
 use crate::acl::Authorizer;
 use crate::model::{Check, Index, Node, Service, Status, folded};
-use crate::store::{NodeRange, Store};
+use crate::store::Store;
 use std::sync::Arc;
 
 pub(super) fn service(
@@ -16,8 +17,7 @@ pub(super) fn service(
     may: &dyn Authorizer,
 ) -> (Index, Vec<Instance>) {
     let index = service_index(store, name, true);
-    let found = rows_within(store, &folded(name), wanted.range)
-        .filter(|(node, service)| wanted.is(node, service) && may_read_instance(may, service))
+    let found = wanted_rows(store, &folded(name), wanted, may)
         .map(|(node, service)| instance(store, node, service))
         .filter(|instance| !only_passing || instance.counts_as_passing())
         .map(|instance| with_virtual_address(store, instance))
@@ -29,21 +29,20 @@ pub(super) fn checks(
     store: &Store,
     service: &str,
     meta: &[(String, String)],
-    range: NodeRange<'_>,
+    scan: Scan<'_>,
     may: &dyn Authorizer,
 ) -> (Index, Vec<Arc<Check>>) {
     let index = service_index(store, service, true);
     let mut found = Vec::new();
-    for (_, service) in rows_within(store, &folded(service), range).filter(|(node, _)| meta_match(&node.meta, meta)) {
-        if service.id.is_empty() || !may_read_instance(may, service) {
-            continue;
-        }
+    let wanted = Wanted { native: false, tags: &[], meta, scan };
+    for (_, service) in wanted_rows(store, &folded(service), &wanted, may).filter(|(_, service)| !service.id.is_empty())
+    {
         found.extend(
             store
                 .checks
                 .of_instance(&folded(&service.node), &folded(&service.id))
                 .iter()
-                .filter(|check| !check.is_marker())
+                .filter(|check| !check.is_marker() && scan.keeps_check(check))
                 .cloned(),
         );
     }
@@ -52,18 +51,28 @@ pub(super) fn checks(
     (index, found)
 }
 
-pub(super) fn state(
-    store: &Store,
+pub(super) fn state<'a>(
+    store: &'a Store,
     state: Option<Status>,
     meta: &[(String, String)],
-    range: NodeRange<'_>,
+    scan: Scan<'a>,
     may: &dyn Authorizer,
 ) -> (Index, Vec<Arc<Check>>) {
-    let on_node =
-        |check: &Check| meta.is_empty() || store.node(&check.node).is_some_and(|node| meta_match(&node.meta, meta));
-    let seen = |check: &&Arc<Check>| on_node(check) && may_read(may, check);
+    // The checks of a node follow each other, so it is looked up once.
+    let mut last_node = None;
+    let mut on_node = |check: &'a Check| match last_node {
+        _ if meta.is_empty() => true,
+        Some((name, has_meta)) if name == &check.node => has_meta,
+        _ => {
+            last_node.insert((&check.node, store.node(&check.node).is_some_and(|node| meta_match(&node.meta, meta)))).1
+        }
+    };
+    let shows_all = shows_all_instances(may);
+    let seen =
+        |check: &&'a Arc<Check>| on_node(check) && (shows_all || may_read(may, check)) && scan.keeps_check(check);
+    let checks = scan.ranges.iter().flat_map(|range| store.checks.with_status(state, *range));
     let nodes = if meta.is_empty() { Index(0) } else { store.nodes.index };
-    (store.checks.index.max(nodes), store.checks.with_status(state, range).filter(seen).cloned().collect())
+    (store.checks.index.max(nodes), checks.filter(seen).cloned().collect())
 }
 
 /// An instance with its checks.

@@ -1,6 +1,7 @@
 //! Reads of the service mesh.
 
 use super::endpoints::{self, EndpointQuery};
+use super::scan::Scan;
 use super::{Instance, Query, Rows, Summary, SummaryQuery, with};
 use crate::acl::{Access, Authorizer, Resource, Right};
 use crate::cost::{Budget, Overrun, READ_MAX, json_weight};
@@ -83,8 +84,8 @@ pub fn qualified_name(service: &str) -> String {
 }
 
 impl MeshQuery {
-    pub(super) fn run(&self, store: &Store, permissions: &dyn Authorizer) -> (Index, Rows) {
-        self.run_within(store, permissions, &mut Budget::new(READ_MAX)).unwrap_or_else(|Overrun| {
+    pub(super) fn run(&self, store: &Store, scan: Scan<'_>, permissions: &dyn Authorizer) -> (Index, Rows) {
+        self.run_within(store, scan, permissions, &mut Budget::new(READ_MAX)).unwrap_or_else(|Overrun| {
             (store.config_entries().index.max(store.services.index), Rows::Mesh(MeshRows::TooLarge))
         })
     }
@@ -92,6 +93,7 @@ impl MeshQuery {
     fn run_within(
         &self,
         store: &Store,
+        scan: Scan<'_>,
         permissions: &dyn Authorizer,
         budget: &mut Budget,
     ) -> Result<(Index, Rows), Overrun> {
@@ -134,7 +136,7 @@ impl MeshQuery {
             Self::Defaults(service, upstreams) => {
                 MeshRows::Defaults(Box::new(entries.central_defaults(service, upstreams.iter().map(String::as_str))))
             }
-            Self::Endpoints(query) => return Ok(with(query.run(store, permissions), Rows::Instances)),
+            Self::Endpoints(query) => return Ok(with(query.run(store, scan, permissions), Rows::Instances)),
             Self::GatewayServices(gateway) => {
                 let rows = MeshRows::GatewayServices(endpoints::gateway_services(store, gateway, permissions, budget)?);
                 return Ok((entries.index.max(store.services.index), Rows::Mesh(rows)));
@@ -149,7 +151,7 @@ impl MeshQuery {
                 return Ok((entries.index.max(store.services.index), Rows::Mesh(MeshRows::Intentions(found))));
             }
             Self::Summary(query) => {
-                return Ok(with(query.run(store, permissions, budget)?, |summary| {
+                return Ok(with(query.run(store, scan, permissions, budget)?, |summary| {
                     Rows::Mesh(MeshRows::Summary(Box::new(summary)))
                 }));
             }

@@ -19,6 +19,7 @@ mod mesh;
 mod nodes;
 pub mod order;
 mod prepared;
+mod scan;
 mod services;
 mod sessions;
 mod size;
@@ -34,6 +35,7 @@ use crate::model::{
 };
 use crate::store::{NodeRange, Store, Watch};
 use crate::txn::{TxnLook, TxnResult};
+use scan::Scan;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use uuid::Uuid;
@@ -318,36 +320,32 @@ impl Query {
     /// index of the whole list.
     #[must_use]
     pub fn run_within(&self, store: &Store, range: NodeRange<'_>, authorizer: &dyn Authorizer) -> (Index, Rows) {
-        let (index, rows) = self.answer(store, range, authorizer);
-        // Clients such as libkv use the index of a key's read for a compare-and-set.
-        let is_key = matches!(rows, Rows::KvEntry(Some(_)));
-        let never_blocks = matches!(self, Self::Execute(_) | Self::Txn { .. });
-        let lowest = if is_key || never_blocks { Index(0) } else { store.restore_index() };
-        (index.max(lowest).max(Index(1)), rows)
+        let range = if self.lists_by_node() { range } else { NodeRange::ALL };
+        self.scan(store, &[range], RowFilter::All, authorizer)
     }
 
-    fn answer(&self, store: &Store, range: NodeRange<'_>, may: &dyn Authorizer) -> (Index, Rows) {
+    fn answer(&self, store: &Store, scan: Scan<'_>, may: &dyn Authorizer) -> (Index, Rows) {
         match self {
-            Self::Nodes { meta } => with(nodes::nodes(store, meta, range, may), Rows::Nodes),
+            Self::Nodes { meta } => with(nodes::nodes(store, meta, scan, may), Rows::Nodes),
             Self::Services { meta } => with(services::names(store, meta, may), Rows::Services),
             Self::Node { name } => with(nodes::node(store, name, may), Rows::Node),
-            Self::Dump { node: None } => with(dump::all(store, may), Rows::Dump),
+            Self::Dump { node: None } => with(dump::all(store, scan, may), Rows::Dump),
             Self::Dump { node: Some(name) } => with(dump::one(store, name, may), Rows::Dump),
             Self::ServiceNodes { name, native, tags, meta } => {
-                let wanted = Wanted { native: *native, tags, meta, range };
+                let wanted = Wanted { native: *native, tags, meta, scan };
                 with(services::instances(store, name, &wanted, may), Rows::Instances)
             }
             Self::HealthService { name, native, tags, meta, passing } => {
-                let wanted = Wanted { native: *native, tags, meta, range };
+                let wanted = Wanted { native: *native, tags, meta, scan };
                 with(health::service(store, name, &wanted, *passing, may), Rows::Instances)
             }
             Self::HealthNode { name } => with(nodes::checks(store, name, may), Rows::Checks),
             Self::History { node, check } => with(nodes::history(store, node, check, may), Rows::Transitions),
-            Self::HealthChecks { service, meta } => {
-                with(health::checks(store, service, meta, range, may), Rows::Checks)
+            Self::HealthChecks { service, meta } => with(health::checks(store, service, meta, scan, may), Rows::Checks),
+            Self::HealthState { state, meta } => with(health::state(store, *state, meta, scan, may), Rows::Checks),
+            Self::Standings { passing, after } => {
+                with(standing::all(store, *passing, *after, scan, may), Rows::Standings)
             }
-            Self::HealthState { state, meta } => with(health::state(store, *state, meta, range, may), Rows::Checks),
-            Self::Standings { passing, after } => with(standing::all(store, *passing, *after, may), Rows::Standings),
             Self::Troubles => with(troubles::all(store, may), Rows::Troubles),
             Self::Journal(wanted) => with(journal::entries(store, wanted, may), Rows::Journal),
             Self::Coordinates => with(coordinates::all(store, may), Rows::Coordinates),
@@ -371,7 +369,7 @@ impl Query {
             }
             Self::Txn { looks } => with(txn::run(store, looks, may), Rows::Txn),
             Self::Acl(query) => with(acl::run(store, query, may), Rows::Acl),
-            Self::Mesh(query) => query.run(store, may),
+            Self::Mesh(query) => query.run(store, scan, may),
             Self::InstancesWithId(id) => with(services::with_id(store, id, may), Rows::Instances),
         }
     }
@@ -435,6 +433,7 @@ pub(crate) use endpoints::watches as endpoint_watches;
 pub use endpoints::{EndpointQuery, Origin, endpoints};
 pub use mesh::{MeshQuery, MeshRows, bare_name, qualified_name};
 pub use prepared::{Executed, Execution, execute, failover, finds_healthy, resolve, select};
+pub use scan::{NodeKey, RowFilter};
 pub use standing::{Standing, Standings};
 pub use summary::{Summary, SummaryQuery};
 pub use troubles::{Cause, Trouble};
@@ -459,14 +458,24 @@ struct Wanted<'a> {
     native: bool,
     tags: &'a [String],
     meta: &'a [(String, String)],
-    range: NodeRange<'a>,
+    scan: Scan<'a>,
 }
 
-impl Wanted<'_> {
-    fn is(&self, node: &Node, service: &Service) -> bool {
-        (service.connect.native || !self.native)
-            && tags_match(&service.tags, self.tags)
-            && meta_match(&node.meta, self.meta)
+impl<'a> Wanted<'a> {
+    /// Those of these instances that are wanted and readable, with their nodes.
+    fn select<'r: 'a>(
+        &'a self,
+        store: &'a Store,
+        rows: impl Iterator<Item = &'r Arc<Service>>,
+        may: &'a dyn Authorizer,
+    ) -> impl Iterator<Item = (&'a Arc<Node>, &'r Arc<Service>)> {
+        let shows_all = shows_all_instances(may);
+        rows.filter(|service| (service.connect.native || !self.native) && tags_match(&service.tags, self.tags))
+            .filter_map(|service| Some((store.node(&service.node)?, service)))
+            .filter(move |(node, service)| {
+                meta_match(&node.meta, self.meta) && (shows_all || may_read_instance(may, service))
+            })
+            .filter(self.scan.instance_filter(store))
     }
 }
 

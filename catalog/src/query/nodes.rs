@@ -1,19 +1,23 @@
 //! Reads of nodes.
 
 use super::meta_match;
-use crate::acl::Authorizer;
+use super::scan::Scan;
+use crate::acl::{Authorizer, Resource};
 use crate::model::{Check, Index, Node, Service, Transition, folded};
-use crate::store::{NodeRange, Store};
+use crate::store::Store;
 use std::sync::Arc;
 
 pub(super) fn nodes(
     store: &Store,
     meta: &[(String, String)],
-    range: NodeRange<'_>,
+    scan: Scan<'_>,
     may: &dyn Authorizer,
 ) -> (Index, Vec<Arc<Node>>) {
-    let seen = |node: &&Arc<Node>| meta_match(&node.meta, meta) && may.node_read(&node.name);
-    (store.nodes.index, store.nodes.within(range).map(|(_, row)| &row.node).filter(seen).cloned().collect())
+    let shows_all = may.shows_all(Resource::Node);
+    let seen = |node: &&Arc<Node>| {
+        meta_match(&node.meta, meta) && (shows_all || may.node_read(&node.name)) && scan.keeps_node(node)
+    };
+    (store.nodes.index, scan.nodes(store).filter(seen).cloned().collect())
 }
 
 type NodeAndServices = Option<(Arc<Node>, Vec<Arc<Service>>)>;

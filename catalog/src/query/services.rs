@@ -4,15 +4,16 @@ use super::endpoints::with_virtual_address;
 use super::{Instance, Wanted, may_read_instance, meta_match};
 use crate::acl::{Access, Authorizer, Resource};
 use crate::model::{Index, Node, Service, folded};
-use crate::store::{NodeRange, Store};
+use crate::store::Store;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(super) type Names = BTreeMap<String, BTreeSet<String>>;
 
 pub(super) fn names(store: &Store, meta: &[(String, String)], may: &dyn Authorizer) -> (Index, Names) {
-    let sees_all_nodes =
-        meta.is_empty() && store.nodes().all(|node| may.allows(Access::Read, Resource::Node, &node.name));
+    let sees_all_nodes = meta.is_empty()
+        && (may.shows_all(Resource::Node)
+            || store.nodes().all(|node| may.allows(Access::Read, Resource::Node, &node.name)));
     let names = if sees_all_nodes { indexed_names(store, may) } else { scanned_names(store, meta, may) };
     let nodes = if meta.is_empty() { Index(0) } else { store.nodes.index };
     (store.instances_index().max(nodes), names)
@@ -65,8 +66,7 @@ pub(super) fn instances(
     may: &dyn Authorizer,
 ) -> (Index, Vec<Instance>) {
     let index = service_index(store, name, false);
-    let found = rows_within(store, &folded(name), wanted.range)
-        .filter(|(node, service)| wanted.is(node, service) && may_read_instance(may, service))
+    let found = wanted_rows(store, &folded(name), wanted, may)
         .map(|(node, service)| Instance { node: Arc::clone(node), service: Arc::clone(service), checks: Vec::new() })
         .map(|instance| with_virtual_address(store, instance))
         .collect();
@@ -89,13 +89,14 @@ pub(super) fn rows<'a>(
     store.services.of_name(name).filter_map(|service| Some((node_of(store, service)?, service)))
 }
 
-/// As [`rows`], on these nodes only.
-pub(super) fn rows_within<'a>(
+/// As [`rows`], with only those that are wanted and readable.
+pub(super) fn wanted_rows<'a>(
     store: &'a Store,
     name: &'a str,
-    range: NodeRange<'a>,
+    wanted: &'a Wanted<'a>,
+    may: &'a dyn Authorizer,
 ) -> impl Iterator<Item = (&'a Arc<Node>, &'a Arc<Service>)> {
-    store.services.within(name, range).filter_map(|service| Some((node_of(store, service)?, service)))
+    wanted.select(store, wanted.scan.ranges.iter().flat_map(|range| store.services.within(name, *range)), may)
 }
 
 /// The index of reads of one service. One that is missing has the index of the last time that any service went missing,

@@ -1,8 +1,9 @@
 //! The health of instances: each with its status, the time of its last change, and the check that determines it.
 
-use super::{Instance, health, may_read_instance, services};
+use super::scan::Scan;
+use super::{Instance, Wanted, health};
 use crate::acl::Authorizer;
-use crate::model::{Check, Index, Status, Transition, folded};
+use crate::model::{Check, Index, Service, Status, Transition, folded};
 use crate::store::Store;
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -48,24 +49,26 @@ pub(super) fn index(store: &Store) -> Index {
 
 /// All instances. With `after`, only those of the services that have changed since, if such a result can express all
 /// changes.
-pub(super) fn all(
-    store: &Store,
+pub(super) fn all<'a>(
+    store: &'a Store,
     only_passing: bool,
     after: Option<Index>,
+    scan: Scan<'_>,
     permissions: &dyn Authorizer,
 ) -> (Index, Standings) {
-    let of = |name: &str| {
-        let readable = services::rows(store, name).filter(|(_, service)| may_read_instance(permissions, service));
-        let instances = readable.map(|(node, service)| health::instance(store, node, service));
+    let wanted = Wanted { native: false, tags: &[], meta: &[], scan };
+    let of = |rows: &mut dyn Iterator<Item = &'a Arc<Service>>| {
+        let instances =
+            wanted.select(store, rows, permissions).map(|(node, service)| health::instance(store, node, service));
         let wanted = instances.filter(|instance| !only_passing || instance.counts_as_passing());
-        wanted.map(|instance| standing(store, instance))
+        Vec::from_iter(wanted.map(|instance| standing(store, instance)))
     };
     let names = store.services.names();
     let changed = |after: Index| {
         let mut rows = Vec::new();
         for (name, _) in names.iter().filter(|(_, row)| row.index > after) {
             let before = rows.len();
-            rows.extend(of(name));
+            rows.extend(of(&mut store.services.of_name(name)));
             // An incremental result cannot express that a service has no matching instance left.
             if rows.len() == before
                 && store.services.of_name(name).any(|service| permissions.service_read(&service.name))
@@ -75,7 +78,14 @@ pub(super) fn all(
         }
         Some(Standings { rows, partial: true })
     };
-    let whole = || Standings { rows: names.keys().flat_map(|name| of(name)).collect(), partial: false };
+    let whole = || {
+        if scan.ranges.iter().any(|range| range.is_all()) {
+            return Standings { rows: of(&mut store.services.by_name().map(|(_, service)| service)), partial: false };
+        }
+        let mut rows = of(&mut scan.nodes(store).flat_map(|node| store.services_of(&node.name)));
+        rows.sort_by_cached_key(|row| row.instance.service.name.folded());
+        Standings { rows, partial: false }
+    };
     // A removed service or a change of permissions leaves no index on a service, and so needs a full result.
     let after = after.filter(|after| *after >= store.services.extinct.max(store.acl().index()));
     (index(store), after.and_then(changed).unwrap_or_else(whole))

@@ -1,5 +1,6 @@
 //! The whole catalog with what the mesh adds to it, for summaries of services.
 
+use super::scan::Scan;
 use super::{NodeDump, dump, endpoints};
 use crate::acl::Authorizer;
 use crate::cost::{Budget, Overrun};
@@ -35,10 +36,11 @@ impl SummaryQuery {
     pub(super) fn run(
         &self,
         store: &Store,
+        scan: Scan<'_>,
         permissions: &dyn Authorizer,
         budget: &mut Budget,
     ) -> Result<(Index, Summary), Overrun> {
-        let (index, nodes) = dump::all(store, permissions);
+        let (index, nodes) = dump::all(store, scan, permissions);
         let entries = store.config_entries();
         let gateways = entries.of_kind(Kind::IngressGateway).chain(entries.of_kind(Kind::TerminatingGateway));
         let gateways = gateways.map(|row| row.entry.name()).filter(|name| permissions.service_read(name));

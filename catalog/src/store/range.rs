@@ -23,7 +23,12 @@ impl<'a> NodeRange<'a> {
         Self { start, end: end.map_or(Bound::Unbounded, Bound::Excluded) }
     }
 
-    pub(super) const fn only(node: &'a str) -> Self {
+    pub(crate) const fn is_all(self) -> bool {
+        self.start.is_empty() && matches!(self.end, Bound::Unbounded)
+    }
+
+    #[doc(hidden)]
+    pub const fn only(node: &'a str) -> Self {
         Self { start: node, end: Bound::Included(node) }
     }
 

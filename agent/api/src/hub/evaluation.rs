@@ -113,7 +113,7 @@ impl Evaluator {
     ) -> Outcome {
         let (subject, encoding, permissions) = key;
         let noting = Noting::new(permissions);
-        let (index, result) = ReadResult::evaluate(view, local, subject, encoding.near.as_deref(), &noting);
+        let (index, result) = ReadResult::evaluate(view, local, subject, encoding, &noting, &self.datacenter);
         let filtered = noting.left_out();
         let encode = || result.encode(encoding, &self.datacenter);
         let hashed = (watched && needs_print(key, filtered)).then(encode);
@@ -223,7 +223,8 @@ impl Evaluation {
         let query = list::query_of(&self.key)?;
         let key = &self.key;
         let earlier = lists.take(key);
-        if earlier.is_none() && !self.watched {
+        let selection = wire::Selection { store: &self.view.store, query, encoding: &key.1, permissions: &key.2 };
+        if earlier.is_none() && (!self.watched || selection.indexed_nodes().is_some()) {
             return None;
         }
         let read =

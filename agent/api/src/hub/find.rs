@@ -3,7 +3,7 @@
 use super::Found;
 use crate::acl::Permissions;
 use crate::call::{Encoding, Subject};
-use crate::http::wire::{self, Encoded};
+use crate::http::wire::{self, Encoded, Selection};
 use lictor_catalog::acl::{Noting, Resource};
 use lictor_catalog::{Authorizer, Index, Query, Rows, Scope, Service, Store};
 use lictor_core::view::{LocalView, View};
@@ -27,13 +27,14 @@ impl<'a> ReadResult<'a> {
         view: &View,
         local: &'a LocalView,
         subject: &'a Subject,
-        near: Option<&str>,
+        encoding: &Encoding,
         permissions: &dyn Authorizer,
+        datacenter: &str,
     ) -> (Index, Self) {
         match subject {
             Subject::Catalog(query) => {
-                let (index, mut rows) = query.run(&view.store, permissions);
-                if let Some(near) = near {
+                let (index, mut rows) = Selection { store: &view.store, query, encoding, permissions }.run(datacenter);
+                if let Some(near) = &encoding.near {
                     rows.sort_by_nearness(&view.store, near);
                 }
                 (index, Self::Rows(query, rows))
@@ -82,6 +83,18 @@ pub(super) fn visible_part(store: &Store, scope: &Scope, permissions: &dyn Autho
     (part.digest(), part)
 }
 
+/// The estimated size of a read whose filter selects a few nodes by an index.
+#[doc(hidden)]
+pub fn estimate_indexed_size(
+    store: &Store,
+    subject: &Subject,
+    encoding: &Encoding,
+    permissions: &Permissions,
+) -> Option<usize> {
+    let Subject::Catalog(query) = subject else { return None };
+    Selection { store, query, encoding, permissions }.estimate_indexed_size()
+}
+
 /// Evaluates and encodes a read at once.
 pub fn find(
     view: &Arc<View>,
@@ -92,6 +105,6 @@ pub fn find(
     datacenter: &str,
 ) -> Found {
     let noting = Noting::new(permissions);
-    let (index, result) = ReadResult::evaluate(view, local, subject, encoding.near.as_deref(), &noting);
+    let (index, result) = ReadResult::evaluate(view, local, subject, encoding, &noting, datacenter);
     Found { index, encoded: result.encode(encoding, datacenter), filtered: noting.left_out(), view: Arc::clone(view) }
 }

@@ -2,7 +2,7 @@
 
 use super::Key;
 use crate::call::{Form, Subject};
-use crate::http::wire::{Encoded, Fragment};
+use crate::http::wire::{Encoded, Fragment, Selection};
 use bytes::Bytes;
 use lictor_catalog::acl::Noting;
 use lictor_catalog::store::{NodeRange, NodeVersions};
@@ -93,7 +93,8 @@ impl ListRead<'_> {
     fn block(&self, start: &Arc<str>, end: Option<&Arc<str>>) -> (Block, usize) {
         let (_, encoding, permissions) = self.key;
         let noting = Noting::new(permissions);
-        let (_, rows) = self.query.run_within(self.store, NodeRange::new(start, end.map(|end| &**end)), &noting);
+        let selection = Selection { store: self.store, query: self.query, encoding, permissions: &noting };
+        let (_, rows) = selection.run_within(&[NodeRange::new(start, end.map(|end| &**end))], self.datacenter);
         let count = node_names(&rows).len();
         let block = Block {
             start: Arc::clone(start),

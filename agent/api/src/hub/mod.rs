@@ -41,7 +41,7 @@ mod retained;
 mod tests;
 
 pub use evaluation::{BULK, Evaluated, Evaluation, Thresholds};
-pub use find::find;
+pub use find::{estimate_indexed_size, find};
 pub use recent::Recent;
 
 use crate::acl::Permissions;

@@ -1,7 +1,7 @@
 //! The hub's side of large evaluations: which run next, and who gets their results.
 
 use super::evaluation::{Evaluated, Evaluation, Lane, Outcome};
-use super::{Found, Full, Group, Hub, WAITERS_MAX, WaitId};
+use super::{Found, Full, Group, Hub, WAITERS_MAX, WaitId, estimate_indexed_size};
 use crate::http::wire::Encoded;
 use lictor_catalog::Index;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -90,6 +90,9 @@ impl Hub {
             if size < large {
                 return false;
             }
+            // Every change of the whole list wakes its group, so even an indexed read stays off the hub's thread.
+            let size = estimate_indexed_size(&self.view.store, &key.0, &key.1, &key.2)
+                .map_or(size, |indexed| indexed.min(size));
             let lane = Lane::of(&key.0, size, self.evaluator.has_list(key));
             let ticket = ticket.unwrap_or_else(|| self.queues.ticket());
             self.queues.groups.insert((lane, ticket), group_id);

@@ -10,7 +10,7 @@ use crate::forward::{
 };
 use crate::host::{Attempt, Host, sleep, with_timeout};
 use lictor_api::call::{Blocking, Consistency, Read, Reply, Subject};
-use lictor_api::hub::{BULK, Found, Unheard};
+use lictor_api::hub::{BULK, Found, Unheard, estimate_indexed_size};
 use lictor_catalog::{Index, Store};
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
@@ -124,7 +124,9 @@ pub(super) async fn find<H: Host>(
     view: &Arc<View>,
     read: &Read,
 ) -> Result<(Found, bool), Attempt<Reply>> {
-    let size = read.subject.estimate_size(&view.store);
+    let whole = read.subject.estimate_size(&view.store);
+    let size = estimate_indexed_size(&view.store, &read.subject, &read.encoding, &read.may)
+        .map_or(whole, |size| size.min(whole));
     if size < host.state().thresholds.large {
         return Ok(host.find(view, read));
     }

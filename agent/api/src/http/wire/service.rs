@@ -6,7 +6,6 @@ use super::mesh::{self, ProxyForm};
 use super::node::{NodeId, OrNull};
 use lictor_catalog::Node;
 use lictor_catalog::model::{Connect, Extension, Locality, Service, ServiceAddress, ServiceKind, ServicePort, Weights};
-use lictor_catalog::query::Instance;
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;

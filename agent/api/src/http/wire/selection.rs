@@ -1,0 +1,117 @@
+//! Runs a query so that it skips what its `?filter=` rejects: by an index where there is one, and otherwise before a row is
+//! copied. That only saves work. The encoder applies the filter to the rows that remain.
+
+use super::check::WireCheck;
+use super::node::WireNode;
+use super::rows::HealthEntry;
+use super::service::CatalogService;
+use crate::call::{Encoding, Form};
+use lictor_catalog::acl::Resource;
+use lictor_catalog::model::ServiceKind;
+use lictor_catalog::query::{NodeKey, RowFilter};
+use lictor_catalog::store::NodeRange;
+use lictor_catalog::{Authorizer, Check, Index, MeshQuery, Node, Query, Rows, Service, Store};
+use std::sync::Arc;
+
+/// Maximum number of nodes that are taken from indexes, for all comparisons of a filter together.
+const INDEXED_NODES_MAX: usize = 1024;
+/// The look-up of a node costs as much as a scan of this many bytes of a result.
+const BYTES_PER_LOOKUP: usize = 2048;
+
+/// A read of the catalog.
+#[derive(Clone, Copy)]
+pub(crate) struct Selection<'a> {
+    pub(crate) store: &'a Store,
+    pub(crate) query: &'a Query,
+    pub(crate) encoding: &'a Encoding,
+    pub(crate) permissions: &'a dyn Authorizer,
+}
+
+impl Selection<'_> {
+    /// The folded names, in order, of a few nodes that have all rows of the response.
+    pub(crate) fn indexed_nodes(self) -> Option<Vec<Arc<str>>> {
+        let Self { store, query, encoding, permissions } = self;
+        // Other readers are told whether any row is hidden, which must not depend on their filter.
+        let may_skip = || {
+            query.scans_by_node()
+                && [Resource::Node, Resource::Service].into_iter().all(|all| permissions.shows_all(all))
+        };
+        if encoding.form == Form::Absent && may_skip() {
+            return Some(Vec::new());
+        }
+        let filter = encoding.filter.as_ref().filter(|_| may_skip())?;
+        let mut budget = INDEXED_NODES_MAX.min(query.estimate_size(store) / BYTES_PER_LOOKUP);
+        let mut nodes = filter.look_up(|selector, text| {
+            let key = match selector {
+                ["Node"] | ["Node", "Node"] => NodeKey::Name(text),
+                ["Address"] | ["Node", "Address"] => NodeKey::Address(text.parse().ok()?),
+                ["ServiceName"] | ["Service" | "Services", "Service"] => NodeKey::Service(text),
+                ["Status"] | ["Checks", "Status"] if text != "passing" => NodeKey::Failing,
+                _ => return None,
+            };
+            // A look-up that finds too many leaves as much again for the other comparisons.
+            let limit = budget.div_ceil(2);
+            let found = key.find(store, limit);
+            budget -= found.as_ref().map_or(limit, Vec::len);
+            found
+        })?;
+        nodes.sort_unstable();
+        nodes.dedup();
+        Some(nodes)
+    }
+
+    /// As [`Query::estimate_size`], for a read that takes its nodes from an index.
+    pub(crate) fn estimate_indexed_size(self) -> Option<usize> {
+        // A summary also reads the links of all gateways.
+        let nodes = self.indexed_nodes().filter(|_| !matches!(self.query, Query::Mesh(_)))?;
+        Some(
+            nodes
+                .iter()
+                .map(|node| Query::Node { name: node.to_string() }.estimate_size(self.store) + BYTES_PER_LOOKUP)
+                .sum(),
+        )
+    }
+
+    pub(crate) fn run(self, datacenter: &str) -> (Index, Rows) {
+        match self.indexed_nodes() {
+            Some(nodes) => self.run_within(&Vec::from_iter(nodes.iter().map(|node| NodeRange::only(node))), datacenter),
+            None => self.run_within(&[NodeRange::ALL], datacenter),
+        }
+    }
+
+    pub(crate) fn run_within(self, ranges: &[NodeRange<'_>], datacenter: &str) -> (Index, Rows) {
+        let Self { store, query, encoding, permissions } = self;
+        let run = |filter: RowFilter<'_>| query.scan(store, ranges, filter, permissions);
+        let Some(filter) = &encoding.filter else { return run(RowFilter::All) };
+        // An instance in the mesh gets its virtual address later.
+        let names_addresses = filter.names_any(&["TaggedAddresses", "ServiceTaggedAddresses"]);
+        let is_undecided =
+            |service: &Service| names_addresses && (service.kind != ServiceKind::Typical || service.connect.native);
+        let keeps_node = |node: &Node| filter.keeps(&WireNode::of(node, datacenter));
+        let keeps_service = |node: &Node, service: &Service| {
+            is_undecided(service) || filter.keeps(&CatalogService::of(node, service, datacenter))
+        };
+        let keeps_health = |node: &Node, service: &Service, checks: &[Arc<Check>]| {
+            is_undecided(service)
+                || filter.keeps(&HealthEntry::of_rows(node, service, checks, datacenter, query.selects_passing()))
+        };
+        let is_health = query.has_checks()
+            || matches!(query, Query::Standings { after: None, .. } | Query::Mesh(MeshQuery::Summary(_)));
+        match query {
+            _ if is_health && filter.names_any(&["Checks", "Retained"]) => run(RowFilter::Health(&keeps_health)),
+            _ if is_health => run(RowFilter::Instances(&|node, service| keeps_health(node, service, &[]))),
+            Query::ServiceNodes { .. } | Query::Mesh(MeshQuery::Endpoints(_)) => {
+                run(RowFilter::Instances(&keeps_service))
+            }
+            Query::Dump { .. } if matches!(encoding.form, Form::Names { .. }) => {
+                run(RowFilter::Instances(&keeps_service))
+            }
+            Query::Dump { .. } if filter.names_any(&["Checks", "Services"]) => run(RowFilter::All),
+            Query::Nodes { .. } | Query::Dump { .. } => run(RowFilter::Nodes(&keeps_node)),
+            Query::HealthChecks { .. } | Query::HealthState { .. } => {
+                run(RowFilter::Checks(&|check| filter.keeps(&WireCheck::from(check))))
+            }
+            _ => run(RowFilter::All),
+        }
+    }
+}

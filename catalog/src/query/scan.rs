@@ -1,0 +1,117 @@
+//! Lets a list skip the rows that its reader would discard, before they are copied.
+
+use super::health::checks_of;
+use super::{MeshQuery, Query, Rows};
+use crate::acl::Authorizer;
+use crate::model::{Check, Index, Node, Service, Status, folded};
+use crate::store::{NodeRange, Store};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// Judges an instance with its node and its checks.
+type HealthFilter<'a> = &'a dyn Fn(&Node, &Service, &[Arc<Check>]) -> bool;
+
+/// Tells the rows that a reader may want. It is asked after the authorizer, so it changes no report of hidden rows.
+#[doc(hidden)]
+#[derive(Clone, Copy)]
+pub enum RowFilter<'a> {
+    All,
+    Nodes(&'a dyn Fn(&Node) -> bool),
+    Checks(&'a dyn Fn(&Check) -> bool),
+    /// Instances do not have their virtual addresses yet.
+    Instances(&'a dyn Fn(&Node, &Service) -> bool),
+    Health(HealthFilter<'a>),
+}
+
+/// The rows that a query must return. It may return more.
+#[derive(Clone, Copy)]
+pub(super) struct Scan<'a> {
+    /// In order, and without overlaps.
+    pub(super) ranges: &'a [NodeRange<'a>],
+    pub(super) filter: RowFilter<'a>,
+}
+
+impl<'a> Scan<'a> {
+    pub(super) fn nodes(self, store: &'a Store) -> impl Iterator<Item = &'a Arc<Node>> {
+        self.ranges.iter().flat_map(|range| store.nodes.within(*range)).map(|(_, row)| &row.node)
+    }
+
+    pub(super) fn keeps_node(self, node: &Node) -> bool {
+        !matches!(self.filter, RowFilter::Nodes(keeps) if !keeps(node))
+    }
+
+    pub(super) fn keeps_check(self, check: &Check) -> bool {
+        !matches!(self.filter, RowFilter::Checks(keeps) if !keeps(check))
+    }
+
+    /// The test for instances, which reuses one list of checks.
+    pub(super) fn instance_filter(self, store: &'a Store) -> impl FnMut(&(&Arc<Node>, &Arc<Service>)) -> bool {
+        let mut checks = Vec::new();
+        move |&(node, service)| match self.filter {
+            RowFilter::Instances(keeps) => keeps(node, service),
+            RowFilter::Health(keeps) => {
+                checks.clear();
+                checks.extend(checks_of(store, service).into_iter().flatten().cloned());
+                // Which checks a retained instance shows depends on the query.
+                let is_failing = checks.iter().any(|check| check.status != Status::Passing);
+                keeps(node, service, &checks) || (is_failing && store.marker(service).is_some())
+            }
+            RowFilter::All | RowFilter::Nodes(_) | RowFilter::Checks(_) => true,
+        }
+    }
+}
+
+/// A value by which an index finds nodes.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub enum NodeKey<'a> {
+    Name(&'a str),
+    Address(IpAddr),
+    /// Those with an instance of it.
+    Service(&'a str),
+    /// Those with a check that does not pass.
+    Failing,
+}
+
+impl NodeKey<'_> {
+    /// The folded names, perhaps repeated. `None` if they are more than `limit`.
+    pub fn find(self, store: &Store, limit: usize) -> Option<Vec<Arc<str>>> {
+        let names: &mut dyn Iterator<Item = _> = match self {
+            Self::Name(name) => &mut store.node(name).into_iter().map(|node| &node.name),
+            Self::Address(address) => &mut store.nodes.at_address(address).map(|node| &node.name),
+            Self::Service(name) => &mut store.services.of_name(&folded(name)).map(|service| &service.node),
+            Self::Failing => &mut store.checks.failing().map(|check| &check.node),
+        };
+        let found = names.take(limit).map(|name| name.folded()).collect();
+        names.next().is_none().then_some(found)
+    }
+}
+
+#[doc(hidden)]
+impl Query {
+    /// Whether [`Self::scan`] visits only its ranges.
+    pub const fn scans_by_node(&self) -> bool {
+        self.lists_by_node()
+            || matches!(
+                self,
+                Self::Dump { node: None } | Self::Standings { after: None, .. } | Self::Mesh(MeshQuery::Summary(_))
+            )
+    }
+
+    /// As [`Self::run`], with the same index. It may leave out the rows that the filter rejects, and those outside the
+    /// ranges, which must be in order.
+    pub fn scan(
+        &self,
+        store: &Store,
+        ranges: &[NodeRange<'_>],
+        filter: RowFilter<'_>,
+        authorizer: &dyn Authorizer,
+    ) -> (Index, Rows) {
+        let (index, rows) = self.answer(store, Scan { ranges, filter }, authorizer);
+        // Clients such as libkv use the index of a key's read for a compare-and-set.
+        let is_key = matches!(rows, Rows::KvEntry(Some(_)));
+        let never_blocks = matches!(self, Self::Execute(_) | Self::Txn { .. });
+        let lowest = if is_key || never_blocks { Index(0) } else { store.restore_index() };
+        (index.max(lowest).max(Index(1)), rows)
+    }
+}
