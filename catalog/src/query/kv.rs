@@ -1,6 +1,6 @@
 //! Reads of keys.
 
-use crate::acl::Authorizer;
+use crate::acl::{Authorizer, Resource};
 use crate::model::{Index, KvRow};
 use crate::store::Store;
 
@@ -20,11 +20,17 @@ pub(super) fn list(store: &Store, prefix: &str, may: &dyn Authorizer) -> (Index,
 
 pub(super) fn keys(store: &Store, prefix: &str, separator: &str, may: &dyn Authorizer) -> (Index, Vec<String>) {
     let mut keys: Vec<String> = Vec::new();
-    for row in store.kv.under(prefix).filter(|row| may.key_read(row.key())) {
+    // For other readers, each hidden key must be noticed.
+    let shows_all = may.shows_all(Resource::Key);
+    let mut rows = store.kv.under_from(prefix, prefix.as_bytes());
+    while let Some(row) = rows.find(|row| shows_all || may.key_read(row.key())) {
         let key = cut(row.key(), prefix.len(), separator);
         // Keys come in order, so keys that were cut to the same one follow each other.
         if keys.last().is_none_or(|last| last != key) {
             keys.push(key.to_owned());
+        } else if shows_all {
+            // No text has this byte, so that skips the rest of the folder.
+            rows = store.kv.under_from(prefix, &[key.as_bytes(), &[0xff]].concat());
         }
     }
     (prefix_index(store, prefix), keys)

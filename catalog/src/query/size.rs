@@ -35,7 +35,7 @@ impl Query {
             Self::Troubles => (store.checks.failing_len() + store.conditions.rows.len()) * ROW,
             Self::KvGet { key } => store.key(key).map_or(0, entry),
             Self::KvList { prefix } => keys(store, prefix, entry),
-            Self::KvKeys { prefix, .. } => keys(store, prefix, |row| row.key().len() + SKIPPED_ROW),
+            Self::KvKeys { prefix, .. } => keys(store, prefix, |row| row.key_bytes().len() + SKIPPED_ROW),
             Self::Journal(wanted) => wanted.limit.min(store.journal.len()) * ROW,
             Self::Sessions => sizes.sessions * ROW,
             Self::SessionsOfNode { node } => store.sessions.of_node(&folded(node)).count() * ROW,

@@ -19,7 +19,7 @@ impl Store {
         if self.node(node).is_none() {
             return Err(Refusal::MissingNode { node: node.clone() });
         }
-        let mut remaining = self.remaining_without(&node.folded(), &check.service_id.folded());
+        let mut remaining = self.remaining_without(&node.folded(), &check.service_id.folded(), min_available);
         remaining.retain(|(_, count)| *count < min_available);
         if !remaining.is_empty() {
             return Err(Refusal::TooFewInstances { min_available, remaining });
@@ -28,11 +28,11 @@ impl Store {
         self.register(&Register { node, skip_node_update: true, service: None, checks: vec![check] }, change)
     }
 
-    /// The services that a drain takes an instance from, each with the number of passing instances that it keeps.
+    /// The services that a drain takes an instance from, each with the number of passing instances that it keeps, up to `limit`.
     ///
     /// An instance with a warning is in DNS answers, so its loss counts. It is not in those of `?passing`, so it does
     /// not count as remaining.
-    fn remaining_without(&self, node: &str, id: &str) -> Vec<(ServiceName, u64)> {
+    fn remaining_without(&self, node: &str, id: &str, limit: u64) -> Vec<(ServiceName, u64)> {
         let is_drained =
             |instance: &Service| *instance.node.folded() == *node && (id.is_empty() || *instance.id.folded() == *id);
         let affected: BTreeMap<_, _> = self
@@ -43,7 +43,10 @@ impl Store {
             .collect();
         let remaining = |name: &str| {
             let others = self.services.of_name(name).filter(|instance| !is_drained(instance));
-            others.filter(|instance| self.status_of(instance) == Status::Passing).count() as u64
+            others
+                .filter(|instance| self.status_of(instance) == Status::Passing)
+                .take(limit.try_into().unwrap_or(usize::MAX))
+                .count() as u64
         };
         affected.into_iter().map(|(key, name)| (name, remaining(&key))).collect()
     }

@@ -78,7 +78,9 @@ impl Store {
         let is_unavailable = |name: &&Arc<str>| {
             self.services.of_name(name).all(is_critical) && !self.services.of_name(name).all(is_in_maintenance)
         };
-        self.services.names().keys().filter(is_unavailable).count()
+        let nodes = BTreeSet::from_iter(self.checks.failing().map(|check| check.node.folded()));
+        let affected = BTreeSet::from_iter(nodes.iter().flat_map(|node| self.services.names_of(node)));
+        affected.iter().filter(is_unavailable).count()
     }
 
     /// The command that is due at this log time.

@@ -56,8 +56,13 @@ impl Kv {
 
     /// The rows whose keys start with `prefix`, in order.
     pub(crate) fn under<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a KvRow> {
+        self.under_from(prefix, prefix.as_bytes())
+    }
+
+    /// As [`Self::under`], from `start` on.
+    pub(crate) fn under_from<'a>(&'a self, prefix: &'a str, start: &[u8]) -> impl Iterator<Item = &'a KvRow> + use<'a> {
         self.rows
-            .range::<_, [u8]>((Bound::Included(prefix.as_bytes()), Bound::Unbounded))
+            .range::<_, [u8]>((Bound::Included(start), Bound::Unbounded))
             .map(|(row, ())| &row.0)
             .take_while(move |row| row.key_bytes().starts_with(prefix.as_bytes()))
     }
