@@ -243,7 +243,8 @@ def callers():
         return subprocess.run(["lictor", *command[:1], *flags, *command[1:]], capture_output=True, text=True).stdout
 
     def nothing_is_removed(what):
-        within(20, f"{what}: reported", lambda: api("health/reports"))
+        # A report needs six hangs at one instance, and the client waits a second for each.
+        within(45, f"{what}: reported", lambda: api("health/reports"))
         throughout(15, f"{what}: nothing is removed", lambda: len(resolve()) == 6)
 
     def settle():

@@ -1,12 +1,14 @@
 //! Deltas, ranges of nodes and indexes give what a computation from all rows gives.
 
-use super::strategy::{PREPARED, queries, short_log};
+use super::strategy::{ADDRESSES, PREPARED, queries, short_log};
 use super::{cases, restored, scope_of};
 use lictor_catalog::acl::{Access, Noting, Resource};
-use lictor_catalog::query::Rows;
+use lictor_catalog::model::is_below;
+use lictor_catalog::query::{self, Candidate, Rows};
 use lictor_catalog::store::{NodeRange, PartHistory};
 use lictor_catalog::{AllowAll, Authorizer, Command, Entry, Index, Node, Query, Register, Scope, Store};
 use proptest::prelude::*;
+use std::net::IpAddr;
 
 /// Sees everything but the nodes and services with these spellings.
 #[derive(Clone, Copy, Debug)]
@@ -44,8 +46,48 @@ fn lines(rows: Rows) -> Vec<String> {
     }
 }
 
+fn assert_indexes_equal_scans(store: &Store, may: &Except) {
+    let parse = |text: &str| text.parse::<IpAddr>().ok().map(|address| address.to_canonical());
+    for address in ADDRESSES.iter().filter_map(|text| text.parse::<IpAddr>().ok()) {
+        let is_at = |text: &str| parse(text) == Some(address.to_canonical());
+        let nodes = Vec::from_iter(store.nodes().filter(|node| is_at(&node.address)).cloned());
+        let services = Vec::from_iter(store.services().filter(|service| is_at(&service.address)).cloned());
+        assert_eq!(query::node_at(store, address), nodes.first());
+        assert_eq!(query::at_address(store, address), (nodes, services));
+        let first = |part: Store| query::first_at_address(&part.seen_by(may), address, &AllowAll);
+        assert_eq!(first(store.part_for(&Scope::Address(address), may)), first(store.part(&Scope::Address(address))));
+    }
+    for name in ["beta", "A.beta", "eta", "a", ""] {
+        let has_any = store.nodes().any(|node| is_below(&node.name, name) && may.node_read(&node.name));
+        assert_eq!(query::node_below(store, name, may).is_some(), has_any, "{name}");
+    }
+    let health = |one: Candidate<'_>| (one.service().clone(), one.status());
+    let instances = Vec::from_iter(query::instances(&store.seen_by(may), "web"));
+    assert!(
+        query::candidates(store, "web", None, may).map(health).eq(instances.iter().map(Candidate::from).map(health))
+    );
+}
+
 proptest! {
     #![proptest_config(cases(128))]
+
+    /// Also in a restored store, and in a part that deltas have changed.
+    #[test]
+    fn indexes_follow_their_rows(log in short_log(40), may in authorizer()) {
+        let mut part = Store::default().part(&Scope::Service("web".to_owned()));
+        let mut history = PartHistory::new(&Store::default(), &part).expect("a service has deltas");
+        let mut version = part.digest();
+        for whole in states(&log) {
+            assert_indexes_equal_scans(&whole, &may);
+            assert_indexes_equal_scans(&restored(&whole), &may);
+            let Some(advanced) = history.advance(&whole, &may) else { break };
+            history = advanced;
+            let delta = history.delta(version, &whole, &may).expect("a known version");
+            part.apply_delta(&delta.nodes, &delta.rows);
+            version = delta.version;
+            assert_indexes_equal_scans(&part, &may);
+        }
+    }
 
     /// A reader that asks after every `lag` entries has the rows of a new part each time, deletions included.
     #[test]

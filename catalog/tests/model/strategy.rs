@@ -15,7 +15,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-const NODES: &[&str] = &["alpha", "Alpha", "beta", "gamma"];
+const NODES: &[&str] = &["alpha", "Alpha", "beta", "gamma", "a.Beta", "b.a.beta"];
+pub(crate) const ADDRESSES: &[&str] = &["", "10.0.0.1", "::ffff:10.0.0.1", "10.0.0.2"];
 const SERVICES: &[&str] = &["web", "Web", "db", "api"];
 const IDS: &[&str] = &["one", "One", "two"];
 const CHECKS: &[&str] = &["serfHealth", "http", "HTTP", "disk"];
@@ -33,7 +34,7 @@ fn tags() -> impl Strategy<Value = Vec<String>> {
 
 fn node() -> impl Strategy<Value = Node> {
     let id = prop_oneof![3 => Just(None), 2 => (1u128..4).prop_map(|id| Some(Uuid::from_u128(id)))];
-    (select(NODES), id, select(vec!["", "10.0.0.1", "10.0.0.2"]), meta()).prop_map(|(name, id, address, meta)| Node {
+    (select(NODES), id, select(ADDRESSES), meta()).prop_map(|(name, id, address, meta)| Node {
         name: name.into(),
         id,
         address: address.to_owned(),
@@ -43,15 +44,17 @@ fn node() -> impl Strategy<Value = Node> {
 }
 
 fn service() -> impl Strategy<Value = Service> {
-    (select(SERVICES), select(IDS), tags(), 0u16..2, any::<bool>()).prop_map(|(name, id, tags, port, native)| Service {
-        name: name.into(),
-        id: id.into(),
-        tags,
-        port,
-        connect: Connect { native },
-        address: "10.0.0.1".to_owned(),
-        ..Service::default()
-    })
+    (select(SERVICES), select(IDS), tags(), 0u16..2, any::<bool>(), select(ADDRESSES)).prop_map(
+        |(name, id, tags, port, native, address)| Service {
+            name: name.into(),
+            id: id.into(),
+            tags,
+            port,
+            connect: Connect { native },
+            address: address.to_owned(),
+            ..Service::default()
+        },
+    )
 }
 
 fn check() -> impl Strategy<Value = Check> {

@@ -11,3 +11,4 @@ mod prepared;
 mod selection;
 mod sizes;
 mod sockets;
+mod visible;
