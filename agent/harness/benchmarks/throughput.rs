@@ -1,5 +1,5 @@
 //! Requests per second at the leader and at a client agent of a secure cluster (TLS, default deny) with three durable
-//! servers: the first table of `docs/performance.md`. Needs `wrk` and `dnsperf`, and takes about two minutes.
+//! servers: the first table of `docs/performance.md`. Needs `wrk` and `dnsperf`, and takes about three minutes.
 //!
 //! `cargo build --release && cargo run --release --example throughput`
 #![expect(clippy::print_stdout, reason = "a program to watch")]
@@ -12,10 +12,15 @@ use lictor_harness::cluster::{Agent, Result, until};
 use reqwest::Method;
 use secure::SecureCluster;
 use serde_json::{Value, json};
+use std::time::Duration;
 use tokio::process::Command;
 use traffic::{median, number_after, run_tool, wrk};
 
 const RUNS: usize = 3;
+/// The number of further nodes, and of services. Each service is on three of them.
+const NAMES: usize = 500;
+/// The time between two changes of a check, so that few responses can be reused.
+const CHANGE_INTERVAL: Duration = Duration::from_millis(50);
 /// The policy of the token that the load uses.
 const RULES: &str =
     r#"service_prefix "" { policy = "write" } node_prefix "" { policy = "read" } key_prefix "" { policy = "write" }"#;
@@ -28,14 +33,32 @@ const REGISTRATION: &str = r#""/v1/agent/service/register", nil,
 
 enum Load {
     Dns,
-    Get { path: &'static str, connections: u32 },
-    Put { lua: &'static str, connections: u32 },
+    /// These rotate through the names, while the catalog changes.
+    RotatingDns,
+    /// `@` stands for the number in a name.
+    RotatingGet {
+        path: &'static str,
+    },
+    Get {
+        path: &'static str,
+        connections: u32,
+    },
+    Put {
+        lua: &'static str,
+        connections: u32,
+    },
 }
 
-const ROWS: [(&str, Load); 8] = [
+const ROWS: [(&str, Load); 11] = [
     ("DNS SRV over UDP, with `dnsperf -c 8 -q 100`", Load::Dns),
     ("health of 3 instances, 32 connections", Load::Get { path: "/v1/health/service/web?passing", connections: 32 }),
     ("health of 100 instances, 32 connections", Load::Get { path: "/v1/health/service/big?passing", connections: 32 }),
+    ("DNS SRV, changing", Load::RotatingDns),
+    ("health of 3 instances, changing", Load::RotatingGet { path: "/v1/health/service/s@?passing" }),
+    (
+        "3 of all checks by a filter on their tags, changing",
+        Load::RotatingGet { path: "/v1/health/state/any?filter=t@+in+ServiceTags" },
+    ),
     ("KV read, 32 connections", Load::Get { path: "/v1/kv/foo", connections: 32 }),
     ("KV read, 1 connection", Load::Get { path: "/v1/kv/foo", connections: 1 }),
     ("KV write, 64 connections", Load::Put { lua: KV_WRITE, connections: 64 }),
@@ -98,6 +121,11 @@ impl SecureCluster {
         let created: Value =
             serde_json::from_str(&put("/v1/acl/token", json!({"Policies": [{"Name": "load"}]})).await?)?;
         let token = created["SecretID"].as_str().ok_or("the new token has no secret")?;
+        for node in 0..NAMES {
+            for offset in 0..3 {
+                put("/v1/catalog/register", instance(node, (node + offset) % NAMES, "passing")).await?;
+            }
+        }
         for (name, count) in [("web", 3), ("big", 100)] {
             for number in 0..count {
                 let check = json!({"TTL": "1h", "Status": "passing"});
@@ -116,24 +144,66 @@ impl SecureCluster {
         Ok(token.to_owned())
     }
 
+    /// Changes checks until the load has ended.
+    async fn while_changing(&self, agent: &Agent, load: impl Future<Output = Result<f64>>) -> Result<f64> {
+        let mut load = std::pin::pin!(load);
+        let mut step = 0;
+        loop {
+            if let Ok(rate) = tokio::time::timeout(CHANGE_INTERVAL, &mut load).await {
+                return rate;
+            }
+            let node = step / 2 % NAMES;
+            self.request(
+                agent,
+                Method::PUT,
+                "/v1/catalog/register",
+                &instance(node, node, ["warning", "passing"][step % 2]),
+            )
+            .await?;
+            step += 1;
+        }
+    }
+
     async fn measure(&self, agent: &Agent, load: &Load, token: &str) -> Result<f64> {
         let input = self.cluster.dir.join("load-input").display().to_string();
         let header = format!("X-Consul-Token: {token}");
+        let dns = async |names: String| {
+            std::fs::write(&input, names)?;
+            dnsperf(&["-s", &agent.ip.to_string(), "-p8600", "-d", &input, "-c8", "-q100", "-l2"]).await
+        };
+        let scripted = async |method: &str, lua: &str, connections: u32| {
+            let script = format!("local n = 0\nfunction request() n = n + 1; return wrk.format('{method}', {lua}) end");
+            std::fs::write(&input, script)?;
+            wrk(&["-t1", "-d2s", &format!("-c{connections}"), "-H", &header, "-s", &input, &agent.url("/")]).await
+        };
         match load {
-            Load::Dns => {
-                std::fs::write(&input, "web.service.consul SRV\n")?;
-                dnsperf(&["-s", &agent.ip.to_string(), "-p8600", "-d", &input, "-c8", "-q100", "-l2"]).await
+            Load::Dns => dns("web.service.consul SRV\n".to_owned()).await,
+            Load::RotatingDns => {
+                self.while_changing(
+                    agent,
+                    dns((0..NAMES).map(|number| format!("s{number}.service.consul SRV\n")).collect()),
+                )
+                .await
+            }
+            Load::RotatingGet { path } => {
+                self.while_changing(agent, scripted("GET", &format!("(('{path}'):gsub('@', n % {NAMES}))"), 32)).await
             }
             Load::Get { path, connections } => {
                 wrk(&["-t1", "-d2s", &format!("-c{connections}"), "-H", &header, &agent.url(path)]).await
             }
-            Load::Put { lua, connections } => {
-                let script = format!("local n = 0\nfunction request() n = n + 1; return wrk.format('PUT', {lua}) end");
-                std::fs::write(&input, script)?;
-                wrk(&["-t1", "-d2s", &format!("-c{connections}"), "-H", &header, "-s", &input, &agent.url("/")]).await
-            }
+            Load::Put { lua, connections } => scripted("PUT", lua, *connections).await,
         }
     }
+}
+
+fn instance(node: usize, service: usize, status: &str) -> Value {
+    let name = format!("s{service}");
+    json!({
+        "Node": format!("m{node}"),
+        "Address": format!("127.1.{}.{}", node / 250, node % 250 + 1),
+        "Service": {"Service": name, "Port": 80, "Tags": [format!("t{service}")]},
+        "Check": {"Name": name, "ServiceID": name, "Status": status},
+    })
 }
 
 /// Runs `dnsperf`, and returns its responses per second. Fails unless all are NOERROR.
