@@ -49,14 +49,14 @@ pub(super) fn all(store: &Store, scan: Scan<'_>, permissions: &dyn Authorizer) -
     let selects_instances = matches!(scan.filter, RowFilter::Instances(_) | RowFilter::Health(_));
     let mut keeps = scan.instance_filter(store);
     let mut nodes = Vec::new();
+    // Both tables have the same order, so no node needs a look-up.
+    let mut instances = scan.ranges.iter().flat_map(|range| store.services.on_nodes(*range)).peekable();
     for node in scan.nodes(store).filter(|node| shows_all || permissions.node_read(&node.name)) {
+        let key = &*folded(&node.name);
         let is_kept = scan.keeps_node(node);
-        // Otherwise the authorizer must still see the node's services.
-        if shows_all && !is_kept {
-            continue;
-        }
+        let own = std::iter::from_fn(|| instances.next_if(|(on, _)| *on <= key)).filter(|(on, _)| *on == key);
         let readable =
-            store.services_of(&node.name).filter(|service| shows_all || permissions.service_read(&service.name));
+            own.map(|(_, service)| service).filter(|service| shows_all || permissions.service_read(&service.name));
         let services = Vec::from_iter(readable.filter(|service| is_kept && keeps(&(node, service))).cloned());
         if is_kept && !(selects_instances && services.is_empty()) {
             nodes.push(dump(store, node, services, permissions));

@@ -80,6 +80,12 @@ impl Services {
         under(&self.rows, [node])
     }
 
+    /// The instances on these nodes, each with the folded name of its node.
+    pub(crate) fn on_nodes<'a>(&'a self, range: NodeRange<'a>) -> impl Iterator<Item = (&'a str, &'a Arc<Service>)> {
+        let rows = from(&self.rows, [range.start, ""]).map(|(key, service)| (&*key.0[0], service));
+        rows.take_while(move |(node, _)| range.reaches(node))
+    }
+
     pub(crate) fn of_name(&self, name: &str) -> impl Iterator<Item = &Arc<Service>> + use<'_> {
         under(&self.instances, [name])
     }

@@ -83,7 +83,8 @@ fn value(rng: &mut Rng, shape: &Shape) -> Value {
         Shape::Texts => some(rng, text),
         Shape::Map(values) => some(rng, |rng| (pick(rng, KEYS), value(rng, values))),
         Shape::Record(fields) => {
-            fields.iter().filter_map(|(name, shape)| (rng.below(4) > 0).then(|| (*name, value(rng, shape)))).collect()
+            let present = Vec::from_iter(fields.iter().filter(|_| rng.below(4) > 0));
+            present.into_iter().map(|(name, shape)| (*name, value(rng, shape))).collect()
         }
         Shape::Rows(fields) => some(rng, |rng| value(rng, &Shape::Record(fields))),
     }
