@@ -22,5 +22,29 @@ pub fn follow<'a>(checks: impl Iterator<Item = &'a Check>) -> (Status, String) {
     (status, text)
 }
 
+/// Whether it is an alias that fails for the maintenance of its service, as a proxy's does during a drain.
+pub fn follows_maintenance(check: &Check) -> bool {
+    check.kind == KIND && check.output.starts_with(r#"Aliased check "Service Maintenance Mode""#)
+}
+
 /// The word in `Type`.
 pub const KIND: &str = "alias";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_alias_shows_the_maintenance_of_its_service() {
+        let maintenance = Check::maintenance(&"db".into(), "drain");
+        for (followed, expected) in
+            [(Check { name: "full".to_owned(), ..maintenance.clone() }, false), (maintenance, true)]
+        {
+            let (status, output) = follow([&followed].into_iter());
+            assert_eq!(
+                follows_maintenance(&Check { kind: KIND.to_owned(), status, output, ..Check::default() }),
+                expected
+            );
+        }
+    }
+}

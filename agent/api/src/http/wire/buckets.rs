@@ -6,6 +6,7 @@
 use super::Encoded;
 use crate::call::subscription::PARTIAL;
 use lictor_catalog::{Instance, Status};
+use lictor_local::checks::alias;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
@@ -17,7 +18,7 @@ const SLOW_START: &str = "lictor-slow-start";
 
 /// The check id and status that stand for an instance's failure. Proxies only distinguish maintenance from other checks.
 fn failure(instance: &Instance) -> Option<(&'static str, &'static str)> {
-    let id = if instance.checks.iter().any(|check| check.id.is_maintenance()) {
+    let id = if instance.checks.iter().any(|check| check.id.is_maintenance() || alias::follows_maintenance(check)) {
         lictor_catalog::model::NODE_MAINTENANCE
     } else {
         ""
