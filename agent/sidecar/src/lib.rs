@@ -65,7 +65,7 @@ impl Sidecar {
     /// As [`Self::new`].
     pub fn with_options(settings: Settings, options: Options) -> Result<Self, Error> {
         lictor_runtime::os::signals::survive_harmless_unless_ignored().map_err(Error::system("handle signals"))?;
-        let program = Program::find(&settings.command, OpenFiles::raise())?;
+        let program = Program::find(&settings, OpenFiles::raise())?;
         let proxy = Proxy::bind(&settings, options)?;
         if let (Some(_), Some(service)) = (&program, &settings.service) {
             startup::check_port(service, &settings)?;

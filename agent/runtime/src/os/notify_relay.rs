@@ -27,6 +27,9 @@ const DESCRIPTORS_MAX: usize = 253;
 /// How long the program's last messages may delay the sidecar's exit.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Of the lines that are not relayed.
+type Prefixes = &'static [&'static str];
+
 /// Relays on a thread of its own until it is dropped.
 pub struct NotifyRelay {
     name: OsString,
@@ -36,22 +39,24 @@ pub struct NotifyRelay {
 }
 
 impl NotifyRelay {
-    /// `None` without a service manager.
+    /// `None` without a service manager. If the program `may_restart`, its `STOPPING` is removed too: systemd would stop the unit.
     ///
     /// # Errors
     /// If the socket or the thread cannot be created.
-    pub fn start() -> io::Result<Option<Self>> {
-        address()?.map(Self::to).transpose()
+    pub fn start(may_restart: bool) -> io::Result<Option<Self>> {
+        // The prefix covers `MAINPIDFD` too. systemd closes a descriptor that no line asks for.
+        let removed: Prefixes = if may_restart { &["MAINPID", "STOPPING="] } else { &["MAINPID"] };
+        address()?.map(|manager| Self::to(manager, removed)).transpose()
     }
 
-    fn to(manager: SocketAddr) -> io::Result<Self> {
+    fn to(manager: SocketAddr, removed: Prefixes) -> io::Result<Self> {
         let (name, socket) = bind()?;
         let (running, end) = mpsc::channel();
         let socket = Arc::new(socket);
         let relay = Self { name, socket: Arc::clone(&socket), end: Mutex::new(end) };
         setsockopt(&socket, sockopt::PassCred, &true)?;
         std::thread::Builder::new().name("notify".to_owned()).spawn(move || {
-            run(&socket, &manager);
+            run(&socket, &manager, removed);
             drop(running);
         })?;
         Ok(relay)
@@ -91,10 +96,10 @@ fn bind() -> io::Result<(OsString, UnixDatagram)> {
     Ok((name, socket))
 }
 
-fn run(socket: &UnixDatagram, manager: &SocketAddr) {
+fn run(socket: &UnixDatagram, manager: &SocketAddr, removed: Prefixes) {
     let log_throttle = OncePerMinute::new();
     while let Some(received) = Message::receive(socket).transpose() {
-        if let Err(error) = received.and_then(|message| message.forward(manager))
+        if let Err(error) = received.and_then(|message| message.forward(manager, removed))
             && log_throttle.lets()
         {
             tracing::warn!("a message for the service manager is lost: {}", cause(&error));
@@ -142,12 +147,12 @@ impl Message {
             || cgroup(&self.sender.pid().to_string()).is_some_and(|theirs| Some(theirs) == cgroup("self"))
     }
 
-    fn forward(&self, manager: &SocketAddr) -> io::Result<()> {
+    fn forward(&self, manager: &SocketAddr, removed: Prefixes) -> io::Result<()> {
         if !self.is_permitted() {
             return Err(io::Error::other(format!("the process {} is not part of this unit", self.sender.pid())));
         }
-        // The prefix covers `MAINPIDFD` too. systemd closes a descriptor that no line asks for.
-        let lines = self.text.split_inclusive(|byte| *byte == b'\n').filter(|line| !line.starts_with(b"MAINPID"));
+        let is_relayed = |line: &&[u8]| !removed.iter().any(|prefix| line.starts_with(prefix.as_bytes()));
+        let lines = self.text.split_inclusive(|byte| *byte == b'\n').filter(is_relayed);
         let text = Vec::from_iter(lines.flatten().copied());
         if text.is_empty() {
             return Ok(());
@@ -180,7 +185,7 @@ mod tests {
         let manager = UnixDatagram::bind_addr(&address).unwrap();
         setsockopt(&manager, sockopt::PassCred, &true).unwrap();
         manager.set_read_timeout(Some(Duration::from_secs(30))).unwrap();
-        let relay = NotifyRelay::to(address).unwrap();
+        let relay = NotifyRelay::to(address, &["MAINPID"]).unwrap();
         let name = relay.name().to_owned();
         let program = UnixDatagram::unbound().unwrap();
         program.connect_addr(&parse_address(&name).unwrap()).unwrap();

@@ -1,6 +1,7 @@
 //! Supervision needs signals, so no sidecar starts on Windows, and these types have no values.
 
 use crate::error::Error;
+use crate::settings::Settings;
 use lictor_runtime::os::open_files::OpenFiles;
 use lictor_runtime::os::signals::Signal;
 use std::io;
@@ -9,7 +10,7 @@ use std::time::Duration;
 pub(crate) enum Program {}
 
 impl Program {
-    pub(crate) fn find(_command: &[String], _open_files: Option<OpenFiles>) -> Result<Option<Self>, Error> {
+    pub(crate) fn find(_settings: &Settings, _open_files: Option<OpenFiles>) -> Result<Option<Self>, Error> {
         Err(Error::system("run a sidecar on Windows")(io::ErrorKind::Unsupported.into()))
     }
 

@@ -2,6 +2,7 @@
 
 use crate::error::Error;
 use crate::os::{self, executable};
+use crate::settings::Settings;
 use lictor_runtime::os::exec;
 #[cfg(target_os = "linux")]
 use lictor_runtime::os::notify_relay::NotifyRelay;
@@ -28,8 +29,8 @@ pub(crate) struct Program {
 
 impl Program {
     /// `None` for an empty command. `open_files` are the limits to restore for the program.
-    pub(crate) fn find(command: &[String], open_files: Option<OpenFiles>) -> Result<Option<Self>, Error> {
-        let Some((name, arguments)) = command.split_first() else { return Ok(None) };
+    pub(crate) fn find(settings: &Settings, open_files: Option<OpenFiles>) -> Result<Option<Self>, Error> {
+        let Some((name, arguments)) = settings.command.split_first() else { return Ok(None) };
         let path = if executable::is_path(name) {
             executable::check(Path::new(name)).map_err(|source| Error::Program { program: name.clone(), source })?;
             PathBuf::from(name)
@@ -46,7 +47,8 @@ impl Program {
             arguments: arguments.to_vec(),
             open_files,
             #[cfg(target_os = "linux")]
-            relay: NotifyRelay::start().map_err(Error::system("relay the program's messages to $NOTIFY_SOCKET"))?,
+            relay: NotifyRelay::start(settings.restart_on_failure)
+                .map_err(Error::system("relay the program's messages to $NOTIFY_SOCKET"))?,
         }))
     }
 

@@ -147,11 +147,10 @@ impl Database {
 
     /// The outcome of an exchange that passes.
     pub fn success(&self, exchange: &Exchange) -> Outcome {
-        match &exchange.denial {
-            Some(denial) => Outcome::Denied(denial.clone()),
-            None if self.role == Some(Role::Primary) && !exchange.is_shard => Outcome::Primary,
-            None => Outcome::Connected,
+        if self.role == Some(Role::Primary) && !exchange.is_shard {
+            return Outcome::Primary;
         }
+        exchange.denial.clone().map_or(Outcome::Connected, Outcome::Denied)
     }
 
     /// The result for a server that serves. The error says why its role is not known.
