@@ -107,7 +107,7 @@ pub struct Question {
     client: Client,
     /// Whether the rows for its answer may be out of date.
     pub(crate) stale: bool,
-    /// Whether it is answered by a task, since its service has very many instances.
+    /// Whether it is answered by a task, since the answer visits very many rows.
     pub(crate) is_large: bool,
 }
 

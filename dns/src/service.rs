@@ -202,14 +202,18 @@ pub(crate) fn take_random<'a, 'c: 'a>(
     rest: &mut &mut [Candidate<'c>],
     rng: &mut impl FnMut(u64) -> u64,
 ) -> Option<Instance<'a>> {
-    let all = std::mem::take(rest);
-    let chosen = if all.len() > 1 { usize::try_from(rng(all.len() as u64)).unwrap_or(0) } else { 0 };
-    if chosen < all.len() {
-        all.swap(0, chosen);
+    loop {
+        let all = std::mem::take(rest);
+        let chosen = if all.len() > 1 { usize::try_from(rng(all.len() as u64)).unwrap_or(0) } else { 0 };
+        if chosen < all.len() {
+            all.swap(0, chosen);
+        }
+        let (first, others) = all.split_first_mut()?;
+        *rest = others;
+        if let Some(instance) = Instance::of(context, first) {
+            return Some(instance);
+        }
     }
-    let (first, others) = all.split_first_mut()?;
-    *rest = others;
-    Instance::of(context, first)
 }
 
 /// The address of an instance.

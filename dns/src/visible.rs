@@ -8,9 +8,6 @@ use lictor_catalog::{AllowAll, Authorizer, Execution, Index, Node, PreparedQuery
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-/// So many instances take about 0.1 ms to visit.
-const LARGE_INSTANCES: usize = 4096;
-
 #[derive(Clone, Copy)]
 pub(crate) struct VisibleRows<'a> {
     store: &'a Store,
@@ -38,7 +35,7 @@ impl<'a> VisibleRows<'a> {
 
     /// Whether an answer would delay other queries.
     pub(crate) fn is_large(self, scope: &Scope) -> bool {
-        self.store.sizes().instances >= LARGE_INSTANCES && scope.instance_count(self.store) >= LARGE_INSTANCES
+        scope.visits_many_rows(self.store, self.permissions)
     }
 
     pub(crate) fn node(self, name: &str) -> Option<&'a Arc<Node>> {
@@ -76,7 +73,7 @@ impl<'a> VisibleRows<'a> {
 
     pub(crate) fn execute(self, execution: &Execution) -> Option<(PreparedQuery, Vec<Candidate<'a>>)> {
         let query = query::resolve(self.store, &execution.name)?;
-        let instances = query::select(self.store, &query.service, execution, self.permissions);
+        let instances = query::select(self.store, &query.service, execution, self.permissions, self.permissions);
         Some((query, instances))
     }
 

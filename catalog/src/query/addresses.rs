@@ -26,18 +26,25 @@ pub fn first_at_address(
 ) -> (Vec<Arc<Node>>, Vec<Arc<Service>>) {
     let nodes = store.nodes.at_address(address).filter(|node| permissions.node_read(&node.name));
     let services = store.services.at_address(address).filter(|service| may_read_instance(permissions, service));
-    (until_plain(nodes, |node| &node.name), until_plain(services, |service| &service.name))
+    let is_edge = |letter: char| letter.is_ascii_alphanumeric();
+    let is_inner = |letter: char| is_edge(letter) || matches!(letter, '-' | '_');
+    let is_host = |label: &str| label.starts_with(is_edge) && label.ends_with(is_edge) && label.chars().all(is_inner);
+    (
+        until_plain(nodes, |node| &node.name, is_host),
+        until_plain(services, |service| &service.name, |label| !label.is_empty()),
+    )
 }
 
 /// The rows up to the first one whose name is surely valid in DNS.
-fn until_plain<'a, T: 'a>(rows: impl Iterator<Item = &'a Arc<T>>, name: fn(&T) -> &str) -> Vec<Arc<T>> {
-    let is_edge = |letter: char| letter.is_ascii_alphanumeric();
-    let is_inner = |letter: char| is_edge(letter) || matches!(letter, '-' | '_');
-    let is_label = |label: &str| label.starts_with(is_edge) && label.ends_with(is_edge) && label.chars().all(is_inner);
+fn until_plain<'a, T: 'a>(
+    rows: impl Iterator<Item = &'a Arc<T>>,
+    name: fn(&T) -> &str,
+    is_label: impl Fn(&str) -> bool,
+) -> Vec<Arc<T>> {
     let mut first = Vec::new();
     for row in rows {
         first.push(Arc::clone(row));
-        if name(row).len() <= PLAIN_NAME_MAX && name(row).split('.').all(is_label) {
+        if name(row).len() <= PLAIN_NAME_MAX && name(row).split('.').all(&is_label) {
             break;
         }
     }

@@ -2,8 +2,8 @@
 
 use super::acl::without_token;
 use super::order::Ranked as _;
-use super::{Candidate, Instance, Origin, candidates, health, services};
-use crate::acl::Authorizer;
+use super::{Candidate, Instance, Origin, candidates, health, may_read_instance, services, shows_all_instances};
+use crate::acl::{AllowAll, Authorizer};
 use crate::model::{Failover, Index, PreparedQuery, Service, ServiceQuery, Status, Ttl, folded};
 use crate::splitmix::SplitMix64;
 use crate::store::Store;
@@ -81,25 +81,27 @@ pub fn resolve(store: &Store, name: &str) -> Option<PreparedQuery> {
 pub fn execute(store: &Store, execution: &Execution, permissions: &dyn Authorizer) -> Option<Executed> {
     let PreparedQuery { service: wanted, dns_ttl, .. } = resolve(store, &execution.name)?;
     let instance = |service: &Arc<Service>| Some(health::instance(store, store.node(&service.node)?, service));
-    let instances =
-        select(store, &wanted, execution, permissions).iter().map(Candidate::service).filter_map(instance).collect();
+    let selected = select(store, &wanted, execution, permissions, &AllowAll);
+    let instances = selected.iter().map(Candidate::service).filter_map(instance).collect();
     Some(Executed { service: wanted.service, instances, dns_ttl })
 }
 
-/// The instances that a query finds, in the order in which they should be tried.
+/// The instances that a query finds, in the order in which they should be tried. `near=_ip` finds only a node that
+/// `source_permissions` may read.
 #[doc(hidden)]
 pub fn select<'a>(
     store: &'a Store,
     wanted: &ServiceQuery,
     execution: &Execution,
     permissions: &'a dyn Authorizer,
+    source_permissions: &dyn Authorizer,
 ) -> Vec<Candidate<'a>> {
     let is_usable = |instance: &Candidate<'_>| is_healthy(instance, wanted) || instance.is_retained();
     let mut instances = Vec::from_iter(matching(store, wanted, execution, permissions).filter(is_usable));
     let mut random = SplitMix64::new(execution.seed);
     Candidate::shuffle(&mut instances, &mut |below| random.below(below));
     let near = if execution.near.is_empty() { &wanted.near } else { &execution.near };
-    if let Some(near) = near_node(store, execution, near) {
+    if let Some(near) = near_node(store, execution, near, source_permissions) {
         Candidate::bring_near(store, &mut instances, near);
     }
     if execution.limit > 0 {
@@ -116,8 +118,11 @@ fn matching<'a>(
     permissions: &'a dyn Authorizer,
 ) -> impl Iterator<Item = Candidate<'a>> {
     let origin = (wanted.connect || execution.connect).then_some(Origin::Mesh);
-    candidates(store, &wanted.service, origin, permissions)
+    let shows_all = shows_all_instances(permissions);
+    // Only an instance that the query selects counts as hidden.
+    candidates(store, &wanted.service, origin, &AllowAll)
         .filter(move |instance| wanted.selects(store, instance.service()))
+        .filter(move |instance| shows_all || may_read_instance(permissions, instance.service()))
 }
 
 /// The query, if it finds no healthy instance in this store and names other datacenters to try.
@@ -140,11 +145,18 @@ pub(super) fn execution_index(store: &Store, name: &str) -> Index {
 }
 
 /// The node that `near` means.
-fn near_node<'a>(store: &'a Store, execution: &'a Execution, near: &'a str) -> Option<&'a str> {
+fn near_node<'a>(
+    store: &'a Store,
+    execution: &'a Execution,
+    near: &'a str,
+    permissions: &dyn Authorizer,
+) -> Option<&'a str> {
     match near {
         "" => None,
         "_agent" => Some(&execution.agent),
-        "_ip" => super::node_at(store, execution.source?).map(|node| &*node.name),
+        "_ip" => {
+            store.nodes.at_address(execution.source?).map(|node| &*node.name).find(|node| permissions.node_read(node))
+        }
         node => Some(node),
     }
 }

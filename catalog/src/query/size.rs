@@ -1,11 +1,13 @@
 //! What a read will cost, known before it runs.
 
-use super::{AclQuery, MeshQuery, Query, bare_name, resolve};
+use super::{AclQuery, MeshQuery, Query, bare_name, may_read_instance, resolve};
+use crate::acl::Authorizer;
 use crate::cost::{Budget, READ_MAX};
 use crate::mesh::{ChainRequest, ConfigEntries, Detail, Kind, Side, WILDCARD};
-use crate::model::{KvRow, Status, folded};
+use crate::model::{KvRow, Node, Status, folded};
 use crate::store::{Scope, Store};
 use crate::txn::TxnLook;
+use std::sync::Arc;
 
 /// Rough size in bytes of an encoded node, instance, check or other row.
 const ROW: usize = 512;
@@ -15,6 +17,10 @@ const SKIPPED_ROW: usize = 16;
 const COUNTED_KEYS_MAX: usize = 16_384;
 /// Maximum cost of a chain that is measured. A larger one is estimated as [`READ_MAX`].
 const MEASURED_CHAIN_MAX: usize = 256 << 10;
+/// So many instances take about 0.1 ms to visit.
+const MANY_INSTANCES: usize = 4096;
+/// Each of these costs a look-up in the token's rules.
+const MANY_HIDDEN_ROWS: usize = 256;
 
 impl Query {
     /// A rough size in bytes of the encoded result, without regard to filters and permissions. Much cheaper than
@@ -57,16 +63,30 @@ impl Query {
 }
 
 impl Scope {
-    /// About how many instances an answer must choose from.
+    /// Whether a DNS answer must choose from many instances, or skip many rows that its token may not read.
     #[doc(hidden)]
-    pub fn instance_count(&self, store: &Store) -> usize {
-        match self {
-            Self::Service(name) => instance_count(store, name),
-            Self::Connect(name) => store.services.in_mesh(&folded(name)).count(),
-            Self::Prepared(name) => {
-                resolve(store, name).map_or(0, |query| instance_count(store, &query.service.service))
+    pub fn visits_many_rows(&self, store: &Store, permissions: &dyn Authorizer) -> bool {
+        let has_many = |name: &str, in_mesh: bool| {
+            if in_mesh {
+                store.services.in_mesh(&folded(name)).nth(MANY_INSTANCES - 1).is_some()
+            } else {
+                instance_count(store, name) >= MANY_INSTANCES
             }
-            Self::Node(_) | Self::Address(_) | Self::Servers | Self::Ingress(_) | Self::Virtual(_) => 0,
+        };
+        let reads_node = |node: &Arc<Node>| permissions.node_read(&node.name);
+        match self {
+            Self::Node(name) => hides_many(store.nodes.below(name).map(reads_node)),
+            Self::Address(address) => {
+                hides_many(store.nodes.at_address(*address).map(reads_node))
+                    || hides_many(store.services.at_address(*address).map(|row| may_read_instance(permissions, row)))
+            }
+            _ if store.sizes().instances < MANY_INSTANCES => false,
+            Self::Service(name) => has_many(name, false),
+            Self::Connect(name) => has_many(name, true),
+            Self::Prepared(name) => {
+                resolve(store, name).is_some_and(|query| has_many(&query.service.service, query.service.connect))
+            }
+            Self::Servers | Self::Ingress(_) | Self::Virtual(_) => false,
         }
     }
 
@@ -80,6 +100,10 @@ impl Scope {
             Self::Address(_) | Self::Servers | Self::Ingress(_) | Self::Virtual(_) => ROW,
         }
     }
+}
+
+fn hides_many(readable: impl Iterator<Item = bool>) -> bool {
+    readable.take_while(|is_readable| !is_readable).nth(MANY_HIDDEN_ROWS).is_some()
 }
 
 fn mesh(store: &Store, query: &MeshQuery) -> usize {

@@ -224,7 +224,8 @@ impl Evaluation {
         let key = &self.key;
         let earlier = lists.take(key);
         let selection = wire::Selection { store: &self.view.store, query, encoding: &key.1, permissions: &key.2 };
-        if earlier.is_none() && (!self.watched || selection.indexed_nodes().is_some()) {
+        let fits_a_block = || selection.indexed_nodes().is_some_and(|nodes| nodes.len() <= thresholds.block_rows);
+        if earlier.is_none() && (!self.watched || fits_a_block()) {
             return None;
         }
         let read =

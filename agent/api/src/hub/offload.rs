@@ -1,6 +1,6 @@
 //! The hub's side of large evaluations: which run next, and who gets their results.
 
-use super::evaluation::{Evaluated, Evaluation, Lane, Outcome};
+use super::evaluation::{BULK, Evaluated, Evaluation, Lane, Outcome};
 use super::{Found, Full, Group, Hub, WAITERS_MAX, WaitId, estimate_indexed_size};
 use crate::http::wire::Encoded;
 use lictor_catalog::Index;
@@ -91,9 +91,14 @@ impl Hub {
                 return false;
             }
             // Every change of the whole list wakes its group, so even an indexed read stays off the hub's thread.
-            let size = estimate_indexed_size(&self.view.store, &key.0, &key.1, &key.2)
-                .map_or(size, |indexed| indexed.min(size));
-            let lane = Lane::of(&key.0, size, self.evaluator.has_list(key));
+            let has_list = self.evaluator.has_list(key);
+            let size = if size >= BULK && !has_list {
+                estimate_indexed_size(&self.view.store, &key.0, &key.1, &key.2)
+                    .map_or(size, |indexed| indexed.min(size))
+            } else {
+                size
+            };
+            let lane = Lane::of(&key.0, size, has_list);
             let ticket = ticket.unwrap_or_else(|| self.queues.ticket());
             self.queues.groups.insert((lane, ticket), group_id);
             group.progress = Progress::Queued { lane, ticket, size };

@@ -88,7 +88,7 @@ impl Deref for DnsRows {
     fn deref(&self) -> &Store {
         let store = self.origin.store();
         let Some(Restriction { scope, permissions, part }) = &self.restriction else { return store };
-        part.get_or_init(|| Box::new(store.part(scope).seen_by(permissions)))
+        part.get_or_init(|| Box::new(store.part_for(scope, permissions).seen_by(permissions)))
     }
 }
 

@@ -88,7 +88,7 @@ impl<'a> AgentService<'a> {
             create_index: create_index.0,
             modify_index: modify_index.0,
             content_hash,
-            proxy: (*kind != ServiceKind::Typical).then_some(Proxy(service, ProxyForm::Agent)),
+            proxy: (*kind != ServiceKind::Typical).then(|| Proxy::new(service, ProxyForm::Agent)),
             connect: connect.native.then(|| (*connect).into()),
             datacenter,
             locality: locality.as_ref().map(Into::into),

@@ -64,12 +64,9 @@ impl Selection<'_> {
     pub(crate) fn estimate_indexed_size(self) -> Option<usize> {
         // A summary also reads the links of all gateways.
         let nodes = self.indexed_nodes().filter(|_| !matches!(self.query, Query::Mesh(_)))?;
-        Some(
-            nodes
-                .iter()
-                .map(|node| Query::Node { name: node.to_string() }.estimate_size(self.store) + BYTES_PER_LOOKUP)
-                .sum(),
-        )
+        // Rows of health repeat the node and its checks for each instance.
+        let size = |node: &Arc<str>| 2 * Query::Node { name: node.to_string() }.estimate_size(self.store);
+        Some(nodes.iter().map(|node| size(node) + BYTES_PER_LOOKUP).sum())
     }
 
     pub(crate) fn run(self, datacenter: &str) -> (Index, Rows) {

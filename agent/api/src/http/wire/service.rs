@@ -9,6 +9,7 @@ use lictor_catalog::model::{Connect, Extension, Locality, Service, ServiceAddres
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, JsonSchema, Serialize)]
@@ -54,7 +55,18 @@ impl Serialize for Addresses<'_> {
 shown_as!(Addresses<'_>, BTreeMap<String, WireAddress<'_>>);
 
 /// The settings of a proxy; for other services, the fields of Go's empty struct.
-pub(super) struct Proxy<'a>(pub(super) &'a Service, pub(super) ProxyForm);
+pub(super) struct Proxy<'a> {
+    service: &'a Service,
+    form: ProxyForm,
+    /// A filter serializes the row once for each comparison.
+    parsed: OnceCell<Option<serde_json::Value>>,
+}
+
+impl<'a> Proxy<'a> {
+    pub(super) const fn new(service: &'a Service, form: ProxyForm) -> Self {
+        Self { service, form, parsed: OnceCell::new() }
+    }
+}
 
 shown_as!(Proxy<'_>, BTreeMap<String, serde_json::Value>);
 
@@ -70,12 +82,13 @@ impl Serialize for Proxy<'_> {
             mesh_gateway: Empty,
             expose: Empty,
         }
-        let Self(service, form) = *self;
+        let Self { service, form, parsed } = self;
         if service.kind == ServiceKind::Typical {
             return Absent { mode: "", mesh_gateway: Empty {}, expose: Empty {} }.serialize(serializer);
         }
-        if let Some(settings) = lictor_catalog::mesh::Proxy::of(service) {
-            return mesh::proxy(&settings, form).serialize(serializer);
+        let parse = || lictor_catalog::mesh::Proxy::of(service).map(|settings| mesh::proxy(&settings, *form));
+        if let Some(settings) = parsed.get_or_init(parse) {
+            return settings.serialize(serializer);
         }
         // Values of the wrong type are shown as given. The text was valid JSON when it was stored.
         match serde_json::from_str::<&RawValue>(&service.proxy) {
@@ -223,7 +236,7 @@ impl<'a> WireService<'a> {
             weights: (*weights).into(),
             enable_tag_override: *enable_tag_override,
             locality: locality.as_ref().map(Into::into),
-            proxy: Proxy(service, ProxyForm::Catalog),
+            proxy: Proxy::new(service, ProxyForm::Catalog),
             connect: (*connect).into(),
             // Only services imported from another cluster have a peer, and nothing can be imported.
             peer_name: "",
@@ -311,7 +324,7 @@ impl<'a> CatalogService<'a> {
             service_port: *port,
             service_socket_path: socket_path,
             service_enable_tag_override: *enable_tag_override,
-            service_proxy: Proxy(service, ProxyForm::Catalog),
+            service_proxy: Proxy::new(service, ProxyForm::Catalog),
             service_connect: (*connect).into(),
             service_locality: locality.as_ref().map(Into::into),
             create_index: create_index.0,
