@@ -151,6 +151,9 @@ impl Message {
         if !self.is_permitted() {
             return Err(io::Error::other(format!("the process {} is not part of this unit", self.sender.pid())));
         }
+        if self.text.len() > MESSAGE_MAX {
+            return Err(io::Error::other(format!("it is longer than {MESSAGE_MAX} bytes")));
+        }
         let is_relayed = |line: &&[u8]| !removed.iter().any(|prefix| line.starts_with(prefix.as_bytes()));
         let lines = self.text.split_inclusive(|byte| *byte == b'\n').filter(is_relayed);
         let text = Vec::from_iter(lines.flatten().copied());

@@ -241,10 +241,12 @@ impl Execution<'_> {
                     None => Err("URL scheme is not allowed".into()),
                 };
             }
-            if let Some(credentials) = basic_credentials(&url) {
-                headers.entry(AUTHORIZATION).or_insert(credentials);
+            let mut request = probe.request(&url, &method, &headers)?;
+            // The credentials in a URL are for its own port.
+            let inherited = || basic_credentials(&first).filter(|_| first.origin() == url.origin());
+            if let Some(credentials) = basic_credentials(&url).or_else(inherited) {
+                request.headers_mut().entry(AUTHORIZATION).or_insert(credentials);
             }
-            let request = probe.request(&url, &method, &headers)?;
             let step = match self.proxy_for(&url, &probe) {
                 Some(proxy) => Box::pin(self.request_through(&proxy, &url, request, &probe, limit)).await?,
                 None => self.request_directly(&url, request, &probe, limit, error_prefix).await?,

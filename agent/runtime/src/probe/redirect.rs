@@ -2,7 +2,6 @@
 //! credentials would lose the protection of TLS.
 
 use super::http::authority;
-use super::proxy::basic_credentials;
 use hyper::Response;
 use hyper::header::{AUTHORIZATION, COOKIE, HOST, HeaderMap, LOCATION, PROXY_AUTHORIZATION};
 use reqwest::Url;
@@ -42,10 +41,6 @@ impl Redirect {
         if has_moved || (self.is_absolute && to == from) {
             headers.remove(HOST);
         }
-        // The credentials in a URL are for its own port.
-        if has_moved && [first, from, to].into_iter().any(|url| basic_credentials(url).is_some()) {
-            headers.remove(AUTHORIZATION);
-        }
     }
 }
 
@@ -61,7 +56,6 @@ mod tests {
             ("http://a.test:8080/", "http://a.test:8080/", "authorization cookie"),
             ("http://a.test:8080/", "https://A.test:8443/", "authorization cookie"),
             ("http://a.test/", "http://www.a.test/", "authorization cookie"),
-            ("http://u:pw@a.test/", "http://a.test:81/", "cookie"),
             ("http://a.test/", "http://beta.test/", ""),
             ("http://www.a.test/", "http://a.test/", ""),
             ("https://a.test/", "http://a.test/", ""),
