@@ -129,7 +129,9 @@ fn read(matches: &ArgMatches, environment: &Environment) -> Result<Output, Comma
 }
 
 fn list_arguments(command: Command) -> Command {
-    client::server_options(command.args([kind_flag(), text("filter", "EXPRESSION", "Only entries that match it")]))
+    client::server_options(
+        command.args([kind_flag(), text("filter", "EXPRESSION", "Only entries that match this expression")]),
+    )
 }
 
 fn list(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {

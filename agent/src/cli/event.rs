@@ -9,11 +9,11 @@ use uuid::Uuid;
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::server_options(command.args([
-        text("name", "NAME", "What the event is called"),
+        text("name", "NAME", "Name of the event"),
         text("node", "REGEX", "Only for nodes whose names match"),
         text("service", "REGEX", "Only for nodes with a service whose name matches"),
-        text("tag", "REGEX", "Only for nodes whose service, as of -service, has a tag that matches"),
-        Arg::new("payload").value_name("PAYLOAD").help("What goes with it").action(ArgAction::Append),
+        text("tag", "REGEX", "With -service: only for nodes where that service has a matching tag"),
+        Arg::new("payload").value_name("PAYLOAD").help("Payload of the event").action(ArgAction::Append),
     ]))
 }
 

@@ -9,9 +9,9 @@ use lictor_config::flags::switch;
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::options(command.args([
-        switch("prune", "Forget the member altogether, also one that has left"),
-        switch("wan", "The name is that of a server of another datacenter: name.datacenter"),
-        Arg::new("node").value_name("NODE").help("The member, by its name").action(ArgAction::Append),
+        switch("prune", "Remove the member from the member list, even if it has already left"),
+        switch("wan", "NODE is a server of another datacenter, written as name.datacenter"),
+        Arg::new("node").value_name("NODE").help("Name of the member").action(ArgAction::Append),
     ]))
 }
 

@@ -12,7 +12,7 @@ pub(crate) fn arguments(command: Command) -> Command {
             switch("wan", "Join the servers of another datacenter"),
             Arg::new("addresses")
                 .value_name("ADDRESS")
-                .help("Where members listen for gossip: a name or an IP address, with a port or without")
+                .help("Gossip address of a member: a host name or an IP address, with an optional port")
                 .action(ArgAction::Append),
         ]),
     )

@@ -7,7 +7,7 @@ use clap::{ArgMatches, Command};
 use ring::rand::{SecureRandom as _, SystemRandom};
 
 pub(crate) fn arguments(command: Command) -> Command {
-    command.after_help("It is for encrypt in the configuration, and must be the same on all agents.")
+    command.after_help("Use the key as the encrypt setting. It must be the same on all agents.")
 }
 
 pub(crate) fn run(_: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {

@@ -29,12 +29,12 @@ struct Ring {
 pub(crate) fn arguments(command: Command) -> Command {
     client::options(command.arg_required_else_help(true).args([
         switch("list", "List the installed keys, and how many members have them"),
-        switch("list-primary", "List the keys that members seal with"),
-        text("install", "KEY", "Install a key on all members, beside the others"),
-        text("use", "KEY", "Have all members seal with this key, which is installed"),
+        switch("list-primary", "List the primary keys, which members use to encrypt gossip"),
+        text("install", "KEY", "Install an additional key on all members"),
+        text("use", "KEY", "Make this installed key the primary key on all members"),
         text("remove", "KEY", "Remove a key from all members"),
-        switch("local-only", "List without the keys for other datacenters"),
-        text("relay-factor", "NUMBER", "From 0 to 5; no effect, as members are asked directly"),
+        switch("local-only", "Omit the WAN keys from the list"),
+        text("relay-factor", "NUMBER", "From 0 to 5; no effect, as members are contacted directly"),
     ]))
     .after_help("To change the key: -install a new one (see keygen), -use it, then -remove the old one.")
 }

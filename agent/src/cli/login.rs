@@ -15,9 +15,9 @@ pub(crate) fn arguments(command: Command) -> Command {
     client::server_options(command.args([
         text("method", "NAME", "The auth method"),
         text("type", "TYPE", "The auth method's type; not needed").hide(true),
-        text("bearer-token-file", "FILE", "Holds the JWT that proves who the client is"),
-        text("token-sink-file", "FILE", "Where the token's secret goes, for -token-file"),
-        texts("meta", "KEY=VALUE", "Goes into the token's description; may be repeated"),
+        text("bearer-token-file", "FILE", "File with the JWT that identifies the client"),
+        text("token-sink-file", "FILE", "File to write the token's secret to, for use with -token-file"),
+        texts("meta", "KEY=VALUE", "Metadata for the token's description; may be repeated"),
     ]))
 }
 

@@ -14,7 +14,7 @@ pub(crate) fn arguments(command: Command) -> Command {
         switch("detailed", "Show all tags"),
         switch("wan", "Show the servers of all datacenters"),
         Arg::new("status").long("status").value_name("REGEX").help("Show members of this status").default_value(".*"),
-        Arg::new("segment").long("segment").value_name("NAME").help("Accepted for Consul Enterprise"),
+        Arg::new("segment").long("segment").value_name("NAME").help("Not supported: a named segment is refused"),
         Arg::new("filter").long("filter").value_name("EXPRESSION").help("Show members that match"),
         format::flag(),
     ]))

@@ -14,7 +14,7 @@ pub(crate) fn arguments(command: Command) -> Command {
             Arg::new("log-level")
                 .long("log-level")
                 .value_name("LEVEL")
-                .help("From which level up: trace, debug, info, warn or error")
+                .help("Minimum level: trace, debug, info, warn or error")
                 .default_value("INFO"),
             switch("log-json", "Show lines as JSON objects"),
         ]),

@@ -21,7 +21,7 @@ const SERVER_WARNING: &str = "==> WARNING: Servers Certificates grants authority
 ";
 
 pub(super) fn days(default: &'static str) -> Arg {
-    text("days", "NUMBER", "How many days it is valid").default_value(default).value_parser(clap::value_parser!(u32))
+    text("days", "NUMBER", "Validity period in days").default_value(default).value_parser(clap::value_parser!(u32))
 }
 
 fn domain() -> Arg {
@@ -33,13 +33,13 @@ pub(crate) fn ca_arguments(command: Command) -> Command {
         .args([
             days("1825"),
             domain(),
-            text("common-name", "NAME", "Its name; by default one with its serial number"),
-            switch("name-constraint", "Limit it to names under -domain, and localhost"),
+            text("common-name", "NAME", "Common name of the CA; the default includes its serial number"),
+            switch("name-constraint", "Restrict the CA to localhost and names under -domain"),
             texts("additional-name-constraint", "NAME", "Another domain under which it may sign; may be repeated"),
             text("cluster-id", "UUID", "Trust domain of the cluster, for its URI"),
         ])
         .after_help(
-            "Writes DOMAIN-agent-ca.pem and DOMAIN-agent-ca-key.pem into the current folder, and replaces no file.",
+            "Writes DOMAIN-agent-ca.pem and DOMAIN-agent-ca-key.pem to the current directory. Never overwrites a file.",
         )
 }
 
@@ -72,17 +72,18 @@ pub(crate) fn cert_arguments(command: Command) -> Command {
             switch("server", "For a server"),
             switch("client", "For a client agent"),
             switch("cli", "For the command line"),
-            text("node", "NAME", "Also valid for this server by its name"),
+            text("node", "NAME", "With -server: add NAME.server.DC.DOMAIN to the certificate"),
             text("dc", "NAME", "Datacenter").default_value("dc1"),
             domain(),
             days("365"),
             text("ca", "FILE", "Certificate of the CA; by default DOMAIN-agent-ca.pem"),
             text("key", "FILE", "Key of the CA; by default DOMAIN-agent-ca-key.pem"),
-            texts("additional-dnsname", "NAME", "Another name that it is valid for; may be repeated"),
-            texts("additional-ipaddress", "IP", "Another address that it is valid for; may be repeated"),
+            texts("additional-dnsname", "NAME", "Additional DNS name for the certificate; may be repeated"),
+            texts("additional-ipaddress", "IP", "Additional IP address for the certificate; may be repeated"),
         ])
         .after_help(
-            "Writes DC-KIND-DOMAIN-N.pem and DC-KIND-DOMAIN-N-key.pem into the current folder, and replaces no file.",
+            "Writes DC-KIND-DOMAIN-N.pem and DC-KIND-DOMAIN-N-key.pem to the current directory. Never overwrites a \
+             file.",
         )
 }
 

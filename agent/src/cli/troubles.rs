@@ -12,8 +12,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 pub(crate) fn arguments(command: Command) -> Command {
-    let command =
-        command.after_help("The exit code is 2 if anything is wrong or may be hidden, so that scripts can ask.");
+    let command = command.after_help("The exit code is 2 if there is a problem, or if the list may be incomplete.");
     client::server_options(command.arg(format::flag()))
 }
 
@@ -84,9 +83,9 @@ fn tone(row: &[String]) -> Tone {
 
 pub(crate) fn changes_arguments(command: Command) -> Command {
     client::server_options(command.args([
-        text("since", "TIME", "Only what has changed in this time (default 1h; 0 for all that is known)"),
+        text("since", "TIME", "Only changes within this period (default 1h; 0 for all recorded changes)"),
         text("kind", "KIND", "Only changes of this kind: node, service, check, key or server"),
-        text("about", "NAME", "Only what is about this node, service, check or key, or a folder of keys ending with /"),
+        text("about", "NAME", "Only changes to this node, service, check or key, or under a key prefix ending in /"),
         format::flag(),
     ]))
 }

@@ -28,19 +28,24 @@ const WAIT: &str = "30s";
 pub(crate) fn arguments(command: Command) -> Command {
     client::server_options(
         command.args([
-            text("type", "TYPE", "key, keyprefix, services, nodes, service, checks, event, connect_roots or connect_leaf"),
-            text("key", "KEY", "With -type=key: which"),
-            text("prefix", "PREFIX", "With -type=keyprefix: which keys"),
-            text("service", "NAME", "With -type=service, connect_leaf or checks: which service"),
-            text("tag", "TAG", "With -type=service: only instances with this tag (repeatable)").action(ArgAction::Append),
+            text(
+                "type",
+                "TYPE",
+                "key, keyprefix, services, nodes, service, checks, event, connect_roots or connect_leaf",
+            ),
+            text("key", "KEY", "With -type=key: the key to watch"),
+            text("prefix", "PREFIX", "With -type=keyprefix: the prefix to watch"),
+            text("service", "NAME", "With -type=service, connect_leaf or checks: the service to watch"),
+            text("tag", "TAG", "With -type=service: only instances with this tag (repeatable)")
+                .action(ArgAction::Append),
             switch("passingonly", "With -type=service: only instances all of whose checks pass"),
-            text("state", "STATE", "With -type=checks: in which state; any if not given"),
+            text("state", "STATE", "With -type=checks: only checks in this state; any if not given"),
             text("name", "NAME", "With -type=event: only events of this name"),
-            text("filter", "EXPRESSION", "With -type=services, nodes, service or checks: only rows that fit"),
-            switch("shell", "Give the program to a shell as one line; on if not given"),
+            text("filter", "EXPRESSION", "With -type=services, nodes, service or checks: only results that match"),
+            switch("shell", "Run the program through a shell; enabled by default"),
             Arg::new("child")
                 .value_name("PROGRAM")
-                .help("What to run, with the JSON as its input and CONSUL_INDEX in its environment; without one, the JSON is shown")
+                .help("Program that receives the JSON on standard input, and CONSUL_INDEX; by default, print the JSON")
                 .num_args(0..),
         ]),
     )

@@ -9,7 +9,7 @@ const KINDS: [&str; 6] =
     ["agent", "agent_recovery", "config_file_service_registration", "default", "dns", "replication"];
 
 pub(crate) fn arguments(command: Command) -> Command {
-    let help = format!("Which one, and its secret. There are {}", KINDS.join(", "));
+    let help = format!("Token type and secret ID. Types: {}", KINDS.join(", "));
     client::options(
         command
             .arg(Arg::new("words").value_names(["TYPE", "TOKEN"]).num_args(0..).help(help).action(ArgAction::Append)),

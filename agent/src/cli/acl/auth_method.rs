@@ -24,11 +24,11 @@ fn path(name: &str) -> String {
 
 fn content_flags() -> [Arg; 8] {
     [
-        text("display-name", "TEXT", "Its name for people"),
-        text("description", "TEXT", "What it is for"),
-        text("max-token-ttl", "DURATION", "How long tokens of its logins count"),
-        text("token-locality", "WORD", "Whether tokens of its logins are local or global"),
-        text("config", "JSON | @FILE | -", "Its configuration, a file that holds it, or standard input"),
+        text("display-name", "TEXT", "Human-readable name"),
+        text("description", "TEXT", "Description of the auth method"),
+        text("max-token-ttl", "DURATION", "Lifetime of the tokens that logins create"),
+        text("token-locality", "WORD", "Scope of the tokens that logins create: local or global"),
+        text("config", "JSON | @FILE | -", "Configuration: inline, from a file, or from standard input"),
         text("kubernetes-host", "URL", "The Kubernetes API server"),
         text("kubernetes-ca-cert", "PEM | @FILE", "The CA of the Kubernetes API server"),
         text(
@@ -40,7 +40,7 @@ fn content_flags() -> [Arg; 8] {
 }
 
 fn name() -> Arg {
-    text("name", "NAME", "Its name")
+    text("name", "NAME", "Name of the auth method")
 }
 
 /// The old configuration with the `-kubernetes-…` flags applied. Without an old one, all are required.
@@ -123,7 +123,7 @@ fn unnamed() -> CommandError {
 }
 
 pub(crate) fn update_arguments(command: Command) -> Command {
-    let no_merge = switch("no-merge", "Empty what is not named");
+    let no_merge = switch("no-merge", "Clear optional fields that are not specified");
     client::server_options(command.arg(name()).args(content_flags()).arg(no_merge).args(show::flags()))
 }
 

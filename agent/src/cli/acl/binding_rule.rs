@@ -12,11 +12,11 @@ const RULE: &str = "/v1/acl/binding-rule";
 
 fn content_flags() -> [Arg; 5] {
     [
-        text("description", "TEXT", "What it is for"),
+        text("description", "TEXT", "Description of the binding rule"),
         text("selector", "EXPRESSION", "Only for logins whose claims match"),
-        text("bind-type", "TYPE", "What it gives: service, node, role, policy or templated-policy"),
-        text("bind-name", "NAME", "Its name, which may have claims in it: ${value.name}"),
-        text("bind-vars", "name=VALUE", "What a templated policy is filled in with"),
+        text("bind-type", "TYPE", "What to grant: service, node, role, policy or templated-policy"),
+        text("bind-name", "NAME", "Name of the identity, role or policy to grant; may contain claims: ${value.name}"),
+        text("bind-vars", "name=VALUE", "Variable of the templated policy"),
     ]
 }
 
@@ -51,11 +51,11 @@ fn id(matches: &ArgMatches) -> Result<String, CommandError> {
 }
 
 fn id_flag() -> Arg {
-    text("id", "ID", "Its id, or the beginning of it")
+    text("id", "ID", "ID of the binding rule, or a unique prefix")
 }
 
 pub(crate) fn create_arguments(command: Command) -> Command {
-    let method = text("method", "NAME", "The auth method that logins are by");
+    let method = text("method", "NAME", "Auth method that the rule applies to");
     client::server_options(command.arg(method).args(content_flags()).args(show::flags()))
 }
 
@@ -84,7 +84,7 @@ pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Ou
 }
 
 pub(crate) fn update_arguments(command: Command) -> Command {
-    let no_merge = switch("no-merge", "Empty what is not named");
+    let no_merge = switch("no-merge", "Clear optional fields that are not specified");
     client::server_options(command.arg(id_flag()).args(content_flags()).arg(no_merge).args(show::flags()))
 }
 

@@ -10,7 +10,8 @@ use clap::{Arg, ArgMatches, Command};
 use serde_json::json;
 
 pub(crate) fn arguments(command: Command) -> Command {
-    let file = Arg::new("file").value_name("FILE | -").help("Holds the secret; generated if not given");
+    let file =
+        Arg::new("file").value_name("FILE | -").help("File that contains the secret ID; one is generated if not given");
     client::server_options(command.args(show::flags()).arg(file))
 }
 

@@ -9,52 +9,48 @@ use lictor_config::flags::switch;
 
 pub(super) fn flags() -> [Arg; 5] {
     [
-        texts("policy-id", "ID", "A policy, by its id; may be repeated"),
-        texts("policy-name", "NAME", "A policy, by its name; may be repeated"),
-        texts("service-identity", "NAME[:DC,DC]", "The permissions of a service; may be repeated"),
-        texts("node-identity", "NAME:DC", "The permissions of an agent; may be repeated"),
-        texts("var", "name:VALUE", "What the templates are filled in with"),
+        texts("policy-id", "ID", "ID of a policy to attach; may be repeated"),
+        texts("policy-name", "NAME", "Name of a policy to attach; may be repeated"),
+        texts("service-identity", "NAME[:DC,DC]", "Service identity to attach; may be repeated"),
+        texts("node-identity", "NAME:DC", "Node identity to attach, for an agent; may be repeated"),
+        texts("var", "name:VALUE", "Variable of the templated policies"),
     ]
 }
 
 /// The templated policy flags of `create`.
 pub(super) fn template_flags() -> [Arg; 2] {
     [
-        texts("templated-policy", "NAME", "The permissions of a template; may be repeated"),
-        texts("templated-policy-file", "FILE | -", "Templates and what they are filled in with"),
+        texts("templated-policy", "NAME", "Templated policy to attach; may be repeated"),
+        texts("templated-policy-file", "FILE | -", "File with templated policies and their variables"),
     ]
 }
 
 /// The templated policy flags of `update`.
 pub(super) fn template_changes() -> [Arg; 4] {
     [
-        texts("append-templated-policy", "NAME", "The permissions of a template, added"),
-        texts("append-templated-policy-file", "FILE | -", "Templates that are added, and what they are filled in with"),
-        texts("replace-templated-policy", "NAME", "The permissions of a template, in place of the present ones"),
-        texts(
-            "replace-templated-policy-file",
-            "FILE | -",
-            "As -append-templated-policy-file, in place of the present ones",
-        ),
+        texts("append-templated-policy", "NAME", "Add this templated policy"),
+        texts("append-templated-policy-file", "FILE | -", "Add the templated policies in this file"),
+        texts("replace-templated-policy", "NAME", "Replace the templated policies with this one"),
+        texts("replace-templated-policy-file", "FILE | -", "Replace the templated policies with those in this file"),
     ]
 }
 
 pub(super) fn role_flags() -> [Arg; 2] {
     [
-        texts("role-id", "ID", "A role, by its id; may be repeated"),
-        texts("role-name", "NAME", "A role, by its name; may be repeated"),
+        texts("role-id", "ID", "ID of a role to attach; may be repeated"),
+        texts("role-name", "NAME", "Name of a role to attach; may be repeated"),
     ]
 }
 
 /// Flags that add to a token's grants, whereas the others replace them.
 pub(super) fn added_flags() -> [Arg; 6] {
     [
-        texts("append-policy-id", "ID", "A policy that is added, by its id"),
-        texts("append-policy-name", "NAME", "A policy that is added, by its name"),
-        texts("append-role-id", "ID", "A role that is added, by its id"),
-        texts("append-role-name", "NAME", "A role that is added, by its name"),
-        texts("append-service-identity", "NAME[:DC,DC]", "The permissions of a service, added"),
-        texts("append-node-identity", "NAME:DC", "The permissions of an agent, added"),
+        texts("append-policy-id", "ID", "Add the policy with this ID"),
+        texts("append-policy-name", "NAME", "Add the policy with this name"),
+        texts("append-role-id", "ID", "Add the role with this ID"),
+        texts("append-role-name", "NAME", "Add the role with this name"),
+        texts("append-service-identity", "NAME[:DC,DC]", "Add this service identity"),
+        texts("append-node-identity", "NAME:DC", "Add this node identity"),
     ]
 }
 

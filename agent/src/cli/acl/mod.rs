@@ -118,7 +118,7 @@ const ID_LENGTH: usize = 36;
 
 /// The flags that name a policy or a role.
 fn selector_flags() -> [Arg; 2] {
-    [text("id", "ID", "Its id, or the beginning of it"), text("name", "NAME", "Its name")]
+    [text("id", "ID", "Select by ID, or by a unique prefix"), text("name", "NAME", "Select by name")]
 }
 
 /// Sends a value as JSON, and decodes the response.

@@ -16,14 +16,14 @@ const POLICY: &str = "/v1/acl/policy";
 
 fn content_flags() -> [Arg; 3] {
     [
-        text("description", "TEXT", "What it is for"),
-        text("rules", "RULES | @FILE | -", "Its rules, a file that holds them, or standard input"),
+        text("description", "TEXT", "Description of the policy"),
+        text("rules", "RULES | @FILE | -", "Rules: inline, from a file, or from standard input"),
         texts("valid-datacenter", "NAME", "Datacenter in which it applies, if not everywhere; may be repeated"),
     ]
 }
 
 pub(crate) fn create_arguments(command: Command) -> Command {
-    let name = text("name", "NAME", "Its name");
+    let name = text("name", "NAME", "Name of the policy");
     client::server_options(command.arg(name).args(content_flags()).args(show::flags()))
 }
 
@@ -105,10 +105,10 @@ pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Ou
 pub(crate) fn update_arguments(command: Command) -> Command {
     client::server_options(
         command
-            .after_help("What is not named stays as it is. With -id, -name gives the policy another name.")
+            .after_help("Fields that are not specified keep their values. With -id, -name renames the policy.")
             .args(selector_flags())
             .args(content_flags())
-            .arg(switch("no-merge", "Empty what is not named"))
+            .arg(switch("no-merge", "Clear optional fields that are not specified"))
             .args(show::flags()),
     )
 }

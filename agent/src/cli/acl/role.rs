@@ -15,7 +15,7 @@ fn by_id(client: &Client, start: &str) -> Result<String, CommandError> {
 }
 
 pub(crate) fn create_arguments(command: Command) -> Command {
-    let flags = [text("name", "NAME", "Its name"), text("description", "TEXT", "What it is for")];
+    let flags = [text("name", "NAME", "Name of the role"), text("description", "TEXT", "Description of the role")];
     let what = command.args(flags).args(grants::flags()).args(grants::template_flags());
     client::server_options(what.args(show::flags()))
 }
@@ -62,10 +62,10 @@ pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Ou
 
 pub(crate) fn update_arguments(command: Command) -> Command {
     let flags = [
-        text("id", "ID", "Its id, or the beginning of it"),
-        text("name", "NAME", "Another name"),
-        text("description", "TEXT", "What it is for"),
-        switch("no-merge", "Replace what it gives, instead of adding to it"),
+        text("id", "ID", "ID of the role, or a unique prefix"),
+        text("name", "NAME", "New name of the role"),
+        text("description", "TEXT", "Description of the role"),
+        switch("no-merge", "Replace the description, policies and identities instead of merging them"),
     ];
     let what = command.args(flags).args(grants::flags()).args(grants::template_changes());
     client::server_options(what.args(show::flags()))

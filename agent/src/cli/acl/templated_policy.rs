@@ -47,7 +47,7 @@ pub(crate) fn list(matches: &ArgMatches, environment: &Environment) -> Result<Ou
 }
 
 pub(crate) fn read_arguments(command: Command) -> Command {
-    client::server_options(command.arg(text("name", "NAME", "Its name")).args(show::flags()))
+    client::server_options(command.arg(text("name", "NAME", "Name of the template")).args(show::flags()))
 }
 
 pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
@@ -63,9 +63,13 @@ pub(crate) fn read(matches: &ArgMatches, environment: &Environment) -> Result<Ou
 
 pub(crate) fn preview_arguments(command: Command) -> Command {
     let flags = [
-        text("name", "NAME", "Its name"),
-        texts("var", "name:VALUE", "What it is filled in with"),
-        text("file", "FILE | -", "Holds both: TemplatedPolicy \"builtin/service\" { Name = \"web\" }"),
+        text("name", "NAME", "Name of the template"),
+        texts("var", "name:VALUE", "Variable of the template"),
+        text(
+            "file",
+            "FILE | -",
+            "File with the name and variables: TemplatedPolicy \"builtin/service\" { Name = \"web\" }",
+        ),
     ];
     client::server_options(command.args(flags).args(show::flags()))
 }

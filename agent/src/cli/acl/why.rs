@@ -12,14 +12,15 @@ pub(crate) fn arguments(command: Command) -> Command {
     client::server_options(
         command
             .after_help(
-                "It is about the token of -token or CONSUL_HTTP_TOKEN, unless -accessor-id names another one. The exit code \
-                 is 0 if it is allowed, and 2 if not.\n\nExample: lictor acl why -resource=key -segment=app/a -access=write",
+                "Checks the token in -token or CONSUL_HTTP_TOKEN, unless -accessor-id selects another. The exit code \
+                 is 0 if access is allowed, and 2 if it is denied.\n\nExample: lictor acl why -resource=key \
+                 -segment=app/a -access=write",
             )
             .args([
-                text("resource", "KIND", "What it is, by its word in rules: key, service, node"),
-                text("segment", "NAME", "Its name"),
+                text("resource", "KIND", "Resource type as written in rules, such as key, service or node"),
+                text("segment", "NAME", "Name of the resource, such as a key or a service name"),
                 text("access", "ACCESS", "read, list or write").default_value("read"),
-                text("accessor-id", "ID", "The accessor of another token, or the beginning of it"),
+                text("accessor-id", "ID", "Accessor ID of the token to check, or a unique prefix"),
                 format::flag(),
             ]),
     )

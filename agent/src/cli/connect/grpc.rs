@@ -28,7 +28,7 @@ pub(super) fn arguments(command: Command) -> Command {
             "ADDRESS",
             "The agent's gRPC port: HOST:PORT, https://… or, for Go, unix://… [env: CONSUL_GRPC_ADDR]",
         ),
-        text("grpc-ca-file", "FILE", "The CA of that port [env: CONSUL_GRPC_CACERT] [default: -ca-file]"),
+        text("grpc-ca-file", "FILE", "CA certificate for gRPC [env: CONSUL_GRPC_CACERT] [default: -ca-file]"),
     ]))
 }
 

@@ -25,10 +25,18 @@ const EXAMPLE: &str = "Examples:\n  lictor connect proxy -sidecar-for web\n  \
 
 pub(super) fn arguments(command: Command) -> Command {
     let command = command.args([
-        text("sidecar-for", "ID", "Be the registered proxy of this service of the agent [env: CONNECT_SIDECAR_FOR]"),
-        text("proxy-id", "ID", "Be the proxy that the agent has under this id [env: CONNECT_PROXY_ID]"),
+        text(
+            "sidecar-for",
+            "ID",
+            "Run as the registered sidecar proxy of this local service [env: CONNECT_SIDECAR_FOR]",
+        ),
+        text("proxy-id", "ID", "Run as the proxy registered with this service ID [env: CONNECT_PROXY_ID]"),
         text("service", "NAME", "Act as this service, configured by the following flags"),
-        texts("upstream", "NAME:[IP:]PORT", "Local port that leads to a service, or to NAME.query (repeatable)"),
+        texts(
+            "upstream",
+            "NAME:[IP:]PORT",
+            "Forward a local port to a service, or to the prepared query NAME.query (repeatable)",
+        ),
         text("listen", "[IP]:PORT", "Address for connections from other proxies"),
         text("service-addr", "HOST:PORT", "Address of the service, for -listen"),
         switch("register", "Register the proxy with the agent while it runs"),

@@ -32,19 +32,24 @@ pub(crate) fn arguments(command: Command) -> Command {
     client::options(
         command
             .after_help(
-                "Captures the agent's log from trace up, its figures at each interval (each for the ten seconds before), what it tells\n\
-                 about itself, its members, its machine and the servers. Ctrl-C ends it early, with what was captured until then.\n\
-                 Tokens and keys are hidden, but read through the archive before you give it away.",
+                "Captures the agent's log at trace level, its metrics at each interval (covering the previous ten \
+                 seconds), and information about the agent, its host, the members and the servers. Ctrl-C stops early \
+                 and keeps what was captured. Tokens and keys are redacted, but review the archive before you share \
+                 it.",
             )
             .args([
                 text("duration", "DURATION", "How long to record, at least 10s")
                     .value_parser(parse_duration)
                     .default_value("5m"),
-                text("interval", "DURATION", "How often to capture the metrics, at least 5s and no longer than -duration")
-                    .value_parser(parse_duration)
-                    .default_value("30s"),
-                text("output", "PATH", "Where to put it; consul-debug-<time>, in this directory, if not given"),
-                switch("archive", "Pack it into a .tar.gz, instead of leaving a directory; on if not given"),
+                text(
+                    "interval",
+                    "DURATION",
+                    "How often to capture the metrics, at least 5s and no longer than -duration",
+                )
+                .value_parser(parse_duration)
+                .default_value("30s"),
+                text("output", "PATH", "Output path; consul-debug-<time> in the current directory if not given"),
+                switch("archive", "Write a .tar.gz instead of a directory; enabled by default"),
                 text("capture", "WHAT", "metrics, logs, host, agent or members (repeatable); all of them if not given")
                     .action(ArgAction::Append),
             ]),

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::server_options(
-        command.arg(super::positional().value_name("PREFIX").help("What the keys begin with; all keys if not given")),
+        command.arg(super::positional().value_name("PREFIX").help("Key prefix; all keys if not given")),
     )
 }
 

@@ -10,15 +10,21 @@ use lictor_config::flags::switch;
 use serde::{Deserialize, Serialize};
 
 pub(crate) fn arguments(command: Command) -> Command {
-    client::server_options(command.args([
-        switch("base64", "Show values in base64"),
-        switch("detailed", "Show indexes, flags and session as well"),
-        switch("keys", "Show keys under a prefix instead of values"),
-        switch("recurse", "Show all keys under a prefix"),
-        Arg::new("separator").long("separator").value_name("TEXT").help("With -keys, stop at this").default_value("/"),
-        format::flag(),
-        super::positional(),
-    ]))
+    client::server_options(
+        command.args([
+            switch("base64", "Show values in base64"),
+            switch("detailed", "Show indexes, flags and session as well"),
+            switch("keys", "Show keys under a prefix instead of values"),
+            switch("recurse", "Show all keys under a prefix"),
+            Arg::new("separator")
+                .long("separator")
+                .value_name("TEXT")
+                .help("With -keys: truncate names at the first separator after the prefix")
+                .default_value("/"),
+            format::flag(),
+            super::positional(),
+        ]),
+    )
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize)]

@@ -23,7 +23,7 @@ const BATCH_BYTES: usize = 256 << 10;
 pub(crate) fn arguments(command: Command) -> Command {
     client::server_options(
         command.args([
-            Arg::new("prefix").long("prefix").value_name("PREFIX").help("Write all keys under this one"),
+            Arg::new("prefix").long("prefix").value_name("PREFIX").help("Import the keys under this prefix"),
             super::positional()
                 .value_name("DATA | @FILE | -")
                 .help("JSON of kv export or /v1/kv/?recurse; standard input if not given"),

@@ -35,7 +35,7 @@ fn positional_args(matches: &clap::ArgMatches, most: usize) -> Result<Vec<String
 }
 
 fn positional() -> clap::Arg {
-    clap::Arg::new("words").value_name("KEY").help("The key, or what keys begin with").action(clap::ArgAction::Append)
+    clap::Arg::new("words").value_name("KEY").help("Key or key prefix").action(clap::ArgAction::Append)
 }
 
 /// Refuses the write unless this lock is held. An empty value is sent, too, and refused: it probably comes from an
@@ -44,7 +44,7 @@ fn sequencer() -> clap::Arg {
     clap::Arg::new("sequencer")
         .long("sequencer")
         .value_name("SEQUENCER")
-        .help("Only while this lock is held; LICTOR_LOCK_SEQUENCER within lictor lock")
+        .help("Apply only while this lock is held; lictor lock provides the value in LICTOR_LOCK_SEQUENCER")
 }
 
 fn fence(matches: &clap::ArgMatches) -> Option<(&'static str, String)> {

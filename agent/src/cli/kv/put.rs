@@ -23,7 +23,7 @@ pub(crate) fn arguments(command: Command) -> Command {
             Arg::new("session").long("session").value_name("ID").help("Session for -acquire and -release"),
             super::positional()
                 .value_names(["KEY", "VALUE | @FILE | -"])
-                .help("The key, and its value, a file that holds it, or standard input")
+                .help("Key and value; the value is inline, from a file, or from standard input")
                 .num_args(1..),
         ]),
     )

@@ -37,20 +37,20 @@ pub(crate) fn arguments(command: Command) -> Command {
                 text("n", "N", "Maximum number of simultaneous holders; all must give the same number")
                     .value_parser(value_parser!(i64))
                     .default_value("1"),
-                text("name", "NAME", "Name of the session; made of program and prefix if not given"),
+                text("name", "NAME", "Name of the session; derived from the program and the prefix if not given"),
                 switch("child-exit-code", "Exit with 2 if the program fails; otherwise its failure is only reported"),
                 text("monitor-retry", "N", "How many failures in a row, a second apart, are tolerated before the lock counts as lost")
                     .value_parser(value_parser!(i64))
                     .default_value("3"),
-                switch("pass-stdin", "Let the program read our standard input"),
-                switch("shell", "Give the program to a shell as one line; on if not given"),
+                switch("pass-stdin", "Pass standard input to the program"),
+                switch("shell", "Run the program through a shell; enabled by default"),
                 text("timeout", "DURATION", "Give up after waiting this long for the lock; never if not given")
                     .value_parser(parse_duration),
                 text("try", "DURATION", "Consul's old name of -timeout").value_parser(parse_duration),
                 switch("verbose", "Log each step"),
                 Arg::new("words")
                     .value_names(["PREFIX", "PROGRAM"])
-                    .help("What the lock's keys begin with, and what to run while it is held")
+                    .help("Key prefix of the lock, and the program to run while it is held")
                     .num_args(0..),
             ]),
     )

@@ -21,8 +21,13 @@ const POLLS_MAX: u32 = 2400;
 const FAILURES_MAX: u32 = 40;
 
 pub(super) const VERBS: &[Verb] = &[
-    Verb::Leaf("confirm", "Lets the bridge remove most mirrors, which it holds back", client::options, confirm),
-    Verb::Leaf("finish", "Moves keys, sessions and ACLs from Consul; there is no way back", finish_arguments, finish),
+    Verb::Leaf(
+        "confirm",
+        "Confirms that mirrors may be removed after most instances have disappeared",
+        client::options,
+        confirm,
+    ),
+    Verb::Leaf("finish", "Moves keys, sessions and ACLs from Consul; this cannot be undone", finish_arguments, finish),
     Verb::Leaf("start", "Starts the bridge, or replaces its addresses and credentials", start_arguments, start),
     Verb::Leaf("status", "Shows the machines on each side, and what blocks the finish", status_arguments, status),
     Verb::Leaf("stop", "Stops the bridge, and removes its mirrors from both clusters", stop_arguments, stop),
@@ -103,7 +108,9 @@ fn finish(matches: &ArgMatches, environment: &Environment) -> Result<Output, Com
 }
 
 fn stop_arguments(command: Command) -> Command {
-    client::options(command.arg(switch("force", "Stop before the finish, although client agents run lictor")))
+    client::options(
+        command.arg(switch("force", "Stop an unfinished migration even if client agents already run lictor")),
+    )
 }
 
 fn stop(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {

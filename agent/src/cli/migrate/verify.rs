@@ -23,7 +23,7 @@ const SHOWN_MAX: usize = 20;
 pub(super) fn arguments(command: Command) -> Command {
     let help = "Both clusters are read with the same token, which must be able to read everything. Exits with 0 if no row \
                 is missing or different in lictor, 2 if one is, and 1 if they could not be compared.";
-    let snapshot = text("snapshot", "FILE", "The snapshot that was restored, for the nodes that have left Consul");
+    let snapshot = text("snapshot", "FILE", "Snapshot that was restored; used to compare nodes that have left Consul");
     client::options(command.after_help(help).args([super::from_flag(), snapshot, format::flag()]))
 }
 

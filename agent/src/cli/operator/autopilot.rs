@@ -59,12 +59,15 @@ pub(crate) fn set_config_arguments(command: Command) -> Command {
     };
     client::server_options(
         command
-            .after_help("What is not named stays as it is.")
-            .arg(switch("cleanup-dead-servers", "Take servers that failed off the configuration"))
-            .arg(span("last-contact-threshold", "A server not heard from for longer is unhealthy"))
+            .after_help("Settings that are not specified keep their values.")
+            .arg(switch("cleanup-dead-servers", "Remove failed servers from the Raft configuration"))
+            .arg(span(
+                "last-contact-threshold",
+                "Maximum time without contact with the leader before a server is unhealthy",
+            ))
             .arg(number(
                 "max-trailing-logs",
-                "A server whose log is further behind is unhealthy, and does not become a voter",
+                "Maximum number of log entries that a server may lag and still be healthy or become a voter",
             ))
             .arg(number("min-quorum", "Minimum number of voters to keep when failed servers are removed"))
             .arg(span("server-stabilization-time", "How long a new server must be healthy before it votes")),

@@ -10,7 +10,7 @@ use std::io::{IsTerminal, Write};
 
 pub(crate) fn list_peers_arguments(command: Command) -> Command {
     client::server_options(
-        command.arg(switch("detailed", "Accepted; all columns are always shown")).arg(format::flag()),
+        command.arg(switch("detailed", "No effect: all columns are always shown")).arg(format::flag()),
     )
 }
 
@@ -18,11 +18,13 @@ pub(crate) fn remove_peer_arguments(command: Command) -> Command {
     client::server_options(
         command
             .after_help(
-                "For a server that is gone for good: one that is alive joins again by itself, and one that leaves\n\
-                 (lictor leave) is removed by itself.",
+                "Use this for a server that is permanently lost. A live server rejoins automatically, and one that \
+                 leaves (lictor leave) is removed automatically.",
             )
             .arg(Arg::new("id").long("id").value_name("ID").help("The server's id, as list-peers shows it"))
-            .arg(Arg::new("address").long("address").value_name("IP:PORT").help("Or its address")),
+            .arg(
+                Arg::new("address").long("address").value_name("IP:PORT").help("The server's address, instead of -id"),
+            ),
     )
 }
 
@@ -44,7 +46,12 @@ pub(crate) fn remove_peer(matches: &ArgMatches, environment: &Environment) -> Re
 
 pub(crate) fn transfer_leader_arguments(command: Command) -> Command {
     client::server_options(
-        command.arg(Arg::new("id").long("id").value_name("ID").help("To this server; without it, to the best")),
+        command.arg(
+            Arg::new("id")
+                .long("id")
+                .value_name("ID")
+                .help("ID of the new leader; by default the most up-to-date healthy voter"),
+        ),
     )
 }
 
@@ -61,14 +68,14 @@ pub(crate) fn recover_arguments(command: Command) -> Command {
     client::options(
         command
             .after_help(
-                "Run it on a server that survived. It says what would be given up and asks before anything changes. It refuses\n\
-                 while a majority is alive, and on a server that knows less than another survivor.",
+                "Run this on a surviving server. It shows what would be lost, and asks for confirmation. It refuses \
+                 to run while a majority is alive, or if another survivor has a more recent log.",
             )
             .arg(
                 Arg::new("confirm")
                     .long("confirm")
                     .value_name("CODE")
-                    .help("Do it without asking; the code is shown by a run without this flag"),
+                    .help("Recover without prompting; run without this flag to get the code"),
             ),
     )
 }

@@ -19,8 +19,8 @@ pub(crate) fn status_arguments(command: Command) -> Command {
 
 pub(crate) fn hold_arguments(command: Command) -> Command {
     status_arguments(command).after_help(
-        "The feature level rises 24 hours after all servers were upgraded, which ends the way back. This command\n\
-         postpones that until `lictor operator upgrade finish`.",
+        "The feature level rises 24 hours after all servers are upgraded, and they can then no longer be rolled \
+         back. This command postpones that until `lictor operator upgrade finish`.",
     )
 }
 

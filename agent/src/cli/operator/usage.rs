@@ -20,7 +20,7 @@ pub(crate) fn instances_arguments(command: Command) -> Command {
             .args([
                 switch("billable", "Only billable instances"),
                 switch("connect", "Only instances of the mesh"),
-                switch("all-datacenters", "Of all datacenters"),
+                switch("all-datacenters", "Include all datacenters"),
             ])
             .arg(format::flag()),
     )

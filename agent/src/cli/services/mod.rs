@@ -31,5 +31,5 @@ fn files_argument() -> clap::Arg {
         .value_name("FILE")
         .action(clap::ArgAction::Append)
         .value_parser(clap::value_parser!(PathBuf))
-        .help("Files that hold service or services, HCL or JSON")
+        .help("Files with service definitions, HCL or JSON")
 }

@@ -17,7 +17,7 @@ pub(crate) fn arguments(command: Command) -> Command {
             text("kind", "KIND", "connect-proxy, mesh-gateway, …"),
             texts("meta", "KEY=VALUE", "Metadata (repeatable)"),
             text("name", "NAME", "Name of the service"),
-            text("node", "NAME", "A machine without an agent that has the service; monitors run its checks")
+            text("node", "NAME", "Register on this external node, which has no agent; monitors run the checks")
                 .value_parser(NonEmptyStringValueParser::new()),
             text("port", "PORT", "Port of the service").value_parser(value_parser!(u16)),
             text("socket", "PATH", "Unix socket of the service, instead of address and port"),

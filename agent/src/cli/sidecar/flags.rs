@@ -56,14 +56,18 @@ fn own_arguments(command: Command) -> Command {
             text("restart", "POLICY", "no, or on-failure [default: no]"),
             text("drain", "DURATION", "Time between leaving discovery and signalling the program [default: 5s]"),
             text("grace", "DURATION", "Time between signalling the program and killing it [default: 20s]"),
-            text("stop-signal", "SIGNAL", "What the program gets after the drain, such as SIGQUIT for nginx [default: the sidecar's]"),
+            text(
+                "stop-signal",
+                "SIGNAL",
+                "Signal to send after the drain, such as SIGQUIT for nginx [default: the signal received]",
+            ),
             texts("wait-for", "UPSTREAM", "Start the program once this upstream has an instance (repeatable)"),
-            text("wait-timeout", "DURATION", "Time after which it starts nevertheless [default: 60s]"),
+            text("wait-timeout", "DURATION", "Start the program anyway after waiting this long [default: 60s]"),
         ])
         .next_help_heading("Balancing")
         .args([
             texts("upstream", "NAME:PORT", "Local port whose TCP connections go to [TAG.]NAME; append :DC for a datacenter, +DC to fail over (repeatable)"),
-            texts("http-upstream", "NAME:PORT", "The same for HTTP requests (repeatable)"),
+            texts("http-upstream", "NAME:PORT", "Like -upstream, but balances each HTTP request (repeatable)"),
             text("upstream-bind", "IP", "Address of the local ports [default: 127.0.0.1]"),
             text("zone", "ZONE", "Zone of this instance, and of the instances to prefer [default: the agent's]"),
             text("slow-start", "DURATION", "Ramp-up time of this instance, and of new upstream instances without one"),
@@ -71,7 +75,7 @@ fn own_arguments(command: Command) -> Command {
         .args(proxy_flags())
         .next_help_heading("Mesh")
         .args([
-            switch("connect", "Be the service's proxy in the mesh: mutual TLS, intentions and routes"),
+            switch("connect", "Act as the service's mesh proxy: mutual TLS, intentions and routes"),
             text("connect-port", "PORT", "Port for connections from other proxies [default: chosen by the agent]"),
         ])
 }
@@ -87,7 +91,7 @@ pub(crate) fn check_flags(default: &str) -> [Arg; 2] {
 /// The flags that `connect proxy` has too.
 pub(crate) fn proxy_flags() -> [Arg; 9] {
     [
-        texts("connect-timeout", "[UPSTREAM=]DURATION", "Time limit for a connection to an instance [default: 2s]"),
+        texts("connect-timeout", "[UPSTREAM=]DURATION", "Time limit for connecting to an instance [default: 2s]"),
         texts(
             "response-timeout",
             "[UPSTREAM=]DURATION",
@@ -99,7 +103,11 @@ pub(crate) fn proxy_flags() -> [Arg; 9] {
             "[UPSTREAM=]DURATION",
             "Time limit for connections to an instance that is drained or replaced",
         ),
-        texts("ping-interval", "[UPSTREAM=]DURATION", "Silence after which an HTTP/2 instance is pinged [default: 6m]"),
+        texts(
+            "ping-interval",
+            "[UPSTREAM=]DURATION",
+            "Idle time after which an HTTP/2 instance is pinged [default: 6m]",
+        ),
         switch("access-log", "Log each request and connection with its instance"),
         switch("forwarded-for", "Add the client's address to X-Forwarded-For"),
         text("threads", "N", "Threads of the proxy [default: 1]"),

@@ -31,8 +31,10 @@ fn file(matches: &ArgMatches) -> Result<PathBuf, CommandError> {
 pub(crate) fn save_arguments(command: Command) -> Command {
     client::server_options(
         command
-            .after_help("Keys, nodes, services and checks as of one moment. The file is put in its place when it was read back and is sound.\n\
-                 Without a leader, run it on a surviving server with -stale.")
+            .after_help(
+                "Saves a point-in-time copy of keys, nodes, services and checks. The snapshot is verified before it \
+                 is moved to FILE. If there is no leader, run this on a surviving server with -stale.",
+            )
             .arg(file_argument())
             .arg(
                 Arg::new("append-filename")
@@ -140,7 +142,10 @@ pub(crate) fn save(matches: &ArgMatches, environment: &Environment) -> Result<Ou
 pub(crate) fn restore_arguments(command: Command) -> Command {
     client::server_options(
         command
-            .after_help("Reads snapshots of lictor and of Consul. What was written since is lost. A damaged file is refused, and an interrupted restore changes nothing.")
+            .after_help(
+                "Accepts snapshots of lictor and of Consul. All writes made after the snapshot are lost. A damaged \
+                 file is refused, and an interrupted restore changes nothing.",
+            )
             .arg(file_argument()),
     )
 }
@@ -168,9 +173,9 @@ pub(crate) fn inspect_arguments(command: Command) -> Command {
                 .value_name("N")
                 .default_value("2")
                 .value_parser(clap::value_parser!(usize))
-                .help("Parts of a key that make a prefix"),
+                .help("Number of path segments in a prefix"),
         )
-        .arg(Arg::new("kvfilter").long("kvfilter").value_name("PREFIX").help("Only keys that begin so"))
+        .arg(Arg::new("kvfilter").long("kvfilter").value_name("PREFIX").help("Only keys with this prefix"))
         .arg(format::flag())
 }
 

@@ -31,13 +31,13 @@ use std::net::SocketAddr;
 pub(super) fn arguments(command: Command) -> Command {
     client::options(command.args([
         text("kubeconfig", "PATH", "The cluster and its credentials [default: as kubectl, or else this pod's]"),
-        text("node-name", "NAME", "The node that has the instances; one for each cluster").default_value("k8s-sync"),
+        text("node-name", "NAME", "Catalog node for the instances; use one per cluster").default_value("k8s-sync"),
         texts(
             "allow-namespace",
             "NAME",
             "Only this namespace; may be repeated [default: all but kube-system and kube-public]",
         ),
-        texts("deny-namespace", "NAME", "Not this namespace; may be repeated"),
+        texts("deny-namespace", "NAME", "Exclude this namespace; may be repeated"),
         switch("annotated-only", "Only Services with the annotation consul.hashicorp.com/service-sync: \"true\""),
         switch("no-namespace-suffix", "Name services NAME instead of NAME-NAMESPACE"),
         text("tag", "TAG", "Tag of all instances").default_value("k8s"),
@@ -46,7 +46,10 @@ pub(super) fn arguments(command: Command) -> Command {
         text("log-level", "LEVEL", "trace, debug, info, warn or error").default_value("info"),
         switch("log-json", "Write the log as JSON"),
     ]))
-    .after_help("Runs until it is stopped, and removes all other services from its node. Of several, one is active.")
+    .after_help(
+        "Runs until it is stopped, and removes all other services from its catalog node. If several processes sync \
+         the same node, only one is active.",
+    )
 }
 
 #[derive(Default)]

@@ -60,19 +60,32 @@ const CLOUD_FLAGS: &[&str] = &[
 pub(crate) fn arguments(command: Command) -> Command {
     let command = command
         .after_help(
-            "Of all savers with the same lock key, one saves and the others stand by. A saver that fails, is late or\n\
-             has stopped is listed by lictor troubles. Flags take precedence over files, and files over the environment.",
+            "Among snapshot agents with the same lock key, one is active and the others stand by. lictor troubles \
+             reports one that fails, is overdue or has stopped. Flags take precedence over files, and files over the \
+             environment.",
         )
         .args([
             text("interval", "DURATION", "Time between snapshots; 0 saves one and exits [default: 1h]"),
             text("local-path", "DIRECTORY", "Where snapshots are saved [default: .]"),
             text("retain", "N", "Number of snapshots to keep; 0 keeps all [default: 30]"),
-            text("lock-key", "KEY", "Key of the lock that selects the active saver [default: consul-snapshot/lock]"),
+            text(
+                "lock-key",
+                "KEY",
+                "Key of the lock that elects the active snapshot agent [default: consul-snapshot/lock]",
+            ),
             text("max-failures", "N", "Give up the lock after this many failures in a row; 0: never [default: 3]"),
-            text("service", "NAME", "Name of the service that reports the saver's health [default: consul-snapshot]"),
-            text("deregister-after", "DURATION", "Remove the service of a saver that is down this long; 0: never [default: 0]"),
+            text(
+                "service",
+                "NAME",
+                "Name of the service that reports the snapshot agent's health [default: consul-snapshot]",
+            ),
+            text(
+                "deregister-after",
+                "DURATION",
+                "Deregister a snapshot agent that is down this long; 0: never [default: 0]",
+            ),
             texts("config-file", "FILE", "Read the snapshot_agent block of this file (repeatable)"),
-            texts("config-dir", "DIRECTORY", "The same for every .hcl and .json file of a directory, before -config-file"),
+            texts("config-dir", "DIRECTORY", "Read every .hcl and .json file in this directory, before -config-file"),
             text("log-level", "LEVEL", "trace, debug, info, warn or error [default: info]"),
             switch("log-json", "Write the log as JSON"),
             switch("syslog", "Also log to syslog"),
