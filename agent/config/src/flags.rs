@@ -136,7 +136,7 @@ pub fn arguments(command: Command) -> Command {
             .value_parser(clap::value_parser!(PathBuf))
     };
     let fixed = [
-        switch("dev", "Try it: a server of its own, everything in memory, on 127.0.0.1"),
+        switch("dev", "Development mode: a single in-memory server on 127.0.0.1"),
         path("config-file", "File to read, HCL or JSON (repeatable)"),
         path("config-dir", "Directory whose .hcl and .json files are read in alphabetical order (repeatable)"),
         Arg::new("config-format").long("config-format").value_name("FORMAT").help("Read all files as hcl or as json"),
