@@ -80,7 +80,7 @@ kinds! {
     NameConflict "name-conflict" Critical "Duplicate node name"
         "Give one of the two agents another `node_name`, or stop it.";
     JoinRefused "join-refused" Critical "Join refused"
-        "Correct the setting that the member names in its refusal, and restart the agent.";
+        "Correct the setting named in the error, and restart the agent.";
     JoinerRefused "joiner-refused" Warning "Another agent cannot join"
         "Run `lictor doctor` on the machine that tries to join.";
     Unreachable "unreachable" Critical "Advertised address unreachable"
@@ -88,7 +88,8 @@ kinds! {
     UdpBlocked "udp-blocked" Warning "UDP blocked"
         "Open the gossip port for UDP in both directions. Until then, failures are detected more slowly.";
     NoServers "no-servers" Critical "No server known"
-        "Start the servers, and check `retry_join` and that their gossip port is open for TCP and UDP. If the servers were rebuilt, run `lictor join` with one of them on that agent.";
+        "Start the servers, and check `retry_join` and that their gossip port is open for TCP and UDP. If the \
+         servers were rebuilt, run `lictor join` on the affected agent with a server's address.";
     ServerConnection "server-connection" Critical "No connection to a server"
         "Open the server port of all servers to this agent. If it is open, check the MTU between them.";
     ServerRefused "server-refused" Critical "Connection to a server refused"
@@ -102,7 +103,9 @@ kinds! {
     DiskLow "disk-low" Warning "Disk almost full"
         "Free some space, or enlarge the file system.";
     CertificateInvalid "certificate-invalid" Critical "Certificate not valid"
-        "Check the clocks here and on the servers: a certificate from the cluster is renewed automatically. Replace one in a file, for example with `lictor secure renew`, and run `lictor reload`.";
+        "Check the clocks here and on the servers. A certificate issued by the cluster is renewed automatically. If \
+         the certificate comes from a file, replace it, for example with `lictor secure renew`, and run `lictor \
+         reload`.";
     CertificateExpiring "certificate-expiring" Warning "Certificate expires soon"
         "Replace the certificate, for example with `lictor secure renew`, and run `lictor reload`.";
     AgentToken "agent-token" Critical "No usable agent token"
@@ -112,14 +115,16 @@ kinds! {
     UnknownToken "unknown-token" Critical "Configured token not found"
         "Create the token again, or set another one in the configuration and run `lictor reload`.";
     RegistrationRefused "registration-refused" Critical "Registration refused"
-        "Register it with a token of its own that has the missing permission. The agent retries automatically.";
+        "Register the service or check with a token of its own that has the missing permission. The agent retries \
+         automatically.";
     ClockSkew "clock-skew" Warning "Clock skew"
         "Synchronize this machine's clock. Certificates and token expiry depend on it.";
     ConfigRefused "config-refused" Warning "Configuration refused"
-        "Correct the file, check it with `lictor validate`, and run `lictor reload`. The agent would not start with it.";
+        "Correct the file, check it with `lictor validate`, and run `lictor reload`. Until then, a restart of the \
+         agent would fail.";
     BackupOverdue "backup-overdue" Critical "Backup overdue"
         "Start `lictor snapshot agent`, or read its log. If backups are no longer wanted, run `lictor kv delete consul-snapshot/lock`.";
-    MeshRoot "mesh-root" Warning "Root of the mesh expires"
+    MeshRoot "mesh-root" Warning "Mesh CA certificate expires"
         "An intermediate CA is renewed once Vault, or the primary datacenter, responds again. Replace a root with `lictor connect ca set-config`. Proxies refuse all certificates of an expired CA.";
     DatacenterLost "datacenter-lost" Critical "Datacenter unreachable"
         "Start its servers, and check the server port and TLS between both datacenters. If it is gone for good, run `lictor force-leave -wan -prune NODE.DATACENTER` on a server here, for each of its servers.";
@@ -147,23 +152,30 @@ kinds! {
         "Replace the certificate of the checked service before its clients refuse it.";
     MonitorToken "monitor-token" Critical "No usable monitor token"
         "Set `acl.tokens.monitor` to a token that may write the monitored services and nodes, and run `lictor reload`.";
-    MonitorVotes "monitor-votes" Warning "Monitors do not decide"
+    MonitorVotes "monitor-votes" Warning "Monitors have no majority"
         "These checks keep their last status; `lictor check votes` lists them. Run three agents with `monitor.allow`, and with an `acl.tokens.monitor` that may write the targets. If monitoring is no longer wanted, remove the meta `external-node` or `lictor-probe`.";
     MonitorRefused "monitor-refused" Warning "Monitors refuse a target"
         "These checks keep their last status; `lictor check votes` lists them. Correct the check, or add its address to `monitor.allow`.";
     EnvoyRejection "envoy-rejection" Warning "Envoy rejects its configuration"
-        "Correct the named entry, or provide the port or file that Envoy lacks. The agent sends it again automatically.";
+        "Correct the named entry, or provide the port or file that Envoy lacks. The agent resends the configuration \
+         automatically.";
     MeshDenial "mesh-denial" Critical "Unsupported setting denies traffic"
         "Remove or correct the setting. Proxies deny traffic that they cannot restrict as configured.";
-    SecondaryStalled "secondary-stalled" Critical "Secondary does not copy"
-        "Tokens that are deleted here still work there. If its replication token is gone, repeat `lictor secure add-datacenter` for it, which brings the same secret back, or create a token with `acl = \"write\"`, set it as `acl.tokens.replication` on its servers and run `lictor reload`. Otherwise run `lictor troubles` there.";
+    SecondaryStalled "secondary-stalled" Critical "Secondary is not replicating"
+        "Tokens that are deleted here still work in the secondary. If its replication token was deleted, repeat \
+         `lictor secure add-datacenter` to restore the same secret; or create a token with `acl = \"write\"`, set it \
+         as `acl.tokens.replication` on the secondary's servers, and run `lictor reload`. For other causes, run \
+         `lictor troubles` there.";
     TwoPrimaries "two-primaries" Critical "Two primary datacenters"
-        "Tokens and intentions that are changed in one stay as they are in the other. Set the same `primary_datacenter` on the servers of all datacenters, give the secondaries `acl.tokens.replication`, and restart them. Run `lictor operator replication stop` in each that copies a former primary.";
-    DuplicateDatacenter "duplicate-datacenter" Critical "Two datacenters of one name"
+        "Tokens and intentions are not replicated between the two. Set the same `primary_datacenter` on the servers \
+         of all datacenters, give the secondaries `acl.tokens.replication`, and restart them. Run `lictor operator \
+         replication stop` in each datacenter that replicates from a former primary.";
+    DuplicateDatacenter "duplicate-datacenter" Critical "Duplicate datacenter name"
         "Requests from other datacenters may reach either. Remove `retry_join_wan` from the cluster that does not belong here, set its `ports.serf_wan` to -1, and restart its servers. Once `lictor members -wan` shows them as failed, run `lictor force-leave -wan -prune` for them.";
     TokensReturned "tokens-returned" Warning "Deleted tokens have returned"
-        "The primary has gone back to an earlier state. Delete those that should stay revoked with `lictor acl token delete`. The others are reported for a day.";
-    Vault "vault" Warning "Vault does not sign"
+        "The primary datacenter has reverted to an earlier state. Run `lictor acl token delete` for each token that \
+         should stay revoked. The remaining tokens are reported for a day.";
+    Vault "vault" Warning "Vault cannot sign certificates"
         "Start or unseal Vault. If it refuses the credentials, correct their policy, or give new ones with `lictor connect ca set-config`. The leader retries automatically.";
     Bridge "bridge" Critical "Bridge to Consul"
         "`lictor migrate bridge status` lists all problems. To give the bridge another token, certificate or address, repeat `lictor migrate bridge start`.";
@@ -178,15 +190,18 @@ kinds! {
     MassFailure "mass-failure" Warning "Many agents fail in gossip"
         "Check that the gossip port is open between all agents for TCP and UDP. Agents that still reach a server keep their services and sessions, and the others are marked as failed.";
     ConnectionLimit "connection-limit" Warning "HTTP connections refused"
-        "Find the program at that address that holds the connections, or raise `limits.http_max_conns_per_client` and run `lictor reload`. Once it is set, it also counts the connections of blocking queries.";
-    ChecksDelayed "checks-delayed" Warning "Checks wait for their turn"
-        "Too many runs last until their timeout. Remove the checks of silent targets, or shorten their timeouts. More than three monitors share the targets.";
-    XdsToken "xds-token" Warning "Token of an xDS client is gone"
+        "Find the program at that address that holds the connections, or raise `limits.http_max_conns_per_client` \
+         and run `lictor reload`. If set explicitly, this limit also applies to blocking queries.";
+    ChecksDelayed "checks-delayed" Warning "Checks delayed"
+        "Too many checks run until they time out. Remove the checks of unresponsive targets, or shorten their \
+         timeouts. For monitored checks, run more than three monitors to spread the load.";
+    XdsToken "xds-token" Warning "Invalid xDS client token"
         "Its token was deleted or has expired. Restart the client with a valid one. The agent's log names other such clients.";
     SettingOverridden "setting-overridden" Warning "Setting has no effect"
         "Change the stored value with `lictor operator autopilot set-config`. Or correct the configuration, and run `lictor reload`.";
     ServerOutdated "server-outdated" Warning "Server too old for its cluster"
-        "Upgrade that server. Until then it is not made a voter, and if it is one already, it exits at the first write that it cannot read.";
+        "Upgrade that server. Until then it is not promoted to voter. If it already is a voter, it exits at the \
+         first log entry that it cannot read.";
     VoterLost "voter-lost" Critical "Voter is missing"
         "Start that server, or add one in its place. To go on with fewer servers, run `lictor operator raft remove-peer` with its ID.";
 }
