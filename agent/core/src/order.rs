@@ -53,7 +53,7 @@ pub enum OperationError {
     UnresponsiveVoters { server: Uuid, responsive: usize, voters: usize },
 }
 
-/// What reading the configuration again has led to.
+/// The result of a configuration reload.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Reloaded {
@@ -61,7 +61,7 @@ pub struct Reloaded {
     pub applied: Vec<String>,
     /// Changed settings that take effect when the agent is started again.
     pub needs_restart: Vec<String>,
-    /// What is wrong, with its file. What such a file held before stays in effect; everything else was applied.
+    /// The errors, each with its file. An invalid file's previous contents stay in effect; the rest was applied.
     pub refused: Vec<String>,
 }
 
@@ -70,11 +70,11 @@ pub struct Reloaded {
 #[serde(rename_all = "PascalCase")]
 #[schemars(rename = "Prospect")]
 pub struct RecoveryPlan {
-    /// The voters that are given up.
+    /// The voters that the recovery removes.
     pub given_up: Vec<String>,
-    /// Living voters whose `raft` directory has to be emptied, after which they join anew.
+    /// Live voters whose `raft` directory must be emptied before they rejoin.
     pub to_empty: Vec<String>,
-    /// The last index of the log here: what comes up to it is not lost.
+    /// The last index of this server's log. Entries up to this index are preserved.
     pub index: u64,
     /// The cluster runs Paxos, and would go on with Raft.
     pub leaves_paxos: bool,

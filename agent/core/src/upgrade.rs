@@ -30,7 +30,7 @@ pub struct UpgradeStatus {
     pub earlier_releases: Vec<String>,
     /// Whether the level stays until the upgrade is finished by hand.
     pub held: bool,
-    /// When the level rises by itself; null if it does not.
+    /// Seconds until the level rises automatically; null if that is not scheduled.
     pub rises_in_seconds: Option<u64>,
     pub servers: Vec<ServerLevel>,
 }

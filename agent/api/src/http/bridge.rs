@@ -20,11 +20,11 @@ pub struct Connection {
     /// A client certificate and its key in PEM.
     pub identity: String,
     pub server_name: String,
-    /// Set at the start. A Consul below this index has lost its data.
+    /// Consul's index when the bridge started. A lower index later means that Consul has lost data.
     pub index: u64,
 }
 
-/// What the leader knows about the move.
+/// The status of the migration, as the leader sees it.
 #[derive(Clone, Debug, Default, Deserialize, JsonSchema, Serialize)]
 #[serde(rename_all = "PascalCase")]
 #[schemars(rename = "BridgeStatus")]
@@ -55,7 +55,7 @@ pub struct Machines {
     pub consul: Vec<String>,
     pub lictor: Vec<String>,
     pub both: Vec<String>,
-    /// They run lictor, but their mirrors in Consul are not complete yet.
+    /// Nodes that run lictor, but are not yet fully mirrored in Consul.
     #[serde(default)]
     pub moving: Vec<String>,
 }

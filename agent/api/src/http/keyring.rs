@@ -22,7 +22,7 @@ const WAN: &str = "WAN";
 #[schemars(rename = "Keyring")]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Keyring {
-    /// Whether these are the keys for other datacenters. They are the same, on servers alone.
+    /// Whether this is the WAN keyring, which has the same keys but covers only servers.
     #[serde(rename = "WAN")]
     wan: bool,
     datacenter: String,

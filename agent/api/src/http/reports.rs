@@ -21,7 +21,7 @@ pub struct CallerReport {
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
 pub struct InstanceResults {
-    /// As the catalog has it: that of the instance, or else of its node.
+    /// The instance's address in the catalog, or its node's if it has none.
     pub address: String,
     pub port: u16,
     pub(crate) successes: u32,

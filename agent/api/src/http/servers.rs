@@ -12,15 +12,15 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use uuid::Uuid;
 
-/// How the servers are together.
+/// The leader, the quorum and the state of each server.
 #[derive(JsonSchema, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Servers<'a> {
-    /// The name of the leader; empty if there is none, or it may not be seen.
+    /// The name of the leader; empty if there is none, or if the token may not read it.
     leader: &'a str,
-    /// Since when there is no leader; empty while there is one.
+    /// When the leader was lost; empty while there is one.
     leaderless_since: String,
-    /// When the server that answers last heard its leader. It moves on each second while all is well.
+    /// When the responding server last heard from the leader. Advances every second in a healthy cluster.
     last_contact: String,
     /// How many servers may fail before nothing can be written.
     failure_tolerance: usize,

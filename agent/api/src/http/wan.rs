@@ -37,7 +37,7 @@ pub struct WanStatus {
     pub ambiguous: Vec<String>,
 }
 
-/// How far a secondary has copied this datacenter.
+/// The replication status of a secondary datacenter.
 #[derive(Clone, Debug, Default, JsonSchema, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct SecondaryStatus {
@@ -158,7 +158,7 @@ pub fn stop_replication(context: &Context<'_>, call: &Call, _: &str) -> Result<P
     Ok(Plan::Write(Command::Replication(ReplicationCommand::Stop), WriteAnswer::Empty))
 }
 
-/// How far a datacenter has copied its primary.
+/// The status of replication from the primary datacenter.
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "AclReplication")]
 #[serde(rename_all = "PascalCase")]
@@ -174,19 +174,19 @@ pub(super) struct Replication<'a> {
     last_success: String,
     last_error: String,
     last_error_message: &'a str,
-    /// For how long changes may have been missed; an addition to Consul's API, where 0 is omitted.
+    /// The replication lag in seconds, omitted if 0; an addition to Consul's API.
     #[serde(skip_serializing_if = "Option::is_none")]
     lag_seconds: Option<u64>,
     /// This datacenter's own rows that replication would delete or change; an addition to Consul's API.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     conflicts: &'a [String],
-    /// The number of tokens that have come back with an earlier state of the primary; an addition to Consul's API.
+    /// The number of deleted tokens that reappeared when the primary was rolled back; an addition to Consul's API.
     #[serde(skip_serializing_if = "Option::is_none")]
     returned_tokens: Option<usize>,
     /// The setting `primary_datacenter`, if it is set; not in `/v1/acl/replication`.
     #[serde(skip_serializing_if = "Option::is_none")]
     configured_primary: Option<&'a str>,
-    /// At a primary; not in `/v1/acl/replication`.
+    /// The status of each secondary, if this is the primary; not in `/v1/acl/replication`.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     secondaries: &'a [SecondaryStatus],
 }

@@ -16,7 +16,7 @@ use serde::Serialize;
 /// Maximum number of questions in one request.
 const QUESTIONS_MAX: usize = 64;
 
-/// A question with its answer.
+/// A permission, and whether the token has it.
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "AclDecision")]
 #[serde(rename_all = "PascalCase")]
@@ -42,13 +42,13 @@ pub fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Re
     Ok(Plan::Answer(wire::reply(context, call, &decisions)))
 }
 
-/// What decides whether a token allows something.
+/// The reason why a token is allowed or denied access.
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "AclReason")]
 #[serde(rename_all = "PascalCase")]
 pub(in crate::http) struct Reason {
     allow: bool,
-    /// The rule that decides; without one it is the default policy.
+    /// The deciding rule. If there is none, the default policy applies.
     rule: Option<String>,
     /// The names of the policies that have this rule.
     policies: Vec<String>,

@@ -98,7 +98,7 @@ struct Config<'a> {
     node_name: &'a str,
     #[serde(rename = "NodeID")]
     node_id: Uuid,
-    /// The revision of Consul's source: none.
+    /// Unused. In Consul, the source revision.
     revision: &'static str,
     server: bool,
     version: &'static str,

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
-/// Another row, by its id or its name.
+/// A reference to a policy or role, by ID or name.
 #[derive(JsonSchema)]
 #[schemars(rename = "AclLinkGiven", rename_all = "PascalCase", deny_unknown_fields)]
 struct Link {
@@ -17,7 +17,7 @@ struct Link {
     name: Option<String>,
 }
 
-/// The rights of a service.
+/// A service identity, which grants the permissions that a service needs.
 #[derive(JsonSchema)]
 #[schemars(rename = "AclServiceIdentityGiven", rename_all = "PascalCase", deny_unknown_fields)]
 struct ServiceIdentity {
@@ -25,7 +25,7 @@ struct ServiceIdentity {
     datacenters: Option<Vec<String>>,
 }
 
-/// The rights of an agent.
+/// A node identity, which grants the permissions that an agent needs.
 #[derive(JsonSchema)]
 #[schemars(rename = "AclNodeIdentityGiven", rename_all = "PascalCase", deny_unknown_fields)]
 struct NodeIdentity {
@@ -33,7 +33,7 @@ struct NodeIdentity {
     datacenter: String,
 }
 
-/// The rights that a template gives.
+/// A policy template and its variables.
 #[derive(JsonSchema)]
 #[schemars(rename = "AclTemplatedPolicyGiven", rename_all = "PascalCase", deny_unknown_fields)]
 struct TemplatedPolicy {
@@ -44,7 +44,7 @@ struct TemplatedPolicy {
     datacenters: Option<Vec<String>>,
 }
 
-/// What a template is filled in with.
+/// The variables of a policy template.
 #[derive(JsonSchema)]
 #[schemars(rename = "AclVariablesGiven", rename_all = "PascalCase", deny_unknown_fields)]
 #[schemars(example = json!({"Name": "web"}))]
@@ -102,7 +102,7 @@ pub struct TokenDefinition {
     service_identities: Option<Vec<ServiceIdentity>>,
     node_identities: Option<Vec<NodeIdentity>>,
     templated_policies: Option<Vec<TemplatedPolicy>>,
-    /// Whether it counts in this datacenter only.
+    /// Whether the token is valid only in this datacenter.
     local: Option<bool>,
     #[schemars(rename = "ExpirationTTL")]
     expiration_ttl: Option<Span>,
@@ -115,14 +115,14 @@ pub struct TokenDefinition {
     returned: Returned,
 }
 
-/// The first token; its secret is drawn at random unless it is given.
+/// The bootstrap token. Its secret is generated unless one is given.
 #[derive(JsonSchema)]
 #[schemars(rename = "AclBootstrap", rename_all = "PascalCase", deny_unknown_fields)]
 pub struct BootstrapRequest {
     bootstrap_secret: Option<Uuid>,
 }
 
-/// An authority that is trusted, and what its claims become.
+/// An auth method: a trusted identity provider and its claim mappings.
 #[derive(JsonSchema)]
 #[schemars(rename = "AclAuthMethodDefinition", rename_all = "PascalCase", deny_unknown_fields)]
 pub struct AuthMethodDefinition {
@@ -140,7 +140,7 @@ pub struct AuthMethodDefinition {
     returned: Returned,
 }
 
-/// What a login gives.
+/// A binding rule, which grants permissions to logins.
 #[derive(JsonSchema)]
 #[schemars(rename = "AclBindingRuleDefinition", rename_all = "PascalCase", deny_unknown_fields)]
 #[schemars(example = json!({"AuthMethod": "ci", "BindType": "service", "BindName": "${value.name}"}))]
@@ -158,7 +158,7 @@ pub struct BindingRuleDefinition {
     returned: Returned,
 }
 
-/// A proof, for a token.
+/// A credential to exchange for a token.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 #[schemars(rename = "AclLogin")]
@@ -170,7 +170,7 @@ pub struct LoginRequest {
     pub(crate) meta: Option<BTreeMap<String, String>>,
 }
 
-/// A question of what a token allows.
+/// A permission to check.
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 #[schemars(rename = "AclQuestion")]

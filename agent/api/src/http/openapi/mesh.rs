@@ -61,7 +61,7 @@ struct Chain {
     namespace: String,
     partition: String,
     datacenter: String,
-    /// No router, splitter or resolver has shaped it.
+    /// Whether this is the default chain, with no router, splitter or resolver entry applied.
     #[schemars(skip_serializing_if = "std::ops::Not::not")]
     default: bool,
     protocol: String,

@@ -132,24 +132,27 @@ use Kind::{
 const DC: Param = Param::new("dc", Datacenter, "The datacenter; by default the agent's own.").invalid_status(500);
 const DC_ALIAS: Param =
     Param::new("datacenter", Datacenter, "Another name for `dc`; it takes precedence.").invalid_status(500);
-const STALE: Param =
-    Param::new("stale", Flag, "Any server that has caught up once may respond, however old its state is.");
+const STALE: Param = Param::new(
+    "stale",
+    Flag,
+    "Allows any server that has completed its initial sync to respond, however stale its data is.",
+);
 const CONSISTENT: Param =
     Param::new("consistent", Flag, "The leader contacts a majority before it responds. Not with `stale`.");
 const MAX_STALE: Param =
-    Param::new("max_stale", Duration, "As `stale`, but the leader responds if the state is older than this.")
+    Param::new("max_stale", Duration, "Like `stale`, but the leader responds if the data is older than this.")
         .invalid_status(400);
 const CACHED: Param =
     Param::new("cached", Flag, "Report in `X-Cache` whether the response was cached. Not with `consistent`.");
 const INDEX: Param = Param::new(
     "index",
     Number,
-    "Wait until the index of the response is above this one, the `X-Consul-Index` of the last response.",
+    "Blocks until the index exceeds this value. Pass the `X-Consul-Index` of the previous response.",
 )
 .invalid_status(400);
 const WAIT: Param = Param::new("wait", Duration, "How long to wait for a change. 5 minutes by default, 10 at most.")
     .invalid_status(400);
-const RECURSE: Param = Param::new("recurse", Flag, "All keys that begin with this one.");
+const RECURSE: Param = Param::new("recurse", Flag, "Applies to all keys with this prefix.");
 const CAS: Param = Param::new(
     "cas",
     Number,
@@ -194,7 +197,7 @@ pub const KIND: &[Param] = &[Param::new(
 .invalid_status(400)];
 /// Filters the rows of a list.
 pub const FILTER: &[Param] =
-    &[Param::new("filter", Filter, "Only rows for which this expression is true.").invalid_status(400)];
+    &[Param::new("filter", Filter, "Only results that match this expression.").invalid_status(400)];
 /// The node of a check.
 pub const CHECK_NODE: &[Param] =
     &[Param::new("node", Text, "The node that has the check; by default that of the called agent.")];
@@ -204,7 +207,7 @@ pub(in crate::http) const INSTANCE_NODE: &[Param] =
 pub const NEAR: &[Param] = &[Param::new(
     "near",
     Text,
-    "Rows of nodes near this one first. `_agent` is the called agent, `_ip` the node at the client's address.",
+    "Sorts by round-trip time from this node. `_agent` is this agent, `_ip` the node at the client's address.",
 )];
 /// Filters rows by their nodes.
 pub const META: &[Param] =
@@ -216,11 +219,11 @@ pub const TAG: &[Param] =
 pub const PASSING: &[Param] = &[Param::new(
     "passing",
     Switch,
-    "Only instances whose checks all pass, including those of the node, and retained ones.",
+    "Only instances whose service and node checks all pass, plus failing instances that are retained.",
 )
 .invalid_status(400)];
 /// Adds the past statuses of instances.
-pub const HISTORY: &[Param] = &[Param::new("history", Flag, "With the last 50 changes of status.")];
+pub const HISTORY: &[Param] = &[Param::new("history", Flag, "Includes the last 50 status changes.")];
 pub const PARTIAL: &[Param] = &[Param::new(
     "partial",
     Flag,
@@ -234,24 +237,21 @@ pub(crate) const REPORTED: &[Param] =
     &[Param::new("service", Text, "Only the instances and proxies of this service, also the removed ones.")];
 /// Filters the journal of changes.
 pub const CHANGES: &[Param] = &[
-    Param::new("since", Duration, "Only what has changed in this time, as in `10m`.").invalid_status(400),
+    Param::new("since", Duration, "Only changes within this period, such as `10m`.").invalid_status(400),
     Param::new("kind", Word(&["node", "service", "check", "key", "server"]), "Only changes of this kind.")
         .invalid_status(400),
-    Param::new(
-        "about",
-        Text,
-        "Only what is about the node, service, check or key of this name, or keys in a folder, whose name ends with `/`.",
-    ),
+    Param::new("about", Text, "Only changes to this node, service, check or key, or under a key prefix ending in `/`."),
     Param::new("limit", Number, "Maximum number of changes, the newest first.").invalid_status(400),
 ];
-pub const SEGMENT: &[Param] = &[Param::new("segment", Text, "There are no segments: a named one has no rows.")];
+pub const SEGMENT: &[Param] =
+    &[Param::new("segment", Text, "Segments are not supported: naming one returns no results.")];
 
 /// For reads of keys.
 pub const KEYS: &[Param] = &[
     RECURSE,
-    Param::new("keys", Flag, "Only the names of all keys that begin with this one."),
-    Param::new("separator", Text, "With `keys`: cut names after the first of these that follows the prefix."),
-    Param::new("raw", Flag, "The bare value."),
+    Param::new("keys", Flag, "Returns only the names of the keys with this prefix."),
+    Param::new("separator", Text, "With `keys`: truncates names at the first separator after the prefix."),
+    Param::new("raw", Flag, "Returns the raw value instead of JSON."),
 ];
 pub const KEY_PUT: &[Param] = &[
     DC,
@@ -259,12 +259,12 @@ pub const KEY_PUT: &[Param] = &[
     Param::new("flags", Number, "A number that is stored with the value.").invalid_status(500),
     CAS,
     Param::new("acquire", Id, "The session that acquires the lock. Not with `cas` or `release`.").invalid_status(500),
-    Param::new("release", Id, "The session that releases the lock. Text that is not an id holds none."),
+    Param::new("release", Id, "The session that releases the lock. An invalid ID releases nothing."),
     Param::new(
         "sequence",
         Flag,
-        "Writes a new key: this one followed by the next number, of ten digits. Not with `cas` or `release`. \
-         An addition to Consul's API.",
+        "Creates a key by appending the next ten-digit sequence number to this one. Not with `cas` or `release`. An \
+         addition to Consul's API.",
     ),
     SEQUENCER,
 ];
@@ -318,8 +318,11 @@ pub const PEER: &[Param] = &[
     Param::new("id", Text, "The server's id. Either this or its address."),
     Param::new("address", Text, "The server's address, as in the configuration."),
 ];
-pub const TRANSFER_LEADER: &[Param] =
-    &[DC, DC_ALIAS, Param::new("id", Id, "The new leader; by default the best server.").invalid_status(400)];
+pub const TRANSFER_LEADER: &[Param] = &[
+    DC,
+    DC_ALIAS,
+    Param::new("id", Id, "The new leader; by default the most up-to-date healthy voter.").invalid_status(400),
+];
 /// Check-and-set for autopilot's settings.
 pub const SETTINGS: &[Param] =
     &[DC, DC_ALIAS, Param::new("cas", Number, "Only if the settings' `ModifyIndex` is this one.").invalid_status(400)];
@@ -329,9 +332,10 @@ pub const KEYRING: &[Param] = &[
     Param::new("relay-factor", Number, "From 0 to 5; no effect, as members are contacted directly.")
         .invalid_status(400),
 ];
-pub const LOCAL_ONLY: &[Param] = &[Param::new("local-only", Flag, "Without the keys for other datacenters.")];
+pub const LOCAL_ONLY: &[Param] = &[Param::new("local-only", Flag, "Omits the WAN keys.")];
 pub const GLOBAL: &[Param] = &[Param::new("global", Flag, "Include all datacenters.")];
-pub const CONFIRM: &[Param] = &[Param::new("confirm", Text, "The code that GET shows.").required()];
+pub const CONFIRM: &[Param] =
+    &[Param::new("confirm", Text, "The `Confirm` code returned by a GET of this path.").required()];
 
 pub const CHAIN: &[Param] =
     &[Param::new("compile-dc", Text, "The datacenter of the service; by default the agent's own.")];
@@ -361,14 +365,15 @@ pub const LOG: &[Param] = &[
     .invalid_status(400),
     Param::new("logjson", Flag, "Each line is a JSON object."),
 ];
-pub const WAN: &[Param] = &[Param::new("wan", Text, "If it has a value: the pool of the servers of all datacenters.")];
+pub const WAN: &[Param] =
+    &[Param::new("wan", Text, "If not empty, uses the WAN pool: the servers of all datacenters.")];
 pub const MEMBERS: &[Param] =
-    &[Param::new("segment", Word(&["", "_all"]), "There are no segments, so that all members are in each of these.")
+    &[Param::new("segment", Word(&["", "_all"]), "Segments are not supported: both values return all members.")
         .invalid_status(500)];
 pub(crate) const READY: &[Param] = &[Param::new("quorum", Flag, "A server must also be part of a quorum now.")];
 pub const FORCE_LEAVE: &[Param] = &[
-    Param::new("prune", Flag, "Forget the member at once."),
-    Param::new("wan", Flag, "The name ends with that of the datacenter."),
+    Param::new("prune", Flag, "Removes the member from the member list immediately."),
+    Param::new("wan", Flag, "The node is a WAN member, written as `name.datacenter`."),
 ];
 /// For a reload.
 pub const REPORT: &[Param] =
@@ -384,34 +389,34 @@ pub const DRAIN: &[Param] = &[
     OWN_NODE,
     Param::new("reason", Text, "The reason, for other users."),
     Param::new("for", Duration, "The drain ends by itself after this time.").invalid_status(400),
-    Param::new("min-available", Number, "Number of passing instances that must remain of each service that loses one.")
+    Param::new("min-available", Number, "Minimum number of passing instances that each affected service must keep.")
         .invalid_status(400),
 ];
 pub const REGISTER: &[Param] = &[
     Param::new("check-node-address", Flag, "TCP checks of the service's port at 127.0.0.1 go to the node's address."),
     Param::new("replace-existing-checks", Text, "Empty or `true`: checks that are not in this definition are removed."),
-    Param::new("token", Text, "Stored with the service, for the agent to register it with."),
+    Param::new("token", Text, "The ACL token that the agent stores and uses to sync the service."),
 ];
 pub const NOTE: &[Param] = &[Param::new("note", Text, "Becomes the check's output.")];
 /// Filters the list of tokens.
 pub const TOKENS: &[Param] = &[
     Param::new("policy", Text, "Only tokens that name the policy with this id.").invalid_status(500),
     Param::new("role", Text, "Only tokens with the role of this id.").invalid_status(500),
-    Param::new("authmethod", Text, "Only tokens that logins by this auth method have made."),
-    Param::new("servicename", Text, "Only tokens with the permissions of this service."),
+    Param::new("authmethod", Text, "Only tokens created by this auth method."),
+    Param::new("servicename", Text, "Only tokens with this service identity."),
 ];
 pub const ROLES: &[Param] = &[Param::new("policy", Text, "Only roles with the policy of this id.").invalid_status(500)];
 /// Filters the list of binding rules.
 pub const RULES: &[Param] = &[Param::new("authmethod", Text, "Only rules of this auth method.")];
-pub const EXPANDED: &[Param] = &[Param::new("expanded", Flag, "With the token's effective policies and roles.")];
+pub const EXPANDED: &[Param] = &[Param::new("expanded", Flag, "Includes the token's effective policies and roles.")];
 /// The access whose decision is to be explained.
 pub const WHY: &[Param] = &[
-    Param::new("resource", Text, "The resource, by its word in rules.").required().invalid_status(400),
-    Param::new("segment", Text, "Its name."),
-    Param::new("access", Word(&["read", "list", "write"]), "What is to be done with it.")
+    Param::new("resource", Text, "The resource type as written in rules, such as `key`.")
         .required()
         .invalid_status(400),
-    Param::new("accessor", Text, "The accessor of the token; without one it is the client's own."),
+    Param::new("segment", Text, "The name of the resource."),
+    Param::new("access", Word(&["read", "list", "write"]), "The access level to check.").required().invalid_status(400),
+    Param::new("accessor", Text, "The accessor ID of the token; by default the caller's."),
 ];
 pub const FORMAT: &[Param] = &[Param::new("format", Text, "`text` for plain text.")];
 pub const PRETTY: Param = Param::new("pretty", Flag, "Indented by four spaces, with a newline at the end.");

@@ -26,11 +26,11 @@ pub(super) const BOOTSTRAP: &[Route] =
 
 pub(super) const ROUTES: &[Route] = &[
     catalog_write(Method::Post, "/v1/acl/login", Open, Body::Json, acl::login::login)
-        .says("Creates a token for a client that an auth method knows", &[], one::<WireToken<'_>>())
+        .says("Exchanges an auth method's credential for a token", &[], one::<WireToken<'_>>())
         .reads(json::<LoginRequest>())
         .or(&[ACL_DISABLED, words(403, "There is no such auth method, or its rules grant nothing."), INVALID_REQUEST]),
     catalog_write(Method::Post, "/v1/acl/logout", Filtered, Body::None, acl::login::logout)
-        .says("Deletes the client's token, which a login has made", &[], TRUE)
+        .says("Deletes the caller's token, which must come from a login", &[], TRUE)
         .or(&[ACL_DISABLED]),
     get("/v1/acl/tokens", Read(Resource::Acl), Catalog, acl::tokens::list)
         .says("All tokens", &[param::READ, param::TOKENS], list::<WireToken<'_>>())
@@ -155,13 +155,13 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::Post,
         ..agent_put("/v1/internal/acl/authorize", Filtered, Body::Json, acl::rights::authorize)
-            .says("Whether the client's token allows each of these", &[], list::<acl::rights::Decision>())
+            .says("Whether the caller's token has each of the listed permissions", &[], list::<acl::rights::Decision>())
             .reads(json::<Vec<AclQuestion>>())
             .or(&[ACL_DISABLED])
     },
     get("/v1/acl/why", Filtered, Catalog, acl::rights::why)
         .says(
-            "The rule by which a token allows something or does not; an addition to Consul's API",
+            "The rule that allows or denies access for a token; an addition to Consul's API",
             &[param::WHY],
             one::<acl::rights::Reason>(),
         )

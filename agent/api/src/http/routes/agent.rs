@@ -41,7 +41,7 @@ pub(super) const NODE: &[Route] = &[
         .says("The metrics of the last ten seconds", &[param::METRICS], &[json::<Metrics<'_>>(), TEXT])
         .or(&[words(415, "The Prometheus format is disabled.")]),
     get("/v1/agent/metrics/stream", Read(Resource::Agent), Agent, agent::insight::metrics_stream).says(
-        "The metrics of every ten seconds, as a stream of JSON objects",
+        "Streams the metrics as one JSON object every ten seconds",
         &[],
         &[TEXT],
     ),
@@ -62,15 +62,15 @@ pub(super) const NODE: &[Route] = &[
     ),
     agent_put("/v1/agent/join/{address}", Write(Resource::Agent), Body::None, agent::members::join)
         .says("Joins a member", &[param::WAN], &[])
-        .or(&[words(500, "It does not respond, or refuses.")]),
+        .or(&[words(500, "The member does not respond, or refuses the join.")]),
     agent_put("/v1/agent/leave", Write(Resource::Agent), Body::None, agent::members::leave).says(
-        "Leaves, and ends the agent",
+        "Leaves the cluster and stops the agent",
         &[],
         &[],
     ),
     agent_put("/v1/agent/reload", Write(Resource::Agent), Body::None, agent::members::reload)
         .says("Reloads the configuration", &[param::REPORT], one::<Reloaded>())
-        .or(&[words(500, "The text names each mistake. What such a file held before stays in effect.")]),
+        .or(&[words(500, "The body lists the errors. An invalid file's previous contents stay in effect.")]),
     agent_put("/v1/agent/force-leave/{node}", Write(Resource::Operator), Body::None, agent::members::force_leave)
         .says("Forces a failed member into the left state", &[param::FORCE_LEAVE], &[])
         .or(&[words(500, "No member has this name.")]),
@@ -126,7 +126,7 @@ pub(super) const SERVICES: &[Route] = &[
         .or(&[NOT_FOUND]),
     agent_put("/v1/agent/check/run/{check}", Filtered, Body::None, agent::checks::run)
         .says("Runs a check of this agent now, and responds when that is done; an addition to Consul's API", &[], &[])
-        .or(&[NOT_FOUND, words(500, "It is never run.")]),
+        .or(&[NOT_FOUND, words(500, "The check is of a type that cannot be run, such as TTL or alias.")]),
     get("/v1/agent/check/history/{check}", Filtered, Catalog, agent::checks::history)
         .says(
             "The last changes of a check's status, the oldest first; an addition to Consul's API",

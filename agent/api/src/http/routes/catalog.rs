@@ -78,7 +78,7 @@ pub(super) const WRITES: &[Route] = &[
         )
         .or(&[
             NOT_FOUND,
-            words(409, "The instance would return, such as one from a file; the text says why."),
+            words(409, "The instance would be registered again, for example from a file; the body says why."),
             words(504, "Its agent has not responded."),
         ]),
 ];

@@ -13,14 +13,14 @@ pub(super) const ROUTES: &[Route] = &[
     agent_put("/v1/event/fire/{name}", Write(Resource::Event), Body::Payload, event::fire)
         .says("Fires a user event; the body is its payload", &[param::EVENT], one::<WireEvent<'_>>())
         .may_read(BYTES)
-        .or(&[words(500, "It is too large for gossip, or the agent is leaving.")]),
+        .or(&[words(500, "The event is too large for gossip, or the agent is leaving.")]),
     get("/v1/event/list", Filtered, Agent, event::list).says(
         "The events that this agent has received, the oldest first",
         &[param::EVENTS, param::BLOCKING],
         list::<WireEvent<'_>>(),
     ),
     get("/v1/watch", Filtered, Agent, watch::stream).says(
-        "One stream for many watches, which refuses parameters that it does not know; an addition to Consul's API",
+        "Streams several watches at once, and refuses unknown parameters; an addition to Consul's API",
         &[param::WATCH, param::FILTER, param::NEAR, param::META, param::TAG, param::PASSING],
         &[EVENTS],
     ),

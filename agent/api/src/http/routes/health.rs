@@ -28,7 +28,7 @@ pub(super) const ROUTES: &[Route] = &[
         list::<HealthEntry<'_>>(),
     ),
     get("/v1/health/node/{node}", Filtered, Catalog, health::node).says(
-        "The checks of a node and of all that is on it",
+        "The checks of a node and its services",
         &[param::READ, param::FILTER, param::NEAR],
         list::<WireCheck<'_>>(),
     ),

@@ -23,7 +23,11 @@ pub(super) const CONFIG: &[Route] = &[
         one::<DiscoveryChain>(),
     ),
     catalog_write(Method::Post, "/v1/discovery-chain/{service}", Read(Resource::Service), Body::Json, mesh::chain)
-        .says("The same, with the settings of one upstream", &[param::READ, param::CHAIN], one::<DiscoveryChain>())
+        .says(
+            "The discovery chain of a service, with an upstream's overrides",
+            &[param::READ, param::CHAIN],
+            one::<DiscoveryChain>(),
+        )
         .reads(json::<ChainOverrides>()),
     catalog_write(Method::Put, "/v1/config", Filtered, Body::Json, mesh::entries::write)
         .says("Creates or replaces a config entry", &[param::DATACENTER, param::ENTRY_CAS], TRUE)
@@ -75,12 +79,12 @@ pub(super) const CONFIG: &[Route] = &[
         .says("Deletes the intention with this ID", &[param::DATACENTER], TRUE)
         .or(&[INVALID_REQUEST]),
     get("/v1/internal/central-defaults/{service}", Read(Resource::Service), Catalog, mesh::defaults).says(
-        "What an agent merges into the proxies of a service",
+        "The central defaults that an agent merges into a service's proxies",
         &[param::READ, param::UPSTREAMS],
         one::<Document>(),
     ),
     get("/v1/peerings", Read(Resource::Peering), Catalog, mesh::none).says(
-        "The clusters that are peers: none",
+        "The cluster peerings; always empty",
         &[param::READ],
         EMPTY_LIST,
     ),

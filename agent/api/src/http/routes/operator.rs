@@ -19,13 +19,9 @@ pub(super) const CLUSTER: &[Route] = &[
         &[ARCHIVE],
     ),
     agent_put("/v1/snapshot", Write(Resource::Acl), Body::Streamed, snapshot::restore)
-        .says(
-            "Replaces the catalog by an archive; for one of Consul, responds with what was skipped",
-            &[param::BACKUP],
-            &[],
-        )
+        .says("Restores a snapshot; for a Consul snapshot, the response lists what was skipped", &[param::BACKUP], &[])
         .reads(ARCHIVE)
-        .or(&[words(500, "The archive is damaged, or no archive; nothing was changed.")]),
+        .or(&[words(500, "The body is not a valid snapshot; nothing was changed.")]),
     get("/v1/status/leader", Open, Catalog, status::leader).says(
         "The address of the leader; empty when there is none",
         &[param::DATACENTER],
@@ -63,7 +59,7 @@ pub(super) const CLUSTER: &[Route] = &[
         operator::transfer_leader,
     )
     .says("Transfers leadership to another server", &[param::TRANSFER_LEADER], one::<body::Success>())
-    .or(&[words(500, "No other server can take it.")]),
+    .or(&[words(500, "No other server can become the leader.")]),
     catalog_write(
         Method::Put,
         "/v1/operator/raft/transfer-leader",
@@ -72,7 +68,7 @@ pub(super) const CLUSTER: &[Route] = &[
         operator::transfer_leader,
     )
     .says("Transfers leadership to another server", &[param::TRANSFER_LEADER], one::<body::Success>())
-    .or(&[words(500, "No other server can take it.")]),
+    .or(&[words(500, "No other server can become the leader.")]),
     get("/v1/operator/keyring", Read(Resource::Keyring), Agent, keyring::list)
         .says(
             "The gossip keys, and how many members have them",
@@ -124,14 +120,14 @@ pub(super) const CLUSTER: &[Route] = &[
 pub(super) const RECOVERY: &[Route] = &[
     get("/v1/operator/raft/recover", Read(Resource::Operator), Agent, operator::recover)
         .says(
-            "What recovering from the loss of most servers would do here; an addition to Consul's API",
+            "Previews a recovery from the loss of most servers; an addition to Consul's API",
             &[],
             one::<RecoveryPlan>(),
         )
-        .or(&[words(409, "There is nothing to recover, or not here.")]),
+        .or(&[words(409, "Recovery is not needed, or not possible on this agent.")]),
     agent_put("/v1/operator/raft/recover", Write(Resource::Operator), Body::None, operator::recover)
         .says("Recovers from the loss of most servers", &[param::CONFIRM], one::<RecoveryPlan>())
-        .or(&[words(409, "There is nothing to recover, or not here, or the confirmation does not match.")]),
+        .or(&[words(409, "Recovery is not needed or not possible on this agent, or the code does not match.")]),
 ];
 
 pub(super) const REPLICATION: &[Route] = &[
@@ -140,7 +136,7 @@ pub(super) const REPLICATION: &[Route] = &[
         .or(&[ACL_DISABLED]),
     get("/v1/operator/replication", Read(Resource::Operator), Catalog, wan::replication)
         .says(
-            "The same with or without ACLs; an addition to Consul's API",
+            "The status of replication, even if ACLs are disabled; an addition to Consul's API",
             &[param::DATACENTER],
             one::<wan::Replication<'_>>(),
         )
@@ -153,7 +149,11 @@ pub(super) const REPLICATION: &[Route] = &[
         )
         .or(&[INVALID_REQUEST]),
     catalog_write(Method::Delete, "/v1/operator/replication", Write(Resource::Acl), Body::None, wan::stop_replication)
-        .says("Stops replication, and keeps the copied rows; an addition to Consul's API", &[param::DATACENTER], &[])
+        .says(
+            "Stops replication, and keeps the replicated data; an addition to Consul's API",
+            &[param::DATACENTER],
+            &[],
+        )
         .or(&[INVALID_REQUEST]),
 ];
 
@@ -171,9 +171,9 @@ pub(super) const BRIDGE: &[Route] = &[
         .says("Stops the bridge, which then removes its mirrors", &[param::DATACENTER], &[])
         .or(&[INVALID_REQUEST]),
     catalog_write(Method::Put, "/v1/operator/bridge/confirm", Write(Resource::Acl), Body::None, bridge::at_leader)
-        .says("Lets the bridge remove most mirrors once", &[param::DATACENTER], &[])
+        .says("Confirms that mirrors may be removed after most instances have disappeared", &[param::DATACENTER], &[])
         .or(&[INVALID_REQUEST]),
     catalog_write(Method::Put, "/v1/operator/bridge/finish", Write(Resource::Acl), Body::None, bridge::at_leader)
-        .says("Begins to import the data that has its home in Consul", &[param::DATACENTER], &[])
+        .says("Starts the final import of keys, sessions, ACLs and other data from Consul", &[param::DATACENTER], &[])
         .or(&[INVALID_REQUEST]),
 ];

@@ -28,14 +28,14 @@ pub(super) const DRAIN_CONFLICT: Other =
     words(409, "Too few instances would remain, or `for` would end other maintenance.");
 pub(super) const DRAIN_FAILED: Other =
     words(500, "The servers could not decide `min-available`, or the drain cannot be stored.");
-pub(super) const NOT_A_DRAIN: Other = words(409, "It is in maintenance that no drain began.");
+pub(super) const NOT_A_DRAIN: Other = words(409, "The maintenance was not started by a drain.");
 pub(super) const STALE_SEQUENCER: Other =
     words(409, "The lock of the sequencer is no longer held; the text names the holder.");
 
 pub(super) const ROLLED_BACK: Other = Other {
     status: 409,
-    text: "Nothing was changed: the operations that failed, or a text if the lock of the sequencer is no longer held.",
+    text: "Nothing was changed. The body lists the failed operations, or says that the sequencer's lock was lost.",
     answers: &[json::<WireTxn<'_>>(), TEXT],
 };
-pub(super) const KEYRING_FAILED: Other = words(500, "Some members did not do it; the text names them.");
-pub(super) const ACL_DISABLED: Other = words(401, "There is no access control.");
+pub(super) const KEYRING_FAILED: Other = words(500, "The operation failed on some members; the body names them.");
+pub(super) const ACL_DISABLED: Other = words(401, "ACLs are disabled.");

@@ -32,7 +32,7 @@ pub(super) const ROUTES: &[Route] =
             one::<Overview<'_>>(),
         ),
         get("/v1/internal/ui/service-topology/{service}", Read(Resource::Service), Catalog, ui::topology).says(
-            "The services that a service is a client of, and its own clients",
+            "The upstreams and downstreams of a service",
             &[param::READ, param::KIND],
             one::<Topology<'_>>(),
         ),
@@ -44,7 +44,7 @@ pub(super) const ROUTES: &[Route] =
         get("/v1/internal/ui/gateway-intentions/{service}", Read(Resource::Service), Catalog, ui::gateway_intentions)
             .says("The intentions about the services behind a gateway", &[param::READ], list::<Document>()),
         get("/v1/internal/ui/exported-services", Filtered, Catalog, ui::exported).says(
-            "The services that other clusters may see: none",
+            "The services exported to other clusters; always empty",
             &[param::READ],
             EMPTY_LIST,
         ),

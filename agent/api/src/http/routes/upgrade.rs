@@ -18,10 +18,14 @@ pub(super) const ROUTES: &[Route] = &[
         upgrade(context, call, UpgradeOrder::Hold)
     })
     .says("Keeps the feature level until the upgrade is finished by hand", &[param::DATACENTER], one::<UpgradeStatus>())
-    .or(&[words(500, "A server has not confirmed it.")]),
+    .or(&[words(500, "A server has not confirmed the hold.")]),
     catalog_write(Method::Put, "/v1/operator/upgrade/finish", Write(Operator), Body::None, |context, call, _| {
         upgrade(context, call, UpgradeOrder::Finish)
     })
-    .says("Raises the feature level now, which ends the way back", &[param::DATACENTER], one::<UpgradeStatus>())
+    .says(
+        "Raises the feature level now, after which servers cannot be rolled back",
+        &[param::DATACENTER],
+        one::<UpgradeStatus>(),
+    )
     .or(&[words(500, "A server is not upgraded.")]),
 ];

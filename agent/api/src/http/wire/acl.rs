@@ -22,7 +22,7 @@ use uuid::Uuid;
 /// Rough size of a row in bytes.
 const ROW_SIZE: usize = 512;
 
-/// What another row is linked by.
+/// A reference to a policy or role.
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "AclLink")]
 #[serde(rename_all = "PascalCase")]
@@ -213,7 +213,7 @@ impl<'a> WireRole<'a> {
 #[schemars(rename = "AclToken")]
 #[serde(rename_all = "PascalCase")]
 pub(in crate::http) struct WireToken<'a> {
-    /// The secret once more, in the answer to a bootstrap.
+    /// A copy of the secret ID, only in the bootstrap response.
     #[serde(rename = "ID", skip_serializing_if = "Option::is_none")]
     id: Option<&'a str>,
     #[serde(rename = "AccessorID")]
@@ -273,7 +273,7 @@ impl<'a> WireToken<'a> {
     }
 }
 
-/// A token with all that it gives (`?expanded`).
+/// A token with its effective policies and roles (`?expanded`).
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "AclTokenExpanded")]
 #[serde(rename_all = "PascalCase")]
@@ -282,7 +282,7 @@ pub(in crate::http) struct WireExpanded<'a> {
     token: WireToken<'a>,
     expanded_policies: Option<Vec<WirePolicy<'a>>>,
     expanded_roles: Option<Vec<WireRole<'a>>>,
-    /// There are no namespaces, which could have more.
+    /// Unused: namespaces are not supported.
     #[serde(rename = "NamespaceDefaultPolicyIDs")]
     namespace_policies: Option<()>,
     #[serde(rename = "NamespaceDefaultRoleIDs")]
@@ -309,7 +309,7 @@ pub(in crate::http) struct WireMethod<'a> {
     max_token_ttl: String,
     #[serde(skip_serializing_if = "str::is_empty")]
     token_locality: &'a str,
-    /// Not in lists.
+    /// Omitted from lists.
     #[serde(skip_serializing_if = "Option::is_none")]
     config: Option<Value>,
     create_index: u64,
@@ -384,7 +384,7 @@ impl<'a> From<&'a BindingRule> for WireBinding<'a> {
 #[serde(rename_all = "PascalCase")]
 pub(in crate::http) struct WireTemplate {
     template_name: &'static str,
-    /// What it is filled in with, as a JSON schema.
+    /// The JSON schema of the template's variables.
     schema: &'static str,
     /// Its rules.
     template: String,

@@ -21,7 +21,7 @@ pub(in crate::http) struct WireKv<'a> {
     modify_index: u64,
 }
 
-/// The answer of `lock/sequencer`: the sequencer, and its parts.
+/// The response of `lock/sequencer`: the sequencer and its components.
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "Sequencer")]
 #[serde(rename_all = "PascalCase")]

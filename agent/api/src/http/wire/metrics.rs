@@ -8,7 +8,7 @@ use serde::Serialize;
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-/// The answer of `agent/metrics`. Rows are sorted by name.
+/// The response of `agent/metrics`. Metrics are sorted by name.
 #[derive(JsonSchema, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Metrics<'a> {

@@ -29,7 +29,7 @@ impl QueryMeta {
     }
 }
 
-/// An answer with its metadata.
+/// The result of a prepared query, with its metadata.
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "{T}")]
 pub(in crate::http) struct WithQueryMeta<T> {

@@ -28,7 +28,7 @@ pub struct WireSession<'a> {
     #[serde(rename = "ServiceChecks", serialize_with = "or_null")]
     #[schemars(with = "Option<Vec<WireServiceCheck<'_>>>")]
     service_checks: Vec<&'a ServiceCheck>,
-    /// Checks that were given in this field, the older one.
+    /// The checks that were specified in the legacy `Checks` field.
     #[serde(rename = "Checks", skip_serializing_if = "Vec::is_empty")]
     checks: Vec<&'a str>,
     #[serde(rename = "CreateIndex")]
@@ -74,7 +74,7 @@ fn or_null<S: Serializer>(checks: &[&ServiceCheck], serializer: S) -> Result<S::
     serializer.collect_seq(checks.iter().map(|check| WireServiceCheck { id: &check.id, namespace: &check.namespace }))
 }
 
-/// The answer to `session/create`.
+/// The response of `session/create`.
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "Id")]
 pub struct WireId {

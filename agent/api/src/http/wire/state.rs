@@ -44,12 +44,12 @@ pub(in crate::http) struct WireInstanceHealth<'a> {
     /// Whether discovery includes it although it fails.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     retained: bool,
-    /// Since when it has this status; empty if that is not known.
+    /// When the instance entered this status; empty if unknown.
     since: String,
     /// The check that is worst, unless all pass.
     #[serde(skip_serializing_if = "Option::is_none")]
     check: Option<FailingCheck<'a>>,
-    /// The last changes of status of the check that decides, the oldest first; left out if there is only that of `Since`.
+    /// Recent status changes of the deciding check, oldest first; omitted if the only change is the one at `Since`.
     #[serde(skip_serializing_if = "Option::is_none")]
     history: Option<Vec<Moment>>,
 }
@@ -138,10 +138,10 @@ pub(in crate::http) struct WireChange<'a> {
     name: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
     key: &'a str,
-    /// The status of the check until then.
+    /// The previous status of the check.
     #[serde(skip_serializing_if = "str::is_empty")]
     from: &'a str,
-    /// The status of the check from then on; of a server `leads`, `follows`, `trails` or `silent`; of all else `created`,
+    /// The new status of a check. For a server: `leads`, `follows`, `trails` or `silent`. Otherwise: `created`,
     /// `changed` or `deleted`.
     #[schemars(with = "String")]
     to: &'static str,

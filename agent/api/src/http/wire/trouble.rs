@@ -11,13 +11,13 @@ use std::sync::Arc;
 /// Maximum length of an output, in bytes.
 const OUTPUT_MAX: usize = 2048;
 
-/// One thing that is wrong.
+/// A problem, with its cause and what it affects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[schemars(rename = "Trouble")]
 #[serde(rename_all = "PascalCase")]
 pub struct WireTrouble {
     pub status: String,
-    /// Since when; empty if that is not known.
+    /// When the problem began; empty if unknown.
     pub since: String,
     /// Where the cause is: in a `service`, a `node`, a `server`, an `agent` or the `cluster`. `visibility` says that the list
     /// may be incomplete.
@@ -34,9 +34,9 @@ pub struct WireTrouble {
     pub of: usize,
     /// The services on the node.
     pub touches: Vec<String>,
-    /// The services that ask for this one.
+    /// The services that look up this service.
     pub asked_by: Vec<String>,
-    /// Nodes from which it is asked for by something that has no name.
+    /// The nodes from which unidentified callers look up this service.
     pub asked_from: Vec<String>,
     /// The stable name of a condition, such as `disk-full`; empty for checks.
     #[serde(default)]

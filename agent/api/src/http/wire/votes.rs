@@ -16,7 +16,7 @@ pub struct WireMonitoredCheck {
     #[serde(rename = "ServiceID")]
     service_id: String,
     service_name: String,
-    /// As the catalog has it, or `unknown`.
+    /// The status in the catalog, or `unknown`.
     status: &'static str,
     /// Why the status is not kept current, or reports do not remove the instance; otherwise empty.
     problem: String,

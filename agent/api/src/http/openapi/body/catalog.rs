@@ -39,7 +39,7 @@ pub struct Registration {
 #[derive(JsonSchema)]
 #[schemars(rename_all = "PascalCase", deny_unknown_fields)]
 pub(super) struct ServiceGiven {
-    /// The name by default.
+    /// Defaults to the name.
     #[schemars(rename = "ID")]
     id: Option<String>,
     #[schemars(length(min = 1))]
@@ -71,7 +71,7 @@ pub(super) struct ServiceGiven {
 #[schemars(rename_all = "PascalCase", deny_unknown_fields)]
 pub(super) struct CheckGiven {
     node: Option<String>,
-    /// The name by default.
+    /// Defaults to the name.
     #[schemars(rename = "CheckID")]
     check_id: Option<String>,
     name: Option<String>,

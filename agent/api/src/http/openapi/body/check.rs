@@ -15,7 +15,7 @@ pub struct CheckDefinition {
     target: Target,
     /// Required unless the check is part of a service's definition.
     name: Option<String>,
-    /// The name by default.
+    /// Defaults to the name.
     #[schemars(rename = "CheckID")]
     check_id: Option<String>,
     #[schemars(rename = "ID")]

@@ -28,7 +28,7 @@ impl JsonSchema for Span {
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         json_schema!({
-            "description": "A duration: as Go writes one, or a number of nanoseconds.",
+            "description": "A Go duration string such as `10s`, or a number of nanoseconds.",
             "type": ["string", "integer"],
             "format": "go-duration",
             "minimum": 0,
@@ -48,7 +48,7 @@ impl JsonSchema for SpanText {
 
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         json_schema!({
-            "description": "A duration as Go writes one.",
+            "description": "A Go duration string, such as `10s`.",
             "type": "string",
             "format": "go-duration",
             "examples": ["", "10s", "1h30m"],

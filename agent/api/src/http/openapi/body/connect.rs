@@ -38,7 +38,7 @@ struct CertificateSpans {
     intermediate: Option<Span>,
     #[schemars(rename = "RootCertTTL")]
     root: Option<Span>,
-    /// `ec` or `rsa`. Another type or size than the root's replaces it.
+    /// `ec` or `rsa`. Changing the key type or size rotates the root.
     #[schemars(rename = "PrivateKeyType")]
     key_type: Option<String>,
     #[schemars(rename = "PrivateKeyBits")]

@@ -4,7 +4,7 @@ use super::common::{Octets, Returned, Span};
 use schemars::JsonSchema;
 use serde_json::json;
 
-/// A key of gossip.
+/// A gossip key.
 #[derive(JsonSchema)]
 #[schemars(rename_all = "PascalCase", deny_unknown_fields)]
 #[schemars(example = json!({"Key": "pUqJrVyVRj5jsiYEkM/tFQYfWyJIv4s3XkvDwy7Cu5s="}))]

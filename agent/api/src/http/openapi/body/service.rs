@@ -65,7 +65,7 @@ pub(super) struct PortGiven {
 pub struct ServiceDefinition {
     #[schemars(length(min = 1))]
     name: String,
-    /// The name by default.
+    /// Defaults to the name.
     #[schemars(rename = "ID")]
     id: Option<String>,
     kind: Option<Kind>,
