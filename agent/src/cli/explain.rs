@@ -62,7 +62,7 @@ pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> O
                 (value, Some(cause)) => format!("-{flag}={value}: {cause}."),
                 (value, None) => format!("-{flag}={value} is not possible."),
             };
-            Output::stderr_line(format!("{fault}{quoting} What it takes is told by: {path} -h"), 1)
+            Output::stderr_line(format!("{fault}{quoting} For its values, see: {path} -h"), 1)
         }
         // Only the usage is printed, without the command's description, as other programs do.
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {

@@ -109,7 +109,7 @@ const VERBS: &[Verb] = &[
             Verb::Leaf("run", "Runs a check of the agent now", check::run_arguments, check::run),
             Verb::Leaf(
                 "votes",
-                "Shows the votes of monitors, and of callers on the instances that fail for them",
+                "Shows the votes of monitors, and the failures that callers report",
                 votes::arguments,
                 votes::run,
             ),
@@ -191,7 +191,7 @@ const VERBS: &[Verb] = &[
                 &[
                     Verb::Leaf(
                         "list-peers",
-                        "Lists the servers of the configuration",
+                        "Lists the servers in the Raft configuration",
                         operator::raft::list_peers_arguments,
                         operator::raft::list_peers,
                     ),
@@ -203,7 +203,7 @@ const VERBS: &[Verb] = &[
                     ),
                     Verb::Leaf(
                         "remove-peer",
-                        "Removes a server from the configuration",
+                        "Removes a server from the Raft configuration",
                         operator::raft::remove_peer_arguments,
                         operator::raft::remove_peer,
                     ),
@@ -241,7 +241,7 @@ const VERBS: &[Verb] = &[
             ),
             Verb::Group(
                 "upgrade",
-                "Decides how long the servers can be rolled back",
+                "Manages the feature level, which determines whether servers can be rolled back",
                 &[
                     Verb::Leaf(
                         "finish",
@@ -251,7 +251,7 @@ const VERBS: &[Verb] = &[
                     ),
                     Verb::Leaf(
                         "hold",
-                        "Keeps the feature level from rising by itself",
+                        "Prevents the feature level from rising automatically",
                         operator::upgrade::hold_arguments,
                         operator::upgrade::hold,
                     ),
@@ -276,7 +276,7 @@ const VERBS: &[Verb] = &[
         ],
     ),
     Verb::Leaf("reload", "Reloads the agent's configuration", reload::arguments, reload::run),
-    Verb::Leaf("rtt", "Estimates the time of a round trip between two nodes", rtt::arguments, rtt::run),
+    Verb::Leaf("rtt", "Estimates the round-trip time between two nodes", rtt::arguments, rtt::run),
     Verb::Group(
         "secure",
         "Sets up a cluster with TLS, gossip encryption and ACLs",

@@ -49,7 +49,7 @@ fn help_unknown_commands_and_wrong_flags() {
     check("peering list", 1, "", "There is no command \"peering\": peering with other clusters is not here yet");
     check("session", 1, "", "There is no command \"session\": Consul has none either");
     check("info -zzz", 1, "", "lictor info has no flag -zzz. All");
-    check("kv put -flags=x k v", 1, "", "-flags=x: not a whole number. What it takes is told by: lictor kv put -h");
+    check("kv put -flags=x k v", 1, "", "-flags=x: not a whole number. For its values, see: lictor kv put -h");
     check("kv put -flags", 1, "", "-flags needs a value.");
     check("kv delete -recurse=y k", 1, "", "-recurse=y: \"y\" is neither true nor false.");
     check("snapshot save f -stale", 1, "", "flags go before arguments. All");

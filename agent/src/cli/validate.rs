@@ -12,7 +12,7 @@ use std::path::PathBuf;
 
 pub(crate) fn arguments(command: Command) -> Command {
     command.args_override_self(true).args([
-        switch("quiet", "Say nothing when all is well"),
+        switch("quiet", "Print nothing if the configuration is valid"),
         Arg::new("pid")
             .long("pid")
             .value_name("PID")

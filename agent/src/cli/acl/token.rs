@@ -14,7 +14,7 @@ const DEPRECATED_FLAG_WARNING: &str = "Use the -accessor-id parameter to specify
 
 fn selector_flags() -> [Arg; 2] {
     [
-        text("accessor-id", "ID", "Its accessor, or the beginning of it"),
+        text("accessor-id", "ID", "Accessor ID of the token, or a unique prefix"),
         text("id", "ID", "Old name of -accessor-id").hide(true),
     ]
 }
@@ -36,11 +36,11 @@ fn by_id(client: &Client, start: &str) -> Result<String, CommandError> {
 
 pub(crate) fn create_arguments(command: Command) -> Command {
     let flags = [
-        text("accessor", "UUID", "Its accessor; generated if not given"),
-        text("secret", "UUID", "Its secret; generated if not given"),
-        text("description", "TEXT", "What it is for"),
-        text("expires-ttl", "DURATION", "Its lifetime; unlimited if not given"),
-        switch("local", "It is valid in this datacenter only"),
+        text("accessor", "UUID", "Accessor ID; generated if not given"),
+        text("secret", "UUID", "Secret ID; generated if not given"),
+        text("description", "TEXT", "Description of the token"),
+        text("expires-ttl", "DURATION", "Lifetime of the token; unlimited if not given"),
+        switch("local", "Make the token valid only in this datacenter"),
     ];
     let what = command.args(flags).args(grants::flags()).args(grants::template_flags()).args(grants::role_flags());
     client::server_options(what.args(show::flags()))
@@ -71,7 +71,7 @@ pub(crate) fn create(matches: &ArgMatches, environment: &Environment) -> Result<
 
 pub(crate) fn read_arguments(command: Command) -> Command {
     let flags = [
-        switch("self", "The token that the command itself has"),
+        switch("self", "Show the token that this command uses"),
         switch("expanded", "Also show the rules of its policies, roles and identities"),
     ];
     client::server_options(command.args(selector_flags()).args(flags).args(show::flags()))
@@ -108,11 +108,11 @@ pub(crate) fn update_arguments(command: Command) -> Command {
     client::server_options(
         command
             .after_help(
-                "Policies, templated policies and roles stay unless others are named or added. Identities go if none are \
-                 named or added, as in Consul.",
+                "Policies, templated policies and roles are kept unless you replace them. As in Consul, identities \
+                 are removed unless you specify or append some.",
             )
             .args(selector_flags())
-            .arg(text("description", "TEXT", "What it is for"))
+            .arg(text("description", "TEXT", "Description of the token"))
             .args(grants::flags())
             .args(grants::template_changes())
             .args(grants::role_flags())
@@ -137,7 +137,7 @@ pub(crate) fn update(matches: &ArgMatches, environment: &Environment) -> Result<
 }
 
 pub(crate) fn clone_arguments(command: Command) -> Command {
-    let description = text("description", "TEXT", "What the new one is for");
+    let description = text("description", "TEXT", "Description of the new token");
     client::server_options(command.args(selector_flags()).arg(description).args(show::flags()))
 }
 

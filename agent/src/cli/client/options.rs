@@ -27,8 +27,8 @@ pub(crate) fn options(command: Command) -> Command {
         text("client-cert", "Client certificate [env: CONSUL_CLIENT_CERT]"),
         text("client-key", "Key of the client certificate [env: CONSUL_CLIENT_KEY]"),
         text("tls-server-name", "Name expected in the server's certificate [env: CONSUL_TLS_SERVER_NAME]"),
-        text("namespace", "Accepted for Consul Enterprise [env: CONSUL_NAMESPACE]"),
-        text("partition", "Accepted for Consul Enterprise [env: CONSUL_PARTITION]"),
+        text("namespace", "Only the default namespace is supported [env: CONSUL_NAMESPACE]"),
+        text("partition", "Only the default partition is supported [env: CONSUL_PARTITION]"),
     ])
 }
 

@@ -46,7 +46,7 @@ pub(super) struct Folder {
 }
 
 pub(super) fn flag() -> Arg {
-    text("folder", "PATH", "Where the files of secure init are").default_value("secure")
+    text("folder", "PATH", "Directory created by secure init").default_value("secure")
 }
 
 pub(super) fn datacenter_flag() -> Arg {

@@ -30,8 +30,8 @@ pub(crate) fn arguments(command: Command) -> Command {
             text("domain", "NAME", "Domain of the cluster").default_value("consul"),
         ])
         .after_help(
-            "Makes an authority, certificates, the key of gossip, tokens and the configuration of each server. Copy the folder of\n\
-             each server to it, and keep all of them. Replaces no file.",
+            "Generates a CA, certificates, a gossip key, tokens and each server's configuration. Copy each \
+             server's directory to its machine, and keep the originals. Never overwrites a file.",
         )
 }
 

@@ -28,7 +28,7 @@ pub(crate) fn join_token_arguments(command: Command) -> Command {
     command
         .args([
             text("node", "NAME", "Name of the new agent"),
-            text("valid", "DURATION", "How long it can be used").default_value("1h"),
+            text("valid", "DURATION", "How long the invitation is valid").default_value("1h"),
             folder::datacenter_flag(),
             folder::flag(),
         ])
@@ -56,7 +56,7 @@ pub(crate) fn join_token(matches: &ArgMatches, environment: &Environment) -> Res
 pub(crate) fn join_arguments(command: Command) -> Command {
     command
         .args([
-            text("invitation", "TEXT", "What secure join-token has printed"),
+            text("invitation", "TEXT", "Invitation printed by secure join-token"),
             text(
                 "folder",
                 "PATH",
