@@ -278,16 +278,24 @@ fn who_asks_for_a_service_in_trouble_is_named() {
     }
     scene.checked("db on n2: ready fails");
     let askers = |scene: &Scene| -> Vec<Asker> { scene.troubles()[0].asked_by.iter().cloned().collect() };
-    for (node, by) in [("n1", ""), ("n2", ""), ("n3", ""), ("n4", "shop"), ("n4", "gone")] {
+    for (node, by) in [
+        ("n1", "\0?web"),
+        ("n2", ""),
+        ("n3", "\0?gone"),
+        ("n3", "\0=web"),
+        ("n4", "shop"),
+        ("n4", "\0?shop"),
+        ("n4", "gone"),
+    ] {
         assert_eq!(ask(&mut scene, node, by, "DB"), Outcome::Done);
     }
     let all = [
         Asker::Service("shop".into()),
-        Asker::Service("web".into()),
         Asker::Node("n2".into()),
         Asker::Node("n3".into()),
+        Asker::ProbableService("web".into()),
     ];
-    assert_eq!(askers(&scene), all, "n1 has only one service that can be meant, n3 has two");
+    assert_eq!(askers(&scene), all, "a node can name only its own services");
 
     /// May see no node of this name.
     struct Without(&'static str);

@@ -111,7 +111,8 @@ async fn exists(agent: &impl Agent, spec: &UpstreamSpec, index: u64) -> Result<(
 async fn fetch(agent: &impl Agent, upstream: &Upstream, index: u64) -> Result<Listing, AgentError> {
     let spec = &upstream.current_spec();
     let catalog = || lock(&upstream.catalog);
-    let request = catalog().only_changes(query("/v1/health/service/", spec, index));
+    let mut request = catalog().only_changes(query("/v1/health/service/", spec, index));
+    request.query.extend(upstream.caller.clone().map(|name| ("caller", name)));
     let response = agent.send(request).await?.success()?;
     let instances = catalog().apply(&response, false)?;
     let mut listing = Listing {

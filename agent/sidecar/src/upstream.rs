@@ -29,6 +29,8 @@ const UNSERVED_MAX: u32 = 5;
 pub(crate) struct Upstream {
     pub(crate) spec: UpstreamSpec,
     pub(crate) options: UpstreamOptions,
+    /// The sidecar's own service, which the agent records as dependent on this one.
+    pub(crate) caller: Option<String>,
     pub(crate) catalog: Mutex<Buckets>,
     /// Whether the instances are those of [`UpstreamSpec::dotted`].
     pub(crate) is_dotted: AtomicBool,
@@ -92,6 +94,7 @@ impl Upstream {
             options,
             connector: Arc::new(Connector { spec: spec.clone(), options, tls: None, connections }),
             spec,
+            caller: None,
             catalog: Mutex::default(),
             is_dotted: AtomicBool::new(false),
             active_max: u64::MAX,

@@ -25,6 +25,18 @@ struct Entry {
 }
 
 impl Rights {
+    /// The one service that these rules let a token register, beside its proxy.
+    #[doc(hidden)]
+    pub fn own_service(&self) -> Option<&str> {
+        let writes = |entry: &&Entry| entry.resource == Resource::Service && entry.level == Level::Write;
+        if self.prefixes.iter().any(|entry| writes(&entry)) {
+            return None;
+        }
+        let mut names = self.exact.iter().filter(writes).map(|entry| &*entry.name);
+        let first = names.next()?;
+        names.all(|name| name.strip_prefix(first) == Some("-sidecar-proxy")).then_some(first)
+    }
+
     /// Merges rules. `open` is the default policy: whether to allow what no rule matches.
     pub fn new<'a>(open: bool, rules: impl IntoIterator<Item = &'a Rule>) -> Self {
         let mut merged: [BTreeMap<(Resource, &str), Level>; 2] = Default::default();

@@ -155,8 +155,45 @@ impl Event {
 /// A service that is looked up from a node.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Dependency {
-    /// The instance that looks it up; empty if only the node is known.
+    /// The instance that looks it up; empty if only the node is known. A value that begins with NUL names a service instead.
     pub by: ServiceId,
     /// The service that is looked up.
     pub service: ServiceName,
+}
+
+/// Whom an agent has attributed a look-up to, at the time of the look-up. It is stored in [`Dependency::by`], where earlier
+/// releases take the name of a service for an instance that is gone.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Attribution<'a> {
+    Node,
+    /// The instance that has the client's address.
+    Instance(&'a str),
+    /// The service that a token or a sidecar has identified.
+    Service(&'a str),
+    /// The node's only other service.
+    Probable(&'a str),
+}
+
+impl<'a> Attribution<'a> {
+    const SERVICE: &'static str = "\0=";
+    const PROBABLE: &'static str = "\0?";
+
+    pub fn decode(by: &'a str) -> Self {
+        match (by.strip_prefix(Self::SERVICE), by.strip_prefix(Self::PROBABLE)) {
+            (Some(name), _) => Self::Service(name),
+            (_, Some(name)) => Self::Probable(name),
+            _ if by.is_empty() => Self::Node,
+            _ => Self::Instance(by),
+        }
+    }
+
+    pub fn encode(self) -> ServiceId {
+        match self {
+            Self::Node => ServiceId::default(),
+            Self::Instance(id) => id.into(),
+            Self::Service(name) => [Self::SERVICE, name].concat().as_str().into(),
+            Self::Probable(name) => [Self::PROBABLE, name].concat().as_str().into(),
+        }
+    }
 }

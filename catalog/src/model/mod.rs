@@ -26,7 +26,7 @@ pub use check::{Check, CheckDefinition, NODE_MAINTENANCE, SERF_HEALTH, Status, T
 pub use condition::{Condition, ConditionKind};
 pub use coordinate::{Coordinate, DIMENSIONS, NodeCoordinate, NotFinite};
 pub use extension::Extension;
-pub use journal::{Dependency, Event, EventKind, JournalEntry, ServerState, Turn};
+pub use journal::{Attribution, Dependency, Event, EventKind, JournalEntry, ServerState, Turn};
 pub use kv::{KvEntry, KvRow};
 pub use name::{CheckId, NodeName, ServiceId, ServiceName, folded, is_below};
 pub use node::Node;

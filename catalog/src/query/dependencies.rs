@@ -1,7 +1,7 @@
 //! The consumers of each service, as reported by agents.
 
 use crate::acl::Authorizer;
-use crate::model::{NodeName, ServiceName};
+use crate::model::{Attribution, NodeName, ServiceName, folded};
 use crate::store::Store;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,10 +9,12 @@ use std::sync::Arc;
 /// A consumer of a service.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ServiceConsumer {
-    /// Another service.
+    /// Another service, which an address, a token or a sidecar has identified.
     Service(ServiceName),
     /// Something on this node, which has several services or none.
     Node(NodeName),
+    /// The only other service of a node, at the time of an unidentified look-up there.
+    ProbableService(ServiceName),
 }
 
 /// The consumers that the caller may read, by the folded name of the service that they look up.
@@ -21,29 +23,34 @@ pub(super) fn consumers(store: &Store, permissions: &dyn Authorizer) -> BTreeMap
     for [node, by, service] in store.dependencies.iter(store.time_ms()) {
         let Some(consumer) = consumer(store, node, by, service) else { continue };
         let readable = match &consumer {
-            ServiceConsumer::Service(name) => permissions.service_read(name),
+            ServiceConsumer::Service(name) | ServiceConsumer::ProbableService(name) => permissions.service_read(name),
             ServiceConsumer::Node(name) => permissions.node_read(name),
         };
         if readable {
             consumers.entry(Arc::clone(service)).or_default().insert(consumer);
         }
     }
+    for set in consumers.values_mut() {
+        let all = set.clone();
+        set.retain(|consumer| match consumer {
+            ServiceConsumer::ProbableService(name) => !all.contains(&ServiceConsumer::Service(name.clone())),
+            _ => true,
+        });
+    }
     consumers
 }
 
-/// Attributes a lookup of `service` from a node: to the instance `by` if that is known, otherwise to the node's only
-/// other service, otherwise to the node.
+/// The consumer of a reported look-up. An agent can name only the services that its node still has.
 pub(super) fn consumer(store: &Store, node: &str, by: &str, service: &str) -> Option<ServiceConsumer> {
-    if !by.is_empty() {
-        let instance = store.services.get(node, by)?;
-        return (*instance.name.folded() != *service).then(|| ServiceConsumer::Service(instance.name.clone()));
-    }
-    let names = store.services.of_node(node).map(|service| &service.name);
-    let mut others = names.filter(|name| *name.folded() != *service && *name.folded() != *"consul");
-    match others.next() {
-        Some(only) if others.all(|other| other.folded() == only.folded()) => {
-            Some(ServiceConsumer::Service(only.clone()))
+    let on_node = |name: &str| store.services.of_node(node).find(|row| folded(&row.name) == name);
+    let unidentified = || store.node(node).map(|node| ServiceConsumer::Node(node.name.clone()));
+    let instance = match Attribution::decode(by) {
+        Attribution::Node => return unidentified(),
+        Attribution::Probable(name) => {
+            return on_node(name).map(|row| ServiceConsumer::ProbableService(row.name.clone())).or_else(unidentified);
         }
-        _ => store.node(node).map(|node| ServiceConsumer::Node(node.name.clone())),
-    }
+        Attribution::Instance(id) => store.services.get(node, id)?,
+        Attribution::Service(name) => on_node(name)?,
+    };
+    (folded(&instance.name) != service).then(|| ServiceConsumer::Service(instance.name.clone()))
 }

@@ -17,7 +17,7 @@ pub struct NodeDump {
     pub services: Vec<Arc<Service>>,
     /// Its own checks and those of its services, by id.
     pub checks: Vec<Arc<Check>>,
-    /// Pairs of a service on this node and the folded name of a service that it looks up.
+    /// Pairs of a service on this node and the folded name of a service that it certainly or probably looks up.
     pub asks: Vec<(ServiceName, Arc<str>)>,
 }
 
@@ -76,7 +76,9 @@ fn dump(store: &Store, node: &Arc<Node>, services: Vec<Arc<Service>>, permission
     let checks = store.checks.of_node(&key).filter(|check| may_read(permissions, check)).cloned().collect();
     let asks = store.dependencies.of_node(&key, store.time_ms()).filter_map(|[_, by, service]| {
         match consumer(store, &key, by, service)? {
-            ServiceConsumer::Service(name) => permissions.service_read(&name).then(|| (name, Arc::clone(service))),
+            ServiceConsumer::Service(name) | ServiceConsumer::ProbableService(name) => {
+                permissions.service_read(&name).then(|| (name, Arc::clone(service)))
+            }
             ServiceConsumer::Node(_) => None,
         }
     });

@@ -1,5 +1,6 @@
 //! The whole catalog with what the mesh adds to it, for summaries of services.
 
+use super::dependencies::{ServiceConsumer, consumers};
 use super::scan::Scan;
 use super::{NodeDump, dump, endpoints};
 use crate::acl::Authorizer;
@@ -7,6 +8,8 @@ use crate::cost::{Budget, Overrun};
 use crate::mesh::{GatewayService, Intention, IntentionRef, Kind, Side, WILDCARD};
 use crate::model::{Index, folded};
 use crate::store::Store;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 /// A read of a [`Summary`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -28,6 +31,8 @@ pub struct Summary {
     pub protocol: String,
     /// Those with the subject as their source or destination.
     intentions: Vec<Intention>,
+    /// By the folded name of each service; empty without a subject.
+    consumers: BTreeMap<Arc<str>, BTreeSet<ServiceConsumer>>,
     /// As in the query.
     pub allows_by_default: bool,
 }
@@ -58,6 +63,7 @@ impl SummaryQuery {
                 sides.flat_map(|(side, name)| entries.matching_refs(side, name)),
                 budget,
             )?,
+            consumers: subject.map(|_| consumers(store, permissions)).unwrap_or_default(),
             allows_by_default: self.allows_by_default,
         };
         Ok((index.max(entries.index), summary))
@@ -65,6 +71,12 @@ impl SummaryQuery {
 }
 
 impl Summary {
+    /// What looks a service up.
+    #[doc(hidden)]
+    pub fn consumers(&self, service: &str) -> impl Iterator<Item = &ServiceConsumer> + use<'_> {
+        self.consumers.get(&*folded(service)).into_iter().flatten()
+    }
+
     /// The intention that decides about a connection to or from the subject.
     pub fn deciding(&self, source: &str, destination: &str) -> Option<&Intention> {
         let matches = |one: &&Intention| {

@@ -4,7 +4,7 @@ use super::apply::Change;
 use super::key::{Key, Parts, at};
 use super::{Refusal, Store, Watch};
 use crate::command::EVICTION_LEVEL;
-use crate::model::{Dependency, Index, NodeName};
+use crate::model::{Attribution, Dependency, Index, NodeName};
 use imbl::OrdMap;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -15,8 +15,8 @@ const VALID_FOR_MS: u64 = 24 * 3600 * 1000;
 /// Maximum number of dependencies of one node. Before [`EVICTION_LEVEL`], further ones are ignored.
 const PER_NODE_MAX: usize = 512;
 
-/// The log time at which each dependency was last reported. The key is the node, the id of the consuming instance
-/// (empty if only the node is known), and the service that it looks up.
+/// The log time at which each dependency was last reported. The key is the node, the encoded [`Attribution`], and the
+/// service that is looked up.
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Dependencies {
     rows: OrdMap<Key<3>, u64>,
@@ -101,7 +101,8 @@ impl Store {
         Ok(())
     }
 
-    /// Keeps a node within its limit. Rows whose instance or service is gone go first, then the oldest.
+    /// Keeps a node within its limit. Rows whose instance or service is gone go first, then the oldest. Rows that are attributed to
+    /// a service count as gone, because servers of earlier releases must evict the same rows.
     fn evict_dependencies(&mut self, node: &str) {
         let excess = self.dependencies.under(node).count().saturating_sub(PER_NODE_MAX);
         if excess == 0 {
@@ -126,9 +127,12 @@ impl Store {
     pub(crate) fn nodes_at_dependency_limit(&self) -> Vec<&Arc<str>> {
         let rows: Vec<_> = self.dependencies.iter(self.time_ms).collect();
         let full = rows.chunk_by(|a, b| a[0] == b[0]).filter(|rows| rows.len() >= PER_NODE_MAX);
-        let drops_live = |rows: &&[&[Arc<str>; 3]]| {
-            self.feature_level < EVICTION_LEVEL || rows.iter().all(|row| self.is_live_dependency(row))
+        let is_live = |row: &[Arc<str>; 3]| match Attribution::decode(&row[1]) {
+            Attribution::Service(_) | Attribution::Probable(_) => self.services.of_name(&row[2]).next().is_some(),
+            Attribution::Node | Attribution::Instance(_) => self.is_live_dependency(row),
         };
+        let drops_live =
+            |rows: &&[&[Arc<str>; 3]]| self.feature_level < EVICTION_LEVEL || rows.iter().all(|row| is_live(row));
         full.filter(drops_live).map(|rows| &rows[0][0]).collect()
     }
 

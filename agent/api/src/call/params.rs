@@ -70,6 +70,13 @@ impl Params {
         Self(self.0.iter().filter(|(key, _)| key != name).cloned().collect())
     }
 
+    /// Removes the first value of a parameter.
+    #[doc(hidden)]
+    pub fn remove(&mut self, name: &str) -> Option<String> {
+        let position = self.0.iter().position(|(key, _)| key == name)?;
+        Some(self.0.remove(position).1)
+    }
+
     pub fn push(&mut self, name: impl Into<String>, value: impl Into<String>) {
         self.0.push((name.into(), value.into()));
     }

@@ -1,23 +1,27 @@
-//! Records which services this node looks up, over DNS and by watches, and reports them to the catalog as its
-//! dependencies.
+//! Records which services this node looks up, over DNS and HTTP, and reports them to the catalog as its dependencies.
+//! A look-up is attributed when it happens, so that it never passes to a service that is registered later.
 
 use super::LOG;
+use crate::authorize::identify_locally;
 use crate::forward::retry_delay;
 use crate::host::{Host, sleep};
 use crate::sync::{self, Submitter};
+use lictor_api::acl::Caller;
+use lictor_api::call::Call;
 use lictor_base::backoff::Backoff;
 use lictor_base::sync::lock;
 use lictor_base::time::{Instant, median};
+use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::command::JOURNAL_LEVEL;
-use lictor_catalog::model::{Dependency, ServiceId, ServiceName, folded};
-use lictor_catalog::{Command, Outcome};
+use lictor_catalog::model::{Attribution, Dependency, ServiceKind, ServiceName, folded};
+use lictor_catalog::{Authorizer as _, Command, Outcome};
 use lictor_core::effect::PushResult;
 use lictor_core::server::offered_level;
 use lictor_core::view::LocalView;
 use lictor_local::Credential;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard};
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// How often to check for unreported dependencies.
@@ -62,11 +66,43 @@ impl Dependencies {
 
     /// Records a client's look-up of a service. Clients that are not on this node are ignored.
     pub fn ask(&self, local: &LocalView, client: IpAddr, service: &str, now: Instant) {
-        let Some(by) = client_instance(local, client).filter(|_| service.len() <= NAME_MAX && !service.is_empty())
+        if let Some(by) = attribute(local, client, service) {
+            self.record(by, service, now);
+        }
+    }
+
+    /// Records a successful read of a service over HTTP. `claimed` is the service that a sidecar reads it for.
+    #[doc(hidden)]
+    pub fn record_read<H: Host>(&self, host: &H, call: &Call, claimed: Option<&str>, service: &str) {
+        let is_remote = |name: &str| !name.is_empty() && !name.eq_ignore_ascii_case(&host.facts().config.datacenter);
+        let is_blocking = call.params.has("index");
+        let may_identify = claimed.is_some() || !call.secret().is_empty();
+        if !(is_blocking || may_identify) || call.params.get("dc").is_some_and(is_remote) {
+            return;
+        }
+        let local = host.local();
+        let Some(by_address) = attribute(&local, call.source.unwrap_or_else(|| Ipv4Addr::LOCALHOST.into()), service)
         else {
             return;
         };
-        let dependency = Dependency { by, service: ServiceName::from(&*folded(service)) };
+        let caller = may_identify.then(|| cached_caller(host, call.secret())).flatten();
+        let identified = caller.as_ref().and_then(|caller| match claimed {
+            Some(name) => caller.may.allows(Access::Write, Resource::Service, name).then_some(name),
+            None => caller.may.rights()?.own_service(),
+        });
+        match identified.filter(|name| name.len() <= NAME_MAX) {
+            Some(name) => self.record(Attribution::Service(name), service, host.now()),
+            // A single read may come from an operator.
+            None if is_blocking && call.source.is_some() => self.record(by_address, service, host.now()),
+            None => {}
+        }
+    }
+
+    fn record(&self, by: Attribution<'_>, service: &str, now: Instant) {
+        if service.is_empty() || service.len() > NAME_MAX {
+            return;
+        }
+        let dependency = Dependency { by: by.encode(), service: ServiceName::from(&*folded(service)) };
         let mut usage = self.usage();
         let full = usage.len() >= TRACKED_MAX;
         match usage.get_mut(&dependency) {
@@ -101,7 +137,9 @@ impl Dependencies {
         let mut usage = self.usage();
         let was_full = usage.len() > REPORT_MAX;
         usage.retain(|Dependency { by, .. }, usage| {
-            now.since(usage.last_used) < REPEAT && (by.is_empty() || local.services.contains_key(by))
+            let is_gone =
+                matches!(Attribution::decode(by), Attribution::Instance(_)) && !local.services.contains_key(by);
+            now.since(usage.last_used) < REPEAT && !is_gone
         });
         if was_full && usage.len() <= REPORT_MAX {
             usage.values_mut().for_each(|usage| usage.reported = None);
@@ -124,14 +162,33 @@ impl Dependencies {
     }
 }
 
-/// The id of the instance with this address; an empty id for the node itself; `None` for another machine.
-fn client_instance(local: &LocalView, client: IpAddr) -> Option<ServiceId> {
+/// What a client's address says about it; `None` for another machine.
+fn attribute<'a>(local: &'a LocalView, client: IpAddr, service: &str) -> Option<Attribution<'a>> {
     let client = client.to_canonical();
     let has = |address: &str| address.parse::<IpAddr>().is_ok_and(|address| address.to_canonical() == client);
-    if client.is_loopback() || has(&local.node.address) {
-        return Some(ServiceId::default());
+    let is_node = client.is_loopback() || has(&local.node.address);
+    let mut candidates = local.services.values().filter(|row| is_node || has(&row.address)).peekable();
+    if !is_node {
+        candidates.peek()?;
     }
-    local.services.values().find(|service| has(&service.address)).map(|service| service.id.clone())
+    let mut others = candidates
+        .filter(|row| row.kind != ServiceKind::ConnectProxy && !(is_node && row.name.eq_ignore_ascii_case(service)));
+    let only = others.next().filter(|first| others.all(|other| other.name.eq_ignore_ascii_case(&first.name)));
+    Some(match only {
+        Some(only) if is_node => Attribution::Probable(&only.name),
+        Some(only) => Attribution::Instance(&only.id),
+        None => Attribution::Node,
+    })
+}
+
+/// The caller of a request that was just served, unless a server would have to be asked.
+fn cached_caller<H: Host>(host: &H, given: &str) -> Option<Arc<Caller>> {
+    let resolver = host.resolver();
+    let secret = resolver.secret_for(given);
+    if host.facts().config.server || !resolver.enabled() {
+        return identify_locally(host, &host.view(), &secret).ok();
+    }
+    resolver.told(&secret, host.now(), host.unix_ms()).map(|(caller, _)| caller)
 }
 
 /// Reports new dependencies to the catalog. Never returns.
@@ -169,11 +226,31 @@ pub async fn run<H: Host>(host: &H, dependencies: &Dependencies) {
 mod tests {
     use super::*;
     use lictor_catalog::{Node, Service};
-    use std::sync::Arc;
+
+    #[test]
+    fn only_an_address_of_one_service_identifies_it() {
+        use Attribution::{Instance, Node, Probable};
+        for (services, client, expected) in [
+            ("db@", "127.0.0.1", Some(Node)),
+            ("db@ web@", "127.0.0.1", Some(Probable("web"))),
+            ("web@ blog@", "127.0.0.1", Some(Node)),
+            ("web@10.1.0.7 blog@", "10.1.0.7", Some(Instance("web"))),
+            ("web@10.1.0.7 blog@10.1.0.7", "10.1.0.7", Some(Node)),
+            ("web@", "10.1.0.7", None),
+        ] {
+            let rows = services.split(' ').filter_map(|one| one.split_once('@')).map(|(name, address)| {
+                let row = Service { id: name.into(), name: name.into(), address: address.into(), ..Service::default() };
+                (row.id.clone(), Arc::new(row))
+            });
+            let local = LocalView { services: Arc::new(rows.collect()), ..LocalView::default() };
+            assert_eq!(attribute(&local, client.parse().unwrap(), "DB"), expected, "{services} from {client}");
+        }
+    }
 
     #[test]
     fn who_asks_is_known_by_the_address() {
-        let pod = Service { id: "web-1".into(), address: "10.1.0.7".to_owned(), ..Service::default() };
+        let pod =
+            Service { id: "web-1".into(), name: "web".into(), address: "10.1.0.7".to_owned(), ..Service::default() };
         let local = LocalView {
             node: Arc::new(Node { address: "10.0.0.1".to_owned(), ..Node::default() }),
             services: Arc::new([(pod.id.clone(), Arc::new(pod))].into()),
@@ -189,15 +266,15 @@ mod tests {
         let mut unreported = all.unreported();
         unreported.sort();
         let of = |by: &str| Dependency { by: by.into(), service: "db".into() };
-        assert_eq!(unreported, [of(""), of("web-1")], "not what asks from elsewhere");
+        assert_eq!(unreported, [of("\0?web"), of("web-1")], "not what asks from elsewhere");
         all.mark_reported(&unreported, at(2));
         all.ask(&local, [127, 0, 0, 1].into(), "db", at(3));
         assert_eq!(all.unreported(), [], "the catalog knows it");
         all.ask(&local, [127, 0, 0, 1].into(), "db", at(3) + REPEAT);
-        assert_eq!(all.unreported(), [of("")], "it would forget it");
+        assert_eq!(all.unreported(), [of("\0?web")], "it would forget it");
         (0..REPORT_MAX).for_each(|n| all.ask(&local, [127, 0, 0, 1].into(), &n.to_string(), at(3) + REPEAT));
         (0..2).for_each(|_| all.mark_reported(&all.unreported(), at(3) + REPEAT));
         all.ask(&local, [127, 0, 0, 1].into(), "db", at(3) + REPEAT + REPEAT_WHEN_FULL);
-        assert_eq!(all.unreported(), [of("")], "it may have had no room");
+        assert_eq!(all.unreported(), [of("\0?web")], "it may have had no room");
     }
 }

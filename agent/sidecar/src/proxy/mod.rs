@@ -89,7 +89,11 @@ impl Proxy {
         let mut listeners = Vec::new();
         for spec in settings.upstreams.iter().filter(|_| settings.mesh.is_none()) {
             listeners.push(open(&runtime, format!("the upstream {:?}", spec.to_string()), spec.listen)?);
-            let target = |target| Arc::new(Upstream::new(target, options.of(spec, settings), Arc::clone(&connections)));
+            let target = |target| {
+                let mut upstream = Upstream::new(target, options.of(spec, settings), Arc::clone(&connections));
+                upstream.caller = settings.service.as_ref().map(|service| service.name.clone());
+                Arc::new(upstream)
+            };
             upstreams.push(Arc::new(DirectRouter(spec.by_datacenter().map(target).collect())));
         }
         let metrics = settings.metrics.map(|address| open(&runtime, "-metrics".to_owned(), address)).transpose()?;

@@ -1,12 +1,13 @@
 //! `intention suggest`: `service-intentions` entries that allow the dependencies that the agents have observed.
 
-use crate::cli::args::{flag_value, flag_values, operands, text};
+use crate::cli::args::{flag_value, flag_values, is_on, operands, text};
 use crate::cli::client::{self, Client, ClientError};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_base::cause::cause;
 use lictor_catalog::mesh::WILDCARD;
 use lictor_catalog::model::ConditionKind;
+use lictor_config::flags::switch;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -26,13 +27,17 @@ const EXAMPLE: &str = "Nothing is written to the cluster. To apply a suggestion:
 pub(super) fn arguments(command: Command) -> Command {
     let directory = text("dir", "DIRECTORY", "Write each entry to NAME.json there, instead of printing it");
     let services = operands("SERVICE", "The destinations [default: all services]");
-    client::server_options(command.args([directory, services])).after_help(EXAMPLE)
+    let probable =
+        switch("probable", "Also allow a service that was the only other one on a node with an unidentified look-up");
+    client::server_options(command.args([directory, probable, services])).after_help(EXAMPLE)
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct Topology {
     downstreams: Option<Vec<Dependent>>,
+    #[serde(default)]
+    unidentified_nodes: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -40,6 +45,8 @@ struct Topology {
 struct Dependent {
     name: String,
     source: String,
+    #[serde(default)]
+    probable: bool,
 }
 
 /// The fields of an entry that are written.
@@ -66,12 +73,16 @@ impl Entry {
         self.sources.iter().find(|source| is_local(source) && source.get("Name").is_some_and(|other| other == name))
     }
 
-    /// Allows the dependents that only a default decides about. `* => *` counts as a default: any other intention names
-    /// one of the two services. Returns the dependents that such an intention denies.
+    /// The intention for a dependent. `* => *` counts as a default: any other intention names one of the two services.
+    fn deciding<'a>(&'a self, name: &str, wildcard: &'a Self) -> Option<&'a Map<String, Value>> {
+        self.source(name).or_else(|| self.source(WILDCARD)).or_else(|| wildcard.source(name))
+    }
+
+    /// Allows the dependents that have no intention. Returns those that an intention denies.
     fn allow(&mut self, dependents: &[String], wildcard: &Self) -> Vec<String> {
         let mut denied = Vec::new();
         for name in dependents {
-            match self.source(name).or_else(|| self.source(WILDCARD)).or_else(|| wildcard.source(name)) {
+            match self.deciding(name, wildcard) {
                 Some(source) if source.get("Action").is_some_and(|action| action == "deny") => {
                     denied.push(name.clone())
                 }
@@ -82,12 +93,6 @@ impl Entry {
         self.sources.iter_mut().for_each(|source| source.retain(|key, _| !COMPUTED.contains(&key.as_str())));
         denied
     }
-}
-
-fn dependents(client: &Client, service: &str) -> Result<Vec<String>, ClientError> {
-    let path = format!("/v1/internal/ui/service-topology/{}", client::escape(service));
-    let all = client.get::<Topology>(&path, &[("kind", String::new())])?.downstreams.into_iter().flatten();
-    Ok(all.filter(|dependent| EVIDENCE.contains(&dependent.source.as_str())).map(|dependent| dependent.name).collect())
 }
 
 /// A note for each node whose dependencies are not all recorded.
@@ -104,7 +109,11 @@ fn gaps(client: &Client) -> String {
 }
 
 /// The entries that gain sources, and notes for the user.
-fn suggestions(client: &Client, mut services: Vec<String>) -> Result<(Vec<Entry>, String), ClientError> {
+fn suggestions(
+    client: &Client,
+    mut services: Vec<String>,
+    allows_probable: bool,
+) -> Result<(Vec<Entry>, String), ClientError> {
     if services.is_empty() {
         services = client.get::<BTreeMap<String, IgnoredAny>>("/v1/catalog/services", &[])?.into_keys().collect();
         services.retain(|name| name != "consul");
@@ -113,11 +122,24 @@ fn suggestions(client: &Client, mut services: Vec<String>) -> Result<(Vec<Entry>
     let mut entries = Vec::new();
     let mut notes = gaps(client);
     for service in services {
-        let dependents = dependents(client, &service)?;
-        if dependents.is_empty() {
+        let path = format!("/v1/internal/ui/service-topology/{}", client::escape(&service));
+        let Topology { downstreams, unidentified_nodes } = client.get(&path, &[("kind", String::new())])?;
+        if !unidentified_nodes.is_empty() {
+            let nodes = unidentified_nodes.join(", ");
+            notes += &format!("{service:?} is also looked up by unidentified programs on: {nodes}\n");
+        }
+        let observed = downstreams.into_iter().flatten().filter(|one| EVIDENCE.contains(&one.source.as_str()));
+        let (probable, accepted): (Vec<_>, Vec<_>) = observed.partition(|one| one.probable && !allows_probable);
+        if probable.is_empty() && accepted.is_empty() {
             continue;
         }
         let mut entry = Entry::load(client, &service)?;
+        for Dependent { name, .. } in probable.iter().filter(|one| entry.deciding(&one.name, &wildcard).is_none()) {
+            notes += &format!(
+                "{name:?} probably uses {service:?}, which was looked up on its node. To allow it, add -probable.\n"
+            );
+        }
+        let dependents = Vec::from_iter(accepted.into_iter().map(|dependent| dependent.name));
         let before = entry.sources.len();
         for source in entry.allow(&dependents, &wildcard) {
             notes += &format!("{source:?} uses {service:?}, which an intention denies; that is left as it is.\n");
@@ -130,10 +152,11 @@ fn suggestions(client: &Client, mut services: Vec<String>) -> Result<(Vec<Entry>
 }
 
 pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    let found = suggestions(&environment.client(matches)?, flag_values(matches, "operands"));
+    let found =
+        suggestions(&environment.client(matches)?, flag_values(matches, "operands"), is_on(matches, "probable"));
     let (entries, mut notes) = found.map_err(CommandError::context("Error reading dependencies and intentions"))?;
     if entries.is_empty() {
-        notes += "No observed dependency lacks an intention.\n";
+        notes += "No identified dependency lacks an intention.\n";
     }
     let mut stdout = Vec::new();
     for entry in entries {

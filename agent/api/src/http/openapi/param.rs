@@ -216,6 +216,11 @@ pub const META: &[Param] =
 /// Filters instances.
 pub const TAG: &[Param] =
     &[Param::new("tag", Text, "Only instances with this tag; if repeated, with all of them.").repeatable()];
+pub(crate) const CALLER: &[Param] = &[Param::new(
+    "caller",
+    Text,
+    "The local service that makes this read, for the list of dependencies. The token must be able to register it.",
+)];
 pub const PASSING: &[Param] = &[Param::new(
     "passing",
     Switch,

@@ -14,7 +14,7 @@ use lictor_catalog::acl::Resource;
 pub(super) const ROUTES: &[Route] = &[
     get("/v1/health/service/{service}", Filtered, Catalog, health::service).says(
         "The instances of a service, each with its node and its checks",
-        &[param::READ, param::FILTER, param::NEAR, param::META, param::TAG, param::PASSING],
+        &[param::READ, param::FILTER, param::NEAR, param::META, param::TAG, param::PASSING, param::CALLER],
         list::<HealthEntry<'_>>(),
     ),
     get("/v1/health/connect/{service}", ReadTersely(Resource::Service), Catalog, health::native).says(

@@ -36,6 +36,9 @@ pub struct WireTrouble {
     pub touches: Vec<String>,
     /// The services that look up this service.
     pub asked_by: Vec<String>,
+    /// Those of `AskedBy` that were only inferred, as the only other service of a node with a look-up.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub probably_asked_by: Vec<String>,
     /// The nodes from which unidentified callers look up this service.
     pub asked_from: Vec<String>,
     /// The stable name of a condition, such as `disk-full`; empty for checks.
@@ -205,6 +208,10 @@ impl From<&Trouble> for WireTrouble {
         for consumer in asked_by {
             match consumer {
                 ServiceConsumer::Service(name) => shown.asked_by.push(name.to_string()),
+                ServiceConsumer::ProbableService(name) => {
+                    shown.asked_by.push(name.to_string());
+                    shown.probably_asked_by.push(name.to_string());
+                }
                 ServiceConsumer::Node(name) => shown.asked_from.push(name.to_string()),
             }
         }

@@ -192,27 +192,33 @@ impl Dispatcher {
     }
 
     /// Serves a request from an HTTP listener, or from this agent itself.
-    pub async fn serve(&self, call: Call) -> Reply {
+    pub async fn serve(&self, mut call: Call) -> Reply {
         let start = clock::now();
+        // Without it, the reads of all sidecars can share a response.
+        let claimed = call.params.remove("caller");
         let (reply, route) = dispatch::serve(self, &call).await;
         if let Some(route) = route {
             self.served(route, &call, &reply, clock::now().since(start));
+            self.record_dependency(route, &call, &reply, claimed.as_deref());
         }
         answer::finish(reply, &self.handle.facts)
+    }
+
+    fn record_dependency(&self, route: &Route, call: &Call, reply: &Reply, claimed: Option<&str>) {
+        let has_instances = reply.status == 200 && reply.body.len() > b"[]\n".len();
+        if has_instances
+            && self.handle.facts.config.ui.dependencies
+            && route.has(Property::Dependency)
+            && let Some(service) = route.pattern.id_in(&call.path)
+            && let Ok(service) = percent_decode_str(service).decode_utf8()
+        {
+            self.dependencies.record_read(self, call, claimed, &service);
+        }
     }
 
     /// Records a request that was served. Changes of local registrations are logged at debug level.
     fn served(&self, route: &'static Route, call: &Call, reply: &Reply, took: Duration) {
         self.handle.meter.served(route, took);
-        // Only a blocking query shows a dependency on a service: a single read may come from an operator.
-        let found = reply.status == 200 && reply.body.len() > b"[]\n".len();
-        if let Some(client) = call.source.filter(|_| found && call.params.has("index"))
-            && route.has(Property::Dependency)
-            && let Some(service) = route.pattern.id_in(&call.path)
-            && let Ok(service) = percent_decode_str(service).decode_utf8()
-        {
-            self.depends(client, &service);
-        }
         if !call.params.has("index") {
             self.handle.meter.took(Metric::HttpAnswer, took);
         }

@@ -3,15 +3,19 @@
 use super::super::service::Empty;
 use lictor_catalog::mesh::{GatewayService, Kind, Proxy, WILDCARD};
 use lictor_catalog::model::{ServiceKind, ServiceName, Status, folded};
-use lictor_catalog::query::{self, Instance};
+use lictor_catalog::query::{self, Instance, ServiceConsumer};
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How a dependency between services is known: from the upstreams of a proxy, or from observed lookups.
-const SOURCE_REGISTRATION: &str = "proxy-registration";
-const SOURCE_OBSERVED: &str = "asked-for";
+/// How a dependency between services is known, the strongest first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Evidence {
+    ProxyRegistration,
+    Lookup,
+    ProbableLookup,
+}
 
 /// Services by folded name. A service that only has a proxy is included, without instances.
 pub(super) struct Aggregates<'a>(BTreeMap<String, Aggregate<'a>>);
@@ -34,8 +38,6 @@ struct Aggregate<'a> {
     gateways: BTreeSet<String>,
     /// The services that it or its proxies are configured as clients of, by folded name.
     upstreams: BTreeSet<String>,
-    /// The services that it was seen to look up, by folded name.
-    lookups: BTreeSet<&'a str>,
 }
 
 impl<'a> Aggregates<'a> {
@@ -79,15 +81,6 @@ impl<'a> Aggregates<'a> {
         }
     }
 
-    /// Adds which services look up which.
-    pub(super) fn add_lookups(&mut self, pairs: impl Iterator<Item = &'a (ServiceName, Arc<str>)>) {
-        for (consumer, service) in pairs {
-            if let Some(aggregate) = self.0.get_mut(&*folded(consumer)) {
-                aggregate.lookups.insert(service);
-            }
-        }
-    }
-
     /// The services behind a gateway, or else all that have an instance or a proxy.
     pub(super) fn listed(&self, gateway: Option<&str>) -> Vec<impl Serialize> {
         let is_wanted = |aggregate: &&Aggregate<'_>| match gateway {
@@ -106,11 +99,20 @@ impl<'a> Aggregates<'a> {
         let own = self.0.get(key);
         let dependency_source = |aggregate: &Aggregate<'_>, of: &str| {
             if aggregate.upstreams.contains(of) {
-                Some(SOURCE_REGISTRATION)
-            } else {
-                aggregate.lookups.contains(of).then_some(SOURCE_OBSERVED)
+                return Some(Evidence::ProxyRegistration);
             }
+            let is_it = |name: &str| folded(name) == folded(&aggregate.name);
+            let lookups = mesh.consumers(of).filter_map(|consumer| match consumer {
+                ServiceConsumer::Service(name) if is_it(name) => Some(Evidence::Lookup),
+                ServiceConsumer::ProbableService(name) if is_it(name) => Some(Evidence::ProbableLookup),
+                _ => None,
+            });
+            lookups.min()
         };
+        let unidentified_nodes = mesh.consumers(key).filter_map(|consumer| match consumer {
+            ServiceConsumer::Node(name) if own.is_some() => Some(name.as_str()),
+            _ => None,
+        });
         let upstreams = self.0.iter().filter_map(|(name, aggregate)| {
             Neighbour::of(aggregate, dependency_source(own?, name)?, Intention::between(service, &aggregate.name, mesh))
         });
@@ -126,6 +128,7 @@ impl<'a> Aggregates<'a> {
             transparent_proxy: own.and_then(|own| own.transparent_proxies).unwrap_or(false),
             upstreams: upstreams.collect(),
             downstreams: downstreams.collect(),
+            unidentified_nodes: unidentified_nodes.collect(),
             filtered_by_acls: false,
         }
     }
@@ -228,6 +231,9 @@ pub(in crate::http) struct Topology<'s> {
     transparent_proxy: bool,
     upstreams: Vec<Neighbour<'s>>,
     downstreams: Vec<Neighbour<'s>>,
+    /// The nodes on which a program looks the service up that could not be identified.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    unidentified_nodes: Vec<&'s str>,
     #[serde(rename = "FilteredByACLs")]
     filtered_by_acls: bool,
 }
@@ -239,6 +245,9 @@ struct Neighbour<'s> {
     #[serde(flatten)]
     summary: Summary<'s>,
     source: &'static str,
+    /// Whether the caller was only inferred, as the only other service of a node with a look-up.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    probable: bool,
     intention: Intention<'s>,
 }
 
@@ -267,9 +276,11 @@ impl<'s> Intention<'s> {
 
 impl<'s> Neighbour<'s> {
     /// `None` for proxies and gateways between services.
-    fn of(aggregate: &'s Aggregate<'_>, source: &'static str, intention: Intention<'s>) -> Option<Self> {
+    fn of(aggregate: &'s Aggregate<'_>, evidence: Evidence, intention: Intention<'s>) -> Option<Self> {
         let is_endpoint =
             matches!(aggregate.kind, ServiceKind::Typical | ServiceKind::IngressGateway | ServiceKind::ApiGateway);
-        is_endpoint.then(|| Self { summary: Summary::of(aggregate), source, intention })
+        let source = if evidence == Evidence::ProxyRegistration { "proxy-registration" } else { "asked-for" };
+        let probable = evidence == Evidence::ProbableLookup;
+        is_endpoint.then(|| Self { summary: Summary::of(aggregate), source, probable, intention })
     }
 }

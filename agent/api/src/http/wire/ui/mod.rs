@@ -41,7 +41,6 @@ pub(super) fn summary(summary: &Summary, subject: Option<&str>, encoding: &Encod
     let mut aggregates = Aggregates::of(&instances, datacenter);
     aggregates.link(&summary.links);
     Encoded::json(if let Form::Topology { service, gateway } = &encoding.form {
-        aggregates.add_lookups(summary.nodes.iter().flat_map(|dump| &dump.asks));
         go::to_vec(&aggregates.topology(service, *gateway, summary), encoding.pretty, 2 * SUMMARY_SIZE)
     } else {
         let listed = aggregates.listed(subject);
