@@ -101,7 +101,18 @@ fn standing(store: &Store, instance: Instance) -> Standing {
         _ => deciding.max_by_key(|check| Reverse(since(check))),
     };
     let check = check.cloned();
-    let history = check.as_deref().map(|check| history(check).to_vec()).unwrap_or_default();
+    let mut history = check.as_deref().map(|check| history(check).to_vec()).unwrap_or_default();
+    // A check of the node may be older than the instance.
+    if let Some(check) = check.as_deref().filter(|check| check.service_id.is_empty()) {
+        let created = instance.service.create_index;
+        if let Some(created_ms) = store.journal.service_time_ms(created) {
+            let earlier = history.partition_point(|change| change.unix_ms < created_ms);
+            history.drain(..earlier.saturating_sub(1));
+            history.iter_mut().for_each(|change| change.unix_ms = change.unix_ms.max(created_ms));
+        } else if check.modify_index < created {
+            history.clear();
+        }
+    }
     Standing { instance, check, history }
 }
 

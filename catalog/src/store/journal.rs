@@ -46,6 +46,13 @@ impl Journal {
         EventKind::ALL.map(|kind| self.index_of(kind)).into_iter().max().unwrap_or_default()
     }
 
+    /// When the log entry with this index changed a service, if the journal reaches back that far.
+    pub(crate) fn service_time_ms(&self, index: Index) -> Option<u64> {
+        let entries = &self.0[EventKind::Service as usize];
+        entries.front().filter(|oldest| oldest.index <= index)?;
+        entries.binary_search_by_key(&index, |entry| entry.index).ok().map(|position| entries[position].unix_ms)
+    }
+
     pub(super) fn push(&mut self, entry: Arc<JournalEntry>) {
         let entries = &mut self.0[entry.event.kind() as usize];
         if entries.len() >= ENTRIES_MAX {

@@ -39,6 +39,12 @@ pub(in crate::http) struct WireInstanceHealth<'a> {
     address: &'a str,
     port: u16,
     tags: &'a [String],
+    /// The kind of a proxy or gateway; left out for other services.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    kind: &'a str,
+    /// The system that has registered it, from the metadata `external-source`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    source: Option<&'a str>,
     #[schemars(with = "String")]
     status: &'static str,
     /// Whether discovery includes it although it fails.
@@ -108,6 +114,8 @@ impl<'a> WireInstanceHealth<'a> {
             address: address(service, &instance.node.address),
             port: service.port,
             tags: &service.tags,
+            kind: service.kind.as_str(),
+            source: service.meta.get("external-source").map(String::as_str),
             status: status.as_str(),
             retained: instance.is_retained(),
             since: standing.since_ms().map(rfc3339).unwrap_or_default(),
