@@ -78,7 +78,7 @@ fn is_same_origin(origin: &str, host: &str) -> bool {
 }
 
 /// A host without its port, and without the brackets of an IPv6 address.
-fn host_name(host: &str) -> &str {
+pub fn host_name(host: &str) -> &str {
     if let Some((address, _)) = host.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
         return address;
     }

@@ -65,7 +65,7 @@ pub(super) type Sender = SendRequest<Payload>;
 #[derive(Debug)]
 pub struct Client {
     hello: Mutex<Hello>,
-    tls: Arc<Tls>,
+    pub(crate) tls: Arc<Tls>,
     /// The local address to connect from.
     source: Option<IpAddr>,
     /// Each connection holds a weak reference to it, so replacing it ends all connections.

@@ -114,6 +114,10 @@ impl TlsMaterial {
         [&self.https, &self.rpc].into_iter().filter_map(|files| self.own(files))
     }
 
+    pub(super) fn https_certificate(&self) -> Option<&CertificateDer<'static>> {
+        self.own(&self.https)?.key.cert.first()
+    }
+
     fn own<'a>(&'a self, files: &'a PortFiles) -> Option<&'a OwnCertificate> {
         files.own.as_ref().or(self.issued.as_ref())
     }

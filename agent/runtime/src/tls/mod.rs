@@ -19,6 +19,8 @@ use crate::os::throttle::throttled;
 use arc_swap::ArcSwap;
 use contexts::{TlsContexts, TlsMaterial};
 use files::{OwnCertificate, PortFiles};
+use lictor_api::ca::agents::CertificateOptions;
+use lictor_api::ca::pem;
 use lictor_base::sync::lock;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_config::{ListenerTls, TlsConfig};
@@ -155,6 +157,15 @@ impl Tls {
         *material = changed;
         self.changes.send_replace(());
         Ok(())
+    }
+
+    /// Whether the HTTPS certificate lists this DNS name. A wildcard does not count: others may own names under it.
+    pub(crate) fn has_https_name(&self, name: &str) -> bool {
+        let mut listed = CertificateOptions::default();
+        if let Some(certificate) = self.material().https_certificate() {
+            listed.add_names_of(pem::certificate(certificate).as_bytes());
+        }
+        listed.names.iter().any(|own| own.eq_ignore_ascii_case(name))
     }
 
     /// In how many seconds the first of the agent's certificates expires.

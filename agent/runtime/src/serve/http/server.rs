@@ -30,7 +30,7 @@ use hyper_util::server::conn::auto;
 use lictor_api::call::{Call, Method, Params, Reply, Source};
 use lictor_api::http::route::Body;
 use lictor_api::http::{answer, routes, wire};
-use lictor_base::origin;
+use lictor_base::origin::{self, Origins};
 use lictor_config::facts::Facts;
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -220,6 +220,12 @@ async fn serve_request(request: Request<Incoming>, connection: &Connection) -> H
             return respond(answer::finish(reply, facts), wants_gzip(header(header::ACCEPT_ENCODING)));
         }
     }
+    if !facts.config.ui.enabled && matches!(head.uri.path(), "/ui" | "/ui/") && origin::is_browser(&head.headers) {
+        return refuse(Reply::text(
+            404,
+            "The web UI is disabled. Set ui_config.enabled = true, and restart the agent.\n",
+        ));
+    }
     let Some(mut call) = call(&head, source) else { return refuse(answer::bad_query()) };
     let gzip = call.gzip;
     let (_permit, streamed) = match receive_body(&mut call, body, dispatcher).await {
@@ -397,13 +403,18 @@ fn refuse_cross_site(head: &Parts, dispatcher: &Dispatcher) -> Option<Reply> {
     let host = head.uri.authority().map_or_else(|| text(header::HOST), |authority| authority.as_str().into());
     let origins = &dispatcher.handle.facts.config.http_config.origins;
     let writes = !matches!(Method::parse(head.method.as_str()), Method::Get | Method::Head | Method::Options);
-    if writes && let Some(reason) = origins.refuse(&origin, &host) {
-        return Some(Reply::text(403, reason));
+    let refusal = |origins: &Origins| {
+        if writes && let Some(reason) = origins.refuse(&origin, &host) {
+            return Some(reason);
+        }
+        if verifies_host { origins.refuse_host(&origin, &host) } else { None }
+    };
+    let mut reason = refusal(origins)?;
+    let name = origin::host_name(&host);
+    if dispatcher.client.tls.has_https_name(name) {
+        reason = refusal(&Origins { hosts: vec![name.to_owned()], ..origins.clone() })?;
     }
-    if verifies_host && let Some(reason) = origins.refuse_host(&origin, &host) {
-        return Some(Reply::text(403, reason));
-    }
-    None
+    Some(Reply::text(403, reason))
 }
 
 /// Converts a request's head to a [`Call`] without a body. `None` if the query string cannot be parsed.
