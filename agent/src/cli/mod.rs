@@ -295,6 +295,12 @@ const VERBS: &[Verb] = &[
             ),
             Verb::Leaf("init", "Generates all files of a new cluster", secure::init::arguments, secure::init::run),
             Verb::Leaf(
+                "install",
+                "Installs the files of a server on its machine",
+                secure::install::arguments,
+                secure::install::run,
+            ),
+            Verb::Leaf(
                 "join",
                 "Writes the configuration of an invited agent",
                 secure::invitation::join_arguments,

@@ -57,7 +57,11 @@ pub(crate) fn ca(matches: &ArgMatches, _: &Environment) -> Result<Output, Comman
     let new = CaOptions {
         name: flag_value(matches, "common-name").unwrap_or_default(),
         days: valid_days(matches)?,
-        domains: if limited { [vec![domain.clone(), "localhost".to_owned()], more].concat() } else { Vec::new() },
+        domains: if limited {
+            [vec![domain.trim_end_matches('.').to_owned(), "localhost".to_owned()], more].concat()
+        } else {
+            Vec::new()
+        },
         trust_domain,
     };
     let [certificate, key] = authority_files(&domain);
@@ -98,7 +102,7 @@ pub(crate) fn cert(matches: &ArgMatches, _: &Environment) -> Result<Output, Comm
     if node.is_some() && kind != "server" {
         return Err(CommandError::Usage("-node requires -server".to_owned()));
     }
-    let name = format!("{kind}.{datacenter}.{domain}");
+    let name = format!("{kind}.{datacenter}.{}", domain.trim_end_matches('.'));
     let mut names = vec![name.clone()];
     names.extend(node.map(|node| format!("{node}.{name}")));
     names.push("localhost".to_owned());

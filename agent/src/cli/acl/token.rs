@@ -6,8 +6,12 @@ use super::{delete as delete_row, flag_value, grants, is_on, put, resolve_id, te
 use crate::cli::client::{self, Client};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
+use lictor_base::cause::cause;
+use lictor_base::os::private_file_options;
+use lictor_catalog::query::HIDDEN;
 use lictor_config::flags::switch;
 use lictor_dispatch::tasks::acl::ConfiguredToken;
+use std::io::Write as _;
 
 const TOKEN: &str = "/v1/acl/token";
 const DEPRECATED_FLAG_WARNING: &str = "Use the -accessor-id parameter to specify token by Accessor ID\n";
@@ -38,6 +42,7 @@ pub(crate) fn create_arguments(command: Command) -> Command {
     let flags = [
         text("accessor", "UUID", "Accessor ID; generated if not given"),
         text("secret", "UUID", "Secret ID; generated if not given"),
+        text("token-sink-file", "FILE", "Write the secret to this new file, for -token-file, instead of printing it"),
         text("description", "TEXT", "Description of the token"),
         text("expires-ttl", "DURATION", "Lifetime of the token; unlimited if not given"),
         switch("local", "Make the token valid only in this datacenter"),
@@ -65,8 +70,31 @@ pub(crate) fn create(matches: &ArgMatches, environment: &Environment) -> Result<
     }
     let client = environment.client(matches)?;
     grants::complete(&client, &mut token.grants)?;
-    let stored: Token = put(&client, TOKEN, &token, "Failed to create new token")?;
+    let create = || put(&client, TOKEN, &token, "Failed to create new token");
+    let stored = match flag_value(matches, "token-sink-file") {
+        Some(path) => create_into(&path, create)?,
+        None => create()?,
+    };
     Ok(show.output(&stored))
+}
+
+/// The file is created first, so that a wrong path leaves no token behind.
+fn create_into(path: &str, create: impl FnOnce() -> Result<Token, CommandError>) -> Result<Token, CommandError> {
+    let file = private_file_options().write(true).create_new(true).open(path);
+    let mut file = file.map_err(|error| CommandError::Refused(format!("cannot create {path}: {}", cause(&error))))?;
+    let created = create().and_then(|token| match writeln!(file, "{}", token.secret).and_then(|()| file.sync_all()) {
+        Ok(()) => Ok(Token { secret: HIDDEN.to_owned(), ..token }),
+        Err(error) => Err(CommandError::Refused(format!(
+            "cannot write {path}: {}. The token exists: lictor acl token read -accessor-id={}",
+            cause(&error),
+            token.accessor
+        ))),
+    });
+    drop(file);
+    if created.is_err() {
+        let _ = std::fs::remove_file(path);
+    }
+    created
 }
 
 pub(crate) fn read_arguments(command: Command) -> Command {

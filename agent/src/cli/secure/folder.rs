@@ -187,7 +187,7 @@ impl Folder {
         let dir = self.server_dir(number);
         let ca = PemPair { certificate: authority.clone(), key: files::read(&ca_key)? };
         let mut request = CertificateOptions {
-            names: vec![format!("server.{datacenter}.{domain}"), "localhost".to_owned()],
+            names: vec![format!("server.{datacenter}.{}", domain.trim_end_matches('.')), "localhost".to_owned()],
             addresses: Vec::new(),
             days,
             for_agents: true,

@@ -18,6 +18,7 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 const CA_DAYS: u32 = 3650;
+const VARIABLES: &str = "env";
 
 pub(crate) fn arguments(command: Command) -> Command {
     command
@@ -47,7 +48,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
     }
     let path = files::absolute(&required(matches, "folder")?)?;
     let datacenter = required(matches, "datacenter")?;
-    let domain = required(matches, "domain")?;
+    let domain = required(matches, "domain")?.trim_end_matches('.').to_owned();
     let secret = flag_value(matches, "secret");
     if !secret.iter().flat_map(|name| name.chars()).all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-' | '.')) {
         return Err(CommandError::Usage("-secret can only contain small letters, digits, - and .".to_owned()));
@@ -87,11 +88,38 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
             create(&operator.join(file), PRIVATE, &format!("{}\n", random_uuid()?))?;
         }
         report = secret::write(&folder, name)?;
+    } else {
+        if installed.is_none() {
+            report += "==> For a server on another machine, copy its directory there, and run: lictor secure install DIRECTORY\n";
+        }
+        report += &operator_steps(&folder)?;
     }
     report += &format!("==> Keep {}: it lets new agents in, and holds the management token\n", operator.display());
     report +=
         &format!("==> The servers' certificates expire in {SERVER_DAYS} days. Before that, run: lictor secure renew\n");
     Ok(Output::text(report))
+}
+
+/// Writes the variables of the operator's shell, and returns the next steps.
+fn operator_steps(folder: &Folder) -> Result<String, CommandError> {
+    let quoted = |path: &Path| format!("'{}'", path.display().to_string().replace('\'', r"'\''"));
+    let url = format!("https://{}", folder.cluster.servers[0].with_port(HTTPS_PORT));
+    let [ca, _] = folder.ca_files().map(|path| quoted(&path));
+    let token = quoted(&folder.operator().join(MANAGEMENT_TOKEN));
+    let variables = format!(
+        "export CONSUL_HTTP_ADDR='{url}'\n\
+         export CONSUL_CACERT={ca}\n\
+         export CONSUL_HTTP_TOKEN=\"$(cat {token})\"\n"
+    );
+    let file = folder.operator().join(VARIABLES);
+    create(&file, PRIVATE, &variables)?;
+    Ok(format!(
+        "==> Use the cluster from this shell: . {}\n\
+         ==> Invite each other machine: lictor secure join-token -folder={} -node=NAME\n\
+         ==> The web UI is at {url}/ui/\n",
+        quoted(&file),
+        quoted(&folder.path)
+    ))
 }
 
 /// The settings that the first servers share, with new secrets.
@@ -100,7 +128,7 @@ fn cluster_settings(cluster: &Cluster, management: &str, invitation_key: &str) -
         "server": true, "datacenter": cluster.datacenter, "domain": cluster.domain,
         "encrypt": STANDARD.encode(random::<32>()?),
         // Without TLS only this machine is served.
-        "client_addr": "127.0.0.1", "ports": {"https": HTTPS_PORT},
+        "client_addr": "127.0.0.1", "ports": {"https": HTTPS_PORT}, "ui_config": {"enabled": true},
         "tls": {"internal_rpc": {"verify_incoming": true, "verify_server_hostname": true}},
         "acl": {
             "enabled": true, "default_policy": "deny", "create_tokens": true,
@@ -125,15 +153,19 @@ pub(super) fn bootstrap_settings(config: &mut Value, cluster: &Cluster) {
 
 /// Sets the addresses and paths of one server.
 pub(super) fn machine_settings(config: &mut Value, cluster: &Cluster, address: &Address, installed: &Path) {
-    let file = |name: &str| server_path(&installed.join(name));
     let others: Vec<&Address> = cluster.servers.iter().filter(|server| *server != address).collect();
     let bind = if let Address::Ip(ip) = address { *ip } else { Ipv4Addr::UNSPECIFIED.into() };
     let settings = json!({
         "data_dir": config["data_dir"].as_str().unwrap_or(PACKAGE_DATA_DIR),
         "bind_addr": bind, "retry_join": others, "addresses": {"https": bind},
-        "tls": {"defaults": {"ca_file": file(CA), "cert_file": file(CERTIFICATE), "key_file": file(KEY)}},
     });
     merge(config, settings);
+    merge(config, tls_settings(installed));
+}
+
+pub(super) fn tls_settings(installed: &Path) -> Value {
+    let file = |name: &str| server_path(&installed.join(name));
+    json!({"tls": {"defaults": {"ca_file": file(CA), "cert_file": file(CERTIFICATE), "key_file": file(KEY)}}})
 }
 
 pub(super) fn merge(target: &mut Value, patch: Value) {

@@ -2,8 +2,9 @@
 
 use super::files::{self, CA, CONFIG, PRIVATE, PUBLIC};
 use super::folder::{self, Cluster, INVITATION_KEY};
-use super::{ISSUER, connection, no_randomness, random_uuid, start_command};
-use crate::cli::args::{flag_value, required, text};
+use super::init::merge;
+use super::{ISSUER, config_dir, config_dir_flag, connection, no_randomness, random_uuid, start_command};
+use crate::cli::args::{required, text};
 use crate::cli::os;
 use crate::cli::tls::now;
 use crate::cli::verb::{CommandError, Environment, Output};
@@ -13,7 +14,7 @@ use clap::{ArgMatches, Command};
 use lictor_api::acl::jwt;
 use lictor_base::time::parse_duration;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::path::Path;
 
 /// What a new agent needs to join. It is encoded as one command-line argument.
@@ -54,28 +55,25 @@ pub(crate) fn join_token(matches: &ArgMatches, environment: &Environment) -> Res
 }
 
 pub(crate) fn join_arguments(command: Command) -> Command {
-    command
-        .args([
-            text("invitation", "TEXT", "Invitation printed by secure join-token"),
-            text(
-                "folder",
-                "PATH",
-                "Where the agent's files go [default: /etc/lictor.d if it exists, else /etc/lictor; on Windows, %ProgramData%\\lictor\\config]",
-            ),
-        ])
-        .after_help(
-            "Writes the configuration of a client agent, which gets its certificate, key and token at its first start.",
-        )
+    command.args([text("invitation", "TEXT", "Invitation printed by secure join-token"), config_dir_flag()]).after_help(
+        "Writes the configuration of a client agent, which gets its certificate, key and token at its first start.",
+    )
 }
 
 pub(crate) fn join(matches: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {
     let invitation = Invitation::decode(&required(matches, "invitation")?)?;
-    let dir = flag_value(matches, "folder").map_or_else(os::fs::new_config_dir, |path| files::absolute(&path))?;
-    if let Some(existing) = [CONFIG, CA].map(|name| dir.join(name)).iter().find(|path| path.exists()) {
-        return Err(CommandError::Refused(format!("{} already exists.", existing.display())));
+    let dir = config_dir(matches)?;
+    let Some(existing) = [CONFIG, CA].map(|name| dir.join(name)).into_iter().find(|path| path.exists()) else {
+        invitation.write(&dir)?;
+        return Ok(Output::line(format_args!("==> Start the agent: {}", start_command(&dir))));
+    };
+    if !invitation.replace_in(&dir)? {
+        return Err(CommandError::Refused(format!(
+            "{} already exists, and is not from an invitation of this node to this cluster. To replace it, remove {CONFIG} and {CA}.",
+            existing.display()
+        )));
     }
-    invitation.write(&dir)?;
-    Ok(Output::line(format_args!("==> Start the agent: {}", start_command(&dir))))
+    Ok(Output::line("==> Replaced the invitation. Restart the agent if it is waiting for its settings."))
 }
 
 impl Invitation {
@@ -84,6 +82,21 @@ impl Invitation {
         read.ok_or_else(|| {
             CommandError::Usage("-invitation is incomplete: copy the whole line of secure join-token".to_owned())
         })
+    }
+
+    /// Replaces an earlier invitation of this node to this cluster, and keeps all other settings. Returns whether there is one.
+    fn replace_in(&self, dir: &Path) -> Result<bool, CommandError> {
+        let Self { node, token, cluster } = self;
+        let Ok(mut config) = files::read_json::<Value>(&dir.join(CONFIG)) else { return Ok(false) };
+        let is_same = config["auto_config"]["intro_token"].is_string()
+            && config["node_name"] == *node
+            && config["datacenter"] == cluster.datacenter
+            && files::read(&dir.join(CA)).is_ok_and(|authority| authority == cluster.authority);
+        if is_same {
+            merge(&mut config, json!({"auto_config": {"intro_token": token, "server_addresses": cluster.servers}}));
+            files::write(dir, CONFIG, PRIVATE, &files::json(&config))?;
+        }
+        Ok(is_same)
     }
 
     /// Writes the agent's configuration into a directory, whose path must be absolute.

@@ -7,19 +7,20 @@ mod connection;
 mod files;
 mod folder;
 pub(super) mod init;
+pub(super) mod install;
 pub(super) mod invitation;
 mod primary;
 pub(super) mod renew;
 pub(super) mod revoke;
 mod secret;
 
-use super::args::flag_values;
+use super::args::{flag_value, flag_values, text};
 use super::os::{self, PACKAGE_CONFIG_DIR};
 use super::verb::CommandError;
 use address::Address;
-use clap::ArgMatches;
+use clap::{Arg, ArgMatches};
 use ring::rand::{SecureRandom as _, SystemRandom};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// Issuer of invitations, and their audience in the primary datacenter.
 const ISSUER: &str = "lictor";
@@ -48,7 +49,20 @@ fn server_steps(address: &Address, dir: &Path, installed: &Path) -> String {
     if dir == installed {
         return start;
     }
-    format!("==> Copy {} to {} on {address}, readable by the agent's user\n{start}", dir.display(), installed.display())
+    let name = dir.file_name().unwrap_or_default().display();
+    let install = format!("lictor secure install -folder={} {name}", installed.display());
+    format!("==> Copy {} to {address}, and run there: {install}\n{start}", dir.display())
+}
+
+/// `-folder` of the commands that run on an agent's machine.
+fn config_dir_flag() -> Arg {
+    let help = "Directory for the agent's files [default: /etc/lictor.d if it exists, else /etc/lictor; on Windows, \
+                %ProgramData%\\lictor\\config]";
+    text("folder", "PATH", help)
+}
+
+fn config_dir(matches: &ArgMatches) -> Result<PathBuf, CommandError> {
+    flag_value(matches, "folder").map_or_else(os::fs::new_config_dir, |path| files::absolute(&path))
 }
 
 fn random<const N: usize>() -> Result<[u8; N], CommandError> {
