@@ -193,3 +193,13 @@ pub fn services(path: &PathBuf, warnings: &mut Vec<String>) -> Result<Vec<(Strin
         .into_result(found.into_iter().map(|one| (one.file, raw::parse_definition(one.text).0)).collect())
         .map_err(ConfigError::with_position)
 }
+
+/// Whether these files define services or checks, and set nothing else.
+#[doc(hidden)]
+pub fn has_only_definitions(args: &AgentArgs) -> bool {
+    let mut raw = Raw::default();
+    for (_, read) in file::read_each(&args.paths, args.format, &mut Vec::new()) {
+        raw.merge(read.unwrap_or_default());
+    }
+    raw.has_only_definitions()
+}

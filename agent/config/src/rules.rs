@@ -64,10 +64,10 @@ pub(crate) fn node_name(
     if name.len() > 512 || name.chars().any(char::is_control) {
         return settings.refuse("node_name", "may have at most 512 bytes, and no control characters");
     }
-    let label = |c: char| c.is_ascii_alphanumeric() || c == '-';
-    if name.len() > 63 || !name.chars().all(label) {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
+    if !name.split('.').all(|label| (1..=63).contains(&label.len()) && label.chars().all(is_allowed)) {
         warnings.push(format!(
-            "node name {name:?} cannot be found by DNS: only letters, digits and -, at most 63 of them, make a label"
+            "node name {name:?} cannot be found by DNS: use 1 to 63 letters, digits, - and _ between its dots"
         ));
     }
     Ok(name)

@@ -26,7 +26,7 @@ mod tests {
     #[test]
     fn every_key_is_another_one_and_fits() {
         let matches = arguments(Command::new("keygen")).get_matches_from(["keygen"]);
-        let environment = Environment { env: |_| None, bold: false, consul: false };
+        let environment = Environment { env: |_| None, bold: false, consul: false, saw_filtered: Default::default() };
         let keys: BTreeSet<Vec<u8>> = (0..8).map(|_| run(&matches, &environment).expect("a key").stdout).collect();
         assert_eq!(keys.len(), 8);
         for key in keys {

@@ -59,6 +59,7 @@ mod troubles;
 mod validate;
 mod verb;
 mod version;
+mod visibility;
 mod votes;
 mod watch;
 mod watches;
@@ -465,8 +466,8 @@ pub fn main() -> ExitCode {
         && os::terminal_has_styles()
         && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let consul = std::env::args_os().next().is_some_and(|path| os::is_program_named(Path::new(&path), "consul"));
-    let world = Environment { env: |name| std::env::var(name).ok(), bold, consul };
-    let result = dispatch(VERBS, &matches, &world);
+    let world = Environment { env: |name| std::env::var(name).ok(), bold, consul, saw_filtered: Default::default() };
+    let result = dispatch(VERBS, &matches, &world).map(|output| visibility::explain_empty(output, &matches, &world));
     lictor_runtime::telemetry::queue::flush();
     result.unwrap_or_else(|failure| failed(&failure, &argv)).print()
 }

@@ -1,13 +1,22 @@
 //! `reload`: has the agent read its configuration again.
 
-use super::client;
+use super::client::{self, ClientError};
 use super::format::{self, Format};
 use super::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
+use lictor_mesh::Response;
 use reqwest::Method;
+use serde::Deserialize;
 use serde_json::Value;
 
 const PATH: &str = "/v1/agent/reload";
+
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Report {
+    needs_restart: Vec<String>,
+    refused: Vec<String>,
+}
 
 pub(crate) fn arguments(command: Command) -> Command {
     // As in Consul, further arguments are ignored.
@@ -16,13 +25,31 @@ pub(crate) fn arguments(command: Command) -> Command {
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let client = environment.client(matches)?;
-    if Format::read(matches)? == Format::Pretty {
-        client.send_ok(Method::PUT, PATH, &[], Vec::new()).map_err(CommandError::context("Error reloading"))?;
-        return Ok(Output::line("Configuration reload triggered"));
+    let format = Format::read(matches)?;
+    let response = client.send_blocking(Method::PUT, PATH, &[("report", String::new())], Vec::new());
+    if format == Format::Pretty {
+        return response.and_then(summary).map_err(CommandError::context("Error reloading"));
     }
-    let response = client.send_blocking(Method::PUT, PATH, &[("report", String::new())], Vec::new())?;
+    let response = response?;
     let Ok(report) = serde_json::from_slice::<Value>(&response.body) else {
         return Err(CommandError::Refused(String::from_utf8_lossy(&response.body).into_owned()));
     };
     Ok(Output { code: u8::from(response.status != 200), ..format::json(&report) })
+}
+
+/// Consul's text, and on standard error what needs a restart.
+fn summary(response: Response) -> Result<Output, ClientError> {
+    // Consul sends no report.
+    let Report { needs_restart, refused } = serde_json::from_slice(&response.body).unwrap_or_default();
+    if !refused.is_empty() {
+        return Err(ClientError::Status { status: response.status, body: refused.join("\n"), missing_rule: None });
+    }
+    if response.status != 200 {
+        return Err(response.into());
+    }
+    let mut output = Output::line("Configuration reload triggered");
+    if !needs_restart.is_empty() {
+        output.stderr = format!("Restart the agent to apply: {}\n", needs_restart.join(", "));
+    }
+    Ok(output)
 }

@@ -4,7 +4,7 @@ use super::*;
 fn check(line: &str, code: u8, stdout: &str, stderr: &str) {
     let root = root(|_| true);
     let argv = argv::normalise(&root, spelled_out(line.split_whitespace().map(str::to_owned).collect()));
-    let environment = Environment { env: |_| None, bold: false, consul: false };
+    let environment = Environment { env: |_| None, bold: false, consul: false, saw_filtered: Default::default() };
     let output = match parse(&root, &argv) {
         Ok(matches) => dispatch(VERBS, &matches, &environment).unwrap_or_else(|failure| failed(&failure, &argv)),
         Err(error) => explain(&root, &argv, &error),

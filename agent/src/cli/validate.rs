@@ -10,6 +10,9 @@ use lictor_config::{self as config, AgentArgs, Format, Host, Sources};
 use lictor_runtime::preflight;
 use std::path::PathBuf;
 
+/// Stands in for the agent's other files, where only services and checks are validated.
+const DEFINITIONS_CONTEXT: &str = r#"data_dir = "." bind_addr = "127.0.0.1" enable_local_script_checks = true"#;
+
 pub(crate) fn arguments(command: Command) -> Command {
     command.args_override_self(true).args([
         switch("quiet", "Print nothing if the configuration is valid"),
@@ -44,7 +47,10 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
         Some((_, format)) => format,
         None => None,
     };
-    let args = AgentArgs { paths, format, ..AgentArgs::default() };
+    let mut args = AgentArgs { paths, format, ..AgentArgs::default() };
+    if config::has_only_definitions(&args) {
+        args.fragments.push(DEFINITIONS_CONTEXT.to_owned());
+    }
     check(&args, &host::gather(), quiet)
 }
 

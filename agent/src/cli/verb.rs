@@ -8,6 +8,8 @@ use lictor_config::LogLevel;
 use lictor_runtime::console;
 use std::io::Write;
 use std::process::ExitCode;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 /// The output of a command, and its exit code.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -119,11 +121,15 @@ pub(crate) struct Environment {
     pub(crate) bold: bool,
     /// The program was called `consul`, by a link of that name.
     pub(crate) consul: bool,
+    /// Whether ACLs have filtered a response to one of its clients.
+    pub(crate) saw_filtered: Arc<AtomicBool>,
 }
 
 impl Environment {
     pub(crate) fn client(&self, matches: &ArgMatches) -> Result<Client, CommandError> {
-        Ok(Client::new(self.client_options(matches)?)?)
+        let mut client = Client::new(self.client_options(matches)?)?;
+        client.saw_filtered = Arc::clone(&self.saw_filtered);
+        Ok(client)
     }
 
     pub(crate) fn client_options(&self, matches: &ArgMatches) -> Result<Options, CommandError> {

@@ -11,6 +11,7 @@ use super::progress::Progress;
 use crate::cli::os;
 use error::failure;
 use file_body::FileBody;
+use lictor_api::acl::FILTERED;
 use lictor_base::cause::cause;
 use lictor_base::sync::lock;
 use lictor_mesh::Response;
@@ -19,6 +20,9 @@ use options::name_override;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use std::borrow::Cow;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// Longer than an agent holds a request while there is no leader, and longer than a leave may take.
@@ -62,6 +66,8 @@ pub(crate) struct Client {
     /// Replaces the network for [`Client::send`] inside an agent.
     local: Option<LocalApi>,
     runtime: tokio::runtime::Runtime,
+    /// Set when ACLs have filtered a response.
+    pub(crate) saw_filtered: Arc<AtomicBool>,
 }
 
 impl Client {
@@ -88,7 +94,14 @@ impl Client {
             .enable_all()
             .build()
             .map_err(|error| broken(format!("cannot start: {}", cause(&error))))?;
-        Ok(Self { options, new_token: std::sync::Mutex::default(), http, local: None, runtime })
+        Ok(Self {
+            options,
+            new_token: std::sync::Mutex::default(),
+            http,
+            local: None,
+            runtime,
+            saw_filtered: Arc::default(),
+        })
     }
 
     /// Sends further requests to the agent in this process.
@@ -125,6 +138,7 @@ impl Client {
                 .map_err(|error| ClientError::Broken { address: "this agent".to_owned(), cause: cause(&error) })?,
             None => self.http.execute(request).await.map_err(|error| failure(&address, &error))?,
         };
+        self.note_filter(&response);
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await.map_err(|error| failure(&address, &error))? {
             if body.len() + chunk.len() > BODY_MAX {
@@ -140,7 +154,13 @@ impl Client {
     /// Sends a GET whose response is read in chunks, without a timeout.
     pub(crate) async fn open(&self, path: &str, query: &[(&str, String)]) -> Result<reqwest::Response, ClientError> {
         let request = self.request(reqwest::Method::GET, path, query).timeout(FOREVER);
-        succeeded(request.send().await.map_err(|error| failure(&self.options.address(), &error))?).await
+        let response = request.send().await.map_err(|error| failure(&self.options.address(), &error))?;
+        self.note_filter(&response);
+        succeeded(response).await
+    }
+
+    fn note_filter(&self, response: &reqwest::Response) {
+        self.saw_filtered.fetch_or(response.headers().get(FILTERED).is_some_and(|value| value == "true"), Relaxed);
     }
 
     /// The next chunk of a response of [`Client::open`]; `None` at its end.

@@ -67,6 +67,10 @@ pub(crate) struct Options {
 }
 
 impl Options {
+    pub(crate) const fn lacks_token(&self) -> bool {
+        self.token.is_empty()
+    }
+
     /// `env` looks up a variable; `LICTOR_X` takes precedence over `CONSUL_X`.
     pub(crate) fn read(matches: &ArgMatches, env: &dyn Fn(&str) -> Option<String>) -> Result<Self, ClientError> {
         let given = |flag: &str| matches.try_get_one::<String>(flag).ok().flatten().cloned();

@@ -4,6 +4,7 @@ use super::agent::{SERVICE_DOWN, of_callers};
 use super::dns::{self, Listener, Response};
 use super::report::{Finding, Report};
 use crate::cli::client::{self, Client, ClientError};
+use crate::cli::visibility::may_read;
 use crate::cli::votes::{self, MonitoredCheck};
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::Name;
@@ -13,7 +14,7 @@ use lictor_base::nearest::nearest;
 use lictor_catalog::model::{CheckId, ConditionKind};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -178,7 +179,8 @@ fn look_up(client: &Client, name: &str, dns: &Listener, has_catalog: bool) -> (R
         }
     };
     let catalog = catalog.filter(|catalog| {
-        let is_hidden = catalog.instances.is_empty() && (catalog.is_filtered || !may_read(client, name));
+        let is_hidden = catalog.instances.is_empty()
+            && (catalog.is_filtered || may_read(client, &[("service", name), ("node", "")]) != Some(true));
         if is_hidden {
             report.unexamined(format!(
                 "The instances: the token needs service:read on {name:?}, and node:read on their nodes."
@@ -201,30 +203,6 @@ fn look_up(client: &Client, name: &str, dns: &Listener, has_catalog: bool) -> (R
     resolve(name, dns, catalog.as_ref(), &mut report);
     let instances = catalog.into_iter().flat_map(|catalog| catalog.instances);
     (report, instances.map(|instance| instance.node.node).collect())
-}
-
-/// Whether the token may read the service, and nodes in general.
-fn may_read(client: &Client, name: &str) -> bool {
-    #[derive(Deserialize)]
-    #[serde(rename_all = "PascalCase")]
-    struct Decision {
-        allow: bool,
-    }
-    let request = json!([
-        {"Resource": "service", "Segment": name, "Access": "read"},
-        {"Resource": "node", "Segment": "", "Access": "read"},
-    ]);
-    match client.send_blocking(
-        reqwest::Method::POST,
-        "/v1/internal/acl/authorize",
-        &[],
-        request.to_string().into_bytes(),
-    ) {
-        // ACLs are disabled.
-        Ok(response) if response.status == 401 => true,
-        Ok(response) => client.parse::<Vec<Decision>>(&response.body).is_ok_and(|all| all.iter().all(|one| one.allow)),
-        Err(_) => false,
-    }
 }
 
 /// Why the catalog has no instance.

@@ -1,0 +1,63 @@
+//! Explains an empty list that ACLs may have caused.
+
+use super::client::{Client, Options};
+use super::verb::{Environment, Output};
+use clap::ArgMatches;
+use reqwest::Method;
+use serde_json::{Value, json};
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The commands whose results ACLs filter, and what a token must read for them.
+const LISTS: [(&str, &str); 9] = [
+    ("catalog nodes", "node"),
+    ("catalog services", "service"),
+    ("changes", "node"),
+    ("check votes", "service"),
+    ("config list", "service"),
+    ("intention list", "intention"),
+    ("kv export", "key"),
+    ("kv get", "key"),
+    ("members", "node"),
+];
+
+/// Adds a line on standard error to the output of the command in `root`.
+pub(super) fn explain_empty(mut output: Output, root: &ArgMatches, environment: &Environment) -> Output {
+    let commands = Vec::from_iter(std::iter::successors(root.subcommand(), |(_, matches)| matches.subcommand()));
+    let path = Vec::from_iter(commands.iter().map(|(name, _)| *name)).join(" ");
+    let (Some((_, resource)), Some((_, matches))) = (LISTS.iter().find(|(list, _)| *list == path), commands.last())
+    else {
+        return output;
+    };
+    if !matches!(output.stdout.trim_ascii(), b"" | b"[]" | b"{}") {
+        return output;
+    }
+    let prefix = matches.try_get_one::<String>("words").ok().flatten().map_or("", |key| key.trim_start_matches('/'));
+    // Responses do not tell an anonymous caller that they are filtered.
+    let is_denied_without_token = || {
+        let options = Options::read(matches, &environment.env).ok().filter(Options::lacks_token)?;
+        may_read(&Client::new(options).ok()?, &[(resource, prefix)]).map(|is_allowed| !is_allowed)
+    };
+    if environment.saw_filtered.load(Relaxed) {
+        output.stderr += &format!("ACLs have hidden results: the token needs {resource}:read on them.\n");
+    } else if is_denied_without_token() == Some(true) {
+        output.stderr += &format!(
+            "ACLs may have hidden results: give a token with {resource}:read in -token, -token-file or CONSUL_HTTP_TOKEN.\n"
+        );
+    }
+    output
+}
+
+/// Whether the token may read all these resources, each with a name. `None` if the agent does not say.
+pub(super) fn may_read(client: &Client, resources: &[(&str, &str)]) -> Option<bool> {
+    let request: Value = resources
+        .iter()
+        .map(|(resource, name)| json!({"Resource": resource, "Segment": name, "Access": "read"}))
+        .collect();
+    let response =
+        client.send_blocking(Method::POST, "/v1/internal/acl/authorize", &[], request.to_string().into_bytes()).ok()?;
+    // ACLs are disabled.
+    if response.status == 401 {
+        return Some(true);
+    }
+    Some(client.parse::<Vec<Value>>(&response.body).ok()?.iter().all(|decision| decision["Allow"] == true))
+}
