@@ -1,10 +1,25 @@
 //! Explains a command line that cannot be run, with what may have been meant.
 
 use super::absent;
+use super::help::respell;
 use super::verb::Output;
 use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use lictor_base::nearest::nearest;
+
+/// Commands that users know from other tools.
+const EQUIVALENTS: [(&str, &str); 10] = [
+    ("kv list", "lictor kv get -keys"),
+    ("kv ls", "lictor kv get -keys"),
+    ("kv rm", "lictor kv delete"),
+    ("kv set", "lictor kv put"),
+    ("logs", "lictor monitor"),
+    ("node", "lictor catalog nodes"),
+    ("nodes", "lictor catalog nodes"),
+    ("services list", "lictor catalog services"),
+    ("services ls", "lictor catalog services"),
+    ("status", "lictor health"),
+];
 
 /// The help, or what is wrong with the command line. Without a known command: the list of commands, and exit code 127.
 pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> Output {
@@ -14,12 +29,18 @@ pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> O
         _ => "",
     };
     match error.kind() {
-        ErrorKind::DisplayHelp => Output::text(error.to_string()),
-        ErrorKind::MissingSubcommand if argv.is_empty() => Output::stderr_line(root.clone().render_help(), 127),
+        ErrorKind::DisplayHelp => Output::text(respell(error)),
+        ErrorKind::MissingSubcommand if argv.is_empty() => {
+            Output::stderr_line(respell(&root.clone().render_help()), 127)
+        }
         ErrorKind::InvalidSubcommand => {
             let word = text(ContextKind::InvalidSubcommand);
             let (command, path) = named(root, argv);
-            let near = nearest(word, command.get_subcommands().map(Command::get_name));
+            let given = format!("{path} {word}");
+            let equivalent = EQUIVALENTS.iter().find(|(other, _)| given.strip_prefix("lictor ") == Some(other));
+            let near = equivalent
+                .map(|(_, command)| *command)
+                .or_else(|| nearest(word, command.get_subcommands().map(Command::get_name)));
             let hint = near.map_or_else(|| ".".to_owned(), |near| format!("; did you mean {near:?}?"));
             if std::ptr::eq(command, root) {
                 if let Some(advice) = absent::advice(word) {
@@ -66,7 +87,7 @@ pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> O
         }
         // Only the usage is printed, without the command's description, as other programs do.
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
-            let help = error.to_string();
+            let help = respell(error);
             let usage = help.find("Usage:").map_or(help.as_str(), |start| &help[start..]);
             Output::stderr_line(usage.trim_end(), 1)
         }

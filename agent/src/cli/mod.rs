@@ -14,6 +14,7 @@ mod catalog;
 mod check;
 mod child;
 mod client;
+mod completion;
 mod config;
 mod connect;
 mod data;
@@ -25,6 +26,7 @@ mod explain;
 mod force_leave;
 mod format;
 mod health;
+mod help;
 mod info;
 mod intention;
 mod join;
@@ -115,6 +117,12 @@ const VERBS: &[Verb] = &[
                 votes::run,
             ),
         ],
+    ),
+    Verb::Leaf(
+        "completion",
+        "Prints a script that completes commands in a shell",
+        completion::arguments,
+        completion::run,
     ),
     Verb::Group("config", "Reads and writes the config entries of the service mesh", config::VERBS),
     Verb::Group("connect", "Runs the service mesh's proxies, and configures its CA", connect::VERBS),
@@ -422,14 +430,12 @@ fn leaf(
 /// All commands, with the arguments of only those that may be named: building all of them would take most of an agent's
 /// memory.
 pub(crate) fn root(named: impl Fn(&str) -> bool) -> Command {
-    Command::new("lictor")
+    help::with_width(Command::new("lictor"))
         .about("Service discovery and health checks, speaking Consul's API")
         .after_help(
-            "Flags take one dash or two, as in -dev. All commands but agent, keygen, secure, snapshot inspect, tls, validate and version\n\
+            "Flags take one dash or two, as in -dev. All commands but agent, completion, keygen, secure, snapshot inspect, tls, validate and version\n\
              call the agent at -http-addr or CONSUL_HTTP_ADDR, or else at 127.0.0.1:8500. Begin with: lictor agent -dev",
         )
-        // No wrapping: every help text stays on the line of its flag.
-        .term_width(0)
         .subcommand_required(true)
         .disable_help_subcommand(true)
         .disable_version_flag(true)

@@ -43,6 +43,10 @@ fn help_unknown_commands_and_wrong_flags() {
         "",
         "lictor kv has no command \"gett\"; did you mean \"get\"? All are listed by: lictor kv -h",
     );
+    check("status", 127, "", "did you mean \"lictor health\"?");
+    check("kv list", 1, "", "did you mean \"lictor kv get -keys\"?");
+    check("completion bash", 0, "_lictor()", "");
+    check("completion csh", 1, "", "Name a shell: bash,");
     check("kv", 1, "", "delete");
     check("members -detaild", 1, "", "lictor members has no flag -detaild; did you mean -detailed? All are listed by:");
     check("zzz", 127, "", "There is no command \"zzz\".");
