@@ -111,7 +111,7 @@ async fn save_changes(conditions: &Conditions, data_dir: &Path) {
     }
 }
 
-fn save(data_dir: &Path, conditions: Vec<Condition>) -> std::io::Result<()> {
+pub(super) fn save(data_dir: &Path, conditions: Vec<Condition>) -> std::io::Result<()> {
     let file = data_dir.join(FILE);
     if conditions.is_empty() {
         return if file.exists() { std::fs::remove_file(file) } else { Ok(()) };

@@ -1,6 +1,7 @@
 //! Enrols a new client agent: servers send it its settings with `auto_config`, and a certificate with
 //! `auto_encrypt`. The agent cannot start without them, so it waits for the servers as long as it takes.
 
+use super::conditions;
 use crate::driver::dispatch::Dispatcher;
 use crate::net::join::{ResolveError, resolve, resolve_configured};
 use crate::net::mdns::MdnsDiscovery;
@@ -12,6 +13,7 @@ use crate::tls::{Tls, TlsError};
 use lictor_api::ca::{authority, pem};
 use lictor_api::rpc::{AskedCertificate, AskedSettings, Failed, Hello, VERSION};
 use lictor_base::rng::Rng;
+use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_config::dial::split;
 use lictor_config::encoding::read_text;
 use lictor_config::facts::Facts;
@@ -56,12 +58,24 @@ pub(crate) enum AutoConfigError {
 }
 
 /// Repeats a request until it succeeds. `subject` starts the log line about a failure.
-async fn retry_until_success<T>(subject: &'static str, mut request: impl AsyncFnMut() -> Result<T, String>) -> T {
+async fn retry_until_success<T>(
+    subject: &'static str,
+    config: &Resolved,
+    mut request: impl AsyncFnMut() -> Result<T, String>,
+) -> T {
     let mut retry = Retry::new(subject, Rng::new(clock::now().0));
+    let mut saved = String::new();
     loop {
-        match request().await {
+        let problem = match request().await {
             Ok(response) => return response,
-            Err(problem) => tokio::time::sleep(retry.failed(&problem)).await,
+            Err(problem) => problem,
+        };
+        tokio::time::sleep(retry.failed(&problem)).await;
+        // No port is open yet, so `doctor` can learn the reason only from the data directory.
+        if let Some(dir) = config.data_dir.clone().filter(|_| problem != saved) {
+            let condition = Condition::new(ConditionKind::Enrolment, format!("{subject}: {problem}"));
+            let _is_logged_anyway = tokio::task::spawn_blocking(move || conditions::save(&dir, vec![condition])).await;
+            saved = problem;
         }
     }
 }
@@ -108,7 +122,7 @@ async fn request_settings(config: &Resolved, introduction: &Introduction) -> Res
         let servers = resolve(&introduction.servers, config.ports.server).await.map_err(|error| error.to_string())?;
         first_response(servers, |server| client.settings_for(server, &request, machine)).await
     };
-    Ok(retry_until_success("waiting for settings from the servers", attempt).await)
+    Ok(retry_until_success("waiting for settings from the servers", config, attempt).await)
 }
 
 fn write(path: &Path, text: &str) -> Result<(), AutoConfigError> {
@@ -204,7 +218,7 @@ pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens:
         }
     };
     tokio::select! {
-        () = retry_until_success("waiting for a certificate from the servers", request) => {}
+        () = retry_until_success("waiting for a certificate from the servers", config, request) => {}
         () = stored => {
             tracing::info!("the agent starts with its last certificate, since no server has issued a new one yet");
             // The configured names or the CA may have changed since.

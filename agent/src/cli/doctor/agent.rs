@@ -10,6 +10,7 @@ use std::time::Duration;
 
 /// Longer than an agent waits for its servers.
 const TIMEOUT: Duration = Duration::from_secs(20);
+pub(super) const NO_AGENT: &str = "no-agent";
 pub(super) const SERVICE_DOWN: &str = "service-down";
 /// The name of the check that reflects a node's gossip status.
 const GOSSIP_CHECK: &str = "Serf Health Status";
@@ -145,7 +146,7 @@ fn failure(error: Option<ClientError>) -> Finding {
     };
     match error {
         ClientError::Unreachable { address, cause } => Finding::critical(
-            "no-agent",
+            NO_AGENT,
             "No agent responds",
             format!("{address}: {cause}"),
             "Start the agent, or name its address with -http-addr. If it exits, or waits for its servers, its log says why.",
@@ -161,6 +162,14 @@ fn failure(error: Option<ClientError>) -> Finding {
             "The agent refuses requests",
             error,
             "Find the program that uses up this limit, or raise the limit and run `lictor reload`.",
+        ),
+        ClientError::Status { status: 300..=399 | 404..=406 | 501, .. }
+        | ClientError::Decode { .. }
+        | ClientError::Broken { .. } => Finding::critical(
+            "http-api",
+            "The response is not that of a lictor agent",
+            error.to_string().lines().next().unwrap_or_default(),
+            "Another program may use this port: `ss -ltnp` names it. Stop it, or name the agent's HTTP address with -http-addr.",
         ),
         other => Finding::critical("http-api", "The agent's HTTP API fails", other, "Read the agent's log."),
     }

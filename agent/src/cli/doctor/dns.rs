@@ -43,7 +43,7 @@ struct DebugConfig {
     only_passing: bool,
 }
 
-/// A response to a query for SRV records.
+/// A response, with its number of records of the requested type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Response {
     pub(super) code: ResponseCode,
@@ -76,9 +76,10 @@ impl Listener {
 }
 
 /// Queries over UDP as resolvers do, and then over TCP, whose response has all records.
-pub(super) fn query(server: SocketAddr, name: &Name) -> Result<Response, String> {
+pub(super) fn query(server: SocketAddr, name: &Name, kind: RecordType) -> Result<Response, String> {
     let mut message = Message::new(1, MessageType::Query, OpCode::Query);
-    message.add_query(Query::query(name.clone(), RecordType::SRV));
+    message.metadata.recursion_desired = true;
+    message.add_query(Query::query(name.clone(), kind));
     let request = message.to_vec().map_err(|error| error.to_string())?;
     let failed = |protocol: &str, error: io::Error| match error.kind() {
         io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => format!("{server} does not respond over {protocol}"),
@@ -87,7 +88,8 @@ pub(super) fn query(server: SocketAddr, name: &Name) -> Result<Response, String>
     over_udp(server, &request).map_err(|error| failed("UDP", error))?;
     let response = over_tcp(server, &request).map_err(|error| failed("TCP", error))?;
     let response = Message::from_vec(&response).map_err(|error| format!("{server} does not speak DNS: {error}"))?;
-    Ok(Response { code: response.metadata.response_code, records: response.answers.len() })
+    let records = response.answers.iter().filter(|record| record.record_type() == kind).count();
+    Ok(Response { code: response.metadata.response_code, records })
 }
 
 fn over_udp(server: SocketAddr, request: &[u8]) -> io::Result<()> {

@@ -1,6 +1,7 @@
 //! Examines what an agent would start with: configuration, certificates, data directory, ports, tokens, and the members
 //! that it would join.
 
+use super::agent::NO_AGENT;
 use super::report::{Finding, Report};
 use crate::cli::os::{self, host};
 use crate::cli::{agent, watches};
@@ -53,8 +54,14 @@ pub(super) async fn examine(config: &Resolved, is_running: bool, report: &mut Re
         report.confirm(condition);
     }
     let used_dir = dir.filter(|dir| datadir::is_in_use(dir));
-    if let Some(dir) = used_dir {
-        for condition in conditions::saved(dir) {
+    for condition in dir.map(conditions::saved).unwrap_or_default() {
+        if condition.kind() != Some(ConditionKind::Enrolment) {
+            if used_dir.is_some() {
+                report.confirm(condition);
+            }
+        } else if !is_running {
+            // This explains why no agent responds.
+            report.findings.retain(|finding| finding.name != NO_AGENT);
             report.confirm(condition);
         }
     }

@@ -7,7 +7,7 @@ use crate::cli::client::{self, Client, ClientError};
 use crate::cli::visibility::may_read;
 use crate::cli::votes::{self, MonitoredCheck};
 use hickory_proto::op::ResponseCode;
-use hickory_proto::rr::Name;
+use hickory_proto::rr::{Name, RecordType};
 use lictor_api::conditions::BLOCKING_WRITES;
 use lictor_api::http::wire::WireTrouble;
 use lictor_base::nearest::nearest;
@@ -16,6 +16,7 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::time::Duration;
 
 /// Maximum number of failing instances that are listed.
@@ -38,6 +39,8 @@ struct Instance {
 #[serde(rename_all = "PascalCase")]
 struct Node {
     node: String,
+    #[serde(default)]
+    address: String,
 }
 
 #[derive(Debug, Deserialize)]
@@ -287,11 +290,14 @@ fn resolve(service: &str, dns: &Listener, catalog: Option<&Catalog>, report: &mu
         let remedy = "Name the service with at most 63 letters, digits and dashes. Give its name here without a tag.";
         return report.add(Finding::critical("dns-name", "Name not valid in DNS", cause, remedy));
     };
-    match dns::query(server, &name) {
+    match dns::query(server, &name, RecordType::SRV) {
         Ok(response) => {
             let expected = catalog.map(|catalog| (catalog.records(dns.only_passing), catalog.is_filtered));
             report.findings.extend(judge(&text, response, expected));
-            if response.records > 0 {
+            let has_records = |kind| dns::query(server, &name, kind).is_ok_and(|response| response.records > 0);
+            if response.records > 0 && ![RecordType::A, RecordType::AAAA].into_iter().any(has_records) {
+                report.add(no_address(&text, catalog.map_or(&[], |catalog| &catalog.instances)));
+            } else if response.records > 0 {
                 report.notes.push(format!(
                     "{text} resolves at {server}. SRV records: {}. If a program does not find it, make the system's \
                      resolver forward {} to that address.",
@@ -305,6 +311,20 @@ fn resolve(service: &str, dns: &Listener, catalog: Option<&Catalog>, report: &mu
             report.add(Finding::critical("dns-unreachable", "DNS does not respond", problem, remedy));
         }
     }
+}
+
+/// Most programs ask for addresses, and not for SRV records.
+fn no_address(name: &str, instances: &[Instance]) -> Finding {
+    let hosts = instances.iter().filter_map(|Instance { node, service, .. }| {
+        let address = if service.address.is_empty() { &node.address } else { &service.address };
+        address
+            .parse::<IpAddr>()
+            .is_err()
+            .then(|| format!("\n{} on {} has the host name {address:?}", service.id, node.node))
+    });
+    let cause = format!("{name} has SRV records, but no A or AAAA record{}", String::from_iter(hosts.take(LISTED_MAX)));
+    let remedy = "Register IP addresses, or set `recursors` to DNS servers that resolve the host names.";
+    Finding::critical("dns-no-address", "Name resolves to no address", cause, remedy)
 }
 
 /// `expected`: the number of usable instances, if it is known, and whether the token may have hidden some.
