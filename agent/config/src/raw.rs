@@ -52,6 +52,10 @@ impl Packed {
 }
 
 impl Raw {
+    pub(crate) fn has_only_definitions(&self) -> bool {
+        !self.leaves.is_empty() && self.leaves.keys().all(|path| matches!(path.as_str(), "services" | "checks"))
+    }
+
     pub(crate) fn packed(&self) -> Packed {
         let leaves: Vec<_> = self.leaves.iter().map(|(path, leaf)| (path, &leaf.value, &leaf.source)).collect();
         let text = serde_json::to_string(&(leaves, &self.warnings)).expect("values with text for keys, in memory");

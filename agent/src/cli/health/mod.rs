@@ -35,7 +35,7 @@ pub(crate) fn arguments(command: Command) -> Command {
         format::flag(),
     ]);
     client::leader_options(command).after_help(
-        "The exit code is 0 if all instances pass (with -passing: at least one), 2 if one does not or there is none,\n\
+        "The exit code is 0 if all instances pass (with -passing: at least one), 2 if one does not or there is none, \
          3 if ACLs may hide the instances that decide this, and 1 if the request fails.",
     )
 }

@@ -30,7 +30,7 @@ pub(crate) fn arguments(command: Command) -> Command {
     client::leader_options(
         command
             .after_help(
-                "The program has CONSUL_LOCK_HELD=true in its environment, and the lock's sequencer in\n\
+                "The program has CONSUL_LOCK_HELD=true in its environment, and the lock's sequencer in \
                  LICTOR_LOCK_SEQUENCER: writes with ?sequencer= (lictor kv put -sequencer) are refused once the lock is lost.",
             )
             .args([

@@ -39,7 +39,7 @@ fn start_arguments(command: Command) -> Command {
     let token_file =
         text("from-token-file", "FILE", "File that holds the token for Consul").conflicts_with("from-token");
     client::options(command.args([from.required(true), token, token_file])).after_help(
-        "Restore a snapshot of Consul first. lictor's servers store the token, the CA and the client certificate of this\n\
+        "Restore a snapshot of Consul first. lictor's servers store the token, the CA and the client certificate of this \
          command, and use them for Consul. The token must have the policy global-management.",
     )
 }

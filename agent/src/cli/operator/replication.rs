@@ -86,7 +86,7 @@ fn show(status: &Status) -> String {
 
 pub(crate) fn start_arguments(command: Command) -> Command {
     client::server_options(command.after_help(
-        "Replication starts by itself unless this datacenter has policies, roles, global tokens or config\n\
+        "Replication starts by itself unless this datacenter has policies, roles, global tokens or config \
          entries that its primary lacks. This command deletes them; `status` lists them. Save a snapshot first.",
     ))
 }

@@ -24,7 +24,7 @@ pub(crate) fn arguments(command: Command) -> Command {
         text("installed", "PATH", "Where each server will have its files; by default as the primary's servers"),
     ]))
     .after_help(
-        "The primary, at first the datacenter of secure init, must be running: the command creates a replication token there,\n\
+        "The primary, at first the datacenter of secure init, must be running: the command creates a replication token there, \
          and reads its gossip key and WAN addresses. The folder's servers, CA and management token are the defaults of the HTTP API options.",
     )
 }

@@ -18,7 +18,7 @@ pub(crate) fn arguments(command: Command) -> Command {
             folder::flag(),
         ])
         .after_help(
-            "Replaces the certificate, its key and the CA in the folder of each server, and keeps the former ones in\n\
+            "Replaces the certificate, its key and the CA in the folder of each server, and keeps the former ones in \
          the folder operator. Client agents renew their own.",
         )
 }

@@ -33,7 +33,7 @@ pub(crate) fn arguments(command: Command) -> Command {
     let gone = switch("gone", "Instead of one node: all invited machines that neither the catalog nor gossip knows");
     let dry_run = switch("dry-run", "With -gone: only list them");
     client::options(command.args([node, gone, dry_run, folder::datacenter_flag(), folder::flag()])).after_help(
-        "Deletes the node's tokens, which invalidates its certificate, and removes it from the cluster. If the folder exists,\n\
+        "Deletes the node's tokens, which invalidates its certificate, and removes it from the cluster. If the folder exists, \
          its servers, CA and management token are the defaults of the HTTP API options.",
     )
 }
