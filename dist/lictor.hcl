@@ -1,5 +1,5 @@
 # The agent of this machine. All .hcl and .json files of this directory are read, in alphabetical order; later ones win.
-# "lictor validate /etc/lictor.d" says what is wrong and where; "systemctl reload lictor" applies most changes.
+# "lictor validate /etc/lictor.d" says what is wrong and where; "systemctl reload lictor" applies services and checks.
 
 # Applies unless any file or flag sets data_dir.
 default_data_dir = "/var/lib/lictor"
