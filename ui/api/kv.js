@@ -1,10 +1,10 @@
 // Reads and writes the key/value store. Every write is a check-and-set, so none overwrites a concurrent change.
 
+import { store } from '../store.js';
 import { request, serializeJson } from './client.js';
-import { cachedQuery, versionOf } from './queries.js';
+import { cachedResponse, forgetQuery, periodicVersion } from './queries.js';
 
 /** @import { ApiResponse } from './client.js' */
-/** @import { Cached } from './queries.js' */
 /** @import { KeyEntry, TransactionResult } from './types.js' */
 
 /**
@@ -16,16 +16,7 @@ import { cachedQuery, versionOf } from './queries.js';
  * @property {string} [Flags]
  */
 
-/**
- * @typedef {object} KeyListing
- * @property {boolean} loaded
- * @property {string[]} names
- * @property {boolean} namesOnly Whether there are too many keys to load their values.
- * @property {KeyEntry[]} entries
- * @property {Map<string, string>} values Decoded, by key.
- */
-
-const MAX_KEYS_WITH_VALUES = 200;
+const SEARCH_REFRESH_MS = 60_000;
 const MAX_TRANSACTION_OPERATIONS = 64;
 /** In base64 characters. */
 const MAX_TRANSACTION_VALUE_LENGTH = 500_000;
@@ -57,33 +48,48 @@ function endpoint(key) {
   return `/v1/kv/${encodeURIComponent(key)}`;
 }
 
-/** @returns {KeyListing} */
-export function queryKeys() {
-  /** @type {Cached<string[]>} */
-  const result = cachedQuery('/v1/kv/?keys', versionOf('key'));
-  const names = result ?? [];
-  const namesOnly = names.length > MAX_KEYS_WITH_VALUES;
-  /** @type {KeyEntry[]} */
-  let entries = [];
-  if (names.length && !namesOnly) {
-    // With `names` as the version, values are reloaded after each reload of the names.
-    entries = cachedQuery('/v1/kv/?recurse', names) ?? [];
-  }
-  const values = new Map(entries.map((entry) => [entry.Key, decodeText(entry.Value) ?? 'binary data']));
-  return { loaded: result !== undefined, names, namesOnly, entries, values };
+/** @param {string} path A key or a folder. */
+export function parentFolder(path) {
+  return path.slice(0, path.slice(0, -1).lastIndexOf('/') + 1);
 }
 
 /**
- * @param {KeyListing} listing
- * @param {string} key
+ * Ignores writes outside the prefix.
+ * @param {string} prefix
  */
-export function queryEntry(listing, key) {
-  if (!listing.names.includes(key)) {
-    return undefined;
-  }
-  /** @type {Cached<KeyEntry[]>} */
-  const entries = listing.namesOnly ? cachedQuery(endpoint(key), listing.names) : listing.entries;
-  return entries?.find((entry) => entry.Key === key);
+function versionBelow(prefix) {
+  return [periodicVersion(), store.changes.find((change) => change.Key?.startsWith(prefix))?.Index].join();
+}
+
+/**
+ * The full names of a folder's keys and subfolders.
+ * @param {string} folder
+ * @returns {ApiResponse<string[]> | undefined}
+ */
+export function queryFolder(folder) {
+  return cachedResponse(`${endpoint(folder)}?keys&separator=/`, versionBelow(folder));
+}
+
+/**
+ * The names of all keys below a folder. That can be megabytes, so the writes of others do not refresh it.
+ * @param {string} folder
+ * @returns {ApiResponse<string[]> | undefined}
+ */
+export function queryNamesBelow(folder) {
+  return cachedResponse(`${endpoint(folder)}?keys`, periodicVersion(SEARCH_REFRESH_MS));
+}
+
+/**
+ * @param {string} key
+ * @returns {ApiResponse<KeyEntry[]> | undefined}
+ */
+export function queryEntry(key) {
+  return cachedResponse(endpoint(key), versionBelow(key));
+}
+
+/** @param {string} key */
+export function forgetEntry(key) {
+  forgetQuery(endpoint(key));
 }
 
 /**
@@ -144,21 +150,22 @@ export async function applyOperation(operation) {
  * Applies an operation to as many entries as possible. A batch that is too large, or fails, is split in half.
  * @param {KeyEntry[]} entries
  * @param {(entry: KeyEntry) => Operation} toOperation
- * @returns {Promise<KeyEntry[]>} The entries for which it succeeded.
+ * @returns {Promise<{applied: KeyEntry[], error: string}>} The entries for which it succeeded, and the first error.
  */
 export async function applyToEach(entries, toOperation) {
   const operations = entries.map((entry) => toOperation(entry));
   if (operations.length === 0) {
-    return [];
+    return { applied: [], error: '' };
   }
   if (operations.length === 1) {
-    return (await applyOperation(operations[0])).ok ? entries : [];
+    const { ok, text } = await applyOperation(operations[0]);
+    return ok ? { applied: entries, error: '' } : { applied: [], error: text };
   }
   if (fitsTransaction(operations) && (await transact(operations)).ok) {
-    return entries;
+    return { applied: entries, error: '' };
   }
   const middle = Math.floor(entries.length / 2);
   const firstHalf = await applyToEach(entries.slice(0, middle), toOperation);
   const secondHalf = await applyToEach(entries.slice(middle), toOperation);
-  return [...firstHalf, ...secondHalf];
+  return { applied: [...firstHalf.applied, ...secondHalf.applied], error: firstHalf.error || secondHalf.error };
 }

@@ -21,11 +21,12 @@ import { aclToken } from './token.js';
 const MAX_QUESTIONS_PER_REQUEST = 64;
 
 const PROBE_RETRY_MS = 5000;
-/** @type {{name: string, resource: Resource, url: string}[]} */
+/** @type {{name: string, resource: Resource, url?: string}[]} */
 const PROBES = [
   { name: 'services', resource: 'service', url: '/v1/catalog/services?stale' },
   { name: 'nodes', resource: 'node', url: '/v1/catalog/nodes?stale' },
-  { name: 'keys', resource: 'key', url: '/v1/kv/?keys&stale' },
+  // There may be too many to list. Each folder says whether it is filtered.
+  { name: 'keys', resource: 'key' },
 ];
 
 /** @type {Map<string, {allowed?: boolean, version: string}>} By question, as JSON. */
@@ -134,12 +135,15 @@ export async function findHiddenResources() {
   scheduleRender();
 }
 
-/** @param {{resource: Resource, url: string}} probe */
+/** @param {{resource: Resource, url?: string}} probe */
 async function isHidden({ resource, url }) {
   // The agent reports filtering only to requests with a token. Only a rule for all names covers the empty name.
   if (!aclToken) {
     const { json, status } = await authorize([{ Resource: resource, Segment: '', Access: 'read' }]);
     return status === 403 || (json && !json[0].Allow);
+  }
+  if (!url) {
+    return false;
   }
   const { status, headers } = await request('GET', url);
   if (!status || status >= 500) {

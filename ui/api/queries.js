@@ -32,12 +32,25 @@ export function invalidateQueries() {
 }
 
 /**
+ * Discards a result that must not be shown even while it is refreshed.
+ * @param {string} url
+ */
+export function forgetQuery(url) {
+  cache.delete(url);
+}
+
+/** Returns a version that changes periodically, and on invalidation. */
+export function periodicVersion(intervalMs = REFRESH_INTERVAL_MS) {
+  return [Math.floor(performance.now() / intervalMs), generation].join();
+}
+
+/**
  * Returns a version that changes periodically, on invalidation, and when the stream reports a change of `subject`.
  * @param {string} subject A kind of change, a node name or a service name.
  */
 export function versionOf(subject = '') {
   const latest = store.changes.find((change) => [change.Kind, change.Node, change.Service].includes(subject));
-  return [Math.floor(performance.now() / REFRESH_INTERVAL_MS), generation, latest?.Index].join();
+  return [periodicVersion(), latest?.Index].join();
 }
 
 /**
@@ -54,9 +67,9 @@ function versionOfInstances(subject, instances) {
  * @template T
  * @param {string} url
  * @param {unknown} version The result is refreshed when this differs from the previous call's.
- * @returns {Cached<T>}
+ * @returns {ApiResponse<T> | undefined} `undefined` while loading.
  */
-export function cachedQuery(url, version = versionOf()) {
+export function cachedResponse(url, version = versionOf()) {
   const entry = cache.get(url) ?? {};
   // The map is in order of use, so that the least recently used entry is evicted.
   cache.delete(url);
@@ -77,10 +90,19 @@ export function cachedQuery(url, version = versionOf()) {
       scheduleRender();
     });
   }
-  if (!entry.response) {
-    return undefined;
-  }
-  return entry.response.ok ? /** @type {T} */ (entry.response.json) : null;
+  return /** @type {ApiResponse<T> | undefined} */ (entry.response);
+}
+
+/**
+ * The body of `cachedResponse`.
+ * @template T
+ * @param {string} url
+ * @param {unknown} [version]
+ * @returns {Cached<T>}
+ */
+export function cachedQuery(url, version) {
+  const response = cachedResponse(url, version);
+  return response && (response.ok ? /** @type {T} */ (response.json) : null);
 }
 
 /**

@@ -1,62 +1,46 @@
 // Edits a key's value, with a live diff, conflict detection and undo.
 
-import { applyOperation, decodeText, deleteOperation, encodeText, setOperation } from '../api/kv.js';
+import {
+  applyOperation,
+  decodeText,
+  deleteOperation,
+  encodeText,
+  forgetEntry,
+  queryEntry,
+  setOperation,
+} from '../api/kv.js';
 import { writePermission } from '../api/permissions.js';
 import { byId, html, inputValue } from '../dom.js';
-import { keyUrl, navigate, pageUrl, renderImmediately, scheduleRender } from '../router.js';
-import { disabledReason, reportWrite, writeButton } from './controls.js';
+import { keyUrl, navigate, renderImmediately, scheduleRender } from '../router.js';
+import { confirmButton, disabledReason, inputField, reportWrite, writeButton } from './controls.js';
+import { drafts, isModified } from './key-drafts.js';
 
 /** @import { KeyEntry } from '../api/types.js' */
-
-/**
- * @typedef {object} Draft
- * @property {string} key
- * @property {string} text
- * @property {KeyEntry} [original] The version that saving replaces.
- * @property {boolean} [isNew]
- */
-
-/**
- * The edit in progress. An edit of an existing key survives navigation.
- * @type {Draft | null}
- */
-let activeDraft = null;
-let saving = false;
-
-/**
- * Starts or discards the draft of a new key to match the URL, and returns the active draft.
- * @param {string | null} newKey The query parameter `new`.
- */
-export function syncDraft(newKey) {
-  if (newKey !== null && !activeDraft?.isNew) {
-    activeDraft = { key: newKey, text: '', isNew: true };
-  } else if (newKey === null && activeDraft?.isNew) {
-    activeDraft = null;
-  }
-  return activeDraft;
-}
+/** @import { Draft } from './key-drafts.js' */
 
 /**
  * @param {KeyEntry} entry
  * @param {string} text Its decoded value.
  */
 export function startEditing(entry, text) {
-  activeDraft = { key: entry.Key, text, original: entry };
+  const url = keyUrl(entry.Key);
+  drafts.set(url, { url, key: entry.Key, text, original: entry });
   renderImmediately();
   const textarea = /** @type {HTMLTextAreaElement} */ (byId('draft'));
   textarea.focus();
   textarea.selectionStart = text.length;
 }
 
-/**
- * @param {Draft} draft
- * @param {KeyEntry | undefined} stored The key's latest version.
- */
-export function keyEditor(draft, stored) {
+/** @param {Draft} draft */
+export function keyEditor(draft) {
+  const key = keyOf(draft);
+  const response = key ? queryEntry(key) : undefined;
+  const stored = response?.json?.[0];
+  const isKnown = response?.ok || response?.status === 404;
   const originalText = decodeText(draft.original?.Value) ?? '';
-  const hasConflict = !saving && stored?.ModifyIndex !== draft.original?.ModifyIndex;
-  const permission = writePermission('key', draft.key);
-  const canSave = permission.allowed && !hasConflict && draft.key !== '';
+  const hasConflict = isKnown && !draft.saving && stored?.ModifyIndex !== draft.original?.ModifyIndex;
+  const permission = writePermission('key', key);
+  const canSave = permission.allowed && !hasConflict && key !== '';
 
   /** @param {Event} event */
   const input = (event) => {
@@ -67,24 +51,65 @@ export function keyEditor(draft, stored) {
   /** @param {KeyboardEvent} event */
   const keydown = (event) => {
     if (event.key === 'Enter' && (event.ctrlKey || event.metaKey) && canSave) {
-      save();
-    } else if (event.key === 'Escape' && draft.text === originalText) {
-      cancel();
+      save(draft);
+    } else if (event.key === 'Escape' && !isModified(draft)) {
+      discard(draft);
     }
   };
 
-  return [
+  // The ID keeps the fields of one draft, with their typed text, from being reused for another.
+  return html(
+    'div',
+    { id: draft.url },
+    draft.prefix !== undefined && nameField(draft),
+    key && key !== draft.key && html('p.note', `It is saved as ${key}, without the leading slash.`),
     hasConflict && conflictNote(draft, stored),
     stored?.Session && html('p.note', 'This key is locked by a session. Its holder may rely on the value.'),
-    html('textarea', { id: 'draft', label: 'Value', spellcheck: 'false', input, keydown }, draft.text),
+    html(
+      'textarea',
+      { id: 'draft', label: 'Value', spellcheck: 'false', readonly: draft.saving, input, keydown },
+      draft.text,
+    ),
     lineDiff(originalText, draft.text),
     html(
       'div.bar',
-      writeButton({ ...permission, allowed: canSave }, 'Save', { class: 'main', click: save }),
-      html('button', { click: cancel }, 'Cancel'),
+      writeButton({ ...permission, allowed: canSave }, 'Save', { class: 'main', click: () => save(draft) }),
+      cancelButton(draft),
       disabledReason(permission),
     ),
-  ];
+  );
+}
+
+/**
+ * The command line and `/v1/kv` drop a leading slash, so they could not read a new key that has one.
+ * @param {Draft} draft
+ */
+function keyOf({ key, prefix }) {
+  return prefix === undefined ? key : key.replace(/^\/+/, '');
+}
+
+/** @param {Draft} draft */
+function nameField(draft) {
+  /** @param {Event} event */
+  const input = (event) => {
+    draft.key = inputValue(event);
+    // The consent to overwrite one key does not apply to another.
+    draft.original = undefined;
+    scheduleRender();
+  };
+  return inputField('Key', { class: 'key-name', placeholder: 'folder/name', value: draft.key, input });
+}
+
+/** @param {Draft} draft */
+function cancelButton(draft) {
+  const action = () => discard(draft);
+  if (!isModified(draft)) {
+    return html('button', { click: action }, 'Cancel');
+  }
+  return confirmButton(
+    { allowed: true, reason: '' },
+    { label: 'Cancel', confirmation: 'Yes, discard my edit', action },
+  );
 }
 
 /**
@@ -139,19 +164,23 @@ function isJson(text) {
   }
 }
 
-async function save() {
-  if (saving || !activeDraft) {
+/** @param {Draft} draft */
+async function save(draft) {
+  if (draft.saving) {
     return;
   }
-  const { key, text, original } = activeDraft;
+  const { text, original } = draft;
+  const key = keyOf(draft);
   const entry = { Key: key, Value: encodeText(text), Flags: original?.Flags };
-  saving = true;
+  draft.saving = true;
+  scheduleRender();
   const response = await applyOperation(setOperation(entry, original?.ModifyIndex));
-  saving = false;
+  draft.saving = false;
   const saved = response.json?.Results?.[0].KV;
   reportWrite(response, 'Saved.', saved && (() => undoSave(saved, original)));
   if (response.ok) {
-    activeDraft = null;
+    drafts.delete(draft.url);
+    forgetEntry(key);
     navigate(keyUrl(key));
   }
 }
@@ -165,10 +194,11 @@ async function undoSave(saved, original) {
   reportWrite(await applyOperation(operation), 'Undone.');
 }
 
-function cancel() {
-  if (activeDraft?.isNew) {
-    navigate(pageUrl('keys'));
+/** @param {Draft} draft */
+function discard({ url, prefix }) {
+  drafts.delete(url);
+  if (prefix !== undefined) {
+    navigate(keyUrl(prefix));
   }
-  activeDraft = null;
   scheduleRender();
 }

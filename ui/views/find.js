@@ -1,12 +1,12 @@
 // The Find dialog, which searches services, instances, nodes, keys and views.
 
-import { queryKeys } from '../api/kv.js';
+import { queryFolder } from '../api/kv.js';
 import { copyToClipboard, inputField } from '../components/controls.js';
 import { mutedParagraph, mutedText } from '../components/elements.js';
 import { statusIcon, worstStatus } from '../components/status.js';
 import { byId, html, patch } from '../dom.js';
 import { formatAddress } from '../format.js';
-import { RENDER_EVENT, instanceUrl, keyUrl, navigate, pageUrl } from '../router.js';
+import { RENDER_EVENT, instanceUrl, keyUrl, navigate, pageUrl, withQuery } from '../router.js';
 import { allInstances, dnsSuffix, store } from '../store.js';
 
 /** @import { Status } from '../api/types.js' */
@@ -29,7 +29,7 @@ export function openFindDialog() {
   /** @type {SearchItem[]} */
   let results = [];
   let selected = 0;
-  const field = inputField('Service, node, address, tag, key or value', {
+  const field = inputField('Service, node, address, tag or key', {
     type: 'search',
     role: 'combobox',
     'aria-expanded': 'true',
@@ -42,11 +42,11 @@ export function openFindDialog() {
   });
 
   function renderResults() {
-    results = search(field.value.toLowerCase().trim());
+    results = search(field.value.trim());
     selected = Math.min(selected, Math.max(0, results.length - 1));
     const options = results.map((item, index) => resultOption(item, index, index === selected));
-    patch('find-list', options.length ? options : noResults());
-    field.setAttribute('aria-activedescendant', options.length ? `found-${selected}` : '');
+    patch('find-list', options);
+    field.setAttribute('aria-activedescendant', `found-${selected}`);
   }
 
   /** @param {KeyboardEvent} event */
@@ -94,10 +94,6 @@ export function openFindDialog() {
   findDialog.addEventListener('close', () => removeEventListener(RENDER_EVENT, renderResults), { once: true });
 }
 
-function noResults() {
-  return html('li.quiet', { role: 'option', 'aria-disabled': 'true' }, 'No matches.');
-}
-
 function keyboardHints() {
   return mutedParagraph(
     [html('kbd', 'Enter'), ' opens, '],
@@ -129,11 +125,14 @@ function openItem(item) {
 }
 
 /**
- * Returns the best matches.
- * @param {string} text In lower case.
+ * Returns the best matches, and last a search in all keys, which is too costly to run unasked.
+ * @param {string} typed
+ * @returns {SearchItem[]}
  */
-function search(text) {
-  const matches = Map.groupBy(searchItems(), ({ name, address = '', keywords = '' }) => {
+function search(typed) {
+  const text = typed.toLowerCase();
+  const folder = typed.slice(0, typed.lastIndexOf('/') + 1);
+  const matches = Map.groupBy(searchItems(folder), ({ name, address = '', keywords = '' }) => {
     if (name.toLowerCase().startsWith(text)) {
       return 'prefix';
     }
@@ -142,16 +141,21 @@ function search(text) {
     }
     return `${address} ${keywords}`.toLowerCase().includes(text) ? 'details' : 'none';
   });
-  return [matches.get('prefix'), matches.get('name'), matches.get('details')]
+  const best = [matches.get('prefix'), matches.get('name'), matches.get('details')]
     .flatMap((items) => items ?? [])
     .slice(0, MAX_RESULTS);
+  const href = withQuery(pageUrl('keys'), new URLSearchParams({ q: typed }));
+  return typed ? [...best, { kind: 'search in all key names', name: typed, href }] : best;
 }
 
-/** @returns {SearchItem[]} */
-function searchItems() {
+/**
+ * @param {string} folder The one whose keys are included.
+ * @returns {SearchItem[]}
+ */
+function searchItems(folder) {
   const instances = allInstances();
   const services = Map.groupBy(instances, (instance) => instance.Service);
-  const keys = queryKeys();
+  const keys = queryFolder(folder)?.json ?? [];
   return [
     ...Array.from(services, ([name, members]) => ({
       kind: 'service',
@@ -174,7 +178,7 @@ function searchItems() {
       href: pageUrl('nodes', node.Node),
       address: node.Address,
     })),
-    ...keys.names.map((name) => ({ kind: 'key', name, href: keyUrl(name), keywords: keys.values.get(name) })),
+    ...keys.map((name) => ({ kind: name.endsWith('/') ? 'folder' : 'key', name, href: keyUrl(name) })),
     ...['services', 'nodes', 'keys', 'sessions', 'changes', 'cluster'].map((name) => ({
       kind: 'view',
       name,

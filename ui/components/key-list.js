@@ -1,0 +1,70 @@
+// The keys and subfolders of one folder, or the results of a search below it.
+
+import { parentFolder, queryFolder, queryNamesBelow } from '../api/kv.js';
+import { byId, html, stableOrder } from '../dom.js';
+import { keyUrl, navigate, withQuery } from '../router.js';
+import { inputField, searchText } from './controls.js';
+import { loadingPlaceholder, mutedParagraph, noMatches } from './elements.js';
+import { paginate } from './table.js';
+
+/**
+ * @param {string} folder
+ * @param {string} selectedKey
+ */
+export function keyList(folder, selectedKey) {
+  const search = searchText();
+  const response = search ? queryNamesBelow(folder) : queryFolder(folder);
+  if (!response) {
+    return loadingPlaceholder();
+  }
+  if (!response.ok && response.status !== 404) {
+    return [html('p.note', 'This folder cannot be listed. ', response.text), pathForm()];
+  }
+  const matches = (response.json ?? [])
+    .filter((key) => key !== folder && key.slice(folder.length).toLowerCase().includes(search))
+    .sort((left, right) => Number(right.endsWith('/')) - Number(left.endsWith('/')));
+  const { visible, pager } = paginate(matches, matches.indexOf(selectedKey));
+  const rows = visible.map((key) => {
+    const keepsSearch = search && !key.endsWith('/') && parentFolder(key) === folder;
+    const href = withQuery(keyUrl(key), keepsSearch ? new URLSearchParams({ q: search }) : '');
+    return html(
+      key.endsWith('/') ? 'a.folder' : 'a',
+      { href, 'data-row': true, current: key === selectedKey },
+      highlight(key.slice(folder.length), search),
+    );
+  });
+  return [
+    rows.length ? html('div.tree', stableOrder(), rows) : noMatches('keys'),
+    pager,
+    response.headers?.has('x-consul-results-filtered-by-acls') && mutedParagraph('ACLs hide some keys in this folder.'),
+  ];
+}
+
+/** A token may have access below a folder that it cannot list. */
+function pathForm() {
+  /** @param {Event} event */
+  const submit = (event) => {
+    event.preventDefault();
+    const { value } = /** @type {HTMLInputElement} */ (byId('path'));
+    navigate(keyUrl(value.replace(/^\/+/, '')));
+  };
+  return html(
+    'form.bar',
+    { submit },
+    inputField('Folder or key', { id: 'path', placeholder: 'Folder or key, such as team/', required: true }),
+    html('button', 'Open'),
+  );
+}
+
+/**
+ * @param {string} text
+ * @param {string} search
+ */
+function highlight(text, search) {
+  const start = search ? text.toLowerCase().indexOf(search) : -1;
+  if (start < 0) {
+    return text;
+  }
+  const end = start + search.length;
+  return [text.slice(0, start), html('mark', text.slice(start, end)), text.slice(end)];
+}
