@@ -50,6 +50,10 @@ function currentView() {
     return kind && rest.length ? aclObjectView(kind, rest[0]) : accessView(name);
   }
   if (store.connection === 'forbidden') {
+    if (store.streamRefusal) {
+      // The banner has the reason.
+      return html('h1', 'The agent refuses to send updates');
+    }
     return [html('h1', 'This token is not valid'), mutedParagraph('It may have expired or been deleted.'), tokenForm()];
   }
   // Before the first election, only the state of the servers arrives.

@@ -5,6 +5,8 @@
 const STALE_AFTER_MS = 5000;
 /** The agent repeats the error of a watch more often than this, and does not announce its recovery. */
 const WATCH_ERROR_MS = 35_000;
+/** Longer than the interval in which a view repeats a refused read. */
+const REFUSAL_MS = 15_000;
 
 // The agent writes these attributes into the document, because they are needed before there is a token.
 const { dc = '', domain, acl, node = '' } = document.documentElement.dataset;
@@ -25,6 +27,8 @@ export const dnsSuffix = isRemote ? `${datacenter}.${domain}` : domain;
  * @property {number} nextRetry When the stream reconnects, in milliseconds since the epoch.
  * @property {number} clockSkewMs How far the agent's clock is ahead of the browser's.
  * @property {string} streamComment The stream's last message, if it was a comment: why a watch cannot be read.
+ * @property {string} streamRefusal Why the connection is `forbidden`, unless the token is invalid.
+ * @property {{text: string, time: number}} refusal The last read that was refused for another reason than the token.
  * @property {string} datacenterError Why another datacenter cannot be reached.
  * @property {Map<string, number>} watchFailures When the agent last could not read a watch, in milliseconds since the epoch.
  * @property {boolean} troublesPending The tab was hidden, and the troubles have not arrived since.
@@ -43,6 +47,8 @@ export const store = {
   nextRetry: 0,
   clockSkewMs: 0,
   streamComment: '',
+  streamRefusal: '',
+  refusal: { text: '', time: 0 },
   datacenterError: '',
   watchFailures: new Map(),
   troublesPending: false,
@@ -104,6 +110,14 @@ export function troublesAreCurrent() {
 /** The watches whose data is frozen, because the agent cannot read it. */
 export function failingWatches() {
   return [...store.watchFailures].filter(([, time]) => Date.now() - time < WATCH_ERROR_MS).map(([watch]) => watch);
+}
+
+/** The agent's reason, while it refuses reads for another reason than the token. */
+export function currentRefusal() {
+  if (store.connection === 'forbidden') {
+    return store.streamRefusal;
+  }
+  return Date.now() - store.refusal.time < REFUSAL_MS ? store.refusal.text : '';
 }
 
 /** @param {string} resources `services`, `nodes` or `keys`. */

@@ -1,7 +1,7 @@
 // Sends HTTP requests with this tab's ACL token, to the datacenter that is shown.
 
 import { withQuery } from '../router.js';
-import { datacenterQuery } from '../store.js';
+import { datacenterQuery, store } from '../store.js';
 import { aclToken } from './token.js';
 
 /** The one request that must succeed whichever datacenter is selected. */
@@ -46,6 +46,25 @@ export async function request(method, url, body) {
     return { ok, status, headers, json, text };
   } catch {
     return { ok: false, text: 'No response: the outcome is unknown.' };
+  }
+}
+
+/**
+ * Whether the token is invalid or lacks a permission. The agent also responds with 403 to an unknown host name, a
+ * blocked endpoint or a forbidden address.
+ * @param {{status?: number, text: string}} response
+ */
+export function isAclDenial({ status, text }) {
+  return status === 403 && /ACL not found|lacks permission|^Permission denied$/.test(text.trim());
+}
+
+/**
+ * Keeps the reason of any other 403 for the banner.
+ * @param {ApiResponse<unknown>} response
+ */
+export function noteRefusal(response) {
+  if (response.status === 403 && !isAclDenial(response)) {
+    store.refusal = { text: response.text, time: Date.now() };
   }
 }
 

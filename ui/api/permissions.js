@@ -2,7 +2,7 @@
 
 import { scheduleRender } from '../router.js';
 import { agent, isLive, isRemote, store } from '../store.js';
-import { request } from './client.js';
+import { isAclDenial, noteRefusal, request } from './client.js';
 import { versionOf } from './queries.js';
 import { aclToken } from './token.js';
 
@@ -43,7 +43,7 @@ export function isAllowed(access, resource, segment = '') {
   if (!agent.aclEnabled) {
     return true;
   }
-  if (store.connection === 'forbidden') {
+  if (store.connection === 'forbidden' && !store.streamRefusal) {
     return false;
   }
   // The agent decides by the rules for its own datacenter, which may differ. So the request itself must tell.
@@ -80,11 +80,12 @@ function authorize(questions) {
 /** @param {Question[]} questions */
 async function decide(questions) {
   const response = await authorize(questions);
+  noteRefusal(response);
   questions.forEach((question, index) => {
     const decision = decisions.get(JSON.stringify(question));
     if (decision) {
       // If the agent cannot decide now, the request itself will tell.
-      decision.allowed = response.json?.[index].Allow ?? response.status !== 403;
+      decision.allowed = response.json?.[index].Allow ?? !isAclDenial(response);
     }
   });
   scheduleRender();
@@ -145,9 +146,9 @@ async function isHidden({ resource, url }) {
   if (!url) {
     return false;
   }
-  const { status, headers } = await request('GET', url);
+  const { status, headers, text } = await request('GET', url);
   if (!status || status >= 500) {
     return undefined;
   }
-  return status === 403 || headers?.has('x-consul-results-filtered-by-acls');
+  return isAclDenial({ status, text }) || headers?.has('x-consul-results-filtered-by-acls');
 }

@@ -3,7 +3,7 @@
 
 import { scheduleRender, withQuery } from '../router.js';
 import { instancesOf, instancesOn, isLive, isRemote, store } from '../store.js';
-import { request } from './client.js';
+import { isAclDenial, noteRefusal, request } from './client.js';
 
 /** @import { ApiResponse } from './client.js' */
 /** @import { Change, Instance, Member, NodeCoordinate, NodeDetails, ServiceEntry, Session, Topology } from './types.js' */
@@ -77,10 +77,12 @@ export function cachedResponse(url, version = versionOf()) {
   if (cache.size > MAX_CACHE_ENTRIES) {
     cache.delete([...cache.keys()][0]);
   }
-  if (entry.version !== version && !entry.loading && entry.response?.status !== 403) {
+  const isDenied = entry.response && isAclDenial(entry.response);
+  if (entry.version !== version && !entry.loading && !isDenied) {
     entry.loading = true;
     const followsWrite = isLive() && performance.now() - lastWrite < READ_OWN_WRITES_MS;
     request('GET', followsWrite ? url : withQuery(url, 'stale')).then((response) => {
+      noteRefusal(response);
       // Keep the previous result through network and server errors.
       if (response.status && response.status < 500) {
         entry.response = response;

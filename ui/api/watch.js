@@ -2,7 +2,7 @@
 
 import { scheduleRender } from '../router.js';
 import { instanceKey, store } from '../store.js';
-import { fetchWithToken } from './client.js';
+import { fetchWithToken, isAclDenial } from './client.js';
 import { isMaintenanceCheck } from './maintenance.js';
 
 /** @import { Instance, KeyedEvent, WatchEvent } from './types.js' */
@@ -49,6 +49,9 @@ async function connect() {
       const skew = Date.parse(response.headers.get('date') ?? '') - Date.now();
       store.clockSkewMs = Math.abs(skew) > MIN_CLOCK_SKEW_MS ? skew : 0;
       await readMessages(response.body.pipeThrough(new TextDecoderStream()).getReader());
+    } else if (response.status === 403) {
+      const text = await response.text();
+      store.streamRefusal = isAclDenial({ status: response.status, text }) ? '' : text;
     }
   } catch {
     // A broken stream is retried like one that has ended.

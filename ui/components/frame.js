@@ -4,7 +4,7 @@ import { aclToken } from '../api/token.js';
 import { byId, html, patch, svg } from '../dom.js';
 import { formatClockTime, pluralize, serverProblem } from '../format.js';
 import { currentPath, pageUrl } from '../router.js';
-import { agent, failingWatches, isCutOff, isLive, isStale, problems, store } from '../store.js';
+import { agent, currentRefusal, failingWatches, isCutOff, isLive, isStale, problems, store } from '../store.js';
 import { datacenterSelector } from './datacenters.js';
 import { textLink } from './elements.js';
 import { signInUrl } from './sign-in.js';
@@ -134,6 +134,9 @@ function banner() {
   if (store.connection === 'connected' && failingWatches().length) {
     const failing = new Intl.ListFormat('en').format(failingWatches());
     return { severity: 'warning', content: `The agent could not read the ${failing}. They may be outdated.` };
+  }
+  if (currentRefusal()) {
+    return { severity: 'warning', content: `The agent refused a request: ${currentRefusal()}` };
   }
   if (store.connection !== 'forbidden' && store.hiddenResources?.length) {
     return {

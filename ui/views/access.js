@@ -11,7 +11,7 @@ import { byText, dataTable } from '../components/table.js';
 import { html } from '../dom.js';
 import { capitalize, formatClockTime } from '../format.js';
 import { navigate, pageUrl, queryParameter, urlWithParameter } from '../router.js';
-import { store } from '../store.js';
+import { currentRefusal, store } from '../store.js';
 
 /** @import { AclKind } from '../api/acl.js' */
 /** @import { AclObject } from '../api/types.js' */
@@ -36,7 +36,10 @@ function identity() {
   if (!aclToken) {
     return 'This tab has no token. A token is stored until the tab closes.';
   }
-  const ownToken = store.connection === 'forbidden' ? null : queryOwnToken();
+  const ownToken = store.connection === 'forbidden' && !store.streamRefusal ? null : queryOwnToken();
+  if (ownToken === null && currentRefusal()) {
+    return 'The token of this tab could not be checked.';
+  }
   if (ownToken === null) {
     return 'The token of this tab is not valid. It may have expired or been deleted.';
   }
@@ -47,6 +50,9 @@ function identity() {
 function objectList(kind) {
   const mayRead = isAllowed('read', 'acl');
   const objects = mayRead ? queryAclObjects(kind) : undefined;
+  if (objects === null && currentRefusal()) {
+    return html('p.empty', `The agent refused to list the ${PLURALS[kind]}.`);
+  }
   if (mayRead === false || objects === null) {
     return html('p.empty', `Listing ${PLURALS[kind]} needs a token with acl:read.`);
   }
