@@ -1,5 +1,7 @@
 // The state that views render: the agent's settings, and the data of the watch stream.
 
+import { isCallerTrouble, withCallerTrouble } from './api/callers.js';
+
 /** @import { CatalogNode, Change, ClusterState, Instance, InstanceAddress, Trouble } from './api/types.js' */
 
 const STALE_AFTER_MS = 5000;
@@ -68,8 +70,17 @@ export function instanceKey(instance) {
   return `${instance.Node.replaceAll('%', '%25').replaceAll('/', '%2F')}/${instance.ID}`;
 }
 
+/** With what their callers report, so that all views agree on their status. */
 export function allInstances() {
-  return [...store.instances.values()];
+  const reported = new Map(
+    store.troubles
+      .filter(isCallerTrouble)
+      .flatMap((trouble) => (trouble.Instances ?? []).map((one) => [instanceKey(one), trouble])),
+  );
+  return Array.from(store.instances, ([key, instance]) => {
+    const trouble = reported.get(key);
+    return trouble ? withCallerTrouble(instance, trouble) : instance;
+  });
 }
 
 /** @param {string} service */

@@ -25,10 +25,12 @@
  * @property {Pick<Check, 'CheckID' | 'Name' | 'ServiceID' | 'Output'>} [Check] The worst check, unless all pass.
  *   Its output is truncated.
  * @property {boolean} [Retained] Whether discovery includes it although it fails.
+ * @property {Check} [callerCheck] Added by the UI, if it fails for its callers and stays in discovery.
  */
 
 /**
  * @typedef {object} MonitoredCheck
+ * @property {string} ServiceID
  * @property {string} Node
  * @property {string} CheckID
  * @property {Status | 'unknown'} Status

@@ -102,7 +102,8 @@ function changeSubject(change) {
   }
   const node = resourceLink('nodes', change.Node ?? '');
   if (change.Service) {
-    const id = change.Kind === 'service' ? change.ID : change.ID?.match(/^(?:service|_service_maintenance):(.+)/)?.[1];
+    const id =
+      change.Kind === 'service' ? change.ID : change.ID?.match(/^(?:service|_service_maintenance|_callers):(.+)/)?.[1];
     return [resourceLink('services', change.Service), id && id !== change.Service && ` (${id})`, ' on ', node];
   }
   return change.Kind === 'check' && !isMaintenance(change) ? [change.Name, ' of ', node] : node;

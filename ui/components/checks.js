@@ -1,5 +1,6 @@
 // Health checks with everything that the catalog has about them.
 
+import { isCallerCheck } from '../api/callers.js';
 import { isMaintenanceCheck } from '../api/maintenance.js';
 import { html } from '../dom.js';
 import { compareNames } from '../format.js';
@@ -26,13 +27,21 @@ export function checkList(checks) {
 }
 
 /** @param {Check} check */
+function nameOf(check) {
+  return isCallerCheck(check) && check.Status === 'critical' ? 'Removed from discovery by its callers' : check.Name;
+}
+
+/** @param {Check} check */
 function checkCard(check) {
+  const heading = [statusIcon(check.Status), html('div.top', html('h3', nameOf(check)), statusBadge(check.Status))];
+  if (isCallerCheck(check)) {
+    return html('li.check', heading, html('p', check.Output));
+  }
   // The gossip check has no type in the API.
   const type = check.Type || (check.CheckID === 'serfHealth' ? 'serf' : 'unspecified');
   return html(
     'li.check',
-    statusIcon(check.Status),
-    html('div.top', html('h3', check.Name), statusBadge(check.Status)),
+    heading,
     propertyList([
       ['ID', copyButton(check.CheckID)],
       ['Type', type + (check.Interval ? `, every ${check.Interval}` : '')],
@@ -50,7 +59,7 @@ export function failingChecks(checks) {
   return rankChecks(checks)
     .filter((check) => check.Status !== 'passing')
     .map((check) => [
-      mutedParagraph(check.Name, !check.ServiceID && ' (node)'),
+      mutedParagraph(nameOf(check), !check.ServiceID && ' (node)'),
       outputBlock(check.Status === 'maintenance' ? check.Notes : check.Output),
     ]);
 }

@@ -6,7 +6,7 @@ import { instanceUrl, urlWithParameter } from '../router.js';
 import { failingChecks } from './checks.js';
 import { copyButton, searchField, searchIn } from './controls.js';
 import { elapsedTime, mutedParagraph, noMatches, rowLink } from './elements.js';
-import { compareStatus, historyStrip, statusFilter, statusIcon } from './status.js';
+import { callerBadge, compareStatus, historyStrip, statusFilter, statusIcon } from './status.js';
 import { byText, dataTable } from './table.js';
 
 /** @import { Check, Instance, Registration } from '../api/types.js' */
@@ -31,6 +31,7 @@ export function instanceTable(instances, field) {
       compare: byName,
       cell: (instance) => [
         rowLink(instanceUrl(instance), instance[field]),
+        callerBadge([instance]),
         instance.Retained && [' ', html('span.tag', { title: 'Its service is below its minimum.' }, 'retained')],
         instance.ID !== instance.Service && mutedParagraph(instance.ID),
       ],
@@ -52,7 +53,8 @@ export function instanceTable(instances, field) {
     {
       heading: 'Failing checks',
       style: 'why',
-      cell: (instance) => (instance.checks ? failingChecks(instance.checks) : excerpt(instance.Check?.Output)),
+      cell: ({ checks, callerCheck, Check: worst }) =>
+        checks ? failingChecks(checks.concat(callerCheck ?? [])) : excerpt(worst?.Output),
     },
   ]);
   return [

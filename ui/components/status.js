@@ -1,5 +1,6 @@
 // Orders and draws health statuses. Each has its own shape, so that colour is never the only signal.
 
+import { failsCallers } from '../api/callers.js';
 import { queryMaintenance } from '../api/maintenance.js';
 import { html, svg } from '../dom.js';
 import { capitalize, compareNames, pluralize } from '../format.js';
@@ -117,6 +118,16 @@ export function statusBadge(status) {
   return html(`span.badge.${status}`, status);
 }
 
+/**
+ * Follows the name of an instance or a service.
+ * @param {Instance[]} instances
+ */
+export function callerBadge(instances) {
+  const failing = instances.filter(failsCallers);
+  const verb = instances.length > 1 ? pluralize(failing.length, 'fails', 'fail') : 'fails';
+  return failing.length > 0 && [' ', html(`span.badge.${worstStatus(failing)}`, `${verb} for callers`)];
+}
+
 /** @param {Status | 'change'} status */
 export function statusIcon(status, label = /** @type {string} */ (status)) {
   return svg(
@@ -130,7 +141,7 @@ export function statusIcon(status, label = /** @type {string} */ (status)) {
 /** @param {Instance} instance */
 export function instanceCell(instance) {
   const status = instance.Status;
-  const label = `${instance.Service} on ${instance.Node} ${STATUS_LABELS[status]}`;
+  const label = `${instance.Service} on ${instance.Node} ${failsCallers(instance) ? 'fails for its callers' : STATUS_LABELS[status]}`;
   return html(
     `a.cell.${status}`,
     { href: instanceUrl(instance), title: label, label },

@@ -1,5 +1,6 @@
 // An entry of `/v1/health/troubles`: one cause of failures, what it affects, and its remedy.
 
+import { callerSentence, isCallerTrouble } from '../api/callers.js';
 import { html } from '../dom.js';
 import { formatAddress, pluralize } from '../format.js';
 import { instanceUrl, pageUrl } from '../router.js';
@@ -15,11 +16,12 @@ const MAX_INSTANCES = 12;
 
 /** @param {Trouble} trouble */
 export function troubleCard(trouble) {
+  const output = isCallerTrouble(trouble) ? callerSentence(trouble) : trouble.Output;
   return html(
     'li.trouble',
     statusIcon(trouble.Status),
     heading(trouble),
-    trouble.Output ? outputBlock(trouble.Output) : html('p.quiet', 'No output.'),
+    output ? outputBlock(output) : html('p.quiet', 'No output.'),
     impact(trouble),
     trouble.Remedy && remedy(trouble.Remedy),
   );

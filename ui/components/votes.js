@@ -1,5 +1,6 @@
 // The checks that monitors run and the instances that callers report, with each vote.
 
+import { isCallerCheck } from '../api/callers.js';
 import { cachedQuery, versionOf } from '../api/queries.js';
 import { html } from '../dom.js';
 import { mutedText, overflowNote, resourceLink, section } from './elements.js';
@@ -9,6 +10,12 @@ import { statusIcon } from './status.js';
 /** @import { MonitoredCheck } from '../api/types.js' */
 
 const MAX_CHECKS = 20;
+/** @type {Record<string, string | undefined>} Why a caller's vote does not count. */
+const CALLER_NOTES = {
+  unlisted: 'This caller may not remove instances.',
+  ignored: 'This caller succeeds nowhere else, so the fault may be its own.',
+  pending: 'This report has expired.',
+};
 
 /**
  * Those with a problem or a vote other than passing come first.
@@ -22,7 +29,10 @@ export function voteSection(kind, name) {
     return null;
   }
   const shown = checks.toSorted((left, right) => concerns(right) - concerns(left)).slice(0, MAX_CHECKS);
-  const list = html('ul.cards', shown.map(checkItem));
+  const list = html(
+    'ul.cards',
+    shown.map((check) => (isCallerCheck(check) ? callersItem(check) : checkItem(check))),
+  );
   return section('Votes of monitors and callers', list, overflowNote(checks, MAX_CHECKS));
 }
 
@@ -39,5 +49,17 @@ function checkItem(check) {
     html('p', html('b', check.CheckID), ' on ', resourceLink('nodes', check.Node)),
     check.Problem && html('p.note', check.Problem),
     check.Votes.map((vote) => html('p', `${vote.Monitor || '(hidden)'}: ${vote.Status} `, mutedText(vote.Output))),
+  );
+}
+
+/** @param {MonitoredCheck} check */
+function callersItem(check) {
+  return html(
+    'li',
+    statusIcon(check.Status === 'unknown' ? 'warning' : check.Status),
+    html('p', html('b', check.ServiceID), ' on ', resourceLink('nodes', check.Node), ' fails for its callers.'),
+    check.Votes.map((vote) =>
+      html('p', `From ${vote.Monitor || 'a hidden node'}: ${vote.Output}. `, mutedText(CALLER_NOTES[vote.Status])),
+    ),
   );
 }

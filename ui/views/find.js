@@ -1,5 +1,6 @@
 // The Find dialog, which searches services, instances, nodes, keys and views.
 
+import { failsCallers } from '../api/callers.js';
 import { queryFolder } from '../api/kv.js';
 import { copyToClipboard, inputField } from '../components/controls.js';
 import { mutedParagraph, mutedText } from '../components/elements.js';
@@ -165,7 +166,7 @@ function searchItems(folder) {
       status: worstStatus(members),
     })),
     ...instances.map((instance) => ({
-      kind: 'instance',
+      kind: failsCallers(instance) ? 'instance, fails for callers' : 'instance',
       name: `${instance.Service} on ${instance.Node}`,
       href: instanceUrl(instance),
       address: formatAddress(instance),

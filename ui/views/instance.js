@@ -16,7 +16,7 @@ import {
 } from '../components/elements.js';
 import { maintenanceSection } from '../components/maintenance.js';
 import { notFound } from '../components/sign-in.js';
-import { historyStrip, statusBadge } from '../components/status.js';
+import { callerBadge, historyStrip, statusBadge } from '../components/status.js';
 import { html } from '../dom.js';
 import { formatAddress } from '../format.js';
 import { pageUrl } from '../router.js';
@@ -38,14 +38,14 @@ export function instanceView(service, node, id) {
   }
   const details = queryNode(node);
   const registration = details?.Services?.find((candidate) => candidate.ID === id);
-  const checks = details?.Checks ?? [];
+  const checks = (details?.Checks ?? []).concat(instance.callerCheck ?? []);
   /** @param {string} serviceId */
   const checksOf = (serviceId) =>
     details ? checkList(checks.filter((check) => check.ServiceID === serviceId)) : loadingPlaceholder();
   const tags = instance.Tags.map((tag) => html('span.tag', tag));
   return [
     trail,
-    html('h1', `${id} on ${node} `, statusBadge(instance.Status)),
+    html('h1', `${id} on ${node} `, statusBadge(instance.Status), callerBadge([instance])),
     html(
       'div.split',
       html('div', section('Service checks', checksOf(id)), section('Node checks', checksOf(''))),

@@ -5,6 +5,7 @@ import { searchField, searchIn } from '../components/controls.js';
 import { mutedText, noMatches, rowLink, textLink } from '../components/elements.js';
 import { searchTerms, tagLinks } from '../components/instance-table.js';
 import {
+  callerBadge,
   compareGroups,
   groupInstances,
   historyStrip,
@@ -33,7 +34,7 @@ export function servicesView() {
       heading: 'Service',
       style: 'subject',
       compare: byText((service) => service.name),
-      cell: ({ name }) => rowLink(pageUrl('services', name), name),
+      cell: ({ name, instances }) => [rowLink(pageUrl('services', name), name), callerBadge(instances)],
     },
     {
       heading: 'Instances',

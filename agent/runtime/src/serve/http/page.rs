@@ -21,6 +21,7 @@ macro_rules! embed {
 const FILES: &[(&str, &[u8])] = embed![
     "index.html",
     "api/acl.js",
+    "api/callers.js",
     "api/client.js",
     "api/datacenters.js",
     "api/kv.js",
