@@ -22,6 +22,8 @@
  * @typedef {object} InstanceDetails
  * @property {string} Service
  * @property {string[]} Tags
+ * @property {string} [Kind] Such as `connect-proxy`. Absent for an ordinary service.
+ * @property {string[]} [Sources] Values of the meta `external-source`.
  * @property {Pick<Check, 'CheckID' | 'Name' | 'ServiceID' | 'Output'>} [Check] The worst check, unless all pass.
  *   Its output is truncated.
  * @property {boolean} [Retained] Whether discovery includes it although it fails.
@@ -98,6 +100,7 @@
  * @property {number} [Of] The service's total number of instances.
  * @property {string[]} [Touches] Services on the failing node.
  * @property {string[]} [AskedBy] Dependent services.
+ * @property {string[]} [ProbablyAskedBy] Those of `AskedBy` that are only inferred.
  * @property {string[]} [AskedFrom] Dependent nodes.
  */
 
@@ -155,9 +158,15 @@
  */
 
 /**
+ * @typedef {object} Dependency
+ * @property {string} Name
+ * @property {boolean} [Probable] Inferred from the caller being the only other service of its node.
+ */
+
+/**
  * @typedef {object} Topology
- * @property {{Name: string}[] | null} Downstreams
- * @property {{Name: string}[] | null} Upstreams
+ * @property {Dependency[] | null} Downstreams
+ * @property {Dependency[] | null} Upstreams
  */
 
 /**

@@ -66,7 +66,9 @@ function title({ Kind: kind, Service: service, Node: node, Check: check }) {
 function impact(trouble) {
   const failing = trouble.Instances ?? [];
   const services = (trouble.Touches ?? []).map((name, index) => [index > 0 && ', ', resourceLink('services', name)]);
-  const dependents = [...(trouble.AskedBy ?? []), ...(trouble.AskedFrom ?? [])];
+  const probable = trouble.ProbablyAskedBy ?? [];
+  const certain = (trouble.AskedBy ?? []).filter((name) => !probable.includes(name));
+  const dependents = [...certain, ...(trouble.AskedFrom ?? [])];
   const instances = failing.slice(0, MAX_INSTANCES).map((instance) => {
     const url = instanceUrl({ ...instance, Service: trouble.Service ?? '' });
     return html('span', textLink(url, instance.Node), ' ', copyButton(formatAddress(instance)));
@@ -77,6 +79,7 @@ function impact(trouble) {
     instances,
     overflowNote(failing, MAX_INSTANCES),
     dependents.length > 0 && mutedText('used by ', dependents.join(', ')),
+    probable.length > 0 && mutedText('probably used by ', probable.join(', ')),
   );
 }
 

@@ -7,6 +7,7 @@ import { copyButton } from '../components/controls.js';
 import {
   breadcrumbs,
   mutedParagraph,
+  mutedText,
   overflowNote,
   propertyList,
   resourceLink,
@@ -24,7 +25,7 @@ import { pluralize } from '../format.js';
 import { pageUrl, withQuery } from '../router.js';
 import { datacenterQuery, dnsSuffix, instanceKey, instancesOf } from '../store.js';
 
-/** @import { Instance } from '../api/types.js' */
+/** @import { Dependency, Instance } from '../api/types.js' */
 
 const MAX_INTENTIONS = 20;
 
@@ -97,8 +98,8 @@ function intentions(name) {
  */
 function dependencies(name) {
   const topology = queryTopology(name);
-  const downstreams = topology?.Downstreams?.map(dependency) ?? [];
-  const upstreams = topology?.Upstreams?.map(dependency) ?? [];
+  const downstreams = topology?.Downstreams ?? [];
+  const upstreams = topology?.Upstreams ?? [];
   if (!downstreams.length && !upstreams.length) {
     return null;
   }
@@ -106,19 +107,24 @@ function dependencies(name) {
     'Dependencies',
     html(
       'div.who',
-      downstreams.length > 0 && [html('div', downstreams), '→'],
+      downstreams.length > 0 && [html('div', downstreams.map(dependency)), '→'],
       html('b', name),
-      upstreams.length > 0 && ['→', html('div', upstreams)],
+      upstreams.length > 0 && ['→', html('div', upstreams.map(dependency))],
     ),
+    [...downstreams, ...upstreams].some((service) => service.Probable) &&
+      mutedParagraph(
+        'Probable: a query came from the node of that caller, but no token, address or sidecar identified it.',
+      ),
   );
 }
 
-/** @param {{Name: string}} service */
-function dependency({ Name: name }) {
+/** @param {Dependency} service */
+function dependency({ Name: name, Probable: isProbable }) {
   const instances = instancesOf(name);
   const link = resourceLink('services', name);
   return html(
-    'p',
+    isProbable ? 'p.probable' : 'p',
     instances.length ? [statusIcon(worstStatus(instances)), ' ', link] : [link, ' (no visible instance)'],
+    isProbable && mutedText(' (probable)'),
   );
 }

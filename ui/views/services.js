@@ -1,7 +1,7 @@
-// The list of services, filtered by text and status.
+// The list of services, filtered by text, status, kind and source.
 
 import { queryMaintenance } from '../api/maintenance.js';
-import { searchField, searchIn } from '../components/controls.js';
+import { filterLinks, searchField, searchIn } from '../components/controls.js';
 import { mutedText, noMatches, rowLink, textLink } from '../components/elements.js';
 import { searchTerms, tagLinks } from '../components/instance-table.js';
 import {
@@ -15,18 +15,21 @@ import {
 } from '../components/status.js';
 import { byText, dataTable } from '../components/table.js';
 import { html } from '../dom.js';
-import { excerpt } from '../format.js';
-import { instanceUrl, pageUrl } from '../router.js';
+import { compareNames, excerpt } from '../format.js';
+import { instanceUrl, pageUrl, queryParameter } from '../router.js';
 import { allInstances } from '../store.js';
 
-/** @import { Check } from '../api/types.js' */
+/** @import { Check, Instance } from '../api/types.js' */
 /** @import { InstanceGroup } from '../components/status.js' */
 
 const MAX_CELLS = 12;
 
 export function servicesView() {
   const services = groupInstances(allInstances(), 'Service');
-  const { links, matches } = statusFilter(searchIn(services, (service) => service.instances.flatMap(searchTerms)));
+  const kind = propertyFilter('kind', services, (instance) => [instance.Kind || 'service']);
+  const source = propertyFilter('source', services, (instance) => instance.Sources ?? ['none']);
+  const selected = services.filter(kind.accepts).filter(source.accepts);
+  const { links, matches } = statusFilter(searchIn(selected, (service) => service.instances.flatMap(searchTerms)));
   const maintenance = queryMaintenance();
   const table = dataTable(matches, [
     { heading: 'Status', style: 'icon', compare: compareGroups, cell: (service) => statusIcon(service.Status) },
@@ -48,8 +51,29 @@ export function servicesView() {
   return [
     html('h1', 'Services'),
     html('div.bar', searchField('Name, tag, node or address'), links, textLink(pageUrl('intentions'), 'Intentions')),
+    (kind.links || source.links) && html('div.bar', kind.links, source.links),
     matches.length ? table : noMatches('services'),
   ];
+}
+
+/**
+ * Selects the services with an instance that has the value of a query parameter. Has links only if there is a choice.
+ * @param {string} parameter
+ * @param {InstanceGroup[]} services
+ * @param {(instance: Instance) => string[]} valuesOf
+ */
+function propertyFilter(parameter, services, valuesOf) {
+  const selected = queryParameter(parameter);
+  const values = services.flatMap((service) => [...new Set(service.instances.flatMap(valuesOf))]);
+  const options = [...Map.groupBy(values, (value) => value)]
+    .sort(([left], [right]) => compareNames(left, right))
+    .map(([value, members]) => ({ value, label: `${value} (${members.length})` }));
+  const isUseful = options.length > 1 || selected !== '';
+  return {
+    links: isUseful && filterLinks(parameter, [{ value: '', label: `Any ${parameter}` }, ...options], selected),
+    accepts: (/** @type {InstanceGroup} */ service) =>
+      !selected || service.instances.flatMap(valuesOf).includes(selected),
+  };
 }
 
 /** @param {InstanceGroup} service */
