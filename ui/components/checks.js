@@ -1,6 +1,6 @@
 // Health checks with everything that the catalog has about them.
 
-import { isCallerCheck } from '../api/callers.js';
+import { checkTitle, isCallerCheck } from '../api/callers.js';
 import { isMaintenanceCheck } from '../api/maintenance.js';
 import { html } from '../dom.js';
 import { compareNames } from '../format.js';
@@ -27,13 +27,11 @@ export function checkList(checks) {
 }
 
 /** @param {Check} check */
-function nameOf(check) {
-  return isCallerCheck(check) && check.Status === 'critical' ? 'Removed from discovery by its callers' : check.Name;
-}
-
-/** @param {Check} check */
 function checkCard(check) {
-  const heading = [statusIcon(check.Status), html('div.top', html('h3', nameOf(check)), statusBadge(check.Status))];
+  const heading = [
+    statusIcon(check.Status),
+    html('div.top', html('h3', checkTitle(check.Name)), statusBadge(check.Status)),
+  ];
   if (isCallerCheck(check)) {
     return html('li.check', heading, html('p', check.Output));
   }
@@ -59,7 +57,7 @@ export function failingChecks(checks) {
   return rankChecks(checks)
     .filter((check) => check.Status !== 'passing')
     .map((check) => [
-      mutedParagraph(nameOf(check), !check.ServiceID && ' (node)'),
+      mutedParagraph(checkTitle(check.Name), !check.ServiceID && ' (node)'),
       outputBlock(check.Status === 'maintenance' ? check.Notes : check.Output),
     ]);
 }

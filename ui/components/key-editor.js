@@ -137,8 +137,8 @@ function conflictNote(draft, stored) {
  * @param {string} after
  */
 function lineDiff(before, after) {
-  const removed = before.split('\n');
-  const added = after.split('\n');
+  const removed = before ? before.split('\n') : [];
+  const added = after ? after.split('\n') : [];
   while (removed.length && removed[0] === added[0]) {
     removed.shift();
     added.shift();

@@ -18,7 +18,11 @@ export function keyList(folder, selectedKey) {
     return loadingPlaceholder();
   }
   if (!response.ok && response.status !== 404) {
-    return [html('p.note', 'This folder cannot be listed. ', response.text), pathForm()];
+    return [
+      html('p.note', 'This folder cannot be listed. ', response.text),
+      mutedParagraph('Enter a folder or key that you may read:'),
+      pathForm(),
+    ];
   }
   const matches = (response.json ?? [])
     .filter((key) => key !== folder && key.slice(folder.length).toLowerCase().includes(search))
@@ -51,7 +55,7 @@ function pathForm() {
   return html(
     'form.bar',
     { submit },
-    inputField('Folder or key', { id: 'path', placeholder: 'Folder or key, such as team/', required: true }),
+    inputField('Folder or key', { id: 'path', placeholder: 'team/', required: true }),
     html('button', 'Open'),
   );
 }

@@ -1,6 +1,6 @@
 // An entry of `/v1/health/troubles`: one cause of failures, what it affects, and its remedy.
 
-import { callerSentence, isCallerTrouble } from '../api/callers.js';
+import { callerSentence, checkTitle, isCallerTrouble } from '../api/callers.js';
 import { html } from '../dom.js';
 import { formatAddress, pluralize } from '../format.js';
 import { instanceUrl, pageUrl } from '../router.js';
@@ -36,7 +36,7 @@ function heading(trouble) {
   return html(
     'div.top',
     html('h2', title(trouble)),
-    mutedText(extent, hasSubject && trouble.Check && ` · ${trouble.Check}`),
+    mutedText(extent, hasSubject && trouble.Check && ` · ${checkTitle(trouble.Check)}`),
     trouble.Condition && html('code.tag', trouble.Condition),
     trouble.Since &&
       html(

@@ -113,6 +113,7 @@ function keyDetails(entry) {
   const permission = writePermission('key', entry.Key);
   const changedAt = queryChanges({ kind: 'key', limit: 1, about: entry.Key })?.[0]?.Time;
   return [
+    entry.Key.endsWith('/') && html('h2', 'This folder is also a key'),
     mutedParagraph(changedAt ? ['Changed ', elapsedTime(changedAt), ' ago'] : `Changed at index ${entry.ModifyIndex}`),
     entry.Session && lockNote(entry.Session),
     text === null ? mutedParagraph(`${decodeBytes(entry.Value).length} bytes of binary data`) : html('pre.value', text),
