@@ -53,12 +53,14 @@ async fn readers_find_what_they_came_for() {
 
     // Without ACLs, a write needs no token.
     browser.click("Keys");
+    browser.click("config/");
+    browser.click("web/");
     browser.click("workers");
     browser.click("Edit");
     browser.fill("#draft", "80");
     browser.click("Save");
     browser.shows("Saved.");
-    assert_eq!((browser.clicks, site.get("kv/config/web/workers?raw").await), (4, json!(80)));
+    assert_eq!((browser.clicks, site.get("kv/config/web/workers?raw").await), (6, json!(80)));
 
     an_instance_shows_everything(&site, &mut browser);
     rows_stay_under_the_focus(&site, &mut browser).await;
@@ -95,7 +97,7 @@ fn find_by_keyboard(browser: &mut Browser) {
     find(browser, "10.20.1.51:81");
     browser.until("document.querySelector('#find').innerText.includes('web on shop-3')");
     browser.press("Escape");
-    find(browser, "<i>te");
+    find(browser, "config/web/<im");
     inspect(browser, "find", "config/web/<img src=x>");
     browser.press("Escape");
     assert_eq!(browser.clicks, 0);

@@ -36,9 +36,12 @@ async fn keys_and_sessions_are_written_only_with_permission() {
 
     site.sign_in(&mut browser, MANAGEMENT);
     a_key_is_edited(&site, &mut browser).await;
+    drafts_survive_navigation(&mut browser);
     a_key_is_created_and_deleted(&site, &mut browser).await;
     a_folder_is_deleted_and_restored(&site, &mut browser).await;
     sessions_are_ended(&site, &mut browser).await;
+    // The browser itself reports the read of a key that does not exist.
+    browser.messages.retain(|message| !(message.contains("status of 404") && message.contains("/v1/kv/")));
     assert_eq!(browser.messages, [""; 0], "no request was refused");
 }
 
@@ -72,9 +75,26 @@ async fn a_key_is_edited(site: &Site<'_>, browser: &mut Browser) {
     assert_eq!(stored().await, 81);
 }
 
+fn drafts_survive_navigation(browser: &mut Browser) {
+    const ASKS_BEFORE_UNLOAD: &str = "!dispatchEvent(new Event('beforeunload', { cancelable: true }))";
+    browser.click("Edit");
+    browser.fill("#draft", "32");
+    browser.click("New key");
+    browser.fill("[aria-label=Key]", "config/port");
+    browser.fill("#draft", "443");
+    inspect(browser, "drafts", "Not saved yet: config/web/workers");
+    for (key, text) in [("config/web/workers", "32"), ("config/port", "443")] {
+        assert_eq!(browser.value(ASKS_BEFORE_UNLOAD), true);
+        browser.click(key);
+        browser.until(&format!("draft.value === '{text}'"));
+        browser.confirm("Cancel", "Yes, discard my edit");
+    }
+    assert_eq!(browser.value(ASKS_BEFORE_UNLOAD), false);
+}
+
 async fn a_key_is_created_and_deleted(site: &Site<'_>, browser: &mut Browser) {
     browser.click("New key");
-    browser.fill("[aria-label=Key]", "flags/checkout");
+    browser.fill("[aria-label=Key]", "/flags/checkout");
     browser.fill("#draft", "on");
     inspect(browser, "new-key", "+ on");
     browser.click("Save");
@@ -89,8 +109,7 @@ async fn a_folder_is_deleted_and_restored(site: &Site<'_>, browser: &mut Browser
     // In base64 this is too large for a transaction.
     let large = json!("line\n".repeat(90_000));
     site.put("kv/config/web/large", large.clone()).await;
-    browser.click("config/web/");
-    browser.shows("2 keys");
+    site.open(browser, "keys/config/web/");
     browser.confirm("Delete all", "Yes, delete 2 keys");
     browser.shows("2 of 2 keys deleted");
     assert_eq!(site.get("kv/?keys").await, json!(["locks/backup", "locks/nightly", "locks/report"]));

@@ -79,3 +79,24 @@ async fn every_row_of_a_long_list_is_reachable() {
     browser.shows("601–650 of 650");
     assert_eq!(browser.messages, [""; 0], "the console is silent");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+async fn services_are_filtered_by_kind_and_source() {
+    let cluster = Cluster::new();
+    let mut browser = browser(&cluster);
+    let site = Site::new(&cluster, 1, &[]).await;
+    for service in [
+        json!({"Service": "web", "Meta": {"external-source": "kubernetes"}}),
+        json!({"Service": "gateway", "Kind": "mesh-gateway", "Port": 8443}),
+    ] {
+        site.put("catalog/register", json!({"Node": "shop-1", "Address": "10.0.0.1", "Service": service})).await;
+    }
+    site.open(&mut browser, "services");
+    browser.click("mesh-gateway (1)");
+    rows_begin_with(&mut browser, &["gateway"]);
+    browser.click("kubernetes (1)");
+    inspect(&mut browser, "kind-and-source", "No services match the filter");
+    browser.click("Any kind");
+    rows_begin_with(&mut browser, &["web"]);
+}

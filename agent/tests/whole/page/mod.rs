@@ -2,7 +2,9 @@
 
 mod acl;
 mod browse;
+mod callers;
 mod datacenters;
+mod folders;
 mod keys;
 mod lists;
 mod mesh;
@@ -101,9 +103,15 @@ impl<'a> Site<'a> {
 
     /// With ACLs that deny by default, and the tokens [`MANAGEMENT`] and [`READ_ONLY`].
     async fn with_acls(cluster: &'a Cluster, count: u8) -> Self {
+        Self::with_acls_and(cluster, count, &[]).await
+    }
+
+    async fn with_acls_and(cluster: &'a Cluster, count: u8, extra: &[&str]) -> Self {
         let tokens = ["initial_management", "agent", "dns"].map(|name| format!("{name} = {MANAGEMENT:?}")).join(" ");
         let acl = format!("-hcl=acl {{ enabled = true default_policy = \"deny\" tokens {{ {tokens} }} }}");
-        let site = Self::new(cluster, count, &[&acl]).await;
+        let mut flags = vec![acl.as_str()];
+        flags.extend_from_slice(extra);
+        let site = Self::new(cluster, count, &flags).await;
         let policies = json!([{"Name": "builtin/global-read-only"}]);
         site.put("acl/token", json!({"SecretID": READ_ONLY, "Description": "Auditor", "Policies": policies})).await;
         site

@@ -48,7 +48,7 @@ async fn a_tab_sees_what_its_token_may() {
     browser.click("Overview");
     browser.shows("1 service,");
     browser.shows("Status is incomplete");
-    inspect(&mut browser, "narrow-token", "ACLs hide some services and keys.");
+    inspect(&mut browser, "narrow-token", "ACLs hide some services.");
     assert_eq!(browser.value("main.innerText.includes('payments')"), false);
     assert_eq!(browser.messages, [""; 0], "the console is silent");
 
@@ -57,4 +57,21 @@ async fn a_tab_sees_what_its_token_may() {
     browser.shows("The token of this tab is not valid");
     browser.click("Overview");
     inspect(&mut browser, "wrong-token", "This token is not valid");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+async fn a_refusal_for_another_reason_is_not_blamed_on_the_token() {
+    let cluster = Cluster::new();
+    let mut browser = browser(&cluster);
+    let blocked = r#"-hcl=http_config { block_endpoints = ["/v1/internal/acl/authorize", "/v1/acl/roles"] }"#;
+    let site = Site::with_acls_and(&cluster, 1, &[blocked]).await;
+    site.put("kv/a", json!("1")).await;
+    site.sign_in(&mut browser, MANAGEMENT);
+    site.open(&mut browser, "access/roles");
+    browser.shows("The agent refused to list the roles");
+    site.open(&mut browser, "keys/a");
+    inspect(&mut browser, "refusal", "The agent refused a request: Endpoint is blocked");
+    browser.confirm("Delete", "Yes, delete it");
+    browser.shows("1 of 1 key deleted");
 }

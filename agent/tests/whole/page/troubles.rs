@@ -62,6 +62,7 @@ async fn all_is_well_only_without_troubles_and_with_a_current_leader() {
         {"Kind": "agent", "Status": "critical", "Node": "atlas", "Check": "Disk full", "Output": "no space left",
          "Since": "2020-01-01T00:00:00Z", "Condition": "disk-full", "Remedy": "Free <i>space</i>, then run `lictor doctor`."},
         {"Kind": "service", "Status": "critical", "Service": "web", "Check": "Maintenance", "Output": "deploy", "Of": 1,
+         "AskedBy": ["api", "blog"], "ProbablyAskedBy": ["blog"],
          "Instances": [{"Node": "shop-1", "ID": "web", "Address": "10.20.1.49", "Port": 8110}]},
         {"Kind": "novel", "Status": "warning", "Output": "from a later release", "Instances": null},
         hidden,
@@ -73,6 +74,7 @@ async fn all_is_well_only_without_troubles_and_with_a_current_leader() {
     {
         browser.shows(text);
     }
+    browser.shows("probably used by blog");
     inspect(&mut browser, "troubles", "Remedy: Free <i>space</i>, then run ");
     browser.click("lictor doctor");
     browser.shows("Copied lictor doctor");

@@ -1,0 +1,55 @@
+//! The callers of a service: the failures that they report, and those that are only inferred.
+
+use super::{Site, browser, inspect};
+use crate::cluster::Cluster;
+use serde_json::json;
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+async fn an_instance_that_fails_its_callers_is_marked_in_every_view() {
+    let cluster = Cluster::new();
+    let mut browser = browser(&cluster);
+    let site = Site::new(&cluster, 1, &[]).await;
+    for node in ["shop-1", "shop-2"] {
+        site.register("web", node, "passing", "").await;
+    }
+    let report = json!({"Service": "web", "Instances": [
+        {"Address": "10.20.1.49", "Port": 8110, "Successes": 0, "Failures": 10, "Reason": "status 500"},
+        {"Address": "10.20.1.50", "Port": 8110, "Successes": 250, "Failures": 0},
+    ]});
+    for (name, path, text) in [
+        ("overview", "", "the service does not let callers remove instances"),
+        ("services", "services?state=warning", "1 fails for callers"),
+        ("service", "services/web", "From atlas: status 500"),
+        ("instance", "services/web/instances/shop-1/web", "It stays in discovery"),
+        ("node", "nodes/shop-1", "From atlas: status 500"),
+    ] {
+        // A report expires after 15 s.
+        site.put("health/reports", report.clone()).await;
+        site.open(&mut browser, path);
+        browser.shows("web on shop-1 fails for 1 of 1 reporting nodes");
+        browser.shows(text);
+        assert_eq!(browser.value("/_callers|unlisted|lictor-reporters/.test(main.innerText)"), false, "{name}");
+        inspect(&mut browser, &format!("callers-{name}"), text);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+async fn an_inferred_dependency_is_marked() {
+    let cluster = Cluster::new();
+    let mut browser = browser(&cluster);
+    let site = Site::new(&cluster, 1, &[]).await;
+    for service in ["api", "blog", "web"] {
+        site.register(service, "shop-1", "passing", "").await;
+    }
+    browser.inject(
+        "const realFetch = fetch;
+        window.fetch = async (url, options) => url.includes('/service-topology/')
+            ? Response.json({ Downstreams: [{ Name: 'api' }, { Name: 'blog', Probable: true }] })
+            : realFetch(url, options);",
+    );
+    site.open(&mut browser, "services/web");
+    inspect(&mut browser, "dependencies", "blog (probable)");
+    assert_eq!(browser.value("document.querySelectorAll('.probable').length"), 1);
+}
