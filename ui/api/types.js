@@ -23,7 +23,7 @@
  * @property {string} Service
  * @property {string[]} Tags
  * @property {string} [Kind] Such as `connect-proxy`. Absent for an ordinary service.
- * @property {string[]} [Sources] Values of the meta `external-source`.
+ * @property {string} [Source] The meta `external-source`.
  * @property {Pick<Check, 'CheckID' | 'Name' | 'ServiceID' | 'Output'>} [Check] The worst check, unless all pass.
  *   Its output is truncated.
  * @property {boolean} [Retained] Whether discovery includes it although it fails.

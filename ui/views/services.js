@@ -26,8 +26,8 @@ const MAX_CELLS = 12;
 
 export function servicesView() {
   const services = groupInstances(allInstances(), 'Service');
-  const kind = propertyFilter('kind', services, (instance) => [instance.Kind || 'service']);
-  const source = propertyFilter('source', services, (instance) => instance.Sources ?? ['none']);
+  const kind = propertyFilter('kind', services, (instance) => instance.Kind || 'service');
+  const source = propertyFilter('source', services, (instance) => instance.Source || 'none');
   const selected = services.filter(kind.accepts).filter(source.accepts);
   const { links, matches } = statusFilter(searchIn(selected, (service) => service.instances.flatMap(searchTerms)));
   const maintenance = queryMaintenance();
@@ -60,11 +60,11 @@ export function servicesView() {
  * Selects the services with an instance that has the value of a query parameter. Has links only if there is a choice.
  * @param {string} parameter
  * @param {InstanceGroup[]} services
- * @param {(instance: Instance) => string[]} valuesOf
+ * @param {(instance: Instance) => string} valueOf
  */
-function propertyFilter(parameter, services, valuesOf) {
+function propertyFilter(parameter, services, valueOf) {
   const selected = queryParameter(parameter);
-  const values = services.flatMap((service) => [...new Set(service.instances.flatMap(valuesOf))]);
+  const values = services.flatMap((service) => [...new Set(service.instances.map(valueOf))]);
   const options = [...Map.groupBy(values, (value) => value)]
     .sort(([left], [right]) => compareNames(left, right))
     .map(([value, members]) => ({ value, label: `${value} (${members.length})` }));
@@ -72,7 +72,7 @@ function propertyFilter(parameter, services, valuesOf) {
   return {
     links: isUseful && filterLinks(parameter, [{ value: '', label: `Any ${parameter}` }, ...options], selected),
     accepts: (/** @type {InstanceGroup} */ service) =>
-      !selected || service.instances.flatMap(valuesOf).includes(selected),
+      !selected || service.instances.map(valueOf).includes(selected),
   };
 }
 

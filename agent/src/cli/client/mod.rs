@@ -11,7 +11,7 @@ use super::progress::Progress;
 use crate::cli::os;
 use error::failure;
 use file_body::FileBody;
-use lictor_api::acl::FILTERED;
+use lictor_api::http::acl::FILTERED;
 use lictor_base::cause::cause;
 use lictor_base::sync::lock;
 use lictor_mesh::Response;

@@ -2,12 +2,11 @@
 
 use super::super::service::Empty;
 use lictor_catalog::mesh::{GatewayService, Kind, Proxy, WILDCARD};
-use lictor_catalog::model::{ServiceKind, ServiceName, Status, folded};
+use lictor_catalog::model::{ServiceKind, Status, folded};
 use lictor_catalog::query::{self, Instance, ServiceConsumer};
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 /// How a dependency between services is known, the strongest first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -186,7 +185,6 @@ impl<'s> Summary<'s> {
             transparent_proxies,
             gateways: _,
             upstreams: _,
-            lookups: _,
         } = aggregate;
         let count = |status| checks.values().filter(|found| **found == status).count();
         Self {
