@@ -75,8 +75,8 @@ pub(super) struct WatchQuery {
 }
 
 impl WatchQuery {
-    pub(super) const fn list(path: String) -> Self {
-        Self { path, query: Vec::new(), form: PayloadForm::List }
+    pub(super) fn list(path: String) -> Self {
+        Self { path, query: vec![client::NO_CALLER], form: PayloadForm::List }
     }
 
     pub(super) fn read(matches: &ArgMatches) -> Result<Self, CommandError> {

@@ -43,14 +43,15 @@ pub(super) fn consumers(store: &Store, permissions: &dyn Authorizer) -> BTreeMap
 /// The consumer of a reported look-up. An agent can name only the services that its node still has.
 pub(super) fn consumer(store: &Store, node: &str, by: &str, service: &str) -> Option<ServiceConsumer> {
     let on_node = |name: &str| store.services.of_node(node).find(|row| folded(&row.name) == name);
-    let unidentified = || store.node(node).map(|node| ServiceConsumer::Node(node.name.clone()));
-    let instance = match Attribution::decode(by) {
-        Attribution::Node => return unidentified(),
-        Attribution::Probable(name) => {
-            return on_node(name).map(|row| ServiceConsumer::ProbableService(row.name.clone())).or_else(unidentified);
-        }
-        Attribution::Instance(id) => store.services.get(node, id)?,
-        Attribution::Service(name) => on_node(name)?,
+    let identified = match Attribution::decode(by) {
+        Attribution::Node => None,
+        Attribution::Instance(id) => Some(ServiceConsumer::Service(store.services.get(node, id)?.name.clone())),
+        Attribution::Service(name) => on_node(name).map(|row| ServiceConsumer::Service(row.name.clone())),
+        Attribution::Probable(name) => on_node(name).map(|row| ServiceConsumer::ProbableService(row.name.clone())),
     };
-    (folded(&instance.name) != service).then(|| ServiceConsumer::Service(instance.name.clone()))
+    match identified {
+        Some(ServiceConsumer::Service(name)) if folded(&name) == service => None,
+        Some(consumer) => Some(consumer),
+        None => store.node(node).map(|node| ServiceConsumer::Node(node.name.clone())),
+    }
 }

@@ -128,7 +128,9 @@ impl Store {
         let rows: Vec<_> = self.dependencies.iter(self.time_ms).collect();
         let full = rows.chunk_by(|a, b| a[0] == b[0]).filter(|rows| rows.len() >= PER_NODE_MAX);
         let is_live = |row: &[Arc<str>; 3]| match Attribution::decode(&row[1]) {
-            Attribution::Service(_) | Attribution::Probable(_) => self.services.of_name(&row[2]).next().is_some(),
+            Attribution::Service(name) | Attribution::Probable(name) => {
+                [name, &row[2]].iter().all(|name| self.services.of_name(name).next().is_some())
+            }
             Attribution::Node | Attribution::Instance(_) => self.is_live_dependency(row),
         };
         let drops_live =

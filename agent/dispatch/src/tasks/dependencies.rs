@@ -71,13 +71,14 @@ impl Dependencies {
         }
     }
 
-    /// Records a successful read of a service over HTTP. `claimed` is the service that a sidecar reads it for.
+    /// Records a successful read of a service over HTTP. `claimed` is the service that a sidecar reads it for,
+    /// or empty for a diagnosis.
     #[doc(hidden)]
     pub fn record_read<H: Host>(&self, host: &H, call: &Call, claimed: Option<&str>, service: &str) {
         let is_remote = |name: &str| !name.is_empty() && !name.eq_ignore_ascii_case(&host.facts().config.datacenter);
         let is_blocking = call.params.has("index");
         let may_identify = claimed.is_some() || !call.secret().is_empty();
-        if !(is_blocking || may_identify) || call.params.get("dc").is_some_and(is_remote) {
+        if claimed == Some("") || !(is_blocking || may_identify) || call.params.get("dc").is_some_and(is_remote) {
             return;
         }
         let local = host.local();

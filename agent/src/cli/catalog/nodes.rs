@@ -50,6 +50,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let mut nodes: Vec<Node> = match text("service") {
         Some(service) => {
             let path = format!("/v1/health/service/{}", client::escape(service));
+            query.push(client::NO_CALLER);
             let entries: Vec<Entry> = client.get(&path, &query).map_err(context())?;
             entries.into_iter().map(|entry| entry.node).collect()
         }

@@ -34,6 +34,9 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// otherwise.
 pub(crate) const BODY_MAX: usize = 256 << 20;
 
+/// Keeps an operator's read of a service from being recorded as a dependency.
+pub(crate) const NO_CALLER: (&str, String) = ("caller", String::new());
+
 /// Every character to be escaped in a segment of a path. `/` is kept, for keys.
 const PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'/');
 

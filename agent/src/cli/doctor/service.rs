@@ -95,7 +95,12 @@ struct Catalog {
 impl Catalog {
     fn read(client: &Client, name: &str) -> Result<Self, ClientError> {
         let path = format!("/v1/health/service/{}", client::escape(name));
-        let response = client.send_blocking(reqwest::Method::GET, &path, &[("stale", String::new())], Vec::new())?;
+        let response = client.send_blocking(
+            reqwest::Method::GET,
+            &path,
+            &[("stale", String::new()), client::NO_CALLER],
+            Vec::new(),
+        )?;
         if response.status != 200 {
             return Err(response.into());
         }

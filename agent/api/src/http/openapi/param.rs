@@ -219,7 +219,7 @@ pub const TAG: &[Param] =
 pub(crate) const CALLER: &[Param] = &[Param::new(
     "caller",
     Text,
-    "The local service that makes this read, for the list of dependencies. The token must be able to register it.",
+    "The local service that makes this read, for the list of dependencies. The token must be able to register it. If empty, no dependency is recorded.",
 )];
 pub const PASSING: &[Param] = &[Param::new(
     "passing",
