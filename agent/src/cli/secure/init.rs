@@ -3,7 +3,7 @@
 use super::address::Address;
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
 use super::folder::{Cluster, Folder, INVITATION_KEY, MANAGEMENT_TOKEN, SERVER_DAYS};
-use super::{HTTPS_PORT, ISSUER, addresses, no_randomness, random, random_uuid, secret, server_steps};
+use super::{HTTPS_PORT, ISSUER, addresses, no_randomness, quoted, random, random_uuid, secret, server_steps};
 use crate::cli::args::{flag_value, required, text, texts};
 use crate::cli::os::{PACKAGE_DATA_DIR, server_path};
 use crate::cli::tls::{create, now, refused};
@@ -102,7 +102,6 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
 
 /// Writes the variables of the operator's shell, and returns the next steps.
 fn operator_steps(folder: &Folder) -> Result<String, CommandError> {
-    let quoted = |path: &Path| format!("'{}'", path.display().to_string().replace('\'', r"'\''"));
     let url = format!("https://{}", folder.cluster.servers[0].with_port(HTTPS_PORT));
     let [ca, _] = folder.ca_files().map(|path| quoted(&path));
     let token = quoted(&folder.operator().join(MANAGEMENT_TOKEN));
@@ -128,7 +127,7 @@ fn cluster_settings(cluster: &Cluster, management: &str, invitation_key: &str) -
         "server": true, "datacenter": cluster.datacenter, "domain": cluster.domain,
         "encrypt": STANDARD.encode(random::<32>()?),
         // Without TLS only this machine is served.
-        "client_addr": "127.0.0.1", "ports": {"https": HTTPS_PORT}, "ui_config": {"enabled": true},
+        "client_addr": "127.0.0.1", "ports": {"https": HTTPS_PORT},
         "tls": {"internal_rpc": {"verify_incoming": true, "verify_server_hostname": true}},
         "acl": {
             "enabled": true, "default_policy": "deny", "create_tokens": true,
@@ -139,6 +138,10 @@ fn cluster_settings(cluster: &Cluster, management: &str, invitation_key: &str) -
             "claim_mappings": {"sub": "node_name"}, "claim_assertions": ["value.node_name == \"${node}\""],
         }}},
     });
+    // The Helm chart has its own setting.
+    if cluster.secret.is_none() {
+        config["ui_config"] = json!({"enabled": true});
+    }
     bootstrap_settings(&mut config, cluster);
     Ok(config)
 }

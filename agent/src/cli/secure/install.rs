@@ -8,44 +8,51 @@ use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
 use lictor_config::flags::switch;
 use serde_json::Value;
+use std::path::Path;
 
 pub(crate) fn arguments(command: Command) -> Command {
     command
         .args([
             config_dir_flag(),
             switch("replace", "Replace an agent.json that has other settings"),
+            switch("certificates", "Install only the certificates and the key, as after secure renew")
+                .conflicts_with("replace"),
             Arg::new("source").value_name("DIRECTORY").required(true).help("This server's directory, such as server1"),
         ])
-        .after_help("Run it on the server: after secure init or add-server, and again after secure renew.")
+        .after_help("Run it on the server, with a copy of the directory that secure init or add-server has written.")
 }
 
 pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {
     let source = files::absolute(&required(matches, "source")?)?;
     let dir = config_dir(matches)?;
+    let mut contents = Vec::new();
+    for (name, mode) in [(CA, PUBLIC), (CERTIFICATE, PUBLIC), (KEY, PRIVATE)] {
+        contents.push((name, mode, files::read(&source.join(name))?));
+    }
+    let next_step = if is_on(matches, "certificates") {
+        "Reload the agent: systemctl reload lictor, or send it SIGHUP".to_owned()
+    } else {
+        contents.push((CONFIG, PRIVATE, configuration(&source, &dir, is_on(matches, "replace"))?));
+        files::make_dir(&dir)?;
+        format!("Start the agent: {}", start_command(&dir))
+    };
+    for (name, mode, text) in contents {
+        files::write(&dir, name, mode, &text)?;
+    }
+    Ok(Output::text(format!("==> Installed in {}\n==> {next_step}\n", dir.display())))
+}
+
+/// The configuration in `source`, with the paths that it needs in `dir`.
+fn configuration(source: &Path, dir: &Path, may_replace: bool) -> Result<String, CommandError> {
     let mut config = Value::Object(files::read_json(&source.join(CONFIG))?);
-    merge(&mut config, tls_settings(&dir));
-    let contents = [
-        (CA, PUBLIC, files::read(&source.join(CA))?),
-        (CERTIFICATE, PUBLIC, files::read(&source.join(CERTIFICATE))?),
-        (KEY, PRIVATE, files::read(&source.join(KEY))?),
-        (CONFIG, PRIVATE, files::json(&config)),
-    ];
+    merge(&mut config, tls_settings(dir));
     let existing = dir.join(CONFIG);
-    let is_update = existing.exists();
-    if is_update && !is_on(matches, "replace") && files::read_json(&existing).ok() != Some(config) {
+    if existing.exists() && !may_replace && !files::read_json::<Value>(&existing).is_ok_and(|old| old == config) {
         return Err(CommandError::Refused(format!(
-            "{} has other settings than {}, so nothing was installed. To overwrite it, add -replace.",
+            "{} has other settings than {}, so nothing was installed. To keep it, add -certificates. To overwrite it, add -replace.",
             existing.display(),
             source.join(CONFIG).display()
         )));
     }
-    files::make_dir(&dir)?;
-    for (name, mode, text) in contents {
-        files::write(&dir, name, mode, &text)?;
-    }
-    let mut report = format!("==> Installed in {}\n==> Start the agent: {}\n", dir.display(), start_command(&dir));
-    if is_update {
-        report += "==> If it is running already: lictor reload\n";
-    }
-    Ok(Output::text(report))
+    Ok(files::json(&config))
 }

@@ -40,7 +40,7 @@ fn start_command(config_dir: &Path) -> String {
     }
     // The data of an installed agent must be where its service will look for it.
     let data_dir = if config_dir == os::fs::installed_config_dir() { "" } else { " -data-dir=PATH" };
-    format!("lictor agent -config-dir={}{data_dir}", config_dir.display())
+    format!("lictor agent -config-dir={}{data_dir}", quoted(config_dir))
 }
 
 /// How to install and start the server whose files are in `dir`.
@@ -50,8 +50,15 @@ fn server_steps(address: &Address, dir: &Path, installed: &Path) -> String {
         return start;
     }
     let name = dir.file_name().unwrap_or_default().display();
-    let install = format!("lictor secure install -folder={} {name}", installed.display());
+    let install = format!("lictor secure install -folder={} {name}", quoted(installed));
     format!("==> Copy {} to {address}, and run there: {install}\n{start}", dir.display())
+}
+
+/// A path as one word of a POSIX shell.
+fn quoted(path: &Path) -> String {
+    let text = path.display().to_string();
+    let is_plain = text.chars().all(|c| c.is_alphanumeric() || std::path::is_separator(c) || ":._-".contains(c));
+    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 /// `-folder` of the commands that run on an agent's machine.

@@ -11,8 +11,7 @@ pub(super) const MOUNT: &str = "/etc/lictor/secret";
 pub(super) const TOKENS: [&str; 2] = [CLIENT_TOKEN, "sync-token"];
 const CLIENT_TOKEN: &str = "client-token";
 const FILE: &str = "secret.json";
-const SET_BY_CHART: [&str; 7] =
-    ["addresses", "bind_addr", "bootstrap", "bootstrap_expect", "data_dir", "retry_join", "ui_config"];
+const SET_BY_CHART: [&str; 6] = ["addresses", "bind_addr", "bootstrap", "bootstrap_expect", "data_dir", "retry_join"];
 
 /// Writes it from the folder's other files, and returns how to apply it.
 pub(super) fn write(folder: &Folder, name: &str) -> Result<String, CommandError> {
