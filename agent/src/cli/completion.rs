@@ -3,6 +3,7 @@
 use super::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
 use clap_complete::{Shell, generate};
+use regex_lite::Regex;
 
 const SHELLS: &str = "bash, elvish, fish, powershell or zsh";
 
@@ -18,5 +19,15 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let program = if environment.consul { "consul" } else { "lictor" };
     let mut output = Output::default();
     generate(shell, &mut super::manual::command(), program, &mut output.stdout);
+    if shell == Shell::Bash {
+        output = Output::text(with_single_dashes(&String::from_utf8_lossy(&output.stdout)));
+    }
     Ok(output)
+}
+
+/// Adds the manual's spelling of each flag to the word lists of a Bash script.
+fn with_single_dashes(script: &str) -> String {
+    let flag = Regex::new(r"-(-[\w-]+)").expect("a constant");
+    let lines = script.split_inclusive('\n');
+    lines.map(|line| if line.contains(" opts=\"") { flag.replace_all(line, "$1 $0") } else { line.into() }).collect()
 }

@@ -11,7 +11,8 @@ use lictor_runtime::preflight;
 use std::path::PathBuf;
 
 /// Stands in for the agent's other files, where only services and checks are validated.
-const DEFINITIONS_CONTEXT: &str = r#"data_dir = "." bind_addr = "127.0.0.1" enable_local_script_checks = true"#;
+const DEFINITIONS_CONTEXT: &str = r#"data_dir = "." bind_addr = "127.0.0.1""#;
+const SCRIPT_CHECKS: &str = "enable_local_script_checks = true";
 
 pub(crate) fn arguments(command: Command) -> Command {
     command.args_override_self(true).args([
@@ -50,6 +51,12 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
     let mut args = AgentArgs { paths, format, ..AgentArgs::default() };
     if config::has_only_definitions(&args) {
         args.fragments.push(DEFINITIONS_CONTEXT.to_owned());
+        if config::load(&args, &Host::any()).is_err() {
+            args.fragments.push(SCRIPT_CHECKS.to_owned());
+            let mut output = check(&args, &host::gather(), quiet)?;
+            output.stderr += &format!("Warning: the agent needs {SCRIPT_CHECKS}\n");
+            return Ok(output);
+        }
     }
     check(&args, &host::gather(), quiet)
 }

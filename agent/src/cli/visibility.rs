@@ -28,7 +28,9 @@ pub(super) fn explain_empty(mut output: Output, root: &ArgMatches, environment: 
     else {
         return output;
     };
-    if !matches!(output.stdout.trim_ascii(), b"" | b"[]" | b"{}") {
+    let text = output.stdout.trim_ascii();
+    let is_table_header = output.styled && !text.contains(&b'\n');
+    if !is_table_header && !matches!(text, b"" | b"[]" | b"{}") {
         return output;
     }
     let prefix = matches.try_get_one::<String>("words").ok().flatten().map_or("", |key| key.trim_start_matches('/'));
@@ -38,7 +40,7 @@ pub(super) fn explain_empty(mut output: Output, root: &ArgMatches, environment: 
         may_read(&Client::new(options).ok()?, &[(resource, prefix)]).map(|is_allowed| !is_allowed)
     };
     if environment.saw_filtered.load(Relaxed) {
-        output.stderr += &format!("ACLs have hidden results: the token needs {resource}:read on them.\n");
+        output.stderr += "ACLs have hidden results that the token may not read.\n";
     } else if is_denied_without_token() == Some(true) {
         output.stderr += &format!(
             "ACLs may have hidden results: give a token with {resource}:read in -token, -token-file or CONSUL_HTTP_TOKEN.\n"

@@ -205,7 +205,7 @@ kinds! {
     VoterLost "voter-lost" Critical "Voter is missing"
         "Start that server, or add one in its place. To go on with fewer servers, run `lictor operator raft remove-peer` with its ID.";
     Enrolment "enrolment" Critical "Agent is not enrolled"
-        "The agent opens no port until a server enrols it. If its invitation is used or has expired, run `lictor secure join-token` again, run the printed command here, and restart the agent.";
+        "While it runs, the agent retries, and opens no port. If its invitation is used or has expired, run `lictor secure join-token` again, run the printed command here, and restart the agent.";
 }
 
 #[cfg(test)]

@@ -12,6 +12,8 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) const NO_AGENT: &str = "no-agent";
 pub(super) const SERVICE_DOWN: &str = "service-down";
+const OTHER_PROGRAM: &str =
+    "Another program may use this port; `ss -ltnp` names it. Then stop it, or give the agent's address in -http-addr.";
 /// The name of the check that reflects a node's gossip status.
 const GOSSIP_CHECK: &str = "Serf Health Status";
 
@@ -141,7 +143,9 @@ fn of_member(name: &str, title: &str, trouble: WireTrouble) -> Finding {
 fn failure(error: Option<ClientError>) -> Finding {
     let Some(error) = &error else {
         let cause = format!("it accepts connections, but has not responded within {} s", TIMEOUT.as_secs());
-        let remedy = "Find out whether its process is stopped, or lacks CPU or memory. Resume or restart it.";
+        let remedy = format!(
+            "Find out whether its process is stopped, or lacks CPU or memory. Resume or restart it.\n{OTHER_PROGRAM}"
+        );
         return Finding::critical("http-api", "The agent hangs", cause, remedy);
     };
     match error {
@@ -151,25 +155,27 @@ fn failure(error: Option<ClientError>) -> Finding {
             format!("{address}: {cause}"),
             "Start the agent, or name its address with -http-addr. If it exits, or waits for its servers, its log says why.",
         ),
-        ClientError::Status { status: 403, body, .. } => Finding::critical(
-            "token-refused",
-            "Token refused",
-            body,
-            "Give a valid token with -token, -token-file or CONSUL_HTTP_TOKEN.",
-        ),
+        ClientError::Status { status: 403, body, .. }
+            if ["ACL", "Permission denied", "token"].iter().any(|text| body.contains(text)) =>
+        {
+            Finding::critical(
+                "token-refused",
+                "Token refused",
+                body,
+                "Give a valid token with -token, -token-file or CONSUL_HTTP_TOKEN.",
+            )
+        }
         ClientError::Status { status: 429, .. } => Finding::critical(
             "http-api",
             "The agent refuses requests",
             error,
             "Find the program that uses up this limit, or raise the limit and run `lictor reload`.",
         ),
-        ClientError::Status { status: 300..=399 | 404..=406 | 501, .. }
-        | ClientError::Decode { .. }
-        | ClientError::Broken { .. } => Finding::critical(
+        ClientError::Status { .. } | ClientError::Decode { .. } | ClientError::Broken { .. } => Finding::critical(
             "http-api",
-            "The response is not that of a lictor agent",
+            "Unexpected response at the agent's address",
             error.to_string().lines().next().unwrap_or_default(),
-            "Another program may use this port: `ss -ltnp` names it. Stop it, or name the agent's HTTP address with -http-addr.",
+            format!("{OTHER_PROGRAM} If it is the agent, read its log."),
         ),
         other => Finding::critical("http-api", "The agent's HTTP API fails", other, "Read the agent's log."),
     }

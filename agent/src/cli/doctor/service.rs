@@ -299,8 +299,8 @@ fn resolve(service: &str, dns: &Listener, catalog: Option<&Catalog>, report: &mu
         Ok(response) => {
             let expected = catalog.map(|catalog| (catalog.records(dns.only_passing), catalog.is_filtered));
             report.findings.extend(judge(&text, response, expected));
-            let has_records = |kind| dns::query(server, &name, kind).is_ok_and(|response| response.records > 0);
-            if response.records > 0 && ![RecordType::A, RecordType::AAAA].into_iter().any(has_records) {
+            let lacks_records = |kind| dns::query(server, &name, kind).is_ok_and(|response| response.records == 0);
+            if response.records > 0 && [RecordType::A, RecordType::AAAA].into_iter().all(lacks_records) {
                 report.add(no_address(&text, catalog.map_or(&[], |catalog| &catalog.instances)));
             } else if response.records > 0 {
                 report.notes.push(format!(
