@@ -12,6 +12,7 @@ import { startWatching } from './api/watch.js';
 import { unreachableView } from './components/datacenters.js';
 import { loadingPlaceholder, mutedParagraph } from './components/elements.js';
 import { NAVIGATION, initializeFooter, renderFrame } from './components/frame.js';
+import { draftTexts } from './components/key-drafts.js';
 import { tokenForm } from './components/sign-in.js';
 import { byId, html, patch, rowLinks } from './dom.js';
 import { BASE_PATH, RENDER_EVENT, currentPath, navigate, renderImmediately, scheduleRender } from './router.js';
@@ -54,7 +55,8 @@ function currentView() {
       // The banner has the reason.
       return html('h1', 'The agent refuses to send updates');
     }
-    return [html('h1', 'This token is not valid'), mutedParagraph('It may have expired or been deleted.'), tokenForm()];
+    const explanation = mutedParagraph('It may have expired or been deleted.');
+    return [html('h1', 'This token is not valid'), explanation, tokenForm(), draftTexts()];
   }
   // Before the first election, only the state of the servers arrives.
   if (store.connection === 'connecting' && store.cluster.LeaderlessSince) {

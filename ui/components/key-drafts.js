@@ -20,7 +20,7 @@ import { textLink } from './elements.js';
 export const drafts = new Map();
 
 addEventListener('beforeunload', (event) => {
-  if ([...drafts.values()].some(isModified)) {
+  if (modifiedDrafts().length > 0) {
     event.preventDefault();
   }
 });
@@ -49,4 +49,22 @@ export function otherDraftsNote(shown) {
     .filter((draft) => draft !== shown)
     .map((draft, index) => [index > 0 && ', ', textLink(draft.url, draft.key || 'a new key')]);
   return links.length > 0 && html('p.note', 'Not saved yet: ', links);
+}
+
+function modifiedDrafts() {
+  return [...drafts.values()].filter(isModified);
+}
+
+/** Returns false if the user wants to keep them. */
+export function discardDrafts() {
+  if (modifiedDrafts().length > 0 && !confirm('Discard the unsaved changes to keys?')) {
+    return false;
+  }
+  drafts.clear();
+  return true;
+}
+
+/** For copying, when they can no longer be saved. */
+export function draftTexts() {
+  return modifiedDrafts().map(({ key, text }) => [html('h2', `Not saved: ${key || 'a new key'}`), html('pre', text)]);
 }

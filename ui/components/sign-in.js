@@ -8,6 +8,7 @@ import { mayBeHidden } from '../store.js';
 import { changesUrl } from './change-list.js';
 import { inputField } from './controls.js';
 import { mutedParagraph, textLink } from './elements.js';
+import { discardDrafts } from './key-drafts.js';
 
 /** The token form, from which the user returns to the current view. */
 export function signInUrl() {
@@ -24,14 +25,14 @@ export function tokenForm() {
     const { value } = /** @type {HTMLInputElement} */ (byId('token'));
     // With the origin in front, no value of `next` leads to another site.
     const next = currentQuery().get('next') ?? currentPath() + location.search;
-    switchToken(value.trim(), location.origin + BASE_PATH + next);
+    useToken(value.trim(), location.origin + BASE_PATH + next);
   };
   return html(
     'form.bar',
     { submit },
     inputField('Secret ID of a token', { id: 'token', type: 'password', required: true }),
     html('button.main', 'Use token'),
-    aclToken && html('button', { type: 'button', click: () => switchToken('', pageUrl('access')) }, 'Sign out'),
+    aclToken && html('button', { type: 'button', click: () => useToken('', pageUrl('access')) }, 'Sign out'),
   );
 }
 
@@ -53,4 +54,14 @@ export function notFound(kind, name, subject = name) {
     html('h1', `${capitalize(kind)} ${name} not found`),
     mutedParagraph('It may have been deregistered. ', textLink(changesUrl(subject), 'See its changes')),
   ];
+}
+
+/**
+ * @param {string} secret
+ * @param {string} url
+ */
+function useToken(secret, url) {
+  if (discardDrafts()) {
+    switchToken(secret, url);
+  }
 }
