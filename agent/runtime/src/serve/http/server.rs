@@ -162,10 +162,17 @@ async fn serve_connection<S>(
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
     let connection = Arc::new(Connection { dispatcher, permit, has_request: false.into(), should_close: false.into() });
-    let service = service_fn(|request| {
+    let service = service_fn(|request: Request<Incoming>| {
         connection.has_request.store(true, Ordering::Relaxed);
         let connection = Arc::clone(&connection);
-        async move { Ok::<_, Infallible>(serve_request(request, &connection).await) }
+        // hyper omits the body by itself only in HTTP/1.
+        let omits_body = request.method() == hyper::Method::HEAD && request.version() == hyper::Version::HTTP_2;
+        async move {
+            let response = serve_request(request, &connection).await;
+            Ok::<_, Infallible>(
+                response.map(|body| if omits_body { Either::Left(SlicedBody::default()) } else { body }),
+            )
+        }
     });
     let mut serving = pin!(builder.serve_connection(TokioIo::new(LenientUrls::new(stream)), service));
     let serving = pin!(poll_fn(|context| {
