@@ -312,7 +312,7 @@ fn who_asks_for_a_service_in_trouble_is_named() {
     scene.apply(Command::Deregister(Deregister::Node("n3".into())));
     assert_eq!(askers(&scene).len(), 3);
     scene.time_ms += 24 * 3600 * 1000;
-    ask(&mut scene, "n1", "", "db");
+    ask(&mut scene, "n1", "\0=web", "db");
     assert_eq!(askers(&scene), [Asker::Service("web".into())], "the others have not asked for a day");
 }
 

@@ -8,7 +8,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use lictor_base::nearest::nearest;
 
 /// Commands that users know from other tools.
-const EQUIVALENTS: [(&str, &str); 10] = [
+const EQUIVALENTS: [(&str, &str); 11] = [
     ("kv list", "lictor kv get -keys"),
     ("kv ls", "lictor kv get -keys"),
     ("kv rm", "lictor kv delete"),
@@ -19,6 +19,7 @@ const EQUIVALENTS: [(&str, &str); 10] = [
     ("services list", "lictor catalog services"),
     ("services ls", "lictor catalog services"),
     ("status", "lictor health"),
+    ("token", "lictor acl token"),
 ];
 
 /// The help, or what is wrong with the command line. Without a known command: the list of commands, and exit code 127.
@@ -91,7 +92,7 @@ pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> O
             let usage = help.find("Usage:").map_or(help.as_str(), |start| &help[start..]);
             Output::stderr_line(usage.trim_end(), 1)
         }
-        _ => Output::stderr_line(error.to_string().trim_end(), 1),
+        _ => Output::stderr_line(respell(error).trim_end(), 1),
     }
 }
 

@@ -24,6 +24,8 @@ pub(super) fn respell(help: &impl ToString) -> String {
         let value = found.get(2).map(|value| format!("={}", value.as_str())).unwrap_or_default();
         format!("{:1$}", format!("  -{}{value}", &found[1]), found[0].len())
     });
+    let required = Regex::new(r" --([\w-]+) <([^>]+)>").expect("a constant");
+    let respelled = required.replace_all(&respelled, " -$1=$2").replace("'--help'", "-h");
     respelled.lines().flat_map(|line| [line.trim_end(), "\n"]).collect()
 }
 

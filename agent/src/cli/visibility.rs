@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The commands whose results ACLs filter, and what a token must read for them.
-const LISTS: [(&str, &str); 9] = [
+const LISTS: [(&str, &str); 11] = [
     ("catalog nodes", "node"),
     ("catalog services", "service"),
     ("changes", "node"),
@@ -17,7 +17,9 @@ const LISTS: [(&str, &str); 9] = [
     ("intention list", "intention"),
     ("kv export", "key"),
     ("kv get", "key"),
+    ("maint", "service"),
     ("members", "node"),
+    ("watch", "node"),
 ];
 
 /// Adds a line on standard error to the output of the command in `root`.
@@ -42,9 +44,7 @@ pub(super) fn explain_empty(mut output: Output, root: &ArgMatches, environment: 
     if environment.saw_filtered.load(Relaxed) {
         output.stderr += "ACLs have hidden results that the token may not read.\n";
     } else if is_denied_without_token() == Some(true) {
-        output.stderr += &format!(
-            "ACLs may have hidden results: give a token with {resource}:read in -token, -token-file or CONSUL_HTTP_TOKEN.\n"
-        );
+        output.stderr += "ACLs may have hidden results: give a token in -token, -token-file or CONSUL_HTTP_TOKEN.\n";
     }
     output
 }

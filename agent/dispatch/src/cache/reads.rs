@@ -389,7 +389,7 @@ mod tests {
 
     #[test]
     fn every_documented_parameter_selects_rows_or_is_a_mode() {
-        let modes = ["cached", "consistent", "index", "max_stale", "stale", "wait"];
+        let modes = ["cached", "caller", "consistent", "index", "max_stale", "stale", "wait"];
         let routes = lictor_api::http::routes::ROUTES.iter();
         let routes = routes.filter(|route| route.has(Property::ClientCache) || route.has(Property::MeshCache));
         for param in routes.flat_map(|route| route.doc.params.concat()) {

@@ -71,8 +71,8 @@ pub(crate) fn create(matches: &ArgMatches, environment: &Environment) -> Result<
     let client = environment.client(matches)?;
     grants::complete(&client, &mut token.grants)?;
     let create = || put(&client, TOKEN, &token, "Failed to create new token");
-    let stored = match flag_value(matches, "token-sink-file") {
-        Some(path) => create_into(&path, create)?,
+    let stored = match matches.get_one::<String>("token-sink-file") {
+        Some(path) => create_into(path, create)?,
         None => create()?,
     };
     Ok(show.output(&stored))
@@ -81,7 +81,7 @@ pub(crate) fn create(matches: &ArgMatches, environment: &Environment) -> Result<
 /// The file is created first, so that a wrong path leaves no token behind.
 fn create_into(path: &str, create: impl FnOnce() -> Result<Token, CommandError>) -> Result<Token, CommandError> {
     let file = private_file_options().write(true).create_new(true).open(path);
-    let mut file = file.map_err(|error| CommandError::Refused(format!("cannot create {path}: {}", cause(&error))))?;
+    let mut file = file.map_err(|error| CommandError::Refused(format!("cannot create {path:?}: {}", cause(&error))))?;
     let created = create().and_then(|token| match writeln!(file, "{}", token.secret).and_then(|()| file.sync_all()) {
         Ok(()) => Ok(Token { secret: HIDDEN.to_owned(), ..token }),
         Err(error) => Err(CommandError::Refused(format!(

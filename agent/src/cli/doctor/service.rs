@@ -296,6 +296,9 @@ fn resolve(service: &str, dns: &Listener, catalog: Option<&Catalog>, report: &mu
         return report.add(Finding::critical("dns-name", "Name not valid in DNS", cause, remedy));
     };
     match dns::query(server, &name, RecordType::SRV) {
+        Ok(Response { code: ResponseCode::Refused, .. }) if dns.is_guess => report.unexamined(format!(
+            "DNS: the agent refuses {text}. If it has another domain, pass its -config-dir, or a token with agent:read."
+        )),
         Ok(response) => {
             let expected = catalog.map(|catalog| (catalog.records(dns.only_passing), catalog.is_filtered));
             report.findings.extend(judge(&text, response, expected));

@@ -49,6 +49,9 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
     let path = files::absolute(&required(matches, "folder")?)?;
     let datacenter = required(matches, "datacenter")?;
     let domain = required(matches, "domain")?.trim_end_matches('.').to_owned();
+    if domain.is_empty() {
+        return Err(CommandError::Usage("-domain must have a label, as in -domain=consul".to_owned()));
+    }
     let secret = flag_value(matches, "secret");
     if !secret.iter().flat_map(|name| name.chars()).all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-' | '.')) {
         return Err(CommandError::Usage("-secret can only contain small letters, digits, - and .".to_owned()));

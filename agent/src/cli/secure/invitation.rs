@@ -69,7 +69,7 @@ pub(crate) fn join(matches: &ArgMatches, _: &Environment) -> Result<Output, Comm
     };
     if !invitation.replace_in(&dir)? {
         return Err(CommandError::Refused(format!(
-            "{} already exists, and is not from an invitation of this node to this cluster. To replace it, remove {CONFIG} and {CA}.",
+            "{} already exists, and is not from an invitation of this node to this cluster. Use another -folder, or remove {CONFIG} and {CA} if no agent needs them.",
             existing.display()
         )));
     }
