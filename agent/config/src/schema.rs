@@ -148,7 +148,7 @@ const TABLE: &[Row] = rows! {
     "auto_config.authorization.static.bound_issuer" Text Works("") "Required JWT issuer.";
     "auto_config.authorization.static.claim_assertions" Texts Works("") "Conditions on JWT claims.";
     "auto_config.authorization.static.claim_mappings" TextMap Works("") "Names for JWT claims.";
-    "auto_config.authorization.static.clock_skew_leeway" Duration Works("0s") "Tolerated clock skew.";
+    "auto_config.authorization.static.clock_skew_leeway" Duration Works("0s") "Tolerated clock skew; 0 means 60 s.";
     "auto_config.authorization.static.expiration_leeway" Duration Works("0s") "Leeway after a JWT expires.";
     "auto_config.authorization.static.jwks_ca_cert" Text Works("") "CA of `jwks_url`.";
     "auto_config.authorization.static.jwks_url" Text Works("") "URL of the JWT key set.";

@@ -26,10 +26,8 @@ const LISTS: [(&str, &str); 11] = [
 pub(super) fn explain_empty(mut output: Output, root: &ArgMatches, environment: &Environment) -> Output {
     let commands = Vec::from_iter(std::iter::successors(root.subcommand(), |(_, matches)| matches.subcommand()));
     let path = Vec::from_iter(commands.iter().map(|(name, _)| *name)).join(" ");
-    let (Some((_, resource)), Some((_, matches))) = (LISTS.iter().find(|(list, _)| *list == path), commands.last())
-    else {
-        return output;
-    };
+    let Some((_, resource)) = LISTS.iter().find(|(list, _)| *list == path) else { return output };
+    let Some((_, matches)) = commands.last() else { return output };
     let text = output.stdout.trim_ascii();
     let is_table_header = output.styled && !text.contains(&b'\n');
     if !is_table_header && !matches!(text, b"" | b"[]" | b"{}") {

@@ -74,13 +74,16 @@ pub(crate) async fn serve(stream: Stream, router: Arc<dyn Router>, buffers: Arc<
 
 async fn serve_http2(mut client: Socket, router: Arc<dyn Router>, owner: &Owner) {
     let address = client.address;
-    let service = service_fn(|request| {
+    let service = service_fn(|request: Request<Incoming>| {
+        let is_head = request.method() == http::Method::HEAD;
         let router = Arc::clone(&router);
         let owner = owner.clone();
         async move {
             let (response, _) = forward(&*router, request, address, &owner).await;
             match response.extensions().get() {
                 Some(StreamReset(reason)) => Err(h2::Error::from(*reason)),
+                // In HTTP/2, hyper would send the text of the proxy's own errors.
+                None if is_head && response.body().is_complete() => Ok(response.map(|_| Body::default())),
                 None => Ok(response),
             }
         }

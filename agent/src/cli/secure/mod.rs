@@ -51,7 +51,11 @@ fn server_steps(address: &Address, dir: &Path, installed: &Path) -> String {
     }
     let name = dir.file_name().unwrap_or_default().display();
     let install = format!("lictor secure install -folder={} {name}", quoted(installed));
-    format!("==> Copy {} to {} on {address}: upload it, and run: {install}\n{start}", dir.display(), installed.display())
+    format!(
+        "==> Copy {} to {} on {address}: upload it, and run: {install}\n{start}",
+        dir.display(),
+        installed.display()
+    )
 }
 
 /// A path as one word of a POSIX shell.
