@@ -71,8 +71,7 @@ function propertyFilter(parameter, services, valueOf) {
   const isUseful = options.length > 1 || selected !== '';
   return {
     links: isUseful && filterLinks(parameter, [{ value: '', label: `Any ${parameter}` }, ...options], selected),
-    accepts: (/** @type {InstanceGroup} */ service) =>
-      !selected || service.instances.map(valueOf).includes(selected),
+    accepts: (/** @type {InstanceGroup} */ service) => !selected || service.instances.map(valueOf).includes(selected),
   };
 }
 
