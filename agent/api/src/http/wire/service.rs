@@ -9,8 +9,8 @@ use lictor_catalog::model::{Connect, Extension, Locality, Service, ServiceAddres
 use schemars::JsonSchema;
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
-use std::cell::OnceCell;
 use std::collections::BTreeMap;
+use std::sync::OnceLock;
 
 #[derive(Clone, Copy, JsonSchema, Serialize)]
 #[schemars(rename = "Weights")]
@@ -59,12 +59,12 @@ pub(super) struct Proxy<'a> {
     service: &'a Service,
     form: ProxyForm,
     /// A filter serializes the row once for each comparison.
-    parsed: OnceCell<Option<serde_json::Value>>,
+    parsed: OnceLock<Option<serde_json::Value>>,
 }
 
 impl<'a> Proxy<'a> {
     pub(super) const fn new(service: &'a Service, form: ProxyForm) -> Self {
-        Self { service, form, parsed: OnceCell::new() }
+        Self { service, form, parsed: OnceLock::new() }
     }
 }
 
