@@ -36,6 +36,12 @@ pub(super) fn explain_empty(mut output: Output, root: &ArgMatches, environment: 
     let prefix = matches.try_get_one::<String>("words").ok().flatten().map_or("", |key| key.trim_start_matches('/'));
     // Responses do not tell an anonymous caller that they are filtered.
     let is_denied_without_token = || {
+        // A token file may be a pipe, which cannot be read twice.
+        if matches!(matches.try_contains_id("token-file"), Ok(true))
+            || (environment.env)("CONSUL_HTTP_TOKEN_FILE").is_some_and(|path| !path.is_empty())
+        {
+            return None;
+        }
         let options = Options::read(matches, &environment.env).ok().filter(Options::lacks_token)?;
         may_read(&Client::new(options).ok()?, &[(resource, prefix)]).map(|is_allowed| !is_allowed)
     };
