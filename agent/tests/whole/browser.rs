@@ -122,6 +122,7 @@ impl Browser {
             Some("Runtime.consoleAPICalled") => Some(params["args"].to_string()),
             Some("Runtime.exceptionThrown") => Some(params["exceptionDetails"].to_string()),
             Some("Log.entryAdded") => Some(params["entry"].to_string()),
+            Some("Page.javascriptDialogOpening") => panic!("a dialog blocks the page: {params}"),
             _ => None,
         });
     }
