@@ -12,5 +12,8 @@ pub fn same(a: &str, b: &str) -> bool {
     fn plain(text: &str) -> impl Iterator<Item = char> {
         text.chars().filter(|c| *c != '_').flat_map(char::to_lowercase)
     }
-    plain(a).eq(plain(b))
+    fn plain_ascii(text: &str) -> impl Iterator<Item = u8> {
+        text.bytes().filter(|byte| *byte != b'_').map(|byte| byte.to_ascii_lowercase())
+    }
+    if a.is_ascii() && b.is_ascii() { plain_ascii(a).eq(plain_ascii(b)) } else { plain(a).eq(plain(b)) }
 }
