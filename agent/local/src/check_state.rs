@@ -28,6 +28,13 @@ impl Local {
         effects.push(Effect::Persist { ticket: None, writes });
     }
 
+    /// The end of a TTL, in hundredths of its length. A repeated registration is written to disk only if it changes this.
+    pub(super) fn coarse_deadline(&self, key: &Key, kind: &Kind) -> Option<u128> {
+        let Kind::Ttl(ttl) = kind else { return None };
+        let expires_ms = self.unix_ms(self.scheduler.ttl_deadline(key)?);
+        Some(u128::from(expires_ms) * 100 / ttl.as_millis().max(1))
+    }
+
     /// Stores the status with which a check begins. A critical one needs no record, unless the definition has another.
     pub(super) fn persist_first_status(&self, key: &Key, effects: &mut Vec<Effect>) {
         let Some(check) = self.checks.get(key) else { return };

@@ -202,9 +202,13 @@ impl Local {
         // shows that its program lives, and so renews a TTL; a reload does not.
         if !same_spec || (origin == Origin::Api && matches!(spec.kind, Kind::Ttl(_))) {
             self.contacts.stale.insert(service);
-            effects.extend(self.scheduler.begin_for(service_name, now, &key, spec, None).map(Effect::Stop));
+            let stored = self.coarse_deadline(&key, &spec.kind);
+            effects
+                .extend(self.scheduler.begin_for(service_name, now, &key, Arc::clone(&spec), None).map(Effect::Stop));
             self.scheduler.start_from(&key, status);
-            self.persist_first_status(&key, effects);
+            if !same_spec || self.coarse_deadline(&key, &spec.kind) != stored {
+                self.persist_first_status(&key, effects);
+            }
         }
         true
     }

@@ -83,6 +83,20 @@ fn a_repeated_registration_moves_the_stored_deadline() {
 }
 
 #[test]
+fn frequent_registrations_are_stored_a_hundred_times_in_a_ttl() {
+    let mut bench = Bench::new();
+    let mut records = Vec::new();
+    for _ in 0..1000 {
+        bench.apply(service(&initially_passing())).unwrap();
+        records.push(bench.disk["state/service:web"].clone());
+        bench.after(SECOND / 100);
+    }
+    records.dedup();
+    assert!((100..=101).contains(&records.len()), "{}", records.len());
+    assert_eq!(bench.restart_after(9, &[]).check(CHECK).0, Status::Passing);
+}
+
+#[test]
 fn an_earlier_date_does_not_extend_a_ttl() {
     let mut bench = Bench::new();
     bench.local.set_wall_clock(3_600_000);
