@@ -2,7 +2,9 @@
 
 use crate::agent::escape;
 use crate::intentions::Intentions;
-use lictor_catalog::mesh::{Chain, GatewayService, IngressGateway, MeshSettings, Proxy, ServiceResolver};
+use lictor_catalog::mesh::{
+    CentralDefaults, Chain, GatewayService, IngressGateway, MeshSettings, Proxy, ServiceResolver,
+};
 use lictor_catalog::model::{self, Secret, ServiceKind, Status};
 use lictor_catalog::query;
 use serde::Deserialize;
@@ -37,6 +39,7 @@ pub enum Data {
     IngressEntry(Arc<IngressGateway>),
     ResolverEntry(Arc<ServiceResolver>),
     GatewayServices(Arc<[GatewayService]>),
+    CentralDefaults(Arc<CentralDefaults>),
 }
 
 /// A proxy or a gateway as its agent shows it, with the central defaults merged in.

@@ -53,6 +53,8 @@ pub enum Resource {
     IngressEntry(String),
     ResolverEntry(String),
     GatewayServices(String),
+    /// The config entries that are merged into the proxies of this service.
+    CentralDefaults(String),
 }
 
 impl Resource {
@@ -112,6 +114,7 @@ impl Resource {
             Self::IngressEntry(gateway) => get("/v1/config/ingress-gateway/", gateway),
             Self::ResolverEntry(service) => get("/v1/config/service-resolver/", service),
             Self::GatewayServices(gateway) => get("/v1/catalog/gateway-services/", gateway),
+            Self::CentralDefaults(service) => get("/v1/internal/central-defaults/", service),
         }
     }
 
@@ -182,6 +185,7 @@ impl Resource {
                 other => return Err(format!("the response is a {}", other.kind())),
             },
             Self::ResolverEntry(_) => Data::ResolverEntry(Arc::new(decode_lenient(body)?)),
+            Self::CentralDefaults(_) => Data::CentralDefaults(Arc::new(decode_strict(body)?)),
             Self::GatewayServices(_) => {
                 let services: Option<Vec<serde_json::Value>> = decode_strict(body)?;
                 Data::GatewayServices(decode::<Vec<_>>(&services.unwrap_or_default().into())?.into())
@@ -228,6 +232,7 @@ impl fmt::Display for Resource {
             Self::IngressEntry(gateway) => write!(f, "the ingress-gateway entry {gateway:?}"),
             Self::ResolverEntry(service) => write!(f, "the service-resolver entry {service:?}"),
             Self::GatewayServices(gateway) => write!(f, "the services of the gateway {gateway:?}"),
+            Self::CentralDefaults(service) => write!(f, "the central defaults of {service:?}"),
         }?;
         self.remote().map_or(Ok(()), |name| write!(f, " in {name}"))
     }

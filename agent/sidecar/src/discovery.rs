@@ -5,7 +5,8 @@
 use crate::agent::Retry;
 use crate::balancer::{Address, Instance};
 use crate::definition::SLOW_START_KEY;
-use crate::proxy::Proxy;
+use crate::proxy::names::Port;
+use crate::proxy::{self, Proxy};
 use crate::settings::{Settings, UpstreamSpec};
 use crate::upstream::Upstream;
 use http::Method;
@@ -20,7 +21,7 @@ use lictor_runtime::os::clock;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -53,13 +54,29 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
+    pub(crate) fn only(address: Address) -> Self {
+        let instance = Instance { address, weight: 1, zone: String::new(), slow_start: None };
+        Self { index: LOWEST_INDEX, instances: vec![instance], ..Self::default() }
+    }
+
+    /// Whether it has no instance, not even an unhealthy one.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.instances.is_empty() && self.excluded.is_empty()
+    }
+
+    /// Whether there are instances, and the token may read none.
+    pub(crate) fn is_hidden(&self) -> bool {
+        self.filtered && self.is_empty()
+    }
+
     /// Why there is no instance.
-    pub(crate) fn absence_reason(&self) -> String {
+    pub(crate) fn absence_reason(&self, is_mesh: bool) -> String {
         let mut reasons: Vec<String> = self.excluded.iter().map(|(why, count)| format!("{count} {why}")).collect();
         if self.filtered {
             reasons.push("the token may not read the service or its nodes".to_owned());
         }
-        if reasons.is_empty() { "none is registered".to_owned() } else { reasons.join(", ") }
+        let none = if is_mesh { "none is registered in the mesh" } else { "none is registered" };
+        if reasons.is_empty() { none.to_owned() } else { reasons.join(", ") }
     }
 }
 
@@ -85,12 +102,10 @@ fn usable(instance: lictor_mesh::Instance, listen: SocketAddr) -> Result<Instanc
     }
 }
 
-/// A connection to such an instance would come back to the proxy, again and again.
+/// Other host names are checked when they are resolved.
 fn is_own_listener(address: &Address, listen: SocketAddr) -> bool {
     let ip = if address.host == "localhost" { Ok(IpAddr::V4(Ipv4Addr::LOCALHOST)) } else { address.host.parse() };
-    // Only a local address can be bound.
-    let is_covered = |ip| ip == listen.ip() || (listen.ip().is_unspecified() && UdpSocket::bind((ip, 0)).is_ok());
-    address.port == listen.port() && ip.is_ok_and(is_covered)
+    ip.is_ok_and(|ip| proxy::is_own_listener((ip, address.port).into(), listen))
 }
 
 /// Waits for a change after `index`. The first query (`index` 0) is stale, so that it works without a leader. Later ones
@@ -123,7 +138,12 @@ async fn fetch(agent: &impl Agent, upstream: &Upstream, index: u64) -> Result<Li
     };
     for instance in instances {
         let is_healthy = instance.is_healthy(false);
-        match usable(instance, spec.listen) {
+        let instance = match upstream.name().and_then(|name| name.port) {
+            Some(Port::Any(port)) => Ok(lictor_mesh::Instance { port, ..instance }),
+            Some(Port::Registered(port)) if port != instance.port => Err("at another port"),
+            _ => Ok(instance),
+        };
+        match instance.and_then(|instance| usable(instance, spec.listen)) {
             Ok(instance) => {
                 listing.instances.push(instance);
                 listing.retained += usize::from(!is_healthy);
@@ -134,13 +154,14 @@ async fn fetch(agent: &impl Agent, upstream: &Upstream, index: u64) -> Result<Li
     Ok(listing)
 }
 
-/// Loads the first list. A health query silently omits what the token may not read, so the permission is checked too.
-pub(crate) async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), AgentError> {
-    let denied = |reason: &str, rule: Rule| {
-        Err(AgentError::Denied { reason: reason.to_owned(), missing_rule: Some(rule.to_string()) })
-    };
-    let dotted = upstream.spec.dotted();
-    let names = Vec::from_iter([&upstream.spec].into_iter().chain(&dotted).map(|spec| &spec.service));
+fn denied(reason: &str, rule: Rule) -> Result<(), AgentError> {
+    Err(AgentError::Denied { reason: reason.to_owned(), missing_rule: Some(rule.to_string()) })
+}
+
+/// A health query silently omits what the token may not read.
+pub(crate) async fn check_permission(agent: &impl Agent, spec: &UpstreamSpec) -> Result<(), AgentError> {
+    let dotted = spec.dotted();
+    let names = Vec::from_iter([spec].into_iter().chain(&dotted).map(|spec| &spec.service));
     let permissions: Value =
         names.iter().map(|name| json!({"Resource": "service", "Segment": name, "Access": "read"})).collect();
     let response = agent.send(Request::new(Method::POST, "/v1/internal/acl/authorize", "").json(&permissions)).await?;
@@ -150,16 +171,25 @@ pub(crate) async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), 
             [tagged, dotted] => format!("the token may read neither the service {tagged:?} nor {dotted:?}"),
             _ => "the token may not read it".to_owned(),
         };
-        return denied(&reason, Rule::exact(Resource::Service, &upstream.spec.service, Level::Read));
+        return denied(&reason, Rule::exact(Resource::Service, &spec.service, Level::Read));
     }
-    // During an outage, the agent may know only the name with the tag.
-    if let Some(dotted) = &dotted
-        && let Ok((exists, _)) = exists(agent, dotted, 0).await
-    {
-        upstream.is_dotted.store(exists, Relaxed);
-    }
+    Ok(())
+}
+
+/// Whether a service has the whole name `TAG.NAME`. During an outage, the agent may know only the name with the tag.
+pub(crate) async fn is_dotted(agent: &impl Agent, spec: &UpstreamSpec) -> bool {
+    let Some(dotted) = spec.dotted() else { return false };
+    exists(agent, &dotted, 0).await.is_ok_and(|(exists, _)| exists)
+}
+
+/// Loads the first list.
+pub(crate) async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), AgentError> {
+    upstream.is_dotted.store(is_dotted(agent, &upstream.spec).await, Relaxed);
     let listing = fetch(agent, upstream, 0).await?;
-    if listing.filtered && listing.instances.is_empty() && listing.excluded.is_empty() {
+    if listing.is_empty() {
+        check_permission(agent, &upstream.spec).await?;
+    }
+    if listing.is_hidden() {
         return denied("the token may not read the nodes of its instances", Rule::every(Resource::Node, Level::Read));
     }
     upstream.update(listing);
@@ -238,7 +268,7 @@ async fn watch_instances(agent: &impl Agent, upstream: &Upstream, index: u64) {
 
 /// Finds the sidecar's zone, and sets it on the upstreams.
 pub(crate) async fn apply_zone(agent: &impl Agent, settings: &Settings, proxy: &Proxy) {
-    if settings.upstreams.is_empty() && settings.mesh.is_none() {
+    if !proxy.registry.has_ports() && settings.mesh.is_none() {
         return;
     }
     loop {

@@ -17,7 +17,7 @@ pub enum Error {
     Listen { purpose: String, address: SocketAddr, source: io::Error },
     #[error("the service's port {0} is in use before the program has started; stop its user, or choose another -port")]
     ServicePortInUse(u16),
-    #[error("the service's port {0} is also that of an upstream or of -metrics; give each its own")]
+    #[error("the service's port {0} is also that of an upstream, -http-proxy or -metrics; give each its own")]
     ServicePortGivenTwice(u16),
     #[error("the service {service:?} cannot be registered: {source}")]
     Registration { service: String, source: AgentError },
@@ -31,6 +31,8 @@ pub enum Error {
     AgentStopped(String),
     #[error("cannot {action}: {}", cause(.source))]
     System { action: &'static str, source: io::Error },
+    #[error("-domain={0:?} is not a domain name; give the agent's, such as consul")]
+    Domain(String),
 }
 
 impl Error {

@@ -12,8 +12,10 @@ mod agent;
 mod balancer;
 mod definition;
 mod discovery;
+mod environment;
 mod error;
 mod failover;
+mod lookup;
 mod mesh;
 mod metrics;
 mod options;
@@ -28,15 +30,13 @@ mod upstream;
 
 pub use definition::{ConnectOptions, Definition, DefinitionError, ServiceOptions};
 pub use error::Error;
-#[cfg(feature = "malformed")]
-pub use mesh::malformed;
 pub use options::{Options, Timer, TimerError};
 pub use settings::{MeshProxy, Protocol, Settings, UpstreamError, UpstreamSpec};
 
-use futures_util::future::{join, join_all, join3};
+use futures_util::future::{join, join_all, join4};
 use lictor_mesh::Agent;
 use lictor_runtime::os::open_files::OpenFiles;
-use mesh::Mesh;
+use mesh::{Mesh, MeshContext};
 use os::program::Program;
 use proxy::Proxy;
 use registration::{Phase, Registration};
@@ -44,6 +44,13 @@ use std::cell::Cell;
 use std::pin::pin;
 use supervisor::{Events, Supervisor};
 use tokio::sync::watch;
+
+/// Malformed requests: see `lictor_agent::malformed`.
+#[cfg(feature = "malformed")]
+pub mod malformed {
+    pub use crate::mesh::malformed::path;
+    pub use crate::proxy::names::malformed::target;
+}
 
 /// A sidecar whose ports are open.
 pub struct Sidecar {
@@ -68,7 +75,7 @@ impl Sidecar {
         let program = Program::find(&settings, OpenFiles::raise())?;
         let proxy = Proxy::bind(&settings, options)?;
         if let (Some(_), Some(service)) = (&program, &settings.service) {
-            startup::check_port(service, &settings)?;
+            startup::check_port(service, &settings, &proxy.options)?;
         }
         Ok(Self { settings, program, proxy })
     }
@@ -82,16 +89,16 @@ impl Sidecar {
         let agent_exit = pin!(agent_exit);
         let mut events = Events::new(agent_exit, self.proxy.options.stop_signal)?;
         let settings = &self.settings;
-        let preferred = self.proxy.preferred_upstreams();
         let is_reachable = Cell::new(settings.mesh.is_none());
         let mut registration =
             settings.service.as_ref().map(|service| Registration::new(agent, service, &is_reachable));
         let early_exit = tokio::select! {
-            checked = startup::check(agent, settings, &preferred, registration.as_mut()) => checked.map(|()| None)?,
+            checked = startup::check(agent, settings, &self.proxy, registration.as_mut()) => checked.map(|()| None)?,
             code = events.stop_before_start(settings) => Some(code),
         };
 
         let (phase, phases) = watch::channel(if early_exit.is_some() { Phase::Stopped } else { Phase::Starting });
+        let context = MeshContext::new(settings, &self.proxy);
         let supervision = async {
             if let Some(code) = early_exit {
                 return Ok(code);
@@ -100,8 +107,7 @@ impl Sidecar {
             let mut supervisor =
                 Supervisor { settings, proxy: &self.proxy, events: &mut events, phase: &phase, deadline: None };
             // It outlives the supervision, since its listeners may hold data.
-            let mut mesh =
-                settings.mesh.as_ref().map(|source| Mesh::new(agent, source, settings, &self.proxy, &is_reachable));
+            let mut mesh = settings.mesh.as_ref().map(|source| Mesh::new(agent, source, &context, &is_reachable));
             let code = match &mut mesh {
                 Some(mesh) => self.supervise_in_mesh(agent, &mut supervisor, mesh).await,
                 None => supervisor.run(self.program.as_ref()).await,
@@ -116,9 +122,16 @@ impl Sidecar {
             }
         };
         let watches = join_all(self.proxy.upstreams().map(|upstream| discovery::watch(agent, upstream)));
+        let lookups = async {
+            match &self.proxy.registry.names {
+                Some(names) if settings.mesh.is_some() => mesh::names::maintain(agent, &context, names).await,
+                Some(names) => lookup::maintain(agent, settings, &self.proxy, names).await,
+                None => {}
+            }
+        };
         let discovery = async {
             let reports = reports::send(agent, &self.proxy.registry, settings.mesh.is_some());
-            join3(watches, discovery::apply_zone(agent, settings, &self.proxy), reports).await;
+            join4(watches, lookups, discovery::apply_zone(agent, settings, &self.proxy), reports).await;
             std::future::pending().await
         };
         let (code, ()) = tokio::select! {

@@ -1,9 +1,9 @@
 //! The metrics of the upstreams, in the Prometheus text format.
 
 use crate::balancer::Outcome;
-use crate::settings::UpstreamSpec;
 use crate::upstream::Upstream;
 use http::StatusCode;
+use lictor_base::escape;
 use lictor_base::metrics::Histogram;
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -71,7 +71,7 @@ const SCALARS: &[Scalar] = &[
 ];
 
 pub(crate) fn render(upstreams: &[Arc<Upstream>]) -> String {
-    let reports: Vec<_> = upstreams.iter().map(|upstream| (labels(&upstream.spec), upstream.report())).collect();
+    let reports: Vec<_> = upstreams.iter().map(|upstream| (labels(upstream), upstream.report())).collect();
     let mut text = String::new();
     let mut family = |name: &str, kind: &str, help: &str, samples: &dyn Fn(&Report) -> Vec<Sample>| {
         let _ = writeln!(text, "# HELP {PREFIX}_{name} {help}\n# TYPE {PREFIX}_{name} {kind}");
@@ -115,16 +115,21 @@ fn histogram(histogram: &Histogram) -> Vec<Sample> {
     buckets.chain(totals).collect()
 }
 
-fn labels(spec: &UpstreamSpec) -> String {
-    let name = lictor_base::escape::label(&spec.to_string());
-    format!("upstream=\"{name}\",port=\"{}\"", spec.listen.port())
+fn labels(upstream: &Upstream) -> String {
+    let target = upstream.spec.to_string();
+    let mut labels = format!("upstream=\"{}\",port=\"{}\"", escape::label(&target), upstream.spec.listen.port());
+    // Several names can lead to one target.
+    if let Some(name) = upstream.name().map(ToString::to_string).filter(|name| *name != target) {
+        let _ = write!(labels, ",name=\"{}\"", escape::label(&name));
+    }
+    labels
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::options::UpstreamOptions;
-    use crate::settings::Protocol;
+    use crate::settings::{Protocol, UpstreamSpec};
     use std::net::Ipv4Addr;
     use std::time::Duration;
 

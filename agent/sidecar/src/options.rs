@@ -3,6 +3,7 @@
 use crate::settings::{Settings, UpstreamSpec};
 use lictor_base::time::parse_duration;
 use lictor_runtime::os::signals::Signal;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// Long enough for one retransmitted SYN.
@@ -36,6 +37,8 @@ pub struct Options {
     pub(crate) stop_signal: Option<Signal>,
     pub(crate) awaited: Vec<String>,
     pub(crate) wait_timeout: Duration,
+    pub(crate) http_proxy: Option<SocketAddr>,
+    pub(crate) domain: String,
 }
 
 /// The options of one upstream. A duration of zero means no limit.
@@ -52,6 +55,8 @@ pub(crate) struct UpstreamOptions {
     pub(crate) removal_timeout: Duration,
     pub(crate) logs_access: bool,
     pub(crate) adds_forwarded_for: bool,
+    /// The catalog does not describe this port, so its traffic is neither limited nor reported.
+    pub(crate) is_passthrough: bool,
 }
 
 impl Options {
@@ -69,6 +74,12 @@ impl Options {
     #[must_use]
     pub fn waiting_for(self, awaited: Vec<String>, wait_timeout: Duration) -> Self {
         Self { awaited, wait_timeout, ..self }
+    }
+
+    /// Serves an HTTP proxy at this address, which balances the requests for `NAME.service.DOMAIN`.
+    #[must_use]
+    pub fn with_http_proxy(self, http_proxy: Option<SocketAddr>, domain: String) -> Self {
+        Self { http_proxy, domain, ..self }
     }
 
     /// Reads `[UPSTREAM=]DURATION`. `upstreams`: all of them, if they are known at the start.
@@ -103,6 +114,11 @@ impl Options {
             removal_timeout: length(Timer::Removal, Duration::ZERO),
             logs_access: self.logs_access,
             adds_forwarded_for: self.adds_forwarded_for,
+            is_passthrough: false,
         }
+    }
+
+    pub(crate) fn passthrough(&self) -> UpstreamOptions {
+        UpstreamOptions { is_passthrough: true, logs_access: self.logs_access, ..UpstreamOptions::default() }
     }
 }

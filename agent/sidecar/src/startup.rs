@@ -3,6 +3,8 @@
 use crate::definition::Definition;
 use crate::discovery;
 use crate::error::Error;
+use crate::options::Options;
+use crate::proxy::Proxy;
 use crate::registration::Registration;
 use crate::settings::Settings;
 use crate::upstream::Upstream;
@@ -22,9 +24,10 @@ const REMOTE_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// If another process has the service's port, the health check would pass although the program cannot serve.
-pub(crate) fn check_port(service: &Definition, settings: &Settings) -> Result<(), Error> {
+pub(crate) fn check_port(service: &Definition, settings: &Settings, options: &Options) -> Result<(), Error> {
     let ip = service.address.trim_matches(['[', ']']).parse().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
-    let mut own = settings.upstreams.iter().map(|upstream| upstream.listen).chain(settings.metrics);
+    let mut own =
+        settings.upstreams.iter().map(|upstream| upstream.listen).chain(settings.metrics).chain(options.http_proxy);
     if own.any(|listen| listen.port() == service.port && (listen.ip() == ip || listen.ip().is_unspecified())) {
         return Err(Error::ServicePortGivenTwice(service.port));
     }
@@ -41,10 +44,15 @@ pub(crate) fn check_port(service: &Definition, settings: &Settings) -> Result<()
 pub(crate) async fn check<A: Agent>(
     agent: &A,
     settings: &Settings,
-    upstreams: &[Arc<Upstream>],
+    proxy: &Proxy,
     mut registration: Option<&mut Registration<'_, A>>,
 ) -> Result<(), Error> {
+    let upstreams = &proxy.preferred_upstreams();
     let attempts = async {
+        // The program's first request needs a lookup.
+        while settings.embedded_agent && proxy.registry.names.is_some() && !knows_leader(agent).await {
+            sleep(RETRY_INTERVAL).await;
+        }
         let mut has_leader = false;
         loop {
             let Err(error) = attempt(agent, upstreams, registration.as_deref_mut()).await else { return Ok(()) };

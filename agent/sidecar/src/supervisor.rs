@@ -1,11 +1,13 @@
 //! Starts, drains, stops and restarts the program.
 
+use crate::environment;
 use crate::error::Error;
 use crate::options::Options;
 use crate::os::program::{Child, Program};
 use crate::proxy::{Proxy, Registry};
 use crate::registration::Phase;
 use crate::settings::Settings;
+use futures_util::FutureExt as _;
 use lictor_base::backoff::Backoff;
 use lictor_base::rng::Rng;
 use lictor_base::time::{Instant, format_duration};
@@ -137,8 +139,11 @@ impl Supervisor<'_, '_> {
     async fn run_program(&mut self, program: &Program) -> Result<u8, Error> {
         let mut backoff = RESTART_BACKOFF;
         let mut rng = Rng::new(clock::now().0);
+        let for_proxy =
+            |listen| environment::for_proxy(listen, &self.proxy.options.domain, |name| std::env::var(name).ok());
+        let variables = self.proxy.program_address().map(for_proxy).unwrap_or_default();
         loop {
-            let mut child = program.start(self.settings.grace)?;
+            let mut child = program.start(self.settings.grace, &variables)?;
             let started = clock::now();
             self.phase.send_replace(Phase::Serving);
             let (code, shutdown) = self.wait(&mut child).await?;
@@ -219,6 +224,9 @@ impl Supervisor<'_, '_> {
     /// Serves a program that runs elsewhere, or none.
     async fn run_alone(&mut self) {
         self.phase.send_replace(Phase::Serving);
+        if let Some(address) = self.proxy.program_address() {
+            tracing::info!("the HTTP proxy is at {address}");
+        }
         service_manager::sidecar_ready();
         self.events.stop().await;
         let drain = self.begin_drain();
@@ -227,7 +235,7 @@ impl Supervisor<'_, '_> {
             sleep(drain).await;
             self.phase.send_replace(Phase::Stopped);
             // The program needs its upstreams to finish its requests.
-            if let Some(service) = self.settings.service.as_ref().filter(|_| !self.proxy.registry.load().is_empty()) {
+            if let Some(service) = self.settings.service.as_ref().filter(|_| self.proxy.registry.has_ports()) {
                 let closed = async {
                     while service.is_serving().await {
                         sleep(PORT_POLL_INTERVAL).await;
@@ -272,16 +280,19 @@ impl Supervisor<'_, '_> {
 async fn wait_for_upstreams(options: &Options, upstreams: &Registry, phase: &watch::Sender<Phase>) {
     let deadline = clock::now() + options.wait_timeout;
     for name in &options.awaited {
-        let has_instance = || upstreams.load().iter().any(|one| one.spec.is_named(name) && one.size() > 0);
-        if !has_instance() {
-            tracing::info!("waiting for an instance of {name:?}");
-            phase.send_replace(Phase::Waiting);
-            service_manager::sidecar_waits(deadline.since(clock::now()) + START_TIME);
+        let mut found = pin!(async {
+            while !upstreams.has_instance(name).await {
+                sleep(UPSTREAM_POLL_INTERVAL).await;
+            }
+        });
+        if found.as_mut().now_or_never().is_some() {
+            continue;
         }
-        while !has_instance() && clock::now() < deadline {
-            sleep(UPSTREAM_POLL_INTERVAL).await;
-        }
-        if !has_instance() {
+        tracing::info!("waiting for an instance of {name:?}");
+        phase.send_replace(Phase::Waiting);
+        let remaining = deadline.since(clock::now());
+        service_manager::sidecar_waits(remaining + START_TIME);
+        if timeout(remaining, found).await.is_err() {
             tracing::warn!(
                 "{name:?} has no instance after -wait-timeout={}; starting without it",
                 format_duration(options.wait_timeout)

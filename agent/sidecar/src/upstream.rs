@@ -4,6 +4,7 @@ use crate::balancer::{Address, Balancer, Fault, MemberId, Outcome, Results, Retr
 use crate::discovery::Listing;
 use crate::metrics::{Counters, Report};
 use crate::options::UpstreamOptions;
+use crate::proxy::names::Name;
 use crate::proxy::{Connections, Connector, Endpoint, Peer, UploadWait};
 use crate::settings::UpstreamSpec;
 use lictor_base::rng::Rng;
@@ -13,7 +14,8 @@ use lictor_mesh::{AgentError, Buckets};
 use lictor_runtime::os::clock;
 use lictor_runtime::os::exhaustion::OncePerMinute;
 use lictor_runtime::telemetry::log::ACCESS_TARGET;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -50,6 +52,9 @@ struct State {
     /// The last lookup has succeeded.
     is_current: bool,
     has_healthy: bool,
+    is_hidden: bool,
+    /// Set if all instances have the same.
+    common_port: Option<u16>,
     drained: Vec<Address>,
     /// The reason to give while there is no instance.
     absence_reason: String,
@@ -85,6 +90,8 @@ impl Upstream {
             index: 0,
             is_current: false,
             has_healthy: false,
+            is_hidden: false,
+            common_port: None,
             drained: Vec::new(),
             absence_reason: "the agent has not responded yet".to_owned(),
             probe_at: None,
@@ -92,7 +99,7 @@ impl Upstream {
         };
         Self {
             options,
-            connector: Arc::new(Connector { spec: spec.clone(), options, tls: None, connections }),
+            connector: Arc::new(Connector { spec: spec.clone(), name: None, options, tls: None, connections }),
             spec,
             caller: None,
             catalog: Mutex::default(),
@@ -114,6 +121,20 @@ impl Upstream {
         Self { active_max, ..self }
     }
 
+    pub(crate) fn with_name(mut self, name: Option<Name>) -> Self {
+        Arc::make_mut(&mut self.connector).name = name;
+        self
+    }
+
+    pub(crate) fn name(&self) -> Option<&Name> {
+        self.connector.name.as_ref()
+    }
+
+    /// Whether a request has created it. Clients can create any number, so the log has no line for each.
+    fn is_on_demand(&self) -> bool {
+        self.name().is_some() || self.options.is_passthrough
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         lock(&self.state)
     }
@@ -132,6 +153,21 @@ impl Upstream {
         self.state().has_healthy
     }
 
+    /// See [`Listing::is_hidden`].
+    pub(crate) fn is_hidden(&self) -> bool {
+        self.state().is_hidden
+    }
+
+    /// Whether a request or connection is in progress.
+    pub(crate) fn is_active(&self) -> bool {
+        self.state().counters.active > 0
+    }
+
+    /// Whether it has instances, and all at this port.
+    pub(crate) fn is_only_at(&self, port: u16) -> bool {
+        self.state().common_port == Some(port)
+    }
+
     pub(crate) fn set_zone(&self, zone: &str) {
         self.state().balancer.set_zone(zone);
     }
@@ -141,7 +177,10 @@ impl Upstream {
         let before = (state.index != 0).then(|| (state.balancer.values().len(), state.has_healthy));
         state.index = listing.index;
         state.is_current = true;
-        state.absence_reason = listing.absence_reason();
+        state.absence_reason = listing.absence_reason(self.is_in_mesh());
+        state.is_hidden = listing.is_hidden();
+        let mut ports = listing.instances.iter().map(|instance| instance.address.port);
+        state.common_port = ports.next().filter(|first| ports.all(|port| port == *first));
         state.has_healthy = listing.instances.len() > listing.retained;
         state.drained = listing.drained;
         let create = |address: &Address| Arc::new(Endpoint::new(address.clone(), Arc::clone(&self.connector)));
@@ -149,7 +188,7 @@ impl Upstream {
         let count = state.balancer.values().len();
         let has_healthy = state.has_healthy;
         drop(state);
-        if before != Some((count, has_healthy)) {
+        if before.map_or_else(|| !self.is_on_demand(), |before| before != (count, has_healthy)) {
             tracing::info!(upstream = %self.spec, count, retained = Some(listing.retained).filter(|count| *count > 0), "healthy instances");
         }
     }
@@ -242,8 +281,10 @@ impl Upstream {
 
     /// Counts and logs a request or connection that no instance has served.
     pub(crate) fn failed(&self, error: &dyn std::error::Error) {
+        static ON_DEMAND: OncePerMinute = OncePerMinute::new();
         self.count(|counters| counters.errors += 1);
-        if self.options.logs_access || self.log_throttle.lets() {
+        let throttle = if self.is_on_demand() { &ON_DEMAND } else { &self.log_throttle };
+        if self.options.logs_access || throttle.lets() {
             tracing::warn!(upstream = %self.spec, "{error}");
         }
     }
@@ -258,6 +299,10 @@ impl Upstream {
 
     pub(crate) fn endpoints(&self) -> Vec<Arc<Endpoint>> {
         self.state().balancer.values().cloned().collect()
+    }
+
+    pub(crate) fn close_idle(&self) {
+        self.endpoints().iter().for_each(|endpoint| endpoint.close_idle());
     }
 
     /// Whether it is reached by mutual TLS.

@@ -124,6 +124,7 @@ pub static DECODERS: &[Decoder] = &[
     decoder("rpc_frames", rpc::frames, rpc::framed, 64, 64),
     decoder("rpc_message", rpc::message, rpc::messages, 64, 64),
     decoder("sidecar_path", lictor_sidecar::malformed::path, by_hand, 512, 4096),
+    decoder("sidecar_target", lictor_sidecar::malformed::target, by_hand, 64, 256),
     decoder("xds_discovery", lictor_xds::malformed::discovery_stream, lictor_xds::malformed::discovery_seeds, 64, 2048),
     decoder("xds_stream", lictor_xds::malformed::stream, lictor_xds::malformed::seeds, 64, 256),
 ];

@@ -232,6 +232,9 @@ async fn paste(folder: &Path, network: &Network, blocks: &[Block]) -> String {
     let programs = [folder, Path::new(LICTOR).parent().unwrap()].map(|folder| folder.display().to_string()).join(":");
     let path = format!("{programs}:{}", std::env::var("PATH").unwrap());
     command.current_dir(folder).env("PATH", path).env("TMPDIR", folder).env_remove("CONSUL_HTTP_ADDR");
+    for name in ["http_proxy", "all_proxy", "no_proxy"] {
+        command.env_remove(name).env_remove(name.to_uppercase());
+    }
     // What is printed goes to a file, as something left running would hold a pipe open.
     let printed = fs::File::create(folder.join("printed")).unwrap();
     let mut command = tokio::process::Command::from(command);

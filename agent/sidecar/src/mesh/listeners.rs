@@ -1,21 +1,20 @@
 //! Turns a snapshot into listeners. A listener whose address and service stay keeps its port and its connections.
 
+use super::MeshContext;
 use super::exposed::{Exposed, ExposedConfig};
 use super::inbound::{HttpSettings, Inbound, InboundConfig};
 use super::intentions::Policy;
 use super::outbound::{Outbound, OutboundConfig};
-use super::routes::{RouteTable, http_version};
-use super::targets::{Target, Targets, listing, local_listing, local_target};
+use super::routes::http_version;
+use super::targets::{Targets, local_listing, local_target};
 use crate::error::Error;
-use crate::proxy::{self, Connections, Credentials, ForwardingPolicy, Proxy, Stream};
-use crate::settings::{Protocol, Settings, UpstreamSpec};
+use crate::proxy::{self, Connections, ForwardingPolicy, Stream};
+use crate::settings::{Protocol, UpstreamSpec};
 use arc_swap::ArcSwap;
 use http::Version;
-use lictor_base::rng::Rng;
 use lictor_catalog::mesh::{Upstream, UpstreamConfig, is_http};
 use lictor_mesh::{ExposedPath, Intentions, Registration, Sidecar, Snapshot};
 use lictor_notation::weak;
-use lictor_runtime::os::clock;
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -66,9 +65,7 @@ impl Drop for Listener {
 }
 
 pub(super) struct Listeners<'a> {
-    settings: &'a Settings,
-    proxy: &'a Proxy,
-    credentials: Arc<Credentials>,
+    context: &'a MeshContext<'a>,
     targets: Targets<'a>,
     listeners: BTreeMap<SocketAddr, Listener>,
     /// It outlives a listener, so that open connections get new intentions even if the port has changed.
@@ -78,9 +75,8 @@ pub(super) struct Listeners<'a> {
 }
 
 impl<'a> Listeners<'a> {
-    pub(super) fn new(settings: &'a Settings, proxy: &'a Proxy, credentials: Arc<Credentials>) -> Self {
-        let targets = Targets::new(settings, proxy, Arc::clone(&credentials));
-        Self { settings, proxy, credentials, targets, listeners: BTreeMap::new(), inbound: None, policy: None }
+    pub(super) fn new(context: &'a MeshContext<'a>) -> Self {
+        Self { context, targets: Targets::new(context, None), listeners: BTreeMap::new(), inbound: None, policy: None }
     }
 
     /// Applies at once to open listeners. New ones wait for [`Self::open`].
@@ -90,8 +86,18 @@ impl<'a> Listeners<'a> {
             let name = &upstream.destination_name;
             match upstream_address(upstream, settings) {
                 Ok(address) => {
-                    let config =
-                        self.outbound_config(address, settings, outbound, sidecar.inbound.leaf.datacenter(), warnings);
+                    let is_forced = |spec: &UpstreamSpec| spec.listen == address && spec.protocol == Protocol::Http;
+                    let is_forced = self.context.settings.upstreams.iter().any(is_forced);
+                    let datacenter = sidecar.inbound.leaf.datacenter();
+                    let config = OutboundConfig::new(
+                        &mut self.targets,
+                        address,
+                        is_forced,
+                        settings,
+                        outbound,
+                        datacenter,
+                        warnings,
+                    );
                     handlers.insert(address, self.outbound_handler(address, name, config));
                 }
                 Err(problem) => warnings.push(format!("the upstream {name:?} is not served: {problem}")),
@@ -110,7 +116,7 @@ impl<'a> Listeners<'a> {
                 warnings.push(format!("no incoming connection is accepted: {problem}"));
             }
         }
-        self.targets.publish();
+        self.context.proxy.registry.declared.store(Arc::new(self.targets.finish()));
         self.listeners.retain(|address, listener| match (handlers.get(address), &listener.handler) {
             (Some(Handler::Inbound(new)), Handler::Inbound(old)) => Arc::ptr_eq(new, old),
             (Some(Handler::Outbound(new)), Handler::Outbound(old)) => Arc::ptr_eq(new, old),
@@ -131,10 +137,10 @@ impl<'a> Listeners<'a> {
                 Handler::Outbound(outbound) => format!("the upstream {:?}", outbound.service),
                 Handler::Exposed(_) => "an exposed path".to_owned(),
             };
-            match proxy::open(&self.proxy.runtime, purpose.clone(), *address) {
+            match proxy::open(&self.context.proxy.runtime, purpose.clone(), *address) {
                 Ok(socket) => {
-                    let accepting = accept(socket, listener.handler.clone(), &self.proxy.connections);
-                    listener.task = Some(self.proxy.runtime.spawn(accepting).abort_handle());
+                    let accepting = accept(socket, listener.handler.clone(), &self.context.proxy.connections);
+                    listener.task = Some(self.context.proxy.runtime.spawn(accepting).abort_handle());
                     tracing::info!("{purpose} is at {address}");
                 }
                 Err(error) => result = result.and(Err(error)),
@@ -164,43 +170,6 @@ impl<'a> Listeners<'a> {
                 config: ArcSwap::from_pointee(config),
             })),
         }
-    }
-
-    fn outbound_config(
-        &mut self,
-        listen: SocketAddr,
-        settings: &UpstreamConfig,
-        outbound: &lictor_mesh::Outbound,
-        own_datacenter: &str,
-        warnings: &mut Vec<String>,
-    ) -> OutboundConfig {
-        let chain = &*outbound.chain;
-        let is_forced = |spec: &UpstreamSpec| spec.listen == listen && spec.protocol == Protocol::Http;
-        let is_http = is_http(&chain.protocol) || self.settings.upstreams.iter().any(is_forced);
-        let protocol = if is_http { Protocol::Http } else { Protocol::Tcp };
-        let targets = chain.targets.iter().map(|(id, target)| {
-            let tag = Some(target.service_subset.clone()).filter(|subset| !subset.is_empty());
-            let datacenter = Some(target.datacenter.clone()).filter(|name| !name.is_empty() && name != own_datacenter);
-            let key = Target {
-                spec: UpstreamSpec { tag, datacenter, ..UpstreamSpec::new(target.service.clone(), listen, protocol) },
-                tls: Some((target.sni.clone(), target.datacenter.clone())),
-                connect_timeout: positive(target.connect_timeout.0).map(Duration::from_nanos),
-                active_max: active_max(settings, &chain.protocol),
-            };
-            let instances = outbound.instances.get(id).map_or(&[][..], |instances| instances);
-            self.targets.update(key, listing(instances, target.subset.only_passing))
-        });
-        let targets = targets.collect();
-        let table = RouteTable::new(chain, Rng::new(clock::now().0).number() as u32);
-        warnings.extend(table.problem.iter().map(|problem| format!("{problem}; requests that reach it fail")));
-        if chain.nodes.values().filter_map(|node| node.load_balancer.as_ref()).any(|balancer| balancer.is_hash_based())
-        {
-            warnings.push(format!(
-                "this proxy does not hash requests, so those for {:?} go to any instance",
-                chain.service_name
-            ));
-        }
-        OutboundConfig { is_http, table, targets }
     }
 
     fn expose(
@@ -245,8 +214,8 @@ impl<'a> Listeners<'a> {
         self.deny_inbound();
         let inbound = Inbound::new(
             service.to_owned(),
-            Arc::clone(&self.credentials),
-            Arc::clone(&self.proxy.connections),
+            Arc::clone(&self.context.credentials),
+            Arc::clone(&self.context.proxy.connections),
             config,
         );
         Handler::Inbound(Arc::clone(self.inbound.insert(Arc::new(inbound))))
@@ -308,12 +277,12 @@ fn accept(
     })
 }
 
-fn positive(number: impl TryInto<u64>) -> Option<u64> {
+pub(super) fn positive(number: impl TryInto<u64>) -> Option<u64> {
     number.try_into().ok().filter(|number| *number > 0)
 }
 
 /// Nothing is queued, so each limit bounds what is in progress. HTTP/1 needs a connection for each request.
-fn active_max(settings: &UpstreamConfig, protocol: &str) -> u64 {
+pub(super) fn active_max(settings: &UpstreamConfig, protocol: &str) -> u64 {
     let limits = settings.limits.clone().unwrap_or_default();
     let connections = limits.max_connections.filter(|_| !matches!(protocol, "http2" | "grpc"));
     let requests = limits.max_concurrent_requests.filter(|_| is_http(protocol));
@@ -332,11 +301,15 @@ fn refuse_envoy_json(settings: [(&str, &String); 2]) -> Result<(), String> {
     given.map_or(Ok(()), |(key, _)| Err(format!("this proxy cannot apply {key}; remove it, or use Envoy")))
 }
 
-fn upstream_address(upstream: &Upstream, settings: &UpstreamConfig) -> Result<SocketAddr, String> {
+pub(super) fn check_upstream(settings: &UpstreamConfig) -> Result<(), String> {
     refuse_envoy_json([
         ("envoy_listener_json", &settings.envoy_listener_json),
         ("envoy_cluster_json", &settings.envoy_cluster_json),
-    ])?;
+    ])
+}
+
+fn upstream_address(upstream: &Upstream, settings: &UpstreamConfig) -> Result<SocketAddr, String> {
+    check_upstream(settings)?;
     if upstream.local_bind_port == 0 {
         return Err("this proxy does not listen on Unix sockets; give LocalBindPort".to_owned());
     }

@@ -2,7 +2,7 @@
 //!
 //! [`Mesh`] follows the snapshots of `lictor_mesh` on the main thread, and `listeners` turns each into the configuration
 //! of the listeners, which the proxy's threads read without a lock. `intentions`, `routes`, `matcher` and `path` make
-//! the decisions, and have no I/O.
+//! the decisions, and have no I/O. `names` follows the upstreams that are requested at `-http-proxy`.
 
 mod exposed;
 #[cfg(test)]
@@ -11,8 +11,9 @@ mod inbound;
 mod intentions;
 mod listeners;
 #[cfg(feature = "malformed")]
-pub mod malformed;
+pub(crate) mod malformed;
 mod matcher;
+pub(crate) mod names;
 mod outbound;
 mod path;
 mod routes;
@@ -33,16 +34,32 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 /// How long the program's start waits for the first configuration, and for its ports.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 const BIND_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 
+/// What the listeners and the requested names share.
+pub(crate) struct MeshContext<'a> {
+    settings: &'a Settings,
+    proxy: &'a Proxy,
+    credentials: Arc<Credentials>,
+    /// The snapshot that is in force.
+    snapshot: watch::Sender<Option<Snapshot>>,
+}
+
+impl<'a> MeshContext<'a> {
+    pub(crate) fn new(settings: &'a Settings, proxy: &'a Proxy) -> Self {
+        Self { settings, proxy, credentials: Arc::default(), snapshot: watch::Sender::default() }
+    }
+}
+
 pub(crate) struct Mesh<'a> {
     snapshots: Snapshots<'a>,
     listeners: Listeners<'a>,
-    credentials: Arc<Credentials>,
+    context: &'a MeshContext<'a>,
     material: Option<TlsMaterial>,
     /// The warnings of the last snapshot, so that each is logged once.
     warnings: BTreeSet<String>,
@@ -54,15 +71,13 @@ impl<'a> Mesh<'a> {
     pub(crate) fn new(
         agent: &'a impl Agent,
         source: &'a MeshProxy,
-        settings: &'a Settings,
-        proxy: &'a Proxy,
+        context: &'a MeshContext<'a>,
         is_reachable: &'a Cell<bool>,
     ) -> Self {
-        let credentials = Arc::default();
         Self {
             snapshots: snapshots::follow(agent, source),
-            listeners: Listeners::new(settings, proxy, Arc::clone(&credentials)),
-            credentials,
+            listeners: Listeners::new(context),
+            context,
             material: None,
             warnings: BTreeSet::new(),
             is_reachable,
@@ -124,6 +139,7 @@ impl<'a> Mesh<'a> {
             tracing::warn!("{warning}");
         }
         self.warnings = warnings;
+        self.context.snapshot.send_replace(Some(snapshot.clone()));
         self.open()
     }
 
@@ -150,7 +166,7 @@ impl<'a> Mesh<'a> {
         if self.material.as_ref() == Some(&material) {
             return;
         }
-        match self.credentials.update(&material) {
+        match self.context.credentials.update(&material) {
             Ok(()) => {
                 tracing::info!("loaded the certificate of {} and the roots", leaf.uri);
                 self.material = Some(material);

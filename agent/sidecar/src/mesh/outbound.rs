@@ -1,26 +1,97 @@
-//! The listener of one upstream in the mesh.
+//! One upstream in the mesh: its routes and targets, and its listener.
 
-use super::routes::{Destination, RouteTable};
-use crate::failover;
-use crate::proxy::{self, Owner, Plan, Rejection, Router, Stream};
+use super::listeners::{active_max, positive};
+use super::routes::{self, RouteTable};
+use super::targets::{Target, Targets, listing};
+use crate::proxy::{self, Destination, Owner, Plan, Rejection, Router, Stream};
+use crate::settings::{Protocol, UpstreamSpec};
 use crate::upstream::Upstream;
 use arc_swap::ArcSwap;
 use http::request;
+use lictor_base::rng::Rng;
+use lictor_catalog::mesh::{UpstreamConfig, is_http};
+use lictor_runtime::os::clock;
+use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
 pub(super) struct OutboundConfig {
-    pub(super) is_http: bool,
-    pub(super) table: RouteTable,
+    service: String,
+    is_http: bool,
+    table: RouteTable,
     /// One for each target of the chain.
-    pub(super) targets: Vec<Arc<Upstream>>,
+    targets: Vec<Arc<Upstream>>,
 }
 
 impl OutboundConfig {
+    /// `forces_http` overrides the protocol `tcp`.
+    pub(super) fn new(
+        balancers: &mut Targets<'_>,
+        listen: SocketAddr,
+        forces_http: bool,
+        settings: &UpstreamConfig,
+        outbound: &lictor_mesh::Outbound,
+        own_datacenter: &str,
+        warnings: &mut Vec<String>,
+    ) -> Self {
+        let chain = &*outbound.chain;
+        let is_http = is_http(&chain.protocol) || forces_http;
+        let protocol = if is_http { Protocol::Http } else { Protocol::Tcp };
+        let targets = chain.targets.iter().map(|(id, target)| {
+            let tag = Some(target.service_subset.clone()).filter(|subset| !subset.is_empty());
+            let datacenter = Some(target.datacenter.clone()).filter(|name| !name.is_empty() && name != own_datacenter);
+            let key = Target {
+                spec: UpstreamSpec { tag, datacenter, ..UpstreamSpec::new(target.service.clone(), listen, protocol) },
+                tls: Some((target.sni.clone(), target.datacenter.clone())),
+                connect_timeout: positive(target.connect_timeout.0).map(Duration::from_nanos),
+                active_max: active_max(settings, &chain.protocol),
+            };
+            let instances = outbound.instances.get(id).map_or(&[][..], |instances| instances);
+            balancers.update(key, listing(instances, target.subset.only_passing))
+        });
+        let targets = targets.collect();
+        let table = RouteTable::new(chain, Rng::new(clock::now().0).number() as u32);
+        warnings.extend(table.problem.iter().map(|problem| format!("{problem}; requests that reach it fail")));
+        if chain.nodes.values().filter_map(|node| node.load_balancer.as_ref()).any(|balancer| balancer.is_hash_based())
+        {
+            warnings.push(format!(
+                "this proxy does not hash requests, so those for {:?} go to any instance",
+                chain.service_name
+            ));
+        }
+        Self { service: chain.service_name.clone(), is_http, table, targets }
+    }
+
     /// In order of preference.
-    fn targets_of(&self, destination: &Destination) -> impl Iterator<Item = &Arc<Upstream>> {
+    fn targets_of(&self, destination: &routes::Destination) -> impl Iterator<Item = &Arc<Upstream>> {
         destination.targets.iter().filter_map(|position| self.targets.get(*position))
+    }
+}
+
+impl Router for OutboundConfig {
+    fn service(&self) -> &str {
+        &self.service
+    }
+
+    fn route(&self, head: &mut request::Parts) -> Result<Plan, Rejection> {
+        let destination = self.table.route(head)?;
+        Plan::with_targets(self.targets_of(destination), Some(Arc::clone(&destination.forwarding)))
+    }
+}
+
+impl Destination for OutboundConfig {
+    fn upstreams(&self) -> &[Arc<Upstream>] {
+        &self.targets
+    }
+
+    fn route_connection(&self) -> Result<Plan, Rejection> {
+        Plan::with_targets(self.table.connect().into_iter().flat_map(|destination| self.targets_of(destination)), None)
+    }
+
+    fn is_http(&self) -> bool {
+        self.is_http
     }
 }
 
@@ -34,21 +105,17 @@ impl Outbound {
         let config = self.config.load_full();
         let is_http = config.is_http;
         let stream = Stream::plain(socket);
-        let target = if is_http {
-            None
-        } else {
-            config.table.connect().and_then(|destination| failover::choose(config.targets_of(destination)))
-        };
+        let plan = if is_http { None } else { config.route_connection().ok() };
         // An HTTP connection belongs to no target, so the first counts it.
-        if let Some(counted) = target.as_ref().map(|(target, _)| target).or_else(|| config.targets.first()) {
+        if let Some(counted) = plan.as_ref().map(|plan| &plan.upstream).or_else(|| config.targets.first()) {
             counted.count(|counters| counters.connections += 1);
         }
         // A long connection must not keep targets alive that have left the chain.
         drop(config);
         if is_http {
             proxy::serve_http(stream, self, buffers, owner).await;
-        } else if let Some((target, fallbacks)) = target {
-            proxy::serve_tcp(stream, target, fallbacks, owner).await;
+        } else if let Some(Plan { upstream, fallbacks, .. }) = plan {
+            proxy::serve_tcp(stream, upstream, fallbacks, owner).await;
         }
     }
 }
@@ -59,8 +126,6 @@ impl Router for Outbound {
     }
 
     fn route(&self, head: &mut request::Parts) -> Result<Plan, Rejection> {
-        let config = self.config.load();
-        let destination = config.table.route(head)?;
-        Plan::with_targets(config.targets_of(destination), Some(Arc::clone(&destination.forwarding)))
+        self.config.load().route(head)
     }
 }

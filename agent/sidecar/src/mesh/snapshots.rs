@@ -11,12 +11,12 @@ use std::task::Poll;
 
 pub(super) type Snapshots<'a> = LocalBoxStream<'a, Result<Snapshot, SnapshotError>>;
 
-fn watch<'a>(agent: &'a impl Agent, resource: Resource) -> LocalBoxStream<'a, Data> {
+pub(super) fn watch<'a>(agent: impl Agent + 'a, resource: Resource) -> LocalBoxStream<'a, Data> {
     lictor_mesh::watch(agent, resource, Rng::new(clock::now().0)).boxed_local()
 }
 
 fn of_source<'a>(agent: &'a impl Agent, source: Source) -> Snapshots<'a> {
-    lictor_mesh::follow(source, |resource| watch(agent, resource.clone())).boxed_local()
+    lictor_mesh::follow(source, move |resource| watch(agent, resource.clone())).boxed_local()
 }
 
 pub(super) fn follow<'a>(agent: &'a impl Agent, proxy: &'a MeshProxy) -> Snapshots<'a> {

@@ -1,10 +1,12 @@
 //! The balancers of a proxy: one for each target of each upstream, and one for the local service.
 
+use super::MeshContext;
 use crate::balancer::{Address, Instance};
 use crate::definition::SLOW_START_KEY;
 use crate::discovery::{Listing, drained};
-use crate::proxy::{Credentials, Peer, Proxy};
-use crate::settings::{Protocol, Settings, UpstreamSpec};
+use crate::proxy::Peer;
+use crate::proxy::names::Name;
+use crate::settings::{Protocol, UpstreamSpec};
 use crate::upstream::Upstream;
 use lictor_base::time::parse_duration;
 use lictor_mesh::{Health, Registration};
@@ -28,17 +30,17 @@ pub(super) struct Target {
 }
 
 pub(super) struct Targets<'a> {
-    settings: &'a Settings,
-    proxy: &'a Proxy,
-    credentials: Arc<Credentials>,
+    context: &'a MeshContext<'a>,
+    /// Set if they belong to a name at `-http-proxy`.
+    name: Option<Name>,
     /// The targets of the last snapshot that the current one has not used yet.
     previous: HashMap<Target, Arc<Upstream>>,
     current: Vec<(Target, Arc<Upstream>)>,
 }
 
 impl<'a> Targets<'a> {
-    pub(super) fn new(settings: &'a Settings, proxy: &'a Proxy, credentials: Arc<Credentials>) -> Self {
-        Self { settings, proxy, credentials, previous: HashMap::new(), current: Vec::new() }
+    pub(super) fn new(context: &'a MeshContext<'a>, name: Option<Name>) -> Self {
+        Self { context, name, previous: HashMap::new(), current: Vec::new() }
     }
 
     /// The target's balancer, with these instances.
@@ -49,25 +51,27 @@ impl<'a> Targets<'a> {
         upstream
     }
 
-    /// Ends a snapshot, and drops the targets that it has not updated.
-    pub(super) fn publish(&mut self) {
-        self.proxy.registry.store(Arc::new(self.current.iter().map(|(_, upstream)| Arc::clone(upstream)).collect()));
+    /// Ends a snapshot, and returns its targets. The others are dropped.
+    pub(super) fn finish(&mut self) -> Vec<Arc<Upstream>> {
+        let upstreams = self.current.iter().map(|(_, upstream)| Arc::clone(upstream)).collect();
         self.previous = self.current.drain(..).collect();
+        upstreams
     }
 
     fn create(&self, target: &Target) -> Upstream {
+        let MeshContext { settings, proxy, credentials, .. } = self.context;
         let tls = target.tls.clone().map(|(sni, datacenter)| {
             Arc::new(Peer {
-                credentials: Arc::clone(&self.credentials),
+                credentials: Arc::clone(credentials),
                 sni,
                 datacenter,
                 service: target.spec.service.clone(),
             })
         });
-        let options = self.proxy.options.of(&target.spec, self.settings);
-        let upstream = Upstream::new(target.spec.clone(), options, Arc::clone(&self.proxy.connections));
-        upstream.set_zone(self.proxy.zone());
-        upstream.with_connector(target.connect_timeout, tls).with_limit(target.active_max)
+        let options = proxy.options.of(&target.spec, settings);
+        let upstream = Upstream::new(target.spec.clone(), options, Arc::clone(&proxy.connections));
+        upstream.set_zone(proxy.zone());
+        upstream.with_connector(target.connect_timeout, tls).with_limit(target.active_max).with_name(self.name.clone())
     }
 }
 
@@ -105,12 +109,8 @@ pub(super) fn local_target(listen: SocketAddr, protocol: Protocol, connect_timeo
 /// The service behind the proxy, if it has a port.
 pub(super) fn local_listing(registration: &Registration, port: u16) -> Listing {
     let host = Some(registration.proxy.local_service_address.trim_matches(['[', ']'])).filter(|host| !host.is_empty());
-    let address = Address { host: host.unwrap_or("127.0.0.1").to_owned(), port };
-    let mut listing = Listing { index: 1, ..Listing::default() };
-    if address.port == 0 {
-        listing.excluded.insert("without a port", 1);
-    } else {
-        listing.instances.push(Instance { address, weight: 1, zone: String::new(), slow_start: None });
+    if port == 0 {
+        return Listing { index: 1, excluded: [("without a port", 1)].into(), ..Listing::default() };
     }
-    listing
+    Listing::only(Address { host: host.unwrap_or("127.0.0.1").to_owned(), port })
 }

@@ -1,5 +1,6 @@
 //! Supervision needs signals, so no sidecar starts on Windows, and these types have no values.
 
+use crate::environment::Variables;
 use crate::error::Error;
 use crate::settings::Settings;
 use lictor_runtime::os::open_files::OpenFiles;
@@ -14,7 +15,7 @@ impl Program {
         Err(Error::system("run a sidecar on Windows")(io::ErrorKind::Unsupported.into()))
     }
 
-    pub(crate) const fn start(&self, _grace: Duration) -> Result<Child, Error> {
+    pub(crate) const fn start(&self, _grace: Duration, _variables: &Variables) -> Result<Child, Error> {
         match *self {}
     }
 }

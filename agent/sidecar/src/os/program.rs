@@ -1,5 +1,6 @@
 //! The supervised program and its process group.
 
+use crate::environment::Variables;
 use crate::error::Error;
 use crate::os::{self, executable};
 use crate::settings::Settings;
@@ -53,10 +54,11 @@ impl Program {
     }
 
     /// `grace` applies if the sidecar is killed.
-    pub(crate) fn start(&self, grace: Duration) -> Result<Child, Error> {
+    pub(crate) fn start(&self, grace: Duration, variables: &Variables) -> Result<Child, Error> {
         let failed = |source| Error::Program { program: self.name.clone(), source };
         let command = exec::supervised(self.open_files, &self.name, &self.arguments).map_err(failed)?;
         let mut command = tokio::process::Command::from(command);
+        command.envs(variables.iter().cloned());
         #[cfg(target_os = "linux")]
         if let Some(relay) = &self.relay {
             command.env("NOTIFY_SOCKET", relay.name());

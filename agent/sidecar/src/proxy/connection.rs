@@ -8,7 +8,7 @@ use super::body::{Body, BodyError, NextFrame};
 use super::connections::{Owner, SETTLE_TIME, Undelivered};
 use super::forward::{StreamReset, forward};
 use super::headers::escape_target;
-use super::router::Router;
+use super::router::{Router, Routing};
 use super::stream::Stream;
 use super::{CLIENT_STREAMS_MAX, CONNECTION_WINDOW, HEADER_BYTES_MAX, STREAM_WINDOW};
 use bytes::{Buf as _, Bytes};
@@ -43,9 +43,17 @@ const CANCEL_DELAY: Duration = Duration::from_secs(1);
 const READ_SIZE: usize = 8 << 10;
 
 /// `buffers` has a permit for each connection that may stay with hyper.
-pub(crate) async fn serve(stream: Stream, router: Arc<dyn Router>, buffers: Arc<Semaphore>, owner: Owner) {
-    let address = stream.socket().peer_addr().ok().map(|address| address.ip());
-    let mut client = Socket { address, ..Socket::new(stream, Bytes::new(), &owner) };
+pub(crate) fn serve(
+    stream: Stream,
+    router: Arc<dyn Router>,
+    buffers: Arc<Semaphore>,
+    owner: Owner,
+) -> impl Future<Output = ()> {
+    serve_socket(Socket::new(stream, Bytes::new(), &owner), Routing::Fixed(router), buffers, owner)
+}
+
+pub(super) async fn serve_socket(mut client: Socket, routing: Routing, buffers: Arc<Semaphore>, owner: Owner) {
+    client.address = client.stream.socket().peer_addr().ok().map(|address| address.ip());
     while client.unread.len() < HTTP2_START.len() {
         if !client.receive().await {
             return;
@@ -53,9 +61,9 @@ pub(crate) async fn serve(stream: Stream, router: Arc<dyn Router>, buffers: Arc<
     }
     // Both are boxed, so that an idle connection does not keep their memory.
     if client.unread.starts_with(HTTP2_START) {
-        return Box::pin(serve_http2(client, router, &owner)).await;
+        return Box::pin(serve_http2(client, routing, &owner)).await;
     }
-    while let Some(idle) = Box::pin(serve_http1(client, &*router, &buffers, &owner)).await {
+    while let Some(idle) = Box::pin(serve_http1(client, &routing, &buffers, &owner)).await {
         client = idle;
         if !client.unread.is_empty() {
             continue;
@@ -72,14 +80,14 @@ pub(crate) async fn serve(stream: Stream, router: Arc<dyn Router>, buffers: Arc<
     }
 }
 
-async fn serve_http2(mut client: Socket, router: Arc<dyn Router>, owner: &Owner) {
+async fn serve_http2(mut client: Socket, routing: Routing, owner: &Owner) {
     let address = client.address;
     let service = service_fn(|request: Request<Incoming>| {
         let is_head = request.method() == http::Method::HEAD;
-        let router = Arc::clone(&router);
+        let routing = routing.clone();
         let owner = owner.clone();
         async move {
-            let (response, _) = forward(&*router, request, address, &owner).await;
+            let (response, _) = forward(&routing, request, address, &owner).await;
             match response.extensions().get() {
                 Some(StreamReset(reason)) => Err(h2::Error::from(*reason)),
                 // In HTTP/2, hyper would send the text of the proxy's own errors.
@@ -111,7 +119,7 @@ async fn serve_http2(mut client: Socket, router: Arc<dyn Router>, owner: &Owner)
 }
 
 /// Returns the connection once it is idle without a permit, or `None` if it has ended or become a tunnel.
-async fn serve_http1(mut client: Socket, router: &dyn Router, buffers: &Semaphore, owner: &Owner) -> Option<Socket> {
+async fn serve_http1(mut client: Socket, routing: &Routing, buffers: &Semaphore, owner: &Owner) -> Option<Socket> {
     let permit = buffers.try_acquire().ok();
     let activity = Arc::clone(&client.activity);
     let address = client.address;
@@ -121,8 +129,8 @@ async fn serve_http1(mut client: Socket, router: &dyn Router, buffers: &Semaphor
     activity.is_reusable.store(false, Relaxed);
     let abandoned = Mutex::new(None);
     let service = service_fn(|request: Request<Incoming>| {
-        let is_safe = request.method().is_safe();
-        let response = respond(router, request, address, PendingResponse::new(&activity), owner);
+        let is_safe = request.method().is_safe() || request.method() == http::Method::CONNECT;
+        let response = respond(routing, request, address, PendingResponse::new(&activity), owner);
         if is_safe {
             Either::Left(response)
         } else {
@@ -176,14 +184,14 @@ async fn complete(response: BoxFuture<'_, Http1Response>, owner: &Owner) {
 type Http1Response = Result<Response<ResponseBody>, Infallible>;
 
 fn respond(
-    router: &dyn Router,
+    routing: &Routing,
     request: Request<Incoming>,
     address: Option<IpAddr>,
     pending: PendingResponse,
     owner: &Owner,
 ) -> impl Future<Output = Http1Response> {
     let is_http_10 = request.version() == http::Version::HTTP_10;
-    forward(router, request, address, owner).map(move |(response, was_received)| {
+    forward(routing, request, address, owner).map(move |(response, was_received)| {
         let is_tunnel = response.status() == StatusCode::SWITCHING_PROTOCOLS;
         pending.0.is_reusable.store(was_received && !is_tunnel, Relaxed);
         pending.0.needs_shutdown.store(is_tunnel || (is_http_10 && !response.body().is_complete()), Relaxed);
@@ -277,8 +285,8 @@ impl hyper::body::Body for ResponseBody {
 /// The socket, preceded by the bytes that were read from it already.
 pub(super) struct Socket {
     address: Option<IpAddr>,
-    stream: Stream,
-    unread: Bytes,
+    pub(super) stream: Stream,
+    pub(super) unread: Bytes,
     activity: Arc<Activity>,
     undelivered: Undelivered,
 }
@@ -298,7 +306,7 @@ impl Socket {
     }
 
     /// Waits for more bytes without holding a buffer. Returns false if the connection has ended.
-    async fn receive(&mut self) -> bool {
+    pub(super) async fn receive(&mut self) -> bool {
         std::future::poll_fn(|context| {
             let mut storage = [MaybeUninit::uninit(); READ_SIZE];
             let mut chunk = ReadBuf::uninit(&mut storage);

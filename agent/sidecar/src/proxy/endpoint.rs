@@ -2,6 +2,7 @@
 
 use super::body::Body;
 use super::connections::Connections;
+use super::names::Name;
 use super::stream::Stream;
 use super::tls::Peer;
 use super::{CONNECTION_WINDOW, HEADER_BYTES_MAX, STREAM_WINDOW};
@@ -25,6 +26,7 @@ use lictor_runtime::os::clock;
 use lictor_runtime::os::socket::limit_unsent;
 use socket2::{SockRef, TcpKeepalive};
 use std::io;
+use std::net::{SocketAddr, UdpSocket};
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::thread::ThreadId;
@@ -32,7 +34,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// A request fails if the server closes the idle connection at the same moment, which many servers do after 5 s.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The same for a request that cannot be repeated: gunicorn closes after 2 s, or 1 s if configured so.
 const UNREPEATABLE_IDLE_TIMEOUT: Duration = Duration::from_millis(500);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
@@ -55,6 +57,8 @@ const STREAMS_MAX: usize = 100;
 #[derive(Clone)]
 pub(crate) struct Connector {
     pub(crate) spec: UpstreamSpec,
+    /// The name that was requested at `-http-proxy`; `None` for any other upstream.
+    pub(crate) name: Option<Name>,
     pub(crate) options: UpstreamOptions,
     pub(crate) tls: Option<Arc<Peer>>,
     pub(crate) connections: Arc<Connections>,
@@ -115,6 +119,14 @@ pub(super) fn configure(socket: &SockRef<'_>) -> io::Result<()> {
     socket.set_tcp_keepalive(&KEEPALIVE)
 }
 
+/// A connection to such an address would come back to the proxy, again and again.
+pub(crate) fn is_own_listener(address: SocketAddr, listen: SocketAddr) -> bool {
+    let ip = address.ip().to_canonical();
+    // Only a local address can be bound.
+    address.port() == listen.port()
+        && (ip == listen.ip().to_canonical() || (listen.ip().is_unspecified() && UdpSocket::bind((ip, 0)).is_ok()))
+}
+
 impl Sender {
     pub(super) fn send(
         &mut self,
@@ -141,8 +153,9 @@ impl Endpoint {
     /// Whether it has been drained or replaced for `-removal-timeout`. An instance that has returned has a new endpoint, and in the
     /// mesh also its upstream may be new.
     pub(super) fn is_overdue(&self, upstreams: &[Arc<Upstream>], now: Instant) -> bool {
-        let Connector { spec, options, .. } = &*self.connector;
-        let own = || upstreams.iter().filter(|upstream| upstream.spec == *spec);
+        let Connector { spec, name, options, .. } = &*self.connector;
+        let related = || upstreams.iter().filter(|upstream| upstream.name() == name.as_ref());
+        let own = || related().filter(|upstream| upstream.spec == *spec);
         let mut removal = lock(&self.removal);
         let earlier = removal.take();
         if own().any(|upstream| upstream.lists(&self.address)) {
@@ -154,7 +167,7 @@ impl Endpoint {
         let is_alternative = |other: &UpstreamSpec| {
             other.listen == spec.listen && (spec.protocol == Protocol::Tcp || other.service == spec.service)
         };
-        let has_successor = upstreams.iter().any(|upstream| is_alternative(&upstream.spec) && upstream.has_healthy());
+        let has_successor = related().any(|upstream| is_alternative(&upstream.spec) && upstream.has_healthy());
         if !is_drain && !has_successor {
             return false;
         }
@@ -212,7 +225,7 @@ impl Endpoint {
     }
 
     /// One HTTP/2 connection stays open.
-    pub(super) fn close_idle(&self) {
+    pub(crate) fn close_idle(&self) {
         let now = clock::now();
         let mut pool = self.pool();
         let limit = if self.connector.tls.is_some() { TLS_IDLE_TIMEOUT } else { IDLE_TIMEOUT };
@@ -237,9 +250,13 @@ impl Endpoint {
     async fn open_stream(self: &Arc<Self>) -> io::Result<Stream> {
         let stream = dial::host(&self.address.host, self.address.port).await?;
         configure(&SockRef::from(&stream))?;
-        let Connector { options, tls, connections, .. } = &*self.connector;
+        let Connector { spec, options, tls, connections, .. } = &*self.connector;
+        if self.address.port == spec.listen.port() && is_own_listener(stream.peer_addr()?, spec.listen) {
+            return Err(io::Error::other("it is this proxy's own address"));
+        }
         let stream = match tls {
             Some(peer) => Box::pin(peer.connect(stream)).await?,
+            None if options.is_passthrough => return Ok(Stream::plain(stream)),
             None => Stream::plain(stream),
         };
         Ok(stream
@@ -251,8 +268,10 @@ impl Endpoint {
         stream.set_reset_on_close(true);
         stream.ignores_write_errors = true;
         let stream = TokioIo::new(RequestFirst::new(stream));
-        let (sender, connection) =
-            http1::Builder::new().max_headers(HEADERS_MAX).handshake(stream).await.map_err(io::Error::other)?;
+        let mut builder = http1::Builder::new();
+        // Some servers accept only the spelling that most clients use.
+        builder.max_headers(HEADERS_MAX).title_case_headers(self.connector.options.is_passthrough);
+        let (sender, connection) = builder.handshake(stream).await.map_err(io::Error::other)?;
         tokio::spawn(connection.with_upgrades());
         Ok(sender)
     }

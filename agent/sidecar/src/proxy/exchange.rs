@@ -8,6 +8,7 @@ use super::idle::IdleTimer;
 use super::relay::relay;
 use crate::balancer::{Fault, Outcome};
 use crate::upstream::Lease;
+use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 use hyper::body::{Body as _, Frame};
@@ -191,7 +192,7 @@ impl Exchange {
         let mut stream = parts.io.into_inner().into_inner();
         stream.ignores_write_errors = false;
         let instance = super::connection::Socket::new(stream, parts.read_buf, &owner);
-        let outcome = relay(TokioIo::new(client), instance, self.idle.take(), &owner).await;
+        let outcome = relay(TokioIo::new(client), Bytes::new(), instance, self.idle.take(), &owner).await;
         self.lease.report(|_| outcome);
     }
 }

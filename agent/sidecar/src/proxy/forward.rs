@@ -5,7 +5,8 @@ use super::connections::{Owner, Undelivered};
 use super::endpoint::ConnectError;
 use super::exchange::{Exchange, Upload, UploadWait};
 use super::idle::IdleTimer;
-use super::router::{ForwardingPolicy, Plan, Rejection, Router};
+use super::names::tunnel;
+use super::router::{ForwardingPolicy, Plan, Rejection, Router, Routing};
 use super::{headers, text};
 use crate::balancer::{Address, Fault, Outcome};
 use crate::failover::Fallbacks;
@@ -42,7 +43,7 @@ enum ForwardError {
     Idle(Address),
     #[error("the request's body is incomplete: {}", root_cause(.0))]
     RequestBody(BodyError),
-    #[error("CONNECT is not supported; use -upstream for TCP")]
+    #[error("CONNECT is not supported; use -upstream for TCP, or -http-proxy")]
     Tunnel,
 }
 
@@ -55,7 +56,7 @@ impl ForwardError {
         }
     }
 
-    fn rejection(&self, upstream: &Upstream) -> Rejection {
+    fn rejection(&self, upstream: &Upstream, forwarding: &ForwardingPolicy) -> Rejection {
         let status = match self {
             Self::NoInstance(_) | Self::Connect(_) | Self::Refused(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Broken { .. } => StatusCode::BAD_GATEWAY,
@@ -63,7 +64,11 @@ impl ForwardError {
             Self::RequestBody(_) => StatusCode::BAD_REQUEST,
             Self::Tunnel => StatusCode::NOT_IMPLEMENTED,
         };
-        Rejection::new(status, format!("upstream {:?}: {self}", upstream.spec.to_string()))
+        let mut rejection = Rejection::of_upstream(status, upstream, self);
+        if matches!(self, Self::Broken { .. }) && upstream.is_in_mesh() && forwarding.version.is_none() {
+            rejection.reason += "; its proxy also closes connections that the intentions deny";
+        }
+        rejection
     }
 }
 
@@ -123,7 +128,7 @@ struct Attempt {
 
 /// Also returns whether the request was received completely before the response began.
 pub(super) async fn forward(
-    router: &dyn Router,
+    routing: &Routing,
     request: Request<Incoming>,
     client: Option<IpAddr>,
     owner: &Owner,
@@ -131,6 +136,20 @@ pub(super) async fn forward(
     let undelivered = Undelivered::new(owner, true);
     let (mut head, body) = request.into_parts();
     let is_grpc = headers::is_grpc(head.version, &head.headers);
+    let destination;
+    let router: &dyn Router = match routing {
+        Routing::Fixed(router) => &**router,
+        Routing::ByName(names) if head.method == Method::CONNECT => {
+            return (tunnel::respond(names, &mut head, owner).await, false);
+        }
+        Routing::ByName(names) => {
+            destination = match names.select(&mut head).await {
+                Ok(destination) => destination,
+                Err(rejection) => return (error_response(rejection, is_grpc), body.is_end_stream()),
+            };
+            &*destination
+        }
+    };
     if let Some(reason) = headers::ambiguity(&head) {
         return (error_response(Rejection::new(StatusCode::BAD_REQUEST, reason), is_grpc), body.is_end_stream());
     }
@@ -177,7 +196,7 @@ pub(super) async fn forward(
     }
     let mut response = result.unwrap_or_else(|failure| {
         upstream.failed(&failure);
-        let mut response = error_response(failure.rejection(upstream), is_grpc);
+        let mut response = error_response(failure.rejection(upstream, forwarding), is_grpc);
         if let Some(reason) = failure.reset() {
             response.extensions_mut().insert(StreamReset(reason));
         }
@@ -362,7 +381,7 @@ fn is_refusal(error: &hyper::Error) -> bool {
         || remote_cause(error).is_some_and(|cause| cause.is_go_away() && cause.reason() == Some(h2::Reason::NO_ERROR))
 }
 
-fn error_response(rejection: Rejection, is_grpc: bool) -> Response<Body> {
+pub(super) fn error_response(rejection: Rejection, is_grpc: bool) -> Response<Body> {
     let Rejection { status, reason, location } = rejection;
     let message = format!("lictor sidecar: {reason}");
     if is_grpc {

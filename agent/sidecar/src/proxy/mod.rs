@@ -9,6 +9,8 @@ mod forward;
 mod headers;
 mod idle;
 mod link;
+pub(crate) mod names;
+mod registry;
 mod relay;
 mod router;
 mod stream;
@@ -20,9 +22,12 @@ mod tls;
 
 pub(crate) use connection::serve as serve_http;
 pub(crate) use connections::{Connections, Owner};
-pub(crate) use endpoint::{Connector, Endpoint};
+pub(crate) use endpoint::{Connector, Endpoint, is_own_listener};
 pub(crate) use exchange::UploadWait;
-pub(crate) use router::{ForwardingPolicy, HeaderChanges, Plan, Rejection, RetryPolicy, Router};
+pub(crate) use registry::Registry;
+pub(crate) use router::{
+    Destination, DirectRouter, ForwardingPolicy, HeaderChanges, Plan, Rejection, RetryPolicy, Router,
+};
 pub(crate) use stream::Stream;
 pub(crate) use tcp::serve as serve_tcp;
 pub(crate) use tls::{Credentials, Identity, Parameters, Peer, TlsMaterial};
@@ -32,16 +37,15 @@ use crate::options::Options;
 use crate::settings::{Protocol, Settings};
 use crate::upstream::Upstream;
 use crate::{failover, metrics};
-use arc_swap::ArcSwap;
 use body::Body;
 use http::{Response, StatusCode};
 use lictor_runtime::net::metrics_port;
 use lictor_runtime::os::clock;
-use router::DirectRouter;
+use names::Names;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::io;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use threads::Workers;
@@ -61,9 +65,6 @@ const STREAM_WINDOW: u32 = 256 << 10;
 /// Room for all streams, so that those which are not read cannot stall the others.
 const CONNECTION_WINDOW: u32 = STREAM_WINDOW * CLIENT_STREAMS_MAX;
 
-/// All current upstreams. In the mesh they change with the configuration.
-pub(crate) type Registry = ArcSwap<Vec<Arc<Upstream>>>;
-
 pub(crate) struct Proxy {
     pub(crate) options: Options,
     /// The upstreams outside the mesh.
@@ -72,6 +73,8 @@ pub(crate) struct Proxy {
     zone: OnceLock<String>,
     /// One for each upstream.
     listeners: Vec<Arc<TcpListener>>,
+    /// Those of `-http-proxy`. The program uses the last.
+    name_listeners: Vec<(Arc<TcpListener>, SocketAddr)>,
     metrics: Option<Arc<TcpListener>>,
     pub(crate) runtime: Handle,
     pub(crate) connections: Arc<Connections>,
@@ -97,13 +100,25 @@ impl Proxy {
             upstreams.push(Arc::new(DirectRouter(spec.by_datacenter().map(target).collect())));
         }
         let metrics = settings.metrics.map(|address| open(&runtime, "-metrics".to_owned(), address)).transpose()?;
-        let registry = Arc::new(Registry::from_pointee(upstreams.iter().flat_map(|direct| direct.0.clone()).collect()));
+        let name_listeners = open_for_names(&runtime, settings, &options)?;
+        let names = name_listeners.first().map(|(_, listen)| {
+            Names::new(
+                *listen,
+                &options.domain,
+                settings.mesh.is_some(),
+                options.passthrough(),
+                Arc::clone(&connections),
+            )
+        });
+        let declared = upstreams.iter().flat_map(|direct| direct.0.clone()).collect();
+        let registry = Arc::new(Registry::new(declared, names.transpose()?.map(Arc::new)));
         Ok(Self {
             options,
             upstreams,
             registry,
             zone: OnceLock::new(),
             listeners,
+            name_listeners,
             metrics,
             runtime,
             connections,
@@ -121,6 +136,11 @@ impl Proxy {
         self.upstreams.iter().filter_map(|direct| direct.0.first().cloned()).collect()
     }
 
+    /// Where the program reaches `-http-proxy`.
+    pub(crate) fn program_address(&self) -> Option<SocketAddr> {
+        self.name_listeners.last().map(|(_, listen)| *listen)
+    }
+
     /// Empty until it is known.
     pub(crate) fn zone(&self) -> &str {
         self.zone.get().map_or("", String::as_str)
@@ -128,13 +148,18 @@ impl Proxy {
 
     pub(crate) fn set_zone(&self, zone: String) {
         let zone = self.zone.get_or_init(|| zone);
-        self.registry.load().iter().for_each(|upstream| upstream.set_zone(zone));
+        self.registry.upstreams().iter().for_each(|upstream| upstream.set_zone(zone));
     }
 
     pub(crate) fn start(&self) {
         let runtime = &self.runtime;
         for (upstream, listener) in self.upstreams.iter().zip(&self.listeners) {
             runtime.spawn(serve_upstream(Arc::clone(listener), Arc::clone(upstream), &self.connections, BUFFERED_MAX));
+        }
+        if let Some(names) = &self.registry.names {
+            for (listener, listen) in &self.name_listeners {
+                runtime.spawn(Arc::clone(names).serve(Arc::clone(listener), *listen, &self.connections));
+            }
         }
         runtime.spawn(sweep(Arc::clone(&self.registry), Arc::clone(&self.connections)));
         if let Some(listener) = &self.metrics {
@@ -147,6 +172,24 @@ impl Proxy {
 pub(crate) fn open(runtime: &Handle, purpose: String, address: SocketAddr) -> Result<Arc<TcpListener>, Error> {
     let _context = runtime.enter();
     listen(address).map(Arc::new).map_err(|source| Error::Listen { purpose, address, source })
+}
+
+/// Only a port on loopback leads to other hosts, so a program always gets one.
+fn open_for_names(
+    runtime: &Handle,
+    settings: &Settings,
+    options: &Options,
+) -> Result<Vec<(Arc<TcpListener>, SocketAddr)>, Error> {
+    let mut addresses = Vec::from_iter(options.http_proxy);
+    if !settings.command.is_empty() && !options.http_proxy.is_none_or(names::is_loopback) {
+        addresses.push((Ipv4Addr::LOCALHOST, 0).into());
+    }
+    let open = |address| {
+        let listener = open(runtime, "-http-proxy".to_owned(), address)?;
+        let listen = listener.local_addr().map_err(Error::system("read the address of -http-proxy"))?;
+        Ok((listener, listen))
+    };
+    addresses.into_iter().map(open).collect()
 }
 
 fn listen(address: SocketAddr) -> io::Result<TcpListener> {
@@ -183,9 +226,12 @@ fn serve_upstream(
 async fn sweep(registry: Arc<Registry>, connections: Arc<Connections>) {
     loop {
         tokio::time::sleep(SWEEP_INTERVAL).await;
-        let upstreams = registry.load();
-        upstreams.iter().flat_map(|upstream| upstream.endpoints()).for_each(|endpoint| endpoint.close_idle());
         let now = clock::now();
+        if let Some(names) = &registry.names {
+            names.sweep(now);
+        }
+        let upstreams = registry.upstreams();
+        upstreams.iter().for_each(|upstream| upstream.close_idle());
         let mut overdue = HashMap::new();
         connections.links.sweep(|instance| {
             *overdue.entry(Arc::as_ptr(instance)).or_insert_with(|| instance.is_overdue(&upstreams, now))
@@ -194,7 +240,7 @@ async fn sweep(registry: Arc<Registry>, connections: Arc<Connections>) {
 }
 
 async fn serve_metrics(listener: Arc<TcpListener>, registry: Arc<Registry>) -> Infallible {
-    let page = move |path: &str| (path == "/metrics").then(|| (StatusCode::OK, metrics::render(&registry.load())));
+    let page = move |path: &str| (path == "/metrics").then(|| (StatusCode::OK, metrics::render(&registry.upstreams())));
     metrics_port::serve(&listener, page).await
 }
 

@@ -3,6 +3,7 @@
 use super::connections::{Owner, Undelivered};
 use super::idle::IdleTimer;
 use crate::balancer::Outcome;
+use bytes::Bytes;
 use lictor_runtime::os::clock;
 use std::io;
 use std::mem::MaybeUninit;
@@ -13,14 +14,15 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 const CHUNK_SIZE: usize = 32 << 10;
 
 /// Runs until both directions have ended, a stream cannot be read, or they are idle for too long. Only an orderly end
-/// is passed on as a shutdown. The outcome is that of the instance, for the balancer.
+/// is passed on as a shutdown. The outcome is that of the instance, for the balancer. `unread` precedes the client's stream.
 pub(super) async fn relay(
     mut client: impl AsyncRead + AsyncWrite + Unpin,
+    unread: Bytes,
     mut instance: impl AsyncRead + AsyncWrite + Unpin,
     mut idle: Option<IdleTimer>,
     owner: &Owner,
 ) -> Outcome {
-    let mut forward = Direction::default();
+    let mut forward = Direction { unsent: unread, ..Direction::default() };
     let mut backward = Direction::default();
     let started = clock::now();
     let mut outcome = None;
@@ -60,7 +62,7 @@ struct Direction {
     /// The number of bytes that were passed on.
     bytes: u64,
     /// What the destination has not accepted yet.
-    unsent: bytes::Bytes,
+    unsent: Bytes,
     /// TLS may have accepted bytes that the socket has not.
     needs_flush: bool,
     source_ended: bool,

@@ -1,8 +1,10 @@
 //! What a listener decides about an HTTP request before it is forwarded.
 
+use super::names::{Name, NameRouter};
 use crate::failover::{self, Fallbacks};
 use crate::upstream::Upstream;
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Version, request};
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +16,30 @@ pub(crate) trait Router: Send + Sync {
     fn route(&self, head: &mut request::Parts) -> Result<Plan, Rejection>;
 }
 
+/// What a name at `-http-proxy` stands for.
+pub(crate) trait Destination: Router {
+    fn upstreams(&self) -> &[Arc<Upstream>];
+
+    /// As [`Router::route`], for a TCP connection.
+    fn route_connection(&self) -> Result<Plan, Rejection>;
+
+    /// Whether it is known to accept nothing but HTTP.
+    fn is_http(&self) -> bool {
+        false
+    }
+
+    fn has_instances(&self) -> bool {
+        self.upstreams().iter().any(|upstream| upstream.size() > 0)
+    }
+}
+
+/// How the requests of a connection find their router.
+#[derive(Clone)]
+pub(super) enum Routing {
+    Fixed(Arc<dyn Router>),
+    ByName(Arc<NameRouter>),
+}
+
 /// Sends every request unchanged to an upstream, which has one target for each of its datacenters.
 pub(crate) struct DirectRouter(pub(crate) Vec<Arc<Upstream>>);
 
@@ -23,6 +49,16 @@ impl Router for DirectRouter {
     }
 
     fn route(&self, _: &mut request::Parts) -> Result<Plan, Rejection> {
+        self.route_connection()
+    }
+}
+
+impl Destination for DirectRouter {
+    fn upstreams(&self) -> &[Arc<Upstream>] {
+        &self.0
+    }
+
+    fn route_connection(&self) -> Result<Plan, Rejection> {
         Plan::with_targets(self.0.iter(), None)
     }
 }
@@ -46,7 +82,7 @@ impl Plan {
 }
 
 /// A response of the proxy itself.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Rejection {
     pub(crate) status: StatusCode,
     pub(crate) reason: String,
@@ -56,6 +92,14 @@ pub(crate) struct Rejection {
 impl Rejection {
     pub(crate) fn new(status: StatusCode, reason: impl Into<String>) -> Self {
         Self { status, reason: reason.into(), location: None }
+    }
+
+    pub(super) fn of_upstream(status: StatusCode, upstream: &Upstream, cause: impl Display) -> Self {
+        Self::new(status, format!("upstream {:?}: {cause}", upstream.spec.to_string()))
+    }
+
+    pub(crate) fn of_lookup(status: StatusCode, name: &Name, cause: impl Display) -> Self {
+        Self::new(status, format!("the service {:?} cannot be looked up: {cause}", name.to_string()))
     }
 }
 

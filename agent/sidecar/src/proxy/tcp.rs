@@ -3,34 +3,49 @@
 use super::connections::{Owner, Undelivered};
 use super::idle::IdleTimer;
 use super::relay::relay;
+use super::router::Rejection;
 use super::stream::Stream;
 use crate::balancer::{Fault, Outcome};
 use crate::failover::Fallbacks;
 use crate::upstream::{Delivery, Lease, Upstream};
+use bytes::Bytes;
+use http::StatusCode;
 use std::sync::Arc;
 
 /// Without an instance, the connection is closed.
-pub(crate) async fn serve(mut client: Stream, upstream: Arc<Upstream>, fallbacks: Fallbacks, owner: Owner) {
+pub(crate) async fn serve(client: Stream, upstream: Arc<Upstream>, fallbacks: Fallbacks, owner: Owner) {
     // The client may write, close and exit before the instance has accepted.
     let connecting = Undelivered::new(&owner, true);
     // Boxed, so that an established connection does not keep the memory for connecting.
-    if let Some((mut instance, mut lease)) = Box::pin(connect(upstream, fallbacks)).await {
-        drop(connecting);
-        client.set_reset_on_close(true);
-        instance.set_reset_on_close(true);
-        let outcome = relay(client, instance, IdleTimer::new(lease.options().idle_timeout), &owner).await;
-        lease.report(|_| outcome);
-    }
+    let Ok(instance) = Box::pin(connect(upstream, fallbacks)).await else { return };
+    drop(connecting);
+    transfer(client, Bytes::new(), instance, &owner).await;
 }
 
-async fn connect(mut upstream: Arc<Upstream>, mut fallbacks: Fallbacks) -> Option<(Stream, Lease)> {
-    let mut lease = upstream.pick().inspect_err(|error| upstream.failed(error)).ok()?;
+/// `unread` has been received from the client already.
+pub(super) async fn transfer(mut client: Stream, unread: Bytes, instance: (Stream, Lease), owner: &Owner) {
+    let (mut instance, mut lease) = instance;
+    client.set_reset_on_close(true);
+    instance.set_reset_on_close(true);
+    let outcome = relay(&mut client, unread, &mut instance, IdleTimer::new(lease.options().idle_timeout), owner).await;
+    lease.report(|_| outcome);
+}
+
+pub(super) async fn connect(
+    mut upstream: Arc<Upstream>,
+    mut fallbacks: Fallbacks,
+) -> Result<(Stream, Lease), Rejection> {
+    let failed = |upstream: &Upstream, error: &dyn std::error::Error| {
+        upstream.failed(error);
+        Rejection::of_upstream(StatusCode::SERVICE_UNAVAILABLE, upstream, error)
+    };
+    let mut lease = upstream.pick().map_err(|error| failed(&upstream, &error))?;
     let mut tried = Vec::new();
     loop {
         match lease.endpoint.connect().await {
             Ok(stream) => {
                 lease.report(Outcome::Started);
-                return Some((stream, lease));
+                return Ok((stream, lease));
             }
             Err(error) => {
                 lease.failed(Fault::Connect);
@@ -39,11 +54,7 @@ async fn connect(mut upstream: Arc<Upstream>, mut fallbacks: Fallbacks) -> Optio
                     tried.clear();
                     fallbacks.abandon(&mut upstream)
                 });
-                let Some(next) = next else {
-                    upstream.failed(&error);
-                    return None;
-                };
-                lease = next;
+                lease = next.ok_or_else(|| failed(&upstream, &error))?;
             }
         }
     }

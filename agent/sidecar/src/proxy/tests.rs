@@ -2,6 +2,7 @@
 
 mod endings;
 mod faults;
+mod names;
 
 use super::*;
 use crate::balancer::{Address, Instance};

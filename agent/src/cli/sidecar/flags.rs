@@ -1,10 +1,9 @@
 //! The flags of `sidecar`. Each can also be set by a variable: `-check-interval` by `LICTOR_SIDECAR_CHECK_INTERVAL`.
 
 use super::embedded;
-use crate::cli::args::{flag_value, flag_values, is_on, text, texts};
-use crate::cli::os;
+use crate::cli::args::{flag_value, flag_values, is_on, listen_address, text, texts};
 use crate::cli::verb::CommandError;
-use crate::cli::{client, services};
+use crate::cli::{client, os, services};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use lictor_base::time::{NOTATION, parse_duration};
@@ -68,7 +67,9 @@ fn own_arguments(command: Command) -> Command {
         .args([
             texts("upstream", "NAME:PORT", "Local port whose TCP connections go to [TAG.]NAME; append :DC for a datacenter, +DC to fail over (repeatable)"),
             texts("http-upstream", "NAME:PORT", "Like -upstream, but balances each HTTP request (repeatable)"),
-            text("upstream-bind", "IP", "Address of the local ports [default: 127.0.0.1]"),
+            text("upstream-bind", "IP", "Address of the upstreams' ports [default: 127.0.0.1]"),
+            text("http-proxy", "[IP:]PORT", "Serve an HTTP proxy that balances requests for any NAME.service.consul, and make the program use it"),
+            text("domain", "DOMAIN", "Domain of the names at -http-proxy, and of an embedded agent [default: consul]"),
             text("zone", "ZONE", "Zone of this instance, and of the instances to prefer [default: the agent's]"),
             text("slow-start", "DURATION", "Ramp-up time of this instance, and of new upstream instances without one"),
         ])
@@ -208,7 +209,12 @@ impl Flags<'_> {
     }
 
     pub(super) fn options(&self, settings: &Settings) -> Result<Options, CommandError> {
-        let upstreams = settings.mesh.is_none().then_some(&*settings.upstreams);
+        let http_proxy =
+            self.parsed("http-proxy", "write PORT or IP:PORT, or 0 for any free port", |text| match text {
+                "0" => Some((Ipv4Addr::LOCALHOST, 0).into()),
+                _ => listen_address(text),
+            })?;
+        let upstreams = (settings.mesh.is_none() && http_proxy.is_none()).then_some(&*settings.upstreams);
         let awaited = self.many("wait-for");
         if let Some(name) =
             awaited.iter().find(|name| upstreams.is_some_and(|all| !all.iter().any(|spec| spec.is_named(name))))
@@ -216,6 +222,7 @@ impl Flags<'_> {
             return Err(usage("wait-for", name, "name an -upstream or -http-upstream, without its port"));
         }
         let options = self.proxy_options(upstreams)?.with_stop_signal(self.stop_signal()?);
+        let options = options.with_http_proxy(http_proxy, self.one("domain").unwrap_or_else(|| "consul".to_owned()));
         Ok(options.waiting_for(awaited, self.duration("wait-timeout", 60)?))
     }
 
@@ -265,8 +272,8 @@ impl Flags<'_> {
             }
             (_, false) => None,
         };
-        if service.is_none() && upstreams.is_empty() {
-            let remedy = "Nothing to do: give -name or -service, -upstream or -http-upstream; see lictor sidecar -h";
+        if service.is_none() && upstreams.is_empty() && self.one("http-proxy").is_none() {
+            let remedy = "Nothing to do: give -name or -service, -upstream, -http-upstream or -http-proxy; see lictor sidecar -h";
             return Err(CommandError::Usage(remedy.to_owned()));
         }
         let restart = self.parsed("restart", "write no or on-failure", |text| match text {
@@ -297,7 +304,7 @@ impl Flags<'_> {
         let threads = self.parsed("threads", &format!("write a number from 1 to {THREADS_MAX}"), |text| {
             text.parse::<NonZeroUsize>().ok().filter(|threads| threads.get() <= THREADS_MAX)
         })?;
-        let metrics = self.parsed("metrics", "write PORT or IP:PORT", crate::cli::args::listen_address)?;
+        let metrics = self.parsed("metrics", "write PORT or IP:PORT", listen_address)?;
         Ok(Settings {
             command: Vec::new(),
             restart_on_failure: false,

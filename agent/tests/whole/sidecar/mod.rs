@@ -2,6 +2,7 @@
 
 mod endings;
 mod mesh;
+mod names;
 mod servers;
 mod supervision;
 mod traffic;

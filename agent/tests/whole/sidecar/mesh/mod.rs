@@ -3,6 +3,7 @@
 mod commands;
 mod envoy;
 mod intentions;
+mod names;
 mod outages;
 mod routes;
 

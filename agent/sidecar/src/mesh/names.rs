@@ -1,0 +1,182 @@
+//! Looks up the names that are requested at `-http-proxy`, in the mesh.
+//!
+//! Each name is followed as a copy of this proxy with that one upstream, so that it waits for no other. Only its chain and its
+//! instances are read from the agent.
+
+use super::listeners::check_upstream;
+use super::outbound::OutboundConfig;
+use super::targets::Targets;
+use super::{MeshContext, snapshots};
+use crate::proxy::names::{Name, Names, Resolution, Resolutions};
+use crate::proxy::{Destination as _, Rejection};
+use crate::settings::UpstreamSpec;
+use crate::{discovery, lookup};
+use futures_util::future::{FutureExt as _, join};
+use futures_util::stream::{self, LocalBoxStream, StreamExt as _};
+use http::StatusCode;
+use lictor_catalog::mesh::{CentralDefaults, ChainTarget, MeshGateway, Proxy, Upstream};
+use lictor_mesh::{
+    Agent, AgentError, Data, Leaf, Registration, Request, Resource, Response, Role, Roots, Snapshot, Source,
+};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+
+/// What all names take from the proxy's own configuration.
+#[derive(Clone, PartialEq)]
+struct Template {
+    registration: Arc<Registration>,
+    defaults: Arc<CentralDefaults>,
+    roots: Arc<Roots>,
+    leaf: Arc<Leaf>,
+}
+
+type Templates = watch::Sender<Option<Template>>;
+
+impl Template {
+    fn new(snapshot: &Snapshot, defaults: Arc<CentralDefaults>) -> Option<Self> {
+        let Snapshot { registration, roots, role: Role::Sidecar(sidecar), .. } = snapshot.clone() else { return None };
+        Some(Self { registration, defaults, roots, leaf: sidecar.inbound.leaf })
+    }
+
+    /// The registration as the agent would show it with only this upstream.
+    fn registration(&self, spec: &UpstreamSpec) -> Registration {
+        let own = &self.registration.proxy;
+        let mut defaults = CentralDefaults::clone(&self.defaults);
+        // The global protocol would override the upstream's own. The chain has the one that applies.
+        defaults.proxy.config.clear();
+        let datacenter = spec.datacenter.clone().unwrap_or_default();
+        let upstream = Upstream { destination_name: spec.service.clone(), datacenter, ..Upstream::default() };
+        let merged = |mesh_gateway| {
+            let mut proxy = Proxy { upstreams: vec![upstream.clone()], mesh_gateway, ..Proxy::default() };
+            proxy.merge(&defaults);
+            proxy
+        };
+        let mut proxy = merged(MeshGateway::default());
+        // Then the mode was registered, which gives it a higher precedence.
+        if proxy.mesh_gateway != own.mesh_gateway {
+            proxy = merged(own.mesh_gateway.clone());
+        }
+        let envoy_extensions = own.envoy_extensions.iter().filter(|one| one.may_restrict()).cloned().collect();
+        let proxy = Proxy { upstreams: proxy.upstreams, envoy_extensions, ..Proxy::default() };
+        Registration { proxy, ..Registration::clone(&self.registration) }
+    }
+}
+
+/// Never returns.
+pub(crate) async fn maintain(agent: &impl Agent, context: &MeshContext<'_>, names: &Names) {
+    let templates = Templates::default();
+    let lookups = names.table.maintain(|name| {
+        Box::pin(follow(agent, context, &templates, name.spec(names.listen), name)).flatten_stream().boxed_local()
+    });
+    join(update_template(agent, context, &templates), lookups).await;
+}
+
+async fn update_template(agent: &impl Agent, context: &MeshContext<'_>, templates: &Templates) {
+    let mut snapshots = subscribe(&context.snapshot, Snapshot::clone);
+    let Some(mut snapshot) = snapshots.next().await else { return };
+    let mut updates = snapshots::watch(agent, Resource::CentralDefaults(snapshot.registration.identity().to_owned()));
+    let mut defaults = None;
+    loop {
+        tokio::select! {
+            Some(next) = snapshots.next() => snapshot = next,
+            Some(data) = updates.next() => if let Data::CentralDefaults(next) = data {
+                defaults = Some(next);
+            }
+        }
+        let template = defaults.clone().and_then(|defaults| Template::new(&snapshot, defaults));
+        if *templates.borrow() != template {
+            templates.send_replace(template);
+        }
+    }
+}
+
+/// A part of the current value, and of each later one.
+fn subscribe<'a, T: 'a, P: 'a>(
+    values: &watch::Sender<Option<T>>,
+    part: impl Fn(&T) -> P + 'a,
+) -> LocalBoxStream<'a, P> {
+    let mut receiver = values.subscribe();
+    receiver.mark_changed();
+    let parts = stream::unfold((receiver, part), |(mut receiver, part)| async move {
+        receiver.changed().await.ok()?;
+        let value = part(receiver.wait_for(Option::is_some).await.ok()?.as_ref()?);
+        Some((value, (receiver, part)))
+    });
+    parts.boxed_local()
+}
+
+async fn follow<'a>(
+    agent: &'a impl Agent,
+    context: &'a MeshContext<'a>,
+    templates: &'a Templates,
+    mut spec: UpstreamSpec,
+    name: Name,
+) -> Resolutions<'a> {
+    if let Err(error) = discovery::check_permission(agent, &spec).await {
+        return stream::iter([Err(lookup::rejection(agent, &name, error).await)]).boxed_local();
+    }
+    if discovery::is_dotted(agent, &spec).await {
+        spec = spec.dotted().unwrap_or(spec);
+    }
+    let watched = spec.clone();
+    let open = move |resource: &Resource| match resource {
+        Resource::Registration(_) => {
+            let spec = watched.clone();
+            subscribe(templates, move |template| Data::Registration(Arc::new(template.registration(&spec))))
+        }
+        Resource::Roots => subscribe(templates, |template| Data::Roots(Arc::clone(&template.roots))),
+        Resource::Leaf(_) => subscribe(templates, |template| Data::Leaf(Arc::clone(&template.leaf))),
+        // The proxy's own snapshot applies these two.
+        Resource::Intentions(_) => stream::iter([Data::Intentions(Arc::default())]).boxed_local(),
+        Resource::MeshEntry => stream::iter([Data::Missing]).boxed_local(),
+        Resource::Instances { connect: true, .. } => {
+            snapshots::watch(TagFilter { agent, tag: watched.tag.clone() }, resource.clone())
+        }
+        _ => snapshots::watch(agent, resource.clone()),
+    };
+    let mut targets = Targets::new(context, Some(name.clone()));
+    let resolutions = lictor_mesh::follow(Source::Id(String::new()), open).map(move |snapshot| -> Resolution {
+        let config =
+            snapshot.map_err(|error| error.to_string()).and_then(|snapshot| configure(&snapshot, &spec, &mut targets));
+        Ok(Arc::new(config.map_err(|cause| Rejection::of_lookup(StatusCode::SERVICE_UNAVAILABLE, &name, cause))?))
+    });
+    resolutions.boxed_local()
+}
+
+fn configure(snapshot: &Snapshot, spec: &UpstreamSpec, targets: &mut Targets<'_>) -> Result<OutboundConfig, String> {
+    let Role::Sidecar(sidecar) = &snapshot.role else { return Err("this proxy is no sidecar".to_owned()) };
+    let (_, settings, outbound) = sidecar.upstreams.first().ok_or("it is no upstream")?;
+    check_upstream(settings)?;
+    let datacenter = sidecar.inbound.leaf.datacenter();
+    let has_gateway =
+        |target: &ChainTarget| target.datacenter != datacenter && !matches!(&*target.mesh_gateway.mode, "" | "none");
+    if spec.tag.is_some() && outbound.chain.targets.values().any(has_gateway) {
+        return Err("a mesh gateway cannot select by tag; use the subsets of a service-resolver".to_owned());
+    }
+    // The responses name an unusable route.
+    let config = OutboundConfig::new(targets, spec.listen, false, settings, outbound, datacenter, &mut Vec::new());
+    targets.finish();
+    if !snapshot.warnings.is_empty() && !config.has_instances() {
+        let error = AgentError::Unavailable(snapshot.warnings.join("; "));
+        config.upstreams().iter().for_each(|upstream| upstream.lookup_failed(&error));
+    }
+    Ok(config)
+}
+
+/// Restricts health queries to a tag. A proxy inherits the tags of its service.
+struct TagFilter<A> {
+    agent: A,
+    tag: Option<String>,
+}
+
+impl<A: Agent> Agent for TagFilter<A> {
+    fn send(&self, mut request: Request) -> impl Future<Output = Result<Response, AgentError>> {
+        request.query.extend(self.tag.clone().map(|tag| ("tag", tag)));
+        self.agent.send(request)
+    }
+
+    fn sleep(&self, span: Duration) -> impl Future<Output = ()> {
+        self.agent.sleep(span)
+    }
+}

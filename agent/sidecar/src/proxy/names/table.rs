@@ -1,0 +1,184 @@
+//! The names that have been requested, each with its destination.
+//!
+//! The proxy's threads add entries, and the main thread runs a lookup for each until it is removed. An entry is pending, then
+//! resolved or failed. A failed lookup is not retried in the background: the next request starts a new one. Names with instances
+//! never expire, since they could not be looked up again during an outage.
+
+use super::target::Name;
+use crate::proxy::router::{Destination, Rejection};
+use crate::upstream::Upstream;
+use futures_util::stream::{FuturesUnordered, LocalBoxStream, StreamExt as _};
+use http::StatusCode;
+use lictor_base::sync::lock;
+use lictor_base::time::Instant;
+use lictor_runtime::os::clock;
+use lictor_runtime::os::exhaustion::OncePerMinute;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::time::timeout;
+
+const NAMES_MAX: usize = 256;
+/// A burst of new names must not evict the others, or take all of the agent's connections.
+const PENDING_MAX: usize = 64;
+/// Longer than the agent waits for a server, so that the response has the agent's reason.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Bounds the rate of lookups for a name that fails.
+const FAILURE_TTL: Duration = Duration::from_millis(250);
+/// How long a name without instances stays after its last request.
+const EMPTY_TTL: Duration = Duration::from_secs(60);
+
+pub(crate) type Resolution = Result<Arc<dyn Destination>, Rejection>;
+/// Each value replaces the one before, and an error is the last.
+pub(crate) type Resolutions<'a> = LocalBoxStream<'a, Resolution>;
+/// `None` while the name is pending.
+type Subscription = watch::Receiver<Option<Resolution>>;
+
+struct Entry {
+    subscription: Subscription,
+    last_used: Instant,
+}
+
+impl Entry {
+    fn destination(&self) -> Option<Arc<dyn Destination>> {
+        self.subscription.borrow().as_ref()?.as_ref().ok().cloned()
+    }
+
+    fn has_ended(&self) -> bool {
+        self.subscription.has_changed().is_err()
+    }
+
+    fn any_upstream(&self, predicate: fn(&Upstream) -> bool) -> bool {
+        self.destination().is_some_and(|destination| destination.upstreams().iter().any(|one| predicate(one)))
+    }
+
+    fn has_instances(&self) -> bool {
+        self.destination().is_some_and(|destination| destination.has_instances())
+    }
+
+    /// The lowest is evicted. Its requests in progress are not affected.
+    fn priority(&self) -> impl Ord + use<> {
+        let is_pending = self.subscription.borrow().is_none();
+        (is_pending, self.any_upstream(Upstream::is_active), self.has_instances(), self.last_used)
+    }
+}
+
+struct Lookup {
+    name: Name,
+    result: watch::Sender<Option<Resolution>>,
+    permit: OwnedSemaphorePermit,
+}
+
+pub(crate) struct NameTable {
+    entries: Mutex<HashMap<Name, Entry>>,
+    pending: Arc<Semaphore>,
+    /// Bounded by the permits of `pending`.
+    sender: mpsc::UnboundedSender<Lookup>,
+    receiver: tokio::sync::Mutex<mpsc::UnboundedReceiver<Lookup>>,
+    log_throttle: OncePerMinute,
+}
+
+impl NameTable {
+    pub(super) fn new() -> Self {
+        let (sender, receiver) = mpsc::unbounded_channel();
+        Self {
+            entries: Mutex::default(),
+            pending: Arc::new(Semaphore::new(PENDING_MAX)),
+            sender,
+            receiver: receiver.into(),
+            log_throttle: OncePerMinute::new(),
+        }
+    }
+
+    /// Concurrent requests for a new name share one lookup.
+    pub(crate) async fn resolve(&self, name: &Name) -> Resolution {
+        let mut subscription = None;
+        if let Some(entry) = lock(&self.entries).get_mut(name).filter(|entry| !entry.has_ended()) {
+            entry.last_used = clock::now();
+            if let Some(resolution) = &*entry.subscription.borrow() {
+                return resolution.clone();
+            }
+            subscription = Some(entry.subscription.clone());
+        }
+        let first = async {
+            let mut subscription = match subscription {
+                Some(subscription) => subscription,
+                None => self.insert(name, Arc::clone(&self.pending).acquire_owned().await.ok()?),
+            };
+            subscription.wait_for(Option::is_some).await.ok()?.clone()
+        };
+        Box::pin(timeout(LOOKUP_TIMEOUT, first)).await.ok().flatten().unwrap_or_else(|| Err(timed_out(name)))
+    }
+
+    fn insert(&self, name: &Name, permit: OwnedSemaphorePermit) -> Subscription {
+        let mut entries = lock(&self.entries);
+        entries.retain(|_, entry| !entry.has_ended());
+        if let Some(entry) = entries.get(name) {
+            return entry.subscription.clone();
+        }
+        if entries.len() >= NAMES_MAX
+            && let Some(evicted) =
+                entries.iter().min_by_key(|(_, entry)| entry.priority()).map(|(name, _)| name.clone())
+        {
+            entries.remove(&evicted);
+        }
+        let (result, subscription) = watch::channel(None);
+        entries.insert(name.clone(), Entry { subscription: subscription.clone(), last_used: clock::now() });
+        // The table owns the receiver, so this cannot fail.
+        let _ = self.sender.send(Lookup { name: name.clone(), result, permit });
+        subscription
+    }
+
+    /// Runs the lookups, and never returns.
+    pub(crate) async fn maintain<'a>(&self, follow: impl Fn(Name) -> Resolutions<'a>) {
+        let mut receiver = self.receiver.lock().await;
+        let mut running = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                Some(lookup) = receiver.recv() => running.push(self.run(follow(lookup.name.clone()), lookup)),
+                Some(()) = running.next() => {}
+            }
+        }
+    }
+
+    async fn run(&self, mut resolutions: Resolutions<'_>, Lookup { name, result, permit }: Lookup) {
+        let mut next =
+            timeout(LOOKUP_TIMEOUT, resolutions.next()).await.unwrap_or_else(|_| Some(Err(timed_out(&name))));
+        drop(permit);
+        while let Some(resolution) = next {
+            result.send_replace(Some(resolution.clone()));
+            if let Err(rejection) = resolution {
+                // Few clients show the response to a CONNECT.
+                if self.log_throttle.lets() {
+                    tracing::warn!("{}", rejection.reason);
+                }
+                drop(resolutions);
+                let _ = timeout(FAILURE_TTL, result.closed()).await;
+                return;
+            }
+            next = tokio::select! {
+                next = resolutions.next() => next,
+                () = result.closed() => None,
+            };
+        }
+    }
+
+    pub(crate) fn upstreams(&self) -> Vec<Arc<Upstream>> {
+        let destinations = Vec::from_iter(lock(&self.entries).values().filter_map(Entry::destination));
+        destinations.iter().flat_map(|destination| destination.upstreams()).cloned().collect()
+    }
+
+    /// Also removes the names that the token may no longer read, so that the next lookup names the missing rule.
+    pub(super) fn sweep(&self, now: Instant) {
+        lock(&self.entries).retain(|_, entry| {
+            let is_used = now.since(entry.last_used) < EMPTY_TTL || entry.any_upstream(Upstream::is_active);
+            (is_used || entry.has_instances()) && !entry.any_upstream(Upstream::is_hidden)
+        });
+    }
+}
+
+fn timed_out(name: &Name) -> Rejection {
+    let cause = format!("no response within {LOOKUP_TIMEOUT:?}; check that the agent runs and reaches its servers");
+    Rejection::of_lookup(StatusCode::SERVICE_UNAVAILABLE, name, cause)
+}

@@ -1,0 +1,171 @@
+//! Reads where a request is to go, and what a tunnel carries. It has no I/O.
+
+use crate::balancer::Address;
+use crate::proxy::Rejection;
+use crate::settings::{Protocol, UpstreamSpec};
+use hickory_proto::rr::{self, RecordType};
+use http::header::HOST;
+use http::uri::Authority;
+use http::{HeaderValue, Method, StatusCode, Uri, Version, request};
+use lictor_dns::name::{Asked, Subject};
+use std::fmt;
+use std::net::SocketAddr;
+use std::num::NonZeroU16;
+
+const HTTP_PORT: u16 = 80;
+const HTTPS_PORT: u16 = 443;
+const REQUEST_LINE_MAX: usize = 64 << 10;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Target {
+    /// Without a port, each instance is called at the one that it has registered.
+    Service(Name, Option<u16>),
+    Host(Address),
+}
+
+/// A set of instances, in lower case.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Name {
+    pub(crate) service: String,
+    pub(crate) tag: Option<String>,
+    pub(crate) datacenter: Option<String>,
+    pub(crate) port: Option<Port>,
+}
+
+/// A port that not all instances have registered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Port {
+    /// At any instance, as with DNS.
+    Any(u16),
+    /// Only at the instances that have registered it.
+    Registered(u16),
+}
+
+impl Name {
+    /// Reads `[TAG.]NAME`.
+    pub(crate) fn of_upstream(text: &str) -> Self {
+        let (tag, service) = text.rsplit_once('.').map_or((None, text), |(tag, service)| (Some(tag), service));
+        Self {
+            service: service.to_ascii_lowercase(),
+            tag: tag.map(str::to_ascii_lowercase),
+            datacenter: None,
+            port: None,
+        }
+    }
+
+    pub(crate) fn spec(&self, listen: SocketAddr) -> UpstreamSpec {
+        let Self { service, tag, datacenter, .. } = self.clone();
+        UpstreamSpec { tag, datacenter, ..UpstreamSpec::new(service, listen, Protocol::Http) }
+    }
+}
+
+/// `[TAG.]NAME[@DC][:PORT]`
+impl fmt::Display for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.spec(([0; 4], 0).into()).fmt(f)?;
+        match self.port {
+            None => Ok(()),
+            Some(Port::Any(port)) => write!(f, ":{port}"),
+            Some(Port::Registered(port)) => write!(f, ":{port} (registered)"),
+        }
+    }
+}
+
+pub(crate) struct TargetParser {
+    dns: lictor_dns::Settings,
+    own_port: u16,
+    /// The mesh leads only to a service's proxy, so ports are ignored.
+    is_mesh: bool,
+}
+
+impl TargetParser {
+    /// `None` if the domain is invalid.
+    pub(crate) fn new(domain: &str, own_port: u16, is_mesh: bool) -> Option<Self> {
+        let domain = lictor_dns::domain(domain)?;
+        // The agent knows whether a datacenter is its own.
+        let dns = lictor_dns::Settings { domain, datacenter: String::new(), ..lictor_dns::Settings::default() };
+        Some(Self { dns, own_port, is_mesh })
+    }
+
+    pub(crate) fn parse(&self, head: &request::Parts) -> Result<Target, Rejection> {
+        let invalid = |reason: &str| Rejection::new(StatusCode::BAD_REQUEST, reason);
+        match head.uri.scheme_str() {
+            Some("http" | "ws") => {}
+            Some(_) => return Err(invalid("only http:// URLs are forwarded; use CONNECT for other schemes")),
+            None if head.uri.authority().is_some() == (head.method == Method::CONNECT) => {}
+            None => return Err(invalid("the target must be HOST:PORT for CONNECT, and otherwise a URL or a path")),
+        }
+        let from_header = || Authority::try_from(head.headers.get(HOST)?.as_bytes()).ok();
+        let authority = head.uri.authority().cloned().or_else(from_header);
+        let (host, port) =
+            authority.as_ref().and_then(split).ok_or_else(|| invalid("the request names no valid host and port"))?;
+        if let Some(name) = self.service(host) {
+            let is_ignored = self.is_mesh || [HTTP_PORT, HTTPS_PORT, self.own_port].contains(&port);
+            return Ok(Target::Service(name, (!is_ignored).then_some(port)));
+        }
+        // A web page can make a browser send any `Host` here, but no absolute target.
+        if head.uri.authority().is_none() || head.version == Version::HTTP_2 {
+            let domain = self.dns.domain.to_ascii();
+            let reason = format!(
+                "{host:?} is not the name of a service; use NAME.service.{}, or use this port as an HTTP proxy",
+                domain.trim_end_matches('.')
+            );
+            return Err(Rejection::new(StatusCode::MISDIRECTED_REQUEST, reason));
+        }
+        Ok(Target::Host(Address { host: host.to_ascii_lowercase(), port }))
+    }
+
+    fn service(&self, host: &str) -> Option<Name> {
+        let labels = host.strip_suffix('.').unwrap_or(host).split('.').map(str::as_bytes);
+        let asked = Asked::parse(&rr::Name::from_labels(labels).ok()?, RecordType::A, &self.dns);
+        let (service, tag) = match asked.subject {
+            Subject::Service { name, tag } => (name, tag),
+            Subject::Port { name, tag, .. } if self.is_mesh => (name, tag),
+            _ => return None,
+        };
+        (!service.is_empty()).then_some(Name { service, tag, datacenter: asked.elsewhere, port: None })
+    }
+}
+
+fn without_user(authority: &Authority) -> &str {
+    authority.as_str().rsplit('@').next().unwrap_or_default()
+}
+
+/// [`Authority::port`] does not tell an invalid port from a missing one.
+fn split(authority: &Authority) -> Option<(&str, u16)> {
+    let port = match without_user(authority).strip_prefix(authority.host())? {
+        "" | ":" => HTTP_PORT,
+        rest => rest.strip_prefix(':')?.parse::<NonZeroU16>().ok()?.get(),
+    };
+    let host = authority.host().trim_matches(['[', ']']);
+    (!host.is_empty()).then_some((host, port))
+}
+
+/// Turns an absolute target into a path. A `Host` that differs stays, as it would on a direct connection.
+pub(crate) fn to_origin_form(head: &mut request::Parts) {
+    let Some(authority) = head.uri.authority().filter(|_| head.version != Version::HTTP_2) else { return };
+    if !head.headers.contains_key(HOST) {
+        head.headers.extend(HeaderValue::from_str(without_user(authority)).map(|host| (HOST, host)));
+    }
+    head.uri = head.uri.path_and_query().filter(|path| *path != "/").cloned().map_or_else(Uri::default, Uri::from);
+}
+
+/// What a tunnel with these first bytes carries; `None` if that depends on the next ones.
+pub(crate) fn protocol(start: &[u8]) -> Option<Protocol> {
+    let start = &start[..start.len().min(REQUEST_LINE_MAX)];
+    let end = start.iter().position(u8::is_ascii_control);
+    let mut words = start[..end.unwrap_or(start.len())].splitn(3, |byte| *byte == b' ');
+    let method = words.next().unwrap_or_default();
+    if !method.iter().all(u8::is_ascii_uppercase) {
+        return Some(Protocol::Tcp);
+    }
+    if end.is_none() && start.len() < REQUEST_LINE_MAX {
+        return None;
+    }
+    Some(match (method, words.nth(1)) {
+        // With CONNECT, the service is a proxy itself.
+        (b"" | b"CONNECT", _) => Protocol::Tcp,
+        (b"PRI", Some(b"HTTP/2.0")) | (_, Some(b"HTTP/1.0" | b"HTTP/1.1")) => Protocol::Http,
+        _ => Protocol::Tcp,
+    })
+}

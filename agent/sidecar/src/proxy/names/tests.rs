@@ -1,0 +1,100 @@
+//! The parser of targets. `proxy/tests/names.rs` has the traffic.
+
+use super::target::{Name, Target, TargetParser, protocol, to_origin_form};
+use crate::balancer::Address;
+use crate::settings::Protocol;
+use http::{Request, Version, request};
+use lictor_base::rng::Rng;
+
+fn head(request: request::Builder) -> request::Parts {
+    request.body(()).unwrap().into_parts().0
+}
+
+/// The results for an absolute target, CONNECT, `:authority` and `Host`.
+fn in_each_form(domain: &str, is_mesh: bool, authority: &str) -> [Result<Target, u16>; 4] {
+    let parser = TargetParser::new(domain, 4140, is_mesh).unwrap();
+    let url = format!("http://{authority}/a");
+    let requests = [
+        Request::get(&url).header("host", "other.service.consul"),
+        Request::connect(authority),
+        Request::get(&url).version(Version::HTTP_2),
+        Request::get("/a").header("host", authority),
+    ];
+    requests.map(|request| parser.parse(&head(request)).map_err(|rejection| rejection.status.as_u16()))
+}
+
+fn pick<T: Copy>(rng: &mut Rng, values: &[T]) -> T {
+    values[rng.below(values.len() as u64) as usize]
+}
+
+fn label(rng: &mut Rng) -> String {
+    let length = pick(rng, &[1, 2, 9, 40]);
+    (0..length).map(|_| char::from(pick(rng, b"abz09-"))).collect()
+}
+
+#[test]
+fn any_spelling_of_a_name_is_that_name_and_only_in_its_domain() {
+    for seed in 0..2000 {
+        let rng = &mut Rng::new(seed);
+        let random = label(rng);
+        let service = pick(rng, &[&*random, &random, "a_b", "service", "consul", "node", "port"]).to_owned();
+        let tag = Some(Vec::from_iter((0..rng.below(3)).map(|_| label(rng))).join(".")).filter(|tag| !tag.is_empty());
+        let datacenter = pick(rng, &[true, false]).then(|| label(rng));
+        let domain = pick(rng, &["consul", "corp.internal"]);
+        let labels = [tag.as_deref(), Some(&service), Some("service"), datacenter.as_deref(), Some(domain)];
+        let host = Vec::from_iter(labels.into_iter().flatten()).join(".") + pick(rng, &["", "."]);
+        let spelled: String = host.chars().map(|letter| pick(rng, &[letter, letter.to_ascii_uppercase()])).collect();
+        let (suffix, port) = pick(rng, &[("", 80), (":80", 80), (":443", 443), (":4140", 4140), (":8500", 8500)]);
+        let authority = spelled + suffix;
+        let is_mesh = pick(rng, &[true, false]);
+
+        let name = Name { service, tag, datacenter, port: None };
+        let expected = Ok(Target::Service(name, (port == 8500 && !is_mesh).then_some(port)));
+        for result in in_each_form(domain, is_mesh, &authority) {
+            assert_eq!(result, expected, "{authority}");
+        }
+        let other = Ok(Target::Host(Address { host, port }));
+        assert_eq!(in_each_form("sul", is_mesh, &authority), [other.clone(), other, Err(421), Err(421)]);
+    }
+}
+
+#[test]
+fn other_names_are_other_hosts_and_invalid_ports_are_errors() {
+    for host in [
+        "api",
+        "service.consul",
+        "a.node.consul",
+        "a.query.consul",
+        "a.service.consul.example",
+        "a.service.consul@b",
+        "[::1]",
+    ] {
+        assert!(matches!(in_each_form("consul", false, host)[0], Ok(Target::Host(_))), "{host}");
+    }
+    for authority in ["a.service.consul:0", "a.service.consul:65536", "a:http", ":80"] {
+        assert_eq!(in_each_form("consul", false, authority), [400; 4].map(Err), "{authority}");
+    }
+}
+
+#[test]
+fn an_absolute_target_becomes_its_path() {
+    for (url, path) in [("http://u:p@a:1", "/"), ("http://a:1?b", "/?b"), ("http://a:1//b/../%2f?", "//b/../%2f?")] {
+        let mut head = head(Request::get(url));
+        to_origin_form(&mut head);
+        assert_eq!(head.uri.to_string(), path);
+        assert_eq!(head.headers["host"], "a:1");
+    }
+}
+
+#[test]
+fn a_tunnel_carries_http_only_after_a_request_line() {
+    for line in ["GET /a?b HTTP/1.1\r", "PROPFIND /ä HTTP/1.0\n", "PRI * HTTP/2.0\r"].map(str::as_bytes) {
+        assert!((0..line.len()).all(|length| protocol(&line[..length]).is_none()));
+        assert_eq!(protocol(line), Some(Protocol::Http));
+    }
+    let long = "A".repeat(70_000);
+    for start in ["\x16", "*1", "SSH-", "AMQP\0", "GET key\r", "OPTIONS * RTSP/1.0\r", "CONNECT a:1 HTTP/1.1\r", &long]
+    {
+        assert_eq!(protocol(start.as_bytes()), Some(Protocol::Tcp), "{start}");
+    }
+}

@@ -1,0 +1,105 @@
+//! CONNECT. gRPC and Node send plain HTTP through tunnels, so the requests in a tunnel to a service are balanced one by one.
+
+use super::NameRouter;
+use super::target::{self, Target};
+use crate::proxy::body::Body;
+use crate::proxy::connection::{self, Socket};
+use crate::proxy::connections::{Owner, Undelivered};
+use crate::proxy::forward::error_response;
+use crate::proxy::router::{Destination, Plan, Rejection, Routing};
+use crate::proxy::stream::Stream;
+use crate::proxy::tcp;
+use crate::settings::Protocol;
+use crate::upstream::Lease;
+use futures_util::future::{BoxFuture, FutureExt as _};
+use http::{HeaderValue, Response, StatusCode, Version, header, request};
+use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// A client that is silent for this long waits for the server to speak first.
+const DETECTION_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Boxed, since a tunnel serves requests in turn.
+pub(in crate::proxy) fn respond<'a>(
+    router: &'a NameRouter,
+    head: &'a mut request::Parts,
+    owner: &'a Owner,
+) -> BoxFuture<'a, Response<Body>> {
+    let response = open(router, head, owner).map(|opened| {
+        let Err(rejection) = opened else { return Response::default() };
+        let mut response = error_response(rejection, false);
+        // What the client has sent for the tunnel must not be read as a request.
+        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        response
+    });
+    response.boxed()
+}
+
+async fn open(router: &NameRouter, head: &mut request::Parts, owner: &Owner) -> Result<(), Rejection> {
+    let is_supported = head.version != Version::HTTP_2 && router.tunnel.is_none();
+    let Some(upgrade) = head.extensions.remove::<OnUpgrade>().filter(|_| is_supported) else {
+        return Err(Rejection::new(StatusCode::NOT_IMPLEMENTED, "CONNECT needs an HTTP/1 connection of its own"));
+    };
+    let target = router.names.parser.parse(head)?;
+    let destination = router.resolve(&target).await?;
+    let preferred = destination.upstreams().first();
+    preferred.inspect(|upstream| upstream.count(|counters| counters.connections += 1));
+    if destination.has_instances() && preferred.is_some_and(|upstream| !upstream.options.is_passthrough) {
+        let inner = router.for_tunnel(target);
+        owner.spawn(|owner| serve(upgrade, inner, destination, owner));
+        return Ok(());
+    }
+    // Here the response can report a failure to connect.
+    let instance = connect(&*destination).await?;
+    owner.spawn(|owner| async move {
+        if let Some(Socket { stream, unread, .. }) = take_socket(upgrade, &owner).await {
+            tcp::transfer(stream, unread, instance, &owner).await;
+        }
+    });
+    Ok(())
+}
+
+impl NameRouter {
+    fn for_tunnel(&self, target: Target) -> Arc<Self> {
+        Arc::new(Self { names: Arc::clone(&self.names), listen: self.listen, tunnel: Some(target) })
+    }
+}
+
+async fn connect(destination: &dyn Destination) -> Result<(Stream, Lease), Rejection> {
+    let Plan { upstream, fallbacks, .. } = destination.route_connection()?;
+    Box::pin(tcp::connect(upstream, fallbacks)).await
+}
+
+async fn take_socket(upgrade: OnUpgrade, owner: &Owner) -> Option<Socket> {
+    let parts = upgrade.await.ok()?.downcast::<TokioIo<Socket>>().ok()?;
+    let Socket { stream, unread, .. } = parts.io.into_inner();
+    Some(Socket::new(stream, [parts.read_buf, unread].concat().into(), owner))
+}
+
+async fn serve(upgrade: OnUpgrade, router: Arc<NameRouter>, destination: Arc<dyn Destination>, owner: Owner) {
+    // The client may write, close and exit before an instance is chosen.
+    let undelivered = Undelivered::new(&owner, true);
+    let Some(mut client) = take_socket(upgrade, &owner).await else { return };
+    if destination.is_http() || timeout(DETECTION_TIMEOUT, detect(&mut client)).await == Ok(Protocol::Http) {
+        drop((undelivered, destination));
+        let buffers = Arc::clone(&router.names.buffers);
+        connection::serve_socket(client, Routing::ByName(router), buffers, owner).await;
+    } else if let Ok(instance) = connect(&*destination).await {
+        drop((undelivered, destination));
+        tcp::transfer(client.stream, client.unread, instance, &owner).await;
+    }
+}
+
+async fn detect(client: &mut Socket) -> Protocol {
+    loop {
+        if let Some(protocol) = target::protocol(&client.unread) {
+            return protocol;
+        }
+        if !client.receive().await {
+            return Protocol::Tcp;
+        }
+    }
+}

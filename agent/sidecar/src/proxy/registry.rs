@@ -1,0 +1,44 @@
+//! All current upstreams, for the metrics, the reports and the sweep.
+
+use super::names::{Name, Names};
+use crate::upstream::Upstream;
+use arc_swap::ArcSwap;
+use std::sync::Arc;
+
+pub(crate) struct Registry {
+    /// Those with a port of their own. In the mesh they change with the configuration.
+    pub(crate) declared: ArcSwap<Vec<Arc<Upstream>>>,
+    pub(crate) names: Option<Arc<Names>>,
+}
+
+impl Registry {
+    pub(crate) fn new(declared: Vec<Arc<Upstream>>, names: Option<Arc<Names>>) -> Self {
+        Self { declared: ArcSwap::from_pointee(declared), names }
+    }
+
+    pub(crate) fn upstreams(&self) -> Vec<Arc<Upstream>> {
+        self.declared
+            .load()
+            .iter()
+            .cloned()
+            .chain(self.names.iter().flat_map(|names| names.table.upstreams()))
+            .collect()
+    }
+
+    /// Whether the program can send any traffic through the proxy.
+    pub(crate) fn has_ports(&self) -> bool {
+        self.names.is_some() || !self.declared.load().is_empty()
+    }
+
+    /// Whether `[TAG.]NAME` has an instance. With `-http-proxy`, a name that is not declared is looked up.
+    pub(crate) async fn has_instance(&self, name: &str) -> bool {
+        let declared = self.declared.load_full();
+        let mut named = declared.iter().filter(|upstream| upstream.spec.is_named(name)).peekable();
+        match &self.names {
+            Some(names) if named.peek().is_none() => {
+                names.table.resolve(&Name::of_upstream(name)).await.is_ok_and(|destination| destination.has_instances())
+            }
+            _ => named.any(|upstream| upstream.size() > 0),
+        }
+    }
+}
