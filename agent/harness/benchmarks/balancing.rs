@@ -1,5 +1,5 @@
 //! Compares `lictor sidecar` with HAProxy, each on one and on two threads before the same three instances. Also measures the
-//! sidecar's memory, and the share of a slow instance. Needs Linux, `haproxy` and `wrk`.
+//! sidecar's memory, the cost of `-http-proxy`, and the share of a slow instance. Needs Linux, `haproxy` and `wrk`.
 //!
 //! `cargo build --release && cargo run --release --example balancing [PAIRS]`; by default 5 pairs of 3 s each.
 //! The ratios vary by about 10 points between runs.
@@ -16,10 +16,11 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 use tokio::process::Command;
 use tokio::time::Instant;
-use traffic::{Process, exchange, measure, median, serve};
+use traffic::{Process, exchange, measure, measure_with, median, serve};
 
 const TCP_PORT: u16 = 9001;
 const HTTP_PORT: u16 = 9002;
+const NAMES_PORT: u16 = 4140;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
@@ -35,6 +36,8 @@ async fn main() -> Result<()> {
     for host in 11..=13 {
         instance(&cluster, &agent, "web", host, Duration::ZERO).await?;
     }
+    by_name(&cluster, &agent, pairs).await?;
+    new_names(&cluster, &agent).await?;
     for threads in [1, 2] {
         rates(&cluster, &agent, pairs, threads).await?;
     }
@@ -71,6 +74,7 @@ impl Proxy {
         let mut command = Command::new(lictor()?);
         command.args(["sidecar", &format!("-http-addr={}:8500", agent.ip), &format!("-upstream-bind={ip}")]);
         command.args([format!("-upstream={service}:{TCP_PORT}"), format!("-http-upstream={service}:{HTTP_PORT}")]);
+        command.arg(format!("-http-proxy={ip}:{NAMES_PORT}"));
         Self::start(command.args([&format!("-threads={threads}"), "-name=client", "--", "sleep", "3600"]), ip).await
     }
 
@@ -122,6 +126,55 @@ async fn rates(cluster: &Cluster, agent: &Agent, pairs: usize, threads: u8) -> R
         let [ours, theirs] = [0, 1].map(|side| median(tails.iter().map(|pair| pair[side])));
         println!("  p99 at {rate:.0}/s: sidecar {ours:.2} ms, HAProxy {theirs:.2} ms");
     }
+    Ok(())
+}
+
+async fn by_name(cluster: &Cluster, agent: &Agent, pairs: usize) -> Result<()> {
+    let sidecar = Proxy::sidecar(cluster, agent, "web", 7, 1).await?;
+    let script = cluster.dir.join("absolute.lua");
+    std::fs::write(&script, "wrk.path = 'http://web.service.consul/' wrk.headers.Host = 'web.service.consul'")?;
+    let options = ["-s", &script.to_string_lossy()];
+    let mut runs = Vec::new();
+    for _ in 0..pairs {
+        let (_, named) = measure_with(&options, sidecar.address(NAMES_PORT), &[&sidecar.process]).await?;
+        let (_, declared) = sidecar.measure(HTTP_PORT).await?;
+        runs.push([named, declared, named / declared]);
+    }
+    let [named, declared, ratio] = [0, 1, 2].map(|column| median(runs.iter().map(|run| run[column])));
+    println!("by name: {named:.1} µs of CPU for a request; -http-upstream {declared:.1} µs; median ratio {ratio:.2}");
+    Ok(())
+}
+
+#[expect(clippy::disallowed_methods, reason = "a stopwatch asks the clock")]
+async fn new_names(cluster: &Cluster, agent: &Agent) -> Result<()> {
+    const NAMES: usize = 200;
+    let sidecar = Proxy::sidecar(cluster, agent, "web", 8, 1).await?;
+    let before = sidecar.process.resident_mib()?;
+    let mut delays = Vec::new();
+    for number in 0..NAMES {
+        let service = json!({"Name": format!("s{number}"), "Address": cluster.ip(11), "Port": 8080});
+        cluster.put(agent, "/v1/agent/service/register", service.to_string()).await?;
+        let mut times = [0.0; 2];
+        for time in &mut times {
+            let request = cluster.http.get(format!("http://{}/", sidecar.address(NAMES_PORT)));
+            let sent = Instant::now();
+            request
+                .header("host", format!("s{number}.service.consul"))
+                .send()
+                .await?
+                .error_for_status()?
+                .bytes()
+                .await?;
+            *time = sent.elapsed().as_secs_f64() * 1000.0;
+        }
+        delays.push(times[0] - times[1]);
+    }
+    println!(
+        "a new name delays its first request by {:.1} ms, at most {:.1} ms; {NAMES} names take {:.1} MiB",
+        median(delays.iter().copied()),
+        delays.iter().copied().fold(0.0, f64::max),
+        sidecar.process.resident_mib()? - before,
+    );
     Ok(())
 }
 

@@ -64,9 +64,14 @@ impl Process {
 
 /// Requests a second, and the microseconds of CPU that these processes use for each.
 pub(crate) async fn measure(address: SocketAddr, proxies: &[&Process]) -> Result<(f64, f64)> {
+    measure_with(&[], address, proxies).await
+}
+
+/// As [`measure`], with further options for `wrk`.
+pub(crate) async fn measure_with(options: &[&str], address: SocketAddr, proxies: &[&Process]) -> Result<(f64, f64)> {
     let cpu_seconds = || proxies.iter().map(|proxy| proxy.cpu_seconds()).sum::<Result<f64>>();
     let before = cpu_seconds()?;
-    let rate = wrk(&["-t1", "-c64", "-d3s", &format!("http://{address}/")]).await?;
+    let rate = wrk(&[options, &["-t1", "-c64", "-d3s", &format!("http://{address}/")]].concat()).await?;
     Ok((rate, (cpu_seconds()? - before) * 1e6 / (rate * 3.0)))
 }
 
