@@ -232,6 +232,7 @@ fn registering_again_keeps_the_status_and_does_not_run_early() {
     bench.obey();
     bench.report("x", Status::Passing, "well");
     for _ in 0..5 {
+        bench.now = bench.now + SECOND * 6 / 10;
         let disk = bench.disk.clone();
         let accepted = bench.local.apply(bench.now, service(&body), &mut bench.effects);
         assert_eq!((accepted, bench.disk == disk), (Ok(Acceptance::Done), true), "nothing new to write");
