@@ -43,8 +43,10 @@ static WARM: LazyLock<()> = LazyLock::new(|| {
 /// Runs a property, and checks its allocations.
 pub(crate) fn measured(decoder: &Decoder, bytes: &[u8]) -> Verdict {
     LazyLock::force(&WARM);
-    let mut verdict = Ok(());
-    let spent = allocation_counter::measure(|| verdict = judge(decoder, bytes));
+    let mut result = Ok(Ok(()));
+    // A panic would leave the counter nested, and it aborts the process when shrinking has done that 64 times.
+    let spent = allocation_counter::measure(|| result = std::panic::catch_unwind(|| judge(decoder, bytes)));
+    let verdict = result.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
     let allowed = decoder.cost.fixed + decoder.cost.per_byte * bytes.len() as u64;
     let name = decoder.name;
     let length = bytes.len();
