@@ -8,7 +8,11 @@ const LOOPBACK: &str = "localhost,127.0.0.1";
 pub(crate) type Variables = Vec<(&'static str, String)>;
 
 /// Empty if the program inherits another proxy, which it may need to reach other hosts.
-pub(crate) fn for_proxy(listen: SocketAddr, domain: &str, inherited: impl Fn(&str) -> Option<String>) -> Variables {
+pub(crate) fn for_proxy(
+    listen: SocketAddr,
+    domains: &[String],
+    inherited: impl Fn(&str) -> Option<String>,
+) -> Variables {
     let inherited = |name| inherited(name).filter(|value| !value.is_empty());
     let own = [listen.to_string(), format!("localhost:{}", listen.port())];
     let is_own = |url: &str| own.iter().any(|own| own == url.trim_start_matches("http://").trim_end_matches('/'));
@@ -22,7 +26,7 @@ pub(crate) fn for_proxy(listen: SocketAddr, domain: &str, inherited: impl Fn(&st
         }
     }
     let mut variables = vec![("http_proxy", format!("http://{listen}")), ("NODE_USE_ENV_PROXY", "1".to_owned())];
-    let services = format!(".service.{}", domain.trim_end_matches('.'));
+    let services = format!(".service.{}", domains.first().map_or("consul", |domain| domain.trim_end_matches('.')));
     let covers_services =
         |host: &str| host == "*" || services.ends_with(&format!(".{}", host.trim_matches(['*', '.'])));
     // Clients differ in the spelling that they prefer.
@@ -30,8 +34,13 @@ pub(crate) fn for_proxy(listen: SocketAddr, domain: &str, inherited: impl Fn(&st
         if inherited(name).is_some_and(|hosts| hosts.split(',').map(str::trim).any(covers_services)) {
             tracing::warn!("{name} makes the program bypass -http-proxy for *{services}; remove that entry");
         }
-        let hosts = inherited(name).or_else(|| inherited(other));
-        variables.push((name, hosts.map_or_else(|| LOOPBACK.to_owned(), |hosts| format!("{hosts},{LOOPBACK}"))));
+        let hosts = match inherited(name).or_else(|| inherited(other)) {
+            None => LOOPBACK.to_owned(),
+            // For curl, it is a wildcard only if it stands alone.
+            Some(hosts) if hosts == "*" => hosts,
+            Some(hosts) => format!("{hosts},{LOOPBACK}"),
+        };
+        variables.push((name, hosts));
     }
     variables
 }
@@ -42,7 +51,7 @@ mod tests {
 
     fn with(name: &str, value: &str) -> Vec<String> {
         let inherited = |asked: &str| (asked == name).then(|| value.to_owned());
-        let variables = for_proxy("127.0.0.1:4140".parse().unwrap(), "consul", inherited);
+        let variables = for_proxy("127.0.0.1:4140".parse().unwrap(), &[], inherited);
         variables.iter().map(|(name, value)| format!("{name}={value}")).collect()
     }
 
@@ -56,6 +65,7 @@ mod tests {
         ];
         assert_eq!(with("no_proxy", ".corp"), expected);
         assert_eq!(with("NO_PROXY", ".corp"), expected);
+        assert_eq!(with("no_proxy", "*")[2..], ["no_proxy=*", "NO_PROXY=*"]);
     }
 
     #[test]

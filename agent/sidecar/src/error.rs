@@ -31,8 +31,10 @@ pub enum Error {
     AgentStopped(String),
     #[error("cannot {action}: {}", cause(.source))]
     System { action: &'static str, source: io::Error },
-    #[error("-domain={0:?} is not a domain name; give the agent's, such as consul")]
+    #[error("{0:?} is not a domain name; give -domain and -alt-domain as for the agent")]
     Domain(String),
+    #[error("{0:?} is a DNS name; in -wait-for and the timeouts, write NAME or TAG.NAME")]
+    DnsName(String),
 }
 
 impl Error {

@@ -71,6 +71,9 @@ impl Sidecar {
     /// # Errors
     /// As [`Self::new`].
     pub fn with_options(settings: Settings, options: Options) -> Result<Self, Error> {
+        if let Some(name) = options.dns_name() {
+            return Err(Error::DnsName(name.clone()));
+        }
         lictor_runtime::os::signals::survive_harmless_unless_ignored().map_err(Error::system("handle signals"))?;
         let program = Program::find(&settings, OpenFiles::raise())?;
         let proxy = Proxy::bind(&settings, options)?;

@@ -1,6 +1,7 @@
 //! Looks up the names that are requested at `-http-proxy`, outside the mesh.
 
 use crate::discovery;
+use crate::options::UpstreamOptions;
 use crate::proxy::names::{Name, Names, Port, Resolution, Resolutions};
 use crate::proxy::{DirectRouter, Proxy, Rejection};
 use crate::settings::Settings;
@@ -14,10 +15,10 @@ use std::sync::Arc;
 pub(crate) async fn maintain(agent: &impl Agent, settings: &Settings, proxy: &Proxy, names: &Names) {
     let follow = |name: Name| {
         let spec = name.spec(names.listen);
-        let options = match name.port {
-            Some(Port::Any(_)) => proxy.options.passthrough(),
-            _ => proxy.options.of(&spec, settings),
-        };
+        let mut options = proxy.options.of(&spec, settings);
+        if let Some(Port::Any(_)) = name.port {
+            options = UpstreamOptions { connect_timeout: options.connect_timeout, ..proxy.options.passthrough() };
+        }
         let mut upstream = Upstream::new(spec, options, Arc::clone(&proxy.connections)).with_name(Some(name.clone()));
         upstream.caller = settings.service.as_ref().map(|service| service.name.clone());
         resolutions(agent, proxy, name, Arc::new(upstream))

@@ -119,7 +119,7 @@ fn labels(upstream: &Upstream) -> String {
     let target = upstream.spec.to_string();
     let mut labels = format!("upstream=\"{}\",port=\"{}\"", escape::label(&target), upstream.spec.listen.port());
     // Several names can lead to one target.
-    if let Some(name) = upstream.name().map(ToString::to_string).filter(|name| *name != target) {
+    if let Some(name) = upstream.alias() {
         let _ = write!(labels, ",name=\"{}\"", escape::label(&name));
     }
     labels

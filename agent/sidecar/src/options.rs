@@ -38,7 +38,7 @@ pub struct Options {
     pub(crate) awaited: Vec<String>,
     pub(crate) wait_timeout: Duration,
     pub(crate) http_proxy: Option<SocketAddr>,
-    pub(crate) domain: String,
+    pub(crate) domains: Vec<String>,
 }
 
 /// The options of one upstream. A duration of zero means no limit.
@@ -76,10 +76,11 @@ impl Options {
         Self { awaited, wait_timeout, ..self }
     }
 
-    /// Serves an HTTP proxy at this address, which balances the requests for `NAME.service.DOMAIN`.
+    /// Serves an HTTP proxy at this address, which balances the requests for `NAME.service.DOMAIN`. `domains` are the
+    /// agents' domain, and their alternative one if they have one.
     #[must_use]
-    pub fn with_http_proxy(self, http_proxy: Option<SocketAddr>, domain: String) -> Self {
-        Self { http_proxy, domain, ..self }
+    pub fn with_http_proxy(self, http_proxy: Option<SocketAddr>, domains: Vec<String>) -> Self {
+        Self { http_proxy, domains, ..self }
     }
 
     /// Reads `[UPSTREAM=]DURATION`. `upstreams`: all of them, if they are known at the start.
@@ -116,6 +117,12 @@ impl Options {
             adds_forwarded_for: self.adds_forwarded_for,
             is_passthrough: false,
         }
+    }
+
+    /// A name in `-wait-for` or in a timeout that is written as in a URL, and so would match nothing.
+    pub(crate) fn dns_name(&self) -> Option<&String> {
+        let mut names = self.awaited.iter().chain(self.timers.iter().map(|(_, name, _)| name));
+        names.find(|name| self.http_proxy.is_some() && name.contains(".service."))
     }
 
     pub(crate) fn passthrough(&self) -> UpstreamOptions {

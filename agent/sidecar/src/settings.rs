@@ -83,7 +83,8 @@ impl UpstreamSpec {
     /// By `NAME` or `TAG.NAME`.
     pub fn is_named(&self, name: &str) -> bool {
         let is_tagged = |(tag, service): (&str, &str)| {
-            self.tag.as_deref() == Some(tag) && service.eq_ignore_ascii_case(&self.service)
+            self.tag.as_ref().is_some_and(|own| own.eq_ignore_ascii_case(tag))
+                && service.eq_ignore_ascii_case(&self.service)
         };
         name.eq_ignore_ascii_case(&self.service) || name.rsplit_once('.').is_some_and(is_tagged)
     }

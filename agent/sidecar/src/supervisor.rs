@@ -140,7 +140,7 @@ impl Supervisor<'_, '_> {
         let mut backoff = RESTART_BACKOFF;
         let mut rng = Rng::new(clock::now().0);
         let for_proxy =
-            |listen| environment::for_proxy(listen, &self.proxy.options.domain, |name| std::env::var(name).ok());
+            |listen| environment::for_proxy(listen, &self.proxy.options.domains, |name| std::env::var(name).ok());
         let variables = self.proxy.program_address().map(for_proxy).unwrap_or_default();
         loop {
             let mut child = program.start(self.settings.grace, &variables)?;

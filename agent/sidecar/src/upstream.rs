@@ -111,9 +111,8 @@ impl Upstream {
     }
 
     pub(crate) fn with_connector(mut self, timeout: Option<Duration>, tls: Option<Arc<Peer>>) -> Self {
-        let connector = Arc::make_mut(&mut self.connector);
-        connector.options.connect_timeout = timeout.unwrap_or(self.options.connect_timeout);
-        connector.tls = tls;
+        self.options.connect_timeout = timeout.unwrap_or(self.options.connect_timeout);
+        Arc::make_mut(&mut self.connector).tls = tls;
         self
     }
 
@@ -128,6 +127,11 @@ impl Upstream {
 
     pub(crate) fn name(&self) -> Option<&Name> {
         self.connector.name.as_ref()
+    }
+
+    /// The requested name, if it differs from the target's.
+    pub(crate) fn alias(&self) -> Option<String> {
+        self.name().map(ToString::to_string).filter(|name| *name != self.spec.to_string())
     }
 
     /// Whether a request has created it. Clients can create any number, so the log has no line for each.
@@ -361,6 +365,16 @@ pub(crate) struct AccessLogEntry {
 impl Lease {
     pub(crate) fn options(&self) -> &UpstreamOptions {
         &self.upstream.options
+    }
+
+    /// Traffic that is passed through gives up on an address only for another one, as a client of DNS does.
+    pub(crate) fn connect_timeout(&self) -> Duration {
+        let UpstreamOptions { connect_timeout, is_passthrough, .. } = self.upstream.options;
+        if connect_timeout.is_zero() || (is_passthrough && self.upstream.size() == 1) {
+            Duration::MAX
+        } else {
+            connect_timeout
+        }
     }
 
     pub(crate) fn awaited(&self) -> Option<UploadWait> {

@@ -130,7 +130,7 @@ async fn follow<'a>(
         // The proxy's own snapshot applies these two.
         Resource::Intentions(_) => stream::iter([Data::Intentions(Arc::default())]).boxed_local(),
         Resource::MeshEntry => stream::iter([Data::Missing]).boxed_local(),
-        Resource::Instances { connect: true, .. } => {
+        Resource::Instances { service, connect: true, .. } if *service == watched.service => {
             snapshots::watch(TagFilter { agent, tag: watched.tag.clone() }, resource.clone())
         }
         _ => snapshots::watch(agent, resource.clone()),

@@ -176,8 +176,8 @@ impl Endpoint {
         now.since(since) >= options.removal_timeout
     }
 
-    pub(super) async fn connect(self: &Arc<Self>) -> Result<Stream, ConnectError> {
-        self.with_timeout(self.open_stream()).await
+    pub(super) async fn connect(self: &Arc<Self>, limit: Duration) -> Result<Stream, ConnectError> {
+        self.with_timeout(limit, self.open_stream()).await
     }
 
     /// An open connection that can take a request now.
@@ -203,12 +203,12 @@ impl Endpoint {
         is_usable.then(|| Sender::Http1(pool.idle.remove(position).sender))
     }
 
-    pub(super) async fn open(self: &Arc<Self>, version: Version) -> Result<Sender, ConnectError> {
+    pub(super) async fn open(self: &Arc<Self>, version: Version, limit: Duration) -> Result<Sender, ConnectError> {
         match version {
             Version::HTTP_2 => {
-                self.open_http2().await.map_err(|source| ConnectError { address: self.address.clone(), source })
+                self.open_http2(limit).await.map_err(|source| ConnectError { address: self.address.clone(), source })
             }
-            _ => self.with_timeout(self.open_http1()).await.map(Sender::Http1),
+            _ => self.with_timeout(limit, self.open_http1()).await.map(Sender::Http1),
         }
     }
 
@@ -240,9 +240,11 @@ impl Endpoint {
         lock(&self.pool)
     }
 
-    async fn with_timeout<T>(&self, open: impl Future<Output = io::Result<T>>) -> Result<T, ConnectError> {
-        let limit =
-            Some(self.connector.options.connect_timeout).filter(|limit| !limit.is_zero()).unwrap_or(Duration::MAX);
+    async fn with_timeout<T>(
+        &self,
+        limit: Duration,
+        open: impl Future<Output = io::Result<T>>,
+    ) -> Result<T, ConnectError> {
         let result = timeout(limit, open).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
         result.map_err(|source| ConnectError { address: self.address.clone(), source })
     }
@@ -276,7 +278,7 @@ impl Endpoint {
         Ok(sender)
     }
 
-    async fn open_http2(self: &Arc<Self>) -> io::Result<Sender> {
+    async fn open_http2(self: &Arc<Self>, connect_timeout: Duration) -> io::Result<Sender> {
         let started = clock::now();
         let mut failure = self.opening.lock().await;
         if let Some(sender) = self.reuse(Version::HTTP_2, false) {
@@ -285,7 +287,7 @@ impl Endpoint {
         if let Some((_, cause)) = failure.as_ref().filter(|(at, _)| *at > started) {
             return Err(io::Error::other(cause.clone()));
         }
-        let stream = self.connect().await.map_err(|error| error.source);
+        let stream = self.connect(connect_timeout).await.map_err(|error| error.source);
         let stream = stream.inspect_err(|error| *failure = Some((clock::now(), cause(error))))?;
         os::tcp::set_acknowledgement_timeout(&SockRef::from(stream.socket()), ACKNOWLEDGEMENT_TIMEOUT)?;
         let handshake = http2::Builder::new(TokioExecutor::new())

@@ -307,7 +307,7 @@ async fn attempt(
     let mut sender = match idle {
         Some(sender) => sender,
         // Boxed, since most requests reuse a connection.
-        None => match Box::pin(lease.endpoint.open(request.version())).await {
+        None => match Box::pin(lease.endpoint.open(request.version(), lease.connect_timeout())).await {
             Ok(sender) => sender,
             Err(error) => {
                 lease.failed(Fault::Connect);

@@ -41,7 +41,7 @@ use body::Body;
 use http::{Response, StatusCode};
 use lictor_runtime::net::metrics_port;
 use lictor_runtime::os::clock;
-use names::Names;
+use names::{Names, TargetParser};
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::io;
@@ -102,13 +102,9 @@ impl Proxy {
         let metrics = settings.metrics.map(|address| open(&runtime, "-metrics".to_owned(), address)).transpose()?;
         let name_listeners = open_for_names(&runtime, settings, &options)?;
         let names = name_listeners.first().map(|(_, listen)| {
-            Names::new(
-                *listen,
-                &options.domain,
-                settings.mesh.is_some(),
-                options.passthrough(),
-                Arc::clone(&connections),
-            )
+            let ports = name_listeners.iter().map(|(_, listen)| listen.port()).collect();
+            let parser = TargetParser::new(&options.domains, ports, settings.mesh.is_some());
+            parser.map(|parser| Names::new(*listen, parser, options.passthrough(), Arc::clone(&connections)))
         });
         let declared = upstreams.iter().flat_map(|direct| direct.0.clone()).collect();
         let registry = Arc::new(Registry::new(declared, names.transpose()?.map(Arc::new)));

@@ -95,7 +95,8 @@ impl Rejection {
     }
 
     pub(super) fn of_upstream(status: StatusCode, upstream: &Upstream, cause: impl Display) -> Self {
-        Self::new(status, format!("upstream {:?}: {cause}", upstream.spec.to_string()))
+        let alias = upstream.alias().map(|name| format!(" for {name:?}")).unwrap_or_default();
+        Self::new(status, format!("upstream {:?}{alias}: {cause}", upstream.spec.to_string()))
     }
 
     pub(crate) fn of_lookup(status: StatusCode, name: &Name, cause: impl Display) -> Self {

@@ -42,7 +42,7 @@ pub(super) async fn connect(
     let mut lease = upstream.pick().map_err(|error| failed(&upstream, &error))?;
     let mut tried = Vec::new();
     loop {
-        match lease.endpoint.connect().await {
+        match lease.endpoint.connect(lease.connect_timeout()).await {
             Ok(stream) => {
                 lease.report(Outcome::Started);
                 return Ok((stream, lease));

@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 /// The agent's flags that the help shows. The others work too.
 const SHOWN: &[&str] = &["config-dir", "config-file", "data-dir", "node", "bind", "client", "log-level"];
 /// The agent's flags that also apply without one.
-const SHARED: &[&str] = &["datacenter", "domain", "partition", "log-level", "log-json"];
+const SHARED: &[&str] = &["datacenter", "domain", "alt-domain", "partition", "log-level", "log-json"];
 
 fn agent_flags() -> Command {
     flags::arguments(Command::new("agent"))
@@ -29,8 +29,11 @@ pub(super) fn arguments(command: Command) -> Command {
     let join = "Run a client agent in this process, and join this member (repeatable). All flags of lictor agent apply";
     let invitation = text("invitation", "TEXT", "As -join, with an invitation from secure join-token; needs -data-dir");
     let mut command = command.next_help_heading("Embedded agent").arg(invitation);
-    // The sidecar has these two already.
-    for flag in agent_flags().get_arguments().filter(|flag| !matches!(flag.get_id().as_str(), "partition" | "domain")) {
+    // The sidecar has these already.
+    for flag in agent_flags()
+        .get_arguments()
+        .filter(|flag| !matches!(flag.get_id().as_str(), "partition" | "domain" | "alt-domain"))
+    {
         command = command.arg(
             match flag.get_id().as_str() {
                 "join" => flag.clone().help(join).value_name("ADDRESS"),

@@ -8,7 +8,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use lictor_base::time::{NOTATION, parse_duration};
 use lictor_config::flags::switch;
-use lictor_config::{LogConfig, LogLevel, Rotation};
+use lictor_config::{LogConfig, LogLevel, Resolved, Rotation};
 use lictor_runtime::os::signals::Signal;
 use lictor_sidecar::{
     ConnectOptions, Definition, MeshProxy, Options, Protocol, ServiceOptions, Settings, Timer, UpstreamSpec,
@@ -70,6 +70,7 @@ fn own_arguments(command: Command) -> Command {
             text("upstream-bind", "IP", "Address of the upstreams' ports [default: 127.0.0.1]"),
             text("http-proxy", "[IP:]PORT", "Serve an HTTP proxy that balances requests for any NAME.service.consul, and make the program use it"),
             text("domain", "DOMAIN", "Domain of the names at -http-proxy, and of an embedded agent [default: consul]"),
+            text("alt-domain", "DOMAIN", "A second domain for the same names"),
             text("zone", "ZONE", "Zone of this instance, and of the instances to prefer [default: the agent's]"),
             text("slow-start", "DURATION", "Ramp-up time of this instance, and of new upstream instances without one"),
         ])
@@ -208,7 +209,16 @@ impl Flags<'_> {
         Ok(options)
     }
 
-    pub(super) fn options(&self, settings: &Settings) -> Result<Options, CommandError> {
+    fn domains(&self, embedded: Option<&Resolved>) -> Vec<String> {
+        let domain = self.one("domain").or_else(|| Some(embedded?.dns_config.domain.clone()));
+        let alternative = self
+            .one("alt-domain")
+            .or_else(|| Some(embedded?.dns_config.alt_domain.clone()))
+            .filter(|name| !name.is_empty());
+        [domain.unwrap_or_else(|| "consul".to_owned())].into_iter().chain(alternative).collect()
+    }
+
+    pub(super) fn options(&self, settings: &Settings, embedded: Option<&Resolved>) -> Result<Options, CommandError> {
         let http_proxy =
             self.parsed("http-proxy", "write PORT or IP:PORT, or 0 for any free port", |text| match text {
                 "0" => Some((Ipv4Addr::LOCALHOST, 0).into()),
@@ -222,7 +232,7 @@ impl Flags<'_> {
             return Err(usage("wait-for", name, "name an -upstream or -http-upstream, without its port"));
         }
         let options = self.proxy_options(upstreams)?.with_stop_signal(self.stop_signal()?);
-        let options = options.with_http_proxy(http_proxy, self.one("domain").unwrap_or_else(|| "consul".to_owned()));
+        let options = options.with_http_proxy(http_proxy, self.domains(embedded));
         Ok(options.waiting_for(awaited, self.duration("wait-timeout", 60)?))
     }
 

@@ -30,10 +30,10 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let mut options = environment.client_options(matches)?;
     options.default_token(&file.token);
     let settings = flags.settings(file.fields)?;
-    let extras = flags.options(&settings)?;
+    let config = AgentConfig::read(&flags)?;
+    let extras = flags.options(&settings, config.as_ref().map(|config| &config.resolved))?;
     let sidecar = Sidecar::with_options(settings, extras)?;
 
-    let config = AgentConfig::read(&flags)?;
     let log_config = config.as_ref().map_or_else(|| flags.log(), |config| Ok(config.resolved.log.clone()))?;
     let log = log::start_on_stderr(&log_config).map_err(|error| CommandError::Refused(error.to_string()))?;
     file.warnings.lines().for_each(|warning| tracing::warn!("{warning}"));

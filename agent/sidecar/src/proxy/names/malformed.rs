@@ -15,7 +15,7 @@ pub fn target(bytes: &[u8]) -> Verdict {
         request = request.header(header::HOST, host);
     }
     let (mut head, ()) = request.body(()).map_err(|error| error.to_string())?.into_parts();
-    let parser = TargetParser::new("consul", 4140, false).ok_or("the domain is invalid")?;
+    let parser = TargetParser::new(&[], vec![4140], false).map_err(|error| error.to_string())?;
     let text = String::from_utf8_lossy(bytes).to_ascii_lowercase();
     match parser.parse(&head).map_err(|rejection| rejection.reason)? {
         Target::Service(name, port) => {

@@ -16,14 +16,13 @@ mod tests;
 pub(super) mod tunnel;
 
 pub(crate) use table::{Resolution, Resolutions};
-pub(crate) use target::{Name, Port};
+pub(crate) use target::{Name, Port, TargetParser};
 
 use super::BUFFERED_MAX;
 use super::connection::{self, Socket};
 use super::connections::Connections;
 use super::router::{Rejection, Routing};
 use super::stream::Stream;
-use crate::error::Error;
 use crate::options::UpstreamOptions;
 use bytes::Bytes;
 use hosts::Hosts;
@@ -32,7 +31,7 @@ use lictor_base::time::Instant;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use table::NameTable;
-use target::{Target, TargetParser};
+use target::Target;
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
@@ -49,15 +48,12 @@ impl Names {
     /// `options` are those for other hosts.
     pub(super) fn new(
         listen: SocketAddr,
-        domain: &str,
-        is_mesh: bool,
+        parser: TargetParser,
         options: UpstreamOptions,
         connections: Arc<Connections>,
-    ) -> Result<Self, Error> {
-        let parser =
-            TargetParser::new(domain, listen.port(), is_mesh).ok_or_else(|| Error::Domain(domain.to_owned()))?;
+    ) -> Self {
         let hosts = Hosts::new(options, connections);
-        Ok(Self { listen, table: NameTable::new(), parser, hosts, buffers: Arc::new(Semaphore::new(BUFFERED_MAX)) })
+        Self { listen, table: NameTable::new(), parser, hosts, buffers: Arc::new(Semaphore::new(BUFFERED_MAX)) }
     }
 
     pub(super) fn sweep(&self, now: Instant) {

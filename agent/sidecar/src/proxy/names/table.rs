@@ -22,6 +22,8 @@ use tokio::time::timeout;
 const NAMES_MAX: usize = 256;
 /// A burst of new names must not evict the others, or take all of the agent's connections.
 const PENDING_MAX: usize = 64;
+/// The same for names without instances, including the pending ones.
+const EMPTY_MAX: usize = PENDING_MAX + 32;
 /// Longer than the agent waits for a server, so that the response has the agent's reason.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bounds the rate of lookups for a name that fails.
@@ -58,9 +60,9 @@ impl Entry {
     }
 
     /// The lowest is evicted. Its requests in progress are not affected.
-    fn priority(&self) -> impl Ord + use<> {
+    fn priority(&self, name: &Name) -> impl Ord + use<> {
         let is_pending = self.subscription.borrow().is_none();
-        (is_pending, self.any_upstream(Upstream::is_active), self.has_instances(), self.last_used)
+        (is_pending, self.any_upstream(Upstream::is_active), self.has_instances(), name.port.is_none(), self.last_used)
     }
 }
 
@@ -117,9 +119,10 @@ impl NameTable {
         if let Some(entry) = entries.get(name) {
             return entry.subscription.clone();
         }
-        if entries.len() >= NAMES_MAX
+        let empty = entries.values().filter(|entry| !entry.has_instances()).count();
+        if (entries.len() >= NAMES_MAX || empty >= EMPTY_MAX)
             && let Some(evicted) =
-                entries.iter().min_by_key(|(_, entry)| entry.priority()).map(|(name, _)| name.clone())
+                entries.iter().min_by_key(|(name, entry)| entry.priority(name)).map(|(name, _)| name.clone())
         {
             entries.remove(&evicted);
         }

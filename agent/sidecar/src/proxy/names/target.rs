@@ -1,6 +1,7 @@
 //! Reads where a request is to go, and what a tunnel carries. It has no I/O.
 
 use crate::balancer::Address;
+use crate::error::Error;
 use crate::proxy::Rejection;
 use crate::settings::{Protocol, UpstreamSpec};
 use hickory_proto::rr::{self, RecordType};
@@ -73,18 +74,21 @@ impl fmt::Display for Name {
 
 pub(crate) struct TargetParser {
     dns: lictor_dns::Settings,
-    own_port: u16,
+    own_ports: Vec<u16>,
     /// The mesh leads only to a service's proxy, so ports are ignored.
     is_mesh: bool,
 }
 
 impl TargetParser {
-    /// `None` if the domain is invalid.
-    pub(crate) fn new(domain: &str, own_port: u16, is_mesh: bool) -> Option<Self> {
-        let domain = lictor_dns::domain(domain)?;
+    /// `domains` are the agents' domain, and their alternative one if they have one.
+    pub(crate) fn new(domains: &[String], own_ports: Vec<u16>, is_mesh: bool) -> Result<Self, Error> {
+        let mut domains =
+            domains.iter().map(|text| lictor_dns::domain(text).ok_or_else(|| Error::Domain(text.clone())));
         // The agent knows whether a datacenter is its own.
-        let dns = lictor_dns::Settings { domain, datacenter: String::new(), ..lictor_dns::Settings::default() };
-        Some(Self { dns, own_port, is_mesh })
+        let mut dns = lictor_dns::Settings { datacenter: String::new(), ..lictor_dns::Settings::default() };
+        dns.domain = domains.next().transpose()?.unwrap_or(dns.domain);
+        dns.alt_domain = domains.next().transpose()?;
+        Ok(Self { dns, own_ports, is_mesh })
     }
 
     pub(crate) fn parse(&self, head: &request::Parts) -> Result<Target, Rejection> {
@@ -100,7 +104,7 @@ impl TargetParser {
         let (host, port) =
             authority.as_ref().and_then(split).ok_or_else(|| invalid("the request names no valid host and port"))?;
         if let Some(name) = self.service(host) {
-            let is_ignored = self.is_mesh || [HTTP_PORT, HTTPS_PORT, self.own_port].contains(&port);
+            let is_ignored = self.is_mesh || matches!(port, HTTP_PORT | HTTPS_PORT) || self.own_ports.contains(&port);
             return Ok(Target::Service(name, (!is_ignored).then_some(port)));
         }
         // A web page can make a browser send any `Host` here, but no absolute target.
@@ -121,6 +125,7 @@ impl TargetParser {
         let (service, tag) = match asked.subject {
             Subject::Service { name, tag } => (name, tag),
             Subject::Port { name, tag, .. } if self.is_mesh => (name, tag),
+            Subject::Connect(name) | Subject::Virtual(name) if self.is_mesh => (name, None),
             _ => return None,
         };
         (!service.is_empty()).then_some(Name { service, tag, datacenter: asked.elsewhere, port: None })

@@ -12,7 +12,7 @@ fn head(request: request::Builder) -> request::Parts {
 
 /// The results for an absolute target, CONNECT, `:authority` and `Host`.
 fn in_each_form(domain: &str, is_mesh: bool, authority: &str) -> [Result<Target, u16>; 4] {
-    let parser = TargetParser::new(domain, 4140, is_mesh).unwrap();
+    let parser = TargetParser::new(&["first".to_owned(), domain.to_owned()], vec![1, 4140], is_mesh).unwrap();
     let url = format!("http://{authority}/a");
     let requests = [
         Request::get(&url).header("host", "other.service.consul"),
@@ -73,6 +73,14 @@ fn other_names_are_other_hosts_and_invalid_ports_are_errors() {
     }
     for authority in ["a.service.consul:0", "a.service.consul:65536", "a:http", ":80"] {
         assert_eq!(in_each_form("consul", false, authority), [400; 4].map(Err), "{authority}");
+    }
+}
+
+#[test]
+fn in_the_mesh_every_name_of_a_service_leads_to_its_proxy() {
+    for host in ["a.service.http.port.consul", "a.connect.consul:1234", "a.virtual.consul"] {
+        assert_eq!(in_each_form("consul", true, host)[0], Ok(Target::Service(Name::of_upstream("a"), None)));
+        assert!(matches!(in_each_form("consul", false, host)[0], Ok(Target::Host(_))));
     }
 }
 

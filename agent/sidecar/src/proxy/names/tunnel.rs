@@ -43,6 +43,12 @@ async fn open(router: &NameRouter, head: &mut request::Parts, owner: &Owner) -> 
     let Some(upgrade) = head.extensions.remove::<OnUpgrade>().filter(|_| is_supported) else {
         return Err(Rejection::new(StatusCode::NOT_IMPLEMENTED, "CONNECT needs an HTTP/1 connection of its own"));
     };
+    // hyper would discard the tunnel's first bytes as that body.
+    if head.headers.contains_key(header::TRANSFER_ENCODING)
+        || head.headers.get(header::CONTENT_LENGTH).is_some_and(|length| length != "0")
+    {
+        return Err(Rejection::new(StatusCode::BAD_REQUEST, "CONNECT must have no body"));
+    }
     let target = router.names.parser.parse(head)?;
     let destination = router.resolve(&target).await?;
     let preferred = destination.upstreams().first();

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::options::Timer;
+use crate::proxy::names::{Name, Port};
 use futures_util::future::join_all;
 use lictor_mesh::{Agent, AgentError, Response};
 use serde_json::{Value, json};
@@ -68,8 +69,7 @@ async fn run(instances: &[SocketAddr], options: Options, test: impl AsyncFnOnce(
         metrics: None,
         embedded_agent: false,
     };
-    let proxy =
-        Proxy::bind(&settings, options.with_http_proxy("127.0.0.1:0".parse().ok(), "consul".to_owned())).unwrap();
+    let proxy = Proxy::bind(&settings, options.with_http_proxy("127.0.0.1:0".parse().ok(), Vec::new())).unwrap();
     proxy.start();
     let names = proxy.registry.names.clone().unwrap();
     let (listener, public) = loopback();
@@ -184,16 +184,17 @@ async fn timeouts_apply_only_at_a_registered_port() {
 
 #[tokio::test]
 async fn each_request_in_a_tunnel_can_go_to_another_instance() {
-    let (first, _) = scripted(&[OK]);
-    let (second, _) = scripted(&[OK]);
-    run(&[first, second], Options::default(), async |fixture| {
+    // Whichever instance gets the first request fails the next.
+    let instances = [(); 2].map(|()| scripted(&[OK, "HTTP/1.1 503 No\r\ncontent-length: 0\r\n\r\n"]));
+    run(&instances.each_ref().map(|(address, _)| *address), Options::default(), async |fixture| {
         let mut client = tunnel(fixture.private, "api.service.consul:443", GET).await;
-        // An instance closes its connection after one response.
-        for request in ["", GET, GET] {
-            assert_eq!(exchange(&mut client, request).await, OK);
+        assert_eq!(exchange(&mut client, "").await, OK);
+        for _ in 0..100 {
+            exchange(&mut client, GET).await;
         }
     })
     .await;
+    assert!(instances.iter().all(|(_, requests)| !requests.lock().unwrap().is_empty()));
 }
 
 #[tokio::test]
@@ -254,7 +255,7 @@ async fn a_name_has_one_lookup_and_outlasts_any_number_of_unknown_ones() {
         let names = proxy.registry.names.as_ref().unwrap();
         let unknown = Vec::from_iter((0..1000).map(|number| format!("unknown{number}")));
         assert!(!join_all(unknown.iter().map(|name| proxy.registry.has_instance(name))).await.contains(&true));
-        assert_eq!(proxy.registry.upstreams().len(), 256);
+        assert_eq!(proxy.registry.upstreams().len(), 1 + 96);
         names.sweep(clock::now() + Duration::from_secs(60));
         assert_eq!(proxy.registry.upstreams().len(), 1);
         let cancelled = async {
@@ -265,6 +266,14 @@ async fn a_name_has_one_lookup_and_outlasts_any_number_of_unknown_ones() {
         tokio::time::timeout(Duration::from_secs(30), cancelled).await.unwrap();
         expect(*private, "GET http://api.service.consul/", 200, "").await;
         assert_eq!(catalog.lookups.borrow().len(), 1001);
+
+        for port in 1..=300 {
+            let name = Name { port: Some(Port::Any(port)), ..Name::of_upstream("api") };
+            assert!(names.table.resolve(&name).await.is_ok());
+        }
+        let upstreams = proxy.registry.upstreams();
+        assert_eq!(upstreams.len(), 256);
+        assert!(upstreams.iter().any(|upstream| upstream.alias().is_none()), "ports are evicted first");
     })
     .await;
 }
