@@ -137,6 +137,10 @@ pub(super) fn prepare_response(head: &mut response::Parts) {
 
 /// `Transfer-Encoding` stays: hyper encodes the body according to it.
 fn strip(headers: &mut HeaderMap, is_upgrade: bool) {
+    // The usual value names no other header, so the others need not be compared with it.
+    if headers.get_all(CONNECTION).iter().eq(["keep-alive"]) {
+        headers.remove(CONNECTION);
+    }
     let connection = headers.get_all(CONNECTION);
     let is_hop_by_hop = |name: &&HeaderName| match name.as_str() {
         "connection" | "keep-alive" | "proxy-connection" | "te" => true,
