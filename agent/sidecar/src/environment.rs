@@ -25,7 +25,13 @@ pub(crate) fn for_proxy(
             return Variables::new();
         }
     }
-    let mut variables = vec![("http_proxy", format!("http://{listen}")), ("NODE_USE_ENV_PROXY", "1".to_owned())];
+    if inherited("grpc_proxy").or_else(|| inherited("https_proxy")).is_some_and(|url| !is_own(&url)) {
+        tracing::warn!(
+            "gRPC clients prefer the inherited https_proxy or grpc_proxy; set grpc_proxy=http://{listen} for them"
+        );
+    }
+    let node = inherited("NODE_USE_ENV_PROXY").unwrap_or_else(|| "1".to_owned());
+    let mut variables = vec![("http_proxy", format!("http://{listen}")), ("NODE_USE_ENV_PROXY", node)];
     let services = format!(".service.{}", domains.first().map_or("consul", |domain| domain.trim_end_matches('.')));
     let covers_services =
         |host: &str| host == "*" || services.ends_with(&format!(".{}", host.trim_matches(['*', '.'])));

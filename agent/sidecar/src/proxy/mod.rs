@@ -177,8 +177,11 @@ fn open_for_names(
     options: &Options,
 ) -> Result<Vec<(Arc<TcpListener>, SocketAddr)>, Error> {
     let mut addresses = Vec::from_iter(options.http_proxy);
-    if !settings.command.is_empty() && !options.http_proxy.is_none_or(names::is_loopback) {
-        addresses.push((Ipv4Addr::LOCALHOST, 0).into());
+    if let Some(public) =
+        options.http_proxy.filter(|address| !settings.command.is_empty() && !names::is_loopback(*address))
+    {
+        // A wildcard address has taken the port on loopback too.
+        addresses.push((Ipv4Addr::LOCALHOST, if public.ip().is_unspecified() { 0 } else { public.port() }).into());
     }
     let open = |address| {
         let listener = open(runtime, "-http-proxy".to_owned(), address)?;
