@@ -127,6 +127,10 @@ impl Import {
             }
         }
         for name in store.nodes.rows().clone().keys() {
+            // If nodes share an ID, it must find the last by name, as it does after a restore.
+            if let Some(row) = store.nodes.remove(name) {
+                store.nodes.insert(row);
+            }
             store.nodes.bump(name, index);
         }
         for name in store.services.names().clone().keys() {
