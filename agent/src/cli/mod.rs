@@ -380,8 +380,8 @@ const VERBS: &[Verb] = &[
         &[Verb::Leaf(
             "kubernetes",
             "Keeps the Services of a Kubernetes cluster in the catalog",
-            sync::arguments,
-            sync::run,
+            sync::kubernetes::arguments,
+            sync::kubernetes::run,
         )],
     ),
     Verb::Group(

@@ -1,0 +1,108 @@
+//! `sync kubernetes`: keeps the Services of one cluster on one node of the catalog.
+//!
+//! [`runner`] holds the node's lock and feeds watches into a [`source::Source`]. [`instances`] converts each changed
+//! Service, [`mirror::Mirror`] computes the differences, and [`catalog`] writes them. Only `runner`, `cluster` and
+//! `catalog` do I/O.
+
+mod annotations;
+mod catalog;
+mod cluster;
+mod instances;
+#[cfg(feature = "malformed")]
+pub(crate) mod malformed;
+mod mirror;
+mod objects;
+mod runner;
+mod source;
+mod status;
+#[cfg(test)]
+mod tests;
+
+use crate::cli::args::{flag_value, flag_values, is_on, listen_address, required, text, texts};
+use crate::cli::client;
+use crate::cli::verb::{CommandError, Environment, Output};
+use clap::{ArgMatches, Command};
+use lictor_config::flags::switch;
+use lictor_config::{LogConfig, LogLevel, Rotation};
+use lictor_runtime::os::signals;
+use lictor_runtime::telemetry::log;
+use std::net::SocketAddr;
+
+pub(crate) fn arguments(command: Command) -> Command {
+    client::options(command.args([
+        text("kubeconfig", "PATH", "The cluster and its credentials [default: as kubectl, or else this pod's]"),
+        text("node-name", "NAME", "Catalog node for the instances; use one per cluster").default_value("k8s-sync"),
+        texts(
+            "allow-namespace",
+            "NAME",
+            "Only this namespace; may be repeated [default: all but kube-system and kube-public]",
+        ),
+        texts("deny-namespace", "NAME", "Exclude this namespace; may be repeated"),
+        switch("annotated-only", "Only Services with the annotation consul.hashicorp.com/service-sync: \"true\""),
+        switch("no-namespace-suffix", "Name services NAME instead of NAME-NAMESPACE"),
+        text("tag", "TAG", "Tag of all instances").default_value("k8s"),
+        switch("critical-when-stopped", "Make all instances critical while no sync runs"),
+        text("metrics", "[IP:]PORT", "Serve Prometheus metrics at /metrics, and a readiness probe at /ready"),
+        text("log-level", "LEVEL", "trace, debug, info, warn or error").default_value("info"),
+        switch("log-json", "Write the log as JSON"),
+    ]))
+    .after_help(
+        "Runs until it is stopped, and removes all other services from its catalog node. If several processes sync \
+         the same node, only one is active.",
+    )
+}
+
+#[derive(Default)]
+struct Settings {
+    kubeconfig: Option<String>,
+    node: String,
+    allowed: Vec<String>,
+    denied: Vec<String>,
+    annotated_only: bool,
+    no_suffix: bool,
+    tag: String,
+    critical_when_stopped: bool,
+    metrics: Option<SocketAddr>,
+}
+
+impl Settings {
+    fn includes(&self, namespace: &String) -> bool {
+        let by_default = self.allowed.is_empty() && !matches!(namespace.as_str(), "kube-system" | "kube-public");
+        (by_default || self.allowed.contains(namespace)) && !self.denied.contains(namespace)
+    }
+}
+
+/// A list or a pattern would match nothing, and so remove all instances.
+fn namespaces(matches: &ArgMatches, flag: &str) -> Result<Vec<String>, CommandError> {
+    let names = flag_values(matches, flag);
+    let is_name = |name: &str| !name.is_empty() && name.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'));
+    match names.iter().find(|name| !is_name(name)) {
+        Some(name) => Err(CommandError::Usage(format!("-{flag}: {name:?} is no namespace; repeat the flag for each"))),
+        None => Ok(names),
+    }
+}
+
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let metrics = |text: String| {
+        listen_address(&text).ok_or_else(|| CommandError::Usage(format!("-metrics: {text:?} is not PORT or IP:PORT")))
+    };
+    let settings = Settings {
+        kubeconfig: flag_value(matches, "kubeconfig"),
+        node: required(matches, "node-name")?.to_lowercase(),
+        allowed: namespaces(matches, "allow-namespace")?,
+        denied: namespaces(matches, "deny-namespace")?,
+        annotated_only: is_on(matches, "annotated-only"),
+        no_suffix: is_on(matches, "no-namespace-suffix"),
+        tag: required(matches, "tag")?,
+        critical_when_stopped: is_on(matches, "critical-when-stopped"),
+        metrics: flag_value(matches, "metrics").map(metrics).transpose()?,
+    };
+    let level = LogLevel::named(&required(matches, "log-level")?)
+        .ok_or_else(|| CommandError::Usage("-log-level must be trace, debug, info, warn or error".to_owned()))?;
+    let json = is_on(matches, "log-json");
+    let log = LogConfig { level, json, file: None, rotation: Rotation::default(), syslog: None };
+    let _log = log::start(&log).map_err(|error| CommandError::Refused(error.to_string()))?;
+    signals::survive_harmless().map_err(CommandError::no_signals)?;
+    let client = environment.client(matches)?;
+    client.block_on(runner::run(&client, &settings)).map(|()| Output::default())
+}
