@@ -2,6 +2,7 @@
 
 use super::Settings;
 use super::objects::{ANNOTATION, Port, Service};
+use crate::cli::sync::{SERVICE_NAME_FORM, service_name, tags};
 use lictor_base::boolean::parse_bool;
 use std::collections::BTreeMap;
 
@@ -35,7 +36,7 @@ impl<'a> Annotations<'a> {
         let ports = &service.spec.ports;
         let mut reader = AnnotationReader { all, errors: Vec::new() };
         let is_synced = reader.read("sync", "true or false", parse_bool).unwrap_or(!settings.annotated_only);
-        let name = reader.read("name", "up to 255 letters, digits, - _ and ., and not consul", service_name);
+        let name = reader.read("name", SERVICE_NAME_FORM, service_name);
         let port = reader.read("port", "a port number, or the name of one of its ports", |text| {
             let named = ports.iter().find(|port| port.name == text);
             named.map(|port| (Some(port), 0)).or_else(|| Some((None, positive(text)?)))
@@ -72,23 +73,6 @@ impl<'a> AnnotationReader<'a> {
     }
 }
 
-fn service_name(text: &str) -> Option<&str> {
-    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'));
-    (is_plain && (1..=255).contains(&text.len()) && !text.eq_ignore_ascii_case("consul")).then_some(text)
-}
-
 fn positive(text: &str) -> Option<u16> {
     text.parse().ok().filter(|number| *number > 0)
-}
-
-/// Splits at each comma that follows no backslash.
-fn tags(text: &str) -> Vec<String> {
-    let mut tags: Vec<String> = Vec::new();
-    for part in text.split(',') {
-        match tags.last_mut().filter(|last| last.ends_with('\\')) {
-            Some(last) => last.replace_range(last.len() - 1.., &format!(",{part}")),
-            None => tags.push(part.to_owned()),
-        }
-    }
-    tags.iter().map(|tag| tag.trim().to_owned()).filter(|tag| !tag.is_empty()).collect()
 }

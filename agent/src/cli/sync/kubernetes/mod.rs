@@ -23,29 +23,33 @@ use crate::cli::client;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_config::flags::switch;
-use lictor_config::{LogConfig, LogLevel, Rotation};
 use lictor_runtime::os::signals;
-use lictor_runtime::telemetry::log;
 use std::net::SocketAddr;
 
 pub(crate) fn arguments(command: Command) -> Command {
-    client::options(command.args([
-        text("kubeconfig", "PATH", "The cluster and its credentials [default: as kubectl, or else this pod's]"),
-        text("node-name", "NAME", "Catalog node for the instances; use one per cluster").default_value("k8s-sync"),
-        texts(
-            "allow-namespace",
-            "NAME",
-            "Only this namespace; may be repeated [default: all but kube-system and kube-public]",
-        ),
-        texts("deny-namespace", "NAME", "Exclude this namespace; may be repeated"),
-        switch("annotated-only", "Only Services with the annotation consul.hashicorp.com/service-sync: \"true\""),
-        switch("no-namespace-suffix", "Name services NAME instead of NAME-NAMESPACE"),
-        text("tag", "TAG", "Tag of all instances").default_value("k8s"),
-        switch("critical-when-stopped", "Make all instances critical while no sync runs"),
-        text("metrics", "[IP:]PORT", "Serve Prometheus metrics at /metrics, and a readiness probe at /ready"),
-        text("log-level", "LEVEL", "trace, debug, info, warn or error").default_value("info"),
-        switch("log-json", "Write the log as JSON"),
-    ]))
+    client::options(
+        command
+            .args([
+                text("kubeconfig", "PATH", "The cluster and its credentials [default: as kubectl, or else this pod's]"),
+                text("node-name", "NAME", "Catalog node for the instances; use one per cluster")
+                    .default_value("k8s-sync"),
+                texts(
+                    "allow-namespace",
+                    "NAME",
+                    "Only this namespace; may be repeated [default: all but kube-system and kube-public]",
+                ),
+                texts("deny-namespace", "NAME", "Exclude this namespace; may be repeated"),
+                switch(
+                    "annotated-only",
+                    "Only Services with the annotation consul.hashicorp.com/service-sync: \"true\"",
+                ),
+                switch("no-namespace-suffix", "Name services NAME instead of NAME-NAMESPACE"),
+                text("tag", "TAG", "Tag of all instances").default_value("k8s"),
+                switch("critical-when-stopped", "Make all instances critical while no sync runs"),
+                text("metrics", "[IP:]PORT", "Serve Prometheus metrics at /metrics, and a readiness probe at /ready"),
+            ])
+            .args(super::log_arguments()),
+    )
     .after_help(
         "Runs until it is stopped, and removes all other services from its catalog node. If several processes sync \
          the same node, only one is active.",
@@ -97,11 +101,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         critical_when_stopped: is_on(matches, "critical-when-stopped"),
         metrics: flag_value(matches, "metrics").map(metrics).transpose()?,
     };
-    let level = LogLevel::named(&required(matches, "log-level")?)
-        .ok_or_else(|| CommandError::Usage("-log-level must be trace, debug, info, warn or error".to_owned()))?;
-    let json = is_on(matches, "log-json");
-    let log = LogConfig { level, json, file: None, rotation: Rotation::default(), syslog: None };
-    let _log = log::start(&log).map_err(|error| CommandError::Refused(error.to_string()))?;
+    let _log = super::start_log(matches)?;
     signals::survive_harmless().map_err(CommandError::no_signals)?;
     let client = environment.client(matches)?;
     client.block_on(runner::run(&client, &settings)).map(|()| Output::default())

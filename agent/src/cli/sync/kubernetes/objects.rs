@@ -1,5 +1,6 @@
 //! The fields of Kubernetes objects that the sync reads.
 
+use crate::cli::sync::nullable;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use std::collections::BTreeMap;
@@ -11,11 +12,6 @@ pub(super) type Decoded<T> = Result<T, String>;
 
 pub(super) fn decode<T: DeserializeOwned>(json: &str) -> Decoded<T> {
     serde_json::from_str(json).map_err(|error| format!("{:.200}", error.to_string()))
-}
-
-/// Go writes an empty list or map as null.
-pub(super) fn nullable<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(from: D) -> Result<T, D::Error> {
-    Ok(Option::deserialize(from)?.unwrap_or_default())
 }
 
 #[derive(Deserialize, PartialEq)]

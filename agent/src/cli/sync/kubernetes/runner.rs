@@ -13,6 +13,7 @@ use super::status::Status;
 use crate::cli::client::Client;
 use crate::cli::lock::holder::{LockError, LockHolder, SessionLease};
 use crate::cli::lock::slots::Slots;
+use crate::cli::sync::ProblemLog;
 use crate::cli::verb::CommandError;
 use futures_util::future::select_all;
 use lictor_api::conditions::SYNC_PREFIX;
@@ -67,7 +68,7 @@ struct Runner<'a> {
     cluster: Cluster,
     /// The value of the lock.
     reported: RefCell<Vec<u8>>,
-    logged: RefCell<Vec<String>>,
+    problems: ProblemLog,
     status: Arc<Status>,
 }
 
@@ -85,14 +86,14 @@ pub(super) async fn run(client: &Client, settings: &Settings) -> Result<(), Comm
         let status = Arc::clone(&status);
         tokio::spawn(async move { metrics_port::serve(&listener, move |path| status.page(path)).await });
     }
-    let runner = Runner { catalog, cluster, reported: RefCell::default(), logged: RefCell::default(), status };
+    let runner = Runner { catalog, cluster, reported: RefCell::default(), problems: ProblemLog::default(), status };
     while let Err(error) = runner.attempt(&mut stop).await {
         if error.is_final() {
             return Err(CommandError::Refused(error.to_string()));
         }
         runner.status.reset();
         runner.status.failures.increment();
-        runner.log(vec![error.to_string()]);
+        runner.problems.log(vec![error.to_string()]);
         if timeout(SESSION_DELAY, stop.next()).await.is_ok() {
             break;
         }
@@ -174,15 +175,6 @@ impl<'a> Runner<'a> {
             tracing::warn!("the former token stays in use: {error}");
         }
     }
-
-    /// Logs the problems that are new.
-    fn log(&self, mut problems: Vec<String>) {
-        problems.sort_unstable();
-        for problem in problems.iter().filter(|problem| self.logged.borrow().binary_search(problem).is_err()) {
-            tracing::warn!("{problem}");
-        }
-        self.logged.replace(problems);
-    }
 }
 
 struct Watches {
@@ -244,7 +236,7 @@ impl Writer<'_> {
             self.is_current = false;
             self.runner.status.ready.set(false);
             self.runner.status.failures.increment();
-            self.runner.log(vec![error.to_string()]);
+            self.runner.problems.log(vec![error.to_string()]);
             // A standby that cannot list Kubernetes has the same outage as its predecessor, and gives up at once.
             let is_hopeless = error.is_final() || (!self.has_listed && matches!(error, SyncError::Watch(_)));
             if is_hopeless || now().since(*self.failing_since.get_or_insert_with(now)) > FAILURE_MAX {
@@ -334,7 +326,7 @@ impl Writer<'_> {
     async fn report(&self, problems: Vec<String>) -> Result<(), LockError> {
         let count = (problems.len() > PROBLEMS_MAX).then(|| format!("{} problems, such as ", problems.len()));
         let text = count.unwrap_or_default() + &problems[..problems.len().min(PROBLEMS_MAX)].join("; ");
-        self.runner.log(problems);
+        self.runner.problems.log(problems);
         if *self.runner.reported.borrow() != text.as_bytes() {
             self.holder.store(text.clone().into_bytes()).await?;
             self.runner.reported.replace(text.into_bytes());
