@@ -2,6 +2,7 @@
 
 pub(crate) mod address;
 pub mod dial;
+pub(crate) mod docker;
 pub mod gossip;
 pub mod idle;
 pub mod join;

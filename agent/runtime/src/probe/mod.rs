@@ -280,7 +280,7 @@ impl Execution<'_> {
                     timeout,
                     on_timeout,
                     stopped,
-                    docker::run(&self.shared.docker, &docker::host(), &container, &args, output_max),
+                    docker::run(&self.shared.docker, &crate::net::docker::host(), &container, &args, output_max),
                 )
                 .await
                 // It connects to Docker, and not to the instance.
