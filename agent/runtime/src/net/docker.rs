@@ -3,6 +3,7 @@
 use crate::os::docker::{DEFAULT_PATH, SCHEME, connect_to, is_busy};
 use http::{Method, Uri};
 use http_body_util::{BodyExt as _, Limited};
+use hyper::body::Bytes;
 use lictor_config::dial::with_host;
 use reqwest::redirect::Policy;
 use reqwest::{Client, Response, Url};
@@ -14,22 +15,22 @@ use std::time::Duration;
 const RESPONSE_SIZE_MAX: usize = 1 << 20;
 pub(crate) const BUSY_DELAY: Duration = Duration::from_millis(50);
 
-pub(crate) type DockerError = Box<dyn Error + Send + Sync>;
+pub type DockerError = Box<dyn Error + Send + Sync>;
 
 /// Where Docker listens: `DOCKER_HOST`, or its default.
-pub(crate) fn host() -> String {
+pub fn host() -> String {
     let host = std::env::var("DOCKER_HOST").ok().filter(|host| !matches!(host.as_str(), "" | "unix://"));
     host.unwrap_or_else(|| format!("{SCHEME}://{DEFAULT_PATH}"))
 }
 
-pub(crate) struct Docker {
+pub struct Docker {
     client: Client,
     /// A URL without a slash at its end.
     base: String,
 }
 
 impl Docker {
-    pub(crate) fn new(host: &str) -> Result<Self, DockerError> {
+    pub fn new(host: &str) -> Result<Self, DockerError> {
         // reqwest sets up TLS even for plain HTTP; without roots it reads no files for that.
         lictor_pki::install_provider();
         let client = Client::builder().tls_certs_only([]).no_proxy().redirect(Policy::none()).pool_max_idle_per_host(0);
@@ -41,6 +42,11 @@ impl Docker {
         Ok(Self { client: client.build()?, base })
     }
 
+    /// The only request that other crates can send, since a write to the engine has the power of root.
+    pub async fn get(&self, path: &str) -> Result<Response, DockerError> {
+        self.send(Method::GET, path, &Value::Null).await
+    }
+
     pub(crate) async fn send(&self, method: Method, path: &str, body: &Value) -> Result<Response, DockerError> {
         let text = format!("{}{path}", self.base);
         let url = Url::parse(&text)?;
@@ -48,9 +54,13 @@ impl Docker {
         if url.path() != text.parse::<Uri>()?.path() {
             return Err("the container's name is invalid".into());
         }
-        // The check's timeout ends the retries.
+        // The caller's timeout ends the retries.
         loop {
-            match self.client.request(method.clone(), url.clone()).json(body).send().await {
+            let mut request = self.client.request(method.clone(), url.clone());
+            if !body.is_null() {
+                request = request.json(body);
+            }
+            match request.send().await {
                 Err(error) if found_busy(&error) => tokio::time::sleep(BUSY_DELAY).await,
                 response => return Ok(response?),
             }
@@ -64,14 +74,18 @@ fn found_busy(error: &reqwest::Error) -> bool {
     error.is_connect() && causes.filter_map(|cause| cause.downcast_ref()).any(is_busy)
 }
 
-/// The JSON of a response, or the message of a refusal.
-pub(crate) async fn read_json(response: Response) -> Result<Value, DockerError> {
+/// The body of a response, or the message of a refusal.
+pub async fn read_body(response: Response, size_max: usize) -> Result<Bytes, DockerError> {
     let status = response.status();
-    let body = Limited::new(reqwest::Body::from(response), RESPONSE_SIZE_MAX).collect().await?.to_bytes();
-    let value: Value = serde_json::from_slice(&body).unwrap_or_default();
+    let body = Limited::new(reqwest::Body::from(response), size_max).collect().await?.to_bytes();
     if status.is_success() {
-        return Ok(value);
+        return Ok(body);
     }
+    let value: Value = serde_json::from_slice(&body).unwrap_or_default();
     let message = value["message"].as_str().map_or_else(|| String::from_utf8_lossy(&body).into_owned(), str::to_owned);
     Err(format!("{status}: {}", message.trim()).into())
+}
+
+pub(crate) async fn read_json(response: Response) -> Result<Value, DockerError> {
+    Ok(serde_json::from_slice(&read_body(response, RESPONSE_SIZE_MAX).await?).unwrap_or_default())
 }

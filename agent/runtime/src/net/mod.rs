@@ -2,7 +2,8 @@
 
 pub(crate) mod address;
 pub mod dial;
-pub(crate) mod docker;
+#[doc(hidden)]
+pub mod docker;
 pub mod gossip;
 pub mod idle;
 pub mod join;
