@@ -377,12 +377,20 @@ const VERBS: &[Verb] = &[
     Verb::Group(
         "sync",
         "Copies services from another system into the catalog",
-        &[Verb::Leaf(
-            "kubernetes",
-            "Keeps the Services of a Kubernetes cluster in the catalog",
-            sync::kubernetes::arguments,
-            sync::kubernetes::run,
-        )],
+        &[
+            Verb::Leaf(
+                "docker",
+                "Registers the containers of Docker or Podman with the agent",
+                sync::docker::arguments,
+                sync::docker::run,
+            ),
+            Verb::Leaf(
+                "kubernetes",
+                "Keeps the Services of a Kubernetes cluster in the catalog",
+                sync::kubernetes::arguments,
+                sync::kubernetes::run,
+            ),
+        ],
     ),
     Verb::Group(
         "tls",

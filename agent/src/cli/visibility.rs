@@ -55,9 +55,14 @@ pub(super) fn explain_empty(mut output: Output, root: &ArgMatches, environment: 
 
 /// Whether the token may read all these resources, each with a name. `None` if the agent does not say.
 pub(super) fn may_read(client: &Client, resources: &[(&str, &str)]) -> Option<bool> {
+    has_access(client, "read", resources)
+}
+
+/// As [`may_read`], for any kind of access.
+pub(super) fn has_access(client: &Client, access: &str, resources: &[(&str, &str)]) -> Option<bool> {
     let request: Value = resources
         .iter()
-        .map(|(resource, name)| json!({"Resource": resource, "Segment": name, "Access": "read"}))
+        .map(|(resource, name)| json!({"Resource": resource, "Segment": name, "Access": access}))
         .collect();
     let response =
         client.send_blocking(Method::POST, "/v1/internal/acl/authorize", &[], request.to_string().into_bytes()).ok()?;

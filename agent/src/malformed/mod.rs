@@ -98,6 +98,7 @@ pub static DECODERS: &[Decoder] = &[
     decoder("dns_message", dns::message, dns::messages, 256, 256),
     decoder("dns_recursor", dns::recursor, by_hand, 256, 1024),
     decoder("docker_output", probe::malformed::docker_output, by_hand, 64, 64),
+    decoder("docker_response", cli::malformed::docker, by_hand, 256, 4096),
     decoder("duration", time::malformed::duration, by_hand, 16, 64),
     decoder("gossip_answer", gossip::malformed::answer, gossip::malformed::answers, 512, 256),
     decoder("gossip_envelope", gossip::malformed::envelope, gossip::malformed::envelopes, 64, 64),

@@ -1,5 +1,6 @@
 //! `sync`: copies services from another system into the catalog.
 
+pub(super) mod docker;
 pub(super) mod kubernetes;
 
 use super::args::{is_on, required, text};

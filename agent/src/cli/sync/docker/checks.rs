@@ -1,0 +1,151 @@
+//! The two checks of an instance: the container's state, and the check that its labels define.
+
+use super::labels::{LabelError, PortLabels};
+use super::objects::State;
+use lictor_base::time::parse_duration;
+use lictor_catalog::Status;
+use serde_json::{Value, json};
+use std::net::SocketAddr;
+
+pub(super) fn container_check_id(instance: &str) -> String {
+    format!("container:{instance}")
+}
+
+/// Programs that were written for registrator update their TTL check by this ID.
+pub(super) fn service_check_id(instance: &str) -> String {
+    format!("service:{instance}")
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Health {
+    Running,
+    Starting,
+    Unhealthy,
+    Paused,
+    Stopping,
+    Stopped,
+    /// The engine reports a state that this release does not know.
+    Unknown,
+}
+
+impl Health {
+    pub(super) fn of(state: &State) -> Self {
+        match state.status.as_str() {
+            "running" => match state.health.status.as_str() {
+                "" | "none" | "healthy" => Self::Running,
+                "starting" => Self::Starting,
+                "unhealthy" => Self::Unhealthy,
+                _ => Self::Unknown,
+            },
+            "paused" => Self::Paused,
+            "stopping" => Self::Stopping,
+            "created" | "restarting" | "removing" | "exited" | "dead" => Self::Stopped,
+            // Only Podman has these.
+            "configured" | "initialized" | "stopped" => Self::Stopped,
+            _ => Self::Unknown,
+        }
+    }
+
+    pub(super) fn status(self) -> &'static str {
+        if self == Self::Running { "passing" } else { "critical" }
+    }
+
+    pub(super) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Starting => "starting",
+            Self::Unhealthy => "unhealthy",
+            Self::Paused => "paused",
+            Self::Stopping => "stopping",
+            Self::Stopped => "stopped",
+            Self::Unknown => "in an unknown state",
+        }
+    }
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    Http { scheme: &'static str, path: String, method: Option<String> },
+    Ttl(String),
+    Tcp,
+    Grpc { uses_tls: bool },
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ServiceCheck {
+    pub(super) kind: Kind,
+    pub(super) initial_status: Option<Status>,
+    interval: Option<String>,
+    timeout: Option<String>,
+    deregister_after: Option<String>,
+    skips_verification: bool,
+}
+
+impl ServiceCheck {
+    /// Of several kinds, the one that registrator would choose applies.
+    pub(super) fn of(labels: PortLabels<'_>, is_tcp: bool) -> Result<Option<Self>, LabelError> {
+        let kind = if let Some(kind) = http(labels, "CHECK_HTTP", "http")? {
+            kind
+        } else if let Some(kind) = http(labels, "CHECK_HTTPS", "https")? {
+            kind
+        } else if let Some(ttl) = duration(labels, "CHECK_TTL")? {
+            Kind::Ttl(ttl)
+        } else if labels.has("CHECK_TCP") {
+            Kind::Tcp
+        } else if labels.has("CHECK_GRPC") {
+            Kind::Grpc { uses_tls: labels.has("CHECK_GRPC_USE_TLS") }
+        } else if is_tcp {
+            Kind::Tcp
+        } else {
+            return Ok(None);
+        };
+        let status = labels
+            .read("CHECK_INITIAL_STATUS", "passing, warning or critical", |text| Status::parse(text).is_some())?;
+        Ok(Some(Self {
+            kind,
+            initial_status: status.and_then(Status::parse),
+            interval: duration(labels, "CHECK_INTERVAL")?,
+            timeout: duration(labels, "CHECK_TIMEOUT")?,
+            deregister_after: duration(labels, "CHECK_DEREGISTER_AFTER")?,
+            skips_verification: labels.has("CHECK_TLS_SKIP_VERIFY"),
+        }))
+    }
+
+    pub(super) const fn is_periodic(&self) -> bool {
+        !matches!(self.kind, Kind::Ttl(_))
+    }
+
+    pub(super) fn definition(&self, target: SocketAddr) -> Value {
+        let mut check = match &self.kind {
+            // By a redirect, a container could send the agent's request to the host's loopback, and publish the response.
+            Kind::Http { scheme, path, method } => {
+                json!({"HTTP": format!("{scheme}://{target}{path}"), "Method": method, "DisableRedirects": true})
+            }
+            Kind::Ttl(ttl) => json!({"TTL": ttl}),
+            Kind::Tcp => json!({"TCP": target}),
+            Kind::Grpc { uses_tls } => json!({"GRPC": target, "GRPCUseTLS": uses_tls}),
+        };
+        if self.is_periodic() {
+            check["Interval"] = json!(self.interval.as_deref().unwrap_or("10s"));
+            check["Timeout"] = json!(self.timeout);
+            check["TLSSkipVerify"] = json!(self.skips_verification);
+        }
+        check["DeregisterCriticalServiceAfter"] = json!(self.deregister_after);
+        check
+    }
+}
+
+fn http(labels: PortLabels<'_>, key: &str, scheme: &'static str) -> Result<Option<Kind>, LabelError> {
+    // Without the slash, a value such as `@example.com` would change the URL's host.
+    let Some(path) = labels.read(key, "a path that begins with /", |text| text.starts_with('/'))? else {
+        return Ok(None);
+    };
+    let method =
+        labels.read(&format!("{key}_METHOD"), "a method such as HEAD", |text| text.parse::<http::Method>().is_ok())?;
+    Ok(Some(Kind::Http { scheme, path: path.to_owned(), method: method.map(str::to_owned) }))
+}
+
+fn duration(labels: PortLabels<'_>, key: &str) -> Result<Option<String>, LabelError> {
+    let text = labels.read(key, "a duration such as 10s", |text| parse_duration(text).is_ok())?;
+    Ok(text.map(str::to_owned))
+}

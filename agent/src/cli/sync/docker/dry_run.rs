@@ -1,0 +1,102 @@
+//! `-dry-run`: reads the engine and the agent once, and prints what a sync would do.
+
+use super::Settings;
+use super::agent::Agent;
+use super::checks::{Health, Kind};
+use super::engine::Engine;
+use super::instances::Container;
+use super::inventory::Inventory;
+use super::ownership::{AgentState, Claim, assign, needs_node_address, problem};
+use crate::cli::client::Client;
+use crate::cli::table;
+use crate::cli::verb::{CommandError, Output};
+use crate::cli::visibility::has_access;
+use lictor_runtime::os::clock::now;
+use std::net::SocketAddr;
+
+pub(super) fn run(client: &Client, engine: &Engine, settings: &Settings, bold: bool) -> Result<Output, CommandError> {
+    let (inventory, agent) = client.block_on(read(client, engine, settings))?;
+    let assignment = assign(settings, &inventory, &agent);
+    let mut notes = assignment.problems;
+    let mut rows = Vec::new();
+    for claim in assignment.claims.values() {
+        let name = &claim.instance.name;
+        if has_access(client, "write", &[("service", name)]) == Some(false) {
+            notes.push(problem(claim.container, format!("not registered: the token needs service:write for {name:?}")));
+        } else {
+            rows.push(row(claim));
+        }
+    }
+    rows.sort();
+    let mut text = if rows.is_empty() {
+        "No container would be registered.\n".to_owned()
+    } else {
+        table::render(&["Container", "State", "Service", "ID", "Address", "Check", "Tags"], &rows, bold)
+    };
+    notes.extend(inventory.containers().filter_map(|(_, container)| skip_note(settings, container)));
+    notes.extend(assignment.obsolete.iter().map(|id| format!("instance {id:?} would be deregistered")));
+    notes.sort();
+    if !notes.is_empty() {
+        text.push('\n');
+    }
+    text.extend(notes.iter().map(|note| table::printable(note) + "\n"));
+    Ok(Output::table(text))
+}
+
+async fn read(client: &Client, engine: &Engine, settings: &Settings) -> Result<(Inventory, AgentState), CommandError> {
+    let mut inventory = Inventory::default();
+    inventory.apply_list(now(), engine.list().await?);
+    let mut agent = Agent(client).read().await?;
+    for id in agent.containers(settings) {
+        inventory.track(now(), id);
+    }
+    while let Some(id) = inventory.start_inspection(now()) {
+        let result = engine.inspect(settings, &id).await;
+        inventory.finish_inspection(now(), &id, result);
+    }
+    if needs_node_address(settings, &inventory) {
+        agent.address = Agent(client).node_address().await?;
+    }
+    Ok((inventory, agent))
+}
+
+fn row(Claim { container, instance, .. }: &Claim<'_>) -> Vec<String> {
+    let address = match instance.address {
+        Some(ip) => SocketAddr::new(ip, instance.port).to_string(),
+        None => format!("(node):{}", instance.port),
+    };
+    let check = match instance.check.as_ref().map(|check| &check.kind) {
+        Some(Kind::Http { scheme, path, .. }) => format!("{scheme} {path}"),
+        Some(Kind::Ttl(ttl)) => format!("ttl {ttl}"),
+        Some(Kind::Tcp) => "tcp".to_owned(),
+        Some(Kind::Grpc { .. }) => "grpc".to_owned(),
+        None => "none".to_owned(),
+    };
+    let state = container.health.as_str().to_owned();
+    vec![
+        container.name.clone(),
+        state,
+        instance.name.clone(),
+        instance.id.clone(),
+        address,
+        check,
+        instance.tags.join(","),
+    ]
+}
+
+/// Why a container has no instance although nothing is wrong with it.
+fn skip_note(settings: &Settings, container: &Container) -> Option<String> {
+    if !container.instances.is_empty() || !container.errors.is_empty() {
+        return None;
+    }
+    let reason = if container.health == Health::Stopped {
+        "it does not run"
+    } else if container.is_ignored {
+        "it has SERVICE_IGNORE"
+    } else if settings.all {
+        "it has no port to register"
+    } else {
+        "it has no SERVICE_NAME"
+    };
+    Some(problem(container, format!("skipped: {reason}")))
+}

@@ -1,0 +1,131 @@
+//! Reads the containers and the events of Docker or Podman.
+
+use super::Settings;
+use super::instances::convert;
+use super::inventory::Presence;
+use super::objects::{Event, EventDecoder, Summary, decode};
+use crate::cli::client::causes;
+use crate::cli::verb::CommandError;
+use lictor_base::redact;
+use lictor_runtime::net::docker::{self, Docker, DockerError, read_body};
+use reqwest::Response;
+use std::cell::RefCell;
+use std::time::Duration;
+use tokio::time::timeout;
+
+const TIMEOUT: Duration = Duration::from_secs(20);
+/// Maximum sizes of responses in bytes.
+const LIST_SIZE_MAX: usize = 64 << 20;
+const RESPONSE_SIZE_MAX: usize = 4 << 20;
+/// The filter is `{"type":["container"]}`.
+const EVENTS: &str = "/events?filters=%7B%22type%22%3A%5B%22container%22%5D%7D";
+
+#[derive(Debug, thiserror::Error)]
+#[error("cannot {action} at {host}: {cause}; check DOCKER_HOST, that the engine runs, and that this user may use it")]
+pub(super) struct EngineError {
+    action: &'static str,
+    host: String,
+    cause: String,
+}
+
+impl From<EngineError> for CommandError {
+    fn from(error: EngineError) -> Self {
+        Self::Refused(error.to_string())
+    }
+}
+
+pub(super) struct Engine {
+    docker: Docker,
+    /// Without its password.
+    host: String,
+    /// The start of each path, such as `/v1.41`. It is requested again after a failure, which may be an upgrade.
+    prefix: RefCell<Option<String>>,
+}
+
+pub(super) struct Subscription {
+    response: Response,
+    decoder: EventDecoder,
+}
+
+impl Engine {
+    pub(super) fn from_environment() -> Result<Self, CommandError> {
+        let host = docker::host();
+        let docker = Docker::new(&host).map_err(|error| CommandError::Usage(error.to_string()))?;
+        Ok(Self { docker, host: redact::url(&host), prefix: RefCell::default() })
+    }
+
+    /// The running containers.
+    pub(super) async fn list(&self) -> Result<Vec<Summary>, EngineError> {
+        self.attempt("list containers", async {
+            let response = self.get("/containers/json").await?;
+            Ok(decode(&read_body(response, LIST_SIZE_MAX).await?)?)
+        })
+        .await
+    }
+
+    pub(super) async fn inspect(&self, settings: &Settings, id: &str) -> Result<Presence, EngineError> {
+        self.attempt("inspect it", async {
+            let response = self.get(&format!("/containers/{id}/json")).await?;
+            let is_not_found = response.status() == 404;
+            match read_body(response, RESPONSE_SIZE_MAX).await {
+                // A proxy in front of the engine may also respond with 404, but knows nothing of the container.
+                Err(error) if is_not_found && error.to_string().contains(id) => Ok(Presence::Removed),
+                body => Ok(Presence::Present(convert(settings, &decode(&body?)?))),
+            }
+        })
+        .await
+    }
+
+    pub(super) async fn subscribe(&self) -> Result<Subscription, EngineError> {
+        self.attempt("read events", async {
+            let response = self.get(EVENTS).await?;
+            if !response.status().is_success() {
+                return Err(response.status().to_string().into());
+            }
+            Ok(Subscription { response, decoder: EventDecoder::default() })
+        })
+        .await
+    }
+
+    /// `None` once the engine has ended the stream.
+    pub(super) async fn next_events(&self, subscription: &mut Subscription) -> Result<Option<Vec<Event>>, EngineError> {
+        let chunk = subscription.response.chunk().await.map_err(|error| self.failed("read events", &error.into()))?;
+        let events = chunk.map(|chunk| subscription.decoder.push(&chunk));
+        events.transpose().map_err(|error| self.failed("read events", &error.into()))
+    }
+
+    async fn get(&self, path: &str) -> Result<Response, DockerError> {
+        let known = self.prefix.borrow().clone();
+        let prefix = match known {
+            Some(prefix) => prefix,
+            None => self.negotiate().await?,
+        };
+        self.docker.get(&format!("{prefix}{path}")).await
+    }
+
+    /// Uses the engine's own version: Docker refuses old versions, and has deprecated paths without one.
+    async fn negotiate(&self) -> Result<String, DockerError> {
+        let response = self.docker.get("/_ping").await?;
+        let version = response.headers().get("api-version").and_then(|version| version.to_str().ok());
+        let version = version.filter(|version| version.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.'));
+        let prefix = version.map_or_else(String::new, |version| format!("/v{version}"));
+        self.prefix.replace(Some(prefix.clone()));
+        Ok(prefix)
+    }
+
+    async fn attempt<T>(
+        &self,
+        action: &'static str,
+        request: impl Future<Output = Result<T, DockerError>>,
+    ) -> Result<T, EngineError> {
+        let result = timeout(TIMEOUT, request).await;
+        let result = result.unwrap_or_else(|_| Err(format!("no response within {} s", TIMEOUT.as_secs()).into()));
+        result.map_err(|error| self.failed(action, &error))
+    }
+
+    fn failed(&self, action: &'static str, error: &DockerError) -> EngineError {
+        self.prefix.take();
+        let cause = error.downcast_ref().map_or_else(|| format!("{:.300}", error.to_string()), causes);
+        EngineError { action, host: self.host.clone(), cause }
+    }
+}

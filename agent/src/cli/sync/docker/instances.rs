@@ -1,0 +1,317 @@
+//! Converts the inspection of a container into instances.
+
+use super::Settings;
+use super::checks::{Health, Kind, ServiceCheck};
+use super::labels::{INSTANCES_MAX, LabelError, Labels, PortLabels, SIZE_MAX};
+use super::objects::{Binding, Inspection, Network, signal_number};
+use crate::cli::sync::{SERVICE_NAME_FORM, service_name, tags};
+use lictor_local::meta::validate_meta;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::rc::Rc;
+use std::time::Duration;
+
+/// The metadata that marks an instance as a sync's.
+pub(super) const EXTERNAL_SOURCE_KEY: &str = "external-source";
+pub(super) const EXTERNAL_SOURCE: &str = "docker";
+pub(super) const SOURCE_KEY: &str = "docker-source";
+pub(super) const CONTAINER_KEY: &str = "docker-container";
+
+const ID_FORM: &str = "up to 255 letters, digits, - _ . : and @, and not consul";
+const STOP_SECONDS_DEFAULT: i128 = 10;
+/// Also applies to a negative timeout, with which the engine waits forever.
+const STOP_TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
+
+/// What the sync keeps of an inspection.
+#[derive(Debug, PartialEq)]
+pub(super) struct Container {
+    pub(super) name: String,
+    pub(super) health: Health,
+    pub(super) stop_signal: Option<u8>,
+    pub(super) stop_timeout: Duration,
+    pub(super) is_ignored: bool,
+    pub(super) instances: Vec<Rc<Instance>>,
+    pub(super) errors: BTreeSet<LabelError>,
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Instance {
+    pub(super) id: String,
+    pub(super) name: String,
+    /// `None` stands for the node's address.
+    pub(super) address: Option<IpAddr>,
+    pub(super) port: u16,
+    pub(super) tags: Vec<String>,
+    pub(super) meta: BTreeMap<String, String>,
+    pub(super) check: Option<ServiceCheck>,
+    /// The container has chosen both the ID and the port, so these do not show that a registration is its own.
+    pub(super) is_self_declared: bool,
+}
+
+impl Instance {
+    /// As the agent's API has it.
+    pub(super) fn address_text(&self) -> String {
+        self.address.map_or_else(String::new, |address| address.to_string())
+    }
+
+    pub(super) fn is_on_loopback(&self) -> bool {
+        self.address.is_some_and(|address| address.is_loopback())
+    }
+
+    /// The agent inserts its address only into TCP checks.
+    pub(super) fn check_needs_node_address(&self) -> bool {
+        self.address.is_none()
+            && self.check.as_ref().is_some_and(|check| check.is_periodic() && check.kind != Kind::Tcp)
+    }
+}
+
+pub(super) fn convert(settings: &Settings, inspection: &Inspection) -> Container {
+    let config = &inspection.config;
+    let labels = Labels::of(config);
+    let stop_seconds = u64::try_from(config.stop_timeout.unwrap_or(STOP_SECONDS_DEFAULT)).unwrap_or(u64::MAX);
+    let mut container = Container {
+        name: inspection.name.trim_start_matches('/').to_owned(),
+        health: Health::of(&inspection.state),
+        stop_signal: signal_number(if config.stop_signal.is_empty() { "TERM" } else { &config.stop_signal }),
+        stop_timeout: Duration::from_secs(stop_seconds).min(STOP_TIMEOUT_MAX),
+        is_ignored: labels.for_port(None).has("IGNORE"),
+        instances: Vec::new(),
+        errors: BTreeSet::new(),
+    };
+    // Podman still lists the ports of a stopped container.
+    if container.health != Health::Stopped {
+        Converter { settings, inspection, labels: &labels, container: &mut container }.add_instances();
+    }
+    container
+}
+
+/// A port inside a container.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Port<'a> {
+    number: u16,
+    protocol: &'a str,
+}
+
+impl<'a> Port<'a> {
+    fn parse(text: &'a str) -> Option<Self> {
+        let (number, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+        Some(Self { number: number.parse().ok()?, protocol })
+    }
+
+    fn is_tcp(self) -> bool {
+        self.protocol == "tcp"
+    }
+}
+
+/// Where clients reach a port.
+#[derive(Clone, Copy)]
+enum Location {
+    Host(SocketAddr),
+    Container,
+}
+
+struct Converter<'a> {
+    settings: &'a Settings,
+    inspection: &'a Inspection,
+    labels: &'a Labels<'a>,
+    container: &'a mut Container,
+}
+
+impl<'a> Converter<'a> {
+    fn add_instances(&mut self) {
+        let mut ports = self.ports();
+        self.report_missing(&ports);
+        // Registrator also counts ignored ports.
+        let has_several = ports.len() > 1;
+        ports.retain(|port, _| {
+            let labels = self.labels.for_port(Some(port.number));
+            self.container.is_ignored |= labels.has("IGNORE");
+            !labels.has("IGNORE") && (self.settings.all || labels.has("NAME"))
+        });
+        if ports.len() > INSTANCES_MAX {
+            return self.report(LabelError::TooManyPorts);
+        }
+        let size = self.labels.size() + self.copied_labels().map(|tag| tag.len()).sum::<usize>();
+        if size > SIZE_MAX && !ports.is_empty() {
+            return self.report(LabelError::TooLarge);
+        }
+        for (port, location) in ports {
+            match self.instance(port, location, has_several) {
+                Ok(instance) => self.container.instances.push(Rc::new(instance)),
+                Err(error) => self.report(error),
+            }
+        }
+    }
+
+    fn report(&mut self, error: LabelError) {
+        self.container.errors.insert(error);
+    }
+
+    /// The ports that clients can reach.
+    fn ports(&self) -> BTreeMap<Port<'a>, Location> {
+        let bindings = &self.inspection.network_settings.ports;
+        let is_on_host = self.inspection.host_config.network_mode == "host";
+        if !is_on_host && !self.settings.internal {
+            let published = bindings.iter().filter_map(|(port, bindings)| {
+                let address = self.published_address(bindings.as_deref()?)?;
+                Some((Port::parse(port)?, Location::Host(address)))
+            });
+            return published.collect();
+        }
+        let exposed = bindings.keys().chain(self.inspection.config.exposed_ports.keys());
+        let mut ports: BTreeSet<_> = exposed.filter_map(|port| Port::parse(port)).collect();
+        for number in self.labels.named_ports() {
+            if !ports.contains(&Port { number, protocol: "udp" }) {
+                ports.insert(Port { number, protocol: "tcp" });
+            }
+        }
+        let location = |number| {
+            if is_on_host { Location::Host((Ipv4Addr::UNSPECIFIED, number).into()) } else { Location::Container }
+        };
+        ports.into_iter().map(|port| (port, location(port.number))).collect()
+    }
+
+    /// The binding that most clients can use. Docker may publish another port for IPv6 than for IPv4.
+    fn published_address(&self, bindings: &[Binding]) -> Option<SocketAddr> {
+        let wants_ipv6 = self.settings.ip.is_some_and(|ip| ip.is_ipv6());
+        let addresses = bindings.iter().filter_map(|binding| {
+            let ip = if binding.host_ip.is_empty() { "0.0.0.0" } else { &binding.host_ip };
+            Some(SocketAddr::new(ip.parse().ok()?, binding.host_port.parse().ok()?))
+        });
+        addresses.min_by_key(|address| {
+            let ip = address.ip();
+            (Some(ip) != self.settings.ip, ip.is_loopback(), ip.is_ipv6() != wants_ipv6, *address)
+        })
+    }
+
+    /// Reports the names that have no port.
+    fn report_missing(&mut self, ports: &BTreeMap<Port<'_>, Location>) {
+        let numbers: BTreeSet<_> = ports.keys().map(|port| port.number).collect();
+        let unpublished = self.labels.named_ports().filter(|number| !numbers.contains(number));
+        let mut errors: Vec<_> = unpublished.take(INSTANCES_MAX).map(LabelError::Unpublished).collect();
+        if ports.is_empty() && self.labels.for_port(None).has("NAME") && !self.container.is_ignored {
+            errors.push(LabelError::NoPort);
+        }
+        for error in errors {
+            self.report(if self.shares_network() { LabelError::SharedNetwork } else { error });
+        }
+    }
+
+    fn shares_network(&self) -> bool {
+        self.inspection.host_config.network_mode.starts_with("container:")
+    }
+
+    fn instance(&mut self, port: Port<'_>, location: Location, has_several: bool) -> Result<Instance, LabelError> {
+        let labels = self.labels.for_port(Some(port.number));
+        let mut name = self.name(labels)?;
+        if has_several && !labels.has_own_name() {
+            name = format!("{name}-{}", port.number);
+        }
+        let (address, number) = match location {
+            Location::Host(bound) => (self.host_address(bound.ip()), bound.port()),
+            Location::Container => (Some(self.own_address(labels)?), port.number),
+        };
+        for label in ["CHECK_SCRIPT", "CHECK_CMD"].into_iter().filter_map(|key| labels.get(key)) {
+            self.report(LabelError::Command(label.name.to_owned()));
+        }
+        Ok(Instance {
+            id: self.id(labels, port)?,
+            name,
+            address,
+            port: number,
+            tags: self.tags(labels, port),
+            meta: self.meta(labels),
+            check: ServiceCheck::of(labels, port.is_tcp())?,
+            is_self_declared: labels.has("ID") && matches!(location, Location::Container),
+        })
+    }
+
+    fn name(&self, labels: PortLabels<'_>) -> Result<String, LabelError> {
+        let name = labels.read("NAME", SERVICE_NAME_FORM, |text| service_name(text).is_some())?;
+        let name =
+            name.or_else(|| service_name(self.inspection.config.image.rsplit('/').next()?.split([':', '@']).next()?));
+        name.map(str::to_owned)
+            .ok_or_else(|| LabelError::Invalid { label: "SERVICE_NAME".to_owned(), form: SERVICE_NAME_FORM })
+    }
+
+    fn id(&self, labels: PortLabels<'_>, port: Port<'_>) -> Result<String, LabelError> {
+        if let Some(id) = labels.read("ID", ID_FORM, is_instance_id)? {
+            return Ok(id.to_owned());
+        }
+        let mut id = format!("{}:{}:{}", self.settings.host_name, self.container.name, port.number);
+        if !port.is_tcp() {
+            id = format!("{id}:{}", port.protocol);
+        }
+        if !is_instance_id(&id) {
+            return Err(LabelError::Invalid { label: "SERVICE_ID".to_owned(), form: ID_FORM });
+        }
+        Ok(id)
+    }
+
+    fn host_address(&self, bound: IpAddr) -> Option<IpAddr> {
+        if bound.is_unspecified() {
+            self.settings.ip
+        } else if bound.is_loopback() {
+            // The port is closed at any other address.
+            Some(bound)
+        } else {
+            self.settings.ip.or(Some(bound))
+        }
+    }
+
+    fn own_address(&self, labels: PortLabels<'_>) -> Result<IpAddr, LabelError> {
+        let networks = &self.inspection.network_settings.networks;
+        let network = match labels.get("NETWORK") {
+            _ if networks.is_empty() && self.shares_network() => return Err(LabelError::SharedNetwork),
+            _ if networks.is_empty() => return Err(LabelError::NoAddress),
+            Some(label) => networks.get(label.value),
+            None if networks.len() == 1 => networks.values().next(),
+            None => None,
+        };
+        let Some(Network { ipv4, ipv6 }) = network else {
+            return Err(LabelError::Network(networks.keys().map(String::as_str).collect::<Vec<_>>().join(", ")));
+        };
+        ipv4.parse().or_else(|_| ipv6.parse()).or(Err(LabelError::NoAddress))
+    }
+
+    fn tags(&self, labels: PortLabels<'_>, port: Port<'_>) -> Vec<String> {
+        let mut all = tags(labels.get("TAGS").map_or("", |label| label.value));
+        all.extend_from_slice(&self.settings.tags);
+        if !port.is_tcp() {
+            all.push(port.protocol.to_owned());
+        }
+        all.extend(self.copied_labels());
+        all
+    }
+
+    fn copied_labels(&self) -> impl Iterator<Item = String> {
+        let prefixes = &self.settings.tag_labels;
+        let labels = self.inspection.config.labels.iter();
+        let copied = labels.filter(|(name, _)| prefixes.iter().any(|prefix| name.starts_with(prefix.as_str())));
+        copied.map(|(name, value)| format!("{name}={value}"))
+    }
+
+    fn meta(&mut self, labels: PortLabels<'_>) -> BTreeMap<String, String> {
+        let mut meta = BTreeMap::new();
+        for (key, label) in labels.others() {
+            let pair = BTreeMap::from([(key.to_ascii_lowercase(), label.value.to_owned())]);
+            if key.starts_with("CHECK_") {
+                self.report(LabelError::UnknownCheckKey(label.name.to_owned()));
+            } else if validate_meta(&pair, false).is_err() {
+                self.report(LabelError::Meta(label.name.to_owned()));
+            } else {
+                meta.extend(pair);
+            }
+        }
+        // The marks come last, so that no label replaces one.
+        meta.insert(EXTERNAL_SOURCE_KEY.to_owned(), EXTERNAL_SOURCE.to_owned());
+        meta.insert(SOURCE_KEY.to_owned(), self.settings.source.clone());
+        meta.insert(CONTAINER_KEY.to_owned(), self.inspection.id.clone());
+        meta
+    }
+}
+
+/// An ID becomes part of a URL, in which `a/../b` would name another instance.
+pub(super) fn is_instance_id(text: &str) -> bool {
+    service_name(&text.replace([':', '@'], "-")).is_some() && !matches!(text, "." | "..")
+}

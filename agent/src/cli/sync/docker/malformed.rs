@@ -1,0 +1,49 @@
+//! Malformed responses of a container engine: see [`crate::malformed`].
+
+use super::Settings;
+use super::instances::{CONTAINER_KEY, convert};
+use super::mirror::Registration;
+use super::objects::{EventDecoder, Inspection, Summary, decode, signal_number};
+use crate::cli::client::escape;
+use lictor_base::malformed::Verdict;
+use reqwest::Url;
+use std::net::Ipv4Addr;
+
+/// The bytes are read as a stream of events, as a list, and as an inspection.
+pub(crate) fn response(bytes: &[u8]) -> Verdict {
+    let signals = event_signals(bytes, usize::MAX);
+    assert_eq!(signals, event_signals(bytes, 7), "events do not depend on the chunks");
+    if signals.is_some_and(|signals| !signals.is_empty()) || decode::<Vec<Summary>>(bytes).is_ok() {
+        return Ok(());
+    }
+    let inspection: Inspection = decode(bytes).map_err(|error| error.to_string())?;
+    for internal in [false, true] {
+        check_instances(&Settings { all: true, internal, ..Settings::default() }, &inspection);
+    }
+    Ok(())
+}
+
+fn event_signals(bytes: &[u8], chunk_size: usize) -> Option<Vec<Option<u8>>> {
+    let mut decoder = EventDecoder::default();
+    let mut signals = Vec::new();
+    for chunk in bytes.chunks(chunk_size) {
+        signals.extend(decoder.push(chunk).ok()?.iter().map(|event| signal_number(&event.actor.attributes.signal)));
+    }
+    Some(signals)
+}
+
+/// No label changes an instance's owner, the route of its requests, or the host of its check.
+fn check_instances(settings: &Settings, inspection: &Inspection) {
+    let container = convert(settings, inspection);
+    for instance in container.instances {
+        assert_eq!(instance.meta[CONTAINER_KEY], inspection.id);
+        let url = format!("http://agent/deregister/{}", escape(&instance.id));
+        assert_eq!(Url::parse(&url).map(String::from), Ok(url));
+        let target = Some(Ipv4Addr::new(192, 0, 2, 1).into());
+        let registration =
+            Registration { instance, target, health: container.health, status: None, replaces_checks: false };
+        if let Some(url) = registration.body(settings)["Checks"][1]["HTTP"].as_str() {
+            assert!(Url::parse(url).is_ok_and(|url| url.host_str() == Some("192.0.2.1")), "{url}");
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! Computes the writes that make the agent's services equal to the containers.
+//!
+//! The agent shows neither the definition of a check nor the token of a registration. So each instance is sent once after
+//! a start and after a change of the token. The agent writes nothing to the catalog for one that is unchanged.
+
+use super::Settings;
+use super::checks::{Health, container_check_id, service_check_id};
+use super::instances::Instance;
+use super::ownership::{AgentState, Assignment, Claim, problem};
+use lictor_base::time::Instant;
+use lictor_catalog::Status;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr};
+use std::rc::Rc;
+use std::time::Duration;
+
+const RETRY_DELAY: Duration = Duration::from_secs(4);
+/// The TTL of a container's check with `-critical-when-stopped`, and without.
+const SHORT_TTL: &str = "30s";
+const ENDLESS_TTL: &str = "87600h";
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(8);
+/// A check's first run usually comes before the program listens. For this time, it is repeated ahead of its interval.
+const STARTUP_PERIOD: Duration = Duration::from_secs(10);
+/// Maximum number of such runs in one plan.
+const RUNS_MAX: usize = 16;
+/// How often an instance is sent again while its check of the node's address fails, since that address may have changed.
+const ADDRESS_INTERVAL: Duration = Duration::from_secs(30);
+
+/// One request to the agent. Those that take traffic away sort first.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Write {
+    pub(super) action: Action,
+    /// The ID of the instance.
+    pub(super) id: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Action {
+    Deregister,
+    SetHealth(Health),
+    Register(Registration),
+    RunCheck,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Registration {
+    pub(super) instance: Rc<Instance>,
+    /// The address in its check; `None` if the agent inserts its own.
+    pub(super) target: Option<IpAddr>,
+    /// The first statuses of its two checks. A check that exists keeps its status.
+    pub(super) health: Health,
+    pub(super) status: Option<Status>,
+    /// Only set when necessary, since it also removes the checks that an operator has added.
+    pub(super) replaces_checks: bool,
+}
+
+impl Registration {
+    pub(super) fn body(&self, settings: &Settings) -> Value {
+        let Instance { id, name, port, tags, meta, check, .. } = &*self.instance;
+        let ttl = if settings.critical_when_stopped { SHORT_TTL } else { ENDLESS_TTL };
+        let status = self.health.status();
+        let mut checks =
+            vec![json!({"CheckID": container_check_id(id), "Name": "Container", "TTL": ttl, "Status": status})];
+        if let Some(check) = check {
+            let target = self.target.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
+            let mut definition = check.definition((target, *port).into());
+            definition["CheckID"] = json!(service_check_id(id));
+            definition["Status"] = json!(self.status.map(Status::as_str));
+            checks.push(definition);
+        }
+        let address = self.instance.address_text();
+        json!({"ID": id, "Name": name, "Address": address, "Port": port, "Tags": tags, "Meta": meta, "Checks": checks})
+    }
+}
+
+/// What the agent has accepted for one ID.
+#[derive(Default)]
+struct Record {
+    registration: Option<Registration>,
+    has_current_token: bool,
+    registered_at: Instant,
+    health: Option<Health>,
+    reported_at: Instant,
+    /// The last change of the definition or the health.
+    changed_at: Instant,
+}
+
+struct Failure {
+    message: String,
+    retry_at: Instant,
+}
+
+#[derive(Default)]
+pub(super) struct Mirror {
+    /// By lower-case ID.
+    records: BTreeMap<String, Record>,
+    failures: BTreeMap<Write, Failure>,
+}
+
+impl Mirror {
+    /// The agent writes an instance to the catalog with the token that registered it, which may soon be deleted.
+    pub(super) fn token_changed(&mut self) {
+        self.records.values_mut().for_each(|record| record.has_current_token = false);
+        self.failures.values_mut().for_each(|failure| failure.retry_at = Instant::default());
+    }
+
+    /// The writes that are due. They are independent of each other, and may make further ones necessary.
+    pub(super) fn plan(
+        &mut self,
+        now: Instant,
+        settings: &Settings,
+        assignment: &Assignment<'_>,
+        agent: &AgentState,
+    ) -> Vec<Write> {
+        self.records.retain(|key, _| assignment.claims.contains_key(key) || agent.services.contains_key(key));
+        let mut writes = Vec::new();
+        for (key, claim) in &assignment.claims {
+            let actions = self.records.entry(key.clone()).or_default().actions(now, settings, claim, agent);
+            writes.extend(actions.into_iter().map(|action| Write { action, id: claim.instance.id.clone() }));
+        }
+        for &id in &assignment.obsolete {
+            writes.push(Write { action: Action::Deregister, id: id.to_owned() });
+        }
+        for &id in &assignment.stopped {
+            let is_reported = self.records.entry(id.to_lowercase()).or_default().health == Some(Health::Stopped);
+            if !is_reported && agent.check(&container_check_id(id)).is_some() {
+                writes.push(Write { action: Action::SetHealth(Health::Stopped), id: id.to_owned() });
+            }
+        }
+        writes.sort();
+        writes.truncate(writes.partition_point(|write| write.action != Action::RunCheck) + RUNS_MAX);
+        // A failure is reported for as long as its instance needs a write, even if that is another write by now.
+        self.failures.retain(|failed, _| writes.iter().any(|write| write.id == failed.id));
+        writes.retain(|write| self.failures.get(write).is_none_or(|failure| failure.retry_at <= now));
+        writes
+    }
+
+    /// Returns whether the write has changed what the sync had sent before.
+    pub(super) fn complete(&mut self, now: Instant, write: &Write, result: Result<(), String>) -> bool {
+        let kind = std::mem::discriminant(&write.action);
+        self.failures.retain(|failed, _| failed.id != write.id || std::mem::discriminant(&failed.action) != kind);
+        if let Err(message) = result {
+            self.failures.insert(write.clone(), Failure { message, retry_at: now + RETRY_DELAY });
+            return false;
+        }
+        self.records.get_mut(&write.id.to_lowercase()).is_none_or(|record| record.apply(now, &write.action))
+    }
+
+    pub(super) fn problems(&self, assignment: &Assignment<'_>) -> Vec<String> {
+        let mut problems = assignment.problems.clone();
+        for (Write { action, id }, Failure { message, .. }) in &self.failures {
+            let verb = match action {
+                Action::Deregister => "deregister",
+                Action::Register(_) => "register",
+                Action::SetHealth(_) | Action::RunCheck => "update",
+            };
+            let text = format!("cannot {verb} {id:?}: {message}");
+            problems.push(match assignment.claims.get(&id.to_lowercase()) {
+                Some(claim) => problem(claim.container, text),
+                None => text,
+            });
+        }
+        problems
+    }
+}
+
+impl Record {
+    fn actions(&self, now: Instant, settings: &Settings, claim: &Claim<'_>, agent: &AgentState) -> Vec<Action> {
+        let instance = claim.instance;
+        let health = claim.container.health;
+        let container_check = agent.check(&container_check_id(&instance.id));
+        let service_check = agent.check(&service_check_id(&instance.id));
+        let is_registered =
+            agent.services.get(&instance.id.to_lowercase()).is_some_and(|service| service.equals(instance))
+                && container_check.is_some()
+                && service_check.is_some() == instance.check.is_some();
+        let is_failing = health == Health::Running
+            && instance.check.as_ref().is_some_and(|check| check.is_periodic())
+            && service_check.is_some_and(|check| check.status == "critical");
+
+        let mut actions = Vec::new();
+        let target = if instance.check_needs_node_address() { agent.address } else { instance.address };
+        let may_have_moved = is_failing && target.is_none() && now.since(self.registered_at) >= ADDRESS_INTERVAL;
+        let is_current = is_registered && self.has_sent(instance, target) && self.has_current_token && !may_have_moved;
+        if claim.can_register && !is_current {
+            let status = self.initial_status(instance, agent);
+            let replaces_checks = service_check.is_some() && instance.check.is_none();
+            actions.push(Action::Register(Registration {
+                instance: Rc::clone(instance),
+                target,
+                health,
+                status,
+                replaces_checks,
+            }));
+        } else if is_failing && now.since(self.changed_at) < STARTUP_PERIOD {
+            actions.push(Action::RunCheck);
+        }
+        // An outdated registration must not begin to pass.
+        if let Some(check) = container_check
+            && (is_registered || health != Health::Running)
+        {
+            let needs_heartbeat = settings.critical_when_stopped && now.since(self.reported_at) >= HEARTBEAT_INTERVAL;
+            if check.status != health.status() || self.health != Some(health) || needs_heartbeat {
+                actions.push(Action::SetHealth(health));
+            }
+        }
+        actions
+    }
+
+    fn has_sent(&self, instance: &Rc<Instance>, target: Option<IpAddr>) -> bool {
+        self.registration.as_ref().is_some_and(|sent| sent.instance == *instance && sent.target == target)
+    }
+
+    fn initial_status(&self, instance: &Rc<Instance>, agent: &AgentState) -> Option<Status> {
+        if agent.services.get(&instance.id.to_lowercase()).is_some_and(|service| service.is_adoptable_as(instance)) {
+            // Registrator's instance may have no check. It stays in service until the new one has run.
+            return Some(Status::Passing);
+        }
+        if self.registration.as_ref().is_some_and(|sent| sent.instance == *instance) {
+            // The agent may have removed it because it was critical.
+            return None;
+        }
+        instance.check.as_ref()?.initial_status
+    }
+
+    fn apply(&mut self, now: Instant, action: &Action) -> bool {
+        let is_change = match action {
+            Action::Register(registration) => {
+                let is_change = !self.has_sent(&registration.instance, registration.target);
+                self.registration = Some(registration.clone());
+                self.has_current_token = true;
+                self.registered_at = now;
+                is_change
+            }
+            Action::SetHealth(health) => {
+                let is_change = self.health != Some(*health);
+                self.health = Some(*health);
+                self.reported_at = now;
+                is_change
+            }
+            Action::Deregister => {
+                *self = Self::default();
+                true
+            }
+            Action::RunCheck => false,
+        };
+        if is_change {
+            self.changed_at = now;
+        }
+        is_change
+    }
+}

@@ -1,0 +1,99 @@
+//! `sync docker`: keeps the containers of one engine registered with the local agent.
+//!
+//! [`runner`] reads the [`engine`] into an [`inventory::Inventory`], and [`instances`] converts each inspection.
+//! [`ownership`] decides which container gets an ID, [`mirror::Mirror`] computes the differences to the agent's services,
+//! and [`agent`] writes them. Only `runner`, `dry_run`, `engine` and `agent` do I/O.
+
+mod agent;
+mod checks;
+mod dry_run;
+mod engine;
+mod instances;
+mod inventory;
+mod labels;
+#[cfg(feature = "malformed")]
+pub(crate) mod malformed;
+mod mirror;
+mod objects;
+mod ownership;
+mod runner;
+#[cfg(test)]
+mod tests;
+
+use crate::cli::args::{flag_value, flag_values, is_on, required, text, texts};
+use crate::cli::client;
+use crate::cli::verb::{CommandError, Environment, Output};
+use clap::{ArgMatches, Command};
+use engine::Engine;
+use lictor_config::flags::switch;
+use lictor_runtime::os::{machine, signals};
+use std::net::IpAddr;
+
+pub(crate) fn arguments(command: Command) -> Command {
+    let command = command.args([
+        switch("all", "Also register ports without a SERVICE_NAME, under the name of their image"),
+        text("ip", "IP", "Address of published ports [default: the one they are bound to, or else the node's]"),
+        switch("internal", "Register the containers' own addresses and ports instead of the published ones"),
+        text("tags", "TAG,...", "Tags of all instances"),
+        texts("tag-labels", "PREFIX", "Copy labels with this prefix as KEY=VALUE tags; may be repeated"),
+        text("source", "NAME", "Marks this sync's instances; use one for each engine of an agent")
+            .default_value("default"),
+        switch("critical-when-stopped", "Make all instances critical while no sync runs"),
+        switch("dry-run", "Print what would be registered, and why a container is skipped; change nothing"),
+    ]);
+    client::options(command.args(super::log_arguments())).after_help(
+        "Runs until it is stopped, and registers each container that has the label or variable SERVICE_NAME. \
+         DOCKER_HOST names the engine's socket.",
+    )
+}
+
+#[derive(Default)]
+struct Settings {
+    /// The first part of an instance's default ID.
+    host_name: String,
+    all: bool,
+    ip: Option<IpAddr>,
+    internal: bool,
+    tags: Vec<String>,
+    tag_labels: Vec<String>,
+    source: String,
+    critical_when_stopped: bool,
+}
+
+impl Settings {
+    fn read(matches: &ArgMatches) -> Result<Self, CommandError> {
+        let tags = flag_value(matches, "tags").unwrap_or_default();
+        if tags.contains("{{") {
+            return Err(CommandError::Usage(
+                "-tags: templates are not supported; use SERVICE_TAGS or -tag-labels".to_owned(),
+            ));
+        }
+        Ok(Self {
+            host_name: machine::host_name(),
+            all: is_on(matches, "all"),
+            ip: flag_value(matches, "ip").as_deref().map(parse_ip).transpose()?,
+            internal: is_on(matches, "internal"),
+            tags: super::tags(&tags),
+            tag_labels: flag_values(matches, "tag-labels"),
+            source: required(matches, "source")?,
+            critical_when_stopped: is_on(matches, "critical-when-stopped"),
+        })
+    }
+}
+
+fn parse_ip(text: &str) -> Result<IpAddr, CommandError> {
+    let ip = text.parse().ok().filter(|ip: &IpAddr| !ip.is_unspecified());
+    ip.ok_or_else(|| CommandError::Usage(format!("-ip: {text:?} is not an IP address that clients can connect to")))
+}
+
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let settings = Settings::read(matches)?;
+    let engine = Engine::from_environment()?;
+    if is_on(matches, "dry-run") {
+        return dry_run::run(&environment.client(matches)?, &engine, &settings, environment.bold);
+    }
+    let _log = super::start_log(matches)?;
+    signals::survive_harmless().map_err(CommandError::no_signals)?;
+    let client = environment.client(matches)?;
+    client.block_on(runner::run(&client, &engine, &settings)).map(|()| Output::default())
+}

@@ -1,0 +1,185 @@
+//! The fields of the Engine API that the sync reads. All of them are in its versions 1.41 to 1.56.
+
+use crate::cli::sync::nullable;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::{Deserialize, Deserializer};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Maximum size of an event in bytes. It repeats the labels of its container.
+const EVENT_SIZE_MAX: usize = 1 << 20;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum DecodeError {
+    /// Without serde's message, which could quote a container's environment.
+    #[error("its response is not in the format of Docker's API, at column {0}")]
+    Format(usize),
+    #[error("an event has more than {EVENT_SIZE_MAX} bytes")]
+    LargeEvent,
+}
+
+pub(super) fn decode<T: DeserializeOwned>(json: &[u8]) -> Result<T, DecodeError> {
+    serde_json::from_slice(json).map_err(|error| DecodeError::Format(error.column()))
+}
+
+/// Whether a text can be a container's ID, and so is safe in a URL.
+pub(super) fn is_container_id(text: &str) -> bool {
+    (1..=128).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_alphanumeric())
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Inspection {
+    pub(super) id: String,
+    pub(super) name: String,
+    pub(super) state: State,
+    pub(super) config: Config,
+    #[serde(default, deserialize_with = "nullable")]
+    pub(super) host_config: HostConfig,
+    #[serde(default, deserialize_with = "nullable")]
+    pub(super) network_settings: NetworkSettings,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct State {
+    pub(super) status: String,
+    #[serde(default, deserialize_with = "nullable")]
+    pub(super) health: HealthCheck,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct HealthCheck {
+    pub(super) status: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct Config {
+    pub(super) image: String,
+    #[serde(deserialize_with = "nullable")]
+    pub(super) env: Vec<String>,
+    #[serde(deserialize_with = "nullable")]
+    pub(super) labels: BTreeMap<String, String>,
+    #[serde(deserialize_with = "nullable")]
+    pub(super) exposed_ports: BTreeMap<String, IgnoredAny>,
+    #[serde(deserialize_with = "nullable")]
+    pub(super) stop_signal: String,
+    pub(super) stop_timeout: Option<i128>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct HostConfig {
+    pub(super) network_mode: String,
+}
+
+#[derive(Default, Deserialize, PartialEq)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct NetworkSettings {
+    /// By `port/protocol`.
+    #[serde(deserialize_with = "nullable")]
+    pub(super) ports: BTreeMap<String, Option<Vec<Binding>>>,
+    #[serde(deserialize_with = "nullable")]
+    pub(super) networks: BTreeMap<String, Network>,
+}
+
+#[derive(Default, Deserialize, PartialEq)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct Binding {
+    pub(super) host_ip: String,
+    pub(super) host_port: String,
+}
+
+#[derive(Default, Deserialize, PartialEq)]
+#[serde(default)]
+pub(super) struct Network {
+    #[serde(rename = "IPAddress")]
+    pub(super) ipv4: String,
+    #[serde(rename = "GlobalIPv6Address")]
+    pub(super) ipv6: String,
+}
+
+/// A row of the list of containers. It is only compared with the previous one, to find changes that had no event.
+#[derive(Default, Deserialize, PartialEq)]
+#[serde(default, rename_all = "PascalCase")]
+pub(super) struct Summary {
+    pub(super) id: String,
+    names: Option<BTreeSet<String>>,
+    state: String,
+    #[serde(rename = "Status", deserialize_with = "without_uptime")]
+    health: String,
+    ports: Option<BTreeSet<PortSummary>>,
+    network_settings: Option<NetworkSettings>,
+}
+
+#[derive(Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+#[serde(rename_all = "PascalCase")]
+struct PortSummary {
+    public_port: Option<u16>,
+}
+
+/// The end of a status such as `Up 3 seconds (healthy)`.
+fn without_uptime<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
+    let status = String::deserialize(from)?;
+    Ok(status.split_once('(').map_or("", |(_, health)| health).to_owned())
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Event {
+    pub(super) action: String,
+    pub(super) actor: Actor,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Actor {
+    #[serde(rename = "ID")]
+    pub(super) id: String,
+    #[serde(rename = "Attributes", default, deserialize_with = "nullable")]
+    pub(super) attributes: Attributes,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Attributes {
+    pub(super) signal: String,
+}
+
+/// Splits a stream into events, which are one on each line.
+#[derive(Default)]
+pub(super) struct EventDecoder {
+    line: Vec<u8>,
+}
+
+impl EventDecoder {
+    /// The events that end in this chunk.
+    pub(super) fn push(&mut self, chunk: &[u8]) -> Result<Vec<Event>, DecodeError> {
+        let mut events = Vec::new();
+        for part in chunk.split_inclusive(|byte| *byte == b'\n') {
+            if self.line.len() + part.len() > EVENT_SIZE_MAX {
+                return Err(DecodeError::LargeEvent);
+            }
+            self.line.extend_from_slice(part);
+            if part.ends_with(b"\n") {
+                events.push(decode(&self.line)?);
+                self.line.clear();
+            }
+        }
+        Ok(events)
+    }
+}
+
+/// The number of a signal in a Linux container. The sync's own system may number them differently.
+pub(super) fn signal_number(signal: &str) -> Option<u8> {
+    const NAMES: &str = "HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP \
+                         TSTP TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS";
+    const RTMIN: u8 = 34;
+    let signal = signal.to_ascii_uppercase();
+    let name = signal.strip_prefix("SIG").unwrap_or(&signal);
+    if let Some(offset) = name.strip_prefix("RTMIN+") {
+        return RTMIN.checked_add(offset.parse().ok()?);
+    }
+    let named = NAMES.split(' ').zip(1..).find(|(known, _)| *known == name);
+    named.map(|(_, number)| number).or_else(|| name.parse().ok())
+}

@@ -1,0 +1,201 @@
+//! Runs the sync. Three tasks keep the inventory current, and one loop compares it with the agent and writes.
+//!
+//! None of them waits for another, so a container whose inspection hangs delays no other container.
+
+use super::Settings;
+use super::agent::Agent;
+use super::engine::{Engine, EngineError};
+use super::inventory::Inventory;
+use super::mirror::{Action, Mirror, Write};
+use super::ownership::{AgentState, assign, needs_node_address};
+use crate::cli::client::{Client, ClientError};
+use crate::cli::sync::ProblemLog;
+use crate::cli::verb::CommandError;
+use futures_util::stream::{self, FuturesUnordered, StreamExt as _};
+use lictor_runtime::os::clock::now;
+use lictor_runtime::os::signals::{Signal, Signals};
+use std::cell::RefCell;
+use std::convert::Infallible;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::{sleep, timeout};
+
+/// How often the engine and the agent are read without an event.
+const INTERVAL: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Time from a comparison that led to writes to the next one.
+const FOLLOW_UP_DELAY: Duration = Duration::from_millis(400);
+/// Changes within this time share one comparison.
+const BATCH_DELAY: Duration = Duration::from_millis(20);
+/// Maximum numbers of concurrent requests.
+const INSPECTIONS_MAX: usize = 16;
+const WRITES_MAX: usize = 32;
+
+struct Runner<'a> {
+    client: &'a Client,
+    engine: &'a Engine,
+    settings: &'a Settings,
+    inventory: RefCell<Inventory>,
+    needs_list: Notify,
+    needs_inspection: Notify,
+    needs_comparison: Notify,
+}
+
+/// Returns after a signal, and leaves all instances registered.
+pub(super) async fn run(client: &Client, engine: &Engine, settings: &Settings) -> Result<(), CommandError> {
+    let mut stop = Signals::new(&[Signal::SIGINT, Signal::SIGTERM]).map_err(CommandError::no_signals)?;
+    let runner = Runner {
+        client,
+        engine,
+        settings,
+        inventory: RefCell::default(),
+        needs_list: Notify::new(),
+        needs_inspection: Notify::new(),
+        needs_comparison: Notify::new(),
+    };
+    tokio::select! {
+        _ = stop.next() => tracing::info!("sync stopped"),
+        never = runner.subscribe() => match never {},
+        never = runner.list() => match never {},
+        never = runner.inspect() => match never {},
+        never = runner.reconcile() => match never {},
+    }
+    Ok(())
+}
+
+impl Runner<'_> {
+    async fn subscribe(&self) -> Infallible {
+        let failures = ProblemLog::default();
+        loop {
+            let result = self.read_events().await;
+            failures.log(result.err().iter().map(ToString::to_string).collect());
+            sleep(RETRY_DELAY).await;
+        }
+    }
+
+    async fn read_events(&self) -> Result<(), EngineError> {
+        let mut subscription = self.engine.subscribe().await?;
+        // Engines do not replay the events before a subscription.
+        self.inventory.borrow_mut().inspect_all(now());
+        self.needs_list.notify_one();
+        while let Some(events) = self.engine.next_events(&mut subscription).await? {
+            for event in &events {
+                self.inventory.borrow_mut().apply_event(now(), event);
+            }
+            self.needs_inspection.notify_one();
+        }
+        Ok(())
+    }
+
+    async fn list(&self) -> Infallible {
+        let failures = ProblemLog::default();
+        let mut is_connected = false;
+        loop {
+            let result = self.engine.list().await;
+            failures.log(result.as_ref().err().iter().map(ToString::to_string).collect());
+            let was_connected = is_connected;
+            is_connected = result.is_ok();
+            if let Ok(list) = result {
+                if !was_connected {
+                    tracing::info!(containers = list.len(), "connected to the engine");
+                }
+                self.inventory.borrow_mut().apply_list(now(), list);
+                self.needs_inspection.notify_one();
+            }
+            let _ = timeout(INTERVAL, self.needs_list.notified()).await;
+        }
+    }
+
+    async fn inspect(&self) -> Infallible {
+        let mut inspections = FuturesUnordered::new();
+        loop {
+            while inspections.len() < INSPECTIONS_MAX {
+                let Some(id) = self.inventory.borrow_mut().start_inspection(now()) else { break };
+                inspections.push(self.inspect_container(id));
+            }
+            let delay = self.inventory.borrow().next_inspection().map_or(INTERVAL, |(due, _)| due.since(now()));
+            let has_capacity = inspections.len() < INSPECTIONS_MAX;
+            tokio::select! {
+                Some(()) = inspections.next() => {}
+                _ = timeout(delay, self.needs_inspection.notified()), if has_capacity => {}
+            }
+        }
+    }
+
+    async fn inspect_container(&self, id: String) {
+        let result = self.engine.inspect(self.settings, &id).await;
+        if self.inventory.borrow_mut().finish_inspection(now(), &id, result) {
+            self.needs_comparison.notify_one();
+        }
+    }
+
+    async fn reconcile(&self) -> Infallible {
+        let mut mirror = Mirror::default();
+        let problems = ProblemLog::default();
+        let failures = ProblemLog::default();
+        loop {
+            let mut errors = Vec::new();
+            match self.client.reload_token().await {
+                Ok(true) => mirror.token_changed(),
+                Ok(false) => {}
+                Err(error) => errors.push(format!("the former token stays in use: {error}")),
+            }
+            let delay = match self.read_agent().await {
+                Ok(agent) => {
+                    let writes = self.compare(&mut mirror, agent, &problems);
+                    self.write(&mut mirror, &writes).await;
+                    if writes.is_empty() { INTERVAL } else { FOLLOW_UP_DELAY }
+                }
+                Err(error) => {
+                    errors.push(format!("cannot read the agent's services: {}", error.message_with_missing_rule()));
+                    RETRY_DELAY
+                }
+            };
+            failures.log(errors);
+            let _ = timeout(delay, self.needs_comparison.notified()).await;
+            sleep(BATCH_DELAY).await;
+        }
+    }
+
+    async fn read_agent(&self) -> Result<AgentState, ClientError> {
+        let mut state = Agent(self.client).read().await?;
+        // This comes last, since a container may appear during any request.
+        let needs_address = needs_node_address(self.settings, &self.inventory.borrow());
+        if needs_address {
+            state.address = Agent(self.client).node_address().await?;
+        }
+        Ok(state)
+    }
+
+    fn compare(&self, mirror: &mut Mirror, agent: AgentState, problems: &ProblemLog) -> Vec<Write> {
+        let mut inventory = self.inventory.borrow_mut();
+        for id in agent.containers(self.settings) {
+            inventory.track(now(), id);
+        }
+        self.needs_inspection.notify_one();
+        let assignment = assign(self.settings, &inventory, &agent);
+        let writes = mirror.plan(now(), self.settings, &assignment, &agent);
+        problems.log(mirror.problems(&assignment));
+        writes
+    }
+
+    async fn write(&self, mirror: &mut Mirror, writes: &[Write]) {
+        let requests =
+            writes.iter().map(|write| async move { (write, Agent(self.client).write(self.settings, write).await) });
+        let mut responses = stream::iter(requests).buffer_unordered(WRITES_MAX);
+        while let Some((write, result)) = responses.next().await {
+            if !mirror.complete(now(), write, result.map_err(|error| error.message_with_missing_rule())) {
+                continue;
+            }
+            let id = &write.id;
+            match &write.action {
+                Action::Register(sent) => {
+                    tracing::info!("registered {id:?} as an instance of {:?}", sent.instance.name)
+                }
+                Action::SetHealth(health) => tracing::info!("the container of {id:?} is {}", health.as_str()),
+                Action::Deregister => tracing::info!("deregistered {id:?}"),
+                Action::RunCheck => {}
+            }
+        }
+    }
+}

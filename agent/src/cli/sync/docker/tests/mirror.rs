@@ -1,0 +1,223 @@
+use super::super::inventory::{Inventory, Presence};
+use super::super::mirror::{Action, Mirror, Write};
+use super::super::ownership::{AgentState, Check, assign};
+use super::*;
+use lictor_base::time::Instant;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+/// A sync, and an agent that refuses the service `denied`.
+#[derive(Default)]
+struct Fixture {
+    settings: Settings,
+    now: Instant,
+    inventory: Inventory,
+    mirror: Mirror,
+    agent: AgentState,
+}
+
+impl Fixture {
+    fn new() -> Self {
+        Self { settings: settings(), now: Instant::BOOT, ..Self::default() }
+    }
+
+    /// With the container `m`, whose instance `web` is registered and passes.
+    fn with_web() -> Self {
+        let mut fixture = Self::new();
+        fixture.run("m", "healthy", "SERVICE_ID=web");
+        assert_eq!(fixture.step(0), "register web");
+        assert_eq!(fixture.step(0), "running web, check web");
+        fixture.set_check("service:web", "web", "passing");
+        fixture
+    }
+
+    fn run(&mut self, name: &str, state: &str, labels: &str) {
+        let inspection = Inspection { id: name.into(), name: name.into(), ..inspection("docker", state, labels) };
+        self.observe(name, Presence::Present(convert(&self.settings, &inspection)));
+    }
+
+    fn observe(&mut self, id: &str, presence: Presence) {
+        self.inventory.track(self.now, id);
+        self.inventory.finish_inspection(self.now, id, Ok::<_, &str>(presence));
+    }
+
+    fn set_check(&mut self, id: &str, service: &str, status: &str) {
+        self.agent.checks.insert(id.to_lowercase(), Check { service: service.into(), status: status.into() });
+    }
+
+    fn register(&mut self, mut body: Value) {
+        body["Service"] = body["Name"].take();
+        let id = body["ID"].as_str().unwrap();
+        for check in body["Checks"].as_array().into_iter().flatten() {
+            let check_id = check["CheckID"].as_str().unwrap();
+            if self.agent.check(check_id).is_none() {
+                self.set_check(check_id, id, check["Status"].as_str().unwrap_or("critical"));
+            }
+        }
+        self.agent.services.insert(id.to_lowercase(), serde_json::from_value(body).unwrap());
+    }
+
+    /// Lets some seconds pass, applies one plan, and describes its writes.
+    fn step(&mut self, seconds: u64) -> String {
+        self.now = self.now + Duration::from_secs(seconds);
+        let assignment = assign(&self.settings, &self.inventory, &self.agent);
+        let mut texts = Vec::new();
+        for write in self.mirror.plan(self.now, &self.settings, &assignment, &self.agent) {
+            let result = self.apply(&write);
+            texts.push(format!("{} {}", result.unwrap_or("refused"), write.id));
+            self.mirror.complete(self.now, &write, result.map(drop).map_err(str::to_owned));
+        }
+        texts.join(", ")
+    }
+
+    fn apply(&mut self, Write { action, id }: &Write) -> Result<&'static str, &'static str> {
+        match action {
+            Action::Register(registration) if registration.instance.name == "denied" => Err("403"),
+            Action::Register(registration) => {
+                self.register(registration.body(&self.settings));
+                Ok("register")
+            }
+            Action::SetHealth(health) => {
+                self.set_check(&format!("container:{id}"), id, health.status());
+                Ok(health.as_str())
+            }
+            Action::Deregister => {
+                self.agent.services.remove(id);
+                self.agent.checks.retain(|_, check| check.service != *id);
+                Ok("deregister")
+            }
+            Action::RunCheck => Ok("check"),
+        }
+    }
+
+    fn problems(&self) -> String {
+        self.mirror.problems(&assign(&self.settings, &self.inventory, &self.agent)).join("\n")
+    }
+}
+
+#[test]
+fn only_differences_are_written() {
+    let mut fixture = Fixture::with_web();
+    assert_eq!(fixture.step(3600), "");
+    fixture.set_check("container:web", "web", "critical");
+    assert_eq!(fixture.step(5), "running web");
+    fixture.mirror.token_changed();
+    assert_eq!(fixture.step(5), "register web");
+    fixture.run("m", "paused", "SERVICE_ID=web");
+    assert_eq!(fixture.step(5), "paused web");
+    fixture.agent = AgentState::default();
+    assert_eq!(fixture.step(5), "register web");
+    assert_eq!(fixture.agent.checks["container:web"].status, "critical");
+    fixture.run("m", "exited", "");
+    assert_eq!(fixture.step(5), "deregister web");
+    assert_eq!(fixture.step(5), "");
+}
+
+#[test]
+fn heartbeats_are_sent_on_request() {
+    let mut fixture = Fixture::with_web();
+    fixture.settings.critical_when_stopped = true;
+    assert_eq!([5, 5, 5, 5].map(|seconds| fixture.step(seconds)), ["", "running web", "", "running web"]);
+}
+
+#[test]
+fn a_failing_check_is_run_early_only_at_the_start_and_later_gets_the_node_address_again() {
+    let mut fixture = Fixture::with_web();
+    fixture.set_check("service:web", "web", "critical");
+    assert_eq!([9, 1, 20, 1].map(|seconds| fixture.step(seconds)), ["check web", "", "register web", ""]);
+}
+
+#[test]
+fn an_id_stays_with_its_container_until_that_is_known_to_be_gone() {
+    let mut fixture = Fixture::with_web();
+    fixture.run("a", "healthy", "SERVICE_ID=WEB");
+    assert_eq!(fixture.step(5), "");
+    assert!(fixture.problems().starts_with(r#"container a: cannot register "WEB": the container m has this ID"#));
+    fixture.observe("m", Presence::Unknown);
+    assert_eq!(fixture.step(5), "");
+    fixture.observe("m", Presence::Removed);
+    assert_eq!(fixture.step(5), "register WEB");
+    assert_eq!(fixture.problems(), "");
+}
+
+#[test]
+fn other_services_are_neither_replaced_nor_removed() {
+    let marks = json!({"external-source": "docker", "docker-source": "podman", "docker-container": "a"});
+    for service in [
+        json!({"ID": "db:1", "Name": "db", "Port": 8080}),
+        json!({"ID": "DB:1", "Name": "web", "Port": 1}),
+        json!({"ID": "db:1", "Name": "web", "Port": 8080, "Meta": marks}),
+        json!({"ID": "db", "Name": "db", "Checks": [{"CheckID": "service:db:1"}]}),
+    ] {
+        let mut fixture = Fixture::new();
+        fixture.register(service);
+        fixture.run("a", "healthy", "SERVICE_ID=db:1");
+        assert_eq!(fixture.step(5), "");
+        assert!(fixture.problems().contains("the agent has another"));
+        fixture.observe("a", Presence::Removed);
+        assert_eq!(fixture.step(5), "");
+    }
+}
+
+#[test]
+fn an_instance_of_registrator_is_adopted_and_stays_in_service() {
+    let mut fixture = Fixture::new();
+    fixture.register(json!({"ID": "h:a:80", "Name": "web", "Address": "127.0.1.1", "Port": 8080}));
+    fixture.run("a", "healthy", "");
+    assert_eq!(fixture.step(0), "register h:a:80");
+    assert_eq!(Vec::from_iter(fixture.agent.checks.values().map(|check| &check.status)), ["passing"; 2]);
+}
+
+#[test]
+fn a_container_cannot_adopt_a_service_by_declaring_its_port() {
+    let mut fixture = Fixture::new();
+    fixture.settings.internal = true;
+    fixture.run("a", "healthy", "SERVICE_NAME= SERVICE_5432_NAME=db SERVICE_ID=db");
+    for (address, writes) in [("", ""), ("172.17.0.2", "register db")] {
+        fixture.register(json!({"ID": "db", "Name": "db", "Address": address, "Port": 5432}));
+        assert_eq!(fixture.step(5), writes);
+    }
+}
+
+#[test]
+fn maintenance_outlasts_a_stop_but_not_the_container() {
+    let mut fixture = Fixture::with_web();
+    fixture.set_check("_service_maintenance:web", "web", "critical");
+    fixture.run("m", "paused", "SERVICE_ID=web");
+    assert_eq!(fixture.step(5), "paused web");
+    fixture.run("m", "exited", "");
+    assert_eq!([5, 5].map(|seconds| fixture.step(seconds)), ["stopped web", ""]);
+    fixture.run("m", "healthy", "SERVICE_ID=web SERVICE_TAGS=new");
+    assert_eq!([5, 0].map(|seconds| fixture.step(seconds)), ["register web", "running web"]);
+    fixture.observe("m", Presence::Removed);
+    assert_eq!(fixture.step(5), "deregister web");
+}
+
+#[test]
+fn a_refused_write_is_retried_later_and_delays_no_other() {
+    let mut fixture = Fixture::with_web();
+    fixture.run("a", "healthy", "SERVICE_NAME=denied");
+    assert_eq!(fixture.step(0), "refused h:a:80");
+    fixture.run("m", "unhealthy", "SERVICE_ID=web");
+    assert_eq!([1, 4].map(|seconds| fixture.step(seconds)), ["unhealthy web", "refused h:a:80"]);
+    assert_eq!(fixture.problems(), r#"container a: cannot register "h:a:80": 403"#);
+    fixture.observe("a", Presence::Removed);
+    assert_eq!(fixture.step(5), "");
+    assert_eq!(fixture.problems(), "");
+}
+
+#[test]
+fn http_checks_and_loopback_depend_on_the_node_address() {
+    let mut fixture = Fixture::new();
+    fixture.run("a", "ports", "SERVICE_80_NAME=a SERVICE_80_CHECK_HTTP=/ SERVICE_9000_NAME=b");
+    assert_eq!(fixture.step(0), "");
+    assert!(fixture.problems().contains("agent:read") && fixture.problems().contains("only on loopback"));
+    for (address, writes) in [
+        ("127.0.0.1", "register h:a:80, register h:a:9000"),
+        ("unknown", "running h:a:80, running h:a:9000"),
+        ("10.0.0.1", "deregister h:a:9000, register h:a:80"),
+    ] {
+        fixture.agent.address = address.parse().ok();
+        assert_eq!(fixture.step(10), writes);
+    }
+}
