@@ -27,6 +27,7 @@ mod debug;
 mod dev;
 mod dig;
 mod discovery;
+mod docker;
 mod doctor;
 mod drain;
 mod endpoint;
