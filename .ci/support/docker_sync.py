@@ -1,0 +1,345 @@
+"""The steps `docker` and `podman` of `.ci/docker`. A time limit begins when the engine's command has returned."""
+
+import contextlib
+import json
+import os
+import shutil
+import subprocess
+import sys
+import time
+import urllib.request
+from pathlib import Path
+
+from docker_host import NODE, api, catalog, create_token, run, spawn, start_agent, start_cluster, sync_command, within
+
+ENGINE = sys.argv[1]
+SOCKET = os.environ["DOCKER_HOST"]
+IMAGE = "localhost/web-image:1"
+HEALTHCHECK = ["--health-cmd=test ! -e /tmp/bad", "--health-interval=1s", "--health-retries=1"]
+processes = {}
+
+
+def engine(*arguments):
+    output = run(ENGINE, *arguments)
+    # The MAC address of Podman's bridge changes with its containers. The others learn the new one from the next ARP request.
+    if ENGINE == "podman":
+        run("ip", "neighbour", "flush", "all")
+    return output
+
+
+def start_engine():
+    command = ["dockerd", "--host"] if ENGINE == "docker" else ["podman", "system", "service", "--time=0"]
+    processes["engine"] = spawn("engine", *command, SOCKET)
+    ping = ["curl", "--fail", "--unix-socket", SOCKET.removeprefix("unix://"), "http://engine/_ping"]
+    within(60, "the engine is up", lambda: subprocess.run(ping, capture_output=True, check=False).returncode == 0)
+
+
+def import_image():
+    for directory in ["bin", "tmp"]:
+        os.makedirs(f"image/{directory}")
+    shutil.copy(shutil.which("busybox"), "image/bin")
+    for program in ["sh", "httpd", "test", "touch", "rm", "sleep"]:
+        os.symlink("busybox", f"image/bin/{program}")
+    run("tar", "-C", "image", "-cf", "image.tar", ".")
+    engine("import", "image.tar", IMAGE)
+
+
+def start_sync(*flags):
+    processes["sync"] = spawn("sync", *sync_command("-log-level=debug", *flags))
+
+
+def stop(name, kill=False):
+    process = processes.pop(name)
+    if kill:
+        process.kill()
+    else:
+        process.terminate()
+    return process.wait(60)
+
+
+def start(name, *options, delay=0, **settings):
+    """Starts a web server that responds with its name, and ignores SIGTERM. Each setting becomes a label."""
+    labels = [f"--label=SERVICE_{key}={value}" for key, value in ({"NAME": "web"} | settings).items() if value]
+    script = f"echo {name} >/tmp/index.html; sleep {delay}; exec httpd -f -h /tmp"
+    common = ["--detach", "--pull=never", f"--cgroup-parent={os.environ['TEST_CGROUP']}", f"--name={name}"]
+    engine("run", *common, *(options or ["-p80"]), *labels, IMAGE, "/bin/sh", "-c", script)
+
+
+def remove(*names):
+    engine("rm", "--force", *(["--time=0"] if ENGINE == "podman" else []), *names)
+
+
+def await_health(name, status):
+    def has_status():
+        # Podman needs systemd to run health checks on its own.
+        if ENGINE == "podman":
+            subprocess.run(["podman", "healthcheck", "run", name], capture_output=True, check=False)
+        return json.loads(engine("inspect", name))[0]["State"]["Health"]["Status"] == status
+
+    within(30, f"(the engine reports {status})", has_status)
+
+
+def dig(name, kind):
+    return run("dig", "+short", "+tcp", "-p8600", "@127.0.0.1", name, kind).splitlines()
+
+
+def resolve(service="web"):
+    records = [record.split() for record in dig(f"{service}.service.consul", "SRV")]
+    return [f"{dig(target, 'A')[0]}:{port}" for _, _, port, target in records]
+
+
+def fetch(address, **headers):
+    return urllib.request.urlopen(urllib.request.Request(f"http://{address}/", headers=headers), timeout=1).read().decode().strip()
+
+
+def reached(service="web"):
+    """The containers that respond at the service's SRV records."""
+    return sorted(fetch(address) for address in resolve(service))
+
+
+def instances():
+    return catalog()[0]
+
+
+def log():
+    return Path("sync.log").read_text()
+
+
+@contextlib.contextmanager
+def unchanged(what, seconds=6):
+    """Nothing is written to the catalog during the block, or in the comparison that follows it."""
+    time.sleep(2)
+    before = catalog()
+    yield
+    time.sleep(seconds)
+    assert catalog() == before, (what, before, catalog())
+    print(f"ok, no write: {what}")
+
+
+def healthy_containers_resolve():
+    start_sync()
+    engine("network", "create", "front")
+    for name, options in [("plain", []), ("custom", ["--network=front"])]:
+        start(name, "-p80", *options, delay=0.5)
+        within(2, f"{name}: one reachable record", lambda: reached() == [name])
+        engine("restart", "-t0", name)
+        within(2, "also after a restart", lambda: reached() == [name])
+        remove(name)
+        within(1, "a removed container leaves DNS", lambda: not resolve())
+    start("deaf", "-p81")
+    within(5, "a published port without a listener fails", lambda: "refused" in str(api("health/checks/web")) and not resolve())
+
+
+def health_counts():
+    start_sync()
+    start("slow", "-p80", "--health-cmd=test -e /tmp/never", "--health-interval=1h")
+    within(5, "a starting container is not in DNS", lambda: "is starting" in str(api("health/checks/web")) and not resolve())
+
+    def becomes_healthy():
+        await_health("one", "healthy")
+        within(2, "a healthy one is", lambda: reached() == ["one"])
+
+    start("one", "-p80", *HEALTHCHECK)
+    becomes_healthy()
+    with unchanged("SIGHUP", 2):
+        engine("kill", "--signal=HUP", "one")
+    engine("exec", "one", "touch", "/tmp/bad")
+    await_health("one", "unhealthy")
+    within(1, "an unhealthy one leaves", lambda: not resolve())
+    engine("exec", "one", "rm", "/tmp/bad")
+    becomes_healthy()
+    engine("pause", "one")
+    within(1, "a paused one leaves", lambda: not resolve())
+    engine("unpause", "one")
+    becomes_healthy()
+    [address] = resolve()
+    # Otherwise, the second inspection after the last event would find the stop.
+    time.sleep(1)
+    stopping = spawn("stop", ENGINE, "stop", "-t8", "one")
+    within(1 if ENGINE == "docker" else 6, "a stopping one leaves", lambda: not resolve())
+    assert fetch(address) == "one", "it still serves"
+    stopping.wait(60)
+    within(2, "a stopped one is deregistered", lambda: "host1:one:80" not in instances())
+
+
+def missed_changes_are_found():
+    start_sync()
+    api("agent/service/register", {"ID": "host1:other:80", "Name": "web-other", "Port": 1})
+    for name in ["gone", "replaced", "stays"]:
+        start(name)
+    within(2, "three containers", lambda: reached() == ["gone", "replaced", "stays"])
+    before = instances()
+    stop("sync", kill=True)
+    remove("gone", "replaced")
+    start("new")
+    start("replaced")
+    start_sync()
+    ids = {f"host1:{name}:80" for name in ["new", "other", "replaced", "stays"]}
+    within(5, "the catalog is exact", lambda: reached() == ["new", "replaced", "stays"] and set(instances()) == ids)
+    assert all(instances()[id] == before[id] for id in ["host1:other:80", "host1:stays:80"])
+    api("agent/service/deregister/host1:other:80", {})
+
+
+def restarts_change_nothing():
+    start_sync()
+    start("one")
+    # Docker counts a health check during its own shutdown as failed.
+    start("two", "-p80", *HEALTHCHECK, "--health-retries=10")
+    await_health("two", "healthy")
+    within(2, "two containers", lambda: reached() == ["one", "two"])
+    with unchanged("a restart of the sync"):
+        assert stop("sync") == 0
+        start_sync()
+    with unchanged("a restart of the engine's API"):
+        stop("engine")
+        within(10, "the sync reports the outage", lambda: "cannot list containers" in log())
+        start_engine()
+    stop("agent", kill=True)
+    for file in Path("client").glob("local.*"):
+        file.unlink()
+    processes["agent"] = start_agent()
+    within(10, "a wiped agent is refilled", lambda: len(api("agent/services")) == 2 and reached() == ["one", "two"])
+
+
+def idle_containers_and_maintenance():
+    start_sync()
+    for number in range(20):
+        start(f"c{number}")
+    within(5, "twenty containers", lambda: len(resolve()) == 20)
+    api("agent/service/maintenance/host1:c0:80?enable=true", {})
+    with unchanged("twenty idle containers, and a resync during maintenance", 12):
+        stop("sync")
+        start_sync()
+    engine("stop", "-t0", "c0")
+    within(2, "a stopped container in maintenance stays", lambda: "is stopped" in str(api("agent/checks")))
+    engine("start", "c0")
+    within(5, "only its maintenance fails", lambda: [check["Type"] for check in api("health/state/critical")] == ["maintenance"])
+
+
+def keys_work():
+    start_sync("-tags=all")
+    variables = ["-eSERVICE_NAME=web-env", "-eSERVICE_TAGS=lost", "-eSERVICE_PASSWORD=hunter2"]
+    start("env", "-p80", *variables, NAME="", ID="mine", TAGS=r"a\,b,c", ZONE="east")
+    within(2, "a name from the environment", lambda: reached("web-env") == ["env"])
+    start("duplicate", ID="mine")
+    start("denied", NAME="db")
+    start("wrong", CHECK_INTERVAL="often")
+    start("loopback", "-p127.0.0.1::80")
+    start("ignored", IGNORE="1")
+    start("script", CHECK_SCRIPT="touch ran", CHECK_TCP="1")
+    start("ports", "-p80", "-p81", "-p53/udp", **{"81_IGNORE": "1", "53_NAME": "web-dns"})
+    start("host", "--network=host", NAME="", **{"80_NAME": "web-host"})
+    start("http", CHECK_HTTP="/index.html", CHECK_HTTP_METHOD="HEAD", CHECK_INTERVAL="3s", CHECK_TIMEOUT="2s")
+    start("ttl", CHECK_TTL="1h", CHECK_INITIAL_STATUS="passing", CHECK_DEREGISTER_AFTER="1h")
+    within(2, "HTTP, TCP and TTL checks pass", lambda: reached() == ["http", "script", "ttl"])
+    assert reached("web-80") == ["ports"] and reached("web-host") == ["host"] and resolve("udp.web-dns")
+    ids = {f"host1:{name}:80" for name in ["script", "ports", "host", "http", "ttl"]}
+    assert set(instances()) == ids | {"mine", "host1:ports:53:udp"}, instances()
+    assert instances()["mine"]["Tags"] == ["a,b", "c", "all"] and instances()["mine"]["Meta"]["zone"] == "east"
+    check = api("agent/checks")["service:host1:http:80"]
+    assert f"HEAD http://{NODE}:" in check["Output"] and [check["Interval"], check["Timeout"]] == ["3s", "2s"], check
+    api("agent/check/fail/service:host1:ttl:80", {})
+    time.sleep(6)
+    assert reached() == ["http", "script"], "a program's own report stays"
+    for name in ["duplicate", "denied", "wrong", "loopback", "script"]:
+        [line] = [line for line in log().splitlines() if f"container {name}:" in line]
+        print("ok, reported once:", line.split(": ", 1)[1])
+    dry_run = run(*sync_command("-dry-run"))
+    print(dry_run)
+    assert "container ignored: skipped: it has SERVICE_IGNORE" in dry_run and "container duplicate: " in dry_run
+    assert "hunter2" not in dry_run + log() + str(catalog()) + Path("client.log").read_text()
+    assert not os.path.exists("ran")
+
+
+def flags_work():
+    start("unnamed", NAME="")
+    start("inner", "--network=front", "--expose=80", NETWORK="front")
+    engine("network", "create", "back")
+    engine("network", "connect", "back", "inner")
+    run("ip", "address", "add", "10.99.0.2/24", "dev", "node")
+    start_sync("-all", "-ip=10.99.0.2")
+    within(5, "-all and -ip", lambda: reached("web-image") == ["unnamed"] and resolve("web-image")[0].startswith("10.99.0.2:"))
+    stop("sync")
+    start_sync("-internal", "-critical-when-stopped")
+    within(5, "-internal", lambda: reached() == ["inner"] and list(instances()) == ["host1:inner:80"])
+    stop("sync")
+    within(35, "-critical-when-stopped", lambda: not resolve())
+    start_sync("-internal")
+    within(5, "the next sync ends that", lambda: reached() == ["inner"])
+
+
+def registrator_is_replaced():
+    start("one", "-p8081:80", "-eSERVICE_PASSWORD=hunter2")
+    start("two", "-p8082:80", CHECK_HTTP="/")
+    if ENGINE == "docker" and shutil.which("registrator"):
+        token = f"CONSUL_HTTP_TOKEN={Path('token').read_text()}"
+        processes["registrator"] = spawn("registrator", "env", token, "registrator", "consul://127.0.0.1:8500")
+        within(10, "a real registrator has registered both", lambda: len(instances()) == 2)
+        stop("registrator")
+    else:
+        service = {"Name": "web", "Address": NODE}
+        check = {"HTTP": f"http://{NODE}:8082/", "Interval": "10s"}
+        api("agent/service/register", service | {"ID": "host1:one:80", "Port": 8081, "Meta": {"password": "hunter2"}})
+        api("agent/service/register", service | {"ID": "host1:two:80", "Port": 8082, "Check": check})
+    within(15, "registrator's instances resolve", lambda: reached() == ["one", "two"])
+    before = instances()
+    assert "hunter2" in str(before)
+    start_sync()
+    end = time.monotonic() + 3
+    while time.monotonic() < end:
+        assert len(api("health/service/web?passing")) == 2
+    for id, instance in instances().items():
+        assert instance["Meta"]["external-source"] == "docker" and instance["CreateIndex"] == before[id]["CreateIndex"]
+    assert "hunter2" not in str(instances())
+    print("ok: both are adopted, and stay in service")
+
+
+def traefik_routes():
+    start_sync("-tag-labels=traefik.")
+    token = create_token("traefik", 'service_prefix "" { policy = "read" } node_prefix "" { policy = "read" }')
+    provider = ["endpoint.address=127.0.0.1:8500", f"endpoint.token={token}", "exposedByDefault=false", "refreshInterval=1s"]
+    flags = ["--global.checkNewVersion=false", "--entryPoints.web.address=:8000", "--entryPoints.tls.address=:8443"]
+    flags += ["--entryPoints.tls.http.tls=true", *(f"--providers.consulCatalog.{flag}" for flag in provider)]
+    processes["traefik"] = spawn("traefik", "traefik", *flags)
+    for name in ["one", "two"]:
+        start(name, "-p80", "-ltraefik.enable=true", f"-ltraefik.http.routers.shop.rule=Host(`shop.test`) || Host(`{NODE}`)")
+
+    def routed():
+        return {fetch("127.0.0.1:8000", Host="shop.test") for _ in range(4)}
+
+    within(30, "Traefik routes to both containers", lambda: routed() == {"one", "two"})
+    remove("one")
+    within(10, "and then to the remaining one", lambda: routed() == {"two"})
+
+    # BusyBox has no TLS, so this container declares Traefik's ports. The gRPC check finds no health service there.
+    labels = {"8443_NAME": "web-tls", "8443_CHECK_HTTPS": "/", "8000_NAME": "web-grpc", "8000_CHECK_GRPC": "1"}
+    start("tls", "--network=host", NAME="", CHECK_HTTPS_METHOD="HEAD", CHECK_TLS_SKIP_VERIFY="1", **labels)
+    within(5, "an HTTPS check passes", lambda: resolve("web-tls") and "HEAD https://" in str(api("health/checks/web-tls")))
+    within(5, "a gRPC check runs", lambda: any(check["Type"] == "grpc" and check["Output"] for check in api("health/checks/web-grpc")))
+    stop("traefik", kill=True)
+
+
+processes["agent"] = start_cluster()
+start_engine()
+import_image()
+for case in [
+    healthy_containers_resolve,
+    health_counts,
+    missed_changes_are_found,
+    restarts_change_nothing,
+    idle_containers_and_maintenance,
+    keys_work,
+    flags_work,
+    registrator_is_replaced,
+    traefik_routes,
+]:
+    print("--", case.__name__.replace("_", " "))
+    try:
+        case()
+    except AssertionError:
+        print(engine("ps"), resolve(), *(f"{check['CheckID']}: {check['Output']}" for check in catalog()[1]), sep="\n")
+        raise
+    remove(*engine("ps", "--all", "--quiet").split())
+    within(6, "nothing is left", lambda: not instances())
+    stop("sync")
+    os.rename("sync.log", f"{case.__name__}.log")
