@@ -107,13 +107,14 @@ impl Inventory {
         }
     }
 
-    pub(super) fn apply_event(&mut self, now: Instant, event: &Event) {
+    /// Returns whether it has scheduled an inspection.
+    pub(super) fn apply_event(&mut self, now: Instant, event: &Event) -> bool {
         // Each run of a HEALTHCHECK causes three of these.
         if event.action.starts_with("exec") {
-            return;
+            return false;
         }
         self.track(now, &event.actor.id);
-        let Some(entry) = self.0.get_mut(&event.actor.id) else { return };
+        let Some(entry) = self.0.get_mut(&event.actor.id) else { return false };
         entry.due = Some(URGENT);
         if event.action == "start" {
             entry.stopping_until = None;
@@ -123,6 +124,7 @@ impl Inventory {
         {
             entry.stopping_until = Some(now + container.stop_timeout);
         }
+        true
     }
 
     /// The time and the container of the next inspection.

@@ -80,9 +80,10 @@ impl Runner<'_> {
         self.needs_list.notify_one();
         while let Some(events) = self.engine.next_events(&mut subscription).await? {
             for event in &events {
-                self.inventory.borrow_mut().apply_event(now(), event);
+                if self.inventory.borrow_mut().apply_event(now(), event) {
+                    self.needs_inspection.notify_one();
+                }
             }
-            self.needs_inspection.notify_one();
         }
         Ok(())
     }
