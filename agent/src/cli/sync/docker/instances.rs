@@ -27,6 +27,7 @@ const STOP_TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 pub(super) struct Container {
     pub(super) name: String,
     pub(super) health: Health,
+    pub(super) started_at: Option<String>,
     pub(super) stop_signal: Option<u8>,
     pub(super) stop_timeout: Duration,
     pub(super) is_ignored: bool,
@@ -72,6 +73,7 @@ pub(super) fn convert(settings: &Settings, inspection: &Inspection) -> Container
     let mut container = Container {
         name: inspection.name.trim_start_matches('/').to_owned(),
         health: Health::of(&inspection.state),
+        started_at: inspection.state.started_at.clone(),
         stop_signal: signal_number(if config.stop_signal.is_empty() { "TERM" } else { &config.stop_signal }),
         stop_timeout: Duration::from_secs(stop_seconds).min(STOP_TIMEOUT_MAX),
         is_ignored: labels.for_port(None).has("IGNORE"),

@@ -156,14 +156,8 @@ impl Inventory {
         entry.failure = result.as_ref().err().map(ToString::to_string);
         let Ok(mut presence) = result else { return false };
         entry.stopping_until.take_if(|until| *until <= now);
-        if let Presence::Present(container) = &mut presence
-            && entry.stopping_until.is_some()
-        {
-            if container.health == Health::Stopped {
-                entry.stopping_until = None;
-            } else {
-                container.health = Health::Stopping;
-            }
+        if let Presence::Present(container) = &mut presence {
+            entry.correct_health(container);
         }
         let has_changed = presence != entry.presence;
         entry.presence = presence;
@@ -172,6 +166,22 @@ impl Inventory {
 }
 
 impl Entry {
+    /// Adds what a single inspection does not show.
+    fn correct_health(&mut self, container: &mut Container) {
+        if container.health == Health::Stopped {
+            self.stopping_until = None;
+        } else if self.stopping_until.is_some() {
+            container.health = Health::Stopping;
+        } else if container.health == Health::Starting
+            && let Presence::Present(before) = &self.presence
+            && before.health == Health::Running
+            && before.started_at == container.started_at
+        {
+            // After its own restart, a newer Docker shows a healthy container as starting until the next health check.
+            container.health = Health::Running;
+        }
+    }
+
     /// Whether it can be dropped. It is tracked again for as long as the agent has one of its instances.
     fn has_ended(&self) -> bool {
         let is_gone = match &self.presence {

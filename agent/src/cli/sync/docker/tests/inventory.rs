@@ -47,6 +47,23 @@ fn only_the_stop_signal_means_stopping_and_only_until_the_timeout_or_a_start() {
 }
 
 #[test]
+fn a_healthy_container_is_starting_again_only_after_its_own_restart() {
+    let mut inventory = Inventory::default();
+    inventory.track(at(0), "a");
+    for (state, started_at, health) in [
+        ("healthy", "1", Health::Running),
+        ("starting", "1", Health::Running),
+        ("starting", "2", Health::Starting),
+        ("unhealthy", "2", Health::Unhealthy),
+        ("starting", "2", Health::Starting),
+    ] {
+        let container = Container { started_at: Some(started_at.into()), ..container("docker", state, "") };
+        inventory.finish_inspection(at(0), "a", Ok::<_, &str>(Presence::Present(container)));
+        assert_eq!(inventory.containers().next().unwrap().1.health, health);
+    }
+}
+
+#[test]
 fn an_event_comes_first_and_causes_two_inspections() {
     let mut inventory = Inventory::default();
     inventory.track(at(0), "a");
