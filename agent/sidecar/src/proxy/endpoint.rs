@@ -236,6 +236,11 @@ impl Endpoint {
         });
     }
 
+    /// Closes all HTTP/1 connections that have no request.
+    pub(crate) fn clear_pool(&self) {
+        self.pool().idle.clear();
+    }
+
     fn pool(&self) -> MutexGuard<'_, Pool> {
         lock(&self.pool)
     }

@@ -13,6 +13,7 @@ use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_runtime::os::clock;
 use lictor_runtime::os::exhaustion::OncePerMinute;
+use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -24,6 +25,8 @@ const NAMES_MAX: usize = 256;
 const PENDING_MAX: usize = 64;
 /// The same for names without instances, including the pending ones.
 const EMPTY_MAX: usize = PENDING_MAX + 32;
+/// So many recently used names keep their idle connections when another one is added.
+const POOLED_MAX: usize = 64;
 /// Longer than the agent waits for a server, so that the response has the agent's reason.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bounds the rate of lookups for a name that fails.
@@ -126,6 +129,7 @@ impl NameTable {
         {
             entries.remove(&evicted);
         }
+        release_connections(&entries);
         let (result, subscription) = watch::channel(None);
         entries.insert(name.clone(), Entry { subscription: subscription.clone(), last_used: clock::now() });
         // The table owns the receiver, so this cannot fail.
@@ -178,6 +182,19 @@ impl NameTable {
             let is_used = now.since(entry.last_used) < EMPTY_TTL || entry.any_upstream(Upstream::is_active);
             (is_used || entry.has_instances()) && !entry.any_upstream(Upstream::is_hidden)
         });
+    }
+}
+
+/// Idle connections take half of a name's memory, and the process would keep that after a burst of new names.
+fn release_connections(entries: &HashMap<Name, Entry>) {
+    let mut by_use = Vec::from_iter(entries.values().filter(|entry| entry.has_instances()));
+    by_use.sort_unstable_by_key(|entry| Reverse(entry.last_used));
+    if let Some(destination) = by_use.get(POOLED_MAX).and_then(|entry| entry.destination()) {
+        destination
+            .upstreams()
+            .iter()
+            .flat_map(|upstream| upstream.endpoints())
+            .for_each(|endpoint| endpoint.clear_pool());
     }
 }
 
