@@ -30,6 +30,10 @@ impl AgentState {
         self.services.values().filter_map(|service| service.container(settings))
     }
 
+    fn is_in_maintenance(&self, instance: &str) -> bool {
+        self.check(&CheckId::maintenance_of(instance)).is_some()
+    }
+
     pub(super) fn check(&self, id: &str) -> Option<&Check> {
         self.checks.get(&*folded(id))
     }
@@ -90,10 +94,14 @@ impl Service {
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ClaimError {
-    #[error("the container {0} has this ID; give each port its own SERVICE_<port>_ID, or none")]
+    #[error("the container {0} has this ID; omit SERVICE_ID, or make it unique for each container and port")]
     Duplicate(String),
     #[error("the agent has another service with this ID; change SERVICE_ID, or deregister that service")]
     ForeignService,
+    #[error(
+        "the agent has another instance with this ID, of -source={0:?}; use that source, or deregister the instance"
+    )]
+    ForeignSource(String),
     #[error("the agent has another check with the ID {0:?}; change SERVICE_ID")]
     ForeignCheck(String),
     #[error("its port is published only on loopback; publish it on an address that other nodes can reach")]
@@ -135,6 +143,8 @@ pub(super) fn assign<'a>(settings: &Settings, inventory: &'a Inventory, agent: &
                 Some(Presence::Present(rival)) if defines(rival, &instance.id) => {
                     Err(ClaimError::Duplicate(rival.name.clone()))
                 }
+                // The former instance is removed first, so that neither it nor its statuses outlive their container.
+                Some(_) if !agent.is_in_maintenance(&instance.id) => continue,
                 _ => assignment.claim(settings, agent, claim),
             };
             if let Err(error) = result {
@@ -146,10 +156,9 @@ pub(super) fn assign<'a>(settings: &Settings, inventory: &'a Inventory, agent: &
         if let Some(owner) = service.container(settings)
             && !assignment.claims.contains_key(key)
         {
-            let is_in_maintenance = agent.check(&CheckId::maintenance_of(key)).is_some();
             match inventory.get(owner) {
                 Presence::Unknown => {}
-                Presence::Present(container) if container.health == Health::Stopped && is_in_maintenance => {
+                Presence::Present(container) if container.health == Health::Stopped && agent.is_in_maintenance(key) => {
                     assignment.stopped.push(&service.id);
                 }
                 Presence::Present(_) | Presence::Removed => assignment.obsolete.push(&service.id),
@@ -167,8 +176,14 @@ impl<'a> Assignment<'a> {
             return Err(ClaimError::Duplicate(earlier.container.name.clone()));
         }
         let service = agent.services.get(&key);
-        if service.is_some_and(|service| service.container(settings).is_none() && !service.is_adoptable_as(instance)) {
-            return Err(ClaimError::ForeignService);
+        if let Some(service) =
+            service.filter(|service| service.container(settings).is_none() && !service.is_adoptable_as(instance))
+        {
+            return Err(service
+                .meta
+                .get(SOURCE_KEY)
+                .cloned()
+                .map_or(ClaimError::ForeignService, ClaimError::ForeignSource));
         }
         // The ID `web:1` would take the first check of the service `web`.
         for id in [container_check_id(&key), service_check_id(&key)] {

@@ -136,8 +136,17 @@ fn an_id_stays_with_its_container_until_that_is_known_to_be_gone() {
     fixture.observe("m", Presence::Unknown);
     assert_eq!(fixture.step(5), "");
     fixture.observe("m", Presence::Removed);
-    assert_eq!(fixture.step(5), "register WEB");
+    assert_eq!([5, 0].map(|seconds| fixture.step(seconds)), ["deregister web", "register WEB"]);
+    assert_eq!(fixture.agent.checks["service:web"].status, "critical");
     assert_eq!(fixture.problems(), "");
+}
+
+#[test]
+fn an_instance_ends_with_its_container_although_the_successor_is_refused() {
+    let mut fixture = Fixture::with_web();
+    fixture.observe("m", Presence::Removed);
+    fixture.run("a", "healthy", "SERVICE_ID=web SERVICE_NAME=denied");
+    assert_eq!([5, 0].map(|seconds| fixture.step(seconds)), ["deregister web", "refused web"]);
 }
 
 #[test]
