@@ -31,9 +31,11 @@ pub(super) enum Health {
 impl Health {
     pub(super) fn of(state: &State) -> Self {
         match state.status.as_str() {
+            // Recent versions of Podman show a stop only by this.
+            "running" if state.running == Some(false) => Self::Stopping,
             "running" => match state.health.status.as_str() {
                 "" | "none" | "healthy" => Self::Running,
-                "starting" => Self::Starting,
+                "starting" | "reset" => Self::Starting,
                 "unhealthy" => Self::Unhealthy,
                 _ => Self::Unknown,
             },

@@ -43,6 +43,7 @@ pub(super) struct Inspection {
 #[serde(rename_all = "PascalCase")]
 pub(super) struct State {
     pub(super) status: String,
+    pub(super) running: Option<bool>,
     pub(super) started_at: Option<String>,
     #[serde(default, deserialize_with = "nullable")]
     pub(super) health: HealthCheck,

@@ -106,6 +106,9 @@ fn states_and_stop_settings_are_read_from_both_engines() {
         }
     }
     assert_eq!(container("podman", "stopping", "").health, Health::Stopping);
+    let mut recent = inspection("podman", "stopping", "");
+    recent.state.status = "running".to_owned();
+    assert_eq!(Health::of(&recent.state), Health::Stopping);
     assert_eq!(["winch", "SIGRTMIN+3", "SIGRTMIN+255"].map(signal_number), [Some(28), Some(37), None]);
 }
 
