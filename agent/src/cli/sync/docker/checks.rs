@@ -148,6 +148,11 @@ fn http(labels: PortLabels<'_>, key: &str, scheme: &'static str) -> Result<Optio
 }
 
 fn duration(labels: PortLabels<'_>, key: &str) -> Result<Option<String>, LabelError> {
-    let text = labels.read(key, "a duration such as 10s", |text| parse_duration(text).is_ok())?;
+    let text = match key {
+        "CHECK_INTERVAL" | "CHECK_TTL" => labels.read(key, "a duration above zero, such as 10s", |text| {
+            parse_duration(text).is_ok_and(|length| !length.is_zero())
+        })?,
+        _ => labels.read(key, "a duration such as 10s", |text| parse_duration(text).is_ok())?,
+    };
     Ok(text.map(str::to_owned))
 }

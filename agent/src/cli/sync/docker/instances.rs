@@ -17,7 +17,7 @@ pub(super) const EXTERNAL_SOURCE: &str = "docker";
 pub(super) const SOURCE_KEY: &str = "docker-source";
 pub(super) const CONTAINER_KEY: &str = "docker-container";
 
-const ID_FORM: &str = "up to 255 letters, digits, - _ . : and @, and not consul";
+const ID_FORM: &str = "up to 255 letters, digits, - _ . : and @, and not consul or only dots";
 const STOP_SECONDS_DEFAULT: i128 = 10;
 /// Also applies to a negative timeout, with which the engine waits forever.
 const STOP_TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -106,7 +106,7 @@ impl<'a> Port<'a> {
 }
 
 /// Where clients reach a port.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq)]
 enum Location {
     Host(SocketAddr),
     Container,
@@ -190,7 +190,12 @@ impl<'a> Converter<'a> {
     fn report_missing(&mut self, ports: &BTreeMap<Port<'_>, Location>) {
         let numbers: BTreeSet<_> = ports.keys().map(|port| port.number).collect();
         let unpublished = self.labels.named_ports().filter(|number| !numbers.contains(number));
-        let mut errors: Vec<_> = unpublished.take(INSTANCES_MAX).map(LabelError::Unpublished).collect();
+        let explain = |number| {
+            let published =
+                ports.iter().find(|(_, at)| matches!(at, Location::Host(address) if address.port() == number));
+            published.map_or(LabelError::Unpublished(number), |(port, _)| LabelError::HostPort(number, port.number))
+        };
+        let mut errors: Vec<_> = unpublished.take(INSTANCES_MAX).map(explain).collect();
         if ports.is_empty() && self.labels.for_port(None).has("NAME") && !self.container.is_ignored {
             errors.push(LabelError::NoPort);
         }
@@ -216,14 +221,23 @@ impl<'a> Converter<'a> {
         for label in ["CHECK_SCRIPT", "CHECK_CMD"].into_iter().filter_map(|key| labels.get(key)) {
             self.report(LabelError::Command(label.name.to_owned()));
         }
+        let mut check = ServiceCheck::of(labels, port.is_tcp())?;
+        // The host's TCP port of that number may belong to another program.
+        if !port.is_tcp()
+            && location != Location::Container
+            && !self.ports().iter().any(|(other, at)| other.is_tcp() && *at == location)
+            && check.take_if(|check| check.is_periodic()).is_some()
+        {
+            self.report(LabelError::CheckNeedsTcp(port.number));
+        }
         Ok(Instance {
             id: self.id(labels, port)?,
             name,
             address,
             port: number,
             tags: self.tags(labels, port),
-            meta: self.meta(labels),
-            check: ServiceCheck::of(labels, port.is_tcp())?,
+            meta: self.meta(labels)?,
+            check,
             is_self_declared: labels.has("ID") && matches!(location, Location::Container),
         })
     }
@@ -293,7 +307,7 @@ impl<'a> Converter<'a> {
         copied.map(|(name, value)| format!("{name}={value}"))
     }
 
-    fn meta(&mut self, labels: PortLabels<'_>) -> BTreeMap<String, String> {
+    fn meta(&mut self, labels: PortLabels<'_>) -> Result<BTreeMap<String, String>, LabelError> {
         let mut meta = BTreeMap::new();
         for (key, label) in labels.others() {
             let pair = BTreeMap::from([(key.to_ascii_lowercase(), label.value.to_owned())]);
@@ -309,7 +323,8 @@ impl<'a> Converter<'a> {
         meta.insert(EXTERNAL_SOURCE_KEY.to_owned(), EXTERNAL_SOURCE.to_owned());
         meta.insert(SOURCE_KEY.to_owned(), self.settings.source.clone());
         meta.insert(CONTAINER_KEY.to_owned(), self.inspection.id.clone());
-        meta
+        validate_meta(&meta, false).or(Err(LabelError::TooMuchMeta))?;
+        Ok(meta)
     }
 }
 

@@ -41,16 +41,24 @@ pub(super) enum LabelError {
     Command(String),
     #[error("{0} is ignored: checks have no such setting; correct its name")]
     UnknownCheckKey(String),
-    #[error("{0} is ignored: metadata has keys of up to 128 letters, digits, - and _, and values of up to 512 bytes")]
+    #[error(
+        "{0} is ignored: metadata has keys of up to 128 letters, digits, - and _ without the prefix consul-, and values of up to 512 bytes"
+    )]
     Meta(String),
     #[error(
-        "not registered: it has no port; publish one, or with -internal or the host's network, set SERVICE_<port>_NAME"
+        "not registered: it has no published port; publish one, or with -internal or the host's network, set SERVICE_<port>_NAME"
     )]
     NoPort,
     #[error("not registered: it uses the network of another container; put its labels on that container")]
     SharedNetwork,
     #[error("port {0} is not registered: it is not published; publish it, or start the sync with -internal")]
     Unpublished(u16),
+    #[error("SERVICE_{0}_NAME names the host's port; name the container's, as in SERVICE_{1}_NAME")]
+    HostPort(u16, u16),
+    #[error("port {0} gets no check, since it is not published for TCP; use a HEALTHCHECK or SERVICE_{0}_CHECK_TTL")]
+    CheckNeedsTcp(u16),
+    #[error("not registered: it has more than 61 labels with metadata; remove some")]
+    TooMuchMeta,
     #[error("not registered: it has no address of its own; connect it to a network")]
     NoAddress,
     #[error("not registered: set SERVICE_NETWORK to one of its networks: {0}")]

@@ -31,6 +31,7 @@ fn only_named_ports_that_clients_can_reach_are_registered() {
         &["port 81 is not registered"],
     );
     check(&settings(), "healthy", "SERVICE_IGNORE=false SERVICE_81_NAME=admin", &[], &[]);
+    check(&settings(), "ports", "SERVICE_8081_NAME=a", &[], &["SERVICE_8081_NAME names the host's port"]);
     check(&settings(), "exited", "", &[], &[]);
     check(&settings(), "ports", "", &[], &[]);
     check(&settings(), "host", "", &["h:host:80 web :80 []"], &[]);
@@ -135,6 +136,7 @@ fn a_wrong_label_is_named() {
         "SERVICE_CHECK_HTTP=@example.com/",
         "SERVICE_CHECK_HTTP_METHOD=( SERVICE_CHECK_HTTP=/",
         "SERVICE_CHECK_TTL=10",
+        "SERVICE_CHECK_INTERVAL=0s",
         "SERVICE_CHECK_INITIAL_STATUS=up",
     ] {
         let (name, _) = label.split_once('=').unwrap();
@@ -157,6 +159,9 @@ fn a_container_has_limits() {
     check(&settings(), "healthy", &tags, &[], &["not registered: its settings"]);
     let ports: String = (1..=129).map(|port| format!("SERVICE_{port}_NAME=a ")).collect();
     check(&settings(), "host", &ports, &[], &["not registered: it has more than 128 ports"]);
+    let meta = |count| String::from_iter((0..count).map(|number| format!("SERVICE_K{number}=a ")));
+    check(&settings(), "healthy", &meta(61), &["h:web:80 web :8080 [v1]"], &[]);
+    check(&settings(), "healthy", &meta(62), &[], &["not registered: it has more than 61"]);
 }
 
 #[test]
@@ -179,5 +184,8 @@ fn check_keys_become_definitions_that_the_agent_accepts() {
         definition.as_object_mut().unwrap().retain(|_, value| !matches!(value, Value::Null | Value::Bool(false)));
         assert_eq!(definition, expected);
     }
-    assert_eq!(container("docker", "ports", "SERVICE_53_NAME=dns").instances[0].check, None);
+    for (labels, has_check) in [("", false), ("SERVICE_CHECK_HTTP=/", false), ("SERVICE_CHECK_TTL=9s", true)] {
+        let udp = container("docker", "ports", &format!("SERVICE_53_NAME=dns {labels}"));
+        assert_eq!(udp.instances[0].check.is_some(), has_check, "{labels}");
+    }
 }
