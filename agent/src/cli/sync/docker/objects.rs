@@ -13,8 +13,6 @@ pub(super) enum DecodeError {
     /// Without serde's message, which could quote a container's environment.
     #[error("its response is not in the format of Docker's API, at column {0}")]
     Format(usize),
-    #[error("an event has more than {EVENT_SIZE_MAX} bytes")]
-    LargeEvent,
 }
 
 pub(super) fn decode<T: DeserializeOwned>(json: &[u8]) -> Result<T, DecodeError> {
@@ -159,12 +157,14 @@ impl EventDecoder {
     pub(super) fn push(&mut self, chunk: &[u8]) -> Result<Vec<Event>, DecodeError> {
         let mut events = Vec::new();
         for part in chunk.split_inclusive(|byte| *byte == b'\n') {
-            if self.line.len() + part.len() > EVENT_SIZE_MAX {
-                return Err(DecodeError::LargeEvent);
+            if self.line.len() <= EVENT_SIZE_MAX {
+                self.line.extend_from_slice(part);
             }
-            self.line.extend_from_slice(part);
             if part.ends_with(b"\n") {
-                events.push(decode(&self.line)?);
+                // An event repeats its container's labels. If it ended the stream, those of other containers would be lost.
+                if self.line.len() <= EVENT_SIZE_MAX {
+                    events.push(decode(&self.line)?);
+                }
                 self.line.clear();
             }
         }

@@ -120,8 +120,11 @@ fn only_its_own_inspection_removes_a_container() {
 }
 
 #[test]
-fn an_endless_event_is_refused() {
+fn a_huge_event_is_skipped() {
     let mut decoder = EventDecoder::default();
-    assert!(decoder.push(&vec![b' '; 1 << 20]).is_ok());
-    assert!(decoder.push(b" ").is_err());
+    for _ in 0..3 {
+        assert!(decoder.push(&vec![b'{'; 1 << 20]).unwrap().is_empty());
+    }
+    assert!(decoder.push(b"\n").unwrap().is_empty());
+    assert_eq!(decoder.push(&recording("docker", "events")).unwrap().len(), 8);
 }
