@@ -17,6 +17,7 @@ use http::{Request, Response, StatusCode};
 use hyper::body::{Incoming, SizeHint};
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
+use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use lictor_base::sync::lock;
 use lictor_runtime::limits::HEADERS_MAX;
@@ -30,7 +31,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, ReadBuf};
 use tokio::sync::Semaphore;
 
 /// How the preface of HTTP/2 begins. No HTTP/1 request has this method.
@@ -128,7 +129,11 @@ async fn serve_http1(mut client: Socket, routing: &Routing, buffers: &Semaphore,
     }
     activity.is_reusable.store(false, Relaxed);
     let abandoned = Mutex::new(None);
+    let upgrade = Mutex::new(None);
     let service = service_fn(|request: Request<Incoming>| {
+        if let Some(requested) = request.extensions().get::<OnUpgrade>() {
+            *lock(&upgrade) = Some(requested.clone());
+        }
         let is_safe = request.method().is_safe() || request.method() == http::Method::CONNECT;
         let response = respond(routing, request, address, PendingResponse::new(&activity), owner);
         if is_safe {
@@ -148,7 +153,15 @@ async fn serve_http1(mut client: Socket, routing: &Routing, buffers: &Semaphore,
         Poll::Pending => Poll::Pending,
     });
     let end = end.await;
-    let (io, read_buf) = connection.into_parts().map(|parts| (parts.io, parts.read_buf))?;
+    let Some((io, read_buf)) = connection.into_parts().map(|parts| (parts.io, parts.read_buf)) else {
+        // hyper ends a connection by handing it to the last request for an upgrade, even if that was declined.
+        let declined = lock(&upgrade).take().filter(|_| !activity.is_tunnel.load(Relaxed))?;
+        let mut client = Socket::upgraded(declined, owner).await?;
+        if client.shutdown().await.is_ok() && !activity.is_reusable.load(Relaxed) {
+            client.discard_input().await;
+        }
+        return None;
+    };
     let mut client = io.into_inner();
     if let Some(result) = end {
         if result.is_ok() && !activity.is_reusable.load(Relaxed) {
@@ -190,11 +203,13 @@ fn respond(
     pending: PendingResponse,
     owner: &Owner,
 ) -> impl Future<Output = Http1Response> {
+    let is_connect = request.method() == http::Method::CONNECT;
     let is_http_10 = request.version() == http::Version::HTTP_10;
     forward(routing, request, address, owner).map(move |(response, was_received)| {
-        let is_tunnel = response.status() == StatusCode::SWITCHING_PROTOCOLS;
-        pending.0.is_reusable.store(was_received && !is_tunnel, Relaxed);
-        pending.0.needs_shutdown.store(is_tunnel || (is_http_10 && !response.body().is_complete()), Relaxed);
+        let is_switch = response.status() == StatusCode::SWITCHING_PROTOCOLS;
+        pending.0.is_tunnel.store(is_switch || (is_connect && response.status().is_success()), Relaxed);
+        pending.0.is_reusable.store(was_received && !is_switch, Relaxed);
+        pending.0.needs_shutdown.store(is_switch || (is_http_10 && !response.body().is_complete()), Relaxed);
         Ok(response.map(|body| ResponseBody { body, _pending: pending }))
     })
 }
@@ -236,6 +251,8 @@ struct Activity {
     is_blocked: AtomicBool,
     /// Only the end of the connection ends the response.
     needs_shutdown: AtomicBool,
+    /// Another task takes the connection over.
+    is_tunnel: AtomicBool,
 }
 
 impl Activity {
@@ -294,6 +311,13 @@ pub(super) struct Socket {
 impl Socket {
     pub(super) fn new(stream: Stream, unread: Bytes, owner: &Owner) -> Self {
         Self { address: None, stream, unread, activity: Arc::default(), undelivered: Undelivered::new(owner, false) }
+    }
+
+    /// Takes a connection back from hyper after a request for an upgrade or a tunnel.
+    pub(super) async fn upgraded(upgrade: OnUpgrade, owner: &Owner) -> Option<Self> {
+        let parts = upgrade.await.ok()?.downcast::<TokioIo<Self>>().ok()?;
+        let Self { stream, unread, .. } = parts.io.into_inner();
+        Some(Self::new(stream, [parts.read_buf, unread].concat().into(), owner))
     }
 
     fn set_blocked(&mut self, is_blocked: bool) {

@@ -14,7 +14,6 @@ use crate::upstream::Lease;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use http::{HeaderValue, Response, StatusCode, Version, header, request};
 use hyper::upgrade::OnUpgrade;
-use hyper_util::rt::TokioIo;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -61,7 +60,7 @@ async fn open(router: &NameRouter, head: &mut request::Parts, owner: &Owner) -> 
     // Here the response can report a failure to connect.
     let instance = connect(&*destination).await?;
     owner.spawn(|owner| async move {
-        if let Some(Socket { stream, unread, .. }) = take_socket(upgrade, &owner).await {
+        if let Some(Socket { stream, unread, .. }) = Socket::upgraded(upgrade, &owner).await {
             tcp::transfer(stream, unread, instance, &owner).await;
         }
     });
@@ -79,16 +78,10 @@ async fn connect(destination: &dyn Destination) -> Result<(Stream, Lease), Rejec
     Box::pin(tcp::connect(upstream, fallbacks)).await
 }
 
-async fn take_socket(upgrade: OnUpgrade, owner: &Owner) -> Option<Socket> {
-    let parts = upgrade.await.ok()?.downcast::<TokioIo<Socket>>().ok()?;
-    let Socket { stream, unread, .. } = parts.io.into_inner();
-    Some(Socket::new(stream, [parts.read_buf, unread].concat().into(), owner))
-}
-
 async fn serve(upgrade: OnUpgrade, router: Arc<NameRouter>, destination: Arc<dyn Destination>, owner: Owner) {
     // The client may write, close and exit before an instance is chosen.
     let undelivered = Undelivered::new(&owner, true);
-    let Some(mut client) = take_socket(upgrade, &owner).await else { return };
+    let Some(mut client) = Socket::upgraded(upgrade, &owner).await else { return };
     if destination.is_http() || timeout(DETECTION_TIMEOUT, detect(&mut client)).await == Ok(Protocol::Http) {
         drop((undelivered, destination));
         let buffers = Arc::clone(&router.names.buffers);

@@ -246,6 +246,20 @@ async fn a_failure_names_its_cause_and_a_pending_name_delays_no_other() {
 }
 
 #[tokio::test]
+async fn a_refusal_reaches_a_client_that_asked_for_an_upgrade_and_still_sends() {
+    let post =
+        "POST http://api.service.consul/ HTTP/1.1\r\nconnection: upgrade\r\nupgrade: h2c\r\ncontent-length: 8000000";
+    run(&[], Options::default(), async |fixture| {
+        for head in [post, "CONNECT api.service.consul:80 HTTP/1.1"] {
+            let request = format!("{head}\r\n\r\n{}", "a".repeat(8_000_000));
+            let response = exchange(&mut TcpStream::connect(fixture.private).await.unwrap(), &request).await;
+            assert!(response.contains("none is registered"), "{response}");
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn a_name_has_one_lookup_and_outlasts_any_number_of_unknown_ones() {
     run(&[mirror()], Options::default(), async |Fixture { proxy, catalog, private, .. }| {
         join_all((0..100).map(|_| expect(*private, "GET http://api.service.consul/", 200, ""))).await;
