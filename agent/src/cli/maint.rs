@@ -16,7 +16,7 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-const FILTERED: &str = "Warning: only the node and the services that the token may read are listed\n";
+pub(super) const FILTERED: &str = "Warning: only the node and the services that the token may read are listed\n";
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::options(command.after_help("Without -enable and -disable it shows what is in maintenance.").args([

@@ -1,6 +1,7 @@
 //! Explains an empty list that ACLs may have caused.
 
 use super::client::{Client, Options};
+use super::maint;
 use super::verb::{Environment, Output};
 use clap::ArgMatches;
 use reqwest::Method;
@@ -30,7 +31,8 @@ pub(super) fn explain_empty(mut output: Output, root: &ArgMatches, environment: 
     let Some((_, matches)) = commands.last() else { return output };
     let text = output.stdout.trim_ascii();
     let is_table_header = output.styled && !text.contains(&b'\n');
-    if !is_table_header && !matches!(text, b"" | b"[]" | b"{}") {
+    let is_empty = is_table_header || matches!(text, b"" | b"[]" | b"{}");
+    if !is_empty || output.stderr == maint::FILTERED {
         return output;
     }
     let prefix = matches.try_get_one::<String>("words").ok().flatten().map_or("", |key| key.trim_start_matches('/'));
