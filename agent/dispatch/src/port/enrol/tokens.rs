@@ -82,8 +82,10 @@ impl<'a> Invitation<'a> {
         let is_same_machine = if is_for(None) { is_recent && !has_joined } else { is_for(machine) };
         let dns = match stored(host, self.accessor(DNS_TOKEN)) {
             Some(copy) => copy.secret.clone(),
-            // The operator has yet to create it.
-            None if shared_dns_token(host).is_none() => host.resolver().tokens().dns,
+            // It did not exist when it would have been copied, as during the first start of the servers.
+            None if shared_dns_token(host).is_none_or(|shared| shared.create_index > agent.create_index) => {
+                host.resolver().tokens().dns
+            }
             None => Secret::default(),
         };
         if is_same_machine { Ok(Secrets { agent: agent.secret.clone(), dns }) } else { Err(used()) }
