@@ -1,5 +1,5 @@
 //! Every key of Consul's configuration, with its type, its effect in lictor and its default. Any other key is refused, and the
-//! nearest known one is suggested. `docs/configuration.md` lists all of them.
+//! nearest known one is suggested. `docs/reference/configuration.md` lists all of them.
 
 use serde_json::{Map, Value};
 
@@ -636,7 +636,7 @@ mod tests {
         }
     }
 
-    /// Where the reference in `docs/configuration.md` begins; it goes on to the end.
+    /// Where the reference in `docs/reference/configuration.md` begins; it goes on to the end.
     const REFERENCE: &str = "### Keys that work\n";
 
     /// The reference, made of the table.
@@ -677,8 +677,8 @@ mod tests {
 
     #[test]
     fn the_manual_has_every_key() {
-        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");
-        let page = fs::read_to_string(&file).expect("docs/configuration.md");
+        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/configuration.md");
+        let page = fs::read_to_string(&file).expect("docs/reference/configuration.md");
         let (text, old) = page.split_once(REFERENCE).expect("a reference");
         let new = reference();
         if std::env::var_os("WRITE_DOCS").is_some() {
@@ -686,7 +686,7 @@ mod tests {
         } else {
             assert!(
                 new.strip_prefix(REFERENCE) == Some(old),
-                "docs/configuration.md differs from this table; write it anew by: \
+                "docs/reference/configuration.md differs from this table; write it anew by: \
                  WRITE_DOCS=1 cargo test --workspace the_manual_has_every_key"
             );
         }
