@@ -1,12 +1,16 @@
-//! Writes man pages, completions and the command reference into a directory, from the definition of the command line.
+//! Writes man pages, completions and the generated pages of `docs/reference` into a directory.
 
 mod reference;
+mod tables;
 
 use clap::Command;
 use clap_complete::{Shell, generate_to};
 use clap_mangen::Man;
 use std::io::{Error, Write as _};
 use std::path::{Path, PathBuf};
+
+const GENERATED: &str =
+    "<!-- Generated: cargo run -p lictor-dist -- target/manual && cp target/manual/*.md docs/reference -->";
 
 /// What `lictor.1` says beyond the commands.
 const MORE: &str = r#".SH FILES
@@ -39,7 +43,11 @@ fn main() -> Result<(), Error> {
         generate_to(shell, &mut root, "lictor", &directory)?;
     }
     root.build();
-    std::fs::write(directory.join("commands.md"), reference::page(&root))?;
+    for (title, text) in
+        [("Commands", reference::page(&root)), ("Endpoints", tables::endpoints()), ("Conditions", tables::conditions())]
+    {
+        std::fs::write(directory.join(title.to_lowercase() + ".md"), format!("# {title}\n\n{GENERATED}\n\n{text}"))?;
+    }
     pages(&root, &directory)?;
     std::fs::OpenOptions::new().append(true).open(directory.join("lictor.1"))?.write_all(MORE.as_bytes())
 }

@@ -23,11 +23,13 @@ fn every_command_has_its_page_and_completions() {
         let text = read_to_string(directory.join(completions)).unwrap();
         assert!(text.contains("bootstrap-expect"), "{completions}");
     }
-    let generated = directory.join("commands.md");
-    let stored = read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/commands.md")).unwrap();
-    assert!(
-        read_to_string(&generated).unwrap() == stored,
-        "the reference is outdated: cp {} docs",
-        generated.display()
-    );
+    for name in ["commands.md", "endpoints.md", "conditions.md"] {
+        let generated = directory.join(name);
+        let stored = read_to_string(format!("{}/../docs/reference/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap();
+        assert!(
+            read_to_string(&generated).unwrap() == stored,
+            "the reference is outdated: cp {} docs/reference",
+            generated.display()
+        );
+    }
 }

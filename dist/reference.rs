@@ -2,12 +2,9 @@
 
 use clap::{Arg, Command};
 
-const INTRODUCTION: &str = "# Commands
-
-<!-- Generated: cargo run -p lictor-dist -- target/manual && cp target/manual/commands.md docs -->
-
-`lictor COMMAND -h` prints the same help. Flags take one dash or two, and go before the arguments. See also the
-[exit codes](troubleshooting.md#commands).
+const INTRODUCTION: &str =
+    "`lictor COMMAND -h` prints the same help. Flags take one dash or two, and go before the arguments. See also the
+[exit codes](OLD:troubleshooting.md#commands).
 ";
 
 /// Flags that many commands take, and that are listed once.
@@ -82,6 +79,6 @@ fn row(argument: &Arg) -> String {
     format!("| `{}` | {} |\n", form.replace('|', "\\|"), escape(&help))
 }
 
-fn escape(text: &str) -> String {
+pub(crate) fn escape(text: &str) -> String {
     text.replace('|', "\\|").replace('*', "\\*").replace('<', "\\<").replace('\n', " ")
 }

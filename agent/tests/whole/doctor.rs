@@ -380,11 +380,3 @@ async fn a_service_that_is_down_by_the_check_of_its_node_is_a_problem() {
     register("db2", "warning").await;
     assert_eq!(finding(&doctor(Some(&server[0]), &[]).1, "service-down"), None);
 }
-
-#[test]
-fn the_manual_lists_every_condition() {
-    let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/diagnosis.md")).unwrap();
-    for kind in lictor_catalog::model::ConditionKind::ALL {
-        assert!(manual.contains(&format!("| `{}` | {}", kind.name(), kind.status())), "{kind:?}");
-    }
-}
