@@ -151,7 +151,8 @@ mod tests {
         ] {
             assert!(text.lines().any(|rendered| rendered == line), "{line} is not in {text}");
         }
-        let manual = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/sidecar.md")).unwrap();
+        let manual =
+            std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/metrics.md")).unwrap();
         for line in text.lines().filter_map(|line| line.strip_prefix(&format!("# TYPE {PREFIX}_"))) {
             let name = line.split(' ').next().unwrap();
             assert!(manual.contains(&format!("`{name}`")), "{name} is not in the manual");
