@@ -24,7 +24,12 @@ impl SecureCluster {
 
     /// Runs `lictor secure` in the cluster's directory, and returns its output.
     pub(crate) async fn secure(&self, args: impl IntoIterator<Item = String>) -> Result<String> {
-        let output = Command::new(lictor()?).arg("secure").args(args).current_dir(&self.cluster.dir).output().await?;
+        self.command(["secure".to_owned()].into_iter().chain(args)).await
+    }
+
+    /// The same for any command of lictor.
+    pub(crate) async fn command(&self, args: impl IntoIterator<Item = String>) -> Result<String> {
+        let output = Command::new(lictor()?).args(args).current_dir(&self.cluster.dir).output().await?;
         if !output.status.success() {
             return Err(String::from_utf8(output.stderr)?.into());
         }

@@ -1,22 +1,26 @@
 //! Requests per second at the leader and at a client agent of a secure cluster (TLS, default deny) with three durable
 //! servers: the first table of `docs/performance.md`. Needs `wrk` and `dnsperf`, and takes about three minutes.
 //!
-//! `cargo build --release && cargo run --release --example throughput`
+//! `cargo build --release && cargo run --release --example throughput [OTHER]`; with the path of another binary, such as Consul,
+//! both take turns, and the output has a chart of their ratios.
 #![expect(clippy::print_stdout, reason = "a program to watch")]
 
+#[expect(dead_code, reason = "Consul has no `secure` command")]
 mod secure;
 #[expect(dead_code, reason = "only its load generators are needed")]
 mod traffic;
 
-use lictor_harness::cluster::{Agent, Result, until};
+use lictor_harness::cluster::{Agent, Cluster, Result, lictor, until};
 use reqwest::Method;
 use secure::SecureCluster;
 use serde_json::{Value, json};
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::process::Command;
 use traffic::{median, number_after, run_tool, wrk};
 
 const RUNS: usize = 3;
+const MANAGEMENT_TOKEN: &str = "11111111-2222-4333-8444-555555555555";
 /// The number of further nodes, and of services. Each service is on three of them.
 const NAMES: usize = 500;
 /// The time between two changes of a check, so that few responses can be reused.
@@ -50,16 +54,13 @@ enum Load {
 }
 
 const ROWS: [(&str, Load); 11] = [
-    ("DNS SRV over UDP, with `dnsperf -c 8 -q 100`", Load::Dns),
-    ("health of 3 instances, 32 connections", Load::Get { path: "/v1/health/service/web?passing", connections: 32 }),
-    ("health of 100 instances, 32 connections", Load::Get { path: "/v1/health/service/big?passing", connections: 32 }),
+    ("DNS SRV", Load::Dns),
+    ("health of 3 instances", Load::Get { path: "/v1/health/service/web?passing", connections: 32 }),
+    ("health of 100 instances", Load::Get { path: "/v1/health/service/big?passing", connections: 32 }),
     ("DNS SRV, changing", Load::RotatingDns),
     ("health of 3 instances, changing", Load::RotatingGet { path: "/v1/health/service/s@?passing" }),
-    (
-        "3 of all checks by a filter on their tags, changing",
-        Load::RotatingGet { path: "/v1/health/state/any?filter=t@+in+ServiceTags" },
-    ),
-    ("KV read, 32 connections", Load::Get { path: "/v1/kv/foo", connections: 32 }),
+    ("3 checks by a filter, changing", Load::RotatingGet { path: "/v1/health/state/any?filter=t@+in+ServiceTags" }),
+    ("KV read", Load::Get { path: "/v1/kv/foo", connections: 32 }),
     ("KV read, 1 connection", Load::Get { path: "/v1/kv/foo", connections: 1 }),
     ("KV write, 64 connections", Load::Put { lua: KV_WRITE, connections: 64 }),
     ("KV write, 1 connection", Load::Put { lua: KV_WRITE, connections: 1 }),
@@ -71,35 +72,52 @@ async fn main() -> Result<()> {
     for tool in ["wrk", "dnsperf"] {
         Command::new(tool).arg("-h").output().await.map_err(|error| format!("this benchmark needs {tool}: {error}"))?;
     }
-    let mut runs = Vec::new();
+    let programs = Vec::from_iter([lictor()?].into_iter().chain(std::env::args_os().nth(1).map(PathBuf::from)));
+    let mut runs = vec![Vec::new(); programs.len()];
     for _ in 0..RUNS {
-        runs.push(run().await?);
+        for (program, runs) in programs.iter().zip(&mut runs) {
+            runs.push(run(program).await.map_err(|error| format!("{}: {error}", program.display()))?);
+        }
     }
-    println!("| Requests per second | At the leader | At the client agent |\n|---|--:|--:|");
-    for (row, (name, _)) in ROWS.iter().enumerate() {
-        let rate = |column: usize| median(runs.iter().map(|rates| rates[column][row]));
-        println!("| {name} | {:.0} | {:.0} |", rate(0), rate(1));
-    }
+    let columns = runs.iter().flat_map(|runs| {
+        [0, 1]
+            .map(|agent| Vec::from_iter((0..ROWS.len()).map(|row| median(runs.iter().map(|rates| rates[agent][row])))))
+    });
+    print_results(&Vec::from_iter(columns));
     Ok(())
 }
 
+/// Prints Markdown. Each program has two columns.
+fn print_results(columns: &[Vec<f64>]) {
+    let titles = &["At the leader", "At a client agent", "Other, leader", "Other, client agent"][..columns.len()];
+    println!("| Requests per second | {} |\n|---|{}", titles.join(" | "), "--:|".repeat(columns.len()));
+    for (row, (name, _)) in ROWS.iter().enumerate() {
+        println!("| {name} |{}", String::from_iter(columns.iter().map(|rates| format!(" {:.0} |", rates[row]))));
+    }
+    if let [_, ours, _, theirs] = columns {
+        let ratios = Vec::from_iter(ours.iter().zip(theirs).map(|(ours, theirs)| ours / theirs));
+        let highest = ratios.iter().copied().fold(1.0, f64::max).ceil();
+        println!("\n```mermaid\nxychart-beta horizontal\n    x-axis {:?}", ROWS.map(|(name, _)| name));
+        println!("    y-axis \"Times the other's rate, at a client agent\" 0 --> {highest}\n    bar {ratios:.1?}\n```");
+    }
+}
+
 /// Starts a new cluster, and returns the rates of all rows at its leader and at its client agent.
-async fn run() -> Result<[Vec<f64>; 2]> {
-    let mut secure = SecureCluster::new()?;
-    let addresses = (1..=3).map(|host| format!("-server={}", secure.cluster.ip(host)));
-    secure.secure(["init".to_owned()].into_iter().chain(addresses)).await?;
-    secure.read_token()?;
-    let servers = (1..=3).map(|host| secure.agent(host, &format!("server{host}"), &format!("secure/server{host}")));
-    let servers = servers.collect::<Result<Vec<_>>>()?;
+async fn run(program: &Path) -> Result<[Vec<f64>; 2]> {
+    let secure = SecureCluster { cluster: Cluster::of(program.to_owned())?, token: MANAGEMENT_TOKEN.to_owned() };
+    for command in ["tls ca create", "tls cert create -server", "tls cert create -client"] {
+        secure.command(command.split(' ').map(str::to_owned)).await?;
+    }
+    let servers = (1..=3).map(|host| secure.agent(host, "server")).collect::<Result<Vec<_>>>()?;
     let leader = &servers[secure.cluster.leader(&servers).await?];
     secure.wait(leader, "/v1/acl/tokens").await?;
-    let client = secure.agent(4, "client", &secure.invite("client", "dc1").await?)?;
+    let client = secure.agent(4, "client")?;
     secure.wait(&client, "/v1/acl/policies").await?;
     let token = secure.populate(&client).await?;
 
     let mut rates = [Vec::new(), Vec::new()];
     for (agent, column) in [leader, &client].into_iter().zip(&mut rates) {
-        secure.request(agent, Method::PUT, "/v1/agent/token/dns", &json!({"Token": token})).await?;
+        secure.request(agent, Method::PUT, "/v1/agent/token/default", &json!({"Token": token})).await?;
         for (name, load) in &ROWS {
             let rate = secure.measure(agent, load, &token).await;
             column.push(rate.map_err(|error| format!("{name}, at {}: {error}", agent.name))?);
@@ -109,8 +127,28 @@ async fn run() -> Result<[Vec<f64>; 2]> {
 }
 
 impl SecureCluster {
-    fn agent(&self, host: u8, name: &str, dir: &str) -> Result<Agent> {
-        self.cluster.agent(host, name, &[format!("-config-dir={}", self.cluster.dir.join(dir).display())])
+    /// Uses the keys that Consul 1.7 and all later versions accept.
+    fn agent(&self, host: u8, role: &str) -> Result<Agent> {
+        let dir = &self.cluster.dir;
+        let config = json!({
+            "server": role == "server",
+            "bootstrap_expect": if role == "server" { 3 } else { 0 },
+            "retry_join": Vec::from_iter((1..host).map(|other| self.cluster.ip(other))),
+            "retry_interval": "1s",
+            "disable_update_check": true,
+            "encrypt": "A".repeat(43) + "=",
+            "ca_file": dir.join("consul-agent-ca.pem"),
+            "cert_file": dir.join(format!("dc1-{role}-consul-0.pem")),
+            "key_file": dir.join(format!("dc1-{role}-consul-0-key.pem")),
+            "verify_incoming_rpc": true,
+            "verify_outgoing": true,
+            "verify_server_hostname": true,
+            "primary_datacenter": "dc1",
+            "acl": {"enabled": true, "default_policy": "deny", "tokens": {"master": self.token, "agent": self.token}},
+        });
+        let file = dir.join(format!("{host}.json"));
+        std::fs::write(&file, config.to_string())?;
+        self.cluster.agent(host, &format!("{role}{host}"), &[format!("-config-file={}", file.display())])
     }
 
     /// Creates what the load reads, and returns its token.
@@ -169,7 +207,10 @@ impl SecureCluster {
         let header = format!("X-Consul-Token: {token}");
         let dns = async |names: String| {
             std::fs::write(&input, names)?;
-            dnsperf(&["-s", &agent.ip.to_string(), "-p8600", "-d", &input, "-c8", "-q100", "-l2"]).await
+            let target = ["-s", &agent.ip.to_string(), "-p8600", "-d", &input];
+            // Two seconds would otherwise measure the first lookup of each name.
+            dnsperf(&[&target[..], &["-n2", "-q10"]].concat()).await?;
+            dnsperf(&[&target[..], &["-c8", "-q100", "-l2"]].concat()).await
         };
         let scripted = async |method: &str, lua: &str, connections: u32| {
             let script = format!("local n = 0\nfunction request() n = n + 1; return wrk.format('{method}', {lua}) end");
