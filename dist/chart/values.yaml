@@ -95,7 +95,7 @@ sync:
   enabled: false
   # One is active.
   replicas: 2
-  # After a change, remove the former node: see "Failures" in docs/kubernetes-sync.md.
+  # After a change, remove the former node: see "Failures" in docs/kubernetes.md.
   nodeName: k8s-sync
   # The service names that it may write. An account that may annotate a Service can claim any of them.
   servicePrefixes: [""]

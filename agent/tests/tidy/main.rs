@@ -73,7 +73,7 @@ fn paths(text: &str) -> impl Iterator<Item = &str> {
 
 /// Every page for readers, as (path from the top, text).
 fn pages() -> Vec<(String, String)> {
-    let folders = ["", ".github/", "agent/harness/", "docs/", "examples/"];
+    let folders = ["", ".github/", "agent/harness/", "docs/", "docs/reference/", "examples/"];
     let names = folders.into_iter().flat_map(|folder| {
         let entries = fs::read_dir(root().join(folder)).unwrap();
         entries.map(move |entry| format!("{folder}{}", entry.unwrap().file_name().to_str().unwrap()))
@@ -134,11 +134,19 @@ fn every_link_leads_somewhere() {
 }
 
 #[test]
+fn the_index_lists_every_page() {
+    let index = fs::read_to_string(root().join("docs/README.md")).unwrap();
+    let names = pages().into_iter().filter_map(|(name, _)| name.strip_prefix("docs/").map(str::to_owned));
+    let missing = names.filter(|name| name != "README.md" && !index.contains(&format!("]({name})")));
+    check("add these to docs/README.md:", &Vec::from_iter(missing));
+}
+
+#[test]
 fn every_message_in_the_manual_is_one_of_the_program() {
     // Long texts go on in the next line of the source.
     let joined = |text: String| text.split("\\\n").map(str::trim_start).collect::<String>().replace("\\\"", "\"");
     let sources: String = sources().into_iter().map(|(_, text)| joined(text)).collect();
-    let page = fs::read_to_string(root().join("docs/troubleshooting.md")).unwrap();
+    let page = fs::read_to_string(root().join("docs/reference/messages.md")).unwrap();
     let cells = page.lines().filter_map(|line| line.strip_prefix("| ")?.split(" | ").next());
     let messages: Vec<&str> = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).collect();
     assert!(messages.len() > 20, "the messages are where they are looked for: {messages:?}");

@@ -19,6 +19,9 @@ use tokio::sync::Mutex;
 /// Time limit for the commands of one page. The tour takes about 15 s.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
+/// The pages whose subject a development agent lacks.
+const SECURE_ONLY: &[&str] = &["docs/mesh.md"];
+
 /// Commands of a page, with the output that is shown below them.
 struct Block {
     commands: String,
@@ -29,6 +32,10 @@ struct Block {
 impl Block {
     fn new(commands: &str, shown: &[&str]) -> Self {
         Self { commands: commands.to_owned(), shown: Some(shown.iter().map(|&line| line.to_owned()).collect()) }
+    }
+
+    fn secure_agent() -> Self {
+        Self::new(include_str!("secure-agent.sh"), &[])
     }
 
     /// Starts an agent for the blocks that follow.
@@ -74,8 +81,10 @@ fn top() -> PathBuf {
 
 /// The paths of all pages.
 fn pages() -> Vec<String> {
-    let docs = fs::read_dir(top().join("docs")).unwrap();
-    let docs = docs.map(|entry| format!("docs/{}", entry.unwrap().file_name().into_string().unwrap()));
+    let docs = ["docs", "docs/reference"].into_iter().flat_map(|directory| {
+        let entries = fs::read_dir(top().join(directory)).unwrap();
+        entries.map(move |entry| format!("{directory}/{}", entry.unwrap().file_name().into_string().unwrap()))
+    });
     let docs = docs.filter(|path| Path::new(path).extension().is_some_and(|extension| extension == "md"));
     let mut pages: Vec<String> = docs.chain(["README.md".to_owned()]).collect();
     pages.sort();
@@ -264,30 +273,30 @@ async fn the_tour_does_what_it_says() {
 
 #[tokio::test]
 #[ignore = "needs curl, dig and python3: install them, and pass --ignored"]
-async fn the_mesh_tour_leads_from_secure_init_to_a_request() {
-    let blocks = blocks(&page("docs/mesh-tour.md"));
-    assert!(blocks.len() > 5, "the tour has its commands");
-    check(&Folder::new("mesh-tour").0, &blocks).await;
+async fn the_pages_work_with_a_development_agent() {
+    check_pages("dev", || Block::agent(""), SECURE_ONLY).await;
 }
 
 #[tokio::test]
 #[ignore = "needs curl, dig and python3: install them, and pass --ignored"]
-async fn the_commands_of_other_pages_work() {
-    // These have a test of their own.
-    let own = ["docs/tour.md", "docs/mesh-tour.md", "docs/migration.md"];
-    for name in pages().into_iter().filter(|name| !own.contains(&name.as_str())) {
-        let commands = blocks(&page(&name));
-        if !commands.is_empty() {
-            let folder = Folder::new(&name.replace('/', "-"));
-            let with_acls = || Block::agent("-hcl 'acl { enabled = true default_policy = \"deny\" }'");
-            let log_in = r#"export CONSUL_HTTP_TOKEN=$(lictor acl bootstrap | awk '$1 == "SecretID:" { print $2 }')"#;
-            let mut blocks = match name.as_str() {
-                "docs/access-control.md" => vec![with_acls()],
-                "docs/databases.md" => vec![with_acls(), Block::new(log_in, &[])],
-                _ => vec![Block::agent("")],
-            };
-            blocks.extend(commands);
-            check(&folder.0, &blocks).await;
+async fn the_pages_work_in_a_secure_cluster() {
+    check_pages("secure", Block::secure_agent, &[]).await;
+
+    // The tour's first and last block start and stop its own agent.
+    let mut blocks = blocks(page("docs/tour.md").split("\n## ").find(|section| section.starts_with("One agent")).unwrap());
+    blocks[0] = Block::secure_agent();
+    blocks.pop();
+    check(&Folder::new("secure-tour").0, &blocks).await;
+}
+
+/// Runs each page that has no test of its own, with a new agent.
+async fn check_pages(label: &str, agent: fn() -> Block, skipped: &[&str]) {
+    let skipped = [skipped, &["docs/tour.md", "docs/migration.md"]].concat();
+    for name in pages().into_iter().filter(|name| !skipped.contains(&name.as_str())) {
+        let mut blocks = blocks(&page(&name));
+        if !blocks.is_empty() {
+            blocks.insert(0, agent());
+            check(&Folder::new(&format!("{label}-{}", name.replace('/', "-"))).0, &blocks).await;
         }
     }
 }
@@ -307,15 +316,16 @@ async fn all_metrics_are_described() {
     let shown: BTreeSet<&str> =
         shown.lines().filter_map(|line| line.strip_prefix("# TYPE consul_")?.split(' ').next()).collect();
     assert!(shown.len() > 30, "the agent has metrics: {shown:?}");
-    let page = page("docs/monitoring.md");
+    let page = page("docs/reference/metrics.md");
     let (_, tables) = page.split_once("\n## Gauges\n").unwrap();
+    let (tables, _) = tables.split_once("\n## Sidecar\n").unwrap();
     let rows = tables.lines().filter_map(|line| line.strip_prefix("| `")?.split(" | ").next());
     let described: BTreeSet<String> = rows
         .flat_map(|names| names.trim_end_matches('`').split("`, `"))
         .map(|name| name.replace(['.', '-'], "_"))
         .collect();
     let described: BTreeSet<&str> = described.iter().map(String::as_str).collect();
-    assert_eq!(shown, described, "what an agent shows, and what docs/monitoring.md has");
+    assert_eq!(shown, described, "what an agent shows, and what docs/reference/metrics.md has");
 }
 
 /// Stands in for Consul: prints what `consul kv export` prints.
