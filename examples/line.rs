@@ -6,6 +6,7 @@
 //! sequencer, and are refused if the place was lost, even if the client does not know that yet.
 #![allow(dead_code, reason = "each of the programs needs a part of it")]
 
+use reqwest::header::HeaderMap;
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -28,8 +29,8 @@ pub(crate) struct Agent {
 }
 
 impl Agent {
-    /// The agent at `CONSUL_HTTP_ADDR` (default `127.0.0.1:8500`). Sessions live for `SESSION_TTL` seconds (default
-    /// 10).
+    /// The agent at `CONSUL_HTTP_ADDR` (default `127.0.0.1:8500`), with the token in `CONSUL_HTTP_TOKEN`. Sessions live
+    /// for `SESSION_TTL` seconds (default 10).
     pub(crate) fn nearby() -> Result<Self> {
         let address = std::env::var("CONSUL_HTTP_ADDR").unwrap_or_else(|_| "127.0.0.1:8500".to_owned());
         let ttl = std::env::var("SESSION_TTL").unwrap_or_else(|_| "10".to_owned()).parse()?;
@@ -39,7 +40,9 @@ impl Agent {
     pub(crate) fn at(address: &str, ttl: Duration) -> Result<Self> {
         // reqwest leaves the choice of the cryptography provider to the program.
         let _ = rustls::crypto::ring::default_provider().install_default();
-        let http = Client::builder().no_proxy().timeout(Duration::from_secs(90)).build()?;
+        let token = std::env::var("CONSUL_HTTP_TOKEN").unwrap_or_default();
+        let headers = HeaderMap::from_iter([("X-Consul-Token".parse()?, token.parse()?)]);
+        let http = Client::builder().no_proxy().default_headers(headers).timeout(Duration::from_secs(90)).build()?;
         Ok(Self { http, url: format!("http://{address}"), ttl })
     }
 

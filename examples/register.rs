@@ -1,8 +1,9 @@
 //! The life of a service: it registers with the local agent, is found once its check passes, and deregisters. The
-//! agent's address is taken from `CONSUL_HTTP_ADDR` (default `127.0.0.1:8500`).
+//! agent's address and the token are taken from `CONSUL_HTTP_ADDR` (default `127.0.0.1:8500`) and `CONSUL_HTTP_TOKEN`.
 #![expect(clippy::print_stdout, reason = "a program to watch")]
 
 use reqwest::Client;
+use reqwest::header::HeaderMap;
 use serde_json::{Value, json};
 use std::error::Error;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -14,7 +15,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let agent = std::env::var("CONSUL_HTTP_ADDR").unwrap_or_else(|_| "127.0.0.1:8500".to_owned());
     let agent = format!("http://{}", agent.trim_start_matches("http://"));
-    let http = Client::builder().no_proxy().build()?;
+    let token = std::env::var("CONSUL_HTTP_TOKEN").unwrap_or_default();
+    let headers = HeaderMap::from_iter([("X-Consul-Token".parse()?, token.parse()?)]);
+    let http = Client::builder().no_proxy().default_headers(headers).build()?;
 
     // The service itself: it answers every request with 200.
     let listener = TcpListener::bind("127.0.0.1:0").await?;

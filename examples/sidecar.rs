@@ -8,6 +8,7 @@
 //! ```
 //!
 //! The agent is at `CONSUL_HTTP_ADDR` (default `127.0.0.1:8500`), and its DNS at port 8600 of the same address.
+//! The token is in `CONSUL_HTTP_TOKEN`.
 #![expect(clippy::print_stdout, reason = "a program to watch")]
 
 use hickory_resolver::TokioResolver;
@@ -50,6 +51,8 @@ async fn main() -> Result<(), Error> {
     let name = args.next().ok_or("usage: sidecar NAME [UPSTREAM]")?;
     let agent = std::env::var("CONSUL_HTTP_ADDR").unwrap_or_else(|_| "127.0.0.1:8500".to_owned());
     let agent: SocketAddr = agent.trim_start_matches("http://").parse()?;
+    // Not a default header, because this client also calls the upstream.
+    let token = std::env::var("CONSUL_HTTP_TOKEN").unwrap_or_default();
     let http = Client::builder().no_proxy().timeout(TIMEOUT).build()?;
 
     let listener = TcpListener::bind("127.0.0.1:0").await?;
@@ -59,7 +62,7 @@ async fn main() -> Result<(), Error> {
 
     // Signals are handled before the service is registered, so that it never stops without deregistering.
     let mut terminate = signal(SignalKind::terminate())?;
-    let id = register(&http, agent, &app).await?;
+    let id = register(&http, agent, &token, &app).await?;
     println!("{id} serves http://{address}/");
 
     let connections = GracefulShutdown::new();
@@ -78,13 +81,14 @@ async fn main() -> Result<(), Error> {
         tokio::spawn(connections.watch(connection));
     }
 
-    http.put(format!("http://{agent}/v1/agent/service/deregister/{id}")).send().await?.error_for_status()?;
+    let url = format!("http://{agent}/v1/agent/service/deregister/{id}");
+    http.put(url).header("X-Consul-Token", token).send().await?.error_for_status()?;
     println!("{id} deregistered");
     let _ = tokio::time::timeout(TIMEOUT, connections.shutdown()).await;
     Ok(())
 }
 
-async fn register(http: &Client, agent: SocketAddr, app: &App) -> Result<String, Error> {
+async fn register(http: &Client, agent: SocketAddr, token: &str, app: &App) -> Result<String, Error> {
     let id = format!("{}-{}", app.name, app.address.port());
     let service = json!({
         "ID": id,
@@ -100,7 +104,7 @@ async fn register(http: &Client, agent: SocketAddr, app: &App) -> Result<String,
         },
     });
     let url = format!("http://{agent}/v1/agent/service/register");
-    let registered = http.put(url).body(service.to_string()).send().await;
+    let registered = http.put(url).header("X-Consul-Token", token).body(service.to_string()).send().await;
     registered.map_err(|error| format!("no agent at {agent}: {error}"))?.error_for_status()?;
     Ok(id)
 }
