@@ -4,7 +4,7 @@ use clap::{Arg, Command};
 
 const INTRODUCTION: &str =
     "`lictor COMMAND -h` prints the same help. Flags take one dash or two, and go before the arguments. See also the
-[exit codes](OLD:troubleshooting.md#commands).
+[exit codes](messages.md#exit-codes).
 ";
 
 /// Flags that many commands take, and that are listed once.

@@ -1,4 +1,4 @@
-//! The steps of docs/operations.md, "Full disk". An agent is restarted to move it onto a small disk, and off it again.
+//! The steps of docs/servers.md, "Full disk". An agent is restarted to move it onto a small disk, and off it again.
 
 use crate::disk::SmallDisk;
 use crate::operator::eventually;

@@ -24,7 +24,7 @@ impl Site<'_> {
         std::mem::take(&mut self.down).iter().try_for_each(|server| self.start_server(host(server)))
     }
 
-    /// docs/operations.md, "Remove a server": the other running server of three would have no majority.
+    /// docs/servers.md, "Remove a server": the other running server of three would have no majority.
     pub async fn refused_leave(&mut self) -> Result<()> {
         let chosen = self.any_server();
         let server = &self.servers[chosen];

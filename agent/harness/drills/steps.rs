@@ -50,7 +50,7 @@ impl Site<'_> {
         }
     }
 
-    /// docs/operations.md, "Remove a server".
+    /// docs/servers.md, "Remove a server".
     async fn remove(&mut self) -> Result<()> {
         let chosen = self.any_server();
         let mut server = self.servers.remove(chosen);
@@ -59,7 +59,7 @@ impl Site<'_> {
         if status.success() { Ok(()) } else { Err(format!("{} has left with {status}", server.name).into()) }
     }
 
-    /// docs/operations.md, "Remove a server": one that is lost and will not be replaced.
+    /// docs/servers.md, "Remove a server": one that is lost and will not be replaced.
     async fn remove_lost(&mut self) -> Result<()> {
         let lost = self.lose_any().await?;
         let peers = eventually("the list of servers", async || self.operator.peers(&self.clients[0]).await).await?;
@@ -70,7 +70,7 @@ impl Site<'_> {
         self.retire(&[lost]).await
     }
 
-    /// docs/operations.md, "Replace a lost server": on the same machine, or on a new one.
+    /// docs/servers.md, "Replace a lost server": on the same machine, or on a new one.
     async fn replace_lost(&mut self) -> Result<()> {
         let lost = self.lose_any().await?;
         if self.rng.random() {
@@ -111,7 +111,7 @@ impl Site<'_> {
         Ok(())
     }
 
-    /// docs/operations.md, "Failed servers": sets `min_quorum` to the number of servers, unless `bootstrap_expect`
+    /// docs/servers.md, "Failed servers": sets `min_quorum` to the number of servers, unless `bootstrap_expect`
     /// says the same. Earlier releases do not consider that.
     pub async fn declare_size(&self) -> Result<()> {
         let size = self.servers.len();
@@ -123,7 +123,7 @@ impl Site<'_> {
         self.operator.run(&self.clients[0], &["operator", "autopilot", "set-config", &flag]).await.map(|_| ())
     }
 
-    /// docs/operations.md, "Remove a server": three at once.
+    /// docs/servers.md, "Remove a server": three at once.
     async fn replace_three(&mut self) -> Result<()> {
         self.declare_size().await?;
         self.servers.shuffle(&mut self.rng);
@@ -201,7 +201,7 @@ impl Site<'_> {
         self.start_client(0).await
     }
 
-    /// docs/operations.md, "Lost majority".
+    /// docs/backup.md, "Lost majority".
     async fn recover(&mut self) -> Result<()> {
         self.servers.shuffle(&mut self.rng);
         let replicated = self.observer.now();
@@ -242,7 +242,7 @@ impl Site<'_> {
         Err(refusals.join("; ").into())
     }
 
-    /// docs/upgrade.md, "Upgrade" and "Rollback". Some drills restore the backup while the servers' releases differ.
+    /// docs/servers.md, "Upgrade" and "Rollback". Some drills restore the backup while the servers' releases differ.
     async fn install(&mut self, program: &Path) -> Result<()> {
         let saved = self.save().await?;
         let leader = self.voters().await?;
@@ -299,7 +299,7 @@ impl Site<'_> {
         self.files.values().try_for_each(|files| edit(files, |config| config["encrypt"] = json!(new)))
     }
 
-    /// docs/tls.md, "Renew the servers' certificates". The servers read their files where the command writes them.
+    /// docs/security.md, "Renew the servers' certificates". The servers read their files where the command writes them.
     async fn renew_certificates(&self) -> Result<()> {
         self.operator.run_alone(&["secure", "renew"]).await?;
         for server in &self.servers {
@@ -308,7 +308,7 @@ impl Site<'_> {
         Ok(())
     }
 
-    /// docs/tls.md, "Replace the CA".
+    /// docs/security.md, "Replace the CA".
     async fn replace_ca(&self) -> Result<()> {
         let [ca, key] = ["consul-agent-ca.pem", "consul-agent-ca-key.pem"];
         let here = &self.operator.cluster.dir;
@@ -336,7 +336,7 @@ impl Site<'_> {
         Ok(())
     }
 
-    /// docs/upgrade.md, "Stop and restart". The client agents return first, with nothing but their caches.
+    /// docs/servers.md, "Stop and restart". The client agents return first, with nothing but their caches.
     async fn restart_all(&mut self) -> Result<()> {
         let crash: bool = self.rng.random();
         self.operator.note(if crash { "kill all servers" } else { "stop all servers" });

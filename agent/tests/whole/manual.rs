@@ -20,7 +20,7 @@ use tokio::sync::Mutex;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The pages whose subject a development agent lacks.
-const SECURE_ONLY: &[&str] = &["docs/mesh.md"];
+const SECURE_ONLY: &[&str] = &["docs/access-control.md", "docs/mesh.md"];
 
 /// Commands of a page, with the output that is shown below them.
 struct Block {

@@ -151,13 +151,13 @@ kinds! {
         "Correct the file, check it with `lictor validate`, and run `lictor reload`. Until then, a restart of the \
          agent would fail.";
     BackupOverdue "backup-overdue" Critical "Backup overdue"
-        "The leader finds a [scheduled backup](OLD:backup.md#monitor-backups) overdue."
+        "The leader finds a [scheduled backup](../backup.md#scheduled-backups) overdue."
         "Start `lictor snapshot agent`, or read its log. If backups are no longer wanted, run `lictor kv delete consul-snapshot/lock`.";
     MeshRoot "mesh-root" Warning "Mesh CA certificate expires"
-        "The leader finds the [root of the mesh](OLD:mesh.md#the-ca) in the last tenth of its lifetime, or expired. It is critical if it is not valid."
+        "The leader finds the [root of the mesh](../mesh.md#replace-the-root-ca) in the last tenth of its lifetime, or expired. It is critical if it is not valid."
         "An intermediate CA is renewed once Vault, or the primary datacenter, responds again. Replace a root with `lictor connect ca set-config`. Proxies refuse all certificates of an expired CA.";
     DatacenterLost "datacenter-lost" Critical "Datacenter unreachable"
-        "The leader reaches no server of another [datacenter](OLD:datacenters.md)."
+        "The leader reaches no server of another [datacenter](../datacenters.md)."
         "Start its servers, and check the server port and TLS between both datacenters. If it is gone for good, run `lictor force-leave -wan -prune NODE.DATACENTER` on a server here, for each of its servers.";
     ReplicationStalled "replication-stalled" Critical "Replication stalled"
         "The leader of a secondary has not been able to copy the primary for 15 s."
@@ -166,16 +166,16 @@ kinds! {
         "Replication would delete or change this datacenter's own tokens, policies, roles or config entries."
         "If the primary was rebuilt, restore its backup. Otherwise create what is still needed in the primary datacenter, then run `lictor operator replication start` here. Until then, this datacenter keeps its own tokens and config entries.";
     LogUnconfirmed "log-unconfirmed" Critical "Election waits for a server"
-        "A server [may have lost the end of its log](OLD:durability.md#unconfirmed-logs), and the election waits for the servers that it names."
+        "A server [may have lost the end of its log](../backup.md#after-a-power-failure), and the election waits for the servers that it names."
         "Start the missing servers: they may have the only copy of acknowledged writes. Only if they are permanently lost, see `lictor operator raft recover`.";
     ReplicaDiverged "replica-diverged" Critical "Servers hold different data"
-        "Servers [hold different data](OLD:durability.md#replicas-that-differ)."
+        "Servers [hold different data](../backup.md#replicas-that-differ)."
         "A disk was damaged, or a server was started from an older copy. Back up both versions, and decide which to keep. On each server whose data you discard, move the directory `raft` out of the data directory and restart. If no majority is left, see `lictor operator raft recover`.";
     OtherCluster "other-cluster" Warning "Joined with another cluster"
-        "`lictor join` has connected this agent with [another cluster](OLD:networks.md#several-clusters-on-one-network)."
+        "`lictor join` has connected this agent with [another cluster](../networks.md#move-an-agent-to-another-cluster)."
         "Both clusters keep their agents and their data. To separate them, run `lictor force-leave` with that member's name on the node that reports this.";
     MergedClusters "merged-clusters" Critical "Agents use two clusters"
-        "[Agents that are not upgraded](OLD:upgrade.md#agents-of-earlier-releases) have listed another cluster's servers in the last 5 minutes."
+        "[Agents that are not upgraded](earlier-builds.md#run-a-cluster-of-mixed-builds) have listed another cluster's servers in the last 5 minutes."
         "Correct `retry_join` on the agents of earlier releases, and upgrade them. The clusters then separate, and both keep their data. This is reported for five more minutes.";
     AddressLost "address-lost" Critical "Address lost"
         "The machine no longer has the agent's address (*local*)."
@@ -187,29 +187,29 @@ kinds! {
         "The catalog has no room for all dependencies of a node."
         "Look-ups still work, but the topology and `lictor intention suggest` are incomplete. Write the intentions of this node's services by hand.";
     ServiceCertificate "service-certificate" Critical "Certificate of a service not valid"
-        "A certificate in use [is not valid](OLD:operations.md#a-wrong-date), and its renewal has failed."
+        "A certificate in use [is not valid](../servers.md#clocks), and its renewal has failed."
         "Check the clocks of this machine and of the servers, and that the cluster has a leader. The agent retries automatically.";
     CheckedCertificate "checked-certificate" Warning "Checked certificate expires soon"
-        "A check sees a certificate that [expires soon](OLD:health.md#expected-responses)."
+        "A check sees a certificate that [expires soon](definitions.md#expected-responses)."
         "Replace the certificate of the checked service before its clients refuse it.";
     MonitorToken "monitor-token" Critical "No usable monitor token"
         "`acl.tokens.monitor` is not valid, or may write no target."
         "Set `acl.tokens.monitor` to a token that may write the monitored services and nodes, and run `lictor reload`.";
     MonitorVotes "monitor-votes" Warning "Monitors have no majority"
-        "A [monitored](OLD:health.md#monitors) check has no votes, or no majority."
+        "A [monitored](../health.md#check-an-external-service) check has no votes, or no majority."
         "These checks keep their last status; `lictor check votes` lists them. Run three agents with `monitor.allow`, and with an `acl.tokens.monitor` that may write the targets. If monitoring is no longer wanted, remove the meta `external-node` or `lictor-probe`.";
     MonitorRefused "monitor-refused" Warning "Monitors refuse a target"
         "All monitors refuse a check, for its address or its kind."
         "These checks keep their last status; `lictor check votes` lists them. Correct the check, or add its address to `monitor.allow`.";
     EnvoyRejection "envoy-rejection" Warning "Envoy rejects its configuration"
-        "Envoy [rejects a resource](OLD:envoy.md#rejected-configuration), or a [gRPC client](OLD:grpc.md#tokens-and-failures) does."
+        "Envoy [rejects a resource](proxies.md#rejected-configuration), or a [gRPC client](../mesh.md#use-xds-without-the-mesh) does."
         "Correct the named entry, or provide the port or file that Envoy lacks. The agent resends the configuration \
          automatically.";
     MeshDenial "mesh-denial" Critical "Unsupported setting denies traffic"
-        "An [unsupported setting](OLD:envoy.md#not-supported) makes proxies deny traffic."
+        "An [unsupported setting](proxies.md#settings) makes proxies deny traffic."
         "Remove or correct the setting. Proxies deny traffic that they cannot restrict as configured.";
     SecondaryStalled "secondary-stalled" Critical "Secondary is not replicating"
-        "A [secondary](OLD:datacenters.md#a-secondary-that-does-not-copy) is not receiving the primary's changes, or does not report its progress."
+        "A [secondary](../datacenters.md#handle-an-outage) is not receiving the primary's changes, or does not report its progress."
         "Tokens that are deleted here still work in the secondary. If its replication token was deleted, repeat \
          `lictor secure add-datacenter` to restore the same secret; or create a token with `acl = \"write\"`, set it \
          as `acl.tokens.replication` on the secondary's servers, and run `lictor reload`. For other causes, run \
@@ -223,46 +223,46 @@ kinds! {
         "Another cluster in the WAN has this datacenter's name."
         "Requests from other datacenters may reach either. Remove `retry_join_wan` from the cluster that does not belong here, set its `ports.serf_wan` to -1, and restart its servers. Once `lictor members -wan` shows them as failed, run `lictor force-leave -wan -prune` for them.";
     TokensReturned "tokens-returned" Warning "Deleted tokens have returned"
-        "An [earlier state of the primary](OLD:datacenters.md#rebuild-the-primary) has brought deleted tokens back."
+        "An [earlier state of the primary](../datacenters.md#rebuild-the-primary) has brought deleted tokens back."
         "The primary datacenter has reverted to an earlier state. Run `lictor acl token delete` for each token that \
          should stay revoked. The remaining tokens are reported for a day.";
     Vault "vault" Warning "Vault cannot sign certificates"
-        "The leader cannot use [Vault](OLD:mesh.md#vault-as-the-ca). It is critical if the signing certificate expires within `LeafCertTTL`."
+        "The leader cannot use [Vault](../mesh.md#keep-the-root-in-vault). It is critical if the signing certificate expires within `LeafCertTTL`."
         "Start or unseal Vault. If it refuses the credentials, correct their policy, or give new ones with `lictor connect ca set-config`. The leader retries automatically.";
     Bridge "bridge" Critical "Bridge to Consul"
-        "The [bridge to Consul](OLD:migration.md#failures-of-the-bridge) has had a problem for 5 s."
+        "The [bridge to Consul](../migration.md#repair-the-bridge) has had a problem for 5 s."
         "`lictor migrate bridge status` lists all problems. To give the bridge another token, certificate or address, repeat `lictor migrate bridge start`.";
     SyncStopped "sync-stopped" Critical "Catalog sync stopped"
-        "No [catalog sync](OLD:kubernetes-sync.md#failures) has held the lock of its node for 20 s."
+        "No [catalog sync](../kubernetes.md#failures) has held the lock of its node for 20 s."
         "The instances of this node are no longer updated. Start `lictor sync kubernetes`, or read its log. If it is no longer wanted, deregister the node and run `lictor kv delete lictor-sync/NODE`.";
     SyncIncomplete "sync-incomplete" Warning "Catalog sync incomplete"
         "A catalog sync skips a Service."
         "Correct the Service's annotations, or give the sync the missing permission. Its log lists all problems, and it retries every minute.";
     Overloaded "overloaded" Warning "Server overloaded"
-        "Requests have [waited for a server](OLD:operations.md#overload) for half a second or more, again and again for 5 s. It names the callers that cause most of the load."
+        "Requests have [waited for a server](../servers.md#overload) for half a second or more, again and again for 5 s. It names the callers that cause most of the load."
         "Slow down the named callers, let them read with `?cached` or `?stale`, or give the servers more CPU and faster disks. Changes of health and sessions are served first.";
     CpuStarved "cpu-starved" Warning "Server lacks CPU time"
-        "A server [gets too little CPU time](OLD:consensus.md#a-leader-without-cpu-time)."
+        "A server [gets too little CPU time](../servers.md#overload)."
         "Stop other work on this machine, raise the agent's CPU quota, or move the server. Check also for swapping and for pauses of the virtual machine.";
     MassFailure "mass-failure" Warning "Many agents fail in gossip"
-        "[Many agents fail in gossip at once](OLD:health.md#mass-failures), and `mass_failure_brake` keeps those that still reach a server."
+        "[Many agents fail in gossip at once](../health.md#survive-mass-failures), and `mass_failure_brake` keeps those that still reach a server."
         "Check that the gossip port is open between all agents for TCP and UDP. Agents that still reach a server keep their services and sessions, and the others are marked as failed.";
     ConnectionLimit "connection-limit" Warning "HTTP connections refused"
-        "Within the last minute, an address had [too many HTTP connections](OLD:limits.md#http)."
+        "Within the last minute, an address had [too many HTTP connections](limits.md#http)."
         "Find the program at that address that holds the connections, or raise `limits.http_max_conns_per_client` \
          and run `lictor reload`. If set explicitly, this limit also applies to blocking queries.";
     ChecksDelayed "checks-delayed" Warning "Checks delayed"
-        "A check has waited for over 10 s, because [too many others are running](OLD:limits.md#checks)."
+        "A check has waited for over 10 s, because [too many others are running](limits.md#checks)."
         "Too many checks run until they time out. Remove the checks of unresponsive targets, or shorten their \
          timeouts. For monitored checks, run more than three monitors to spread the load.";
     XdsToken "xds-token" Warning "Invalid xDS client token"
-        "The token of a [gRPC client](OLD:grpc.md#tokens-and-failures), or of an Envoy outside the mesh, was deleted or has expired."
+        "The token of a [gRPC client](../mesh.md#use-xds-without-the-mesh), or of an Envoy outside the mesh, was deleted or has expired."
         "Its token was deleted or has expired. Restart the client with a valid one. The agent's log names other such clients.";
     SettingOverridden "setting-overridden" Warning "Setting has no effect"
-        "A server's `autopilot` block differs from the [stored settings](OLD:operations.md#failed-servers)."
+        "A server's `autopilot` block differs from the [stored settings](../servers.md#failed-servers)."
         "Change the stored value with `lictor operator autopilot set-config`. Or correct the configuration, and run `lictor reload`.";
     ServerOutdated "server-outdated" Warning "Server too old for its cluster"
-        "A server does not support the cluster's [feature level](OLD:upgrade.md#finish-or-hold-an-upgrade)."
+        "A server does not support the cluster's [feature level](../servers.md#finish-or-hold-an-upgrade)."
         "Upgrade that server. Until then it is not promoted to voter. If it already is a voter, it exits at the \
          first log entry that it cannot read.";
     VoterLost "voter-lost" Critical "Voter is missing"
