@@ -13,7 +13,7 @@ mod agent;
 mod balance;
 
 use agent::Agent;
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result};
 use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
@@ -26,6 +26,7 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 use tower::util::MapResponseLayer;
 
+const USAGE: &str = "usage: grpc_balance NAME IP:PORT [UPSTREAM]";
 const CALL_INTERVAL: Duration = Duration::from_millis(200);
 const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 /// Time for callers to learn of the deregistration.
@@ -34,9 +35,8 @@ const DRAIN: Duration = Duration::from_secs(2);
 #[tokio::main]
 async fn main() -> Result<()> {
     let mut args = std::env::args().skip(1);
-    let (Some(name), Some(address)) = (args.next(), args.next()) else {
-        bail!("usage: grpc_balance NAME IP:PORT [UPSTREAM]");
-    };
+    let name = args.next().context(USAGE)?;
+    let address = args.next().context(USAGE)?;
     let agent = Agent::from_env()?;
     let incoming = TcpIncoming::bind(address.parse()?)?.with_nodelay(Some(true));
     let address = incoming.local_addr()?;
