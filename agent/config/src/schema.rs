@@ -380,7 +380,7 @@ const TABLE: &[Row] = rows! {
     "server" Boolean Works("false") "Makes the agent a server: it holds the catalog and votes.";
     "server_name" Text Unused("") "Name for TLS.";
     "server_rejoin_age_max" Duration Unused("168h") "Longest absence after which a server may join again.";
-    "service" Definitions Works("") "A service of the node: [services](#services).";
+    "service" Definitions Works("") "A service of the node: [services](definitions.md#services).";
     "services" Definitions Works("") "Several services.";
     "session_ttl_exact" Boolean Works("false") "Sessions expire after their TTL, not after up to twice as long.";
     "session_ttl_min" Duration Works("10s") "Minimum session TTL.";
@@ -490,7 +490,7 @@ const TABLE: &[Row] = rows! {
     "version" Text Irrelevant("") "Build information.";
     "version_metadata" Text Irrelevant("") "Build information.";
     "version_prerelease" Text Irrelevant("") "Build information.";
-    "watches" Blocks Works("") "Handlers invoked on changes: [watches](#watches).";
+    "watches" Blocks Works("") "Handlers invoked on changes: [watches](definitions.md#watches).";
     "xds.update_max_per_second" Number Unused("250") "Updates of proxies per second.";
 };
 
