@@ -42,7 +42,7 @@ impl Block {
     fn agent(flags: &str) -> Self {
         Self::new(
             &format!(
-                "lictor agent -dev -node=here {flags} > agent.log 2>&1 &\nuntil curl -s http://${{CONSUL_HTTP_ADDR:-127.0.0.1:8500}}/v1/status/leader | grep -q :; do sleep 0.1; done"
+                "lictor agent -dev -node=here {flags} > agent.log 2>&1 &\nuntil curl -s http://${{CONSUL_HTTP_ADDR:-127.0.0.1:8500}}/v1/health/node/here | grep -q serfHealth; do sleep 0.1; done"
             ),
             &[],
         )

@@ -8,3 +8,4 @@ lictor agent -config-dir=.here.d -data-dir=.here -bind=127.0.0.1 >agent.log 2>&1
 CONSUL_HTTP_TOKEN=$(<.secure/operator/management-token)
 export CONSUL_HTTP_TOKEN
 until dig @127.0.0.1 -p 8600 +short +tries=1 here.node.consul | grep -q '^127'; do sleep 0.1; done
+until curl -sH "X-Consul-Token: $CONSUL_HTTP_TOKEN" http://127.0.0.1:8500/v1/health/node/here | grep -q serfHealth; do sleep 0.1; done
