@@ -7,6 +7,7 @@ import re
 import socket
 import threading
 import time
+import urllib.parse
 from pathlib import Path
 
 from docker_host import NODE, api, catalog, run, spawn, start_cluster, sync_command, within
@@ -43,9 +44,12 @@ class Engine(http.server.BaseHTTPRequestHandler):
             self.wfile.write(self.bodies[self.path])
 
     def send_healthchecks(self):
+        filters = json.loads(urllib.parse.parse_qs(self.path.partition("?")[2])["filters"][0])
+        prefixes = tuple(filters.get("event", [""]))
         for id in IDS * 20:
             for action in ["exec_create: true", "exec_start: true", "exec_die"]:
-                self.wfile.write(json.dumps({"Action": action, "Actor": {"ID": id, "Attributes": LABELS}}).encode() + b"\n")
+                if action.startswith(prefixes):
+                    self.wfile.write(json.dumps({"Action": action, "Actor": {"ID": id, "Attributes": LABELS}}).encode() + b"\n")
                 time.sleep(HEALTHCHECK_SECONDS / COUNT / 3)
 
     def log_message(self, *_):

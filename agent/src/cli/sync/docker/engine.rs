@@ -8,7 +8,9 @@ use crate::cli::client::causes;
 use crate::cli::verb::CommandError;
 use lictor_base::redact;
 use lictor_runtime::net::docker::{self, Docker, DockerError, read_body};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use reqwest::Response;
+use serde_json::json;
 use std::cell::RefCell;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -17,8 +19,22 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// Maximum sizes of responses in bytes.
 const LIST_SIZE_MAX: usize = 64 << 20;
 const RESPONSE_SIZE_MAX: usize = 4 << 20;
-/// The filter is `{"type":["container"]}`.
-const EVENTS: &str = "/events?filters=%7B%22type%22%3A%5B%22container%22%5D%7D";
+/// Without the three events of each run of a HEALTHCHECK, which would take most of an idle sync's time. `died` and `remove`
+/// are Podman's names.
+const ACTIONS: &[&str] = &[
+    "start",
+    "restart",
+    "health_status",
+    "pause",
+    "unpause",
+    "rename",
+    "kill",
+    "stop",
+    "die",
+    "died",
+    "destroy",
+    "remove",
+];
 
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {action} at {host}: {cause}; check DOCKER_HOST, that the engine runs, and that this user may use it")]
@@ -78,7 +94,9 @@ impl Engine {
 
     pub(super) async fn subscribe(&self) -> Result<Subscription, EngineError> {
         self.attempt("read events", async {
-            let response = self.get(EVENTS).await?;
+            let filters = json!({"type": ["container"], "event": ACTIONS}).to_string();
+            let response =
+                self.get(&format!("/events?filters={}", utf8_percent_encode(&filters, NON_ALPHANUMERIC))).await?;
             if !response.status().is_success() {
                 return Err(response.status().to_string().into());
             }
