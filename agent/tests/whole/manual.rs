@@ -283,7 +283,8 @@ async fn the_pages_work_in_a_secure_cluster() {
     check_pages("secure", Block::secure_agent, &[]).await;
 
     // The tour's first and last block start and stop its own agent.
-    let mut blocks = blocks(page("docs/tour.md").split("\n## ").find(|section| section.starts_with("One agent")).unwrap());
+    let mut blocks =
+        blocks(page("docs/tour.md").split("\n## ").find(|section| section.starts_with("One agent")).unwrap());
     blocks[0] = Block::secure_agent();
     blocks.pop();
     check(&Folder::new("secure-tour").0, &blocks).await;
