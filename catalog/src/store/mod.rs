@@ -4,7 +4,6 @@
 //! shared with readers. [`Store::apply`] is the only write. `tables.rs` lists the tables and explains how to add one.
 
 mod acl;
-mod addresses;
 mod admission;
 mod apply;
 mod bridge;
@@ -34,6 +33,7 @@ mod replication;
 mod restore;
 mod retention;
 mod rows;
+mod secondary;
 mod services;
 mod sessions;
 mod snapshot;

@@ -1,7 +1,7 @@
 //! The table of nodes.
 
 use super::NodeRange;
-use super::addresses::AddressIndex;
+use super::secondary::AddressIndex;
 use crate::model::{Index, Node};
 use imbl::OrdMap;
 use std::net::IpAddr;

@@ -1,7 +1,7 @@
 //! The table of instances, and the list of service names.
 
-use super::addresses::AddressIndex;
 use super::key::{Key, Parts, at, from, under};
+use super::secondary::AddressIndex;
 use super::{NodeRange, Watch};
 use crate::model::{Index, Service, ServiceKind, ServiceName};
 use imbl::OrdMap;
