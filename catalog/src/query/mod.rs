@@ -327,7 +327,7 @@ impl Query {
     fn answer(&self, store: &Store, scan: Scan<'_>, may: &dyn Authorizer) -> (Index, Rows) {
         match self {
             Self::Nodes { meta } => with(nodes::nodes(store, meta, scan, may), Rows::Nodes),
-            Self::Services { meta } => with(services::names(store, meta, may), Rows::Services),
+            Self::Services { meta } => with(services::names(store, meta, scan, may), Rows::Services),
             Self::Node { name } => with(nodes::node(store, name, may), Rows::Node),
             Self::Dump { node: None } => with(dump::all(store, scan, may), Rows::Dump),
             Self::Dump { node: Some(name) } => with(dump::one(store, name, may), Rows::Dump),

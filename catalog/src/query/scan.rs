@@ -36,6 +36,16 @@ impl<'a> Scan<'a> {
         self.ranges.iter().flat_map(|range| store.nodes.within(*range)).map(|(_, row)| &row.node)
     }
 
+    /// The instances in its ranges, by name, node and ID.
+    pub(super) fn instances_by_name(self, store: &'a Store) -> Box<dyn Iterator<Item = &'a Arc<Service>> + 'a> {
+        if self.ranges.iter().any(|range| range.is_all()) {
+            return Box::new(store.services.by_name().map(|(_, service)| service));
+        }
+        let mut instances = Vec::from_iter(self.nodes(store).flat_map(|node| store.services_of(&node.name)));
+        instances.sort_by_cached_key(|service| service.name.folded());
+        Box::new(instances.into_iter())
+    }
+
     pub(super) fn keeps_node(self, node: &Node) -> bool {
         !matches!(self.filter, RowFilter::Nodes(keeps) if !keeps(node))
     }
@@ -67,6 +77,8 @@ impl<'a> Scan<'a> {
 pub enum NodeKey<'a> {
     Name(&'a str),
     Address(IpAddr),
+    /// A key of their metadata, and its value.
+    Meta(&'a str, &'a str),
     /// Those with an instance of it.
     Service(&'a str),
     /// Those with a check that does not pass.
@@ -74,11 +86,12 @@ pub enum NodeKey<'a> {
 }
 
 impl NodeKey<'_> {
-    /// The folded names, perhaps repeated. `None` if they are more than `limit`.
+    /// The folded names, perhaps repeated or among others. `None` if they are more than `limit`, or not indexed.
     pub fn find(self, store: &Store, limit: usize) -> Option<Vec<Arc<str>>> {
         let names: &mut dyn Iterator<Item = _> = match self {
             Self::Name(name) => &mut store.node(name).into_iter().map(|node| &node.name),
             Self::Address(address) => &mut store.nodes.at_address(address).map(|node| &node.name),
+            Self::Meta(key, value) => &mut store.nodes_with_meta(key, value)?.map(|node| &node.name),
             Self::Service(name) => &mut store.services.of_name(&folded(name)).map(|service| &service.node),
             Self::Failing => &mut store.checks.failing().map(|check| &check.node),
         };
@@ -96,6 +109,20 @@ impl Query {
                 self,
                 Self::Dump { node: None } | Self::Standings { after: None, .. } | Self::Mesh(MeshQuery::Summary(_))
             )
+    }
+
+    /// Pairs that the nodes of its rows have. It asks the authorizer about no other node, and [`Self::scan`] visits only its
+    /// ranges for them.
+    pub fn node_meta(&self) -> &[(String, String)] {
+        match self {
+            Self::Nodes { meta }
+            | Self::Services { meta }
+            | Self::ServiceNodes { meta, .. }
+            | Self::HealthService { meta, .. }
+            | Self::HealthChecks { meta, .. }
+            | Self::HealthState { meta, .. } => meta,
+            _ => &[],
+        }
     }
 
     /// As [`Self::run`], with the same index. It may leave out the rows that the filter rejects, and those outside the

@@ -1,6 +1,7 @@
 //! Reads of services without their health.
 
 use super::endpoints::with_virtual_address;
+use super::scan::Scan;
 use super::{Instance, Wanted, may_read_instance, meta_match};
 use crate::acl::{Access, Authorizer, Resource};
 use crate::model::{Index, Node, Service, folded};
@@ -10,11 +11,11 @@ use std::sync::Arc;
 
 pub(super) type Names = BTreeMap<String, BTreeSet<String>>;
 
-pub(super) fn names(store: &Store, meta: &[(String, String)], may: &dyn Authorizer) -> (Index, Names) {
+pub(super) fn names(store: &Store, meta: &[(String, String)], scan: Scan<'_>, may: &dyn Authorizer) -> (Index, Names) {
     let sees_all_nodes = meta.is_empty()
         && (may.shows_all(Resource::Node)
             || store.nodes().all(|node| may.allows(Access::Read, Resource::Node, &node.name)));
-    let names = if sees_all_nodes { indexed_names(store, may) } else { scanned_names(store, meta, may) };
+    let names = if sees_all_nodes { indexed_names(store, may) } else { scanned_names(store, meta, scan, may) };
     let nodes = if meta.is_empty() { Index(0) } else { store.nodes.index };
     (store.instances_index().max(nodes), names)
 }
@@ -26,16 +27,16 @@ fn indexed_names(store: &Store, may: &dyn Authorizer) -> Names {
     while let Some(&[name, ..]) = tags.peek() {
         let own = std::iter::from_fn(|| tags.next_if(|[next, ..]| *next == name));
         let own = own.filter(|[.., tag]| !tag.is_empty()).map(|[.., tag]| tag.to_owned()).collect();
-        let spelling = store.services.of_name(name).next().map_or(name, |first| first.name.as_str());
-        names.insert(spelling.to_owned(), own);
+        names.insert(spelling(store, name), own);
     }
     names
 }
 
-fn scanned_names(store: &Store, meta: &[(String, String)], may: &dyn Authorizer) -> Names {
+fn scanned_names(store: &Store, meta: &[(String, String)], scan: Scan<'_>, may: &dyn Authorizer) -> Names {
     let mut names = Names::new();
-    let mut instances = store.services.by_name().peekable();
-    while let Some((name, first)) = instances.next() {
+    let mut instances = scan.instances_by_name(store).peekable();
+    while let Some(first) = instances.next() {
+        let name = folded(&first.name);
         let mut tags = None;
         let mut see = |service: &Arc<Service>| {
             let matches = meta.is_empty() || node_of(store, service).is_some_and(|node| meta_match(&node.meta, meta));
@@ -49,14 +50,19 @@ fn scanned_names(store: &Store, meta: &[(String, String)], may: &dyn Authorizer)
             }
         };
         see(first);
-        while let Some((_, service)) = instances.next_if(|(next, _)| *next == name) {
+        while let Some(service) = instances.next_if(|next| folded(&next.name) == name) {
             see(service);
         }
         if let Some(tags) = tags {
-            names.insert(first.name.as_str().to_owned(), tags);
+            names.insert(spelling(store, &name), tags);
         }
     }
     names
+}
+
+/// A service is listed as its first instance spells it.
+fn spelling(store: &Store, name: &str) -> String {
+    store.services.of_name(name).next().map_or(name, |first| first.name.as_str()).to_owned()
 }
 
 pub(super) fn instances(

@@ -53,7 +53,7 @@ pub(super) fn all<'a>(
     store: &'a Store,
     only_passing: bool,
     after: Option<Index>,
-    scan: Scan<'_>,
+    scan: Scan<'a>,
     permissions: &dyn Authorizer,
 ) -> (Index, Standings) {
     let wanted = Wanted { native: false, tags: &[], meta: &[], scan };
@@ -78,14 +78,7 @@ pub(super) fn all<'a>(
         }
         Some(Standings { rows, partial: true })
     };
-    let whole = || {
-        if scan.ranges.iter().any(|range| range.is_all()) {
-            return Standings { rows: of(&mut store.services.by_name().map(|(_, service)| service)), partial: false };
-        }
-        let mut rows = of(&mut scan.nodes(store).flat_map(|node| store.services_of(&node.name)));
-        rows.sort_by_cached_key(|row| row.instance.service.name.folded());
-        Standings { rows, partial: false }
-    };
+    let whole = || Standings { rows: of(&mut scan.instances_by_name(store)), partial: false };
     // A removed service or a change of permissions leaves no index on a service, and so needs a full result.
     let after = after.filter(|after| *after >= store.services.extinct.max(store.acl().index()));
     (index(store), after.and_then(changed).unwrap_or_else(whole))

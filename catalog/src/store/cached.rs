@@ -11,7 +11,7 @@ use std::sync::Arc;
 #[doc(hidden)]
 impl Store {
     pub fn add_node(&mut self, node: &Arc<Node>) {
-        self.nodes.insert(NodeRow { node: Arc::clone(node), index: node.modify_index });
+        self.insert_node(NodeRow { node: Arc::clone(node), index: node.modify_index });
     }
 
     /// Removes everything on the node with this folded name.

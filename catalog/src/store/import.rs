@@ -70,7 +70,7 @@ impl Import {
         self.highest = self.highest.max(row.index());
         let store = &mut self.store;
         match row {
-            ImportRow::Node(node) => store.nodes.insert(NodeRow { node: Arc::new(node), index: Index(0) }),
+            ImportRow::Node(node) => store.insert_node(NodeRow { node: Arc::new(node), index: Index(0) }),
             ImportRow::Service(service) => insert_service(store, service),
             ImportRow::Check(check) => insert_check(store, check),
             ImportRow::Coordinate(coordinate) => insert_coordinate(store, coordinate),
@@ -129,7 +129,7 @@ impl Import {
         for name in store.nodes.rows().clone().keys() {
             // If nodes share an ID, it must find the last by name, as it does after a restore.
             if let Some(row) = store.nodes.remove(name) {
-                store.nodes.insert(row);
+                store.insert_node(row);
             }
             store.nodes.bump(name, index);
         }

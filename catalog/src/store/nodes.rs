@@ -1,7 +1,7 @@
 //! The table of nodes.
 
-use super::NodeRange;
-use super::secondary::AddressIndex;
+use super::secondary::{SecondaryIndex, parse_ip};
+use super::{NodeRange, Store};
 use crate::model::{Index, Node};
 use imbl::OrdMap;
 use std::net::IpAddr;
@@ -16,14 +16,16 @@ pub(crate) struct NodeRow {
     pub(crate) index: Index,
 }
 
-/// Nodes by folded name, by id and by address.
+/// Nodes by folded name, by id, by address and by metadata.
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Nodes {
     rows: OrdMap<Arc<str>, NodeRow>,
     by_id: OrdMap<Uuid, Arc<str>>,
-    by_address: AddressIndex<Arc<str>, Arc<Node>>,
+    by_address: SecondaryIndex<IpAddr, Arc<str>, Arc<Node>>,
     /// Those with a dot in their name, by [`reversed`].
     by_domain: OrdMap<Arc<[u8]>, Arc<Node>>,
+    /// By the [`pair_hash`] of each pair. Empty in a partial store, which is built far more often than searched.
+    by_meta: SecondaryIndex<u32, Arc<str>, Arc<Node>>,
     /// Last change of any node's own row.
     pub(crate) index: Index,
 }
@@ -35,6 +37,26 @@ fn reversed(name: &str) -> impl Iterator<Item = u8> {
 
 fn domain_key(node: &Node) -> Option<Arc<[u8]>> {
     node.name.contains('.').then(|| reversed(&node.name).collect())
+}
+
+fn pair_hash(key: &str, value: &str) -> u32 {
+    [key, ":", value].iter().fold(0, |hash, text| crc32c::crc32c_append(hash, text.as_bytes()))
+}
+
+fn pair_hashes(node: &Node) -> impl Iterator<Item = u32> {
+    node.meta.iter().map(|(key, value)| pair_hash(key, value))
+}
+
+impl Store {
+    /// Puts a row in place of whatever had its name.
+    pub(super) fn insert_node(&mut self, row: NodeRow) {
+        self.nodes.insert(row, self.scope.is_none());
+    }
+
+    /// The nodes whose metadata has this pair, and perhaps a few others. `None` in a partial store.
+    pub(crate) fn nodes_with_meta(&self, key: &str, value: &str) -> Option<impl Iterator<Item = &Arc<Node>>> {
+        self.scope.is_none().then(|| self.nodes.by_meta.get(pair_hash(key, value)))
+    }
 }
 
 impl Nodes {
@@ -51,7 +73,7 @@ impl Nodes {
     }
 
     pub(crate) fn at_address(&self, address: IpAddr) -> impl Iterator<Item = &Arc<Node>> {
-        self.by_address.get(address)
+        self.by_address.get(address.to_canonical())
     }
 
     /// The nodes whose names lie below this one, as `db.east` does below `east`.
@@ -74,8 +96,7 @@ impl Nodes {
         &self.rows
     }
 
-    /// Puts a row in place of whatever had its name.
-    pub(crate) fn insert(&mut self, row: NodeRow) {
+    fn insert(&mut self, row: NodeRow, indexes_meta: bool) {
         let key = row.node.name.folded();
         let node = Arc::clone(&row.node);
         match self.rows.insert(Arc::clone(&key), row) {
@@ -83,7 +104,10 @@ impl Nodes {
             Some(old) => self.forget(&old.node, &key),
             None => {}
         }
-        self.by_address.insert(&node.address, &key, &node);
+        self.by_address.insert(parse_ip(&node.address), &key, &node);
+        if indexes_meta {
+            self.by_meta.insert(pair_hashes(&node), &key, &node);
+        }
         self.by_domain.extend(domain_key(&node).map(|name| (name, Arc::clone(&node))));
         if let Some(id) = node.id {
             self.by_id.insert(id, key);
@@ -104,7 +128,8 @@ impl Nodes {
     }
 
     fn forget(&mut self, node: &Node, key: &Arc<str>) {
-        self.by_address.remove(&node.address, key);
+        self.by_address.remove(parse_ip(&node.address), key);
+        self.by_meta.remove(pair_hashes(node), key);
         if let Some(name) = domain_key(node) {
             self.by_domain.remove(&name);
         }

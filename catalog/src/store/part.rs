@@ -422,7 +422,7 @@ impl Store {
 
     fn take_node_row(&mut self, whole: &Self, key: &str) {
         if let Some(row) = whole.nodes.get(key) {
-            self.nodes.insert(row.clone());
+            self.insert_node(row.clone());
         }
         self.take_coordinate(whole, key);
     }

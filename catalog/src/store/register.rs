@@ -95,7 +95,7 @@ impl Store {
         }
         let node = Arc::new(node);
         self.journal_event(change, || Event::Node { node: node.name.clone(), turn });
-        self.nodes.insert(NodeRow { node: Arc::clone(&node), index: change.index });
+        self.insert_node(NodeRow { node: Arc::clone(&node), index: change.index });
         self.nodes.index = change.index;
         change.touch(Watch::Nodes);
         change.touch(Watch::Node(Arc::clone(&key)));

@@ -1,42 +1,41 @@
-//! An index of rows by their IP address. It is derived, and no snapshot has it.
+//! An index of rows by a column that is not their key. It is derived, and no snapshot has it.
 
 use imbl::OrdMap;
 use std::net::IpAddr;
 
-/// Each row has an entry of its own, so that thousands may share an address.
+/// Each row has an entry of its own, so that thousands may share a value of the column `C`.
 #[derive(Clone, PartialEq)]
-pub(super) struct AddressIndex<K: Ord + Clone, V: Clone>(
+pub(super) struct SecondaryIndex<C: Ord + Copy, K: Ord + Clone, V: Clone>(
     /// The key `None` only begins a range.
-    OrdMap<(IpAddr, Option<K>), V>,
+    OrdMap<(C, Option<K>), V>,
 );
 
-impl<K: Ord + Clone, V: Clone> Default for AddressIndex<K, V> {
+impl<C: Ord + Copy, K: Ord + Clone, V: Clone> Default for SecondaryIndex<C, K, V> {
     fn default() -> Self {
         Self(OrdMap::new())
     }
 }
 
-fn parse(address: &str) -> Option<IpAddr> {
+/// The indexed form of an address. A host name has none.
+pub(super) fn parse_ip(address: &str) -> Option<IpAddr> {
     address.parse().ok().as_ref().map(IpAddr::to_canonical)
 }
 
-impl<K: Ord + Clone, V: Clone> AddressIndex<K, V> {
-    /// A host name is not indexed.
-    pub(super) fn insert(&mut self, address: &str, key: &K, row: &V) {
-        if let Some(address) = parse(address) {
-            self.0.insert((address, Some(key.clone())), row.clone());
+impl<C: Ord + Copy, K: Ord + Clone, V: Clone> SecondaryIndex<C, K, V> {
+    pub(super) fn insert(&mut self, values: impl IntoIterator<Item = C>, key: &K, row: &V) {
+        for value in values {
+            self.0.insert((value, Some(key.clone())), row.clone());
         }
     }
 
-    pub(super) fn remove(&mut self, address: &str, key: &K) {
-        if let Some(address) = parse(address) {
-            self.0.remove(&(address, Some(key.clone())));
+    pub(super) fn remove(&mut self, values: impl IntoIterator<Item = C>, key: &K) {
+        for value in values {
+            self.0.remove(&(value, Some(key.clone())));
         }
     }
 
     /// In the order of their keys.
-    pub(super) fn get(&self, address: IpAddr) -> impl Iterator<Item = &V> {
-        let address = address.to_canonical();
-        self.0.range((address, None)..).take_while(move |((at, _), _)| *at == address).map(|(_, row)| row)
+    pub(super) fn get(&self, value: C) -> impl Iterator<Item = &V> {
+        self.0.range((value, None)..).take_while(move |((at, _), _)| *at == value).map(|(_, row)| row)
     }
 }

@@ -1,7 +1,7 @@
 //! The table of instances, and the list of service names.
 
 use super::key::{Key, Parts, at, from, under};
-use super::secondary::AddressIndex;
+use super::secondary::{SecondaryIndex, parse_ip};
 use super::{NodeRange, Watch};
 use crate::model::{Index, Service, ServiceKind, ServiceName};
 use imbl::OrdMap;
@@ -24,7 +24,7 @@ pub(crate) struct Services {
     /// By service name, node, id.
     instances: OrdMap<Key<3>, Arc<Service>>,
     /// Those with an address of their own.
-    by_address: AddressIndex<Key<2>, Arc<Service>>,
+    by_address: SecondaryIndex<IpAddr, Key<2>, Arc<Service>>,
     names: OrdMap<Arc<str>, NameRow>,
     /// The number of uses of each tag, by service name, the name as instances spell it, and the tag as they spell it.
     /// An instance without tags counts under the empty one.
@@ -91,7 +91,7 @@ impl Services {
     }
 
     pub(crate) fn at_address(&self, address: IpAddr) -> impl Iterator<Item = &Arc<Service>> {
-        self.by_address.get(address)
+        self.by_address.get(address.to_canonical())
     }
 
     /// As [`Self::of_name`], on these nodes only.
@@ -159,9 +159,9 @@ impl Services {
         let key = Key([Arc::clone(&node), Arc::clone(&id)]);
         let old = self.rows.insert(key.clone(), Arc::clone(&service));
         if let Some(old) = old.as_ref().filter(|old| old.address != service.address) {
-            self.by_address.remove(&old.address, &key);
+            self.by_address.remove(parse_ip(&old.address), &key);
         }
-        self.by_address.insert(&service.address, &key, &service);
+        self.by_address.insert(parse_ip(&service.address), &key, &service);
         if old.as_ref().is_none_or(|old| old.name != service.name || old.tags != service.tags) {
             self.count_tags(&name, &service);
             old.iter().for_each(|old| self.uncount_tags(old));
@@ -186,7 +186,7 @@ impl Services {
     /// The removed instance, and whether it was the last of its service.
     pub(crate) fn remove(&mut self, node: &str, id: &str) -> Option<(Arc<Service>, bool)> {
         let (key, service) = self.rows.remove_with_key(&[node, id] as &dyn Parts<2>)?;
-        self.by_address.remove(&service.address, &key);
+        self.by_address.remove(parse_ip(&service.address), &key);
         self.uncount_tags(&service);
         self.leave_mesh(&service);
         let last = self.leave(&service.name.folded(), node, id);

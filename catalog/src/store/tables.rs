@@ -70,7 +70,7 @@ pub(super) static TABLES: &[Table] = &[
         header: &[field!(nodes.index.0)],
         len: |store| store.nodes.len(),
         encode: |store| entries(store.nodes.rows(), |out, _, row| encode(out, &(&row.node, row.index))),
-        decode: |store, rows| each(rows, |(node, index)| store.nodes.insert(NodeRow { node: Arc::new(node), index })),
+        decode: |store, rows| each(rows, |(node, index)| store.insert_node(NodeRow { node: Arc::new(node), index })),
         on_restore: None,
     },
     Table {

@@ -57,6 +57,11 @@ fn assert_indexes_equal_scans(store: &Store, may: &Except) {
         let first = |part: Store| query::first_at_address(&part.seen_by(may), address, &AllowAll);
         assert_eq!(first(store.part_for(&Scope::Address(address), may)), first(store.part(&Scope::Address(address))));
     }
+    for (key, value) in [("zone", "x"), ("zone", "y"), ("rack", "1"), ("rack", "x")] {
+        let nodes = store.nodes().filter(|node| node.meta.get(key).is_some_and(|own| own == value));
+        let expected = store.covers(&Scope::Servers).then(|| nodes.map(|node| node.name.folded()).collect());
+        assert_eq!(query::NodeKey::Meta(key, value).find(store, usize::MAX), expected);
+    }
     for name in ["beta", "A.beta", "eta", "a", ""] {
         let has_any = store.nodes().any(|node| is_below(&node.name, name) && may.node_read(&node.name));
         assert_eq!(query::node_below(store, name, may).is_some(), has_any, "{name}");

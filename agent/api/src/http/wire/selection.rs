@@ -1,5 +1,5 @@
-//! Runs a query so that it skips what its `?filter=` rejects: by an index where there is one, and otherwise before a row is
-//! copied. That only saves work. The encoder applies the filter to the rows that remain.
+//! Runs a query so that it skips what its `?filter=` and `?node-meta=` reject: by an index where there is one, and otherwise
+//! before a row is copied. That only saves work. The encoder applies the filter to the rows that remain.
 
 use super::check::WireCheck;
 use super::node::WireNode;
@@ -39,22 +39,21 @@ impl Selection<'_> {
         if encoding.form == Form::Absent && may_skip() {
             return Some(Vec::new());
         }
-        let filter = encoding.filter.as_ref().filter(|_| may_skip())?;
+        let filter = encoding.filter.as_ref().filter(|_| may_skip());
+        if filter.is_none() && query.node_meta().is_empty() {
+            return None;
+        }
         let mut budget = INDEXED_NODES_MAX.min(query.estimate_size(store) / BYTES_PER_LOOKUP);
-        let mut nodes = filter.look_up(|selector, text| {
-            let key = match selector {
-                ["Node"] | ["Node", "Node"] => NodeKey::Name(text),
-                ["Address"] | ["Node", "Address"] => NodeKey::Address(text.parse().ok()?),
-                ["ServiceName"] | ["Service" | "Services", "Service"] => NodeKey::Service(text),
-                ["Status"] | ["Checks", "Status"] if text != "passing" => NodeKey::Failing,
-                _ => return None,
-            };
+        let mut find = |key: NodeKey<'_>| {
             // A look-up that finds too many leaves as much again for the other comparisons.
             let limit = budget.div_ceil(2);
             let found = key.find(store, limit);
             budget -= found.as_ref().map_or(limit, Vec::len);
             found
-        })?;
+        };
+        let by_filter = filter.and_then(|filter| filter.look_up(|selector, text| find(node_key(selector, text)?)));
+        let by_meta = query.node_meta().iter().filter_map(|(key, value)| find(NodeKey::Meta(key, value)));
+        let mut nodes = by_meta.chain(by_filter).min_by_key(Vec::len)?;
         nodes.sort_unstable();
         nodes.dedup();
         Some(nodes)
@@ -111,4 +110,16 @@ impl Selection<'_> {
             _ => run(RowFilter::All),
         }
     }
+}
+
+/// The index for the comparison of a selector with a text.
+fn node_key<'a>(selector: &[&'a str], text: &'a str) -> Option<NodeKey<'a>> {
+    Some(match selector {
+        ["Node"] | ["Node", "Node"] => NodeKey::Name(text),
+        ["Address"] | ["Node", "Address"] => NodeKey::Address(text.parse().ok()?),
+        ["Meta" | "NodeMeta", key] | ["Node", "Meta", key] => NodeKey::Meta(key, text),
+        ["ServiceName"] | ["Service" | "Services", "Service"] => NodeKey::Service(text),
+        ["Status"] | ["Checks", "Status"] if text != "passing" => NodeKey::Failing,
+        _ => return None,
+    })
 }

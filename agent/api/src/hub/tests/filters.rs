@@ -18,7 +18,8 @@ const NAMES: &[&str] = &["web", "Web", "db", "n1", "N1", "n2"];
 const ADDRESSES: &[&str] = &["", "10.0.0.1", "::ffff:10.0.0.1", "10.0.0.2", "db"];
 const WORDS: &[&str] = &["critical", "warning", "passing", "0s", "1m30s", "connect-proxy", "allow", "dc1"];
 const KEYS: &[&str] = &["web", "lan", "consul-virtual"];
-const INDEXED: &[&str] = &["Node", "Address", "Service", "Services", "ServiceName", "Checks", "Status"];
+const INDEXED: &[&str] =
+    &["Node", "Address", "Meta", "NodeMeta", "Service", "Services", "ServiceName", "Checks", "Status"];
 
 fn pick<T: Clone>(rng: &mut Rng, items: &[T]) -> T {
     items[rng.below(items.len() as u64) as usize].clone()
@@ -194,15 +195,61 @@ fn rows(encoded: &Encoded) -> Vec<Value> {
     serde_json::from_slice(&encoded.body).unwrap()
 }
 
-#[test]
-fn a_filter_keeps_the_rows_whose_json_matches() {
+/// Seeds, each with the permissions of a reader.
+fn readers(seeds: u64) -> impl Iterator<Item = (u64, Permissions)> {
     let hidden = |resource, name: &str| {
         Rights::new(true, &[Rule { resource, name: name.to_owned(), prefix: true, level: Level::Deny }]).into()
     };
     let readers =
         [Permissions::default(), Permissions::default(), hidden(Resource::Node, "n1"), hidden(Resource::Service, "db")];
+    (0..seeds).zip(readers.into_iter().cycle())
+}
+
+fn assert_equals_full_scan(view: &Arc<View>, query: &Query, encoding: &Encoding, permissions: &Permissions) {
+    let noting = Noting::new(permissions);
+    let (index, all) = query.run(&view.store, &noting);
+    let expected = (index, noting.left_out(), wire::encode(query, &all, encoding, "dc1"));
+    let found = read(view, query, encoding, permissions);
+    assert_eq!((found.index, found.filtered, found.encoded), expected, "{query:?}");
+}
+
+#[test]
+fn node_meta_finds_the_same_rows_by_its_index() {
+    let encoding = &Encoding::default();
+    let mut indexed = [0; 6];
+    for (seed, ref permissions) in readers(8) {
+        let rng = &mut Rng::new(seed);
+        let view = view_of((0..300).map(|number| {
+            let mut register = registration(rng);
+            register.node.name = format!("n{}", number % 100).into();
+            Command::Register(Box::new(register))
+        }));
+        for _ in 0..60 {
+            let pairs: Vec<_> = some(rng, pair);
+            let meta = || pairs.clone();
+            let web = || "web".to_owned();
+            let queries = [
+                Query::Nodes { meta: meta() },
+                Query::Services { meta: meta() },
+                Query::ServiceNodes { name: web(), native: false, tags: Vec::new(), meta: meta() },
+                Query::HealthService { name: web(), native: false, tags: Vec::new(), meta: meta(), passing: true },
+                Query::HealthChecks { service: web(), meta: meta() },
+                Query::HealthState { state: None, meta: meta() },
+            ];
+            for (query, count) in queries.iter().zip(&mut indexed) {
+                assert_equals_full_scan(&view, query, encoding, permissions);
+                let selection = wire::Selection { store: &view.store, query, encoding, permissions };
+                *count += usize::from(selection.indexed_nodes().is_some_and(|nodes| !nodes.is_empty()));
+            }
+        }
+    }
+    assert!(indexed.iter().all(|count| *count > 20), "only {indexed:?} reads have found nodes in the index");
+}
+
+#[test]
+fn a_filter_keeps_the_rows_whose_json_matches() {
     let mut indexed = 0;
-    for (seed, permissions) in (0..8).zip(readers.iter().cycle()) {
+    for (seed, ref permissions) in readers(8) {
         let rng = &mut Rng::new(seed);
         let view = catalog(rng);
         for (query, form, fields) in reads() {
