@@ -17,10 +17,29 @@ pub enum ServiceConsumer {
     ProbableService(ServiceName),
 }
 
-/// The consumers that the caller may read, by the folded name of the service that they look up.
-pub(super) fn consumers(store: &Store, permissions: &dyn Authorizer) -> BTreeMap<Arc<str>, BTreeSet<ServiceConsumer>> {
-    let mut consumers: BTreeMap<Arc<str>, BTreeSet<ServiceConsumer>> = BTreeMap::new();
-    for [node, by, service] in store.dependencies.iter(store.time_ms()) {
+/// By the folded name of the service that they look up.
+pub(super) type Consumers = BTreeMap<Arc<str>, BTreeSet<ServiceConsumer>>;
+
+/// The consumers that the caller may read.
+pub(super) fn consumers(store: &Store, permissions: &dyn Authorizer) -> Consumers {
+    attribute(store, store.dependencies.iter(store.time_ms()), permissions)
+}
+
+/// As [`consumers`], for the look-ups of the service with this folded name, and those on its nodes.
+pub(super) fn consumers_around(store: &Store, name: &str, permissions: &dyn Authorizer) -> Consumers {
+    let nodes = BTreeSet::from_iter(store.services.of_name(name).map(|service| service.node.folded()));
+    let outgoing = nodes.iter().flat_map(|node| store.dependencies.of_node(node, store.time_ms()));
+    let incoming = store.dependencies.iter(store.time_ms()).filter(|[.., service]| **service == *name);
+    attribute(store, outgoing.chain(incoming), permissions)
+}
+
+fn attribute<'a>(
+    store: &Store,
+    lookups: impl Iterator<Item = &'a [Arc<str>; 3]>,
+    permissions: &dyn Authorizer,
+) -> Consumers {
+    let mut consumers = Consumers::new();
+    for [node, by, service] in lookups {
         let Some(consumer) = consumer(store, node, by, service) else { continue };
         let readable = match &consumer {
             ServiceConsumer::Service(name) | ServiceConsumer::ProbableService(name) => permissions.service_read(name),

@@ -16,6 +16,7 @@ mod health;
 mod journal;
 mod kv;
 mod mesh;
+mod neighbours;
 mod nodes;
 pub mod order;
 mod prepared;

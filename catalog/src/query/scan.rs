@@ -21,6 +21,8 @@ pub enum RowFilter<'a> {
     /// Instances do not have their virtual addresses yet.
     Instances(&'a dyn Fn(&Node, &Service) -> bool),
     Health(HealthFilter<'a>),
+    /// In a summary, the instances and proxies of its subject and of the services that are connected with that.
+    Neighbours,
 }
 
 /// The rows that a query must return. It may return more.
@@ -66,7 +68,7 @@ impl<'a> Scan<'a> {
                 let is_failing = checks.iter().any(|check| check.status != Status::Passing);
                 keeps(node, service, &checks) || (is_failing && store.marker(service).is_some())
             }
-            RowFilter::All | RowFilter::Nodes(_) | RowFilter::Checks(_) => true,
+            RowFilter::All | RowFilter::Nodes(_) | RowFilter::Checks(_) | RowFilter::Neighbours => true,
         }
     }
 }

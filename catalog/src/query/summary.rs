@@ -1,15 +1,14 @@
 //! The whole catalog with what the mesh adds to it, for summaries of services.
 
-use super::dependencies::{ServiceConsumer, consumers};
+use super::dependencies::{Consumers, ServiceConsumer, consumers, consumers_around};
+use super::neighbours::Neighbours;
 use super::scan::Scan;
-use super::{NodeDump, dump, endpoints};
+use super::{NodeDump, RowFilter, dump, endpoints};
 use crate::acl::Authorizer;
 use crate::cost::{Budget, Overrun};
 use crate::mesh::{GatewayService, Intention, IntentionRef, Kind, Side, WILDCARD};
 use crate::model::{Index, folded};
 use crate::store::Store;
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
 /// A read of a [`Summary`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
@@ -31,8 +30,8 @@ pub struct Summary {
     pub protocol: String,
     /// Those with the subject as their source or destination.
     intentions: Vec<Intention>,
-    /// By the folded name of each service; empty without a subject.
-    consumers: BTreeMap<Arc<str>, BTreeSet<ServiceConsumer>>,
+    /// Empty without a subject.
+    consumers: Consumers,
     /// As in the query.
     pub allows_by_default: bool,
 }
@@ -45,7 +44,6 @@ impl SummaryQuery {
         permissions: &dyn Authorizer,
         budget: &mut Budget,
     ) -> Result<(Index, Summary), Overrun> {
-        let (index, nodes) = dump::all(store, scan, permissions);
         let entries = store.config_entries();
         let gateways = entries.of_kind(Kind::IngressGateway).chain(entries.of_kind(Kind::TerminatingGateway));
         let gateways = gateways.map(|row| row.entry.name()).filter(|name| permissions.service_read(name));
@@ -55,6 +53,14 @@ impl SummaryQuery {
         for name in gateways {
             links.extend(endpoints::gateway_services(store, name, permissions, budget)?);
         }
+        let ((index, nodes), consumers) = match (subject.map(folded), scan.filter) {
+            (Some(name), RowFilter::Neighbours) => {
+                let consumers = consumers_around(store, &name, permissions);
+                (Neighbours::find(store, &name, &links, &consumers).dump(store, permissions), consumers)
+            }
+            (Some(_), _) => (dump::all(store, scan, permissions), consumers(store, permissions)),
+            (None, _) => (dump::all(store, scan, permissions), Consumers::new()),
+        };
         let summary = Summary {
             nodes,
             links,
@@ -63,7 +69,7 @@ impl SummaryQuery {
                 sides.flat_map(|(side, name)| entries.matching_refs(side, name)),
                 budget,
             )?,
-            consumers: subject.map(|_| consumers(store, permissions)).unwrap_or_default(),
+            consumers,
             allows_by_default: self.allows_by_default,
         };
         Ok((index.max(entries.index), summary))

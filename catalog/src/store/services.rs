@@ -110,10 +110,15 @@ impl Services {
         under(&self.in_mesh, [name, node])
     }
 
+    /// Every proxy and native instance, with the folded name of the service that it serves.
+    pub(crate) fn all_in_mesh(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<Service>)> {
+        self.in_mesh.iter().map(|(key, row)| (&key.0[0], row))
+    }
+
     /// One proxy or native instance of each service that has any.
     pub(crate) fn first_of_each_in_mesh(&self) -> impl Iterator<Item = &Arc<Service>> {
         let mut last = None;
-        self.in_mesh.iter().filter(move |(key, _)| last.replace(&key.0[0]) != Some(&key.0[0])).map(|(_, row)| row)
+        self.all_in_mesh().filter(move |(name, _)| last.replace(*name) != Some(*name)).map(|(_, row)| row)
     }
 
     /// What a change of the service with this folded name touches in the mesh.

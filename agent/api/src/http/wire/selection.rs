@@ -78,7 +78,10 @@ impl Selection<'_> {
     pub(crate) fn run_within(self, ranges: &[NodeRange<'_>], datacenter: &str) -> (Index, Rows) {
         let Self { store, query, encoding, permissions } = self;
         let run = |filter: RowFilter<'_>| query.scan(store, ranges, filter, permissions);
-        let Some(filter) = &encoding.filter else { return run(RowFilter::All) };
+        let Some(filter) = &encoding.filter else {
+            let has_subject = matches!(query, Query::Mesh(MeshQuery::Summary(summary)) if summary.subject.is_some());
+            return run(if has_subject { RowFilter::Neighbours } else { RowFilter::All });
+        };
         // An instance in the mesh gets its virtual address later.
         let names_addresses = filter.names_any(&["TaggedAddresses", "ServiceTaggedAddresses"]);
         let is_undecided =

@@ -9,7 +9,9 @@ use lictor_base::rng::Rng;
 use lictor_catalog::acl::{Level, Noting, Resource, Rights, Rule};
 use lictor_catalog::command::{LIVENESS_LEVEL, MeshCommand};
 use lictor_catalog::mesh::ConfigEntry;
-use lictor_catalog::model::{CheckDefinition, Connect, ServiceAddress, ServiceKind, ServicePort};
+use lictor_catalog::model::{
+    Attribution, CheckDefinition, Connect, Dependency, ServiceAddress, ServiceKind, ServicePort,
+};
 use lictor_catalog::query::{EndpointQuery, Origin, SummaryQuery};
 use lictor_catalog::{Check, Command, Entry, MeshQuery, Node, Query, Register, Service, Status, Store};
 use serde_json::{Value, json};
@@ -138,14 +140,16 @@ fn view_of(commands: impl IntoIterator<Item = Command>) -> Arc<View> {
     Arc::new(View { store, ..View::default() })
 }
 
+fn put(entry: &Value) -> Command {
+    Command::Mesh(MeshCommand::Put { entry: Arc::new(ConfigEntry::decode(entry).unwrap()), cas: None })
+}
+
 fn catalog(rng: &mut Rng) -> Arc<View> {
     let entries = [
         json!({"Kind": "service-defaults", "Name": "web", "Meta": {"lictor-min-available": "100%"}}),
         json!({"Kind": "service-intentions", "Name": "db", "Sources": [{"Name": "web", "Action": "allow"}, {"Name": "n1", "Action": "deny"}]}),
     ];
-    let put =
-        |entry| Command::Mesh(MeshCommand::Put { entry: Arc::new(ConfigEntry::decode(&entry).unwrap()), cas: None });
-    view_of(entries.map(put).into_iter().chain((0..80).map(|_| Command::Register(Box::new(registration(rng))))))
+    view_of(entries.iter().map(put).chain((0..80).map(|_| Command::Register(Box::new(registration(rng))))))
 }
 
 /// The lists of the catalog, and then those of the mesh.
@@ -247,6 +251,46 @@ fn node_meta_finds_the_same_rows_by_its_index() {
 }
 
 #[test]
+fn the_connections_of_a_service_need_only_its_neighbours() {
+    let name = |rng: &mut Rng| format!("{}{}", pick(rng, &["s", "S", "db", "q\""]), rng.below(10));
+    for (seed, ref permissions) in readers(16) {
+        let rng = &mut Rng::new(seed);
+        let mut commands = vec![
+            put(&json!({"Kind": "terminating-gateway", "Name": "s0", "Services": [{"Name": name(rng)}]})),
+            put(
+                &json!({"Kind": "ingress-gateway", "Name": "s1", "Listeners": [{"Port": 80, "Services": [{"Name": "s2"}]}]}),
+            ),
+        ];
+        for _ in 0..60 {
+            let mut register = registration(rng);
+            let service = register.service.as_mut().unwrap();
+            service.name = name(rng).into();
+            let upstreams: Value = some(rng, |rng| json!({"DestinationName": name(rng)}));
+            service.proxy = json!({"DestinationServiceName": name(rng), "Upstreams": upstreams}).to_string();
+            let callers = [
+                Attribution::Node,
+                Attribution::Instance(&service.id),
+                Attribution::Service(&service.name),
+                Attribution::Probable(&service.name),
+            ];
+            let on = some(rng, |rng| Dependency { by: pick(rng, &callers).encode(), service: name(rng).into() });
+            let lookups = Command::Depend { node: register.node.name.clone(), on };
+            commands.extend([Command::Register(Box::new(register)), lookups]);
+        }
+        let view = view_of(commands);
+        for service in (0..20).map(|_| name(rng)).chain(["s0", "S1", "s2"].map(String::from)) {
+            let query = Query::Mesh(MeshQuery::Summary(SummaryQuery {
+                subject: Some(service.clone()),
+                allows_by_default: false,
+            }));
+            for form in [Form::Services, Form::Topology { service, gateway: false }] {
+                assert_equals_full_scan(&view, &query, &Encoding { form, ..Encoding::default() }, permissions);
+            }
+        }
+    }
+}
+
+#[test]
 fn a_filter_keeps_the_rows_whose_json_matches() {
     let mut indexed = 0;
     for (seed, ref permissions) in readers(8) {
@@ -304,10 +348,15 @@ fn rejected_rows_cost_no_allocation() {
             }))
         }))
     });
-    for (query, form, fields) in reads() {
-        let sources = ["Meta.a == b", "b in ServiceTags", "Checks.Name == b or b in Service.Tags"];
+    let filtered = reads().into_iter().map(|(query, form, fields)| {
+        let sources = ["b in Meta.a", "b in ServiceTags", "Checks.Name == b or b in Service.Tags"];
         let filter = sources.into_iter().find_map(|source| Filter::compile(source, fields).ok()).unwrap();
-        let encoding = Encoding { form, filter: Some(Arc::new(filter)), ..Encoding::default() };
+        (query, Encoding { form, filter: Some(Arc::new(filter)), ..Encoding::default() })
+    });
+    let summary = SummaryQuery { subject: Some("db".to_owned()), allows_by_default: false };
+    let topology =
+        Encoding { form: Form::Topology { service: "db".to_owned(), gateway: false }, ..Encoding::default() };
+    for (query, encoding) in filtered.chain([(Query::Mesh(MeshQuery::Summary(summary)), topology)]) {
         let count = |view| {
             allocation_counter::measure(|| drop(read(view, &query, &encoding, &Permissions::default()))).count_total
         };
