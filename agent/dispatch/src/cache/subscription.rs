@@ -225,6 +225,7 @@ async fn receive_updates<H: Subscriber>(
     let mut next_search = host.now();
     let mut heartbeats = HeartbeatReader::new(server);
     cache.lock().follow_another();
+    let mut next_regular = host.now();
     // When the next heartbeat is due or, while one is in flight, when the server counts as failed.
     let mut in_flight = None;
     let mut deadline = host.now();
@@ -246,7 +247,7 @@ async fn receive_updates<H: Subscriber>(
         if !watches.is_empty() {
             stream.send(watches).await?;
         }
-        if host.now() >= deadline {
+        if host.now() >= deadline || (in_flight.is_none() && cache.lock().take_early_heartbeat()) {
             // A large update would never cross a slow link if it were started again.
             let is_arriving = stream.buffered() > buffered;
             buffered = stream.buffered();
@@ -272,14 +273,18 @@ async fn receive_updates<H: Subscriber>(
         if matches!(update.content, Content::Rows { .. } | Content::Delta { .. }) {
             watches_due.get_or_insert_with(|| host.now() + host.rng().span(timing.watch_spread()));
         }
-        heartbeats.read(host, &update);
+        // An early heartbeat is only for the cache, so that writes do not raise the rate of the other tasks.
+        if in_flight == Some(request) && Instant(request) >= next_regular {
+            heartbeats.read(host, &update);
+            next_regular = Instant(request) + heartbeats.interval();
+        }
         let update = heartbeats::for_cache(update);
         // The views are dropped then, and only the end of the subscription cancels their watches.
         let abandons_watches = update.content == Content::UnknownToken && !cache.lock().is_empty();
         cache.admit(host, &token, update, rows);
         if in_flight == Some(request) {
             in_flight = None;
-            deadline = Instant(request) + heartbeats.interval();
+            deadline = next_regular;
         } else if in_flight.is_some() {
             deadline = host.now() + SILENCE_MAX + timing.timeout_extension();
         }

@@ -215,6 +215,37 @@ fn a_missing_name_is_cached_until_it_is_registered() {
 }
 
 #[test]
+fn an_agent_reads_its_own_writes_without_a_fetch_for_each_name() {
+    for seed in 0..4 {
+        let mut world = cluster(seed);
+        let names = Vec::from_iter((0..20).map(|number| format!("s{number}")));
+        for name in &names {
+            world.instance(name, "a", "passing");
+        }
+        for client in CLIENT..=STRICT_CLIENT {
+            for name in &names {
+                world.resolve(client, name);
+            }
+            let mut fetches = 0;
+            for changed in &names {
+                let body =
+                    json!({"Node": format!("b{client}"), "Address": "10.9.0.2", "Service": {"Service": changed}});
+                assert_eq!(world.put_with(Token::Management, client, "/v1/catalog/register", &body.to_string()), 200);
+                for name in &names {
+                    let (instances, is_fetched) = world.resolve(client, name);
+                    assert!(
+                        name != changed || instances == Some(2 + client - CLIENT),
+                        "seed {seed}: {name} at {client}"
+                    );
+                    fetches += usize::from(is_fetched);
+                }
+            }
+            assert!(fetches <= 4 * names.len(), "seed {seed}: {fetches} fetches at {client}");
+        }
+    }
+}
+
+#[test]
 fn random_names_make_few_requests_and_keep_no_real_name_out() {
     let mut world = cluster(0);
     let (requests, real) = world.finish(CLIENT, async |host| {

@@ -12,6 +12,7 @@ mod file;
 mod handle;
 mod history;
 mod nodes;
+mod own_write;
 pub(crate) mod remote;
 pub(crate) mod responses;
 mod shared;
@@ -38,6 +39,7 @@ use lictor_config::DnsConfig;
 use lictor_dns::Near;
 use lictor_gossip::{ClusterHistory, Lineage};
 use nodes::NodeIndex;
+use own_write::OwnWrite;
 use remote::{RemoteKey, RemoteView};
 use responses::{CachedResponse, ReadKey, Refresh};
 use shared::SharedFetches;
@@ -56,8 +58,6 @@ const COORDINATES_IDLE: Duration = Duration::from_secs(600);
 const IDLE: Duration = Duration::from_secs(3600);
 /// While fewer missing names are in use, one is subscribed to at its first query, so that an outage finds it known.
 const FEW_MISSING_NAMES: usize = 128;
-/// How long a subscription may take to deliver this agent's own write.
-const OWN_WRITE_DELAY: Duration = Duration::from_secs(1);
 /// The age from which answers count as stale, as in Consul.
 pub const STALE: Duration = Duration::from_secs(5);
 
@@ -108,8 +108,8 @@ pub struct Entries {
     permissions: Option<Permissions>,
     /// Whether a view has lacked an instance of this agent that these permissions would show.
     pub(crate) may_have_lost_permission: bool,
-    /// When this agent last wrote to the catalog.
-    own_write: Option<Instant>,
+    /// This agent's last write to the catalog.
+    own_write: Option<OwnWrite>,
     last_request: u64,
     /// Whether a view has shown the mesh's feature level.
     pub(crate) has_mesh: bool,
@@ -130,13 +130,11 @@ impl Entries {
 
     /// A view that a subscription keeps current. While the agent `is_offline`, also the last known one.
     fn without_fetch(&mut self, scope: &Scope, is_offline: bool, now: Instant) -> Option<CachedRows> {
-        let own_write = self.recent_write(now);
         let is_served =
             |view: &&mut CachedView| view.is_live() || (is_offline && view.is_fallback(self.position.confirmed));
         let view = self.views.get_mut(scope).filter(is_served)?;
         view.used = now;
-        // After a write by this agent, only a view confirmed since then may be served.
-        if own_write.is_some_and(|written| !view.confirmed.age(written).is_zero()) {
+        if self.own_write.as_mut().is_some_and(|write| write.hides(view, now)) {
             return None;
         }
         let rows = view.cached_rows(now);
@@ -170,16 +168,6 @@ impl Entries {
         (self.position.confirmed != Confirmation::default()).then(|| self.position.confirmed.age(now))
     }
 
-    /// Notes a write by this agent, which its clients expect to read at once.
-    pub const fn wrote(&mut self, now: Instant) {
-        self.own_write = Some(now);
-    }
-
-    /// The time of this agent's last write, while subscriptions may still lack it.
-    pub(crate) fn recent_write(&self, now: Instant) -> Option<Instant> {
-        self.own_write.filter(|written| now.since(*written) <= OWN_WRITE_DELAY)
-    }
-
     pub(crate) fn is_for(&self, token: &str) -> bool {
         self.token == token
     }
@@ -210,6 +198,9 @@ impl Entries {
         let relation = self.position.advance(&stamp, Instant(request), now);
         if relation == Relation::Successor {
             self.invalidate();
+        }
+        if let Some(write) = self.own_write.as_mut().filter(|_| relation != Relation::Superseded) {
+            write.note_response(Instant(request), &stamp);
         }
         let is_current = |index| relation != Relation::Superseded && stamp.index.is_none_or(|theirs| theirs >= index);
         self.token_expires_ms = token_expires_ms.or(self.token_expires_ms);

@@ -232,6 +232,22 @@ fn a_heartbeat_confirms_only_watched_views_and_ages_survive_a_reboot() {
 }
 
 #[test]
+fn after_a_write_only_a_heartbeat_at_its_index_shows_the_views_again() {
+    let lagging = Server::new(&["a"], u64::MAX);
+    let mut cache = watching(&lagging);
+    cache.wrote(at(11));
+    assert!(cache.get(&scope("web"), at(11)).is_none());
+    Server::new(&["a"], 10).fetch(&mut cache, "other", 11);
+    assert!(!cache.take_early_heartbeat(), "no leader has confirmed an index");
+    Server::new(&["a", "a"], 11).fetch(&mut cache, "other", 11);
+    assert_eq!([cache.take_early_heartbeat(), cache.take_early_heartbeat()], [true, false]);
+    lagging.heartbeat(&mut cache, 11);
+    assert!(cache.get(&scope("web"), at(11)).is_none());
+    Server::new(&["a", "a"], 10).heartbeat(&mut cache, 11);
+    assert!(cache.get(&scope("web"), at(11)).is_some());
+}
+
+#[test]
 fn a_fetch_that_changes_a_view_replaces_its_watch() {
     let mut cache = watching(&Server::new(&["a"], 10));
     Server::new(&["a"], 11).fetch(&mut cache, "web", 11);
