@@ -42,7 +42,12 @@ fn survive(is_selected: fn(&i32) -> bool) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     let _context = runtime.enter();
     for signal in signals.into_iter().filter(is_selected) {
-        drop(unix::signal(SignalKind::from_raw(signal))?);
+        // Valgrind reserves a real-time signal, which then never reaches the program.
+        if let Err(error) = unix::signal(SignalKind::from_raw(signal))
+            && error.kind() != io::ErrorKind::InvalidInput
+        {
+            return Err(error);
+        }
     }
     Ok(())
 }
