@@ -86,7 +86,7 @@ pub(crate) fn drained(instances: &[lictor_mesh::Instance]) -> Vec<Address> {
 }
 
 /// The instance for the balancer, or why it gets no traffic. As in DNS, an instance with a warning is used.
-fn usable(instance: lictor_mesh::Instance, listen: SocketAddr) -> Result<Instance, &'static str> {
+fn usable(instance: lictor_mesh::Instance, listeners: &[SocketAddr]) -> Result<Instance, &'static str> {
     let lictor_mesh::Instance { host, port, health, is_retained, weight, zone, meta } = instance;
     let address = Address { host, port };
     match health {
@@ -94,7 +94,7 @@ fn usable(instance: lictor_mesh::Instance, listen: SocketAddr) -> Result<Instanc
         Health::Critical if !is_retained => Err("critical"),
         _ if weight == 0 => Err("with weight 0"),
         _ if port == 0 => Err("without a port"),
-        _ if is_own_listener(&address, listen) => Err("at the upstream's own address"),
+        _ if is_own_listener(&address, listeners) => Err("at the upstream's own address"),
         Health::Passing | Health::Warning | Health::Critical => {
             let slow_start = meta.get(SLOW_START_KEY).and_then(|text| parse_duration(text).ok());
             Ok(Instance { address, weight, zone, slow_start })
@@ -103,9 +103,9 @@ fn usable(instance: lictor_mesh::Instance, listen: SocketAddr) -> Result<Instanc
 }
 
 /// Other host names are checked when they are resolved.
-fn is_own_listener(address: &Address, listen: SocketAddr) -> bool {
+fn is_own_listener(address: &Address, listeners: &[SocketAddr]) -> bool {
     let ip = if address.host == "localhost" { Ok(IpAddr::V4(Ipv4Addr::LOCALHOST)) } else { address.host.parse() };
-    ip.is_ok_and(|ip| proxy::is_own_listener((ip, address.port).into(), listen))
+    ip.is_ok_and(|ip| proxy::is_own_listener((ip, address.port).into(), listeners))
 }
 
 /// Waits for a change after `index`. The first query (`index` 0) is stale, so that it works without a leader. Later ones
@@ -143,7 +143,7 @@ async fn fetch(agent: &impl Agent, upstream: &Upstream, index: u64) -> Result<Li
             Some(Port::Registered(port)) if port != instance.port => Err("at another port"),
             _ => Ok(instance),
         };
-        match instance.and_then(|instance| usable(instance, spec.listen)) {
+        match instance.and_then(|instance| usable(instance, upstream.listeners())) {
             Ok(instance) => {
                 listing.instances.push(instance);
                 listing.retained += usize::from(!is_healthy);
@@ -312,7 +312,7 @@ mod tests {
         let entry = entry(&service, checks);
         usable(
             serde_json::from_value::<HealthEntry>(entry).unwrap().into_instance(false),
-            "127.0.0.1:9000".parse().unwrap(),
+            &["127.0.0.1:9000".parse().unwrap()],
         )
     }
 
@@ -329,7 +329,7 @@ mod tests {
     #[test]
     fn a_wildcard_listener_covers_all_local_addresses() {
         let covers = |host: &str, port| {
-            is_own_listener(&Address { host: host.to_owned(), port }, "0.0.0.0:9000".parse().unwrap())
+            is_own_listener(&Address { host: host.to_owned(), port }, &["0.0.0.0:9000".parse().unwrap()])
         };
         assert!(covers("127.0.0.1", 9000) && !covers("127.0.0.1", 9001) && !covers("db.example", 9000));
     }

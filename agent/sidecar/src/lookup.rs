@@ -19,7 +19,9 @@ pub(crate) async fn maintain(agent: &impl Agent, settings: &Settings, proxy: &Pr
         if let Some(Port::Any(_)) = name.port {
             options = UpstreamOptions { connect_timeout: options.connect_timeout, ..proxy.options.passthrough() };
         }
-        let mut upstream = Upstream::new(spec, options, Arc::clone(&proxy.connections)).with_name(Some(name.clone()));
+        let mut upstream = Upstream::new(spec, options, Arc::clone(&proxy.connections))
+            .with_name(Some(name.clone()))
+            .with_listeners(proxy.name_addresses());
         upstream.caller = settings.service.as_ref().map(|service| service.name.clone());
         resolutions(agent, proxy, name, Arc::new(upstream))
     };

@@ -14,6 +14,7 @@ use lictor_mesh::{AgentError, Buckets};
 use lictor_runtime::os::clock;
 use lictor_runtime::os::exhaustion::OncePerMinute;
 use lictor_runtime::telemetry::log::ACCESS_TARGET;
+use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -97,9 +98,17 @@ impl Upstream {
             probe_at: None,
             unserved: 0,
         };
+        let listeners = vec![spec.listen];
         Self {
             options,
-            connector: Arc::new(Connector { spec: spec.clone(), name: None, options, tls: None, connections }),
+            connector: Arc::new(Connector {
+                spec: spec.clone(),
+                name: None,
+                listeners,
+                options,
+                tls: None,
+                connections,
+            }),
             spec,
             caller: None,
             catalog: Mutex::default(),
@@ -123,6 +132,15 @@ impl Upstream {
     pub(crate) fn with_name(mut self, name: Option<Name>) -> Self {
         Arc::make_mut(&mut self.connector).name = name;
         self
+    }
+
+    pub(crate) fn with_listeners(mut self, listeners: Vec<SocketAddr>) -> Self {
+        Arc::make_mut(&mut self.connector).listeners = listeners;
+        self
+    }
+
+    pub(crate) fn listeners(&self) -> &[SocketAddr] {
+        &self.connector.listeners
     }
 
     pub(crate) fn name(&self) -> Option<&Name> {

@@ -59,6 +59,8 @@ pub(crate) struct Connector {
     pub(crate) spec: UpstreamSpec,
     /// The name that was requested at `-http-proxy`; `None` for any other upstream.
     pub(crate) name: Option<Name>,
+    /// The local addresses that lead to this upstream.
+    pub(crate) listeners: Vec<SocketAddr>,
     pub(crate) options: UpstreamOptions,
     pub(crate) tls: Option<Arc<Peer>>,
     pub(crate) connections: Arc<Connections>,
@@ -120,11 +122,12 @@ pub(super) fn configure(socket: &SockRef<'_>) -> io::Result<()> {
 }
 
 /// A connection to such an address would come back to the proxy, again and again.
-pub(crate) fn is_own_listener(address: SocketAddr, listen: SocketAddr) -> bool {
+pub(crate) fn is_own_listener(address: SocketAddr, listeners: &[SocketAddr]) -> bool {
     let ip = address.ip().to_canonical();
     // Only a local address can be bound.
-    address.port() == listen.port()
-        && (ip == listen.ip().to_canonical() || (listen.ip().is_unspecified() && UdpSocket::bind((ip, 0)).is_ok()))
+    listeners.iter().filter(|listen| listen.port() == address.port()).any(|listen| {
+        ip == listen.ip().to_canonical() || (listen.ip().is_unspecified() && UdpSocket::bind((ip, 0)).is_ok())
+    })
 }
 
 impl Sender {
@@ -257,8 +260,10 @@ impl Endpoint {
     async fn open_stream(self: &Arc<Self>) -> io::Result<Stream> {
         let stream = dial::host(&self.address.host, self.address.port).await?;
         configure(&SockRef::from(&stream))?;
-        let Connector { spec, options, tls, connections, .. } = &*self.connector;
-        if self.address.port == spec.listen.port() && is_own_listener(stream.peer_addr()?, spec.listen) {
+        let Connector { listeners, options, tls, connections, .. } = &*self.connector;
+        if listeners.iter().any(|listen| listen.port() == self.address.port)
+            && is_own_listener(stream.peer_addr()?, listeners)
+        {
             return Err(io::Error::other("it is this proxy's own address"));
         }
         let stream = match tls {

@@ -132,6 +132,10 @@ impl Proxy {
         self.upstreams.iter().filter_map(|direct| direct.0.first().cloned()).collect()
     }
 
+    pub(crate) fn name_addresses(&self) -> Vec<SocketAddr> {
+        self.name_listeners.iter().map(|(_, listen)| *listen).collect()
+    }
+
     /// Where the program reaches `-http-proxy`.
     pub(crate) fn program_address(&self) -> Option<SocketAddr> {
         self.name_listeners.last().map(|(_, listen)| *listen)

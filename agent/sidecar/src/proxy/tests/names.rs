@@ -12,7 +12,7 @@ use std::rc::Rc;
 /// It has the service `api`, hides `secret`, and never responds for `slow`.
 #[derive(Default)]
 struct Catalog {
-    instances: Vec<SocketAddr>,
+    instances: RefCell<Vec<SocketAddr>>,
     /// The services of the queries that did not block.
     lookups: RefCell<Vec<String>>,
     /// Each blocked query holds a reference.
@@ -35,7 +35,7 @@ impl Agent for Catalog {
             "authorize" => json!([{"Allow": !String::from_utf8_lossy(&request.body).contains("secret")}]),
             _ => {
                 self.lookups.borrow_mut().push(name.to_owned());
-                self.instances.iter().filter(|_| name == "api").map(entry).collect()
+                self.instances.borrow().iter().filter(|_| name == "api").map(entry).collect()
             }
         };
         Ok(Response::new(200, HeaderMap::new(), body.to_string()))
@@ -69,12 +69,12 @@ async fn run(instances: &[SocketAddr], options: Options, test: impl AsyncFnOnce(
         metrics: None,
         embedded_agent: false,
     };
-    let proxy = Proxy::bind(&settings, options.with_http_proxy("127.0.0.1:0".parse().ok(), Vec::new())).unwrap();
+    let mut proxy = Proxy::bind(&settings, options.with_http_proxy("127.0.0.1:0".parse().ok(), Vec::new())).unwrap();
+    let (listener, public) = loopback();
+    proxy.name_listeners.push((Arc::new(listener), ([0; 4], public.port()).into()));
     proxy.start();
     let names = proxy.registry.names.clone().unwrap();
-    let (listener, public) = loopback();
-    tokio::spawn(Arc::clone(&names).serve(Arc::new(listener), ([0; 4], public.port()).into(), &proxy.connections));
-    let catalog = Catalog { instances: instances.to_vec(), ..Catalog::default() };
+    let catalog = Catalog { instances: instances.to_vec().into(), ..Catalog::default() };
     let fixture = Fixture { private: names.listen, public, proxy, catalog };
     tokio::select! {
         () = crate::lookup::maintain(&fixture.catalog, &settings, &fixture.proxy, &names) => unreachable!(),
@@ -162,6 +162,19 @@ async fn only_loopback_leads_outside_the_catalog_and_never_to_itself() {
         let response = exchange(&mut inner, &format!("GET http://{other}/ HTTP/1.1\r\n\r\n")).await;
         assert!(response.contains("200 OK") && !response.contains(&format!("<{other}>")), "{response}");
         assert!(exchange(&mut inner, &format!("CONNECT {other} HTTP/1.1\r\n\r\n")).await.contains(" 501 "));
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn an_instance_at_either_listener_gets_no_traffic() {
+    run(&[], Options::default(), async |&Fixture { private, public, ref catalog, .. }| {
+        catalog.instances.replace(vec![private, public]);
+        for listener in [private, public] {
+            for line in ["CONNECT api.service.consul:80", "GET http://api.service.consul/"] {
+                expect(listener, line, 503, "2 at the upstream's own address").await;
+            }
+        }
     })
     .await;
 }
