@@ -118,6 +118,28 @@ fn without_whom_there_is_no_quorum_is_not_removed() {
     assert_eq!(voters(&world), 3);
 }
 
+#[test]
+fn a_refused_removal_counts_the_responsive_voters_whenever_it_ends() {
+    let mut world = settled(Setup::new(replay::algorithm(), 5, 5, 0));
+    let leader = world.leader().expect("it leads");
+    for offset in [1, 2] {
+        world.nodes[(leader + offset) % 5].disk.fill(true);
+    }
+    assert!(first_acked(&mut world, leader, SECOND).is_some());
+    let target = format!("/v1/operator/raft/peer?id={}", world.nodes[(leader + 3) % 5].id);
+    // The requests share one check, so some end just after it has restarted.
+    let from = world.history.len();
+    for _ in 0..60 {
+        world.call(leader, Method::Delete, &target, "");
+        world.run(5 * MS);
+    }
+    world.run(6 * SECOND);
+    for op in &world.history[from..] {
+        let refusal = text(op.reply.as_ref().expect("a response"));
+        assert!(refusal.contains("only 2 of 4 voters would respond"), "{refusal}");
+    }
+}
+
 /// Shows what a recovery would do, and confirms it.
 pub(crate) fn recover(world: &mut World, at: usize) -> Reply {
     let shown = request(world, at, Method::Get, "/v1/operator/raft/recover");

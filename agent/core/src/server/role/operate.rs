@@ -192,13 +192,17 @@ impl Role {
             let mut target = replica.status().members.clone();
             target.voters.retain(|voter| voter.node != node);
             target.learners.retain(|learner| learner.node != node);
-            operation.timeout_error = OperationError::Late;
+            let earlier = std::mem::replace(&mut operation.timeout_error, OperationError::Late);
             match replica.reconfigure(&target, now) {
                 Ok(()) => {
                     operation.proposed = true;
                     operation.next_try = operation.deadline;
                 }
-                Err(ReconfigurationError::NoQuorum { responsive }) => {
+                Err(ReconfigurationError::NoQuorum { mut responsive }) => {
+                    // A check that has just restarted has no responses yet.
+                    if let OperationError::UnresponsiveVoters { responsive: before, .. } = earlier {
+                        responsive = responsive.max(before);
+                    }
                     operation.timeout_error =
                         OperationError::UnresponsiveVoters { server: node, responsive, voters: target.voters.len() };
                 }
