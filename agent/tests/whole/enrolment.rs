@@ -14,6 +14,13 @@ async fn logged(agent: &Agent, text: &str) {
     until(text, async || agent.log().contains(text).then_some(())).await;
 }
 
+/// As if the response had been lost.
+fn enrol_again(agent: &mut Agent) {
+    agent.kill();
+    fs::remove_file(agent.dir.join("auto-config.json")).unwrap();
+    agent.start();
+}
+
 async fn tokens_of(secure: &Secure, node: &str) -> Vec<Value> {
     let tokens: Vec<Value> =
         serde_json::from_str(&secure.admin_request("GET", "/v1/acl/tokens", Value::Null).await).unwrap();
@@ -28,12 +35,6 @@ async fn an_invitation_admits_one_machine_until_its_token_is_deleted() {
     let copy = secure.agent(9, "copy", &secure.config_dir("web1"), &["-node=web1"]);
     logged(&copy, "was used already").await;
 
-    // As if the response had been lost.
-    let enrol_again = |agent: &mut Agent| {
-        agent.kill();
-        fs::remove_file(agent.dir.join("auto-config.json")).unwrap();
-        agent.start();
-    };
     enrol_again(&mut first);
     secure.joined(&first).await;
     assert_eq!(tokens_of(&secure, "web1").await, tokens);
@@ -48,6 +49,21 @@ async fn an_invitation_admits_one_machine_until_its_token_is_deleted() {
     assert_eq!(Port::open(&secure, Some(&certificate), "web1").await.hello, 403);
     enrol_again(&mut first);
     logged(&first, "was used already").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_agent_gets_a_dns_token_that_was_created_too_late_to_be_copied() {
+    const SECRET: &str = "5d1c1d0e-7a52-4f0b-9c3e-2b8f6a4d1e07";
+    let mut secure = Secure::new(1).await;
+    until("the configured tokens", async || tokens_of(&secure, "DNS").await.pop()).await;
+    reconfigure(&mut secure, &json!({"acl": {"create_tokens": false, "tokens": {"dns": SECRET}}})).await;
+    let mut agent = secure.client(8, "web1").await;
+
+    // The retry puts the token's creation between the attempt to copy it and the response.
+    secure.admin_request("PUT", "/v1/acl/token", json!({"SecretID": SECRET})).await;
+    enrol_again(&mut agent);
+    let settings = until("the settings", async || fs::read_to_string(agent.dir.join("auto-config.json")).ok()).await;
+    assert!(settings.contains(SECRET));
 }
 
 /// Restarts the only server with more settings.
