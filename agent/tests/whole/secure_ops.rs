@@ -48,7 +48,7 @@ fn the_files_are_valid_and_fit_the_package() {
     fs::remove_dir_all(folder.join("server1")).unwrap();
     assert!(succeed(&folder, &["add-server", "-server=127.0.0.1"]).contains("server1 to /etc/lictor.d"));
     let key = fs::read(folder.join("server1/key.pem")).unwrap();
-    succeed(&folder, &["renew"]);
+    assert!(succeed(&folder, &["renew"]).contains("lictor secure install -certificates"));
     assert!(succeed(&folder, &["renew", "-days=4000"]).contains("the CA expires before"));
     assert_eq!(fs::read(folder.join("operator/old1-server1-key.pem")).unwrap(), key);
 

@@ -1,6 +1,5 @@
 //! `secure renew`: new certificates for the servers.
 
-use super::files::{CA, CERTIFICATE, KEY};
 use super::folder::{self, Folder};
 use super::{addresses, secret};
 use crate::cli::args::{flag_value, text, texts};
@@ -8,6 +7,9 @@ use crate::cli::tls::{days, now, valid_days};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_api::ca::agents;
+
+const INSTALL: &str = "==> Copy each directory to its server, and run there: lictor secure install -certificates DIRECTORY\n\
+                       ==> Then reload each server: systemctl reload lictor, or send it SIGHUP\n";
 
 pub(crate) fn arguments(command: Command) -> Command {
     command
@@ -49,7 +51,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
         report += &format!("==> Renewed {address} for {days} days: {}\n", datacenter.server_dir(number).display());
         steps.push(match &datacenter.cluster.secret {
             Some(name) => secret::write(datacenter, name)?,
-            None => format!("==> Copy {CA}, {CERTIFICATE} and {KEY} to each server, and run there: lictor reload\n"),
+            None => INSTALL.to_owned(),
         });
     }
     steps.dedup();
