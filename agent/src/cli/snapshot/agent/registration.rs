@@ -47,8 +47,8 @@ impl<'a> Registration<'a> {
             let error = reported.err().map(|error| error.message_with_missing_rule());
             match &error {
                 _ if error == logged => {}
-                Some(error) => tracing::error!("cannot report the saver's health, retrying: {error}"),
-                None => tracing::info!("the saver's health is reported again"),
+                Some(error) => tracing::error!("cannot report the snapshot agent's health, retrying: {error}"),
+                None => tracing::info!("the snapshot agent's health is reported again"),
             }
             logged = error;
             let _ = timeout(HEARTBEAT_INTERVAL, status.changed()).await;

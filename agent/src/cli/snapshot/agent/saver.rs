@@ -84,7 +84,7 @@ impl<'a> Saver<'a> {
             };
             match &end {
                 End::Stopped => {}
-                End::GaveUp => tracing::warn!("giving up the lock, so that another saver can try"),
+                End::GaveUp => tracing::warn!("giving up the lock, so that another snapshot agent can try"),
                 End::Lock(error) => self.note_lock_error(error),
             }
             self.release(holder).await;

@@ -112,7 +112,7 @@ pub(super) enum SettingsError {
     Login(String),
     #[error("{0} is unknown; the manual lists the keys under \"Scheduled backups\"")]
     Unknown(String),
-    #[error("{0} has several values; run one saver for each directory, each with its own -lock-key")]
+    #[error("{0} has several values; run one snapshot agent for each directory, each with its own -lock-key")]
     Repeated(String),
     #[error("{origin}: {problem}")]
     Value { origin: String, problem: String },

@@ -78,13 +78,13 @@ impl Status {
             None => "no backup is known".to_owned(),
         };
         if let Some(error) = self.directory_error.as_ref().or(self.save_error.as_ref()) {
-            return (Health::Critical, format!("this saver cannot save backups ({last}): {error}"));
+            return (Health::Critical, format!("this snapshot agent cannot save backups ({last}): {error}"));
         }
         if self.is_overdue(now_ms) {
             let cause = match &self.lock_error {
                 Some(error) => error,
                 None if self.is_active => "the current save has not finished; check the disk and the servers",
-                None => "the holder of the lock does not save; check the active saver",
+                None => "the holder of the lock does not save; check the active snapshot agent",
             };
             return (Health::Critical, format!("backup is overdue ({last}, one is due every {every}): {cause}"));
         }
