@@ -2,90 +2,63 @@
 //! spaces and ends with a newline, and durations are text.
 
 use lictor_base::time::format_duration;
+use memchr::{memchr, memchr3, memmem};
 use serde::{Serialize, Serializer};
-use serde_json::ser::{CompactFormatter, Formatter, PrettyFormatter};
-use std::io::{Result, Write};
+use serde_json::ser::PrettyFormatter;
 use std::time::Duration;
 
 /// `value` as JSON. `capacity` is an estimate of the size, which avoids reallocations.
 pub(super) fn to_vec<T: Serialize + ?Sized>(value: &T, pretty: bool, capacity: usize) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(if pretty { capacity.saturating_mul(2) } else { capacity });
     let written = if pretty {
-        value.serialize(&mut serde_json::Serializer::with_formatter(
-            &mut bytes,
-            Go(PrettyFormatter::with_indent(b"    ")),
-        ))
+        value.serialize(&mut serde_json::Serializer::with_formatter(&mut bytes, PrettyFormatter::with_indent(b"    ")))
     } else {
-        value.serialize(&mut serde_json::Serializer::with_formatter(&mut bytes, Go(CompactFormatter)))
+        value.serialize(&mut serde_json::Serializer::new(&mut bytes))
     };
     written.expect("the shapes have string keys and memory is the only sink");
+    escape(&mut bytes);
     if pretty {
         bytes.push(b'\n');
     }
     bytes
 }
 
-/// A formatter that escapes what Go escapes beyond the standard, and otherwise does what the inner one does.
-struct Go<F>(F);
-
-macro_rules! as_inside {
-    ($($method:ident($($argument:ident: $kind:ty),*);)*) => {
-        $(#[inline]
-        fn $method<W: ?Sized + Write>(&mut self, writer: &mut W, $($argument: $kind),*) -> Result<()> {
-            self.0.$method(writer, $($argument),*)
-        })*
-    };
-}
-
-impl<F: Formatter> Formatter for Go<F> {
-    as_inside! {
-        begin_array();
-        end_array();
-        begin_array_value(first: bool);
-        end_array_value();
-        begin_object();
-        end_object();
-        begin_object_key(first: bool);
-        end_object_key();
-        begin_object_value();
-        end_object_value();
+/// Escapes what Go escapes beyond the standard. JSON has these characters only in strings, and a search of the whole
+/// document is much faster than one of each string.
+fn escape(json: &mut Vec<u8>) {
+    // 0xE2 is the first byte of U+2028 and U+2029.
+    if memchr3(b'<', b'>', b'&', json).is_none() && memchr(0xE2, json).is_none() {
+        return;
     }
-
-    #[inline]
-    fn write_string_fragment<W: ?Sized + Write>(&mut self, writer: &mut W, fragment: &str) -> Result<()> {
-        // 0xE2 is the first byte of U+2028 and U+2029, and rare in names.
-        if fragment.bytes().any(|byte| matches!(byte, b'<' | b'>' | b'&' | 0xE2)) {
-            write_escaped(writer, fragment)
-        } else {
-            writer.write_all(fragment.as_bytes())
-        }
+    for (character, escape) in
+        [("<", r"\u003c"), (">", r"\u003e"), ("&", r"\u0026"), ("\u{2028}", r"\u2028"), ("\u{2029}", r"\u2029")]
+    {
+        expand(json, character.as_bytes(), escape.as_bytes());
     }
 }
 
-#[cold]
-fn write_escaped<W: ?Sized + Write>(writer: &mut W, fragment: &str) -> Result<()> {
-    let mut done = 0;
-    for (at, c) in fragment.char_indices() {
-        let escape = match c {
-            '<' => "\\u003c",
-            '>' => "\\u003e",
-            '&' => "\\u0026",
-            '\u{2028}' => "\\u2028",
-            '\u{2029}' => "\\u2029",
-            _ => continue,
-        };
-        writer.write_all(&fragment.as_bytes()[done..at])?;
-        writer.write_all(escape.as_bytes())?;
-        done = at + c.len_utf8();
+/// Replaces each `short` by `long`. It works in place, from the end, since a response may have many megabytes.
+fn expand(text: &mut Vec<u8>, short: &[u8], long: &[u8]) {
+    let mut unread = text.len();
+    let mut shift = memmem::find_iter(text, short).count() * (long.len() - short.len());
+    text.reserve_exact(shift);
+    text.resize(unread + shift, 0);
+    while shift > 0
+        && let Some(start) = memmem::rfind(&text[..unread], short)
+    {
+        let end = start + short.len();
+        text.copy_within(end..unread, end + shift);
+        shift -= long.len() - short.len();
+        text[start + shift..][..long.len()].copy_from_slice(long);
+        unread = start;
     }
-    writer.write_all(&fragment.as_bytes()[done..])
 }
 
 /// A duration as Go writes it. Whole seconds below a minute, which are the usual case, need no allocation.
 pub(super) struct Span(pub(super) Duration);
 
 impl Serialize for Span {
-    fn serialize<S: Serializer>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match (self.0.as_secs(), self.0.subsec_nanos()) {
             (0, 0) => serializer.serialize_str("0s"),
             (seconds @ 1..60, 0) => serializer.collect_str(&format_args!("{seconds}s")),
@@ -114,6 +87,19 @@ mod tests {
         assert_eq!(String::from_utf8(to_vec(text, false, 0)).expect("UTF-8"), expected);
         let keys = BTreeMap::from([("<", "&")]);
         assert_eq!(to_vec(&keys, false, 0), br#"{"\u003c":"\u0026"}"#);
+    }
+
+    #[test]
+    fn repeated_and_adjacent_characters_are_all_escaped() {
+        let special = ['<', '>', '&', '\u{2028}', '\u{2029}'];
+        let alphabet = [&special[..], &['a', '€', '\\']].concat();
+        let mut rng = lictor_base::rng::Rng::new(1);
+        for length in 0..300 {
+            let text = String::from_iter((0..length).map(|_| alphabet[rng.below(alphabet.len() as u64) as usize]));
+            let standard = serde_json::json!(text).to_string();
+            let expected = special.iter().fold(standard, |json, c| json.replace(*c, &format!(r"\u{:04x}", *c as u32)));
+            assert_eq!(to_vec(&text, false, 0), expected.as_bytes());
+        }
     }
 
     #[test]
