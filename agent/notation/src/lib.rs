@@ -15,5 +15,10 @@ pub fn same(a: &str, b: &str) -> bool {
     fn plain_ascii(text: &str) -> impl Iterator<Item = u8> {
         text.bytes().filter(|byte| *byte != b'_').map(|byte| byte.to_ascii_lowercase())
     }
+    // Most keys differ in their first letter.
+    let initial = |text: &str| text.bytes().next().filter(u8::is_ascii_alphabetic);
+    if initial(a).zip(initial(b)).is_some_and(|(a, b)| !a.eq_ignore_ascii_case(&b)) {
+        return false;
+    }
     if a.is_ascii() && b.is_ascii() { plain_ascii(a).eq(plain_ascii(b)) } else { plain(a).eq(plain(b)) }
 }

@@ -31,32 +31,35 @@ impl BodySchema {
     }
 
     fn check_value(&self, schema: &Value, value: &Value) -> Result<(), UnknownFieldError> {
-        let schema = self.resolve(schema);
         match value {
-            Value::Array(items) => items.iter().try_for_each(|item| self.check_value(&schema["items"], item)),
-            Value::Object(fields) => fields.iter().try_for_each(|(name, value)| self.field(schema, name, value)),
+            Value::Array(items) => {
+                let schema = &self.resolve(schema)["items"];
+                items.iter().try_for_each(|item| self.check_value(schema, item))
+            }
+            Value::Object(fields) => self.check_fields(self.resolve(schema), fields),
             _ => Ok(()),
         }
     }
 
-    fn field(&self, schema: &Value, name: &str, value: &Value) -> Result<(), UnknownFieldError> {
+    fn check_fields(&self, schema: &Value, fields: &Map<String, Value>) -> Result<(), UnknownFieldError> {
+        let additional = &schema["additionalProperties"];
         // A map may have any keys.
         let Some(known) = schema["properties"].as_object() else {
-            return self.check_value(&schema["additionalProperties"], value);
+            return fields.values().try_for_each(|value| self.check_value(additional, value));
         };
         // The keys of a provider's settings are its own.
-        let has_own_keys = schema["additionalProperties"] == Value::Bool(true);
-        if let Some((_, scopes)) = SCOPES.iter().find(|(scope, _)| !has_own_keys && same(scope, name)) {
-            let refused = || Err(UnknownFieldError::Scope { field: name.to_owned(), scopes });
-            return if is_default(value) { Ok(()) } else { refused() };
-        }
-        match known.iter().find(|(known, _)| same(known, name)) {
-            Some((_, schema)) => self.check_value(schema, value),
-            None if schema["additionalProperties"] == Value::Bool(false) => {
-                Err(UnknownFieldError::Field(name.to_owned()))
+        let has_own_keys = *additional == Value::Bool(true);
+        fields.iter().try_for_each(|(name, value)| {
+            if let Some((_, scopes)) = SCOPES.iter().find(|(scope, _)| !has_own_keys && same(scope, name)) {
+                let refused = || Err(UnknownFieldError::Scope { field: name.clone(), scopes });
+                return if is_default(value) { Ok(()) } else { refused() };
             }
-            None => Ok(()),
-        }
+            match known.iter().find(|(known, _)| same(known, name)) {
+                Some((_, schema)) => self.check_value(schema, value),
+                None if *additional == Value::Bool(false) => Err(UnknownFieldError::Field(name.clone())),
+                None => Ok(()),
+            }
+        })
     }
 
     /// Resolves a reference to its schema; also if `null` is an alternative.
