@@ -14,7 +14,8 @@ pub(super) fn key_index(store: &Store, key: &str) -> Index {
 }
 
 pub(super) fn list(store: &Store, prefix: &str, may: &dyn Authorizer) -> (Index, Vec<KvRow>) {
-    let seen = |row: &&KvRow| may.key_read(row.key());
+    let shows_all = may.shows_all(Resource::Key);
+    let seen = |row: &&KvRow| shows_all || may.key_read(row.key());
     (prefix_index(store, prefix), store.kv.under(prefix).filter(seen).cloned().collect())
 }
 
