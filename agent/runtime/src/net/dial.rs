@@ -21,18 +21,40 @@ pub async fn host(host: &str, port: u16) -> io::Result<TcpStream> {
     any(&lookup(host, port, Duration::MAX).await?).await
 }
 
+/// As [`host`], for a connection that is reset when it is closed, even if the process is killed while it connects.
+#[doc(hidden)]
+pub async fn host_with_reset(host: &str, port: u16) -> io::Result<TcpStream> {
+    let connect = |to| async move {
+        let socket = socket_for(to)?;
+        SockRef::from(&socket).set_linger(Some(Duration::ZERO))?;
+        socket.connect(to).await
+    };
+    any_with(&lookup(host, port, Duration::MAX).await?, connect).await
+}
+
 pub(crate) async fn any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
+    any_with(addresses, TcpStream::connect).await
+}
+
+async fn any_with<F: Future<Output = io::Result<TcpStream>>>(
+    addresses: &[SocketAddr],
+    connect: impl Fn(SocketAddr) -> F,
+) -> io::Result<TcpStream> {
     match addresses {
-        [only] => TcpStream::connect(only).await,
-        _ => Box::pin(race(interleaved(addresses), TcpStream::connect)).await,
+        [only] => connect(*only).await,
+        _ => Box::pin(race(interleaved(addresses), connect)).await,
     }
+}
+
+fn socket_for(to: SocketAddr) -> io::Result<TcpSocket> {
+    if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }
 }
 
 /// Connects to another agent: from `source` if that works, else from the address that the system chooses.
 pub(crate) async fn member(source: Option<IpAddr>, to: SocketAddr) -> io::Result<TcpStream> {
     let source = source.filter(|source| !source.is_unspecified() && source.is_ipv4() == to.is_ipv4());
     let connect = |source: Option<IpAddr>| async move {
-        let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        let socket = socket_for(to)?;
         // Small messages must not wait for each other.
         socket.set_nodelay(true)?;
         source.map_or(Ok(()), |source| socket.bind((source, 0).into()))?;
@@ -97,6 +119,15 @@ async fn race<C, T, F: Future<Output = io::Result<T>>>(candidates: Vec<C>, attem
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn an_unused_connection_does_not_look_like_an_empty_stream() {
+        let listener = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let stream = host_with_reset("127.0.0.1", listener.local_addr().unwrap().port()).await.unwrap();
+        let (peer, _) = listener.accept().await.unwrap();
+        drop(stream);
+        assert_eq!(peer.peek(&mut [0]).await.unwrap_err().kind(), io::ErrorKind::ConnectionReset);
+    }
 
     #[test]
     fn families_alternate() {

@@ -258,18 +258,19 @@ impl Endpoint {
     }
 
     async fn open_stream(self: &Arc<Self>) -> io::Result<Stream> {
-        let stream = dial::host(&self.address.host, self.address.port).await?;
-        configure(&SockRef::from(&stream))?;
         let Connector { listeners, options, tls, connections, .. } = &*self.connector;
-        if listeners.iter().any(|listen| listen.port() == self.address.port)
-            && is_own_listener(stream.peer_addr()?, listeners)
-        {
+        let Address { host, port } = &self.address;
+        // TLS marks the end of a stream itself, and a reset could discard its alerts.
+        let stream =
+            if tls.is_some() { dial::host(host, *port).await } else { dial::host_with_reset(host, *port).await }?;
+        configure(&SockRef::from(&stream))?;
+        if listeners.iter().any(|listen| listen.port() == *port) && is_own_listener(stream.peer_addr()?, listeners) {
             return Err(io::Error::other("it is this proxy's own address"));
         }
         let stream = match tls {
             Some(peer) => Box::pin(peer.connect(stream)).await?,
-            None if options.is_passthrough => return Ok(Stream::plain(stream)),
-            None => Stream::plain(stream),
+            None if options.is_passthrough => return Ok(Stream::plain_with_reset(stream)),
+            None => Stream::plain_with_reset(stream),
         };
         Ok(stream
             .watched(connections, if options.removal_timeout.is_zero() { Weak::new() } else { Arc::downgrade(self) }))
@@ -298,7 +299,8 @@ impl Endpoint {
             return Err(io::Error::other(cause.clone()));
         }
         let stream = self.connect(connect_timeout).await.map_err(|error| error.source);
-        let stream = stream.inspect_err(|error| *failure = Some((clock::now(), cause(error))))?;
+        let mut stream = stream.inspect_err(|error| *failure = Some((clock::now(), cause(error))))?;
+        stream.set_reset_on_close(false);
         os::tcp::set_acknowledgement_timeout(&SockRef::from(stream.socket()), ACKNOWLEDGEMENT_TIMEOUT)?;
         let handshake = http2::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())

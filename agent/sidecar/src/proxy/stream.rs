@@ -50,6 +50,11 @@ impl Stream {
         Self::new(Transport::Plain(stream))
     }
 
+    /// For a socket on which the reset of [`Self::set_reset_on_close`] is set already.
+    pub(super) fn plain_with_reset(stream: TcpStream) -> Self {
+        Self { resets_on_close: true, ..Self::plain(stream) }
+    }
+
     pub(crate) fn tls(stream: impl Into<TlsStream<TcpStream>>) -> Self {
         Self::new(Transport::Tls(Box::new(stream.into())))
     }
