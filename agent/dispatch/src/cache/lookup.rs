@@ -153,17 +153,25 @@ impl ClientCache {
     }
 
     /// Requests a view from one server after the other, until `newest` is fresh.
-    async fn try_servers<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration, newest: &mut Option<CachedRows>) {
+    async fn try_servers<'h, H: Host>(
+        &self,
+        host: &'h H,
+        scope: &Scope,
+        max_age: Duration,
+        newest: &mut Option<CachedRows>,
+    ) {
         let token = self.token(host);
         let own_write = self.lock().recent_write(host.now()).is_some();
         let may_subscribe = !max_age.is_zero() && self.lock().fetches.was_lost(scope);
         let max_age = if own_write { Duration::ZERO } else { max_age.min(OUTDATED_AFTER) };
         let token = &token;
-        let request = |link| async move {
+        let request = |link: Link<'h, H>| async move {
+            let server = link.server();
             let sent = self.lock().next_request(host.now());
             let request = ViewRequest { sent, scope: scope.clone(), token: token.clone(), max_age };
             let response = request_view(host, link, request).await;
-            match response {
+            match &response {
+                Ok((update, _)) if update.stamp.age.is_zero() => self.lock().note_current(server, Instant(sent)),
                 // It may be too large to arrive in time. A subscription waits for it.
                 Err(RpcError::Lost) if may_subscribe => self.want(|entries| entries.want(scope.clone(), host.now())),
                 Err(RpcError::Lost) => self.lock().fetches.note_lost(scope),

@@ -247,12 +247,14 @@ async fn receive_updates<H: Subscriber>(
         if !watches.is_empty() {
             stream.send(watches).await?;
         }
-        if host.now() >= deadline || (in_flight.is_none() && cache.lock().take_early_heartbeat()) {
+        let is_due = host.now() >= deadline;
+        let heartbeat =
+            if in_flight.is_none() { cache.lock().next_heartbeat(server, is_due, host.now()) } else { None };
+        if is_due || heartbeat.is_some() {
             // A large update would never cross a slow link if it were started again.
             let is_arriving = stream.buffered() > buffered;
             buffered = stream.buffered();
-            if in_flight.is_none() {
-                let sent = cache.lock().next_request(host.now());
+            if let Some(sent) = heartbeat {
                 stream.send(vec![Request::Heartbeat { sent }]).await?;
                 in_flight = Some(sent);
             } else if !is_arriving {

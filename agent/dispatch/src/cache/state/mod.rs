@@ -134,7 +134,8 @@ impl Entries {
             |view: &&mut CachedView| view.is_live() || (is_offline && view.is_fallback(self.position.confirmed));
         let view = self.views.get_mut(scope).filter(is_served)?;
         view.used = now;
-        if self.own_write.as_mut().is_some_and(|write| write.hides(view, now)) {
+        if let Some(write) = self.own_write.as_mut().filter(|write| write.hides(view, now)) {
+            write.note_miss();
             return None;
         }
         let rows = view.cached_rows(now);
@@ -193,14 +194,14 @@ impl Entries {
         if self.awaits_restore(&update, now) {
             return None;
         }
+        if let Some(write) = &mut self.own_write {
+            write.note_response(&update);
+        }
         let Update { request, stamp, token_expires_ms, content } = update;
         let confirmed = Confirmation::new(Instant(request), stamp.age);
         let relation = self.position.advance(&stamp, Instant(request), now);
         if relation == Relation::Successor {
             self.invalidate();
-        }
-        if let Some(write) = self.own_write.as_mut().filter(|_| relation != Relation::Superseded) {
-            write.note_response(Instant(request), &stamp);
         }
         let is_current = |index| relation != Relation::Superseded && stamp.index.is_none_or(|theirs| theirs >= index);
         self.token_expires_ms = token_expires_ms.or(self.token_expires_ms);

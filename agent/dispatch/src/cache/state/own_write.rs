@@ -1,13 +1,14 @@
 //! Lets the clients of an agent read what it has written, although its subscription may not have delivered that yet.
 //!
-//! A write hides all views. The next fetch brings an index that includes the write, and an early heartbeat then moves the
-//! unchanged views to that index. Otherwise each name would need a fetch after each write.
+//! A write hides all views, so look-ups fetch theirs. Once a fetch has shown that the subscription's server has the write,
+//! one early heartbeat confirms all unchanged views. Otherwise each name would need a fetch after each write.
 
 use super::Entries;
 use super::view::CachedView;
-use lictor_api::rpc::views::Stamp;
+use lictor_api::rpc::views::Update;
 use lictor_base::time::Instant;
 use lictor_catalog::Index;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// How long a subscription may take to deliver this agent's own write.
@@ -16,11 +17,19 @@ const DELIVERY_MAX: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct OwnWrite {
     acknowledged: Instant,
-    /// That of a state which includes the write.
-    index: Option<Index>,
-    /// Whether a look-up has found its view hidden.
-    is_awaited: bool,
-    has_sent_heartbeat: bool,
+    progress: Progress,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Progress {
+    Acknowledged,
+    /// This server has the write. The index of its response may be lower, since a large view is evaluated for many agents.
+    AppliedAt(SocketAddr),
+    /// A look-up has found its view hidden since then.
+    HeartbeatDue(SocketAddr),
+    /// With the time of that request.
+    HeartbeatSent(u64),
+    IncludedIn(Index),
 }
 
 impl OwnWrite {
@@ -28,29 +37,32 @@ impl OwnWrite {
         now.since(self.acknowledged) <= DELIVERY_MAX
     }
 
-    pub(super) fn note_response(&mut self, requested: Instant, stamp: &Stamp) {
-        if requested >= self.acknowledged && stamp.age.is_zero() {
-            self.index = self.index.or(stamp.index);
+    /// Whether a view may lack the write.
+    pub(super) fn hides(&self, view: &CachedView, now: Instant) -> bool {
+        self.is_recent(now)
+            && !view.confirmed.age(self.acknowledged).is_zero()
+            && !matches!(self.progress, Progress::IncludedIn(index) if view.index >= index)
+    }
+
+    pub(super) const fn note_miss(&mut self) {
+        if let Progress::AppliedAt(server) = self.progress {
+            self.progress = Progress::HeartbeatDue(server);
         }
     }
 
-    /// Whether the view that a look-up needs may lack the write.
-    pub(super) fn hides(&mut self, view: &CachedView, now: Instant) -> bool {
-        let is_included = match self.index {
-            Some(index) => view.index >= index,
-            None => view.confirmed.age(self.acknowledged).is_zero(),
-        };
-        let is_hidden = !is_included && self.is_recent(now);
-        self.is_awaited |= is_hidden;
-        is_hidden
+    pub(super) fn note_response(&mut self, update: &Update) {
+        if self.progress == Progress::HeartbeatSent(update.request)
+            && let Some(index) = update.stamp.index
+        {
+            self.progress = Progress::IncludedIn(index);
+        }
     }
 }
 
 impl Entries {
     /// Notes a write by this agent, which its clients expect to read at once.
     pub const fn wrote(&mut self, now: Instant) {
-        self.own_write =
-            Some(OwnWrite { acknowledged: now, index: None, is_awaited: false, has_sent_heartbeat: false });
+        self.own_write = Some(OwnWrite { acknowledged: now, progress: Progress::Acknowledged });
     }
 
     /// The time of this agent's last write, while subscriptions may still lack it.
@@ -58,9 +70,23 @@ impl Entries {
         self.own_write.filter(|write| write.is_recent(now)).map(|write| write.acknowledged)
     }
 
-    /// Whether to send a heartbeat before it is due. That holds at most once for each write.
-    pub(crate) fn take_early_heartbeat(&mut self) -> bool {
-        let write = self.own_write.as_mut().filter(|write| write.is_awaited && write.index.is_some());
-        write.is_some_and(|write| !std::mem::replace(&mut write.has_sent_heartbeat, true))
+    /// Notes that a server had all committed writes when it got the fetch from this time.
+    pub(crate) fn note_current(&mut self, server: SocketAddr, requested: Instant) {
+        if let Some(write) = &mut self.own_write
+            && write.progress == Progress::Acknowledged
+            && requested >= write.acknowledged
+        {
+            write.progress = Progress::AppliedAt(server);
+        }
+    }
+
+    /// The time of a heartbeat to send to this server: a regular one that `is_due`, or at most one more for each write.
+    pub(crate) fn next_heartbeat(&mut self, server: SocketAddr, is_due: bool, now: Instant) -> Option<u64> {
+        let write = self.own_write.filter(|write| write.progress == Progress::HeartbeatDue(server));
+        let sent = (is_due || write.is_some()).then(|| self.next_request(now))?;
+        if let Some(write) = write {
+            self.own_write = Some(OwnWrite { progress: Progress::HeartbeatSent(sent), ..write });
+        }
+        Some(sent)
     }
 }

@@ -232,19 +232,25 @@ fn a_heartbeat_confirms_only_watched_views_and_ages_survive_a_reboot() {
 }
 
 #[test]
-fn after_a_write_only_a_heartbeat_at_its_index_shows_the_views_again() {
-    let lagging = Server::new(&["a"], u64::MAX);
-    let mut cache = watching(&lagging);
+fn after_a_write_one_heartbeat_from_a_server_that_has_it_shows_the_views_again() {
+    let [home, other] = [1, 2].map(|host| ([10, 0, 0, host], 8300).into());
+    let is_served = |cache: &mut Entries| cache.get(&scope("web"), at(11)).is_some();
+    let mut cache = watching(&Server::new(&["a"], 10));
     cache.wrote(at(11));
-    assert!(cache.get(&scope("web"), at(11)).is_none());
-    Server::new(&["a"], 10).fetch(&mut cache, "other", 11);
-    assert!(!cache.take_early_heartbeat(), "no leader has confirmed an index");
-    Server::new(&["a", "a"], 11).fetch(&mut cache, "other", 11);
-    assert_eq!([cache.take_early_heartbeat(), cache.take_early_heartbeat()], [true, false]);
-    lagging.heartbeat(&mut cache, 11);
-    assert!(cache.get(&scope("web"), at(11)).is_none());
-    Server::new(&["a", "a"], 10).heartbeat(&mut cache, 11);
-    assert!(cache.get(&scope("web"), at(11)).is_some());
+    cache.note_current(home, at(10));
+    assert!(!is_served(&mut cache));
+    assert_eq!(cache.next_heartbeat(home, false, at(11)), None, "that fetch preceded the write");
+    cache.note_current(home, at(11));
+    assert_eq!(cache.next_heartbeat(home, false, at(11)), None, "no other view is in use");
+    assert!(!is_served(&mut cache));
+    assert_eq!(cache.next_heartbeat(other, false, at(11)), None, "it may lack the write");
+    let request = cache.next_heartbeat(home, false, at(11)).unwrap();
+    Server::new(&["a"], 11).fetch(&mut cache, "large", 11);
+    assert!(!is_served(&mut cache), "the index of a fetch may precede the write");
+    assert_eq!(cache.next_heartbeat(home, false, at(11)), None);
+    let response = Update::without_history(request, Some(Index(2)), Duration::from_millis(50), Content::Unchanged);
+    cache.admit(response, Store::default(), at(11));
+    assert!(is_served(&mut cache));
 }
 
 #[test]

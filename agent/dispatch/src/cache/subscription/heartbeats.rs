@@ -34,7 +34,7 @@ impl HeartbeatReader {
         self.interval
     }
 
-    /// Ignores other updates.
+    /// Ignores a response without a status, as from an earlier release.
     pub(super) fn read<H: Host>(&mut self, host: &H, update: &Update) {
         let (node, leader, status) = match &update.content {
             Content::Status { node, leader } => (*node, *leader, None),
