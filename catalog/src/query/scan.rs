@@ -21,7 +21,8 @@ pub enum RowFilter<'a> {
     /// Instances do not have their virtual addresses yet.
     Instances(&'a dyn Fn(&Node, &Service) -> bool),
     Health(HealthFilter<'a>),
-    /// In a summary, the instances and proxies of its subject and of the services that are connected with that.
+    /// In a summary, the instances and proxies of its subject and of the services that are connected with that. The
+    /// ranges do not apply.
     Neighbours,
 }
 
@@ -88,16 +89,17 @@ pub enum NodeKey<'a> {
 }
 
 impl NodeKey<'_> {
-    /// The folded names, perhaps repeated or among others. `None` if they are more than `limit`, or not indexed.
+    /// The folded names of these nodes. The list may have duplicates, and other nodes. `None` if it would be longer than
+    /// `limit`, or if the store has no such index.
     pub fn find(self, store: &Store, limit: usize) -> Option<Vec<Arc<str>>> {
         let names: &mut dyn Iterator<Item = _> = match self {
-            Self::Name(name) => &mut store.node(name).into_iter().map(|node| &node.name),
-            Self::Address(address) => &mut store.nodes.at_address(address).map(|node| &node.name),
-            Self::Meta(key, value) => &mut store.nodes_with_meta(key, value)?.map(|node| &node.name),
-            Self::Service(name) => &mut store.services.of_name(&folded(name)).map(|service| &service.node),
-            Self::Failing => &mut store.checks.failing().map(|check| &check.node),
+            Self::Name(name) => &mut store.node(name).into_iter().map(|node| node.name.folded()),
+            Self::Address(address) => &mut store.nodes.at_address(address).map(|node| node.name.folded()),
+            Self::Meta(key, value) => &mut store.nodes_with_meta(key, value)?.cloned(),
+            Self::Service(name) => &mut store.services.of_name(&folded(name)).map(|service| service.node.folded()),
+            Self::Failing => &mut store.checks.failing().map(|check| check.node.folded()),
         };
-        let found = names.take(limit).map(|name| name.folded()).collect();
+        let found = names.take(limit).collect();
         names.next().is_none().then_some(found)
     }
 }
@@ -113,8 +115,7 @@ impl Query {
             )
     }
 
-    /// Pairs that the nodes of its rows have. It asks the authorizer about no other node, and [`Self::scan`] visits only its
-    /// ranges for them.
+    /// The query's `?node-meta=`. It is tested before permissions, so [`Self::scan`] may skip other nodes for any reader.
     pub fn node_meta(&self) -> &[(String, String)] {
         match self {
             Self::Nodes { meta }

@@ -22,7 +22,7 @@ pub struct SummaryQuery {
 /// All nodes, the links of all gateways, and the settings of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Summary {
-    /// By name.
+    /// By name. A scan may have left some out.
     pub nodes: Vec<NodeDump>,
     /// The services of each gateway.
     pub links: Vec<GatewayService>,

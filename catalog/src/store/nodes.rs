@@ -25,7 +25,7 @@ pub(crate) struct Nodes {
     /// Those with a dot in their name, by [`reversed`].
     by_domain: OrdMap<Arc<[u8]>, Arc<Node>>,
     /// By the [`pair_hash`] of each pair. Empty in a partial store, which is built far more often than searched.
-    by_meta: SecondaryIndex<u32, Arc<str>, Arc<Node>>,
+    by_meta: SecondaryIndex<u32, Arc<str>, ()>,
     /// Last change of any node's own row.
     pub(crate) index: Index,
 }
@@ -53,9 +53,9 @@ impl Store {
         self.nodes.insert(row, self.scope.is_none());
     }
 
-    /// The nodes whose metadata has this pair, and perhaps a few others. `None` in a partial store.
-    pub(crate) fn nodes_with_meta(&self, key: &str, value: &str) -> Option<impl Iterator<Item = &Arc<Node>>> {
-        self.scope.is_none().then(|| self.nodes.by_meta.get(pair_hash(key, value)))
+    /// The folded names of the nodes whose metadata has this pair, and perhaps a few others. `None` in a partial store.
+    pub(crate) fn nodes_with_meta(&self, key: &str, value: &str) -> Option<impl Iterator<Item = &Arc<str>>> {
+        self.scope.is_none().then(|| self.nodes.by_meta.get(pair_hash(key, value)).map(|(name, ())| name))
     }
 }
 
@@ -73,7 +73,7 @@ impl Nodes {
     }
 
     pub(crate) fn at_address(&self, address: IpAddr) -> impl Iterator<Item = &Arc<Node>> {
-        self.by_address.get(address.to_canonical())
+        self.by_address.get(address.to_canonical()).map(|(_, row)| row)
     }
 
     /// The nodes whose names lie below this one, as `db.east` does below `east`.
@@ -99,15 +99,17 @@ impl Nodes {
     fn insert(&mut self, row: NodeRow, indexes_meta: bool) {
         let key = row.node.name.folded();
         let node = Arc::clone(&row.node);
-        match self.rows.insert(Arc::clone(&key), row) {
-            Some(old) if Arc::ptr_eq(&old.node, &node) => return,
-            Some(old) => self.forget(&old.node, &key),
+        let old = self.rows.insert(Arc::clone(&key), row).map(|old| old.node);
+        match &old {
+            Some(old) if Arc::ptr_eq(old, &node) => return,
+            Some(old) => self.forget(old, &key),
             None => {}
         }
-        self.by_address.insert(parse_ip(&node.address), &key, &node);
-        if indexes_meta {
-            self.by_meta.insert(pair_hashes(&node), &key, &node);
+        if indexes_meta && old.as_ref().is_none_or(|old| old.meta != node.meta) {
+            self.by_meta.remove(old.as_deref().into_iter().flat_map(pair_hashes), &key);
+            self.by_meta.insert(pair_hashes(&node), &key, &());
         }
+        self.by_address.insert(parse_ip(&node.address), &key, &node);
         self.by_domain.extend(domain_key(&node).map(|name| (name, Arc::clone(&node))));
         if let Some(id) = node.id {
             self.by_id.insert(id, key);
@@ -117,6 +119,7 @@ impl Nodes {
     pub(crate) fn remove(&mut self, key: &str) -> Option<NodeRow> {
         let (key, row) = self.rows.remove_with_key(key)?;
         self.forget(&row.node, &key);
+        self.by_meta.remove(pair_hashes(&row.node), &key);
         Some(row)
     }
 
@@ -129,7 +132,6 @@ impl Nodes {
 
     fn forget(&mut self, node: &Node, key: &Arc<str>) {
         self.by_address.remove(parse_ip(&node.address), key);
-        self.by_meta.remove(pair_hashes(node), key);
         if let Some(name) = domain_key(node) {
             self.by_domain.remove(&name);
         }

@@ -35,7 +35,8 @@ impl<C: Ord + Copy, K: Ord + Clone, V: Clone> SecondaryIndex<C, K, V> {
     }
 
     /// In the order of their keys.
-    pub(super) fn get(&self, value: C) -> impl Iterator<Item = &V> {
-        self.0.range((value, None)..).take_while(move |((at, _), _)| *at == value).map(|(_, row)| row)
+    pub(super) fn get(&self, value: C) -> impl Iterator<Item = (&K, &V)> {
+        let entries = self.0.range((value, None)..).take_while(move |((at, _), _)| *at == value);
+        entries.filter_map(|((_, key), row)| Some((key.as_ref()?, row)))
     }
 }

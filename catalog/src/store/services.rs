@@ -91,7 +91,7 @@ impl Services {
     }
 
     pub(crate) fn at_address(&self, address: IpAddr) -> impl Iterator<Item = &Arc<Service>> {
-        self.by_address.get(address.to_canonical())
+        self.by_address.get(address.to_canonical()).map(|(_, row)| row)
     }
 
     /// As [`Self::of_name`], on these nodes only.

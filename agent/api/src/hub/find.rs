@@ -83,7 +83,7 @@ pub(super) fn visible_part(store: &Store, scope: &Scope, permissions: &dyn Autho
     (part.digest(), part)
 }
 
-/// The estimated size of a read whose filter selects a few nodes by an index.
+/// The estimated size of a read that selects a few nodes by an index.
 #[doc(hidden)]
 pub fn estimate_indexed_size(
     store: &Store,

@@ -40,7 +40,11 @@ impl Selection<'_> {
             return Some(Vec::new());
         }
         let filter = encoding.filter.as_ref().filter(|_| may_skip());
-        if filter.is_none() && query.node_meta().is_empty() {
+        let meta = match &encoding.form {
+            Form::Names { meta } if may_skip() => meta,
+            _ => query.node_meta(),
+        };
+        if filter.is_none() && meta.is_empty() {
             return None;
         }
         let mut budget = INDEXED_NODES_MAX.min(query.estimate_size(store) / BYTES_PER_LOOKUP);
@@ -52,7 +56,7 @@ impl Selection<'_> {
             found
         };
         let by_filter = filter.and_then(|filter| filter.look_up(|selector, text| find(node_key(selector, text)?)));
-        let by_meta = query.node_meta().iter().filter_map(|(key, value)| find(NodeKey::Meta(key, value)));
+        let by_meta = meta.iter().filter_map(|(key, value)| find(NodeKey::Meta(key, value)));
         let mut nodes = by_meta.chain(by_filter).min_by_key(Vec::len)?;
         nodes.sort_unstable();
         nodes.dedup();

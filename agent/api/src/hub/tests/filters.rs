@@ -240,6 +240,8 @@ fn node_meta_finds_the_same_rows_by_its_index() {
                 Query::HealthChecks { service: web(), meta: meta() },
                 Query::HealthState { state: None, meta: meta() },
             ];
+            let names = Encoding { form: Form::Names { meta: meta() }, ..Encoding::default() };
+            assert_equals_full_scan(&view, &Query::Dump { node: None }, &names, permissions);
             for (query, count) in queries.iter().zip(&mut indexed) {
                 assert_equals_full_scan(&view, query, encoding, permissions);
                 let selection = wire::Selection { store: &view.store, query, encoding, permissions };
