@@ -29,8 +29,9 @@ impl<'a> Neighbours<'a> {
             }
         }
         for (served, row) in store.services.all_in_mesh() {
-            // Decoding takes far longer than a search in the text, which only an escape can mislead.
-            let may_name_subject = || folded(&row.proxy).contains(subject) || row.proxy.contains('\\');
+            // Decoding takes far longer than a search in the text, which is reliable for ASCII without escapes.
+            let may_name_subject =
+                || !row.proxy.is_ascii() || folded(&row.proxy).contains(subject) || row.proxy.contains('\\');
             if (**served == *subject || (!neighbours.names.contains(&**served) && may_name_subject()))
                 && let Some(proxy) = Proxy::of(row)
             {

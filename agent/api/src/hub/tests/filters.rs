@@ -254,7 +254,7 @@ fn node_meta_finds_the_same_rows_by_its_index() {
 
 #[test]
 fn the_connections_of_a_service_need_only_its_neighbours() {
-    let name = |rng: &mut Rng| format!("{}{}", pick(rng, &["s", "S", "db", "q\""]), rng.below(10));
+    let name = |rng: &mut Rng| format!("{}{}", pick(rng, &["s", "S", "db", "q\"", "ǅ"]), rng.below(10));
     for (seed, ref permissions) in readers(16) {
         let rng = &mut Rng::new(seed);
         let mut commands = vec![
