@@ -260,7 +260,7 @@ impl Endpoint {
     async fn open_stream(self: &Arc<Self>) -> io::Result<Stream> {
         let Connector { listeners, options, tls, connections, .. } = &*self.connector;
         let Address { host, port } = &self.address;
-        // TLS marks the end of a stream itself, and a reset could discard its alerts.
+        // A reset could discard the alert of a failed handshake.
         let stream =
             if tls.is_some() { dial::host(host, *port).await } else { dial::host_with_reset(host, *port).await }?;
         configure(&SockRef::from(&stream))?;

@@ -43,8 +43,9 @@ fn expand(text: &mut Vec<u8>, short: &[u8], long: &[u8]) {
     let mut shift = memmem::find_iter(text, short).count() * (long.len() - short.len());
     text.reserve_exact(shift);
     text.resize(unread + shift, 0);
+    let finder = memmem::FinderRev::new(short);
     while shift > 0
-        && let Some(start) = memmem::rfind(&text[..unread], short)
+        && let Some(start) = finder.rfind(&text[..unread])
     {
         let end = start + short.len();
         text.copy_within(end..unread, end + shift);
