@@ -115,7 +115,9 @@ impl ReplyCache {
         if matches!(outcome, Outcome::Replied) && bound <= REPLIES_MAX && out.len() <= REPLY_MAX {
             if next_choice.is_some() {
                 self.replies.entry(key.into()).and_modify(|cached| cached.encoded.push(out.clone()));
-            } else if let Read::Ask(question) = message::read(message, client, settings) {
+            } else if (self.replies.len() < QUERIES_MAX || self.replies.contains_key(key))
+                && let Read::Ask(question) = message::read(message, client, settings)
+            {
                 self.start_collecting(key, question.scope(), source, bound, first_choice + 1);
             }
         }
@@ -143,12 +145,10 @@ impl ReplyCache {
         first_choice: u64,
     ) {
         let Some(version) = version(source, scope.as_ref()) else { return };
-        if self.replies.len() < QUERIES_MAX || self.replies.contains_key(key) {
-            let variants = usize::try_from(bound).unwrap_or(1);
-            let replies =
-                Replies { scope, version, encoded: Vec::new(), variants, first_choice, next: 0, clients: Vec::new() };
-            self.replies.insert(key.into(), replies);
-        }
+        let variants = usize::try_from(bound).unwrap_or(1);
+        let replies =
+            Replies { scope, version, encoded: Vec::new(), variants, first_choice, next: 0, clients: Vec::new() };
+        self.replies.insert(key.into(), replies);
     }
 }
 
