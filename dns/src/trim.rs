@@ -154,7 +154,10 @@ fn needed_by(reply: &Message) -> Vec<Option<usize>> {
         }
     }
     let needed = reply.additionals.iter().map(|record| {
-        let answer = targets.get(&record.name).copied().filter(|_| !is_metadata(record))?;
+        if is_metadata(record) {
+            return None;
+        }
+        let answer = *targets.get(&record.name)?;
         if let Some(further) = points_to(&record.data) {
             targets.entry(further).or_insert(answer);
         }
