@@ -52,7 +52,7 @@ impl Wishes {
                 "--seed" => (wishes.first, wishes.count) = (number()?, 1),
                 "--threads" => wishes.threads = usize::try_from(number()?).unwrap_or(1).clamp(1, 256),
                 "--bug" => {
-                    let names = Bug::ALL.map(Bug::name).join(", ");
+                    let names = Vec::from_iter(Bug::all().map(Bug::name)).join(", ");
                     wishes.bug = Some(
                         Bug::named(&value).ok_or_else(|| format!("no bug is named {value:?}; there are {names}"))?,
                     );

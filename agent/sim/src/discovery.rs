@@ -4,6 +4,7 @@
 //! the catalog that any server publishes is kept as the truth.
 
 use super::client::call;
+use super::deploys::{self, Deployer};
 use super::dns::{self, Basis, Resolution};
 use super::production::Token;
 use super::task::{Origin, TaskOutput};
@@ -24,7 +25,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The services that agents register, each with its number of checks.
-pub(super) const SERVICES: [(&str, usize); 3] = [("web", 1), ("extra", 0), ("db", 2)];
+pub(super) const SERVICES: [(&str, usize); 4] = [("web", 1), ("extra", 0), ("db", 2), (deploys::SERVICE, 1)];
 const INTERVAL: u64 = 50 * MS;
 /// Of so many probes, few look up the targets of a current answer.
 const TARGETS_EVERY: usize = 16;
@@ -67,13 +68,35 @@ pub(super) struct Conditions {
     pub(super) faultless: Option<u64>,
 }
 
-/// The longest time for which a local service was missing from the catalog without a fault.
+/// A time for which an agent and the catalog disagreed about an instance without a fault.
 #[derive(Debug, Default)]
-pub(super) struct Absence {
+pub(super) struct Difference {
     pub(super) node: usize,
     pub(super) service: String,
     pub(super) since: u64,
     pub(super) duration: u64,
+}
+
+/// The differences of one kind.
+#[derive(Default)]
+pub(super) struct Differences {
+    pub(super) longest: Difference,
+    /// Since when each of the present ones has lasted, by node and instance.
+    since: BTreeMap<(usize, String), u64>,
+}
+
+impl Differences {
+    fn observe(&mut self, now: u64, present: Vec<(usize, String)>) {
+        let before = std::mem::take(&mut self.since);
+        for key in present {
+            let since = before.get(&key).copied().unwrap_or(now);
+            let duration = now - since;
+            if duration > self.longest.duration {
+                self.longest = Difference { node: key.0, service: key.1.clone(), since, duration };
+            }
+            self.since.insert(key, since);
+        }
+    }
 }
 
 pub(super) struct Discovery {
@@ -81,8 +104,11 @@ pub(super) struct Discovery {
     pub(super) states: BTreeMap<Index, (u64, Store)>,
     pub(super) probes: Vec<Probe>,
     pub(super) watchers: Watchers,
-    pub(super) longest_absence: Absence,
-    absent_since: BTreeMap<(usize, String), u64>,
+    pub(super) deployers: Vec<Deployer>,
+    /// Instances that only their agent has.
+    pub(super) missing: Differences,
+    /// Instances that the catalog serves, although their agent has taken them out.
+    pub(super) withdrawn: Differences,
     conditions: BTreeMap<(usize, u64), Conditions>,
     last_restore: Option<u64>,
     /// When the workload runs next; `None` until it is started.
@@ -97,8 +123,9 @@ impl Discovery {
             states: BTreeMap::new(),
             probes: Vec::new(),
             watchers: Watchers::default(),
-            longest_absence: Absence::default(),
-            absent_since: BTreeMap::new(),
+            deployers: Vec::new(),
+            missing: Differences::default(),
+            withdrawn: Differences::default(),
             conditions: BTreeMap::new(),
             last_restore: None,
             next_tick: None,
@@ -163,7 +190,8 @@ impl World {
         }
         self.discovery.next_tick = Some(self.now + INTERVAL);
         self.observe_conditions();
-        self.observe_absences();
+        self.observe_differences();
+        self.tick_deploys();
         for ((node, _), conditions) in self.discovery.conditions.clone() {
             self.observe_watchers(node, conditions.faultless);
         }
@@ -184,7 +212,7 @@ impl World {
         }
     }
 
-    fn is_awake(&self, node: &Node) -> bool {
+    pub(super) fn is_awake(&self, node: &Node) -> bool {
         node.process.is_some() && node.paused_until <= self.now
     }
 
@@ -292,21 +320,20 @@ impl World {
         self.discovery.conditions = conditions.collect();
     }
 
-    fn observe_absences(&mut self) {
+    fn observe_differences(&mut self) {
         let discovery = &mut self.discovery;
-        let before = std::mem::take(&mut discovery.absent_since);
         let Some((_, (_, catalog))) = discovery.states.last_key_value() else { return };
+        let mut missing = Vec::new();
+        let mut withdrawn = Vec::new();
         for (&(node, _), _) in discovery.conditions.iter().filter(|(_, conditions)| conditions.faultless.is_some()) {
             let Node { name, process: Some(process), .. } = &self.nodes[node] else { continue };
-            for service in process.local.services.keys().filter(|id| catalog.service(name, id).is_none()) {
-                let key = (node, service.to_string());
-                let since = before.get(&key).copied().unwrap_or(self.now);
-                let duration = self.now - since;
-                if duration > discovery.longest_absence.duration {
-                    discovery.longest_absence = Absence { node, service: service.to_string(), since, duration };
-                }
-                discovery.absent_since.insert(key, since);
-            }
+            let unlisted = process.local.services.keys().filter(|id| catalog.service(name, id).is_none());
+            missing.extend(unlisted.map(|id| (node, id.to_string())));
+            let served = deploys::available(catalog, name).map(|service| &*service.id);
+            let extra = served.filter(|id| *id != "consul" && !deploys::is_available_locally(&process.local, id));
+            withdrawn.extend(extra.map(|id| (node, id.to_owned())));
         }
+        discovery.missing.observe(self.now, missing);
+        discovery.withdrawn.observe(self.now, withdrawn);
     }
 }

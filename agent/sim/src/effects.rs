@@ -447,6 +447,9 @@ impl World {
         }
         if let Some(process) = self.process_mut(node) {
             let old = std::mem::replace(&mut process.local, Arc::clone(&local));
+            for removal in bug::removals(self.setup.bug, &old, &local) {
+                self.push(node, SyncTicket(0), removal, Credential::Agent);
+            }
             if hub::is_news_of_own(&old, &local) {
                 self.send_to_hub(node, Message::Told(local));
             }

@@ -18,6 +18,7 @@ mod client;
 mod clock;
 mod connection;
 mod cpu;
+mod deploys;
 mod discovery;
 mod disk;
 mod dns;

@@ -75,7 +75,7 @@ impl Plan {
             // Client agents get their certificates.
             sim.world.run(2 * SECOND);
         }
-        sim.world.start_discovery();
+        sim.world.start_deploys();
         for node in 0..self.servers + self.clients {
             sim.register(node);
         }
@@ -301,6 +301,7 @@ impl Simulation {
     fn end_faults(&mut self) {
         self.note("calm".to_owned());
         self.heal();
+        self.world.discovery.deployers.clear();
         self.calm = self.world.now;
         for node in 0..self.world.nodes.len() {
             self.world.start_later(node, SECOND);

@@ -523,6 +523,14 @@ impl World {
         at
     }
 
+    /// Has an agent read its files again.
+    pub(super) fn reload(&mut self, node: usize) {
+        let config = self.nodes[node].facts(node, self.production).config;
+        // A reload does not set the date.
+        let owned = Box::new(self.nodes[node].owned_settings(&config, 0));
+        self.deliver(node, Lane::Disk, Event::Configure { ticket: u64::MAX, owned, shown: config.debug });
+    }
+
     /// Asks an agent to leave; it is not started again.
     pub fn leave(&mut self, node: usize) {
         self.nodes[node].wanted = false;

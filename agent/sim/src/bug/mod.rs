@@ -13,8 +13,10 @@ pub(super) use storage::storage;
 
 use bytes::Bytes;
 use lictor_api::rpc::transport::{RpcError, RpcResponse};
-use lictor_catalog::Outcome;
+use lictor_catalog::model::NodeName;
+use lictor_catalog::{Command, Deregister, Outcome, Refusal};
 use lictor_core::effect::PushResult;
+use lictor_core::view::LocalView;
 use uuid::Uuid;
 
 /// A bug to inject.
@@ -63,9 +65,14 @@ pub enum Bug {
     LossIgnored,
     /// Servers never compare their replicas, so those that differ all go on serving.
     ReplicasNotCompared,
+    /// A removal is sent at once, so it can overtake the registration of the instance that replaces it.
+    UnorderedRemoval,
+    /// A push without a result counts as not applied, so nothing undoes it when it is applied late.
+    UnknownTakenForRefused,
 }
 
 impl Bug {
+    /// The first sixteen. Its length is part of the public API.
     pub const ALL: [Self; 16] = [
         Self::VoteNotPersisted,
         Self::AckBeforeSync,
@@ -84,6 +91,11 @@ impl Bug {
         Self::LossIgnored,
         Self::ReplicasNotCompared,
     ];
+
+    #[doc(hidden)]
+    pub fn all() -> impl Iterator<Item = Self> {
+        Self::ALL.into_iter().chain([Self::UnorderedRemoval, Self::UnknownTakenForRefused])
+    }
 
     /// The name used in the command that replays a run.
     pub const fn name(self) -> &'static str {
@@ -104,11 +116,13 @@ impl Bug {
             Self::LostTakenForUnsent => "lost-taken-for-unsent",
             Self::LossIgnored => "loss-ignored",
             Self::ReplicasNotCompared => "replicas-not-compared",
+            Self::UnorderedRemoval => "unordered-removal",
+            Self::UnknownTakenForRefused => "unknown-taken-for-refused",
         }
     }
 
     pub fn named(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|bug| bug.name() == name)
+        Self::all().find(|bug| bug.name() == name)
     }
 }
 
@@ -153,8 +167,20 @@ pub(super) const fn reaches_hub(bug: Option<Bug>, count: u64) -> bool {
 pub(super) fn pushed(bug: Option<Bug>, result: PushResult) -> PushResult {
     match (bug, result) {
         (Some(Bug::ForgetfulSync), PushResult::Failed) => PushResult::Applied(Outcome::Done),
+        (Some(Bug::UnknownTakenForRefused), PushResult::Failed) => {
+            PushResult::Applied(Outcome::Refused(Refusal::MissingNode { node: NodeName::default() }))
+        }
         (_, result) => result,
     }
+}
+
+/// The writes that bypass anti-entropy when an agent's services change.
+pub(super) fn removals(bug: Option<Bug>, old: &LocalView, new: &LocalView) -> Vec<Command> {
+    if bug != Some(Bug::UnorderedRemoval) {
+        return Vec::new();
+    }
+    let removed = old.services.keys().filter(|id| !new.services.contains_key(*id));
+    removed.map(|id| Command::Deregister(Deregister::Service(new.node.name.clone(), id.clone()))).collect()
 }
 
 /// The result of a call, as reported to the agent that forwarded it.

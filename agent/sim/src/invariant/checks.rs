@@ -8,7 +8,8 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     for (index, (_, store)) in &sim.world.discovery.states {
         for service in store.services() {
             let Some((_, expected)) = SERVICES.iter().find(|(name, _)| **name == *service.name) else { continue };
-            let found = store.checks_of(&service.node).filter(|check| check.service_id == service.id).count();
+            let defined = store.checks_of(&service.node).filter(|check| !check.id.is_maintenance());
+            let found = defined.filter(|check| check.service_id == service.id).count();
             if found != *expected {
                 return Err(format!(
                     "at index {index}, {} on {} has {found} of its {expected} checks",

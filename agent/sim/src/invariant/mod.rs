@@ -8,6 +8,7 @@ mod checks;
 mod cluster;
 mod completeness;
 mod critical;
+mod deploys;
 mod election;
 mod endings;
 mod failover;
@@ -26,6 +27,7 @@ mod state_machine;
 mod targets;
 mod waiters;
 mod watchers;
+mod withdrawn;
 
 use super::simulation::Simulation;
 
@@ -55,7 +57,9 @@ pub static INVARIANTS: &[Invariant] = &[
     Invariant { name: "answers", check: answers::check },
     Invariant { name: "targets", check: targets::check },
     Invariant { name: "revoked", check: revoked::check },
+    Invariant { name: "deploys", check: deploys::check },
     Invariant { name: "registered", check: registered::check },
+    Invariant { name: "withdrawn", check: withdrawn::check },
     Invariant { name: "background", check: background::check },
     Invariant { name: "endings", check: endings::check },
     Invariant { name: "progress", check: progress::check },

@@ -1,10 +1,10 @@
 //! Once faults end, every local service is in the catalog within 5 s.
 
-use crate::discovery::Absence;
+use crate::discovery::Difference;
 use crate::{MS, SECOND, Simulation};
 
 pub(super) fn check(sim: &Simulation) -> Result<(), String> {
-    let Absence { node, service, since, duration } = &sim.world.discovery.longest_absence;
+    let Difference { node, service, since, duration } = &sim.world.discovery.missing.longest;
     if *duration <= 5 * SECOND {
         return Ok(());
     }

@@ -12,7 +12,6 @@ use lictor_api::call::Method;
 use lictor_base::rng::Rng;
 use lictor_catalog::Status;
 use lictor_consensus::Algorithm;
-use lictor_core::event::{Event, Lane};
 use lictor_local::ServiceSpec;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -62,13 +61,6 @@ impl World {
     pub(super) fn add_file(&mut self, node: usize, definition: &Value) {
         self.nodes[node].services.push(ServiceSpec::parse(definition).unwrap());
         self.reload(node);
-    }
-
-    fn reload(&mut self, node: usize) {
-        let config = self.nodes[node].facts(node, self.production).config;
-        // A reload does not set the date.
-        let owned = Box::new(self.nodes[node].owned_settings(&config, 0));
-        self.deliver(node, Lane::Disk, Event::Configure { ticket: u64::MAX, owned, shown: config.debug });
     }
 
     /// Gives an agent one instance from a file, and one over HTTP.

@@ -47,6 +47,8 @@ fn case(bug: Bug) -> (Situation, u64, &'static str) {
         Bug::LostTakenForUnsent => (provoke::lost_answers, 3, "refused"),
         Bug::LossIgnored => (damage::damaged_voter, 2, "survives"),
         Bug::ReplicasNotCompared => (damage::older_copy, 2, "reported"),
+        Bug::UnorderedRemoval => (provoke::deploys_while_leaders_pause, 2, "deploys"),
+        Bug::UnknownTakenForRefused => (provoke::deregistered_while_the_disk_stalls, 3, "withdrawn"),
     }
 }
 
@@ -90,7 +92,8 @@ fn describe(bug: Bug, seed: u64, Outcome { trace, violations, plan }: &Outcome) 
 /// The bug and the seed given by the command of [`describe`].
 fn wanted() -> Option<(Bug, u64)> {
     let name = std::env::var("LICTOR_BUG").ok()?;
-    let bug = Bug::named(&name).unwrap_or_else(|| panic!("LICTOR_BUG is one of {:?}", Bug::ALL.map(Bug::name)));
+    let bug = Bug::named(&name)
+        .unwrap_or_else(|| panic!("LICTOR_BUG is one of {:?}", Vec::from_iter(Bug::all().map(Bug::name))));
     Some((bug, replay::seeds(1)[0]))
 }
 
@@ -191,6 +194,16 @@ fn a_lost_answer_taken_for_an_unsent_call() {
 #[test]
 fn a_vote_after_a_lost_log_end() {
     caught(Bug::LossIgnored);
+}
+
+#[test]
+fn a_removal_that_overtakes_a_registration() {
+    caught(Bug::UnorderedRemoval);
+}
+
+#[test]
+fn an_unknown_outcome_that_is_taken_for_a_refusal() {
+    caught(Bug::UnknownTakenForRefused);
 }
 
 /// An older copy loses writes with or without the bug, so the other invariants do not apply.

@@ -36,7 +36,9 @@ hold! {
     answers
     targets
     revoked
+    deploys
     registered
+    withdrawn
     background
     endings
     progress

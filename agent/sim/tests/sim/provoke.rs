@@ -297,6 +297,36 @@ pub(crate) fn registered_without_a_leader(seed: u64, bug: Option<Bug>) -> Scenar
     scenario.finish()
 }
 
+/// Agents deploy while one leader after the other stops responding.
+pub(crate) fn deploys_while_leaders_pause(seed: u64, bug: Option<Bug>) -> ScenarioResult {
+    let mut scenario = Scenario::new(setup(seed, 3, 2, bug));
+    scenario.world.start_deploys();
+    for _ in 0..3 {
+        scenario.world.run(10 * SECOND);
+        let Some(leader) = scenario.world.leader() else { continue };
+        scenario.note(format!("leader {leader} stops for 6 s"));
+        scenario.world.pause(leader, 6 * SECOND);
+    }
+    scenario.world.run(10 * SECOND);
+    scenario.finish()
+}
+
+/// The only server serves reads while it holds writes, and applies one after its instance has been deregistered.
+pub(crate) fn deregistered_while_the_disk_stalls(seed: u64, bug: Option<Bug>) -> ScenarioResult {
+    let mut scenario = Scenario::new(setup(seed, 1, 3, bug));
+    // This agent does not deploy, since the retries of other writes would make it read the catalog again.
+    let client = 3;
+    scenario.world.start_deploys();
+    scenario.world.run(10 * SECOND);
+    scenario.note("the disk stalls for 30 s".to_owned());
+    scenario.world.nodes[0].disk.slow_down(30 * SECOND);
+    scenario.world.call(client, Method::Put, "/v1/agent/service/register", r#"{"Name":"job"}"#);
+    scenario.world.run(10 * SECOND);
+    scenario.world.call(client, Method::Put, "/v1/agent/service/deregister/job", "");
+    scenario.world.run(19 * SECOND);
+    scenario.finish()
+}
+
 /// On every node, reads wait for keys, each of which is written once.
 pub(crate) fn waiting_readers(seed: u64, bug: Option<Bug>) -> ScenarioResult {
     let mut scenario = Scenario::new(setup(seed, 3, 1, bug));
