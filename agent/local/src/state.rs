@@ -516,6 +516,14 @@ impl Local {
         }
     }
 
+    /// The worst status among the checks of an instance, or of the node. An instance that does not exist counts as critical.
+    pub(super) fn status_of(&self, service: &Key) -> Status {
+        if !service.is_empty() && !self.services.contains_key(service) {
+            return Status::Critical;
+        }
+        self.checks_of(service).map(|check| self.checks[check].row.status).max().unwrap_or(Status::Passing)
+    }
+
     pub(super) fn unix_ms(&self, at: Instant) -> u64 {
         at.unix_ms(self.options.unix_ms_at_zero)
     }

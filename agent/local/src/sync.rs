@@ -10,11 +10,25 @@
 //!
 //! Every failure leads to a full sync after a backoff. Pushes do not wait for that: overloaded servers serve its read
 //! last, and changes of health first. So a push without a result is also repeated by itself.
+//!
+//! Callers see every state that the catalog passes through, so these rules hold too:
+//!
+//! 1. **A request states the tags that apply now**, unless it repeats the last definition in everything but its token. Tags
+//!    that were adopted from the catalog survive reloads and restarts. Once the catalog lacks the instance, it keeps only
+//!    those that definition and catalog shared (`service_state.rs`).
+//! 2. **Within one service, a withdrawal never overtakes an earlier addition** (`order.rs`). An *addition* is a new instance,
+//!    or a change that leaves one available. A *withdrawal* leaves a listed instance critical, or takes it out of its
+//!    service. An addition that is denied, refused or not on disk yet delays nothing, and one service delays no other.
+//! 3. **A write with an unknown outcome stays in doubt** until a later write of its rows is acknowledged (`remote.rs`). A read
+//!    proves nothing, since the write may still be queued.
+//! 4. **A withdrawal depends on as little as possible.** It needs no disk (`state.rs`), and applies to this agent's DNS before
+//!    the catalog has it. If the update of a critical instance is denied, the agent's token removes the instance (`diff.rs`).
 
 mod compare;
 mod coordinate;
 mod diff;
 mod fetch;
+mod order;
 mod push;
 mod remote;
 mod retry;
@@ -25,7 +39,8 @@ use lictor_base::backoff::stretch;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::command::Command;
-use lictor_catalog::{Coordinate, Refusal, Store};
+use lictor_catalog::{Coordinate, Refusal, Status, Store};
+use order::WriteOrder;
 use remote::RemoteState;
 pub(super) use remote::same_service;
 use retry::{FailedPushes, FailureLog, Retries};
@@ -143,6 +158,7 @@ pub struct Sync {
     fingerprint: Option<u64>,
     /// The units that may differ from the catalog.
     dirty: BTreeSet<Unit>,
+    order: WriteOrder,
     /// Services with local changes that the catalog does not have yet, since when.
     unsynced_since: BTreeMap<Key, Instant>,
     /// The pushes under way.
@@ -204,6 +220,7 @@ impl Sync {
             remote: None,
             fingerprint: None,
             dirty: BTreeSet::new(),
+            order: WriteOrder::default(),
             unsynced_since: BTreeMap::new(),
             pushes: BTreeMap::new(),
             queued: BTreeMap::new(),
@@ -325,7 +342,9 @@ impl Sync {
     /// A push that was refused or failed is ignored until it is repeated.
     pub fn owes(&self, service: &Key) -> bool {
         let unit = Unit::Service(Arc::clone(service));
-        self.dirty.contains(&unit) || self.pushes.values().any(|push| push.unit == unit)
+        self.dirty.contains(&unit)
+            || self.order.is_waiting(service)
+            || self.pushes.values().any(|push| push.unit == unit)
     }
 
     /// Schedules a full sync after a backoff.
@@ -347,6 +366,20 @@ impl Sync {
         SyncTicket(self.last_ticket)
     }
 
+    /// Notes that an instance may differ from the catalog, and whether that would be an addition.
+    fn mark_dirty(&mut self, key: Key, local: &Local) {
+        let is_new = || self.remote.as_ref().is_some_and(|remote| !remote.services.contains_key(&key));
+        match local.services.get(&key) {
+            Some(entry)
+                if !local.denied().contains(&key) && (is_new() || local.status_of(&key) != Status::Critical) =>
+            {
+                self.order.add(entry.row.name.folded(), &key, self.last_ticket);
+            }
+            _ => self.order.cancel_addition(&key),
+        }
+        self.dirty.insert(Unit::Service(key));
+    }
+
     /// Collects local changes, begins a full sync if one is due, and pushes differences.
     fn advance(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
         for key in local.take_touched() {
@@ -355,9 +388,8 @@ impl Sync {
                 self.resync(now);
             }
             self.unsynced_since.entry(Arc::clone(&key)).or_insert(now);
-            let unit = Unit::Service(key);
-            self.denied.remove(&unit);
-            self.dirty.insert(unit);
+            self.denied.remove(&Unit::Service(Arc::clone(&key)));
+            self.mark_dirty(key, local);
         }
         if self.leader_known && self.fetch.is_none() && self.next_full_sync.is_some_and(|at| at <= now) {
             let ticket = self.next_ticket();
@@ -367,28 +399,41 @@ impl Sync {
             self.retries.begin_attempt();
             effects.push(SyncEffect::Fetch { ticket, known: self.fingerprint });
         }
-        self.send_queued(now, effects);
+        self.send_queued(now, local, effects);
         // Taken out for the loop, which needs `self` mutably.
         let Some(remote) = self.remote.take() else { return };
-        let busy: BTreeSet<Unit> = self.pushes.values().map(|push| push.unit.clone()).collect();
+        let mut busy: BTreeSet<Unit> = self.pushes.values().map(|push| push.unit.clone()).collect();
         while self.pushes.len() < IN_FLIGHT_MAX {
             // Services wait for the node, which their own tokens may not create.
             if !remote.has_node(local.node()) && self.pushes.values().any(|push| push.unit == Unit::Node) {
                 break;
             }
-            let Some(unit) = self.dirty.iter().find(|unit| !busy.contains(unit)).cloned() else { break };
+            let Some(unit) = self.dirty.iter().find(|unit| !busy.contains(unit)).cloned() else {
+                let ready = self.order.take_ready();
+                if ready.is_empty() {
+                    break;
+                }
+                self.dirty.extend(ready.into_iter().map(Unit::Service));
+                continue;
+            };
             self.dirty.remove(&unit);
             let Some((command, credential)) = self.next_write(now, &unit, local, &remote, rng) else {
-                if let Unit::Service(key) = &unit {
+                if let Unit::Service(key) = &unit
+                    && !self.order.is_waiting(key)
+                {
                     self.unsynced_since.remove(key);
                 }
                 continue;
             };
             let ticket = self.next_ticket();
             effects.push(SyncEffect::Push { ticket, command: command.clone(), credential: credential.clone() });
+            busy.insert(unit.clone());
             self.pushes.insert(ticket, Push { unit, command, credential, since: now, outdated: false });
         }
         self.remote = Some(remote);
+        // What has waited for the last additions must not wait until nothing else is left to push.
+        self.dirty.extend(self.order.take_ready().into_iter().map(Unit::Service));
+        self.send_queued(now, local, effects);
         if self.fetch.is_none() && self.pushes.is_empty() {
             self.retries.end_attempt();
             self.failures.prune();

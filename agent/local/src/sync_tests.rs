@@ -1,4 +1,5 @@
 mod acl;
+mod order;
 mod overload;
 
 use super::sync::IN_FLIGHT_MAX;
@@ -67,39 +68,43 @@ impl Bench {
     fn answer(&mut self) {
         while !self.out.is_empty() {
             for effect in std::mem::take(&mut self.out) {
-                match effect {
-                    SyncEffect::Fetch { ticket, known } => {
-                        self.fetches += 1;
-                        let part = self.store.part(&Scope::Node(self.local.node().name.to_string()));
-                        let part = if self.blind { Store::default() } else { part };
-                        let rows = if self.down || self.overloaded {
-                            Err(SyncError::Failed("no leader".into()))
-                        } else if known.is_some() && part.fingerprint() == known {
-                            self.spared += 1;
-                            Ok(FetchResult::Unchanged)
-                        } else {
-                            Ok(FetchResult::Rows(Box::new(part)))
-                        };
-                        self.sync.fetched(self.now, ticket, rows, &mut self.local, &mut self.rng, &mut self.out);
-                    }
-                    SyncEffect::Push { ticket, command, credential } => {
-                        self.pushes += 1;
-                        let result = if let Err(denied) = self.authorize(&command, &credential) {
-                            Err(denied)
-                        } else if self.down {
-                            Err(SyncError::Failed("no leader".into()))
-                        } else {
-                            match self.write(command) {
-                                Outcome::Refused(refusal) => Err(SyncError::Refused(refusal)),
-                                _ => Ok(()),
-                            }
-                        };
-                        self.sync.pushed(self.now, ticket, result, &mut self.local, &mut self.rng, &mut self.out);
-                    }
-                    SyncEffect::Warn(message) => self.warnings.push(message),
-                    SyncEffect::Told(_) | SyncEffect::Info(_) => {}
-                }
+                self.carry_out(effect);
             }
+        }
+    }
+
+    fn carry_out(&mut self, effect: SyncEffect) {
+        match effect {
+            SyncEffect::Fetch { ticket, known } => {
+                self.fetches += 1;
+                let part = self.store.part(&Scope::Node(self.local.node().name.to_string()));
+                let part = if self.blind { Store::default() } else { part };
+                let rows = if self.down || self.overloaded {
+                    Err(SyncError::Failed("no leader".into()))
+                } else if known.is_some() && part.fingerprint() == known {
+                    self.spared += 1;
+                    Ok(FetchResult::Unchanged)
+                } else {
+                    Ok(FetchResult::Rows(Box::new(part)))
+                };
+                self.sync.fetched(self.now, ticket, rows, &mut self.local, &mut self.rng, &mut self.out);
+            }
+            SyncEffect::Push { ticket, command, credential } => {
+                self.pushes += 1;
+                let result = if let Err(denied) = self.authorize(&command, &credential) {
+                    Err(denied)
+                } else if self.down {
+                    Err(SyncError::Failed("no leader".into()))
+                } else {
+                    match self.write(command) {
+                        Outcome::Refused(refusal) => Err(SyncError::Refused(refusal)),
+                        _ => Ok(()),
+                    }
+                };
+                self.sync.pushed(self.now, ticket, result, &mut self.local, &mut self.rng, &mut self.out);
+            }
+            SyncEffect::Warn(message) => self.warnings.push(message),
+            SyncEffect::Told(_) | SyncEffect::Info(_) => {}
         }
     }
 

@@ -21,7 +21,7 @@ const FAILURE_OUTPUT_DELAY_MAX: Duration = Duration::from_secs(10);
 
 impl Sync {
     /// The next write that brings the catalog closer to the local state of one unit, and whose token it needs; `None`
-    /// if they match, or if it has to wait for the next full sync.
+    /// if they match, or if it has to wait for the next full sync or for an addition.
     pub(super) fn next_write(
         &mut self,
         now: Instant,
@@ -50,37 +50,48 @@ impl Sync {
                     .filter(|coordinate| is_coordinate_outdated(coordinate, remote.coordinate.as_ref()))?;
                 Command::Coordinate(NodeCoordinate { node: node.name.clone(), coordinate })
             }
-            Unit::Service(key) => {
-                if local.services.get(key).is_some_and(|service| !remote.supports(&service.row)) {
-                    self.schedule_full_sync(now + self.level_delay);
-                    self.level_delay = LEVEL_INTERVAL;
-                }
-                if let Some(listed) = remote.services.get(key).filter(|_| !remote.unconfirmed_services.contains(key)) {
-                    local.confirm_tags(key, &listed.tags);
-                }
-                if self.needs_read && !self.denied.contains_key(unit) && would_write_tags(key, local, remote) {
-                    return None;
-                }
-                let mut changed_checks = Vec::new();
-                for check in local.checks_of(key) {
-                    let local_row = &local.checks[check];
-                    let remote_row = remote.checks.get(&(Arc::clone(key), Arc::clone(check)));
-                    let remote_row = remote_row.filter(|_| !remote.unconfirmed_checks.contains(check));
-                    if self.is_check_due(now, key, check, &local_row.row, remote_row, rng) {
-                        changed_checks.push(local_row);
-                    }
-                }
-                let denied = self.denied.get(unit).map(Vec::as_slice).unwrap_or_default();
-                let diff = ServiceDiff { key, local, remote, changed_checks: &changed_checks, denied };
-                let write = diff.next_write();
-                if write.is_none() {
-                    let is_denied = !denied.is_empty() && diff.lacks_rows();
-                    local.set_denied(key, is_denied);
-                }
-                return write;
-            }
+            Unit::Service(key) => return self.next_service_write(now, key, local, remote, rng),
         };
         (!self.denied.contains_key(unit)).then_some((command, Credential::Agent))
+    }
+
+    fn next_service_write(
+        &mut self,
+        now: Instant,
+        key: &Key,
+        local: &mut Local,
+        remote: &RemoteState,
+        rng: &mut Rng,
+    ) -> Option<(Command, Credential)> {
+        let unit = &Unit::Service(Arc::clone(key));
+        if local.services.get(key).is_some_and(|service| !remote.supports(&service.row)) {
+            self.schedule_full_sync(now + self.level_delay);
+            self.level_delay = LEVEL_INTERVAL;
+        }
+        if let Some(listed) = remote.confirmed_service(key) {
+            local.confirm_tags(key, &listed.tags);
+        }
+        if self.needs_read && !self.denied.contains_key(unit) && would_write_tags(key, local, remote) {
+            return None;
+        }
+        let mut changed_checks = Vec::new();
+        for check in local.checks_of(key) {
+            let local_row = &local.checks[check];
+            let remote_row = remote.checks.get(&(Arc::clone(key), Arc::clone(check)));
+            let remote_row = remote_row.filter(|_| !remote.unconfirmed_checks.contains(check));
+            if self.is_check_due(now, key, check, &local_row.row, remote_row, rng) {
+                changed_checks.push(local_row);
+            }
+        }
+        let denied = self.denied.get(unit).map(Vec::as_slice).unwrap_or_default();
+        let diff = ServiceDiff { key, local, remote, changed_checks: &changed_checks, denied };
+        let Some(write) = diff.next_write() else {
+            let is_denied = !denied.is_empty() && diff.lacks_rows();
+            local.set_denied(key, is_denied);
+            self.order.finish(key);
+            return None;
+        };
+        diff.withdraws_from().is_none_or(|name| self.order.try_withdraw(name, key, self.last_ticket)).then_some(write)
     }
 
     /// Whether a check must be pushed now. If only its output has changed, that may wait.
@@ -128,6 +139,6 @@ impl Sync {
 /// Whether the next write of a service would include tags that the catalog owns. It then waits for a read of the present ones.
 pub(super) fn would_write_tags(key: &Key, local: &Local, remote: &RemoteState) -> bool {
     let entry = local.services.get(key).filter(|entry| entry.follows_catalog());
-    let listed = remote.services.get(key).filter(|_| !remote.unconfirmed_services.contains(key));
+    let listed = remote.confirmed_service(key);
     entry.zip(listed).is_some_and(|(entry, listed)| !same_service(&entry.row, listed))
 }

@@ -8,7 +8,7 @@ use crate::credential::Credential;
 use crate::state::{Key, Local, LocalCheck};
 use lictor_catalog::command::{Command, Deregister, Register};
 use lictor_catalog::model::{SERF_HEALTH, folded};
-use lictor_catalog::{Check, Index, Service};
+use lictor_catalog::{Check, Index, Service, Status};
 use std::sync::Arc;
 
 /// Maximum number of checks in a write that does not include their service.
@@ -58,6 +58,13 @@ impl ServiceDiff<'_> {
     /// Whether the catalog lacks the present state of the service or of a check.
     pub(super) fn lacks_rows(&self) -> bool {
         matches!(Self { denied: &[], ..*self }.next_write(), Some((Command::Register(_), _)))
+    }
+
+    /// The folded name of the service that may lose this instance by the next write.
+    pub(super) fn withdraws_from(&self) -> Option<Key> {
+        let listed = &self.remote.services.get(self.key)?.name;
+        let has_name = self.local.services.get(self.key).is_some_and(|entry| entry.row.name == *listed);
+        (!has_name || self.local.status_of(self.key) == Status::Critical).then(|| listed.folded())
     }
 
     fn usable(&self, candidates: impl IntoIterator<Item = Credential>) -> Option<Credential> {

@@ -6,6 +6,7 @@ use crate::state::{Key, Local};
 use lictor_base::backoff::stretch;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -93,8 +94,11 @@ impl Sync {
         }
         let keys = local.services.keys().chain(fresh.services.keys()).cloned();
         let of_checks = fresh.checks.keys().map(|(service, _)| Arc::clone(service));
-        self.dirty.extend(keys.chain(of_checks).chain([Key::from("")]).map(Unit::Service));
-        self.dirty.extend([Unit::Node, Unit::Coordinate]);
+        let keys: BTreeSet<Key> = keys.chain(of_checks).chain([Key::from("")]).collect();
         self.remote = Some(fresh);
+        for key in keys {
+            self.mark_dirty(key, local);
+        }
+        self.dirty.extend([Unit::Node, Unit::Coordinate]);
     }
 }

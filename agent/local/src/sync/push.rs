@@ -30,9 +30,10 @@ impl Sync {
         self.queued.remove(&ticket);
     }
 
-    pub(super) fn send_queued(&mut self, now: Instant, effects: &mut Vec<SyncEffect>) {
+    pub(super) fn send_queued(&mut self, now: Instant, local: &Local, effects: &mut Vec<SyncEffect>) {
         for (ticket, push) in std::mem::take(&mut self.queued) {
-            if self.pushes.len() >= IN_FLIGHT_MAX || self.pushes.values().any(|sent| sent.unit == push.unit) {
+            let is_busy = self.pushes.len() >= IN_FLIGHT_MAX || self.pushes.values().any(|sent| sent.unit == push.unit);
+            if is_busy || self.would_overtake(ticket, &push.command, local) {
                 self.queued.insert(ticket, push);
                 continue;
             }
@@ -43,6 +44,13 @@ impl Sync {
             });
             self.pushes.insert(ticket, Push { since: now, ..push });
         }
+    }
+
+    /// Whether this is a drain that the servers would decide without an earlier addition to its service.
+    fn would_overtake(&self, ticket: SyncTicket, command: &Command, local: &Local) -> bool {
+        let Command::Drain { service_id, .. } = command else { return false };
+        let instance = local.services.get(&service_id.folded());
+        instance.is_some_and(|entry| self.order.additions_until(&entry.row.name.folded(), ticket.0).next().is_some())
     }
 
     /// Takes the result of a push.
@@ -67,11 +75,16 @@ impl Sync {
                 }
                 let changed = push.unit.key().and_then(|key| self.unsynced_since.remove(&key));
                 effects.extend(changed.map(|since| SyncEffect::Told(now.since(since))));
-                // The unit may need more writes, or have changed meanwhile.
-                self.dirty.insert(push.unit);
                 self.dirty.extend(self.failed_pushes.take_all());
                 effects.extend(log_line(&push.command).map(SyncEffect::Info));
                 self.record_push(push.command);
+                if let Unit::Service(key) = &push.unit
+                    && self.remote.as_ref().is_some_and(|remote| remote.is_available(key))
+                {
+                    self.order.confirm(key, ticket.0);
+                }
+                // The unit may need more writes, or have changed meanwhile.
+                self.dirty.insert(push.unit);
             }
             // The client gets the refusal of its drain, and nothing is to be retried.
             Err(SyncError::Refused(_) | SyncError::Denied(_)) if matches!(push.command, Command::Drain { .. }) => {}
@@ -134,7 +147,8 @@ impl Sync {
             SyncError::Refused(_) => {
                 let message = format!("{unit}: {error}");
                 // The node is only refused for its name or id, which gossip reports.
-                if matches!(unit, Unit::Service(_)) {
+                if let Unit::Service(key) = &unit {
+                    self.order.finish(key);
                     self.refusals.insert(unit, LastRefusal { message: message.clone(), has_recurred: true });
                 }
                 self.push_refused(now, rng);

@@ -6,7 +6,7 @@
 use crate::state::Key;
 use lictor_catalog::command::{Command, Deregister, Register};
 use lictor_catalog::model::{Extension, ServiceId, folded};
-use lictor_catalog::{Check, Coordinate, Node, Service, Store};
+use lictor_catalog::{Check, Coordinate, Node, Service, Status, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -61,6 +61,17 @@ impl RemoteState {
         let from = (Arc::clone(service), Key::from(""));
         let service = Arc::clone(service);
         self.checks.range(from..).take_while(move |((of, _), _)| *of == service).map(|((_, key), row)| (key, row))
+    }
+
+    /// Whether the catalog surely has this instance, without a critical check.
+    pub(super) fn is_available(&self, service: &Key) -> bool {
+        let mut checks = self.checks_of(service);
+        self.confirmed_service(service).is_some()
+            && checks.all(|(key, check)| check.status != Status::Critical && !self.unconfirmed_checks.contains(key))
+    }
+
+    pub(super) fn confirmed_service(&self, key: &Key) -> Option<&Arc<Service>> {
+        if self.unconfirmed_services.contains(key) { None } else { self.services.get(key) }
     }
 
     pub(super) fn owner_of(&self, check: &Key) -> Option<&Key> {
