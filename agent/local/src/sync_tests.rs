@@ -34,6 +34,8 @@ struct Bench {
     down: bool,
     /// Reads are refused, and writes are served.
     overloaded: bool,
+    /// Reads are served, and writes have no result.
+    read_only: bool,
     /// The agent may not read its node.
     blind: bool,
 }
@@ -56,6 +58,7 @@ impl Bench {
             warnings: Vec::new(),
             down: false,
             overloaded: false,
+            read_only: false,
             blind: false,
         }
     }
@@ -93,7 +96,7 @@ impl Bench {
                 self.pushes += 1;
                 let result = if let Err(denied) = self.authorize(&command, &credential) {
                     Err(denied)
-                } else if self.down {
+                } else if self.down || self.read_only {
                     Err(SyncError::Failed("no leader".into()))
                 } else {
                     match self.write(command) {

@@ -103,7 +103,14 @@ impl ServiceDiff<'_> {
     fn remove_extra_check(&self) -> Option<Write> {
         let is_extra = |key: &Key| !self.local.checks.contains_key(key) && !self.local.check_expected(key);
         let mut checks = self.remote.checks_of(self.key).filter(|(key, _)| is_extra(key));
-        checks.find_map(|(_, check)| self.remove_check(check, [self.local.credential_of(self.key), Credential::Agent]))
+        checks.find_map(|(key, check)| {
+            let mut candidates = [self.local.credential_of(self.key), Credential::Agent];
+            // Only the agent's token may remove a check that does not exist yet.
+            if self.remote.unconfirmed_checks.contains(key) {
+                candidates.reverse();
+            }
+            self.remove_check(check, candidates)
+        })
     }
 
     /// Removes a check from its former service, for which the token of its new one may have no permission.

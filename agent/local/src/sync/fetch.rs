@@ -88,9 +88,12 @@ impl Sync {
     }
 
     /// A fresh read replaces the believed state, and everything is compared with it.
-    fn replace_remote(&mut self, fresh: RemoteState, local: &mut Local) {
-        for (key, remote_row) in &fresh.services {
+    fn replace_remote(&mut self, mut fresh: RemoteState, local: &mut Local) {
+        for (key, remote_row) in fresh.services.iter().filter(|(key, _)| !fresh.unconfirmed_services.contains(*key)) {
             local.adopt_tags(key, &remote_row.tags);
+        }
+        if let Some(former) = &self.remote {
+            fresh.keep_unconfirmed(former);
         }
         let keys = local.services.keys().chain(fresh.services.keys()).cloned();
         let of_checks = fresh.checks.keys().map(|(service, _)| Arc::clone(service));

@@ -6,6 +6,7 @@ use crate::state::{Key, Local};
 use lictor_base::backoff::stretch;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
+use lictor_catalog::Refusal;
 use lictor_catalog::command::{Command, Deregister};
 use lictor_catalog::model::{Condition, ConditionKind};
 use std::time::Duration;
@@ -68,7 +69,8 @@ impl Sync {
             self.schedule_full_sync(now);
         }
         match result {
-            Ok(()) => {
+            // A token without `node:write` gets this refusal for a removal that has nothing left to do.
+            Ok(()) | Err(SyncError::Refused(Refusal::Unknown(_))) => {
                 if push.unit == Unit::Node {
                     // The coordinate can only be written once the node exists.
                     self.dirty.insert(Unit::Coordinate);

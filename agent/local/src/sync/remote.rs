@@ -5,7 +5,7 @@
 
 use crate::state::Key;
 use lictor_catalog::command::{Command, Deregister, Register};
-use lictor_catalog::model::{Extension, ServiceId, folded};
+use lictor_catalog::model::{CheckId, Extension, ServiceId, folded};
 use lictor_catalog::{Check, Coordinate, Node, Service, Status, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -130,8 +130,34 @@ impl RemoteState {
             }
             Command::Deregister(Deregister::Service(_, id)) => self.unconfirmed_services.extend([id.folded()]),
             Command::Deregister(Deregister::Check(_, id)) => self.unconfirmed_checks.extend([id.folded()]),
-            // The next read shows what became of a drain.
+            Command::Drain { ref service_id, .. } => {
+                let check = CheckId::maintenance_of(service_id).folded();
+                self.apply(command);
+                self.unconfirmed_checks.insert(check);
+            }
             _ => {}
+        }
+    }
+
+    /// Takes over the rows that were in doubt before this read, since their writes may still be applied.
+    pub(super) fn keep_unconfirmed(&mut self, former: &Self) {
+        for key in &former.unconfirmed_services {
+            if let Some(row) = former.services.get(key) {
+                self.services.entry(Arc::clone(key)).or_insert_with(|| Arc::clone(row));
+                self.unconfirmed_services.insert(Arc::clone(key));
+            }
+        }
+        for ((service, key), row) in
+            former.checks.iter().filter(|((_, key), _)| former.unconfirmed_checks.contains(key))
+        {
+            // The catalog refuses a check without its service, and only a read ends a removal request.
+            if row.is_removal_request() || !(service.is_empty() || self.services.contains_key(service)) {
+                continue;
+            }
+            if self.owner_of(key).is_none() {
+                self.put_check(Check::clone(row));
+            }
+            self.unconfirmed_checks.insert(Arc::clone(key));
         }
     }
 

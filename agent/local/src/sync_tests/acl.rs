@@ -2,8 +2,8 @@
 
 use super::*;
 use crate::checks::CheckSpec;
-use lictor_catalog::Authorizer;
-use lictor_catalog::acl::{Access, Resource};
+use lictor_catalog::acl::{Access, Denied, Resource};
+use lictor_catalog::{Authorizer, Refusal};
 
 /// The tokens that exist. Each secret is the name of the node or service that it may write.
 pub(super) type Tokens = Vec<&'static str>;
@@ -29,7 +29,10 @@ impl Bench {
             Credential::Files => "",
         };
         let identity = Identity(if tokens.contains(&secret) { secret } else { "" });
-        command.permit(&self.store, &identity).map_err(|denied| SyncError::Denied(format!("{denied:?}")))
+        command.permit(&self.store, &identity).map_err(|denied| match denied {
+            Denied::Unknown(row) => SyncError::Refused(Refusal::Unknown(row)),
+            denied => SyncError::Denied(format!("{denied:?}")),
+        })
     }
 
     fn register_check(&mut self, body: &serde_json::Value) {

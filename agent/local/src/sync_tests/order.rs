@@ -1,4 +1,4 @@
-//! Within one service, a withdrawal never overtakes an earlier addition.
+//! Within one service, a withdrawal never overtakes an earlier addition, and a late write undoes no later one.
 
 use super::*;
 use serde_json::Value;
@@ -171,5 +171,35 @@ fn no_sequence_of_deploys_empties_the_service() {
         bench.after(2 * SECOND);
         live.sort();
         assert_eq!(bench.available("web"), live, "seed {seed}");
+    }
+}
+
+#[test]
+fn a_write_that_is_applied_after_a_read_is_still_undone() {
+    let removal = |id: &str| Change::DeregisterService(id.into());
+    for (change, reversal) in [
+        (registration("web", "new", "passing"), removal("new")),
+        (removal("old"), registration("web", "old", "passing")),
+        (maintenance("old", true), maintenance("old", false)),
+        (report("old", Status::Critical), report("old", Status::Passing)),
+    ] {
+        for is_applied in [true, false] {
+            let mut bench = Bench { tokens: Some(vec!["n1", "web"]), ..serving() };
+            bench.change(change.clone());
+            let Some(SyncEffect::Push { command, .. }) = bench.out.last().cloned() else { panic!("a push") };
+            bench.read_only = true;
+            bench.change(reversal.clone());
+            bench.answer();
+            bench.after(30 * SECOND);
+            if is_applied {
+                bench.write(command);
+            }
+            bench.read_only = false;
+            bench.after(SECOND);
+            assert_eq!(bench.available("web"), ["old"], "{change:?}");
+            bench.pushed();
+            bench.after(300 * SECOND);
+            assert_eq!(bench.pushed(), 0, "{change:?}");
+        }
     }
 }
