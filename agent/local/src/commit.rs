@@ -19,12 +19,12 @@ impl Local {
     pub(super) fn commit(&mut self, now: Instant, change: Change, effects: &mut Vec<Effect>) -> Result<(), Refused> {
         match change {
             Change::RegisterService { spec, replace_checks } => {
-                self.put_service(now, spec, replace_checks, Origin::Api, effects);
+                self.commit_service(now, spec, replace_checks, effects);
                 Ok(())
             }
             Change::RegisterSidecar { spec, replace_checks } => {
                 let key = spec.service.id.folded();
-                self.put_service(now, spec, replace_checks, Origin::Api, effects);
+                self.commit_service(now, spec, replace_checks, effects);
                 self.mark_sidecar(&key);
                 Ok(())
             }
@@ -72,6 +72,14 @@ impl Local {
             }
             // Reports of TTL checks need no disk and never wait.
             Change::UpdateCheck { .. } => Ok(()),
+        }
+    }
+
+    fn commit_service(&mut self, now: Instant, spec: ServiceSpec, replace_checks: bool, effects: &mut Vec<Effect>) {
+        let requested = self.requested_state(&spec, replace_checks);
+        self.put_service(now, spec, replace_checks, Origin::Api, effects);
+        if let Some(state) = requested {
+            self.state_tags(state);
         }
     }
 

@@ -6,7 +6,9 @@
 use super::effect::{Effect, Write};
 use super::record::{Record, RecordKey, RecordKind};
 use super::records;
+use super::spec::ServiceSpec;
 use super::state::{Key, Local, LocalService};
+use crate::checks::{CheckSpec, Placement};
 use lictor_catalog::Service;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -23,14 +25,25 @@ pub(super) struct ServiceState {
     tags: Vec<String>,
     defined: Option<DefinedTags>,
     is_denied: bool,
+    /// Only earlier releases read it.
     boot: String,
+}
+
+impl ServiceState {
+    pub(super) fn into_write(self) -> Write {
+        let key = Arc::clone(&self.key);
+        if self.defined.is_none() && !self.is_denied {
+            return Write::Remove(RecordKey::new(RecordKind::ServiceState, &key));
+        }
+        records::put(RecordKind::ServiceState, &key, &Record::ServiceState(self))
+    }
 }
 
 /// The tags in the definition of a service with `enable_tag_override`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DefinedTags {
     pub(super) tags: Vec<String>,
-    /// They were changed, and the catalog does not have them yet. Until it does, its own are outdated.
+    /// A request has stated them, or a file has changed them. Until their write is acknowledged, the catalog's are outdated.
     is_pending: bool,
 }
 
@@ -38,6 +51,11 @@ impl LocalService {
     /// Whether the catalog decides its tags now.
     pub(super) fn follows_catalog(&self) -> bool {
         self.defined.as_ref().is_some_and(|defined| !defined.is_pending)
+    }
+
+    /// Whether its tags must be written, whatever the catalog is believed to have.
+    pub(super) fn has_pending_tags(&self) -> bool {
+        self.defined.as_ref().is_some_and(|defined| defined.is_pending)
     }
 }
 
@@ -66,24 +84,77 @@ impl Local {
         service.enable_tag_override.then(|| DefinedTags { tags: service.tags.clone(), is_pending })
     }
 
-    /// Notes that the catalog has these tags, which may be the changed ones of the definition.
-    pub(super) fn confirm_tags(&mut self, key: &Key, tags: &[String]) {
-        if let Some(LocalService { defined: Some(defined), .. }) = self.services.get_mut(key)
+    /// The state that a request gives to a service with `enable_tag_override`, unless it repeats the last definition.
+    pub(super) fn requested_state(&self, spec: &ServiceSpec, replace_checks: bool) -> Option<ServiceState> {
+        if !spec.service.enable_tag_override || self.is_repetition(spec, replace_checks) {
+            return None;
+        }
+        let key = spec.service.id.folded();
+        let tags = spec.service.tags.clone();
+        let defined = Some(DefinedTags { tags: tags.clone(), is_pending: true });
+        Some(ServiceState {
+            is_denied: self.denied.contains(&key),
+            key,
+            tags,
+            defined,
+            boot: self.options.boot.clone(),
+        })
+    }
+
+    /// Whether a request equals the last definition in everything but its token.
+    fn is_repetition(&self, spec: &ServiceSpec, replace_checks: bool) -> bool {
+        let key = spec.service.id.folded();
+        let Some(LocalService { row, defined: Some(defined), .. }) = self.services.get(&key) else { return false };
+        let last = Service { node: spec.service.node.clone(), tags: defined.tags.clone(), ..Service::clone(row) };
+        let has_check = |check: &CheckSpec| {
+            let last = self.checks.get(&check.id.folded()).and_then(|entry| entry.spec.as_deref());
+            last.is_some_and(|last| *last == CheckSpec { token: last.token.clone(), ..check.clone() })
+        };
+        let existing = self.checks_of(&key).filter_map(|check| self.checks.get(check));
+        let embedded = existing.filter(|check| check.spec.is_some() && Placement::of(&check.row).is_embedded());
+        let drops_checks = replace_checks && embedded.count() > spec.checks.len();
+        last == spec.service && spec.checks.iter().all(has_check) && !drops_checks
+    }
+
+    /// Applies the result of [`Local::requested_state`] to the service, once that is put.
+    pub(super) fn state_tags(&mut self, state: ServiceState) {
+        if let Some(entry) = self.services.get_mut(&state.key) {
+            entry.defined = state.defined;
+            self.set_tags(&state.key, state.tags);
+        }
+    }
+
+    /// Notes that the catalog has acknowledged the write of this row.
+    pub(super) fn confirm_tags(&mut self, written: &Service) {
+        let key = written.id.folded();
+        if let Some(LocalService { defined: Some(defined), .. }) = self.services.get_mut(&key)
             && defined.is_pending
-            && defined.tags == tags
+            && defined.tags == written.tags
         {
             defined.is_pending = false;
-            self.unsaved_services.insert(Arc::clone(key));
+            self.unsaved_services.insert(key);
+        }
+    }
+
+    /// Keeps only the tags that definition and catalog shared. The catalog lacks the instance, so another one may have
+    /// taken over its role.
+    pub(super) fn drop_added_tags(&mut self, key: &Key) {
+        if let Some(LocalService { row, defined: Some(defined), .. }) = self.services.get(key) {
+            let shared: Vec<String> = row.tags.iter().filter(|tag| defined.tags.contains(tag)).cloned().collect();
+            self.adopt_tags(key, &shared);
         }
     }
 
     /// Takes over the catalog's tags, if it decides them.
     pub(super) fn adopt_tags(&mut self, key: &Key, tags: &[String]) {
-        let Some(entry) = self.services.get_mut(key) else { return };
-        if !entry.follows_catalog() || entry.row.tags == tags {
-            return;
+        if self.services.get(key).is_some_and(|entry| entry.follows_catalog() && entry.row.tags != tags) {
+            self.set_tags(key, tags.to_vec());
         }
-        entry.row = Arc::new(Service { tags: tags.to_vec(), ..(*entry.row).clone() });
+    }
+
+    fn set_tags(&mut self, key: &Key, tags: Vec<String>) {
+        let Some(entry) = self.services.get_mut(key) else { return };
+        entry.row = Arc::new(Service { tags, ..(*entry.row).clone() });
         let id = entry.row.id.clone();
         self.touch_service(&id);
         self.relabel_checks(key);
@@ -114,38 +185,30 @@ impl Local {
         }
         let unsaved = std::mem::take(&mut self.unsaved_services);
         if self.options.persist && !unsaved.is_empty() {
-            let writes = unsaved.iter().map(|key| self.service_state_write(key)).collect();
+            let writes = unsaved.iter().map(|key| self.service_state(key).into_write()).collect();
             effects.push(Effect::Persist { ticket: None, writes });
         }
     }
 
-    fn service_state_write(&self, key: &Key) -> Write {
+    fn service_state(&self, key: &Key) -> ServiceState {
         let entry = self.services.get(key);
-        let state = ServiceState {
+        ServiceState {
             key: Arc::clone(key),
             tags: entry.map(|entry| entry.row.tags.clone()).unwrap_or_default(),
             defined: entry.and_then(|entry| entry.defined.clone()),
             is_denied: self.denied.contains(key),
             boot: self.options.boot.clone(),
-        };
-        if state.defined.is_none() && !state.is_denied {
-            return Write::Remove(RecordKey::new(RecordKind::ServiceState, key));
         }
-        records::put(RecordKind::ServiceState, key, &Record::ServiceState(state))
     }
 
     pub(super) fn restore_service_state(&mut self, state: ServiceState) {
-        let ServiceState { key, mut tags, defined: stored, is_denied, boot } = state;
+        let ServiceState { key, tags, defined: stored, is_denied, boot: _ } = state;
         let exists = key.is_empty() || self.services.contains_key(&key);
         self.set_denied(&key, is_denied && exists);
         if let Some(stored) = stored
             && let Some(LocalService { defined: Some(defined), .. }) = self.services.get_mut(&key)
         {
             defined.is_pending = stored.is_pending || stored.tags != defined.tags;
-            // The instance was down, so another one may have taken over a role that the catalog had given to it.
-            if boot != self.options.boot {
-                tags.retain(|tag| defined.tags.contains(tag));
-            }
             self.adopt_tags(&key, &tags);
         }
         // Parts of the record may no longer apply.

@@ -5,6 +5,7 @@ use super::effect::Write;
 use super::maintenance::{self, Drain, Mode};
 use super::record::{RecordKey, RecordKind};
 use super::records;
+use super::service_state::ServiceState;
 use super::spec::ServiceSpec;
 use super::state::{Key, Local};
 use crate::checks::{CheckSpec, Placement};
@@ -98,6 +99,8 @@ impl Local {
             return Ok(ChangePlan::Writes(Vec::new()));
         }
         let mut writes = vec![records::registration(spec.service.clone(), spec.token.clone(), is_sidecar)];
+        // In the same transaction, or a crash could leave the new definition with the adopted tags of the old one.
+        writes.extend(self.requested_state(spec, replace_checks).map(ServiceState::into_write));
         for check in &spec.checks {
             writes.push(records::check(check, Placement::Embedded));
         }

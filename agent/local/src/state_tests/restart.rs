@@ -125,6 +125,12 @@ fn with_role(tag: &str) -> Value {
 }
 
 impl Bench {
+    /// The catalog acknowledges the service.
+    fn confirm(&mut self) {
+        let row = Arc::clone(&self.local.view().0["web"]);
+        self.local.confirm_tags(&row);
+    }
+
     fn demote(&mut self) {
         self.local.adopt_tags(&"web".into(), &["replica".to_owned()]);
         self.local.settle(self.now, &mut self.effects);
@@ -139,6 +145,7 @@ impl Bench {
 #[test]
 fn adopted_tags_stay_until_a_registration_sets_others() {
     for (mut bench, files) in from_each_source(&with_role("primary")) {
+        bench.confirm();
         bench.demote();
         bench.reload(files.clone());
         let mut bench = bench.restart_after(1, &files).restart_after(1, &files);
@@ -190,13 +197,33 @@ fn a_stored_service_state_still_reads() {
 }
 
 #[test]
-fn a_reboot_brings_back_neither_a_removed_tag_nor_an_added_one() {
+fn an_instance_that_the_catalog_lacks_gets_neither_a_removed_tag_nor_an_added_one() {
     let definition = json!({"Name": "web", "Tags": ["v1", "primary"], "EnableTagOverride": true});
     for (mut bench, files) in from_each_source(&definition) {
+        bench.confirm();
         bench.local.adopt_tags(&"web".into(), &["v1".to_owned(), "leader".to_owned()]);
         bench.reload(files.clone());
-        assert_eq!(bench.restart(SECOND, bench.next_boot(), files).tags(), "v1");
+        for options in [bench.options(), bench.next_boot()] {
+            let mut next = bench.restart(SECOND, options, files.clone());
+            assert_eq!(next.tags(), "v1,leader");
+            next.local.drop_added_tags(&"web".into());
+            assert_eq!(next.tags(), "v1");
+        }
     }
+}
+
+#[test]
+fn the_tags_of_a_request_are_stored_with_its_definition() {
+    let mut definition = with_role("primary");
+    let mut bench = Bench::new();
+    bench.apply(service(&definition)).unwrap();
+    bench.confirm();
+    bench.demote();
+    definition["Port"] = json!(81);
+    bench.local.apply(bench.now, service(&definition), &mut bench.effects).unwrap();
+    let Some(Effect::Persist { writes, .. }) = bench.effects.pop() else { panic!("a write") };
+    bench.write(writes);
+    assert_eq!(bench.restart_after(1, &[]).tags(), "primary");
 }
 
 #[test]

@@ -68,8 +68,8 @@ impl Sync {
             self.schedule_full_sync(now + self.level_delay);
             self.level_delay = LEVEL_INTERVAL;
         }
-        if let Some(listed) = remote.confirmed_service(key) {
-            local.confirm_tags(key, &listed.tags);
+        if !remote.services.contains_key(key) {
+            local.drop_added_tags(key);
         }
         if self.needs_read && !self.denied.contains_key(unit) && would_write_tags(key, local, remote) {
             return None;

@@ -45,7 +45,9 @@ impl ServiceDiff<'_> {
                 self.register_service(local_row).or_else(|| self.remove_service())
             }
             Some(remote_row)
-                if !same_service(&local_row, remote_row) || self.remote.unconfirmed_services.contains(self.key) =>
+                if !same_service(&local_row, remote_row)
+                    || self.remote.unconfirmed_services.contains(self.key)
+                    || entry.has_pending_tags() =>
             {
                 self.register_service(local_row).or_else(|| self.update_checks())
             }

@@ -79,7 +79,7 @@ impl Sync {
                 effects.extend(changed.map(|since| SyncEffect::Told(now.since(since))));
                 self.dirty.extend(self.failed_pushes.take_all());
                 effects.extend(log_line(&push.command).map(SyncEffect::Info));
-                self.record_push(push.command);
+                self.record_push(push.command, local);
                 if let Unit::Service(key) = &push.unit
                     && self.remote.as_ref().is_some_and(|remote| remote.is_available(key))
                 {
@@ -99,12 +99,15 @@ impl Sync {
     }
 
     /// A push was applied, so the catalog has its content.
-    fn record_push(&mut self, command: Command) {
+    fn record_push(&mut self, command: Command, local: &mut Local) {
         // Coordinates are no part of the fingerprint.
         if !matches!(command, Command::Coordinate(_)) {
             self.fingerprint = None;
         }
         if let Command::Register(register) = &command {
+            if let Some(service) = &register.service {
+                local.confirm_tags(service);
+            }
             for check in &register.checks {
                 self.delayed_outputs.remove(&(check.service_id.folded(), check.id.folded()));
             }

@@ -1,6 +1,7 @@
 //! Two invariants of a production cluster, under seeded sequences of changes. `.ci/seeds` runs 300 seeds.
 //!
-//! - A restart or an unchanged reload changes no tag and no unexpired status, in either direction.
+//! - A restart or an unchanged reload changes no tag and no unexpired status, in either direction. An instance that has
+//!   left the catalog loses only the tags that its definition lacks.
 //! - The loss of the servers changes no records of a cached answer, apart from the agent's own instances.
 
 use crate::production::Token;
@@ -33,6 +34,8 @@ fn pick<T: Copy>(rng: &mut Rng, choices: &[T]) -> T {
 struct Instance {
     id: &'static str,
     port: u16,
+    defined_role: &'static str,
+    /// Empty without a tag.
     role: &'static str,
     status: Status,
     deadline: u64,
@@ -40,7 +43,15 @@ struct Instance {
 
 impl Instance {
     fn new(id: &'static str, port: u16, now: u64, rng: &mut Rng) -> Self {
-        Self { id, port, role: pick(rng, &ROLES), status: pick(rng, &STATUSES), deadline: now + TTL }
+        let role = pick(rng, &ROLES);
+        Self { id, port, defined_role: role, role, status: pick(rng, &STATUSES), deadline: now + TTL }
+    }
+
+    /// The catalog has lost it.
+    fn drop_added_role(&mut self) {
+        if self.role != self.defined_role {
+            self.role = "";
+        }
     }
 
     fn definition(&self, ttl: u64) -> Value {
@@ -98,7 +109,7 @@ impl World {
                 let status = world.process(node).unwrap().local.checks[instance.id].status;
                 assert!(instance.allows(status, world.now), "{status} at {}: {instance:?}", world.now);
                 let row = leader.and_then(|leader| leader.view.store.service(&name, instance.id));
-                assert!(row.is_none_or(|row| row.tags == [instance.role]), "{row:?}: {instance:?}");
+                assert!(row.is_none_or(|row| row.tags.concat() == instance.role), "{row:?}: {instance:?}");
             }
             false
         });
@@ -148,7 +159,10 @@ fn a_restart_or_a_reload_changes_no_tag_and_no_unexpired_status() {
             }
             let mut span = SECOND + rng.below(6 * SECOND);
             if world.process(node).is_none() {
-                world.run(rng.below(12 * SECOND));
+                world.run(SECOND + rng.below(12 * SECOND));
+                if world.process(0).unwrap().view.store.node(&world.nodes[node].name).is_none() {
+                    instances.iter_mut().for_each(Instance::drop_added_role);
+                }
                 world.start(node);
                 span += 8 * SECOND;
             }
@@ -178,16 +192,27 @@ fn a_reload_writes_tags_only_if_the_file_has_changed_them() {
 }
 
 #[test]
-fn a_changed_registration_keeps_the_tags_of_a_failover_just_before_it() {
-    let mut world = cluster(Algorithm::Raft, 0);
-    let [_, mut instance] = world.add_instances(CLIENT, TTL, &mut Rng::new(0));
-    let mut definition = instance.definition(TTL);
-    definition["Port"] = 9.into();
-    world.set_role(CLIENT, &mut instance, "demoted");
-    world.put_as("extra", CLIENT, "/v1/agent/service/register", &definition.to_string());
-    world.run(SECOND);
-    let row = world.process(0).unwrap().view.store.service(&world.nodes[CLIENT].name, "http").unwrap();
-    assert_eq!((row.port, &*row.tags.concat()), (9, "demoted"));
+fn a_request_states_the_tags_unless_only_its_token_has_changed() {
+    for (field, value, is_repetition) in [
+        ("/Port", json!(2), true),
+        ("/Token", json!(Token::Management.secret()), true),
+        ("/Port", json!(9), false),
+        ("/Check/TTL", json!("1h"), false),
+    ] {
+        // Before and after the agent has adopted the tag.
+        for delay in [0, 10 * SECOND] {
+            let mut world = cluster(Algorithm::Raft, 0);
+            let [_, mut instance] = world.add_instances(CLIENT, TTL, &mut Rng::new(0));
+            let mut definition = instance.definition(TTL);
+            *definition.pointer_mut(field).unwrap() = value.clone();
+            world.set_role(CLIENT, &mut instance, "demoted");
+            world.run(delay);
+            world.put_with(Token::Management, CLIENT, "/v1/agent/service/register", &definition.to_string());
+            world.run(10 * SECOND);
+            let row = world.process(0).unwrap().view.store.service(&world.nodes[CLIENT].name, "http").unwrap();
+            assert_eq!(row.tags, [if is_repetition { "demoted" } else { instance.defined_role }], "{field} = {value}");
+        }
+    }
 }
 
 #[test]
@@ -202,6 +227,7 @@ fn a_demotion_outlasts_a_leave_without_a_quorum() {
     (0..2).for_each(|server| world.start(server));
     world.run(15 * SECOND);
     assert_eq!(world.process(2).unwrap().view.store.node(&world.nodes[CLIENT].name), None);
+    instances[0].drop_added_role();
     world.start(CLIENT);
     world.run_and_compare(10 * SECOND, CLIENT, &instances);
 }
