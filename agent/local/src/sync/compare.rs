@@ -86,8 +86,8 @@ impl Sync {
         let denied = self.denied.get(unit).map(Vec::as_slice).unwrap_or_default();
         let diff = ServiceDiff { key, local, remote, changed_checks: &changed_checks, denied };
         let Some(write) = diff.next_write() else {
-            let is_denied = !denied.is_empty() && diff.lacks_rows();
-            local.set_denied(key, is_denied);
+            let denied_write = diff.denied_write();
+            local.set_denied(key, matches!(denied_write, Some(Command::Register(_))));
             self.order.finish(key);
             return None;
         };

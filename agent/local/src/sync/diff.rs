@@ -54,12 +54,15 @@ impl ServiceDiff<'_> {
             Some(_) if self.changed_checks.is_empty() => self.remove_extra_check(),
             Some(_) => self.update_checks(),
         };
-        write.or_else(|| self.remove_moved_check())
+        write.or_else(|| self.remove_moved_check()).or_else(|| self.remove_denied_service())
     }
 
-    /// Whether the catalog lacks the present state of the service or of a check.
-    pub(super) fn lacks_rows(&self) -> bool {
-        matches!(Self { denied: &[], ..*self }.next_write(), Some((Command::Register(_), _)))
+    /// The write that would be next if no token had been denied; `None` if none has.
+    pub(super) fn denied_write(&self) -> Option<Command> {
+        if self.denied.is_empty() {
+            return None;
+        }
+        Self { denied: &[], ..*self }.next_write().map(|(command, _)| command)
     }
 
     /// The folded name of the service that may lose this instance by the next write.
@@ -98,6 +101,12 @@ impl ServiceDiff<'_> {
         let service = self.remote.services.get(self.key).filter(|_| **self.key != *SERVERS_SERVICE)?;
         let removal = Deregister::Service(self.local.node().name.clone(), service.id.clone());
         Some((Command::Deregister(removal), self.usable([Credential::Agent])?))
+    }
+
+    /// Removes a critical instance that its own tokens cannot update, since the catalog would go on serving it.
+    fn remove_denied_service(&self) -> Option<Write> {
+        let is_outdated = matches!(self.denied_write(), Some(Command::Register(_)));
+        if is_outdated && self.local.status_of(self.key) == Status::Critical { self.remove_service() } else { None }
     }
 
     /// Removes a check that only the catalog has. One that moved to another service is left to that service. One

@@ -143,7 +143,8 @@ fn a_service_whose_token_was_deleted_keeps_its_checks_until_it_is_removed() {
     bench.change(Change::DeregisterCheck("extra".into()));
     bench.answer();
     assert_eq!(bench.of_catalog().1, ["web"]);
-    let spec = ServiceSpec::parse(&json!({"Name": "web", "Token": "web", "Check": {"TTL": "1h"}})).unwrap();
+    let check = json!({"TTL": "1h", "Status": "passing"});
+    let spec = ServiceSpec::parse(&json!({"Name": "web", "Token": "web", "Check": check})).unwrap();
     bench.change(Change::RegisterService { spec, replace_checks: true });
     bench.answer();
     bench.after(SECOND * 10);
@@ -151,6 +152,30 @@ fn a_service_whose_token_was_deleted_keeps_its_checks_until_it_is_removed() {
     bench.change(Change::DeregisterService("web".into()));
     bench.answer();
     assert_eq!(bench.of_catalog(), (vec![], vec![]));
+}
+
+#[test]
+fn a_critical_instance_is_out_of_the_catalog_while_its_token_is_denied() {
+    let failure = Change::UpdateCheck { id: "web".into(), status: Status::Critical, output: String::new() };
+    for withdrawal in [failure, Change::ServiceMaintenance("web".into(), Some(String::new()))] {
+        let mut bench = Bench::with_tokens(&["n1", "web"]);
+        bench.register(&service("web", "web"));
+        bench.leader();
+        bench.report("web", Status::Passing, "");
+        bench.tokens = Some(vec!["n1"]);
+        bench.report("web", Status::Warning, "");
+        bench.after(SECOND * 10);
+        assert_eq!(bench.of_catalog().0, ["web"], "it still serves");
+        bench.change(withdrawal);
+        bench.answer();
+        assert_eq!(bench.of_catalog().0, [""; 0]);
+        let index = bench.index;
+        bench.after(SECOND * 200);
+        assert_eq!((bench.index, bench.sync.conditions().len()), (index, 1));
+        bench.tokens = Some(vec!["n1", "web"]);
+        bench.after(SECOND * 3);
+        assert!(bench.store.checks_of("n1").any(|check| check.status == Status::Critical));
+    }
 }
 
 #[test]
