@@ -2,7 +2,8 @@
 //!
 //! A registration passes through three stages. [`LocalRegistry::change`] validates it and has it written to disk.
 //! [`LocalRegistry::persisted`] applies it, and anti-entropy pushes it to the catalog. [`LocalRegistry::finish`]
-//! responds once nothing is left to push for its service, or after a short timeout.
+//! responds once nothing is left to push for its service, or after a short timeout. Deregistrations and maintenance apply
+//! in the first stage. Their responses still wait for the disk, but neither for long nor for its success.
 //!
 //! A drain with a minimum goes to the servers first, in order with the writes of anti-entropy. Its log entry decides
 //! (`catalog/src/store/drain.rs`), and it is applied here only once it is accepted.
@@ -73,6 +74,8 @@ pub struct LocalRegistry {
     rng: Rng,
     /// By the ticket of their write to disk.
     unpersisted: BTreeMap<lictor_local::Ticket, UnpersistedRequest>,
+    /// The same for changes that are in effect already.
+    applied: BTreeMap<lictor_local::Ticket, UnpersistedRequest>,
     /// Requests whose change is not in the catalog yet, the oldest first.
     unsynced: Vec<PendingResponse>,
     /// Drains by the ticket of their push, the oldest first.
@@ -125,6 +128,7 @@ impl LocalRegistry {
             sync: Sync::new(sync),
             rng,
             unpersisted: BTreeMap::new(),
+            applied: BTreeMap::new(),
             unsynced: Vec::new(),
             pending_drains: BTreeMap::new(),
             awaited_runs: Vec::new(),
@@ -173,7 +177,8 @@ impl LocalRegistry {
         let sync = self.sync.deadline().filter(|_| !self.is_sync_stopped);
         let response = self.unsynced.first().map(|pending| pending.expires);
         let drain = self.pending_drains.values().next().map(|drain| drain.expires);
-        [self.local.deadline(), sync, response, drain].into_iter().flatten().min()
+        let write = self.applied.values().next().map(|request| request.received + SYNC_TIMEOUT);
+        [self.local.deadline(), sync, response, drain, write].into_iter().flatten().min()
     }
 
     /// The services and checks as readers see them.
@@ -241,7 +246,8 @@ impl LocalRegistry {
         match self.local.apply(now, change, &mut self.local_effects) {
             Ok(Acceptance::Done) => self.respond_after_sync(now, ticket, service),
             Ok(Acceptance::Waiting(persisting)) => {
-                self.unpersisted.insert(persisting, UnpersistedRequest { ticket, service, received: now });
+                let requests = if self.local.is_staged(persisting) { &mut self.unpersisted } else { &mut self.applied };
+                requests.insert(persisting, UnpersistedRequest { ticket, service, received: now });
             }
             Err(refused) => self.answers.push((ticket, Err(refused))),
         }
@@ -250,6 +256,9 @@ impl LocalRegistry {
     /// A change was written to disk, or `failed` says why not.
     pub fn persisted(&mut self, now: Instant, persisted: lictor_local::Ticket, failed: Option<String>) {
         let result = self.local.persisted(now, persisted, failed.map_or(Ok(()), Err), &mut self.local_effects);
+        if let Some(request) = self.applied.remove(&persisted) {
+            return self.respond_after_sync(now, request.ticket, request.service);
+        }
         // The agent's own changes, such as the removal of a critical service, have no request.
         let Some(request) = self.unpersisted.remove(&persisted) else { return };
         match result {
@@ -278,6 +287,11 @@ impl LocalRegistry {
 
     /// Answers requests whose change is in the catalog, or that have waited long enough.
     fn respond_to_synced(&mut self, now: Instant) {
+        while let Some(oldest) = self.applied.first_entry()
+            && oldest.get().received + SYNC_TIMEOUT <= now
+        {
+            self.answers.push((oldest.remove().ticket, Ok(())));
+        }
         let sync = &self.sync;
         let cannot_sync = self.is_sync_stopped || self.servers == ServerReachability::Unreachable;
         let is_done =
@@ -380,8 +394,13 @@ impl LocalRegistry {
         self.local.settle(now, &mut self.local_effects);
     }
 
-    pub(crate) fn conditions(&self) -> Vec<lictor_catalog::model::Condition> {
-        self.sync.conditions().into_iter().chain(self.local.conditions()).collect()
+    pub(crate) fn conditions(&self, now: Instant) -> Vec<lictor_catalog::model::Condition> {
+        self.sync
+            .conditions()
+            .into_iter()
+            .chain(self.local.conditions())
+            .chain(self.local.disk_condition(now))
+            .collect()
     }
 
     pub(crate) fn protect(&mut self, services: &[ServiceId]) {
@@ -547,6 +566,27 @@ mod tests {
         let expires = registry.deadline().expect("the end of the wait");
         assert_eq!(expires, now + SYNC_TIMEOUT);
         assert!(answered(&finish(&mut registry, expires)));
+    }
+
+    #[test]
+    fn a_withdrawal_is_answered_once_its_write_has_ended_or_stalled() {
+        for result in [Some(None), Some(Some("no space".to_owned())), None] {
+            let local = LocalOptions { persist: true, ..LocalOptions::default() };
+            let sync = SyncOptions::default();
+            let settings = Settings { node: Node::default(), local, sync, services: Vec::new(), checks: Vec::new() };
+            let mut now = Instant(1);
+            let mut registry = LocalRegistry::start(settings, Vec::new(), Rng::new(7), now);
+            registry.servers_away();
+            registry.change(now, 1, Change::NodeMaintenance(Some(String::new())));
+            assert!(!answered(&finish(&mut registry, now)));
+            assert_eq!(registry.view().1.len(), 1);
+            match result.clone() {
+                Some(failed) => registry.persisted(now, lictor_local::Ticket(1), failed),
+                None => now = registry.deadline().expect("the end of the wait"),
+            }
+            assert!(answered(&finish(&mut registry, now)), "{result:?}");
+            assert_eq!(registry.conditions(now + 10 * SYNC_TIMEOUT).len(), usize::from(result.is_none()));
+        }
     }
 
     fn pass(registry: &mut LocalRegistry, now: Instant) -> bool {

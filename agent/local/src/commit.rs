@@ -75,6 +75,19 @@ impl Local {
         }
     }
 
+    /// Applies the staged changes of a service that is about to be deregistered, so that none of them brings it back.
+    pub(super) fn commit_staged(&mut self, now: Instant, service: &Key, effects: &mut Vec<Effect>) {
+        let sidecar = self.sidecar_of(service);
+        let is_removed = |key: Key| key == *service || Some(key) == sidecar;
+        let staged = self.staged.iter().filter(|(_, change)| is_removed(self.service_of(change)));
+        for ticket in Vec::from_iter(staged.map(|(ticket, _)| *ticket)) {
+            if let Some(change) = self.staged.remove(&ticket) {
+                // It can only fail for lack of the service.
+                let _ = self.commit(now, change, effects);
+            }
+        }
+    }
+
     fn commit_service(&mut self, now: Instant, spec: ServiceSpec, replace_checks: bool, effects: &mut Vec<Effect>) {
         let requested = self.requested_state(&spec, replace_checks);
         self.put_service(now, spec, replace_checks, Origin::Api, effects);

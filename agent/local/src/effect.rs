@@ -11,7 +11,7 @@ pub struct Ticket(pub u64);
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
     /// Write these records durably, in order, then call [`super::Local::persisted`] with the ticket. Without a ticket,
-    /// a failure is only logged, as losing the records costs little. Effects must be carried out in order.
+    /// the change is in effect already, and a failed write should be repeated. Effects must be carried out in order.
     Persist { ticket: Option<Ticket>, writes: Vec<Write> },
     /// Execute a probe and pass its outcome to [`super::Local::outcome`].
     Start { run: Run, check: CheckId, probe: Probe },

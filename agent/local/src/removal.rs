@@ -9,7 +9,7 @@ use super::sync::same_service;
 use crate::checks::{DEREGISTER_AFTER_MIN, Kind};
 use lictor_base::time::Instant;
 use lictor_catalog::command::{Command, Register};
-use lictor_catalog::model::{ServiceId, folded};
+use lictor_catalog::model::ServiceId;
 use lictor_catalog::{Check, Index, Node, Service};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -67,8 +67,8 @@ impl Local {
             .map(|check| (check.row.service_id.folded(), check.row.service_id.clone()))
             .collect();
         for (key, id) in expired {
-            let leaving = |change: &Change| matches!(change, Change::DeregisterService(id) if *folded(id) == *key);
-            if self.staged.values().any(leaving) {
+            // A sidecar has gone with its service.
+            if !self.services.contains_key(&key) {
                 continue;
             }
             effects.push(Effect::Warn(format!(
@@ -110,7 +110,7 @@ impl Local {
         let key = id.folded();
         self.adopt_tags(&key, &listed.tags);
         // Anti-entropy removes an instance that only the catalog has.
-        let service = self.services.get(&key).filter(|_| self.service_expected(&key))?;
+        let service = self.services.get(&key)?;
         let age = request.removal_requested_ms().map(|sent| Duration::from_millis(sent.abs_diff(self.unix_ms(now))));
         // Its sender's permission was checked for the service that had this ID in the catalog.
         let output = if request.service_name != service.row.name {
@@ -137,8 +137,7 @@ impl Local {
     /// nothing has to be judged by the dates of two machines.
     fn was_registered_after(&self, service: &LocalService, request: &Check, listed: &Service) -> bool {
         let key = listed.id.folded();
-        let is_staged =
-            self.staged.values().filter_map(Change::service_spec).any(|spec| spec.service.id.folded() == key);
+        let is_staged = self.has_staged_registration(&key);
         let is_unsynced = !same_service(&service.row, listed) && !self.denied.contains(&key);
         let is_repeated = service.repeated_at.map(|at| self.unix_ms(at)) > request.removal_requested_ms();
         is_staged || is_unsynced || is_repeated || listed.modify_index > request.create_index

@@ -2,15 +2,15 @@
 //! returned as effects.
 //!
 //! A registration takes effect when it is on disk, not before: [`Local::apply`] checks it and returns the records with
-//! a ticket, [`Local::persisted`] applies it. Statuses take effect at once. They are stored on disk too, but only so
-//! that a restart does not look like a flap.
+//! a ticket, [`Local::persisted`] applies it. Deregistrations, maintenance and statuses take effect at once, so that
+//! traffic can be taken off a machine whose disk has failed. They are stored as soon as it works.
 //!
 //! Ids are compared regardless of case, as in the catalog: two registrations that are one to the catalog must not fight
 //! over its row.
 
 use super::change::{Change, Refused};
 use super::contact::{Contacts, LastContact};
-use super::effect::{Effect, Ticket};
+use super::effect::{Effect, Ticket, Write};
 use super::expose::Exposure;
 use super::ports::Ports;
 use super::publisher::Publisher;
@@ -19,7 +19,7 @@ use super::validate::ChangePlan;
 use crate::checks::{CheckResult, CheckSpec, Checks, Flaps, Kind, Outcome, Run, head};
 use lictor_base::time::Instant;
 use lictor_catalog::health::{Contact, REFUSALS};
-use lictor_catalog::model::{CheckId, ServiceId};
+use lictor_catalog::model::{CheckId, Condition, ConditionKind, ServiceId};
 use lictor_catalog::{Check, Node, Service, Status};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,6 +35,9 @@ pub type ChecksById = Arc<BTreeMap<CheckId, Arc<Check>>>;
 
 /// Maximum number of changes that wait for the disk.
 const STAGED_MAX: usize = 4096;
+
+/// A disk counts as stalled once a change has waited for it this long.
+const STALLED_AFTER: Duration = Duration::from_secs(10);
 
 /// How fast past changes of a status are forgotten if `check_flap_half_life` is not set.
 const FLAP_HALF_LIFE: Duration = Duration::from_secs(60);
@@ -83,7 +86,7 @@ impl Default for LocalOptions {
 pub enum Acceptance {
     /// The change is in effect.
     Done,
-    /// The change takes effect when the writes of this ticket are on disk.
+    /// The change is complete when the writes of this ticket are on disk. A registration takes effect only then.
     Waiting(Ticket),
 }
 
@@ -124,6 +127,8 @@ pub struct Local {
     pub(super) scheduler: Checks,
     /// Changes that wait for the disk.
     pub(super) staged: BTreeMap<Ticket, Change>,
+    /// When each ticket without a result was issued, including those of changes that are in effect.
+    open_tickets: BTreeMap<Ticket, Instant>,
     last_ticket: u64,
     /// Services that changed, or whose checks did, since anti-entropy last looked; the empty key stands for the node's
     /// own checks.
@@ -169,6 +174,7 @@ impl Local {
             by_service: BTreeSet::new(),
             scheduler: Checks::default(),
             staged: BTreeMap::new(),
+            open_tickets: BTreeMap::new(),
             last_ticket: 0,
             touched: BTreeSet::new(),
             aliases: BTreeSet::new(),
@@ -247,14 +253,37 @@ impl Local {
             self.settle(now, effects);
             return done.map(|()| Acceptance::Done);
         }
-        if self.staged.len() >= STAGED_MAX {
-            return Err(Refused::Busy(STAGED_MAX));
+        if self.needs_disk(&change) {
+            let ticket = self.request_write(now, writes, effects).ok_or(Refused::Busy(STAGED_MAX))?;
+            self.staged.insert(ticket, change);
+            return Ok(Acceptance::Waiting(ticket));
+        }
+        if let Change::DeregisterService(id) = &change {
+            self.commit_staged(now, &id.folded(), effects);
+        }
+        self.commit(now, change, effects)?;
+        // Writes without a ticket are repeated until they succeed. The ticket after them reports the first attempt.
+        effects.push(Effect::Persist { ticket: None, writes });
+        self.settle(now, effects);
+        Ok(self.request_write(now, Vec::new(), effects).map_or(Acceptance::Done, Acceptance::Waiting))
+    }
+
+    /// `None` if too many changes wait for the disk.
+    fn request_write(&mut self, now: Instant, writes: Vec<Write>, effects: &mut Vec<Effect>) -> Option<Ticket> {
+        if self.open_tickets.len() >= STAGED_MAX {
+            return None;
         }
         self.last_ticket += 1;
         let ticket = Ticket(self.last_ticket);
-        self.staged.insert(ticket, change);
+        self.open_tickets.insert(ticket, now);
         effects.push(Effect::Persist { ticket: Some(ticket), writes });
-        Ok(Acceptance::Waiting(ticket))
+        Some(ticket)
+    }
+
+    /// Whether the change of this ticket has yet to take effect.
+    #[doc(hidden)]
+    pub fn is_staged(&self, ticket: Ticket) -> bool {
+        self.staged.contains_key(&ticket)
     }
 
     /// The records of a ticket are on disk, or could not be written; the error names the path and the cause.
@@ -268,6 +297,7 @@ impl Local {
         result: Result<(), String>,
         effects: &mut Vec<Effect>,
     ) -> Result<(), Refused> {
+        self.open_tickets.remove(&ticket);
         let Some(change) = self.staged.remove(&ticket) else { return Ok(()) };
         if let (Change::Drain(drain), Err(_)) = (&change, &result) {
             // The catalog may have its check already, which anti-entropy must remove.
@@ -441,8 +471,16 @@ impl Local {
     }
 
     #[doc(hidden)]
-    pub fn conditions(&self) -> impl Iterator<Item = lictor_catalog::model::Condition> + use<> {
+    pub fn conditions(&self) -> impl Iterator<Item = Condition> + use<> {
         self.scheduler.conditions()
+    }
+
+    /// The runtime reports a write that fails, but cannot report one that never returns.
+    #[doc(hidden)]
+    pub fn disk_condition(&self, now: Instant) -> Option<Condition> {
+        let (_, issued) = self.open_tickets.first_key_value()?;
+        let detail = "a write of the agent's registrations does not complete";
+        (now.since(*issued) >= STALLED_AFTER).then(|| Condition::new(ConditionKind::DiskFull, detail))
     }
 
     /// Number of checks that are flapping.

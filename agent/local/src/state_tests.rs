@@ -162,6 +162,23 @@ fn a_check_whose_service_failed_to_register_is_refused_late() {
 }
 
 #[test]
+fn a_withdrawal_applies_before_the_disk_and_outlasts_earlier_changes_that_wait_for_it() {
+    let maintenance = Change::ServiceMaintenance("web".into(), Some(String::new()));
+    for (withdrawal, expected) in [(Change::DeregisterService("web".into()), 0), (maintenance, 1), (drain(None), 1)] {
+        let mut bench = serving();
+        for change in [service(&json!({"Name": "web", "Check": {"TTL": "1h", "Status": "passing"}})), withdrawal] {
+            bench.local.apply(bench.now, change, &mut bench.effects).unwrap();
+        }
+        let state = |bench: &mut Bench| (bench.ids().0.len(), usize::from(reason(bench).is_some()));
+        assert_eq!(state(&mut bench), (expected, expected));
+        bench.obey();
+        assert_eq!(state(&mut bench), (expected, expected));
+        assert_eq!(bench.disk.is_empty(), expected == 0, "{:?}", bench.disk.keys());
+        assert_eq!(state(&mut bench.restart(SECOND, bench.options(), Vec::new())), (expected, expected));
+    }
+}
+
+#[test]
 fn without_a_disk_changes_take_effect_at_once() {
     let mut bench = Bench::with(LocalOptions::default());
     let accepted = bench.local.apply(bench.now, service(&web()), &mut bench.effects);

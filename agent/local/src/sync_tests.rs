@@ -464,7 +464,7 @@ fn a_place_is_told_when_it_is_another_one_and_not_more_often_than_allowed() {
 }
 
 #[test]
-fn the_check_of_a_drain_stays_while_it_waits_for_the_disk_and_goes_if_that_fails() {
+fn the_check_of_a_drain_stays_while_the_disk_stalls_or_fails() {
     let mut bench = Bench::new(SyncOptions::default());
     bench.register(&json!({"Name": "web"}));
     bench.leader();
@@ -486,10 +486,9 @@ fn the_check_of_a_drain_stays_while_it_waits_for_the_disk_and_goes_if_that_fails
     });
     bench.after(SECOND * 300);
     assert_eq!(bench.of_catalog().1, ["_service_maintenance:web"]);
-    bench.local.persisted(bench.now, ticket, Err("the disk".to_owned()), &mut Vec::new()).unwrap_err();
-    bench.sync.local_changed(bench.now, &mut bench.local, &mut bench.rng, &mut bench.out);
-    bench.answer();
-    assert_eq!(bench.of_catalog().1, [""; 0]);
+    bench.local.persisted(bench.now, ticket, Err("the disk".to_owned()), &mut Vec::new()).unwrap();
+    bench.after(SECOND * 300);
+    assert_eq!(bench.of_catalog().1, ["_service_maintenance:web"]);
 }
 
 #[test]

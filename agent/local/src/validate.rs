@@ -11,7 +11,7 @@ use super::state::{Key, Local};
 use crate::checks::{CheckSpec, Placement};
 use lictor_base::time::Instant;
 use lictor_catalog::Service;
-use lictor_catalog::model::ServiceId;
+use lictor_catalog::model::{ServiceId, folded};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub(super) enum Origin {
 pub(super) enum ChangePlan {
     /// The change is already in effect.
     Nothing,
-    /// The change takes effect once these records are written; it may need none.
+    /// The records that store the change; it may need none.
     Writes(Vec<Write>),
 }
 
@@ -59,6 +59,18 @@ impl Local {
             Change::Drain(drain) => self.validate_drain(now, drain),
             Change::EndDrain(id) => self.validate_end_of_drain(id),
             Change::UpdateCheck { .. } | Change::InheritExposedChecks { .. } => Ok(ChangePlan::Writes(Vec::new())),
+        }
+    }
+
+    /// Whether a change takes effect only once it is on disk: a registration, or what must follow one that still waits.
+    pub(super) fn needs_disk(&self, change: &Change) -> bool {
+        match change {
+            Change::DeregisterService(_) => false,
+            Change::DeregisterCheck(id) => self.staged_check(&id.folded()).is_some(),
+            other => other.mode().is_none_or(|(id, _)| {
+                let exists = id.is_empty() || self.services.contains_key(&*folded(id));
+                !exists || self.staged_check(&maintenance::key(id)).is_some()
+            }),
         }
     }
 
@@ -144,22 +156,21 @@ impl Local {
 
     /// Whether the service will exist once all pending writes are on disk.
     pub(super) fn service_expected(&self, key: &Key) -> bool {
-        let staged = self.staged.values().rev().find_map(|change| match change {
-            Change::RegisterService { spec, .. } | Change::RegisterSidecar { spec, .. }
-                if spec.service.id.folded() == *key =>
-            {
-                Some(true)
-            }
-            Change::DeregisterService(id) if id.folded() == *key => Some(false),
-            _ => None,
-        });
-        staged.unwrap_or_else(|| self.services.contains_key(key))
+        self.services.contains_key(key) || self.has_staged_registration(key)
+    }
+
+    pub(super) fn has_staged_registration(&self, key: &Key) -> bool {
+        self.staged.values().filter_map(Change::service_spec).any(|spec| spec.service.id.folded() == *key)
     }
 
     /// Whether the check will exist once all pending writes are on disk.
     pub(super) fn check_expected(&self, key: &Key) -> bool {
-        let service = self.checks.get(key).map(|check| check.row.service_id.folded());
-        let staged = self.staged.values().rev().find_map(|change| match change {
+        self.staged_check(key).unwrap_or_else(|| self.checks.contains_key(key))
+    }
+
+    /// Whether the last staged change of a check leaves it in place; `None` if there is none.
+    fn staged_check(&self, key: &Key) -> Option<bool> {
+        self.staged.values().rev().find_map(|change| match change {
             Change::RegisterService { spec, .. } | Change::RegisterSidecar { spec, .. }
                 if spec.checks.iter().any(|c| c.id.folded() == *key) =>
             {
@@ -167,10 +178,8 @@ impl Local {
             }
             Change::RegisterCheck(spec) if spec.id.folded() == *key => Some(true),
             Change::DeregisterCheck(id) if id.folded() == *key => Some(false),
-            Change::DeregisterService(id) if service == Some(id.folded()) => Some(false),
             other => other.mode().filter(|(id, _)| maintenance::key(id) == *key).map(|(_, mode)| mode != Mode::Serving),
-        });
-        staged.unwrap_or_else(|| service.is_some())
+        })
     }
 
     /// The keys of a service's checks, including those whose writes are pending.

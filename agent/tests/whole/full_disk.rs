@@ -90,6 +90,9 @@ async fn restarts_and_recovers(ballast_bytes: usize) {
     for service in [&probed, &beating] {
         secure.put(&agent, root, REGISTER, service.clone()).await;
     }
+    for (service, port) in [("removed", 4), ("drained", 5)] {
+        secure.put(&agent, root, REGISTER, json!({"Name": service, "Port": port})).await;
+    }
 
     for is_killed in [true, false] {
         disk.fill(ballast_bytes);
@@ -120,6 +123,11 @@ async fn restarts_and_recovers(ballast_bytes: usize) {
         assert!(status == 500 && text.contains("No space left"), "{status} {text}");
     }
     secure.put(&agent, root, "/v1/agent/check/warn/service:beating?note=meanwhile", Value::Null).await;
+    for (path, service, port) in [("service/deregister", "removed", 4), ("drain/service", "drained", 5)] {
+        resolves(&secure.servers[0], service, &[port]).await;
+        secure.put(&agent, root, &format!("/v1/agent/{path}/{service}"), Value::Null).await;
+        resolves(&secure.servers[0], service, &[]).await;
+    }
 
     let outdated = ["starts", "auto-encrypt.pem", "pid"].map(|name| (name, disk.read(name)));
     fs::remove_dir_all(disk.path.join("ballast")).unwrap();
@@ -133,6 +141,8 @@ async fn restarts_and_recovers(ballast_bytes: usize) {
     resolves(&agent, "filed", &[1]).await;
     let checks = get(&secure, &agent, "/v1/agent/checks").await;
     assert!(checks.contains("meanwhile") && !checks.contains("unwritten"), "{checks}");
+    assert!(checks.contains("_service_maintenance:drained"), "{checks}");
+    assert!(!get(&secure, &agent, "/v1/agent/services").await.contains("removed"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -110,7 +110,6 @@ fn a_denied_or_unwritten_registration_delays_no_withdrawal() {
         bench.tokens = is_denied.then(|| vec!["n1"]);
         bench.local.options.persist = !is_denied;
         bench.change(registration("web", "new", "passing"));
-        bench.local.options.persist = false;
         bench.change(Change::DeregisterService("old".into()));
         bench.answer();
         assert_eq!(bench.of_catalog().0, [""; 0]);

@@ -1,8 +1,8 @@
 //! The thread that stores local state on disk. All queued writes go into one transaction, and are acknowledged when it
 //! is synced.
 //!
-//! If that fails, the requests are refused. What is in effect without waiting for the disk, such as the status of a check
-//! or a file in `deferred.rs`, is tried again until it is written.
+//! If that fails, the registrations are refused. What is in effect without waiting for the disk, such as a deregistration, a
+//! status or a file in `deferred.rs`, is tried again until it is written.
 
 use super::deferred;
 use super::peers::{Peers, Writer};
