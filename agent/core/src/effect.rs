@@ -165,6 +165,9 @@ pub enum Effect {
     /// Show readers which of the agent's services the servers have denied.
     #[doc(hidden)]
     PublishDenied(lictor_local::DeniedServices),
+    /// Show readers which withdrawals the catalog may lack.
+    #[doc(hidden)]
+    PublishWithdrawn(lictor_local::WithdrawnServices),
 }
 
 /// The effects of gossip, for the WAN pool and its port.

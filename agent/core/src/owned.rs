@@ -16,7 +16,7 @@ use lictor_catalog::{Check, Command, Coordinate, Node, Outcome as Applied, Refus
 use lictor_local::checks::{CheckSpec, Outcome, Run};
 use lictor_local::{
     Acceptance, Change, Credential, DeniedServices, Effect as LocalEffect, FetchResult, Key, Local, LocalOptions,
-    Refused, ServiceSpec, Sync, SyncEffect, SyncError, SyncOptions, SyncTicket,
+    Refused, ServiceSpec, Sync, SyncEffect, SyncError, SyncOptions, SyncTicket, WithdrawnServices,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -89,6 +89,7 @@ pub struct LocalRegistry {
     /// The services or checks have changed in this turn.
     changed: bool,
     published_denied: DeniedServices,
+    published_withdrawn: WithdrawnServices,
     /// Responses wait for the catalog only while a server may be reachable.
     servers: ServerReachability,
     /// The agent is leaving: nothing more is written to the catalog.
@@ -137,6 +138,7 @@ impl LocalRegistry {
             answers: Vec::new(),
             changed: true,
             published_denied: DeniedServices::default(),
+            published_withdrawn: WithdrawnServices::default(),
             servers: ServerReachability::Unknown(now + SYNC_TIMEOUT),
             is_sync_stopped: false,
         };
@@ -482,6 +484,10 @@ impl LocalRegistry {
             self.sync.timer(now, &mut self.local, &mut self.rng, &mut self.sync_effects);
         }
         self.respond_to_synced(now);
+        if self.published_withdrawn != *self.sync.withdrawn() {
+            self.published_withdrawn = Arc::clone(self.sync.withdrawn());
+            effects.push(Effect::PublishWithdrawn(Arc::clone(self.sync.withdrawn())));
+        }
         let mut has_new_coordinate = false;
         for effect in self.sync_effects.drain(..) {
             match effect {

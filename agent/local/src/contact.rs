@@ -76,6 +76,14 @@ impl Local {
         self.settle(now, effects);
     }
 
+    /// Whether answers may have to omit an instance, or the node. With a minimum, the servers decide about failed checks.
+    pub(super) fn is_withdrawn(&self, service: &Key) -> bool {
+        if self.services.get(service).is_some_and(|entry| self.contacts.minimums.contains(&entry.row.name.folded())) {
+            return self.checks_of(service).any(|check| self.is_maintenance(check));
+        }
+        self.status_of(service) != Status::Passing
+    }
+
     /// Takes what a run of a check or a port test has found.
     pub(super) fn note_contact(&mut self, key: &str, contact: Contact) {
         if let Some(check) = self.checks.get_mut(key) {

@@ -50,5 +50,5 @@ pub use spec::ServiceSpec;
 pub use spec::tagged_addresses;
 pub use state::Key;
 pub use state::{Acceptance, ChecksById, Local, LocalOptions, Services};
-pub use sync::{FetchResult, Sync, SyncEffect, SyncError, SyncOptions, SyncTicket};
+pub use sync::{FetchResult, Sync, SyncEffect, SyncError, SyncOptions, SyncTicket, WithdrawnServices};
 pub use user_events::ReceivedEvents;

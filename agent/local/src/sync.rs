@@ -58,6 +58,9 @@ const NEW_SERVER_DELAY: Duration = Duration::from_secs(3);
 /// How long to wait for an answer before it is considered lost.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// The instances that were taken out here, and that the catalog may still serve. The empty key stands for the node.
+pub type WithdrawnServices = Arc<BTreeSet<Key>>;
+
 /// Identifies a fetch or a push.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SyncTicket(pub u64);
@@ -159,6 +162,7 @@ pub struct Sync {
     /// The units that may differ from the catalog.
     dirty: BTreeSet<Unit>,
     order: WriteOrder,
+    withdrawn: WithdrawnServices,
     /// Services with local changes that the catalog does not have yet, since when.
     unsynced_since: BTreeMap<Key, Instant>,
     /// The pushes under way.
@@ -221,6 +225,7 @@ impl Sync {
             fingerprint: None,
             dirty: BTreeSet::new(),
             order: WriteOrder::default(),
+            withdrawn: WithdrawnServices::default(),
             unsynced_since: BTreeMap::new(),
             pushes: BTreeMap::new(),
             queued: BTreeMap::new(),
@@ -347,6 +352,11 @@ impl Sync {
             || self.pushes.values().any(|push| push.unit == unit)
     }
 
+    #[doc(hidden)]
+    pub const fn withdrawn(&self) -> &WithdrawnServices {
+        &self.withdrawn
+    }
+
     /// Schedules a full sync after a backoff.
     fn retry(&mut self, now: Instant, backoff_max: Duration, rng: &mut Rng) {
         if let Some(delay) = self.retries.fail(backoff_max, self.members, rng) {
@@ -389,6 +399,9 @@ impl Sync {
             }
             self.unsynced_since.entry(Arc::clone(&key)).or_insert(now);
             self.denied.remove(&Unit::Service(Arc::clone(&key)));
+            if local.is_withdrawn(&key) && !self.withdrawn.contains(&key) {
+                Arc::make_mut(&mut self.withdrawn).insert(Arc::clone(&key));
+            }
             self.mark_dirty(key, local);
         }
         if self.leader_known && self.fetch.is_none() && self.next_full_sync.is_some_and(|at| at <= now) {

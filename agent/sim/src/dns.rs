@@ -30,6 +30,8 @@ pub(super) enum Basis {
     /// A state that a leader has confirmed lately.
     #[default]
     Current,
+    /// The same with the agent's own registrations as they are now, since it lacks a withdrawal.
+    Corrected,
     /// An older one, with the agent's own registrations as they are now.
     Stale,
     /// Only the agent's own instances.
@@ -74,11 +76,12 @@ impl Source for CacheSource {
     }
 
     fn is_stale(&self, rows: &DnsRows) -> bool {
-        let is_stale = rows.fresh_version().is_none();
-        if is_stale {
+        if rows.is_stale() {
             *lock(&self.basis) = if rows.is_incomplete() { Basis::Incomplete } else { Basis::Stale };
+        } else if rows.fresh_version().is_none() {
+            *lock(&self.basis) = Basis::Corrected;
         }
-        is_stale
+        rows.is_stale()
     }
 
     fn is_incomplete(&self, rows: &DnsRows) -> bool {

@@ -118,6 +118,11 @@ impl World {
                     process.host.state.set_denied_services(denied);
                 }
             }
+            Effect::PublishWithdrawn(withdrawn) => {
+                if let Some(process) = self.process(node) {
+                    process.host.state.set_withdrawn_services(withdrawn);
+                }
+            }
             Effect::Conditions(found) => {
                 if let Some(host) = self.process(node).map(|process| &process.host) {
                     host.state.conditions().set(Source::StateMachine, found, self.nodes[node].local_now(self.now));

@@ -715,5 +715,6 @@ pub(super) const fn effect_number(effect: &Effect) -> u64 {
         Effect::ListJob(_) => 29,
         Effect::ServersChanged => 30,
         Effect::PublishDenied(_) => 31,
+        Effect::PublishWithdrawn(_) => 32,
     }
 }

@@ -105,6 +105,16 @@ impl Store {
         Some(store)
     }
 
+    /// Whether a scope has an instance on this node with one of these folded IDs. The empty one stands for any.
+    pub fn lists_any(&self, scope: &Scope, node: &str, ids: &BTreeSet<Arc<str>>) -> bool {
+        let Some(is_selected) = self.selector(scope) else { return false };
+        let node = folded(node);
+        if ids.contains("") {
+            return self.services.of_node(&node).any(|service| is_selected(service));
+        }
+        ids.iter().filter_map(|id| self.services.get(&node, id)).any(|service| is_selected(service))
+    }
+
     /// Tells the instances that belong to a scope; `None` if no agent registers those.
     fn selector(&self, scope: &Scope) -> Option<impl Fn(&Service) -> bool + use<>> {
         let (name, is_mesh) = match scope {

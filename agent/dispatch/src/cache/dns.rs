@@ -1,7 +1,8 @@
 //! The rows behind DNS answers, as the agent's DNS token may see them.
 //!
 //! A server uses its own state, and confirms it with a quorum when it is too old. A client agent uses the client cache.
-//! Rows that no leader has confirmed lately get the agent's own registrations as they are now.
+//! Rows that no leader has confirmed lately get the agent's own registrations as they are now. So do rows that lack
+//! one of its withdrawals: to apply only that would empty a service whose new instance they lack too.
 
 use super::outage::{self, KnownRows};
 use super::remote;
@@ -34,7 +35,8 @@ pub struct DnsRows {
     origin: Origin,
     restriction: Option<Restriction>,
     age: Duration,
-    version: u64,
+    /// `None` if they include registrations that the catalog may lack.
+    version: Option<u64>,
     is_incomplete: bool,
 }
 
@@ -69,10 +71,15 @@ impl DnsRows {
         Some((self.origin.store(), &self.restriction.as_ref()?.permissions))
     }
 
-    /// Differs whenever the rows do. `None` if they are stale.
+    /// Differs whenever the rows do. `None` unless they are the catalog's current ones.
     #[doc(hidden)]
     pub fn fresh_version(&self) -> Option<u64> {
-        (self.age < STALE).then_some(self.version)
+        if self.is_stale() { None } else { self.version }
+    }
+
+    #[doc(hidden)]
+    pub fn is_stale(&self) -> bool {
+        self.age >= STALE
     }
 
     /// See [`lictor_dns::Source::is_incomplete`].
@@ -94,7 +101,7 @@ impl Deref for DnsRows {
 
 impl From<CachedRows> for DnsRows {
     fn from(CachedRows { store, age, version }: CachedRows) -> Self {
-        Self { origin: Origin::Partial(store), restriction: None, age, version, is_incomplete: false }
+        Self { origin: Origin::Partial(store), restriction: None, age, version: Some(version), is_incomplete: false }
     }
 }
 
@@ -110,7 +117,7 @@ impl From<RemoteRows> for DnsRows {
             age: if remote.is_stale { STALE } else { remote.source_age },
             origin: Origin::Remote(remote),
             restriction: None,
-            version: 0,
+            version: Some(0),
             is_incomplete: false,
         }
     }
@@ -143,7 +150,7 @@ impl<'a, H: Host> DnsLookup<'a, H> {
         let now = host.now();
         // A server that lags behind the leader uses rows that it has recently fetched from there.
         if view.leader_ahead(now).is_some() {
-            return Ok(state.cache().recent(host, scope, max_age).map(DnsRows::from));
+            return Ok(state.cache().recent(host, scope, max_age).map(|rows| self.with_own_rows(scope, rows.into())));
         }
         let age = view.age(now);
         if !view.caught_up || age > max_age {
@@ -184,7 +191,7 @@ impl<'a, H: Host> DnsLookup<'a, H> {
 
     fn client_rows(&self, scope: &Scope, view: Option<CachedRows>) -> Option<DnsRows> {
         match view {
-            Some(view) if view.age < STALE => Some(view.into()),
+            Some(view) if view.age < STALE => Some(self.with_own_rows(scope, view.into())),
             view => outage::known_rows(self.host, self.state.cache(), scope, view, self.max_age).map(DnsRows::from),
         }
     }
@@ -207,7 +214,7 @@ impl<'a, H: Host> DnsLookup<'a, H> {
     async fn fetch_at_server(&self, scope: &Scope) -> Result<DnsRows, Unavailable> {
         let Self { host, state, max_age } = *self;
         if let Some(Ok(rows)) = with_timeout(host, LEADER_TIMEOUT, state.cache().fetch_from_leader(host, scope)).await {
-            return rows.map(DnsRows::from).ok_or(Unavailable);
+            return rows.map(|rows| self.with_own_rows(scope, rows.into())).ok_or(Unavailable);
         }
         let mut leadership = host.leadership();
         while !host.view().caught_up {
@@ -225,21 +232,40 @@ impl<'a, H: Host> DnsLookup<'a, H> {
     /// The rows from this server's replica that the DNS token may see. Fails if the token does not exist.
     fn replica_rows(&self, view: Arc<View>, scope: &Scope, age: Duration) -> Result<DnsRows, Unavailable> {
         let host = self.host;
-        let token = || host.resolver().secret_for_dns();
         let mut restriction = None;
         if host.resolver().enabled() {
-            let permissions = permissions_for_scope(host, &view, scope, &token()).or(Err(Unavailable))?;
+            let token = host.resolver().secret_for_dns();
+            let permissions = permissions_for_scope(host, &view, scope, &token).or(Err(Unavailable))?;
             restriction = Some(Restriction { scope: scope.clone(), permissions, part: OnceLock::new() });
         }
-        let version = view.applied.0;
-        let origin = if age >= STALE
-            && let Ok(caller) = identify_locally(host, &view, &token())
-            && let Some(store) = outage::with_own_rows(host, &view.store, scope, &caller.may)
+        let version = Some(view.applied.0);
+        let rows = DnsRows { origin: Origin::Replica(view), restriction, age, version, is_incomplete: false };
+        Ok(self.with_own_rows(scope, rows))
+    }
+
+    /// Applies the agent's own registrations to rows that are stale, or that may lack one of its withdrawals.
+    fn with_own_rows(&self, scope: &Scope, rows: DnsRows) -> DnsRows {
+        let Self { host, state, .. } = *self;
+        let store = rows.origin.store();
+        let withdrawn = state.withdrawn_services();
+        let is_outdated =
+            rows.is_stale() || withdrawn.is_some_and(|ids| store.lists_any(scope, &host.facts().node_name, &ids));
+        if is_outdated
+            && let Some(permissions) = self.permissions()
+            && let Some(store) = outage::with_own_rows(host, store, scope, &permissions)
         {
-            Origin::Partial(Arc::new(store))
-        } else {
-            Origin::Replica(view)
-        };
-        Ok(DnsRows { origin, restriction, age, version, is_incomplete: false })
+            return DnsRows { origin: Origin::Partial(Arc::new(store)), version: None, ..rows };
+        }
+        rows
+    }
+
+    /// Those of the DNS token; `None` if this server does not know it.
+    fn permissions(&self) -> Option<Permissions> {
+        let host = self.host;
+        if !host.facts().config.server {
+            return Some(outage::permissions(host, &self.state.cache().lock()));
+        }
+        let caller = identify_locally(host, &host.view(), &host.resolver().secret_for_dns()).ok()?;
+        Some(caller.may.clone())
     }
 }

@@ -4,7 +4,7 @@
 //! Registrations that the servers have denied are left out. Only nodes are taken from the views of other names.
 
 use super::lookup::{UNKNOWN_AGE, validity};
-use super::state::{CachedRows, ClientCache, STALE};
+use super::state::{CachedRows, ClientCache, Entries, STALE};
 use crate::host::Host;
 use lictor_api::acl::Permissions;
 use lictor_catalog::{Scope, Store};
@@ -47,15 +47,20 @@ pub(super) fn known_rows<H: Host>(
         let age = entries.silence(host.now()).unwrap_or(UNKNOWN_AGE);
         Some(CachedRows { store: Arc::new(Store::default().part(scope)), age, version: 0 }).filter(is_usable)
     })?;
-    let permissions = match has_acls {
-        true => entries.permissions().cloned().unwrap_or_else(Permissions::nothing),
-        false => Permissions::default(),
-    };
+    let permissions = permissions(host, &entries);
     drop(entries);
 
     let with_own = with_own_rows(host, &base.store, scope, &permissions);
     let rows = with_own.map(|store| CachedRows { store: Arc::new(store), ..base }).or(cached)?;
     Some(KnownRows { rows: rows.into_stale(), is_incomplete })
+}
+
+/// What the DNS token of a client agent is known to permit.
+pub(super) fn permissions<H: Host>(host: &H, entries: &Entries) -> Permissions {
+    match host.resolver().enabled() {
+        true => entries.permissions().cloned().unwrap_or_else(Permissions::nothing),
+        false => Permissions::default(),
+    }
 }
 
 /// See [`Store::with_own_rows`].

@@ -19,7 +19,7 @@ use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_catalog::Index;
 use lictor_config::Options;
-use lictor_local::DeniedServices;
+use lictor_local::{DeniedServices, WithdrawnServices};
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -41,6 +41,9 @@ pub struct State {
     /// Whether this agent has lost the leader or its rows since it last examined the servers.
     pub(crate) is_examination_due: AtomicBool,
     denied_services: Mutex<DeniedServices>,
+    withdrawn_services: Mutex<WithdrawnServices>,
+    /// Spares DNS queries that lock.
+    has_withdrawn_services: AtomicBool,
     options: Options,
     admission: Admission,
     servers: Servers,
@@ -70,6 +73,8 @@ impl State {
             last_handover: Mutex::new(None),
             date: date::DateMonitor::default(),
             denied_services: Mutex::default(),
+            withdrawn_services: Mutex::default(),
+            has_withdrawn_services: AtomicBool::new(false),
             options,
             admission: Admission::default(),
             servers: Servers::default(),
@@ -110,6 +115,19 @@ impl State {
     #[doc(hidden)]
     pub fn set_denied_services(&self, denied: DeniedServices) {
         *lock(&self.denied_services) = denied;
+    }
+
+    /// `None` if there are none.
+    pub(crate) fn withdrawn_services(&self) -> Option<WithdrawnServices> {
+        let has_any = self.has_withdrawn_services.load(Ordering::Acquire);
+        has_any.then(|| WithdrawnServices::clone(&lock(&self.withdrawn_services)))
+    }
+
+    #[doc(hidden)]
+    pub fn set_withdrawn_services(&self, withdrawn: WithdrawnServices) {
+        let mut current = lock(&self.withdrawn_services);
+        self.has_withdrawn_services.store(!withdrawn.is_empty(), Ordering::Release);
+        *current = withdrawn;
     }
 
     pub const fn bridge(&self) -> Option<&BridgeState> {

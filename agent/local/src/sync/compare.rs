@@ -88,6 +88,9 @@ impl Sync {
         let Some(write) = diff.next_write() else {
             let denied_write = diff.denied_write();
             local.set_denied(key, matches!(denied_write, Some(Command::Register(_))));
+            if (denied_write.is_none() || !local.is_withdrawn(key)) && self.withdrawn.contains(key) {
+                Arc::make_mut(&mut self.withdrawn).remove(key);
+            }
             self.order.finish(key);
             return None;
         };

@@ -94,6 +94,7 @@ impl EffectRunner {
             Effect::Digest(store) => self.digest(store),
             Effect::ListJob(job) => self.run_list_job(*job),
             Effect::PublishDenied(denied) => self.dispatcher.state.set_denied_services(denied),
+            Effect::PublishWithdrawn(withdrawn) => self.dispatcher.state.set_withdrawn_services(withdrawn),
             Effect::ServersChanged => {
                 self.persist_peers(&self.handle.local.load_full());
                 self.handle.leadership.send_modify(|changes| *changes += 1);

@@ -112,7 +112,7 @@ impl Source for DnsSource {
     }
 
     fn is_stale(&self, rows: &DnsRows) -> bool {
-        let stale = rows.fresh_version().is_none();
+        let stale = rows.is_stale();
         if stale {
             self.dispatcher.handle.meter.count(Metric::StaleDomainQuery, 1);
         }

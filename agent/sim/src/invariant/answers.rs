@@ -1,6 +1,6 @@
 //! Each DNS answer is a state that the catalog had, is within `max_stale`, and is current once faults end. The answers
-//! of one client agent process never go back in time. An answer in an outage may differ in the agent's own instances, and
-//! an incomplete one has no others.
+//! of one client agent process never go back in time. An answer in an outage or during a withdrawal may differ in the agent's
+//! own instances, and an incomplete one has no others.
 
 use crate::discovery::{Period, Probe, ProbeResult, SERVICES};
 use crate::dns::{self, Basis, Instances, Resolution};
@@ -46,7 +46,7 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
             };
             let explains = |state: &Instances| match resolution.basis {
                 Basis::Current => *state == resolution.instances,
-                Basis::Stale => others(state) == others(&resolution.instances),
+                Basis::Corrected | Basis::Stale => others(state) == others(&resolution.instances),
                 Basis::Incomplete => others(&resolution.instances).is_empty(),
             };
             let period = locate(known, explains, probe, earlier.unwrap_or(0), max_age);

@@ -12,4 +12,5 @@ mod read;
 mod registry;
 mod removal;
 mod retry;
+mod unwritable;
 mod upgrade;
