@@ -29,6 +29,8 @@ const FRESH_TIMEOUT: Duration = Duration::from_millis(900);
 const LEADER_TIMEOUT: Duration = Duration::from_millis(300);
 /// Maximum time that a client agent waits for a node that another view contains.
 const KNOWN_NODE_TIMEOUT: Duration = Duration::from_millis(500);
+/// Maximum time that a client agent waits for a view that was current until its own write.
+const OWN_WRITE_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The store for one answer.
 pub struct DnsRows {
@@ -200,11 +202,17 @@ impl<'a, H: Host> DnsLookup<'a, H> {
         let Self { host, state, max_age } = *self;
         let mut fetch = pin!(state.cache().fetch(host, scope, max_age));
         // It takes seconds to notice that servers are silent. Other views have all of a node, but not of a service.
-        if matches!(scope, Scope::Node(_)) {
-            if let Some(view) = with_timeout(host, KNOWN_NODE_TIMEOUT, &mut fetch).await {
+        let is_node = matches!(scope, Scope::Node(_));
+        let has_written = state.cache().lock().recent_write(host.now()).is_some();
+        if is_node || has_written {
+            let timeout = if is_node { KNOWN_NODE_TIMEOUT } else { OWN_WRITE_TIMEOUT };
+            if let Some(view) = with_timeout(host, timeout, &mut fetch).await {
                 return self.client_rows(scope, view);
             }
-            if let Some(rows) = self.client_rows(scope, None) {
+            let view = state.cache().recent_fallback(host, scope, max_age);
+            if (is_node || view.is_some())
+                && let Some(rows) = self.client_rows(scope, view)
+            {
                 return Some(rows);
             }
         }

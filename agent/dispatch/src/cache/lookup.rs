@@ -83,6 +83,11 @@ impl ClientCache {
         view.filter(|view| view.store.covers(scope) && entries.is_authorized(validity(host), view.age, Duration::ZERO))
     }
 
+    /// The view to which a failed fetch would fall back, if a leader has confirmed it lately.
+    pub(super) fn recent_fallback<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
+        self.lock().after_fetch(lookup(host, scope, max_age.min(STALE)), None)
+    }
+
     /// See [`Host::cache_view`].
     pub(crate) fn subscribe(&self, scope: Scope, now: Instant) {
         self.want(|entries| entries.want(entries.substitute(&scope, now).unwrap_or(scope), now));

@@ -70,6 +70,18 @@ fn a_target_resolves_before_the_silence_of_the_servers_is_noticed() {
 }
 
 #[test]
+fn an_own_write_does_not_make_cached_names_wait_for_silent_servers() {
+    let mut world = cluster(0);
+    assert_eq!(world.addresses(CLIENT, "web.service"), Ok(1));
+    world.run(5 * SECOND);
+    world.put_with(Token::of_service("extra"), CLIENT, "/v1/agent/service/register", r#"{"Name": "extra"}"#);
+    (0..3).for_each(|server| world.pause(server, 60 * SECOND));
+    let start = world.now;
+    assert_eq!(world.addresses(CLIENT, "web.service"), Ok(1));
+    assert!(world.now - start < SECOND / 3);
+}
+
+#[test]
 fn a_node_that_is_known_to_be_gone_leaves_an_older_view() {
     let mut world = cluster(1);
     world.instance("web", "b", "passing");
