@@ -84,4 +84,7 @@ pub enum AgentAction {
     /// As [`Self::Leave`], even if the other voters lose their quorum: the process has been told to stop.
     #[doc(hidden)]
     LeaveUnconditionally,
+    /// Returns the token with which a service was registered.
+    #[doc(hidden)]
+    ListServiceCredentials(lictor_catalog::model::ServiceId),
 }

@@ -283,6 +283,10 @@ impl Agent {
             AgentAction::ListCredentials(check) => {
                 effects.push(Effect::Answer { ticket, answer: Answer::Credentials(self.registry.credentials(&check)) });
             }
+            AgentAction::ListServiceCredentials(service) => {
+                let answer = Answer::Credentials(self.registry.service_credentials(&service));
+                effects.push(Effect::Answer { ticket, answer });
+            }
             AgentAction::CheckPromptness => {
                 let answer = Answer::Prompt(self.role.as_ref().is_some_and(Role::is_prompt));
                 effects.push(Effect::Answer { ticket, answer });

@@ -196,6 +196,10 @@ impl LocalRegistry {
         self.local.registered_credentials(&check.folded())
     }
 
+    pub(crate) fn service_credentials(&self, service: &ServiceId) -> Vec<Credential> {
+        Vec::from_iter(self.local.service_credential(&service.folded()))
+    }
+
     pub fn node(&self) -> Arc<Node> {
         Arc::clone(self.local.node())
     }

@@ -1,5 +1,6 @@
 //! Which token the agent uses for a write to the catalog.
 
+use super::maintenance;
 use super::state::{Key, Local, LocalCheck};
 use lictor_catalog::model::Secret;
 
@@ -43,6 +44,15 @@ impl Local {
         let own = check.credential();
         let inherited = (!service.is_empty() || own.is_none()).then(|| self.credential_of(&service));
         inherited.into_iter().chain(own)
+    }
+
+    /// The token with which a service was registered, unless the servers have denied it.
+    #[doc(hidden)]
+    pub fn service_credential(&self, service: &Key) -> Option<Credential> {
+        // Another service may have a check with the ID of its maintenance, which this token must not replace.
+        let owns_maintenance = self.service_of_check(&maintenance::key(service)).is_none_or(|owner| owner == *service);
+        let is_accepted = self.services.contains_key(service) && !self.denied.contains(service);
+        (is_accepted && owns_maintenance).then(|| self.credential_of(service))
     }
 
     /// The tokens with which a check and its service were registered, unless the servers have denied them.

@@ -31,7 +31,7 @@ use lictor_catalog::{AclCommand, Authorizer as _, Index, Query, Scope, Store, qu
 use lictor_config::DownPolicy;
 use lictor_core::effect::Answer;
 use lictor_core::view::View;
-use lictor_local::Change;
+use lictor_local::{Change, Drain};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -341,6 +341,7 @@ pub(crate) fn act<H: Host>(host: &H, act: &AgentAction, caller: &Caller, permiss
         | AgentAction::ReportContacts { .. }
         | AgentAction::CheckPromptness
         | AgentAction::ListCredentials(_)
+        | AgentAction::ListServiceCredentials(_)
         | AgentAction::AnnounceConditions(_)
         | AgentAction::EndSearch
         | AgentAction::Turn => Ok(()),
@@ -348,15 +349,22 @@ pub(crate) fn act<H: Host>(host: &H, act: &AgentAction, caller: &Caller, permiss
     permitted.map_err(|right| denied(caller, &right, permission))
 }
 
-/// Whether a request updates a TTL check with the token of its registration, which no server could resolve. A restart
-/// empties the cache of tokens, and must not make healthy instances expire.
+/// Whether a request updates a TTL check, or deregisters an instance or sets its maintenance, with the token of the registration,
+/// which no server could resolve. A restart empties the cache of tokens, and must not freeze the instances.
 pub(crate) async fn is_own_update_without_servers<H: Host>(
     host: &H,
     actions: &[AgentAction],
     request: &RequestContext<'_>,
 ) -> bool {
     let [AgentAction::Local(change)] = actions else { return false };
-    let Change::UpdateCheck { id, .. } = &**change else { return false };
+    let list_credentials = match &**change {
+        Change::UpdateCheck { id, .. } => AgentAction::ListCredentials(id.clone()),
+        Change::DeregisterService(id)
+        | Change::ServiceMaintenance(id, _)
+        | Change::Drain(Drain { service_id: id, .. })
+        | Change::EndDrain(id) => AgentAction::ListServiceCredentials(id.clone()),
+        _ => return false,
+    };
     let resolver = host.resolver();
     let secret = &request.secret;
     if secret.is_empty()
@@ -366,7 +374,7 @@ pub(crate) async fn is_own_update_without_servers<H: Host>(
     {
         return false;
     }
-    let answer = host.act(AgentAction::ListCredentials(id.clone()), host.now() + CALL_TIMEOUT).await;
+    let answer = host.act(list_credentials, host.now() + CALL_TIMEOUT).await;
     let Answer::Credentials(credentials) = answer else { return false };
     credentials.iter().any(|credential| acl::digest(&resolver.credential(credential)) == acl::digest(secret))
 }

@@ -185,7 +185,7 @@ fn an_answer_that_may_lack_instances_has_no_ttl() {
 }
 
 #[test]
-fn an_unresolved_token_may_only_update_the_ttl_checks_that_it_registered() {
+fn an_unresolved_token_may_only_update_or_withdraw_what_it_registered() {
     let mut world = cluster(0);
     for node in [CLIENT, STRICT_CLIENT] {
         world.register_at(node, "web");
@@ -202,6 +202,13 @@ fn an_unresolved_token_may_only_update_the_ttl_checks_that_it_registered() {
         ("web", CLIENT, "check/pass/service:extra", 403),
         ("web", CLIENT, "check/deregister/service:web", 403),
         ("web", STRICT_CLIENT, "check/pass/service:web", 403),
+        ("web", STRICT_CLIENT, "service/deregister/web", 403),
+        ("web", CLIENT, "service/deregister/extra", 403),
+        ("web", CLIENT, "drain/service/extra", 403),
+        ("web", CLIENT, "drain/node", 403),
+        ("web", CLIENT, "drain/service/web", 200),
+        ("web", CLIENT, "service/maintenance/web?enable=true", 200),
+        ("web", CLIENT, "service/deregister/web", 200),
     ] {
         let status = world.put_with(Token::of_service(service), node, &format!("/v1/agent/{path}"), "");
         assert_eq!(status, expected, "{path} as {service}");
