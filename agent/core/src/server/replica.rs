@@ -99,6 +99,8 @@ pub struct Replica {
     admission: Admission,
     reads: Reads,
     clock: Option<LogClock>,
+    /// Log time has stood still, so the leader's next pass may have to correct the log's time of day.
+    pub(super) has_clock_resumed: bool,
     /// The view that is published next.
     view: View,
     /// What has changed in the store since the last published view.
@@ -148,6 +150,7 @@ impl Replica {
             admission: Admission::default(),
             reads: Reads { next_request_id: rng.number() >> 1, ..Reads::default() },
             clock: None,
+            has_clock_resumed: false,
             touched: BTreeSet::new(),
             store_replaced: true,
             nodes_changed: false,
@@ -624,17 +627,25 @@ impl Replica {
         self.answers.extend(tickets.map(|ticket| (ticket, Answer::ReadAt(index))));
     }
 
+    fn update_clock(&mut self, now: Instant) {
+        if !self.settled() {
+            self.clock = None;
+            return;
+        }
+        let Status { epoch, applied, last, .. } = self.status;
+        let can_write = !self.disk.has_failed() && (applied >= last || applied > self.view.applied);
+        let time_ms = self.store.time_ms();
+        // A restored snapshot may come from a log whose time was ahead of this one's: continue from there.
+        self.clock.take_if(|clock| clock.epoch != epoch || clock.now_ms(now) < time_ms);
+        let clock = self.clock.get_or_insert_with(|| LogClock::new(epoch, time_ms, now));
+        if can_write {
+            self.has_clock_resumed |= clock.confirm(now);
+        }
+    }
+
     /// Updates what follows from a turn: log time, lease, readiness.
     fn update_view(&mut self, now: Instant) {
-        if self.settled() {
-            let base_ms = self.store.time_ms();
-            // A restored snapshot may come from a log whose time was ahead of this one's: continue from there.
-            if self.clock.is_none_or(|clock| clock.epoch != self.status.epoch || clock.now_ms(now) < base_ms) {
-                self.clock = Some(LogClock { epoch: self.status.epoch, base_ms, since: now });
-            }
-        } else {
-            self.clock = None;
-        }
+        self.update_clock(now);
         let behind = !self.catch_up.done;
         if let Some(complete) = self.catch_up.observe(&self.status) {
             self.view.heard = self.view.heard.max(complete);

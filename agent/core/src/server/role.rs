@@ -392,6 +392,9 @@ impl Role {
             let delay = if self.reconciler.awaits_registration() { REGISTRATION_DELAY } else { SHORT_PASS_INTERVAL };
             self.next_pass = self.next_pass.min(now + delay);
         }
+        if std::mem::take(&mut replica.has_clock_resumed) {
+            self.next_pass = now;
+        }
         let was_settled = std::mem::replace(&mut self.was_settled, settled);
         if settled && !was_settled {
             self.next_pass = now;

@@ -1,8 +1,9 @@
 //! A production cluster whose leader stays, but cannot write.
 
 use crate::production::Token;
+use crate::scenarios::network::each_seed;
 use crate::scenarios::read::{CLIENT, cluster};
-use crate::{MS, SECOND, World, dns};
+use crate::{MS, OpResult, SECOND, Setup, World, dns};
 use serde_json::json;
 
 impl World {
@@ -44,4 +45,44 @@ fn an_agents_dns_follows_its_deploy_before_the_catalog_does() {
             assert_eq!(world.ports(CLIENT + 1), expected);
         }
     }
+}
+
+#[test]
+fn a_renewed_session_lasts_and_one_with_denied_renewals_ends() {
+    type Fault = fn(&mut World, usize);
+    const STALL: Fault = |world, server| world.nodes[server].disk.slow_down(40 * SECOND);
+    const FULL: Fault = |world, server| world.nodes[server].disk.fill(true);
+    const PAUSE: Fault = |world, server| world.pause(server, 40 * SECOND);
+    each_seed(1, |algorithm, seed| {
+        // The servers are given by their distance from the leader.
+        let cases = [(STALL, 0..1), (FULL, 0..1), (PAUSE, 0..1), (STALL, 0..3), (STALL, 1..3), (FULL, 1..3)];
+        for (case, (fault, failed)) in cases.into_iter().enumerate() {
+            let servers = failed.end;
+            let client = servers;
+            let mut world =
+                World::production(Setup { session_ttl_exact: true, ..Setup::new(algorithm, seed, servers, 1) });
+            world.run(10 * SECOND);
+            let request = world.open(client, r#"{"TTL": "10s", "NodeChecks": []}"#);
+            world.run(SECOND);
+            let Some((_, OpResult::Given(id))) = &world.history[request].ended else { panic!("no session") };
+            let session = id.parse().unwrap();
+            let leader = world.leader().unwrap();
+            failed.for_each(|distance| fault(&mut world, (leader + distance) % servers));
+            for round in 0..15 {
+                world.renew(client, session);
+                world.run(4 * SECOND);
+                if round == 8 {
+                    world.nodes.iter().for_each(|node| node.disk.fill(false));
+                    world.nodes.iter().for_each(|node| node.disk.slow_down(0));
+                }
+            }
+            let exists = |world: &World| world.process(leader).unwrap().view.store.session(session).is_some();
+            assert!(exists(&world), "case {case}");
+            for _ in 0..7 {
+                world.put_as("web", client, &format!("/v1/session/renew/{session}"), "");
+                world.run(SECOND);
+            }
+            assert!(!exists(&world), "case {case}");
+        }
+    });
 }

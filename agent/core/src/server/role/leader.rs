@@ -151,7 +151,7 @@ fn autopilot_command(store: &Store, configured: &Autopilot) -> Option<Command> {
     (unset && *configured != Autopilot::default()).then(command)
 }
 
-/// Corrects the log's wall clock if it is far off, as happens because log time stops while there is no leader.
+/// Corrects the log's wall clock if it is far off, as happens because log time stops while no leader can write.
 fn clock_command(store: &Store, log_ms: u64, unix_ms: u64) -> Option<Command> {
     let zero_ms = unix_ms.saturating_sub(log_ms);
     (store.clock().abs_diff(zero_ms) > CLOCK_SKEW_MAX_MS).then_some(Command::Clock(zero_ms))

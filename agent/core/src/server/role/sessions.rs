@@ -20,7 +20,7 @@ impl Role {
         }
     }
 
-    /// Ends expired sessions and retentions. Deadlines are in log time, which stands still while there is no leader, so that a session
+    /// Ends expired sessions and retentions. Deadlines are in log time, which stands still while no leader can write, so that a session
     /// never gets less than its TTL.
     pub(super) fn expire_sessions(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), DivergenceError> {
         let Some(replica) = &mut self.replica else { return Ok(()) };
