@@ -14,6 +14,8 @@ use serde::{Deserialize, Serialize};
 /// First byte of every frame.
 const FORMAT: u8 = 1;
 pub(super) const HEADER_BYTES: usize = 13;
+/// The smallest unit that a disk writes whole or not at all.
+const SECTOR_BYTES: usize = 512;
 
 /// The segment that a frame belongs to.
 #[derive(Clone, Copy, Debug)]
@@ -37,14 +39,32 @@ impl Origin {
         )
     }
 
+    /// The end of the frame at this offset, if the length in its header is valid.
+    fn end_of(self, segment: &[u8], offset: usize) -> Option<usize> {
+        let header = segment.get(offset..)?.first_chunk::<HEADER_BYTES>()?;
+        let length = header.strip_prefix(&[FORMAT])?.first_chunk::<4>()?;
+        let end = (offset + HEADER_BYTES).checked_add(u32::from_le_bytes(*length) as usize)?;
+        (header[5..9] == self.checksum(offset as u64, length)).then_some(end)
+    }
+
     /// The payload of the frame at this offset, if there is a valid one.
     fn payload_at(self, segment: &[u8], offset: usize) -> Option<&[u8]> {
-        let (header, rest) = segment.get(offset..)?.split_first_chunk::<HEADER_BYTES>()?;
-        let length = header.strip_prefix(&[FORMAT])?.first_chunk::<4>()?;
-        let payload = rest.get(..u32::from_le_bytes(*length) as usize)?;
-        let offset = offset as u64;
-        (header[5..9] == self.checksum(offset, length) && header[9..] == self.checksum(offset, payload))
-            .then_some(payload)
+        let (header, payload) = segment.get(offset..self.end_of(segment, offset)?)?.split_at(HEADER_BYTES);
+        (header[9..] == self.checksum(offset as u64, payload)).then_some(payload)
+    }
+
+    /// Whether the invalid frame at this offset has a sector that is still as it was before the write.
+    pub(super) fn lacks_sector(self, segment: &[u8], offset: usize) -> bool {
+        let is_blank = |bytes: &[u8]| bytes.iter().all(|byte| *byte == 0);
+        let end = self.end_of(segment, offset);
+        // Anything after the frame was written later, so the frame had been synced.
+        if end.is_some_and(|end| !segment.get(end..).is_some_and(is_blank)) {
+            return false;
+        }
+        let first = offset - offset % SECTOR_BYTES;
+        let mut sectors = (first..end.unwrap_or(offset + HEADER_BYTES)).step_by(SECTOR_BYTES);
+        // The first sector may begin with the previous frame.
+        sectors.any(|start| segment.get(start.max(offset)..start + SECTOR_BYTES).is_some_and(is_blank))
     }
 }
 
@@ -175,6 +195,28 @@ mod tests {
                 assert!(matches!(length(0), Err(Damage::Middle { .. })), "byte {at}");
             } else {
                 assert_eq!(length(0), Ok(ends[1]), "byte {at}");
+            }
+        }
+    }
+
+    #[test]
+    fn any_unwritten_sector_is_told_from_a_flipped_bit_and_a_cut() {
+        for offset in [0, 100, 505] {
+            let frame = ORIGIN.add_header(offset as u64, &[7; 1600]).unwrap();
+            let end = offset + frame.len();
+            let whole = [vec![7; offset], frame, vec![0; 1024]].concat();
+            for start in (0..end).step_by(SECTOR_BYTES) {
+                let mut torn = whole.clone();
+                torn[start.max(offset)..start + SECTOR_BYTES].fill(0);
+                assert!(ORIGIN.lacks_sector(&torn, offset), "byte {start} of the frame at {offset}");
+                torn[end] = FORMAT;
+                assert_eq!(ORIGIN.lacks_sector(&torn, offset), start < offset + HEADER_BYTES);
+            }
+            for at in offset..end {
+                let mut damaged = whole.clone();
+                damaged[at] ^= 1;
+                assert!(!ORIGIN.lacks_sector(&damaged, offset), "byte {at} of the frame at {offset}");
+                assert!(!ORIGIN.lacks_sector(&whole[..at], offset), "cut at {at}");
             }
         }
     }

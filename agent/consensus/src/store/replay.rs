@@ -27,8 +27,8 @@ pub(super) struct Replayed {
     tail: Option<(u64, Vec<u8>)>,
     /// Size in bytes of the incomplete write that follows the last frame.
     discarded: usize,
-    /// That write is a whole provisional frame.
-    is_provisional: bool,
+    /// That write is a whole provisional frame, or a frame with a sector that was never written.
+    is_interrupted: bool,
     /// Length of the last segment's file, and what the last checkpoint says that it has at least.
     file_length: u64,
     reserved: u64,
@@ -60,17 +60,19 @@ impl LogStore {
         let tail = recent.peek().map(|(offset, _)| (*offset as u64, bytes[*offset..content.length].to_vec()));
         let vote = recent.find_map(|(_, frame)| frame.vote.clone());
         let discarded = bytes[content.length..].iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-        let is_provisional = (1..=content.provisional_bytes).contains(&discarded);
+        let origin = Origin { engine: self.engine, segment: extents.last() };
+        let is_interrupted =
+            (1..=content.provisional_bytes).contains(&discarded) || origin.lacks_sector(&bytes, content.length);
         apply(content, &mut extents, log);
         let leftovers = self.leftovers(first, extents.last())?;
         let file_length = bytes.len() as u64;
-        Ok(Replayed { extents, file, tail, discarded, is_provisional, file_length, reserved, vote, leftovers })
+        Ok(Replayed { extents, file, tail, discarded, is_interrupted, file_length, reserved, vote, leftovers })
     }
 
     /// What the end of the last segment says about the log, by the table in `mod.rs`.
     /// `has_peers`: other servers can replace what is missing.
     pub(super) fn check_tail(&self, replayed: &Replayed, has_peers: bool) -> Result<Integrity, OpenError> {
-        let &Replayed { discarded, is_provisional, file_length, reserved, .. } = replayed;
+        let &Replayed { discarded, is_interrupted, file_length, reserved, .. } = replayed;
         let number = replayed.extents.last();
         let valid = replayed.extents.active.length;
         // No frame follows zeros, so a cut behind them has removed none.
@@ -80,7 +82,7 @@ impl LogStore {
             |mark: &Watermark| (mark.segment, if discarded > 0 { mark.start } else { mark.end }) > (number, valid);
         let rules_out_loss = |(mark, coverage): (Watermark, Coverage)| match coverage {
             Coverage::AllFrames => (mark.segment, mark.end) == (number, valid),
-            Coverage::ProvisionalFrames => is_provisional && (mark.segment, mark.end) <= (number, valid),
+            Coverage::ProvisionalFrames => is_interrupted && (mark.segment, mark.end) <= (number, valid),
             Coverage::Uncertain => false,
         };
         let watermark = self.watermark();

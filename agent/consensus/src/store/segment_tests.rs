@@ -265,16 +265,18 @@ fn a_provisional_frame_without_its_checkpoint_makes_the_log_unconfirmed() {
 fn an_incomplete_batch_is_no_loss_only_if_the_watermark_shows_that() {
     use Integrity::{Intact, Torn};
     let cases = [
-        ("earlier", "one", [Intact, Intact, Intact]),
-        ("earlier", "two", [Torn, Torn, Intact]),
-        ("earlier", "", [Torn, Torn, Intact]),
-        ("current", "one", [Torn; 3]),
-        ("current", "two", [Torn; 3]),
-        ("format 1", "one", [Torn; 3]),
-        ("empty", "one", [Torn; 3]),
+        ("earlier", "one", [Intact; 5]),
+        ("earlier", "two", [Torn, Torn, Intact, Intact, Intact]),
+        ("earlier", "", [Torn, Torn, Intact, Intact, Intact]),
+        ("current", "one", [Torn; 5]),
+        ("current", "two", [Torn; 5]),
+        ("format 1", "one", [Torn; 5]),
+        ("empty", "one", [Torn; 5]),
     ];
     for (watermark, boot_id, expected) in cases {
-        let found = [(false, false), (true, false), (true, true)].map(|(is_provisional, is_whole)| {
+        // Zeros in a part of the last sector, in all of it, and nowhere.
+        let frames = [(false, 1100), (true, 1100), (false, 1024), (true, 1024), (true, 2048)];
+        let found = frames.map(|(is_provisional, written)| {
             let scratch = Scratch::new("incomplete");
             let mut store = scratch.migrated();
             let path = scratch.0.join(WATERMARK);
@@ -284,11 +286,9 @@ fn an_incomplete_batch_is_no_loss_only_if_the_watermark_shows_that() {
             store.has_failed = true;
             drop(store);
             fs::write(scratch.database(), database).unwrap();
-            if !is_whole {
-                let mut bytes = fs::read(scratch.segment(1)).unwrap();
-                bytes[700..].fill(0);
-                fs::write(scratch.segment(1), bytes).unwrap();
-            }
+            let mut bytes = fs::read(scratch.segment(1)).unwrap();
+            bytes[written..].fill(0);
+            fs::write(scratch.segment(1), bytes).unwrap();
             let content = match watermark {
                 "earlier" => earlier,
                 "current" => fs::read(&path).unwrap(),
