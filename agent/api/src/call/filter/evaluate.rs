@@ -48,6 +48,10 @@ impl Match {
     }
 
     fn without(&self, step: &Step) -> bool {
+        // A list that is omitted is empty, so it has no matching element.
+        if step.enters_list {
+            return false;
+        }
         // A missing key equals nothing, not even the empty string.
         let holds =
             if step.key { matches!(self.predicate, Predicate::Empty) } else { self.predicate.accepts(Scalar::Null) };

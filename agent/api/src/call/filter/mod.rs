@@ -11,6 +11,7 @@ mod model;
 mod parse;
 pub mod shape;
 
+use lictor_base::boolean::parse_bool;
 use parse::Expr;
 use regex_lite::Regex;
 use serde::Serialize;
@@ -102,6 +103,8 @@ struct Step {
     name: String,
     /// Whether this is a key of a map, which may be missing, rather than a field, which is omitted when empty.
     key: bool,
+    /// Whether the selector goes on into the objects of a list, here or later.
+    enters_list: bool,
 }
 
 /// The comparison with a selected value, parsed for its shape.
@@ -192,9 +195,9 @@ fn compile_predicate(
             Ok(number) => Ok(Predicate::Number(number)),
             Err(_) => Err(CompileError::Value { value, selector, shape: shape.as_str() }),
         },
-        (O::Equal, Shape::Bool) => match value.parse() {
-            Ok(flag) => Ok(Predicate::Bool(flag)),
-            Err(_) => Err(CompileError::Value { value, selector, shape: shape.as_str() }),
+        (O::Equal, Shape::Bool) => match parse_bool(&value) {
+            Some(flag) => Ok(Predicate::Bool(flag)),
+            None => Err(CompileError::Value { value, selector, shape: shape.as_str() }),
         },
         (O::Contains, Shape::Text | Shape::Texts | Shape::Map(_)) => Ok(Predicate::Contains(value)),
         (O::Empty, Shape::Text | Shape::Texts | Shape::Map(_) | Shape::Rows(_)) => Ok(Predicate::Empty),

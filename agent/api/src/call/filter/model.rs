@@ -27,6 +27,7 @@ impl Match {
             (Value::Array(elements), Some(_)) => elements.iter().any(|element| self.matches_json(element, path)),
             (value, Some((step, rest))) => match value.get(&step.name) {
                 Some(inner) => self.matches_json(inner, rest),
+                None if step.enters_list => false,
                 // A missing key equals nothing, not even the empty string.
                 None if step.key => matches!(self.predicate, Predicate::Empty) != self.negated,
                 None => self.predicate.accepts_json(&Value::Null) != self.negated,

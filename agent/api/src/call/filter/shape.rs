@@ -63,12 +63,15 @@ pub(super) fn find(fields: Fields, path: Vec<String>) -> Result<(Vec<Step>, &'st
                 return Err(SelectorError::NoFields { of, shape: leaf.as_str() });
             }
         };
+        if matches!(shape, Rows(_)) {
+            steps.iter_mut().for_each(|step| step.enters_list = true);
+        }
         inside = match next {
             Record(fields) | Rows(fields) => Some(fields),
             _ => None,
         };
         shape = next;
-        steps.push(Step { name, key });
+        steps.push(Step { name, key, enters_list: false });
     }
     Ok((steps, shape))
 }
@@ -101,9 +104,18 @@ const UPSTREAM: Fields = &[
     ("MeshGateway", GATEWAY),
 ];
 
+const EXPOSED_PATH: Fields = &[
+    ("ListenerPort", Number),
+    ("LocalPathPort", Number),
+    ("ParsedFromCheck", Bool),
+    ("Path", Text),
+    ("Protocol", Text),
+];
+
 const PROXY: Shape = Record(&[
     ("DestinationServiceID", Text),
     ("DestinationServiceName", Text),
+    ("Expose", Record(&[("Checks", Bool), ("Paths", Rows(EXPOSED_PATH))])),
     ("LocalServiceAddress", Text),
     ("LocalServicePort", Number),
     ("LocalServiceSocketPath", Text),

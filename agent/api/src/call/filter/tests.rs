@@ -125,7 +125,10 @@ fn mistakes_say_where_and_what() {
         ("Service.X == web", "Selector \"Service.X\" is not valid: \"Service\" is a text and has no fields"),
         ("Weights.X == 1", "Selector \"Weights.X\" is not valid: there is no field \"X\"; there are Passing, Warning"),
         ("Port == web", "\"web\" is not a whole number, which selector \"Port\" is compared as"),
-        ("EnableTagOverride == 1", "\"1\" is not true or false, which selector \"EnableTagOverride\" is compared as"),
+        (
+            "EnableTagOverride == yes",
+            "\"yes\" is not true or false, which selector \"EnableTagOverride\" is compared as",
+        ),
         ("Port is empty", "Invalid match operator \"is empty\" for selector \"Port\", which is a whole number"),
         ("Tags == v1", "Invalid match operator \"==\" for selector \"Tags\", which is a list of texts"),
         ("Weights contains 1", "Invalid match operator \"contains\" for selector \"Weights\", which is an object"),
@@ -204,4 +207,29 @@ fn patterns_share_one_budget() {
 fn a_repeated_filter_is_compiled_once() {
     let [first, second] = [SERVICE; 2].map(|fields| Filter::cached("Service matches `^once$`", fields).unwrap());
     assert!(Arc::ptr_eq(&first.root, &second.root));
+}
+
+#[test]
+fn an_omitted_list_has_no_matching_element() {
+    for row in [json!({}), json!({"Proxy": {}}), json!({"Proxy": {"Upstreams": []}})] {
+        let cases = [
+            ("Proxy.Upstreams.DestinationName != db", false),
+            ("Proxy.Upstreams.LocalBindPort == 0", false),
+            ("not Proxy.Upstreams.DestinationName == db", true),
+            ("Proxy.Upstreams is empty", true),
+        ];
+        check(&row, SERVICE, &cases);
+    }
+}
+
+#[test]
+fn exposed_paths_can_be_selected_and_booleans_are_spelled_as_in_go() {
+    let row = json!({"Proxy": {"Expose": {"Checks": true, "Paths": [{"Path": "/metrics"}]}}});
+    let cases = [
+        ("Proxy.Expose.Checks == True", true),
+        ("Proxy.Expose.Checks == 0", false),
+        ("Proxy.Expose.Paths.ParsedFromCheck == False", true),
+        ("Proxy.Expose.Paths.Path == `/metrics`", true),
+    ];
+    check(&row, SERVICE, &cases);
 }
