@@ -58,7 +58,7 @@ impl EndpointQuery {
             .map(|(node, service)| health::instance(store, node, service))
             .filter(|found| !self.passing || found.counts_as_passing())
             .map(|found| Instance { checks: if self.with_checks { found.checks } else { Vec::new() }, ..found })
-            .map(|found| with_address(address_of(found.service.kind), found));
+            .map(|found| Instance { service: with_address(address_of(found.service.kind), found.service), ..found });
         (index, instances.collect())
     }
 }
@@ -70,17 +70,20 @@ pub(crate) fn watches(service: &str) -> Vec<Watch> {
 }
 
 /// Adds the address when a row is read, so that agents find their rows as they wrote them.
-pub(super) fn with_virtual_address(store: &Store, instance: Instance) -> Instance {
-    with_address(instance.service.mesh_name().and_then(|name| store.virtual_address(&name)), instance)
+pub(super) fn service_with_virtual_address(store: &Store, service: Arc<Service>) -> Arc<Service> {
+    with_address(service.mesh_name().and_then(|name| store.virtual_address(&name)), service)
 }
 
-fn with_address(address: Option<Ipv4Addr>, mut instance: Instance) -> Instance {
+pub(super) fn with_virtual_address(store: &Store, instance: Instance) -> Instance {
+    Instance { service: service_with_virtual_address(store, instance.service), ..instance }
+}
+
+fn with_address(address: Option<Ipv4Addr>, mut service: Arc<Service>) -> Arc<Service> {
     if let Some(address) = address {
-        let service = Arc::make_mut(&mut instance.service);
         let address = ServiceAddress { address: address.to_string(), port: service.port };
-        service.tagged_addresses.insert(VIRTUAL_TAG.to_owned(), address);
+        Arc::make_mut(&mut service).tagged_addresses.insert(VIRTUAL_TAG.to_owned(), address);
     }
-    instance
+    service
 }
 
 /// The instances through which a service is reached, with their checks.

@@ -1,5 +1,6 @@
 //! Reads of nodes.
 
+use super::endpoints::service_with_virtual_address;
 use super::meta_match;
 use super::scan::Scan;
 use crate::acl::{Authorizer, Resource};
@@ -30,7 +31,8 @@ pub(super) fn node(store: &Store, name: &str, may: &dyn Authorizer) -> (Index, N
     if !may.node_read(&row.node.name) {
         return (row.index, None);
     }
-    let services = store.services.of_node(&key).filter(|service| may.service_read(&service.name)).cloned().collect();
+    let services = store.services.of_node(&key).filter(|service| may.service_read(&service.name));
+    let services = services.map(|service| service_with_virtual_address(store, Arc::clone(service))).collect();
     (row.index, Some((Arc::clone(&row.node), services)))
 }
 

@@ -251,6 +251,15 @@ fn a_virtual_address_lasts_as_long_as_its_service_and_is_not_reused() {
 }
 
 #[test]
+fn the_services_of_a_node_show_their_virtual_addresses() {
+    let mut mesh = Mesh::new();
+    mesh.sidecar("web");
+    let (_, rows) = Query::Node { name: "n1".into() }.run(&mesh.0, &AllowAll);
+    let Rows::Node(Some((_, services))) = rows else { panic!("{rows:?}") };
+    assert_eq!(services[0].tagged_addresses["consul-virtual"].address, "240.0.0.1");
+}
+
+#[test]
 fn a_proxy_overrides_its_service_defaults_and_those_override_the_global_ones() {
     let mut mesh = Mesh::new();
     mesh.put(&json!({"Kind": "proxy-defaults", "Name": "global", "Config": {"protocol": "http", "a": 1, "b": 1}}))
