@@ -12,6 +12,8 @@ use std::path::PathBuf;
 
 /// Stands in for the agent's other files, where only services and checks are validated.
 const DEFINITIONS_CONTEXT: &str = r#"data_dir = "." bind_addr = "127.0.0.1""#;
+const ONLY_DEFINITIONS: &str =
+    "Only definitions of services and checks were validated. An agent needs further settings, such as data_dir.\n";
 const SCRIPT_CHECKS: &str = "enable_local_script_checks = true";
 
 pub(crate) fn arguments(command: Command) -> Command {
@@ -48,17 +50,23 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
         Some((_, format)) => format,
         None => None,
     };
-    let mut args = AgentArgs { paths, format, ..AgentArgs::default() };
+    let args = AgentArgs { paths, format, ..AgentArgs::default() };
     if config::has_only_definitions(&args) {
-        args.fragments.push(DEFINITIONS_CONTEXT.to_owned());
-        if config::load(&args, &Host::any()).is_err() {
-            args.fragments.push(SCRIPT_CHECKS.to_owned());
-            let mut output = check(&args, &host::gather(), quiet)?;
-            output.stderr += &format!("Warning: the agent needs {SCRIPT_CHECKS}\n");
-            return Ok(output);
-        }
+        return check_definitions(args, &host::gather(), quiet);
     }
     check(&args, &host::gather(), quiet)
+}
+
+fn check_definitions(mut args: AgentArgs, here: &Host, quiet: bool) -> Result<Output, CommandError> {
+    let mut notes = if quiet { String::new() } else { ONLY_DEFINITIONS.to_owned() };
+    args.fragments.push(DEFINITIONS_CONTEXT.to_owned());
+    if config::load(&args, &Host::any()).is_err() {
+        args.fragments.push(SCRIPT_CHECKS.to_owned());
+        notes += &format!("Warning: the agent needs {SCRIPT_CHECKS}\n");
+    }
+    let mut output = check(&args, here, quiet)?;
+    output.stderr += &notes;
+    Ok(output)
 }
 
 /// Here the machine counts too: a missing file or address is an error.
@@ -146,6 +154,13 @@ mod tests {
             let failure = validate(text).map(drop).expect_err(text).to_string();
             assert!(failure.starts_with("Config validation failed: ") && failure.contains(cause), "{failure}");
         }
+    }
+
+    #[test]
+    fn definitions_alone_are_not_taken_for_a_whole_configuration() {
+        let args = AgentArgs { fragments: vec![r#"service { name = "web" }"#.to_owned()], ..AgentArgs::default() };
+        let stderr = |quiet| check_definitions(args.clone(), &Host::any(), quiet).expect("valid").stderr;
+        assert_eq!([false, true].map(stderr), [ONLY_DEFINITIONS, ""]);
     }
 
     #[test]

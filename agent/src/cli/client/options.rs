@@ -111,10 +111,11 @@ impl Options {
         if let Some(path) =
             flag_or_variable("token-file", "HTTP_TOKEN_FILE").filter(|_| has_flag("token-file") || !has_flag("token"))
         {
-            let secret = read_token("-token-file", options.token_file.insert(path.into()))?;
-            // An empty file is ignored.
+            let secret = read_token("-token-file", options.token_file.insert(PathBuf::from(&path)))?;
             if !secret.is_empty() {
                 options.token = secret;
+            } else if options.token.is_empty() {
+                options.warnings.push(format!("the token file {path} is ignored, since it is empty"));
             }
         }
         options.user = variable("HTTP_AUTH").map(|text| match text.split_once(':') {
@@ -390,6 +391,9 @@ pub(super) mod tests {
             std::fs::write(&path, saved).unwrap();
             assert_eq!(read_token("-token-file", &path).unwrap(), "ab");
         }
+        std::fs::write(&path, "\r\n").unwrap();
+        let options = options_of(&[&format!("--token-file={}", path.display())], &[]).unwrap();
+        assert!(options.warnings.concat().ends_with("since it is empty"), "{:?}", options.warnings);
         std::fs::remove_file(path).unwrap();
     }
 }
