@@ -30,6 +30,7 @@ use lictor_catalog::acl::{Access, Denied, Resource, Right};
 use lictor_catalog::{AclCommand, Authorizer as _, Index, Query, Scope, Store, query};
 use lictor_config::DownPolicy;
 use lictor_core::effect::Answer;
+use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
 use lictor_local::{Change, Drain};
 use std::net::SocketAddr;
@@ -38,6 +39,8 @@ use std::time::Duration;
 
 /// The description of an enrolled agent's DNS token, before its quoted node name.
 pub const DNS_TOKEN: &str = "Auto Config DNS Token for Node";
+/// For how long after its start a client agent holds requests whose token it cannot resolve yet.
+const START_HOLD: Duration = Duration::from_secs(5);
 
 /// Resolves a token from this server's own state.
 pub fn identify_locally<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Caller>, TokenError> {
@@ -210,7 +213,7 @@ pub(crate) async fn route<H: Host>(
                     // The token may have been copied from Consul meanwhile.
                     Ok(()) if view.store.defers_to_consul() => return Ok((caller, host.view())),
                     Ok(()) => return Ok((caller, view)),
-                    Err(right) => denied(&caller, &right, request.route.permission),
+                    Err(right) => refuse(host, &request.secret, denied(&caller, &right, request.route.permission)),
                 }
             }
             // Without a valid token of its own, the bridge cannot copy the one that is to replace it.
@@ -221,10 +224,10 @@ pub(crate) async fn route<H: Host>(
             {
                 return Ok((host.resolver().anyone(), view));
             }
-            Err(reason) => token_error(reason, request.route.permission),
+            Err(reason) => Attempt::Done(token_error(reason, request.route.permission)),
         };
         if is_confirmed {
-            return Err(Attempt::Done(refused));
+            return Err(refused);
         }
         is_confirmed = true;
         match confirmed_view(host, request.deadline).await {
@@ -234,6 +237,21 @@ pub(crate) async fn route<H: Host>(
             Err(reason) => return Err(Attempt::Unserved(reason)),
         }
     }
+}
+
+/// Refuses a request, or has it retried if that may only be because this agent has not reached its servers yet.
+pub(crate) fn refuse<H: Host>(host: &H, secret: &str, refusal: Reply) -> Attempt<Reply> {
+    if is_unresolved(host, secret) && host.now() < host.state().mark_start(host.now()) + START_HOLD {
+        return Attempt::Unserved(Unserved::Unreachable);
+    }
+    Attempt::Done(refusal)
+}
+
+/// Whether this is a client agent, and no server has told it about this token.
+fn is_unresolved<H: Host>(host: &H, secret: &str) -> bool {
+    let resolver = host.resolver();
+    let needs_server = || matches!(resolver.without_catalog(secret), Ok(None));
+    !secret.is_empty() && !host.facts().config.server && needs_server() && !resolver.knows(secret)
 }
 
 /// Checks that the caller may make this read, and sets the permissions by which its result is filtered.
@@ -367,11 +385,7 @@ pub(crate) async fn is_own_update_without_servers<H: Host>(
     };
     let resolver = host.resolver();
     let secret = &request.secret;
-    if secret.is_empty()
-        || host.facts().config.server
-        || resolver.config().down == DownPolicy::Deny
-        || resolver.knows(secret)
-    {
+    if !is_unresolved(host, secret) || resolver.config().down == DownPolicy::Deny {
         return false;
     }
     let answer = host.act(list_credentials, host.now() + CALL_TIMEOUT).await;

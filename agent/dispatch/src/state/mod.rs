@@ -20,8 +20,8 @@ use lictor_base::time::Instant;
 use lictor_catalog::Index;
 use lictor_config::Options;
 use lictor_local::{DeniedServices, WithdrawnServices};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 /// The state of one agent's request path, in the runtime and in the simulator.
@@ -44,6 +44,7 @@ pub struct State {
     withdrawn_services: Mutex<WithdrawnServices>,
     /// Spares DNS queries that lock.
     has_withdrawn_services: AtomicBool,
+    started: OnceLock<Instant>,
     options: Options,
     admission: Admission,
     servers: Servers,
@@ -75,6 +76,7 @@ impl State {
             denied_services: Mutex::default(),
             withdrawn_services: Mutex::default(),
             has_withdrawn_services: AtomicBool::new(false),
+            started: OnceLock::new(),
             options,
             admission: Admission::default(),
             servers: Servers::default(),
@@ -97,6 +99,11 @@ impl State {
     /// The delay for an agent's retries: this server's own, or else that of a leader to which it forwards.
     pub fn retry_after(&self, now: Instant) -> Option<Duration> {
         self.admission.retry_after(now).or_else(|| self.servers.lock().retry_after(now))
+    }
+
+    /// When the agent began to join. A request that precedes that task sets it.
+    pub(crate) fn mark_start(&self, now: Instant) -> Instant {
+        *self.started.get_or_init(|| now)
     }
 
     pub(crate) fn has_hub_passed(&self, applied: Index) -> bool {

@@ -108,6 +108,7 @@ pub async fn run<H: ClusterMember>(
     remembered: Vec<SocketAddr>,
     ready: impl FnOnce() + Send + Sync,
 ) -> String {
+    host.state().mark_start(host.now());
     let config = &host.facts().config.join;
     let names = config.names();
     let ready = Some(ready);

@@ -216,6 +216,21 @@ fn an_unresolved_token_may_only_update_or_withdraw_what_it_registered() {
 }
 
 #[test]
+fn a_registration_at_a_starting_agent_waits_for_the_servers_decision() {
+    for (token, expected) in
+        [(Token::of_service("web"), 200), (Token::of_service("db"), 403), (Token::Temporary(0), 403)]
+    {
+        let mut world = cluster(0);
+        world.crash(CLIENT, false);
+        (0..3).for_each(|server| world.pause(server, SECOND));
+        world.start(CLIENT);
+        let start = world.now;
+        assert_eq!(world.put_with(token, CLIENT, "/v1/agent/service/register", r#"{"Name": "web"}"#), expected);
+        assert!(world.now - start < 4 * SECOND, "{token:?}");
+    }
+}
+
+#[test]
 fn a_token_that_is_known_to_be_gone_updates_nothing() {
     let token = Token::of_service("web");
     let heartbeat = |world: &mut World| world.put_with(token, CLIENT, "/v1/agent/check/pass/service:web", "");
