@@ -173,7 +173,7 @@ impl RunningAgent {
         wan_peers::remove(dir.path());
     }
 
-    /// Saves the client cache and stops at once: everything acknowledged is on the disk already. Returns `code`.
+    /// Saves the client cache and stops once the local state is written. Returns `code`.
     pub async fn stop(mut self, code: ExitCode) -> ExitCode {
         let dispatcher = &self.live.dispatcher;
         dispatcher.followed.lock().mark_unsaved();
@@ -187,7 +187,7 @@ impl RunningAgent {
                 let _ = thread.join();
             }
         });
-        // The disk may be slow; nothing that is still queued for it was acknowledged.
+        // A stalled disk must not prevent the stop.
         let _ = tokio::time::timeout(STOP_TIMEOUT, joined).await;
         code
     }

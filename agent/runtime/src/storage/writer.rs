@@ -21,6 +21,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
@@ -60,6 +61,7 @@ impl PendingWrites {
 struct Queue {
     waiting: Mutex<PendingWrites>,
     not_empty: Condvar,
+    thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 impl Queue {
@@ -98,7 +100,7 @@ impl LocalWriter {
         let Some((dir, mut records)) = store else { return Ok(Self(None)) };
         let queue = Arc::new(Queue::default());
         let thread_queue = Arc::clone(&queue);
-        std::thread::Builder::new().name("files".to_owned()).spawn(move || {
+        let thread = std::thread::Builder::new().name("files".to_owned()).spawn(move || {
             let mut peers_file = Writer::default();
             let mut unwritten = BTreeMap::new();
             let mut retry_at = clock::now();
@@ -135,7 +137,14 @@ impl LocalWriter {
                     tracing::warn!("other datacenters are not remembered in {}: {error}", dir.display());
                 }
             }
+            // An operator may have made room just before this stop.
+            if !unwritten.is_empty()
+                && let Err(cause) = records.write(unwritten.values())
+            {
+                tracing::warn!("the next start will undo the last deregistrations, maintenance and statuses: {cause}");
+            }
         })?;
+        *lock(&queue.thread) = Some(thread);
         Ok(Self(Some(queue)))
     }
 
@@ -169,6 +178,8 @@ impl Drop for LocalWriter {
     fn drop(&mut self) {
         if let Some(queue) = &self.0 {
             queue.put(|waiting| waiting.closed = true);
+            let thread = lock(&queue.thread).take();
+            let _ = thread.map(JoinHandle::join);
         }
     }
 }
