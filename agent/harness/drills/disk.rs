@@ -1,31 +1,15 @@
 //! A small disk that can be filled: a tmpfs, in a mount namespace that ends with this program.
 
+use crate::namespace::run;
 use lictor_harness::cluster::Result;
 use nix::sys::statvfs::statvfs;
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _};
-use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const BYTES: u64 = 96 << 20;
 const BALLAST: &str = "ballast";
-
-/// Replaces this process with the same program in a new mount namespace, unless that has happened.
-pub fn enter_namespace() -> Result<()> {
-    const MARK: &str = "LICTOR_DRILLS_NAMESPACE";
-    if std::env::var_os(MARK).is_some() {
-        return Ok(());
-    }
-    let unshare = || {
-        let mut command = Command::new("unshare");
-        command.arg("--mount").args((!nix::unistd::geteuid().is_root()).then_some("--map-root-user"));
-        command
-    };
-    // Some systems allow the namespace, but no mount in it.
-    run(unshare().args(["mount", "-t", "tmpfs", "none"]).arg(std::env::temp_dir()))?;
-    Err(unshare().arg(std::env::current_exe()?).args(std::env::args_os().skip(1)).env(MARK, "1").exec().into())
-}
 
 /// Holds the files of a directory, and puts them back on the ordinary disk when it is dropped.
 pub struct SmallDisk {
@@ -79,12 +63,4 @@ impl Drop for SmallDisk {
 
 fn copy(from: &Path, to: &Path) -> Result<()> {
     run(Command::new("cp").arg("-aT").args([from, to]))
-}
-
-fn run(command: &mut Command) -> Result<()> {
-    let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
-    if !output.status.success() {
-        return Err(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr).trim()).into());
-    }
-    Ok(())
 }

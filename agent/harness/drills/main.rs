@@ -13,9 +13,11 @@
 #![expect(clippy::print_stdout, reason = "a program to watch")]
 #![expect(clippy::disallowed_methods, reason = "real processes run on real time")]
 
+mod deploy;
 mod disk;
 mod full_disk;
 mod ledger;
+mod namespace;
 mod observer;
 mod operator;
 mod outages;
@@ -106,10 +108,12 @@ fn main() -> ExitCode {
             return ExitCode::from(2);
         }
     };
-    if options.seeds().flat_map(|seed| options.steps(seed)).any(Step::fills_disk)
-        && let Err(error) = disk::enter_namespace()
+    if options.seeds().flat_map(|seed| options.steps(seed)).any(Step::needs_namespaces)
+        && let Err(error) = namespace::enter()
     {
-        eprintln!("cannot run steps with a full disk, which need root or user namespaces to mount a tmpfs: {error}");
+        eprintln!(
+            "cannot run steps with a full disk or a partition, which need ip, and root or user namespaces: {error}"
+        );
         return ExitCode::from(2);
     }
     let seeds = Mutex::new(options.seeds());

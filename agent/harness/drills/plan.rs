@@ -30,9 +30,10 @@ pub enum Step {
     FullDisk,
     StartFullServer,
     StartFullClient,
+    Deploy,
 }
 
-const STEPS: [(Step, &str); 23] = [
+const STEPS: [(Step, &str); 24] = [
     (Step::Add, "add"),
     (Step::Remove, "remove"),
     (Step::RemoveLost, "remove-lost"),
@@ -56,6 +57,7 @@ const STEPS: [(Step, &str); 23] = [
     (Step::FullDisk, "full-disk"),
     (Step::StartFullServer, "start-full-server"),
     (Step::StartFullClient, "start-full-client"),
+    (Step::Deploy, "deploy"),
 ];
 
 impl Step {
@@ -65,8 +67,8 @@ impl Step {
         Ok(found.ok_or_else(|| format!("{name} is no step; there are {}", all()))?.0)
     }
 
-    pub const fn fills_disk(self) -> bool {
-        matches!(self, Self::FullDisk | Self::StartFullServer | Self::StartFullClient)
+    pub const fn needs_namespaces(self) -> bool {
+        matches!(self, Self::FullDisk | Self::StartFullServer | Self::StartFullClient | Self::Deploy)
     }
 
     pub fn name(self) -> &'static str {
@@ -125,7 +127,7 @@ impl State {
             // One zone would have half of four servers.
             Step::RebootZones => (servers != 4).then_some(self),
             Step::Remove | Step::RemoveLost => (servers > 3).then_some(Self { servers: servers - 1, ..self }),
-            Step::ReplaceThree => tested.then_some(self),
+            Step::ReplaceThree | Step::Deploy => tested.then_some(self),
             Step::Rebuild => tested.then_some(Self { release: Release::Final, ..self }),
             Step::RebuildElsewhere => {
                 (tested && !moved).then_some(Self { release: Release::Final, servers: 3, down, moved: true })

@@ -98,8 +98,12 @@ impl<'a> Site<'a> {
         );
         let server = &self.servers[0];
         self.operator.run(server, &["acl", "policy", "create", "-name", service, "-rules", &rules]).await?;
-        let token =
-            self.operator.run(server, &["acl", "token", "create", "-policy-name", service, "-format=json"]).await?;
+        self.create_token(&format!("-policy-name={service}")).await
+    }
+
+    /// Returns the secret of a new token with this flag.
+    pub async fn create_token(&self, flag: &str) -> Result<String> {
+        let token = self.operator.run(&self.servers[0], &["acl", "token", "create", flag, "-format=json"]).await?;
         Ok(serde_json::from_str::<Value>(&token)?["SecretID"].as_str().ok_or("the token has no secret")?.to_owned())
     }
 

@@ -47,6 +47,7 @@ impl Site<'_> {
             Step::FullDisk => self.full_disk().await,
             Step::StartFullServer => self.start_full_server().await,
             Step::StartFullClient => self.start_full_client().await,
+            Step::Deploy => self.deploy().await,
         }
     }
 
