@@ -533,10 +533,11 @@ fn a_drain_ends_at_its_last_deadline_also_after_a_restart() {
 fn a_drain_never_ends_other_maintenance() {
     let mut bench = serving();
     bench.apply(drain(Some(5))).unwrap();
-    // The drain expires while the record that replaces it waits for the disk.
+    // The drain's time ends while the record that replaces it waits for the disk.
     let maintenance = Change::ServiceMaintenance("web".into(), Some("disk swap".into()));
     bench.local.apply(bench.now, maintenance, &mut bench.effects).unwrap();
     bench.after(SECOND * 5);
+    bench.obey();
     let mut bench = bench.restart(SECOND, bench.options(), Vec::new());
     let refused = Err(Refused::InMaintenance("_service_maintenance:web".to_owned()));
     assert_eq!(bench.apply(drain(Some(5))), refused);

@@ -17,8 +17,8 @@
 //!    that were adopted from the catalog survive reloads and restarts. Once the catalog lacks the instance, it keeps only
 //!    those that definition and catalog shared (`service_state.rs`).
 //! 2. **Within one service, a withdrawal never overtakes an earlier addition** (`order.rs`). An *addition* is a new instance,
-//!    or a change that leaves one available. A *withdrawal* leaves a listed instance critical, or takes it out of its
-//!    service. An addition that is denied, refused or not on disk yet delays nothing, and one service delays no other.
+//!    or a change that leaves one available. A *withdrawal* leaves a listed instance critical, or takes its name or a
+//!    tag from it. An addition that is denied, refused or not on disk yet delays nothing, and one service delays no other.
 //! 3. **A write with an unknown outcome stays in doubt** until a later write of its rows is acknowledged (`remote.rs`). A read
 //!    proves nothing, since the write may still be queued.
 //! 4. **A withdrawal depends on as little as possible.** It needs no disk (`state.rs`), and applies to this agent's DNS before
@@ -312,7 +312,7 @@ impl Sync {
         }
         let lost: Vec<_> = self.pushes.extract_if(.., |_, push| is_overdue(push.since)).collect();
         for (_, push) in lost {
-            self.push_unanswered(now, push.unit, push.command, rng);
+            self.push_unanswered(now, push.unit, push.command, local, rng);
         }
         self.dirty.extend(self.failed_pushes.take_due(now, self.members, rng));
         while self.delayed_outputs.order.first().is_some_and(|(until, _)| *until <= now) {
@@ -344,11 +344,11 @@ impl Sync {
     }
 
     /// Whether a service and its checks (the empty key: the node's own checks) have yet to reach the catalog.
-    /// A push that was refused or failed is ignored until it is repeated.
+    /// A push that was refused is ignored until it is repeated, and so is an addition that has failed.
     pub fn owes(&self, service: &Key) -> bool {
         let unit = Unit::Service(Arc::clone(service));
         self.dirty.contains(&unit)
-            || self.order.is_waiting(service)
+            || self.order.has_withdrawal(service)
             || self.pushes.values().any(|push| push.unit == unit)
     }
 
@@ -376,34 +376,49 @@ impl Sync {
         SyncTicket(self.last_ticket)
     }
 
-    /// Notes that an instance may differ from the catalog, and whether that would be an addition.
-    fn mark_dirty(&mut self, key: Key, local: &Local) {
-        let is_new = || self.remote.as_ref().is_some_and(|remote| !remote.services.contains_key(&key));
-        match local.services.get(&key) {
-            Some(entry)
-                if !local.denied().contains(&key) && (is_new() || local.status_of(&key) != Status::Critical) =>
-            {
-                self.order.add(entry.row.name.folded(), &key, self.last_ticket);
+    /// Notes that instances may differ from the catalog, and for which of them that would be an addition.
+    fn mark_dirty(&mut self, keys: BTreeSet<Key>, local: &Local) {
+        let mut others = Vec::new();
+        for key in &keys {
+            let is_new = self.remote.as_ref().is_some_and(|remote| !remote.services.contains_key(key));
+            match local.services.get(key) {
+                Some(entry)
+                    if !local.denied().contains(key) && (is_new || local.status_of(key) != Status::Critical) =>
+                {
+                    self.order.add(entry.row.name.folded(), key, self.last_ticket);
+                }
+                _ => others.push(key),
             }
-            _ => self.order.cancel_addition(&key),
         }
-        self.dirty.insert(Unit::Service(key));
+        // Among changes that are made together, as by a reload, the additions count as earlier.
+        for key in others {
+            self.order.cancel_addition(key);
+        }
+        self.dirty.extend(keys.into_iter().map(Unit::Service));
+    }
+
+    /// Has this agent's DNS omit an instance that the catalog may still serve. A new one whose checks have yet to pass is not such.
+    fn note_withdrawal(&mut self, key: &Key, local: &Local) {
+        let is_listed = self.remote.as_ref().is_some_and(|remote| remote.services.contains_key(key));
+        let is_new = local.services.contains_key(key) && !is_listed;
+        if !is_new && local.is_withdrawn(key) && !self.withdrawn.contains(key) {
+            Arc::make_mut(&mut self.withdrawn).insert(Arc::clone(key));
+        }
     }
 
     /// Collects local changes, begins a full sync if one is due, and pushes differences.
     fn advance(&mut self, now: Instant, local: &mut Local, rng: &mut Rng, effects: &mut Vec<SyncEffect>) {
-        for key in local.take_touched() {
-            let writes_tags = self.remote.as_ref().is_some_and(|remote| compare::would_write_tags(&key, local, remote));
-            if writes_tags && !self.needs_read && !local.denied().contains(&key) {
+        let touched = local.take_touched();
+        for key in &touched {
+            let writes_tags = self.remote.as_ref().is_some_and(|remote| compare::would_write_tags(key, local, remote));
+            if writes_tags && !self.needs_read && !local.denied().contains(key) {
                 self.resync(now);
             }
-            self.unsynced_since.entry(Arc::clone(&key)).or_insert(now);
-            self.denied.remove(&Unit::Service(Arc::clone(&key)));
-            if local.is_withdrawn(&key) && !self.withdrawn.contains(&key) {
-                Arc::make_mut(&mut self.withdrawn).insert(Arc::clone(&key));
-            }
-            self.mark_dirty(key, local);
+            self.unsynced_since.entry(Arc::clone(key)).or_insert(now);
+            self.denied.remove(&Unit::Service(Arc::clone(key)));
+            self.note_withdrawal(key, local);
         }
+        self.mark_dirty(touched, local);
         if self.leader_known && self.fetch.is_none() && self.next_full_sync.is_some_and(|at| at <= now) {
             let ticket = self.next_ticket();
             self.fetch = Some((ticket, now));
@@ -432,7 +447,7 @@ impl Sync {
             self.dirty.remove(&unit);
             let Some((command, credential)) = self.next_write(now, &unit, local, &remote, rng) else {
                 if let Unit::Service(key) = &unit
-                    && !self.order.is_waiting(key)
+                    && !self.order.has_withdrawal(key)
                 {
                     self.unsynced_since.remove(key);
                 }

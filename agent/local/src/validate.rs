@@ -136,9 +136,10 @@ impl Local {
     /// Whether exactly this service with exactly these checks is registered.
     fn has_same_service(&self, spec: &ServiceSpec, is_sidecar: bool) -> bool {
         self.services.get(&spec.service.id.folded()).is_some_and(|entry| {
-            let given = Service { node: entry.row.node.clone(), ..spec.service.clone() };
             // With adopted tags, the row differs from the record.
-            entry.defined.as_ref().is_none_or(|defined| defined.tags == given.tags)
+            let tags = entry.defined.as_ref().map_or(&entry.row.tags, |defined| &defined.tags);
+            let given = Service { node: entry.row.node.clone(), tags: entry.row.tags.clone(), ..spec.service.clone() };
+            *tags == spec.service.tags
                 && *entry.row == given
                 && entry.token == spec.token
                 && entry.is_sidecar == is_sidecar

@@ -68,7 +68,8 @@ impl Sync {
             self.schedule_full_sync(now + self.level_delay);
             self.level_delay = LEVEL_INTERVAL;
         }
-        if !remote.services.contains_key(key) {
+        // An agent that cannot see its node does not know what the catalog lacks.
+        if remote.node.is_some() && !remote.services.contains_key(key) {
             local.drop_added_tags(key);
         }
         if self.needs_read && !self.denied.contains_key(unit) && would_write_tags(key, local, remote) {
@@ -142,6 +143,6 @@ impl Sync {
 /// Whether the next write of a service would include tags that the catalog owns. It then waits for a read of the present ones.
 pub(super) fn would_write_tags(key: &Key, local: &Local, remote: &RemoteState) -> bool {
     let entry = local.services.get(key).filter(|entry| entry.follows_catalog());
-    let listed = remote.confirmed_service(key);
-    entry.zip(listed).is_some_and(|(entry, listed)| !same_service(&entry.row, listed))
+    let rows = entry.zip(remote.services.get(key));
+    rows.is_some_and(|(entry, listed)| remote.unconfirmed_services.contains(key) || !same_service(&entry.row, listed))
 }

@@ -65,11 +65,12 @@ impl ServiceDiff<'_> {
         Self { denied: &[], ..*self }.next_write().map(|(command, _)| command)
     }
 
-    /// The folded name of the service that may lose this instance by the next write.
+    /// The folded name of the service whose callers may lose this instance by the next write.
     pub(super) fn withdraws_from(&self) -> Option<Key> {
-        let listed = &self.remote.services.get(self.key)?.name;
-        let has_name = self.local.services.get(self.key).is_some_and(|entry| entry.row.name == *listed);
-        (!has_name || self.local.status_of(self.key) == Status::Critical).then(|| listed.folded())
+        let listed = self.remote.services.get(self.key)?;
+        let has_names = |row: &Service| row.name == listed.name && listed.tags.iter().all(|tag| row.tags.contains(tag));
+        let keeps_names = self.local.services.get(self.key).is_some_and(|entry| has_names(&entry.row));
+        (!keeps_names || self.local.status_of(self.key) == Status::Critical).then(|| listed.name.folded())
     }
 
     fn usable(&self, candidates: impl IntoIterator<Item = Credential>) -> Option<Credential> {

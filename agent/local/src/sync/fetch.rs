@@ -93,15 +93,16 @@ impl Sync {
             local.adopt_tags(key, &remote_row.tags);
         }
         if let Some(former) = &self.remote {
+            for key in former.unconfirmed_services.iter().filter(|key| !fresh.services.contains_key(*key)) {
+                local.drop_added_tags(key);
+            }
             fresh.keep_unconfirmed(former);
         }
         let keys = local.services.keys().chain(fresh.services.keys()).cloned();
         let of_checks = fresh.checks.keys().map(|(service, _)| Arc::clone(service));
         let keys: BTreeSet<Key> = keys.chain(of_checks).chain([Key::from("")]).collect();
         self.remote = Some(fresh);
-        for key in keys {
-            self.mark_dirty(key, local);
-        }
+        self.mark_dirty(keys, local);
         self.dirty.extend([Unit::Node, Unit::Coordinate]);
     }
 }

@@ -76,14 +76,14 @@ impl WriteOrder {
         if self.additions_until(&name, position).all(|added| added == instance) {
             return true;
         }
-        // A new name is also an addition, and two instances that swap names would wait for each other.
+        // A new name or tag is also an addition, and two instances that swap theirs would wait for each other.
         self.cancel_addition(instance);
         self.waiting.entry(name).or_default().insert(Key::clone(instance), position);
         false
     }
 
-    pub(super) fn is_waiting(&self, instance: &Key) -> bool {
-        self.withdrawals.contains_key(instance) && self.waiting.values().any(|waiting| waiting.contains_key(instance))
+    pub(super) fn has_withdrawal(&self, instance: &Key) -> bool {
+        self.withdrawals.contains_key(instance)
     }
 
     /// The instances whose withdrawal need not wait any longer.

@@ -1,5 +1,6 @@
 //! Writes to the catalog: those that clients submit, and the results of all.
 
+use super::compare::would_write_tags;
 use super::{IN_FLIGHT_MAX, LastRefusal, Push, Sync, SyncEffect, SyncError, SyncTicket, Unit};
 use crate::credential::Credential;
 use crate::state::{Key, Local};
@@ -91,7 +92,7 @@ impl Sync {
             // The client gets the refusal of its drain, and nothing is to be retried.
             Err(SyncError::Refused(_) | SyncError::Denied(_)) if matches!(push.command, Command::Drain { .. }) => {}
             Err(error) => {
-                let message = self.push_failed(now, push, &error, rng);
+                let message = self.push_failed(now, push, &error, local, rng);
                 effects.extend(self.failures.record(now, message).map(SyncEffect::Warn));
             }
         }
@@ -121,13 +122,17 @@ impl Sync {
     }
 
     /// Schedules the retry of a push that the catalog may or may not have applied.
-    pub(super) fn push_unanswered(&mut self, now: Instant, unit: Unit, command: Command, rng: &mut Rng) {
+    pub(super) fn push_unanswered(&mut self, now: Instant, unit: Unit, command: Command, local: &Local, rng: &mut Rng) {
         // Overloaded servers refuse coordinates first, and the next one is due soon enough.
         if unit == Unit::Coordinate {
             return;
         }
-        if let (Unit::Service(_), Some(remote)) = (&unit, &mut self.remote) {
+        if let (Unit::Service(key), Some(remote)) = (&unit, &mut self.remote) {
             remote.apply_unconfirmed(command);
+            // The catalog's tags may change until the retry.
+            self.needs_read |= would_write_tags(key, local, remote);
+            // The instance may have been withdrawn during this write, or before a restart.
+            self.note_withdrawal(key, local);
         }
         self.fingerprint = None;
         self.failed_pushes.insert(now, unit, self.members, rng);
@@ -142,11 +147,11 @@ impl Sync {
     }
 
     /// Schedules the retry of a push, and returns the message for the log.
-    fn push_failed(&mut self, now: Instant, push: Push, error: &SyncError, rng: &mut Rng) -> String {
+    fn push_failed(&mut self, now: Instant, push: Push, error: &SyncError, local: &Local, rng: &mut Rng) -> String {
         let Push { unit, command, credential, .. } = push;
         let message = match error {
             SyncError::Failed(_) => {
-                self.push_unanswered(now, unit, command, rng);
+                self.push_unanswered(now, unit, command, local, rng);
                 format!("to the catalog: {error}")
             }
             SyncError::Refused(_) => {

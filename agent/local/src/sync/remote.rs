@@ -66,12 +66,9 @@ impl RemoteState {
     /// Whether the catalog surely has this instance, without a critical check.
     pub(super) fn is_available(&self, service: &Key) -> bool {
         let mut checks = self.checks_of(service);
-        self.confirmed_service(service).is_some()
+        self.services.contains_key(service)
+            && !self.unconfirmed_services.contains(service)
             && checks.all(|(key, check)| check.status != Status::Critical && !self.unconfirmed_checks.contains(key))
-    }
-
-    pub(super) fn confirmed_service(&self, key: &Key) -> Option<&Arc<Service>> {
-        if self.unconfirmed_services.contains(key) { None } else { self.services.get(key) }
     }
 
     pub(super) fn owner_of(&self, check: &Key) -> Option<&Key> {

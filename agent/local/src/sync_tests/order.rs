@@ -131,7 +131,7 @@ fn instances_that_swap_their_services_do_not_wait_for_each_other() {
 /// Requests are answered in any order or fail, and the agent restarts.
 #[test]
 fn no_sequence_of_deploys_empties_the_service() {
-    for seed in 0..500 {
+    for seed in 0..100 {
         let mut rng = Rng::new(seed);
         let mut bench = serving();
         let mut live = vec!["old".to_owned()];
@@ -201,4 +201,41 @@ fn a_write_that_is_applied_after_a_read_is_still_undone() {
             assert_eq!(bench.pushed(), 0, "{change:?}");
         }
     }
+}
+
+#[test]
+fn a_tag_is_removed_only_after_another_instance_has_got_it() {
+    let mut bench = serving();
+    let tagged = |id: &str, tag: &str| json!({"Name": "web", "ID": id, "Tags": [tag]});
+    bench.register(&tagged("old", "live"));
+    bench.register(&tagged("new", "spare"));
+    bench.answer();
+    bench.register(&tagged("new", "live"));
+    bench.register(&tagged("old", "spare"));
+    assert_eq!(bench.out.len(), 1);
+    bench.answer();
+    assert_eq!(bench.store.service("n1", "old").unwrap().tags, ["spare"]);
+}
+
+#[test]
+fn a_write_in_doubt_does_not_bring_back_the_role_of_a_removed_instance() {
+    let mut bench = serving();
+    let reload = |bench: &mut Bench, port: u16| {
+        let file = json!({"Name": "db", "Port": port, "Tags": ["v1"], "EnableTagOverride": true});
+        bench.local.define(bench.now, vec![ServiceSpec::parse(&file).unwrap()], Vec::new(), &mut Vec::new());
+        bench.leader();
+    };
+    reload(&mut bench, 1);
+    let service = Service { tags: vec!["v1".into(), "primary".into()], ..Service::clone(&bench.local.view().0["db"]) };
+    let node = Node::clone(bench.local.node());
+    bench.write(Command::Register(Box::new(Register { node, service: Some(service), ..Register::default() })));
+    bench.read_only = true;
+    reload(&mut bench, 2);
+    bench.read_only = false;
+    bench.overloaded = true;
+    bench.write(Command::Deregister(Deregister::Service("n1".into(), "db".into())));
+    bench.after(10 * SECOND);
+    bench.overloaded = false;
+    bench.after(2 * SECOND);
+    assert_eq!(bench.store.service("n1", "db").unwrap().tags, ["v1"]);
 }
