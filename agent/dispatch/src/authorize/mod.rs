@@ -367,7 +367,7 @@ pub(crate) fn act<H: Host>(host: &H, act: &AgentAction, caller: &Caller, permiss
     permitted.map_err(|right| denied(caller, &right, permission))
 }
 
-/// Whether a request updates a TTL check, or deregisters an instance or sets its maintenance, with the token of the registration,
+/// Whether a request updates a TTL check or takes an instance out with the token of the registration,
 /// which no server could resolve. A restart empties the cache of tokens, and must not freeze the instances.
 pub(crate) async fn is_own_update_without_servers<H: Host>(
     host: &H,
@@ -377,10 +377,12 @@ pub(crate) async fn is_own_update_without_servers<H: Host>(
     let [AgentAction::Local(change)] = actions else { return false };
     let list_credentials = match &**change {
         Change::UpdateCheck { id, .. } => AgentAction::ListCredentials(id.clone()),
+        // The token may have been deleted, so it must not end what an operator has begun.
         Change::DeregisterService(id)
-        | Change::ServiceMaintenance(id, _)
-        | Change::Drain(Drain { service_id: id, .. })
-        | Change::EndDrain(id) => AgentAction::ListServiceCredentials(id.clone()),
+        | Change::ServiceMaintenance(id, Some(_))
+        | Change::Drain(Drain { service_id: id, duration: None, .. }) => {
+            AgentAction::ListServiceCredentials(id.clone())
+        }
         _ => return false,
     };
     let resolver = host.resolver();

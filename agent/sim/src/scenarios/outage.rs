@@ -208,6 +208,7 @@ fn an_unresolved_token_may_only_update_or_withdraw_what_it_registered() {
         ("web", CLIENT, "drain/node", 403),
         ("web", CLIENT, "drain/service/web", 200),
         ("web", CLIENT, "service/maintenance/web?enable=true", 200),
+        ("web", CLIENT, "service/maintenance/web?enable=false", 403),
         ("web", CLIENT, "service/deregister/web", 200),
     ] {
         let status = world.put_with(Token::of_service(service), node, &format!("/v1/agent/{path}"), "");
