@@ -46,7 +46,8 @@ impl Schedule {
 impl Verifier {
     /// On the leader: requests the next digest if it is due.
     pub(super) fn schedule_digest(&mut self, replica: &mut Replica, now: Instant) {
-        let Some(time_ms) = replica.log_time(now + LEAD_TIME).filter(|_| !self.peers.is_empty()) else { return };
+        let Some(now_ms) = replica.log_time(now).filter(|_| !self.peers.is_empty()) else { return };
+        let time_ms = now_ms.saturating_add(LEAD_TIME.as_millis() as u64);
         let mut present = self.peers.keys().filter_map(|peer| self.present_peer(*peer, now));
         let is_incomplete = present.any(|peer| peer.agrees.is_none());
         let has_changed = self.digest.is_none_or(|digest| digest.index != replica.store().index());
