@@ -25,6 +25,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 /// If another process has the service's port, the health check would pass although the program cannot serve.
 pub(crate) fn check_port(service: &Definition, settings: &Settings, options: &Options) -> Result<(), Error> {
+    if service.port == 0 {
+        return Ok(());
+    }
     let ip = service.address.trim_matches(['[', ']']).parse().unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
     let mut own =
         settings.upstreams.iter().map(|upstream| upstream.listen).chain(settings.metrics).chain(options.http_proxy);
