@@ -1,5 +1,6 @@
 //! Settings that have no field in [`Settings`], because a new field would break programs that build it.
 
+use crate::proxy::KeepAlive;
 use crate::settings::{Settings, UpstreamSpec};
 use lictor_base::time::parse_duration;
 use lictor_runtime::os::signals::Signal;
@@ -53,6 +54,7 @@ pub(crate) struct UpstreamOptions {
     pub(crate) ping_interval: Duration,
     /// How long connections stay open to an instance that has left the list.
     pub(crate) removal_timeout: Duration,
+    pub(crate) keep_alive: KeepAlive,
     pub(crate) logs_access: bool,
     pub(crate) adds_forwarded_for: bool,
     /// The catalog does not describe this port, so its traffic is neither limited nor reported.
@@ -115,7 +117,7 @@ impl Options {
             removal_timeout: length(Timer::Removal, Duration::ZERO),
             logs_access: self.logs_access,
             adds_forwarded_for: self.adds_forwarded_for,
-            is_passthrough: false,
+            ..UpstreamOptions::default()
         }
     }
 

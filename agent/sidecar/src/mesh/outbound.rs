@@ -3,7 +3,7 @@
 use super::listeners::{active_max, positive};
 use super::routes::{self, RouteTable};
 use super::targets::{Target, Targets, listing};
-use crate::proxy::{self, Destination, Owner, Plan, Rejection, Router, Stream};
+use crate::proxy::{self, Destination, KeepAlive, Owner, Plan, Rejection, Router, Stream};
 use crate::settings::{Protocol, UpstreamSpec};
 use crate::upstream::Upstream;
 use arc_swap::ArcSwap;
@@ -37,6 +37,9 @@ impl OutboundConfig {
         warnings: &mut Vec<String>,
     ) -> Self {
         let chain = &*outbound.chain;
+        // An override of the protocol does not apply to the other proxy, which may still relay TCP.
+        let ends_at_proxy = is_http(&chain.protocol) && chain.customization_hash.is_empty();
+        let keep_alive = if ends_at_proxy { KeepAlive::MeshProxy } else { KeepAlive::Server };
         let is_http = is_http(&chain.protocol) || forces_http;
         let protocol = if is_http { Protocol::Http } else { Protocol::Tcp };
         let targets = chain.targets.iter().map(|(id, target)| {
@@ -47,6 +50,7 @@ impl OutboundConfig {
                 tls: Some((target.sni.clone(), target.datacenter.clone())),
                 connect_timeout: positive(target.connect_timeout.0).map(Duration::from_nanos),
                 active_max: active_max(settings, &chain.protocol),
+                keep_alive,
             };
             let instances = outbound.instances.get(id).map_or(&[][..], |instances| instances);
             balancers.update(key, listing(instances, target.subset.only_passing))

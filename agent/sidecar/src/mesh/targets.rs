@@ -4,8 +4,9 @@ use super::MeshContext;
 use crate::balancer::{Address, Instance};
 use crate::definition::SLOW_START_KEY;
 use crate::discovery::{Listing, drained};
-use crate::proxy::Peer;
+use crate::options::UpstreamOptions;
 use crate::proxy::names::Name;
+use crate::proxy::{KeepAlive, Peer};
 use crate::settings::{Protocol, UpstreamSpec};
 use crate::upstream::Upstream;
 use lictor_base::time::parse_duration;
@@ -27,6 +28,7 @@ pub(super) struct Target {
     /// `None` for the sidecar's default.
     pub(super) connect_timeout: Option<Duration>,
     pub(super) active_max: u64,
+    pub(super) keep_alive: KeepAlive,
 }
 
 pub(super) struct Targets<'a> {
@@ -68,7 +70,7 @@ impl<'a> Targets<'a> {
                 service: target.spec.service.clone(),
             })
         });
-        let options = proxy.options.of(&target.spec, settings);
+        let options = UpstreamOptions { keep_alive: target.keep_alive, ..proxy.options.of(&target.spec, settings) };
         let upstream = Upstream::new(target.spec.clone(), options, Arc::clone(&proxy.connections));
         upstream.set_zone(proxy.zone());
         upstream.with_connector(target.connect_timeout, tls).with_limit(target.active_max).with_name(self.name.clone())
@@ -103,7 +105,7 @@ pub(super) fn listing(instances: &[lictor_mesh::Instance], only_passing: bool) -
 /// The service behind the listener at this address.
 pub(super) fn local_target(listen: SocketAddr, protocol: Protocol, connect_timeout: Option<Duration>) -> Target {
     let spec = UpstreamSpec::new(LOCAL_NAME.to_owned(), listen, protocol);
-    Target { spec, tls: None, connect_timeout, active_max: u64::MAX }
+    Target { spec, tls: None, connect_timeout, active_max: u64::MAX, keep_alive: KeepAlive::Server }
 }
 
 /// The service behind the proxy, if it has a port.

@@ -33,15 +33,9 @@ use std::thread::ThreadId;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// A request fails if the server closes the idle connection at the same moment, which many servers do after 5 s.
-pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The same for a request that cannot be repeated: gunicorn closes after 2 s, or 1 s if configured so.
-const UNREPEATABLE_IDLE_TIMEOUT: Duration = Duration::from_millis(500);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 /// Cancelled streams whose late frames are ignored.
 const CANCELLED_MAX: usize = 4096;
-/// Proxies keep idle connections much longer, and a new one costs a handshake.
-const TLS_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const SETTINGS_WAIT: Duration = Duration::from_secs(1);
 const SETTINGS_POLL_INTERVAL: Duration = Duration::from_millis(1);
 const IDLE_MAX: usize = 1024;
@@ -201,8 +195,7 @@ impl Endpoint {
         // A connection may still be sending the body of its last request.
         let position = pool.idle.iter().rposition(|idle| idle.thread == thread && idle.sender.is_ready())?;
         let is_usable = is_repeatable
-            || self.connector.tls.is_some()
-            || clock::now().since(pool.idle[position].since) < UNREPEATABLE_IDLE_TIMEOUT;
+            || self.connector.options.keep_alive.is_safe_after(clock::now().since(pool.idle[position].since));
         is_usable.then(|| Sender::Http1(pool.idle.remove(position).sender))
     }
 
@@ -231,7 +224,7 @@ impl Endpoint {
     pub(crate) fn close_idle(&self) {
         let now = clock::now();
         let mut pool = self.pool();
-        let limit = if self.connector.tls.is_some() { TLS_IDLE_TIMEOUT } else { IDLE_TIMEOUT };
+        let limit = self.connector.options.keep_alive.idle_timeout();
         pool.idle.retain(|idle| !idle.sender.is_closed() && now.since(idle.since) < limit);
         let mut is_first = true;
         pool.multiplexed.retain(|(sender, _)| {

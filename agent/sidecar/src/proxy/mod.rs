@@ -8,6 +8,7 @@ mod exchange;
 mod forward;
 mod headers;
 mod idle;
+mod keep_alive;
 mod link;
 pub(crate) mod names;
 mod registry;
@@ -24,6 +25,7 @@ pub(crate) use connection::serve as serve_http;
 pub(crate) use connections::{Connections, Owner};
 pub(crate) use endpoint::{Connector, Endpoint, is_own_listener};
 pub(crate) use exchange::UploadWait;
+pub(crate) use keep_alive::KeepAlive;
 pub(crate) use registry::Registry;
 pub(crate) use router::{
     Destination, DirectRouter, ForwardingPolicy, HeaderChanges, Plan, Rejection, RetryPolicy, Router,

@@ -4,7 +4,6 @@ use crate::balancer::Address;
 use crate::discovery::Listing;
 use crate::options::UpstreamOptions;
 use crate::proxy::connections::Connections;
-use crate::proxy::endpoint::IDLE_TIMEOUT;
 use crate::proxy::router::DirectRouter;
 use crate::settings::{Protocol, UpstreamSpec};
 use crate::upstream::Upstream;
@@ -49,7 +48,8 @@ impl Hosts {
     pub(super) fn sweep(&self, now: Instant) {
         lock(&self.cached).retain(|_, (router, last_used)| {
             router.0.iter().for_each(|upstream| upstream.close_idle());
-            now.since(*last_used) < IDLE_TIMEOUT || router.0.iter().any(|upstream| upstream.is_active())
+            now.since(*last_used) < self.options.keep_alive.idle_timeout()
+                || router.0.iter().any(|upstream| upstream.is_active())
         });
     }
 }

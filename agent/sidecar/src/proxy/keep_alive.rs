@@ -1,0 +1,31 @@
+//! How long an idle HTTP/1 connection may be used. A request fails if the peer closes the connection at the same moment.
+
+use std::time::Duration;
+
+/// What is known about the peer that closes idle connections.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) enum KeepAlive {
+    /// A server, also behind proxies that relay TCP. Many close after 5 s, and gunicorn after 2 s, or 1 s if configured so.
+    #[default]
+    Server,
+    /// A proxy of the mesh that speaks HTTP. It keeps connections much longer, and a new one costs a handshake.
+    MeshProxy,
+}
+
+impl KeepAlive {
+    /// After this time, a pool closes a connection.
+    pub(super) const fn idle_timeout(self) -> Duration {
+        match self {
+            Self::Server => Duration::from_secs(3),
+            Self::MeshProxy => Duration::from_secs(60),
+        }
+    }
+
+    /// Whether a connection that has been idle for this long can take a request that cannot be repeated.
+    pub(super) fn is_safe_after(self, idle: Duration) -> bool {
+        match self {
+            Self::Server => idle < Duration::from_millis(500),
+            Self::MeshProxy => true,
+        }
+    }
+}
