@@ -43,7 +43,7 @@ pub struct Options {
 }
 
 /// The options of one upstream. A duration of zero means no limit.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct UpstreamOptions {
     pub(crate) slow_start: Duration,
     pub(crate) connect_timeout: Duration,

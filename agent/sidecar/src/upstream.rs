@@ -37,7 +37,7 @@ pub(crate) struct Upstream {
     pub(crate) catalog: Mutex<Buckets>,
     /// Whether the instances are those of [`UpstreamSpec::dotted`].
     pub(crate) is_dotted: AtomicBool,
-    connector: Arc<Connector>,
+    pub(crate) connector: Arc<Connector>,
     /// Maximum number of requests or connections in progress.
     active_max: u64,
     state: Mutex<State>,
@@ -255,13 +255,17 @@ impl Upstream {
 
     /// Chooses the instance for a first attempt.
     pub(crate) fn pick(self: &Arc<Self>) -> Result<Lease, NoInstanceError> {
+        self.pick_preferring(None)
+    }
+
+    pub(crate) fn pick_preferring(self: &Arc<Self>, preferred: Option<&Address>) -> Result<Lease, NoInstanceError> {
         let now = clock::now();
         let mut state = self.state();
         if state.counters.active >= self.active_max {
             return Err(NoInstanceError::Limit(self.active_max));
         }
         state.budget.deposit(now);
-        self.lease(&mut state, now, &[]).ok_or_else(|| NoInstanceError::Absent(state.absence_reason.clone()))
+        self.lease(&mut state, now, &[], preferred).ok_or_else(|| NoInstanceError::Absent(state.absence_reason.clone()))
     }
 
     /// Chooses the instance for another attempt, if one is allowed.
@@ -275,7 +279,7 @@ impl Upstream {
             state.counters.retries_denied += 1;
             return None;
         }
-        let lease = self.lease(&mut state, now, tried)?;
+        let lease = self.lease(&mut state, now, tried, None)?;
         if delivery == Delivery::Sent {
             state.budget.withdraw();
         }
@@ -283,8 +287,17 @@ impl Upstream {
         Some(lease)
     }
 
-    fn lease(self: &Arc<Self>, state: &mut State, now: Instant, tried: &[MemberId]) -> Option<Lease> {
-        let (id, endpoint) = state.balancer.pick(now, tried)?;
+    fn lease(
+        self: &Arc<Self>,
+        state: &mut State,
+        now: Instant,
+        tried: &[MemberId],
+        preferred: Option<&Address>,
+    ) -> Option<Lease> {
+        let (id, endpoint) = match preferred.and_then(|address| state.balancer.pick_at(now, address)) {
+            Some(chosen) => chosen,
+            None => state.balancer.pick(now, tried)?,
+        };
         state.counters.active += 1;
         Some(Lease {
             upstream: Arc::clone(self),

@@ -169,6 +169,14 @@ impl<T> Balancer<T> {
         Some((member.id, &member.value))
     }
 
+    /// Chooses the instance at this address, unless it is ejected.
+    pub(crate) fn pick_at(&mut self, now: Instant, address: &Address) -> Option<(MemberId, &T)> {
+        let member =
+            self.members.iter_mut().find(|member| member.instance.address == *address && !member.is_ejected(now))?;
+        member.begin(now);
+        Some((member.id, &member.value))
+    }
+
     /// Returns whether this outcome has ejected the instance.
     pub(crate) fn report(&mut self, now: Instant, id: MemberId, outcome: Outcome) -> bool {
         self.record(now, id, outcome, false)

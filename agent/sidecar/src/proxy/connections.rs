@@ -4,6 +4,7 @@
 //! [`Connections::close`] waits for all of these.
 
 use super::link::Links;
+use super::private::PrivatePool;
 use super::threads::Workers;
 use lictor_runtime::net::listener::next_client;
 use std::net::SocketAddr;
@@ -106,12 +107,24 @@ struct State {
     /// Whether the connection's task waits for `delivered`. Most never do, and so notify no one.
     is_awaited: AtomicBool,
     delivered: Notify,
+    pool: PrivatePool,
 }
 
 impl Owner {
     fn new(closing: ExitGuard) -> Self {
         let [is_closing, is_awaited] = [false; 2].map(AtomicBool::new);
-        Self(Arc::new(State { closing, is_closing, undelivered: 0.into(), is_awaited, delivered: Notify::new() }))
+        Self(Arc::new(State {
+            closing,
+            is_closing,
+            undelivered: 0.into(),
+            is_awaited,
+            delivered: Notify::new(),
+            pool: PrivatePool::default(),
+        }))
+    }
+
+    pub(super) fn pool(&self) -> &PrivatePool {
+        &self.0.pool
     }
 
     /// Serves a connection that continues this one, such as a tunnel.

@@ -1,8 +1,9 @@
 //! The connections to one instance. They close when the instance has left the list and its last request has ended.
 
 use super::body::Body;
-use super::connections::Connections;
+use super::connections::{Connections, Owner};
 use super::names::Name;
+use super::private::PrivateConnection;
 use super::stream::Stream;
 use super::tls::Peer;
 use super::{CONNECTION_WINDOW, HEADER_BYTES_MAX, STREAM_WINDOW};
@@ -60,9 +61,16 @@ pub(crate) struct Connector {
     pub(crate) connections: Arc<Connections>,
 }
 
+impl Connector {
+    /// Whether each can use the other's connections to an address. Another host gets a new connector for each request.
+    pub(super) fn is_equivalent(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other) || (self.options.is_passthrough && self.options == other.options)
+    }
+}
+
 pub(crate) struct Endpoint {
     pub(crate) address: Address,
-    connector: Arc<Connector>,
+    pub(super) connector: Arc<Connector>,
     removal: Mutex<Option<Removal>>,
     pool: Mutex<Pool>,
     /// Locked while an HTTP/2 connection is opened, so that concurrent requests share the result. Holds the time and
@@ -105,6 +113,7 @@ pub(super) struct ConnectError {
 
 pub(super) enum Sender {
     Http1(http1::SendRequest<Body>),
+    Private(PrivateConnection, Owner),
     Http2(Arc<http2::SendRequest<Body>>),
 }
 
@@ -125,12 +134,26 @@ pub(crate) fn is_own_listener(address: SocketAddr, listeners: &[SocketAddr]) -> 
 }
 
 impl Sender {
+    /// Keeps an HTTP/1 connection from other clients.
+    pub(super) fn into_private(self, owner: &Owner, has_login: bool) -> Self {
+        match self {
+            Self::Http1(sender) => Self::Private(PrivateConnection { sender, has_login }, owner.clone()),
+            Self::Private(mut connection, owner) => {
+                connection.has_login |= has_login;
+                Self::Private(connection, owner)
+            }
+            Self::Http2(_) => self,
+        }
+    }
+
     pub(super) fn send(
         &mut self,
         request: Request<Body>,
     ) -> impl Future<Output = Result<Response<Incoming>, TrySendError<Request<Body>>>> + use<> {
         match self {
-            Self::Http1(sender) => Either::Left(sender.try_send_request(request)),
+            Self::Http1(sender) | Self::Private(PrivateConnection { sender, .. }, _) => {
+                Either::Left(sender.try_send_request(request))
+            }
             Self::Http2(sender) => Either::Right(http2::SendRequest::clone(sender).try_send_request(request)),
         }
     }
@@ -178,25 +201,33 @@ impl Endpoint {
     }
 
     /// An open connection that can take a request now.
-    pub(super) fn reuse(&self, version: Version, is_repeatable: bool) -> Option<Sender> {
-        let mut pool = self.pool();
+    pub(super) fn reuse(&self, version: Version, is_repeatable: bool, owner: &Owner) -> Option<Sender> {
         if version == Version::HTTP_2 {
-            let has_room = |(sender, limit): &&(Arc<_>, StreamLimit)| {
-                Arc::strong_count(sender)
-                    <= match limit() {
-                        0 => STREAMS_MAX,
-                        known => known.min(STREAMS_MAX),
-                    }
-            };
-            let open = pool.multiplexed.iter().filter(|(sender, _)| !sender.is_closed()).find(has_room);
-            return open.map(|(sender, _)| Sender::Http2(Arc::clone(sender)));
+            return self.reuse_http2();
         }
+        if let Some(connection) = owner.pool().take(self, is_repeatable) {
+            return Some(Sender::Private(connection, owner.clone()));
+        }
+        let mut pool = self.pool();
         let thread = std::thread::current().id();
         // A connection may still be sending the body of its last request.
         let position = pool.idle.iter().rposition(|idle| idle.thread == thread && idle.sender.is_ready())?;
         let is_usable = is_repeatable
             || self.connector.options.keep_alive.is_safe_after(clock::now().since(pool.idle[position].since));
         is_usable.then(|| Sender::Http1(pool.idle.remove(position).sender))
+    }
+
+    fn reuse_http2(&self) -> Option<Sender> {
+        let has_room = |(sender, limit): &&(Arc<_>, StreamLimit)| {
+            Arc::strong_count(sender)
+                <= match limit() {
+                    0 => STREAMS_MAX,
+                    known => known.min(STREAMS_MAX),
+                }
+        };
+        let pool = self.pool();
+        let open = pool.multiplexed.iter().filter(|(sender, _)| !sender.is_closed()).find(has_room);
+        open.map(|(sender, _)| Sender::Http2(Arc::clone(sender)))
     }
 
     pub(super) async fn open(self: &Arc<Self>, version: Version, limit: Duration) -> Result<Sender, ConnectError> {
@@ -210,13 +241,15 @@ impl Endpoint {
 
     /// Takes a connection back after its response.
     pub(super) fn recycle(&self, sender: Sender) {
-        if let Sender::Http1(sender) = sender
-            && !sender.is_closed()
-        {
-            let mut pool = self.pool();
-            if pool.idle.len() < IDLE_MAX {
-                pool.idle.push(IdleConnection { sender, since: clock::now(), thread: std::thread::current().id() });
+        match sender {
+            Sender::Http1(sender) if !sender.is_closed() => {
+                let mut pool = self.pool();
+                if pool.idle.len() < IDLE_MAX {
+                    pool.idle.push(IdleConnection { sender, since: clock::now(), thread: std::thread::current().id() });
+                }
             }
+            Sender::Private(connection, owner) => owner.pool().put(self, connection),
+            Sender::Http1(_) | Sender::Http2(_) => {}
         }
     }
 
@@ -285,7 +318,7 @@ impl Endpoint {
     async fn open_http2(self: &Arc<Self>, connect_timeout: Duration) -> io::Result<Sender> {
         let started = clock::now();
         let mut failure = self.opening.lock().await;
-        if let Some(sender) = self.reuse(Version::HTTP_2, false) {
+        if let Some(sender) = self.reuse_http2() {
             return Ok(sender);
         }
         if let Some((_, cause)) = failure.as_ref().filter(|(at, _)| *at > started) {

@@ -183,7 +183,8 @@ pub(super) async fn forward(
         _ if head.method == Method::CONNECT => Err(ForwardError::Tunnel),
         Ok(mut body) => {
             body.undelivered = Some(undelivered);
-            balance(upstream, &mut fallbacks, forwarding, Box::new(Request::from_parts(head, body)), upgrade).await
+            balance(upstream, &mut fallbacks, forwarding, Box::new(Request::from_parts(head, body)), upgrade, owner)
+                .await
         }
         Err(error) => Err(ForwardError::RequestBody(error)),
     };
@@ -218,8 +219,9 @@ async fn balance(
     forwarding: &ForwardingPolicy,
     mut request: Box<Request<Body>>,
     mut upgrade: Option<(OnUpgrade, Owner)>,
+    owner: &Owner,
 ) -> Result<Response<Body>, ForwardError> {
-    let mut lease = upstream.pick()?;
+    let mut lease = upstream.pick_preferring(owner.pool().login(&upstream.connector).as_ref())?;
     let mut tried = Vec::new();
     let mut attempts = 0;
     let mut sends = 0;
@@ -239,7 +241,7 @@ async fn balance(
         let is_repeatable = retries.is_some() || request.method().is_idempotent();
         let id = lease.id;
         let copy = if is_repeatable { copy_of(&request) } else { None };
-        let Attempt { result, unsent, reused } = attempt(lease, request, &mut upgrade, limit).await;
+        let Attempt { result, unsent, reused } = attempt(lease, request, &mut upgrade, limit, owner).await;
         let is_transient = match (&result, retries) {
             (Ok(response), Some(retries)) => retries.covers(response.status(), response.headers()),
             (Ok(response), None) => matches!(response.status().as_u16(), 502..=504),
@@ -296,13 +298,14 @@ async fn attempt(
     mut request: Box<Request<Body>>,
     upgrade: &mut Option<(OnUpgrade, Owner)>,
     limit: TimeLimit,
+    owner: &Owner,
 ) -> Attempt {
     // Queries may hold secrets.
     if let Some(access) = &mut lease.access {
         access.request = Some(format!("{} {}", request.method(), request.uri().path()));
     }
-    let idle =
-        lease.endpoint.reuse(request.version(), request.method().is_idempotent() && request.body().is_complete());
+    let is_repeatable = request.method().is_idempotent() && request.body().is_complete();
+    let idle = lease.endpoint.reuse(request.version(), is_repeatable, owner);
     let reused = idle.is_some();
     let mut sender = match idle {
         Some(sender) => sender,
@@ -315,6 +318,10 @@ async fn attempt(
             }
         },
     };
+    let has_login = headers::has_login(request.headers());
+    if has_login || lease.options().is_passthrough {
+        sender = sender.into_private(owner, has_login);
+    }
     let mut timer = IdleTimer::new(lease.options().idle_timeout);
     lease.upload = Upload::begin(&mut request, timer.as_ref());
     let expiry = limit.expiry(lease.upload.clone());

@@ -1,7 +1,10 @@
 //! Removes the headers that concern only one connection (RFC 9110, section 7.6.1), and converts between HTTP's versions.
 //! It adds no `Via` header.
 
-use http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, GetAll, HOST, TE, TRANSFER_ENCODING, UPGRADE};
+use http::header::{
+    AUTHORIZATION, CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, COOKIE, GetAll, HOST, PROXY_AUTHORIZATION, TE,
+    TRANSFER_ENCODING, UPGRADE,
+};
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, Version, request, response};
 use hyper::upgrade::OnUpgrade;
@@ -16,6 +19,14 @@ const TARGET_ESCAPED: &AsciiSet = &AsciiSet::EMPTY.add(b'"').add(b'<').add(b'>')
 pub(super) fn is_grpc(version: Version, headers: &HeaderMap) -> bool {
     version == Version::HTTP_2
         && headers.get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
+}
+
+/// Whether a request has credentials that authenticate its connection (RFC 4559, section 6).
+pub(super) fn has_login(headers: &HeaderMap) -> bool {
+    headers.get_all(AUTHORIZATION).iter().chain(headers.get_all(PROXY_AUTHORIZATION)).any(|credentials| {
+        let scheme = credentials.as_bytes().split(u8::is_ascii_whitespace).next().unwrap_or_default();
+        ["NTLM", "Negotiate", "Kerberos"].iter().any(|name| scheme.eq_ignore_ascii_case(name.as_bytes()))
+    })
 }
 
 pub(super) fn grpc_status(code: &'static str, message: &str) -> HeaderMap {

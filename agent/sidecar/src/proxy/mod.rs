@@ -11,6 +11,7 @@ mod idle;
 mod keep_alive;
 mod link;
 pub(crate) mod names;
+mod private;
 mod registry;
 mod relay;
 mod router;

@@ -1,7 +1,7 @@
 //! `-http-proxy`: one port at which each request names its destination.
 //!
 //! `target` reads the name. For a service, `table` has the main thread look it up, and keeps the result current. For another
-//! host, `hosts` pools connections. Either gives a `Destination`, which is served like a declared upstream. `tunnel` handles
+//! host, `hosts` creates an upstream. Either gives a `Destination`, which is served like a declared upstream. `tunnel` handles
 //! CONNECT.
 //!
 //! Only a listener on loopback connects to an address that is not in the catalog.
@@ -58,7 +58,6 @@ impl Names {
 
     pub(super) fn sweep(&self, now: Instant) {
         self.table.sweep(now);
-        self.hosts.sweep(now);
     }
 
     pub(super) fn serve(

@@ -1,0 +1,67 @@
+//! The HTTP/1 connections to instances that belong to one connection of a client, and close with it.
+//!
+//! NTLM and Negotiate authenticate a connection, so the next client of a shared one would inherit the login. A connection is
+//! private once it has carried such credentials. Traffic that is passed through is private from the start.
+
+use super::body::Body;
+use super::endpoint::{Connector, Endpoint};
+use crate::balancer::Address;
+use hyper::client::conn::http1;
+use lictor_base::sync::lock;
+use lictor_base::time::Instant;
+use lictor_runtime::os::clock;
+use std::sync::{Arc, Mutex};
+
+/// Beyond this, the least recently used connection is closed.
+const IDLE_MAX: usize = 16;
+
+pub(super) struct PrivateConnection {
+    pub(super) sender: http1::SendRequest<Body>,
+    pub(super) has_login: bool,
+}
+
+struct IdleConnection {
+    connection: PrivateConnection,
+    address: Address,
+    connector: Arc<Connector>,
+    since: Instant,
+}
+
+impl IdleConnection {
+    fn leads_to(&self, endpoint: &Endpoint) -> bool {
+        self.address == endpoint.address && self.connector.is_equivalent(&endpoint.connector)
+    }
+}
+
+/// Oldest first.
+#[derive(Default)]
+pub(super) struct PrivatePool(Mutex<Vec<IdleConnection>>);
+
+impl PrivatePool {
+    /// The instance of an upstream at which the client has logged in.
+    pub(super) fn login(&self, connector: &Arc<Connector>) -> Option<Address> {
+        let pool = lock(&self.0);
+        let mut logins = pool.iter().filter(|idle| idle.connection.has_login && !idle.connection.sender.is_closed());
+        logins.rfind(|idle| Arc::ptr_eq(&idle.connector, connector)).map(|idle| idle.address.clone())
+    }
+
+    /// A connection with a login is used at any age, since a new one would not have that login.
+    pub(super) fn take(&self, endpoint: &Endpoint, is_repeatable: bool) -> Option<PrivateConnection> {
+        let mut pool = lock(&self.0);
+        let position = pool.iter().rposition(|idle| idle.leads_to(endpoint) && idle.connection.sender.is_ready())?;
+        let IdleConnection { connection, connector, since, .. } = pool.remove(position);
+        let is_safe = is_repeatable || connector.options.keep_alive.is_safe_after(clock::now().since(since));
+        (is_safe || connection.has_login).then_some(connection)
+    }
+
+    pub(super) fn put(&self, endpoint: &Endpoint, connection: PrivateConnection) {
+        let mut pool = lock(&self.0);
+        let address = endpoint.address.clone();
+        let connector = Arc::clone(&endpoint.connector);
+        pool.push(IdleConnection { connection, address, connector, since: clock::now() });
+        pool.retain(|idle| !idle.connection.sender.is_closed());
+        if pool.len() > IDLE_MAX {
+            pool.remove(0);
+        }
+    }
+}
