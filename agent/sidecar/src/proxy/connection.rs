@@ -10,11 +10,12 @@ use super::forward::{StreamReset, forward};
 use super::headers::escape_target;
 use super::router::{Router, Routing};
 use super::stream::Stream;
+use super::trailers::Trailers;
 use super::{CLIENT_STREAMS_MAX, CONNECTION_WINDOW, HEADER_BYTES_MAX, STREAM_WINDOW};
 use bytes::{Buf as _, Bytes};
 use futures_util::future::{BoxFuture, Either, FutureExt as _};
 use http::{Request, Response, StatusCode};
-use hyper::body::{Incoming, SizeHint};
+use hyper::body::{Frame, Incoming, SizeHint};
 use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper::upgrade::OnUpgrade;
@@ -210,7 +211,8 @@ fn respond(
         pending.0.is_tunnel.store(is_switch || (is_connect && response.status().is_success()), Relaxed);
         pending.0.is_reusable.store(was_received && !is_switch, Relaxed);
         pending.0.needs_shutdown.store(is_switch || (is_http_10 && !response.body().is_complete()), Relaxed);
-        Ok(response.map(|body| ResponseBody { body, _pending: pending }))
+        let is_chunked = !is_http_10 && response.headers().contains_key(http::header::TRANSFER_ENCODING);
+        Ok(response.map(|body| ResponseBody { body, is_chunked, pending }))
     })
 }
 
@@ -253,6 +255,7 @@ struct Activity {
     needs_shutdown: AtomicBool,
     /// Another task takes the connection over.
     is_tunnel: AtomicBool,
+    trailers: Mutex<Trailers>,
 }
 
 impl Activity {
@@ -279,7 +282,8 @@ impl Drop for PendingResponse {
 /// hyper drops a body when it has encoded its end.
 struct ResponseBody {
     body: Body,
-    _pending: PendingResponse,
+    is_chunked: bool,
+    pending: PendingResponse,
 }
 
 impl hyper::body::Body for ResponseBody {
@@ -287,7 +291,14 @@ impl hyper::body::Body for ResponseBody {
     type Error = BodyError;
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> NextFrame {
-        Pin::new(&mut self.body).poll_frame(context)
+        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        if self.is_chunked
+            && let Some(fields) = frame.iter().flatten().find_map(Frame::trailers_ref)
+        {
+            *lock(&self.pending.0.trailers) = Trailers::new(fields);
+            return Poll::Ready(None);
+        }
+        Poll::Ready(frame)
     }
 
     fn is_end_stream(&self) -> bool {
@@ -381,7 +392,8 @@ impl AsyncWrite for Socket {
         if self.activity.needs_shutdown.load(Relaxed) {
             self.stream.set_reset_on_close(true);
         }
-        let result = Pin::new(&mut self.stream).poll_write_vectored(context, slices);
+        let Self { stream, activity, .. } = &mut *self;
+        let result = lock(&activity.trailers).poll_write(Pin::new(stream), context, slices);
         self.set_blocked(result.is_pending());
         result
     }

@@ -308,8 +308,15 @@ impl Endpoint {
         stream.ignores_write_errors = true;
         let stream = TokioIo::new(RequestFirst::new(stream));
         let mut builder = http1::Builder::new();
-        // Some servers accept only the spelling that most clients use.
-        builder.max_headers(HEADERS_MAX).title_case_headers(self.connector.options.is_passthrough);
+        builder.max_headers(HEADERS_MAX);
+        // A proxy normalizes both (RFC 9112, sections 5.1 and 5.2).
+        builder.allow_spaces_after_header_name_in_responses(true).allow_obsolete_multiline_headers_in_responses(true);
+        if self.connector.options.is_passthrough {
+            // Some servers accept only the spelling that most clients use.
+            builder.title_case_headers(true).preserve_header_case(true);
+            // On a shared connection, a misread response could reach another client.
+            builder.ignore_invalid_headers_in_responses(true);
+        }
         let (sender, connection) = builder.handshake(stream).await.map_err(io::Error::other)?;
         tokio::spawn(connection.with_upgrades());
         Ok(sender)

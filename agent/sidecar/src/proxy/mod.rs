@@ -21,6 +21,7 @@ mod tcp;
 mod tests;
 mod threads;
 mod tls;
+mod trailers;
 
 pub(crate) use connection::serve as serve_http;
 pub(crate) use connections::{Connections, Owner};
