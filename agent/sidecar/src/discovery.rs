@@ -5,7 +5,7 @@
 use crate::agent::Retry;
 use crate::balancer::{Address, Instance};
 use crate::definition::SLOW_START_KEY;
-use crate::proxy::names::Port;
+use crate::proxy::names::{NamedPort, Port};
 use crate::proxy::{self, Proxy};
 use crate::settings::{Settings, UpstreamSpec};
 use crate::upstream::Upstream;
@@ -16,11 +16,11 @@ use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_base::time::{Instant, parse_duration};
 use lictor_catalog::acl::{Level, Resource, Rule};
-use lictor_mesh::{Agent, AgentError, Health, Request, knows_leader};
+use lictor_mesh::{Agent, AgentError, Health, Request, Response, knows_leader};
 use lictor_runtime::os::clock;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -47,6 +47,8 @@ pub(crate) struct Listing {
     pub(crate) retained: usize,
     /// The numbers of instances that get no traffic, by reason.
     pub(crate) excluded: BTreeMap<&'static str, usize>,
+    /// The ports of all instances, healthy or not. It has their named ports only if the name needs those.
+    pub(crate) registered_ports: BTreeSet<u16>,
     /// The instances in maintenance.
     pub(crate) drained: Vec<Address>,
     /// The token may not read some instances.
@@ -57,6 +59,22 @@ impl Listing {
     pub(crate) fn only(address: Address) -> Self {
         let instance = Instance { address, weight: 1, zone: String::new(), slow_start: None };
         Self { index: LOWEST_INDEX, instances: vec![instance], ..Self::default() }
+    }
+
+    fn add(&mut self, instance: lictor_mesh::Instance, listeners: &[SocketAddr]) {
+        self.drained.extend(drained(std::slice::from_ref(&instance)));
+        let is_healthy = instance.is_healthy(false);
+        match usable(instance, listeners) {
+            Ok(instance) => {
+                self.instances.push(instance);
+                self.retained += usize::from(!is_healthy);
+            }
+            Err(reason) => self.exclude(reason),
+        }
+    }
+
+    pub(crate) fn exclude(&mut self, reason: &'static str) {
+        *self.excluded.entry(reason).or_default() += 1;
     }
 
     /// Whether it has no instance, not even an unhealthy one.
@@ -123,32 +141,51 @@ async fn exists(agent: &impl Agent, spec: &UpstreamSpec, index: u64) -> Result<(
     Ok((!response.json::<Vec<IgnoredAny>>()?.is_empty(), response.index()))
 }
 
+/// The named ports of each instance in a response without buckets.
+fn named_ports(response: &Response) -> Result<Vec<Vec<NamedPort>>, AgentError> {
+    #[derive(serde::Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Entry {
+        service: Service,
+    }
+    #[derive(serde::Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Service {
+        ports: Option<Vec<NamedPort>>,
+    }
+    Ok(response.json::<Vec<Entry>>()?.into_iter().map(|entry| entry.service.ports.unwrap_or_default()).collect())
+}
+
 async fn fetch(agent: &impl Agent, upstream: &Upstream, index: u64) -> Result<Listing, AgentError> {
     let spec = &upstream.current_spec();
     let catalog = || lock(&upstream.catalog);
-    let mut request = catalog().only_changes(query("/v1/health/service/", spec, index));
+    let selection = upstream.name().and_then(|name| name.port.as_ref());
+    let needs_named_ports = selection.is_some_and(Port::needs_named_ports);
+    let mut request = query("/v1/health/service/", spec, index);
+    // Buckets do not keep the named ports.
+    if !needs_named_ports {
+        request = catalog().only_changes(request);
+    }
     request.query.extend(upstream.caller.clone().map(|name| ("caller", name)));
     let response = agent.send(request).await?.success()?;
     let instances = catalog().apply(&response, false)?;
+    let mut named = if needs_named_ports { named_ports(&response)? } else { Vec::new() };
+    named.resize_with(instances.len(), Vec::new);
+    let own_ports = instances.iter().map(|instance| instance.port);
     let mut listing = Listing {
         index: response.index().unwrap_or_default().max(LOWEST_INDEX),
         filtered: response.is_filtered(),
-        drained: drained(&instances),
+        registered_ports: own_ports.chain(named.iter().flatten().map(|named| named.port)).collect(),
         ..Listing::default()
     };
-    for instance in instances {
-        let is_healthy = instance.is_healthy(false);
-        let instance = match upstream.name().and_then(|name| name.port) {
-            Some(Port::Any(port)) => Ok(lictor_mesh::Instance { port, ..instance }),
-            Some(Port::Registered(port)) if port != instance.port => Err("at another port"),
-            _ => Ok(instance),
+    for (instance, named) in instances.into_iter().zip(named) {
+        let port = match selection {
+            Some(selection) => selection.of_instance(instance.port, &named, &listing.registered_ports),
+            None => Some(instance.port),
         };
-        match instance.and_then(|instance| usable(instance, upstream.listeners())) {
-            Ok(instance) => {
-                listing.instances.push(instance);
-                listing.retained += usize::from(!is_healthy);
-            }
-            Err(reason) => *listing.excluded.entry(reason).or_default() += 1,
+        match port {
+            Some(port) => listing.add(lictor_mesh::Instance { port, ..instance }, upstream.listeners()),
+            None => listing.exclude("at another port"),
         }
     }
     Ok(listing)
@@ -299,7 +336,7 @@ mod tests {
     use super::*;
     use crate::options::UpstreamOptions;
     use http::HeaderMap;
-    use lictor_mesh::{HealthEntry, Response};
+    use lictor_mesh::HealthEntry;
 
     fn entry(service: &Value, checks: &[(&str, &str)]) -> Value {
         let mut fields = json!({"Address": "", "Port": 80, "Meta": null, "Weights": {"Passing": 5, "Warning": 2}});

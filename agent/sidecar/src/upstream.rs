@@ -14,6 +14,7 @@ use lictor_mesh::{AgentError, Buckets};
 use lictor_runtime::os::clock;
 use lictor_runtime::os::exhaustion::OncePerMinute;
 use lictor_runtime::telemetry::log::ACCESS_TARGET;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -54,8 +55,7 @@ struct State {
     is_current: bool,
     has_healthy: bool,
     is_hidden: bool,
-    /// Set if all instances have the same.
-    common_port: Option<u16>,
+    registered_ports: Arc<BTreeSet<u16>>,
     drained: Vec<Address>,
     /// The reason to give while there is no instance.
     absence_reason: String,
@@ -92,7 +92,7 @@ impl Upstream {
             is_current: false,
             has_healthy: false,
             is_hidden: false,
-            common_port: None,
+            registered_ports: Arc::default(),
             drained: Vec::new(),
             absence_reason: "the agent has not responded yet".to_owned(),
             probe_at: None,
@@ -185,9 +185,9 @@ impl Upstream {
         self.state().counters.active > 0
     }
 
-    /// Whether it has instances, and all at this port.
-    pub(crate) fn is_only_at(&self, port: u16) -> bool {
-        self.state().common_port == Some(port)
+    /// See [`Listing::registered_ports`].
+    pub(crate) fn registered_ports(&self) -> Arc<BTreeSet<u16>> {
+        Arc::clone(&self.state().registered_ports)
     }
 
     pub(crate) fn set_zone(&self, zone: &str) {
@@ -201,8 +201,7 @@ impl Upstream {
         state.is_current = true;
         state.absence_reason = listing.absence_reason(self.is_in_mesh());
         state.is_hidden = listing.is_hidden();
-        let mut ports = listing.instances.iter().map(|instance| instance.address.port);
-        state.common_port = ports.next().filter(|first| ports.all(|port| port == *first));
+        state.registered_ports = Arc::new(listing.registered_ports);
         state.has_healthy = listing.instances.len() > listing.retained;
         state.drained = listing.drained;
         let create = |address: &Address| Arc::new(Endpoint::new(address.clone(), Arc::clone(&self.connector)));
@@ -345,9 +344,14 @@ impl Upstream {
         self.connector.tls.is_some()
     }
 
-    /// See [`Balancer::results`].
+    /// See [`Balancer::results`]. A failure at any but its registered port says nothing about an instance.
     pub(crate) fn results(&self) -> Vec<(Address, Results)> {
-        self.state().balancer.results(clock::now())
+        let mut results = self.state().balancer.results(clock::now());
+        if let Some(port) = self.name().and_then(|name| name.port.as_ref()) {
+            let registered = self.registered_ports();
+            results.retain(|(address, _)| !port.needs_named_ports() && registered.contains(&address.port));
+        }
+        results
     }
 
     /// The service that its instances belong to at present.

@@ -97,7 +97,7 @@ pub(super) fn listing(instances: &[lictor_mesh::Instance], only_passing: bool) -
             Health::Warning if only_passing => "with a warning",
             Health::Warning | Health::Passing => "with weight 0",
         };
-        *listing.excluded.entry(reason).or_default() += 1;
+        listing.exclude(reason);
     }
     listing
 }

@@ -35,9 +35,7 @@ impl Registry {
         let declared = self.declared.load_full();
         let mut named = declared.iter().filter(|upstream| upstream.spec.is_named(name)).peekable();
         match &self.names {
-            Some(names) if named.peek().is_none() => {
-                names.table.resolve(&Name::of_upstream(name)).await.is_ok_and(|destination| destination.has_instances())
-            }
+            Some(names) if named.peek().is_none() => names.has_instance(Name::of_upstream(name)).await,
             _ => named.any(|upstream| upstream.size() > 0),
         }
     }

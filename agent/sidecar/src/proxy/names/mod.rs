@@ -9,24 +9,26 @@
 mod hosts;
 #[cfg(feature = "malformed")]
 pub(crate) mod malformed;
+mod port;
 mod table;
 mod target;
 #[cfg(test)]
 mod tests;
 pub(super) mod tunnel;
 
+pub(crate) use port::{NamedPort, Port};
 pub(crate) use table::{Resolution, Resolutions};
-pub(crate) use target::{Name, Port, TargetParser};
+pub(crate) use target::{Name, TargetParser};
 
 use super::BUFFERED_MAX;
 use super::connection::{self, Socket};
 use super::connections::Connections;
-use super::router::{Rejection, Routing};
+use super::router::{Destination, Rejection, Routing};
 use super::stream::Stream;
 use crate::options::UpstreamOptions;
 use bytes::Bytes;
 use hosts::Hosts;
-use http::{StatusCode, header, request};
+use http::{StatusCode, Version, header, request};
 use lictor_base::time::Instant;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -54,6 +56,16 @@ impl Names {
     ) -> Self {
         let hosts = Hosts::new(options, connections);
         Self { listen, table: NameTable::new(), parser, hosts, buffers: Arc::new(Semaphore::new(BUFFERED_MAX)) }
+    }
+
+    /// Whether `http://NAME` leads to an instance, on loopback.
+    pub(super) async fn has_instance(&self, name: Name) -> bool {
+        let Ok(service) = self.table.resolve(&name).await else { return false };
+        if service.has_instances() || !has_port(&*service, 0) {
+            return service.has_instances();
+        }
+        let name = Name { port: Some(Port::Standard(port::HTTP_PORT)), ..name };
+        self.table.resolve(&name).await.is_ok_and(|service| service.has_instances())
     }
 
     pub(super) fn sweep(&self, now: Instant) {
@@ -94,32 +106,46 @@ impl NameRouter {
     /// Leaves the request as its client would have sent it without a proxy.
     pub(super) async fn select(&self, head: &mut request::Parts) -> Resolution {
         if let Some(target) = &self.tunnel {
-            return self.resolve(target).await;
+            return self.resolve(target, head).await;
         }
         let target = self.names.parser.parse(head)?;
         target::to_origin_form(head);
         head.headers.remove(header::PROXY_AUTHORIZATION);
-        self.resolve(&target).await
+        self.resolve(&target, head).await
     }
 
-    async fn resolve(&self, target: &Target) -> Resolution {
-        let forbidden = |what: String| {
-            Rejection::new(StatusCode::FORBIDDEN, format!("{what}; only an -http-proxy on loopback connects there"))
-        };
-        let (name, port) = match target {
-            Target::Host(address) if is_loopback(self.listen) => return Ok(self.names.hosts.get(address, self.listen)),
-            Target::Host(address) => return Err(forbidden(format!("{address} is not the name of a service"))),
-            Target::Service(name, port) => (name, *port),
-        };
+    async fn resolve(&self, target: &Target, head: &request::Parts) -> Resolution {
+        match target {
+            Target::Host(address) if is_loopback(self.listen) => Ok(self.names.hosts.get(address, self.listen)),
+            Target::Host(address) => Err(needs_loopback(&format!("{address} is not the name of a service"))),
+            Target::Service(name, _) if name.port.is_some() && !is_loopback(self.listen) => {
+                Err(needs_loopback(&format!("{name} is not the service's default port")))
+            }
+            Target::Service(name, port) => self.resolve_service(name, *port, head).await,
+        }
+    }
+
+    async fn resolve_service(&self, name: &Name, port: Option<u16>, head: &request::Parts) -> Resolution {
         let service = self.names.table.resolve(name).await?;
-        let Some(port) = port.filter(|port| !service.upstreams().iter().all(|one| one.is_only_at(*port))) else {
+        let Some((port, upstream)) = port.zip(service.upstreams().first()) else { return Ok(service) };
+        let is_loopback = is_loopback(self.listen);
+        let selection = Port::select(port, &upstream.registered_ports(), is_loopback, head.version == Version::HTTP_2);
+        if selection.is_none() {
             return Ok(service);
-        };
-        let selection = if is_loopback(self.listen) { Port::Any(port) } else { Port::Registered(port) };
-        let at_port = self.names.table.resolve(&Name { port: Some(selection), ..name.clone() }).await?;
-        if !is_loopback(self.listen) && service.has_instances() && !at_port.has_instances() {
-            return Err(forbidden(format!("no healthy instance of {name} has registered the port {port}")));
+        }
+        let name_at_port = Name { port: selection, ..name.clone() };
+        let at_port = self.names.table.resolve(&name_at_port).await?;
+        if !is_loopback && service.has_instances() && !at_port.has_instances() {
+            return Err(needs_loopback(&format!("no healthy instance of {name} has registered the port {port}")));
         }
         Ok(at_port)
     }
+}
+
+fn has_port(service: &dyn Destination, port: u16) -> bool {
+    service.upstreams().iter().any(|upstream| upstream.registered_ports().contains(&port))
+}
+
+fn needs_loopback(cause: &str) -> Rejection {
+    Rejection::new(StatusCode::FORBIDDEN, format!("{cause}; only an -http-proxy on loopback connects there"))
 }

@@ -1,5 +1,6 @@
 //! Reads where a request is to go, and what a tunnel carries. It has no I/O.
 
+use super::port::{HTTP_PORT, HTTPS_PORT, Port};
 use crate::balancer::Address;
 use crate::error::Error;
 use crate::proxy::Rejection;
@@ -13,8 +14,6 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::num::NonZeroU16;
 
-const HTTP_PORT: u16 = 80;
-const HTTPS_PORT: u16 = 443;
 const REQUEST_LINE_MAX: usize = 64 << 10;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,15 +30,6 @@ pub(crate) struct Name {
     pub(crate) tag: Option<String>,
     pub(crate) datacenter: Option<String>,
     pub(crate) port: Option<Port>,
-}
-
-/// A port that not all instances have registered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Port {
-    /// At any instance, as with DNS.
-    Any(u16),
-    /// Only at the instances that have registered it.
-    Registered(u16),
 }
 
 impl Name {
@@ -64,10 +54,9 @@ impl Name {
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.spec(([0; 4], 0).into()).fmt(f)?;
-        match self.port {
+        match &self.port {
             None => Ok(()),
-            Some(Port::Any(port)) => write!(f, ":{port}"),
-            Some(Port::Registered(port)) => write!(f, ":{port} (registered)"),
+            Some(port) => write!(f, ":{port}"),
         }
     }
 }
@@ -104,8 +93,11 @@ impl TargetParser {
         let (host, port) =
             authority.as_ref().and_then(split).ok_or_else(|| invalid("the request names no valid host and port"))?;
         if let Some(name) = self.service(host) {
-            let is_ignored = self.is_mesh || matches!(port, HTTP_PORT | HTTPS_PORT) || self.own_ports.contains(&port);
-            return Ok(Target::Service(name, (!is_ignored).then_some(port)));
+            let is_named = name.port.is_some() && matches!(port, HTTP_PORT | HTTPS_PORT);
+            if self.is_mesh || is_named || self.own_ports.contains(&port) {
+                return Ok(Target::Service(name, None));
+            }
+            return Ok(Target::Service(Name { port: None, ..name }, Some(port)));
         }
         // A web page can make a browser send any `Host` here, but no absolute target.
         if head.uri.authority().is_none() || head.version == Version::HTTP_2 {
@@ -122,13 +114,14 @@ impl TargetParser {
     fn service(&self, host: &str) -> Option<Name> {
         let labels = host.strip_suffix('.').unwrap_or(host).split('.').map(str::as_bytes);
         let asked = Asked::parse(&rr::Name::from_labels(labels).ok()?, RecordType::A, &self.dns);
-        let (service, tag) = match asked.subject {
-            Subject::Service { name, tag } => (name, tag),
-            Subject::Port { name, tag, .. } if self.is_mesh => (name, tag),
-            Subject::Connect(name) | Subject::Virtual(name) if self.is_mesh => (name, None),
+        let (service, tag, port) = match asked.subject {
+            Subject::Service { name, tag } => (name, tag, None),
+            Subject::Port { name, tag, .. } if self.is_mesh => (name, tag, None),
+            Subject::Port { name, tag, port } => (name, tag, Some(Port::Named(port))),
+            Subject::Connect(name) | Subject::Virtual(name) if self.is_mesh => (name, None, None),
             _ => return None,
         };
-        (!service.is_empty()).then_some(Name { service, tag, datacenter: asked.elsewhere, port: None })
+        (!service.is_empty()).then_some(Name { service, tag, datacenter: asked.elsewhere, port })
     }
 }
 

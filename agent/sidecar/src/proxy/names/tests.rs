@@ -1,10 +1,12 @@
 //! The parser of targets. `proxy/tests/names.rs` has the traffic.
 
+use super::port::Port;
 use super::target::{Name, Target, TargetParser, protocol, to_origin_form};
 use crate::balancer::Address;
 use crate::settings::Protocol;
 use http::{Request, Version, request};
 use lictor_base::rng::Rng;
+use std::collections::BTreeSet;
 
 fn head(request: request::Builder) -> request::Parts {
     request.body(()).unwrap().into_parts().0
@@ -49,7 +51,7 @@ fn any_spelling_of_a_name_is_that_name_and_only_in_its_domain() {
         let is_mesh = pick(rng, &[true, false]);
 
         let name = Name { service, tag, datacenter, port: None };
-        let expected = Ok(Target::Service(name, (port == 8500 && !is_mesh).then_some(port)));
+        let expected = Ok(Target::Service(name, (port != 4140 && !is_mesh).then_some(port)));
         for result in in_each_form(domain, is_mesh, &authority) {
             assert_eq!(result, expected, "{authority}");
         }
@@ -80,7 +82,7 @@ fn other_names_are_other_hosts_and_invalid_ports_are_errors() {
 fn in_the_mesh_every_name_of_a_service_leads_to_its_proxy() {
     for host in ["a.service.http.port.consul", "a.connect.consul:1234", "a.virtual.consul"] {
         assert_eq!(in_each_form("consul", true, host)[0], Ok(Target::Service(Name::of_upstream("a"), None)));
-        assert!(matches!(in_each_form("consul", false, host)[0], Ok(Target::Host(_))));
+        assert_eq!(matches!(in_each_form("consul", false, host)[0], Ok(Target::Host(_))), !host.contains(".port."));
     }
 }
 
@@ -105,4 +107,37 @@ fn a_tunnel_carries_http_only_after_a_request_line() {
     {
         assert_eq!(protocol(start.as_bytes()), Some(Protocol::Tcp), "{start}");
     }
+}
+
+/// The ports at which instances with these registered ports are called.
+fn called(registered: &[u16], requested: u16, is_loopback: bool, is_http2: bool) -> Vec<u16> {
+    let all = BTreeSet::from_iter(registered.iter().copied());
+    match Port::select(requested, &all, is_loopback, is_http2) {
+        Some(selection) => registered.iter().filter_map(|own| selection.of_instance(*own, &[], &all)).collect(),
+        None => registered.to_vec(),
+    }
+}
+
+#[test]
+fn a_standard_port_replaces_only_a_standard_or_missing_one() {
+    let registered = [0, 80, 443, 8080];
+    for (requested, is_http2, expected) in [
+        (80, false, [80, 80, 80, 8080]),
+        (80, true, [80, 80, 80, 8080]),
+        (443, false, [443, 443, 443, 8080]),
+        (443, true, [443, 80, 443, 8080]),
+    ] {
+        assert_eq!(called(&registered, requested, true, is_http2), expected);
+        assert_eq!(registered.map(|alone| called(&[alone], requested, true, is_http2)[0]), expected);
+        assert_eq!(called(&registered, requested, false, is_http2), registered);
+    }
+}
+
+#[test]
+fn another_port_leads_to_the_instances_that_have_registered_it_if_any() {
+    let registered = [0, 8081, 8082];
+    assert_eq!(called(&registered, 8081, true, false), [8081]);
+    assert_eq!(called(&registered, 8081, false, false), [8081]);
+    assert_eq!(called(&registered, 9000, true, false), [9000; 3]);
+    assert!(called(&registered, 9000, false, false).is_empty());
 }

@@ -49,7 +49,7 @@ async fn open(router: &NameRouter, head: &mut request::Parts, owner: &Owner) -> 
         return Err(Rejection::new(StatusCode::BAD_REQUEST, "CONNECT must have no body"));
     }
     let target = router.names.parser.parse(head)?;
-    let destination = router.resolve(&target).await?;
+    let destination = router.resolve(&target, head).await?;
     let preferred = destination.upstreams().first();
     preferred.inspect(|upstream| upstream.count(|counters| counters.connections += 1));
     if destination.has_instances() && preferred.is_some_and(|upstream| !upstream.options.is_passthrough) {

@@ -1,0 +1,87 @@
+//! Which instances a port in a name selects, and at which port each is called. It has no I/O.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+pub(super) const HTTP_PORT: u16 = 80;
+pub(super) const HTTPS_PORT: u16 = 443;
+/// An instance that is registered at one of these serves the port of the URL's scheme, as it does for clients of DNS.
+const REPLACEABLE: [u16; 3] = [0, HTTP_PORT, HTTPS_PORT];
+
+/// How a call differs from one to every instance at its registered port.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Port {
+    /// 80 or 443, in place of the [`REPLACEABLE`] ports.
+    Standard(u16),
+    /// 443 for instances without a port. gRPC clients default to 443 even without TLS, so it does not replace 80.
+    PlainGrpc,
+    /// Only at the instances that have registered it.
+    Registered(u16),
+    /// At the instances that have it among their named ports, or else at any, as with DNS.
+    Any(u16),
+    /// At the instances that have a port with this name.
+    Named(String),
+}
+
+/// An element of a service's `Ports`.
+#[derive(serde::Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct NamedPort {
+    name: String,
+    pub(crate) port: u16,
+}
+
+impl Port {
+    /// `registered` has the ports of all instances, healthy or not. `None` if the requested port changes nothing.
+    pub(super) fn select(
+        requested: u16,
+        registered: &BTreeSet<u16>,
+        is_loopback: bool,
+        is_http2: bool,
+    ) -> Option<Self> {
+        match requested {
+            HTTP_PORT | HTTPS_PORT if !is_loopback => None,
+            HTTPS_PORT if is_http2 => registered.contains(&0).then_some(Self::PlainGrpc),
+            HTTP_PORT | HTTPS_PORT => {
+                let replaces = REPLACEABLE.iter().any(|port| *port != requested && registered.contains(port));
+                replaces.then_some(Self::Standard(requested))
+            }
+            _ if registered.iter().all(|port| *port == requested) => None,
+            _ if registered.contains(&requested) || !is_loopback => Some(Self::Registered(requested)),
+            _ => Some(Self::Any(requested)),
+        }
+    }
+
+    pub(crate) const fn needs_named_ports(&self) -> bool {
+        matches!(self, Self::Any(_) | Self::Named(_))
+    }
+
+    /// Where to call an instance with these ports; `None` if it is not selected. `registered` has those of all instances.
+    pub(crate) fn of_instance(&self, own: u16, named: &[NamedPort], registered: &BTreeSet<u16>) -> Option<u16> {
+        match self {
+            Self::Standard(port) if REPLACEABLE.contains(&own) => Some(*port),
+            Self::PlainGrpc if own == 0 => Some(HTTPS_PORT),
+            Self::Standard(_) | Self::PlainGrpc => Some(own),
+            Self::Registered(port) => (own == *port).then_some(own),
+            Self::Any(port) => {
+                let is_own = own == *port || named.iter().any(|named| named.port == *port);
+                (is_own || !registered.contains(port)).then_some(*port)
+            }
+            Self::Named(name) => {
+                named.iter().find(|named| named.name.eq_ignore_ascii_case(name)).map(|named| named.port)
+            }
+        }
+    }
+}
+
+/// It labels metrics, so no two values have the same text.
+impl fmt::Display for Port {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Standard(port) | Self::Any(port) => write!(f, "{port}"),
+            Self::PlainGrpc => write!(f, "{HTTPS_PORT} (plain)"),
+            Self::Registered(port) => write!(f, "{port} (registered)"),
+            Self::Named(name) => write!(f, "{name} (named)"),
+        }
+    }
+}
