@@ -121,7 +121,7 @@ fn usable(instance: lictor_mesh::Instance, listeners: &[SocketAddr]) -> Result<I
 }
 
 /// Other host names are checked when they are resolved.
-fn is_own_listener(address: &Address, listeners: &[SocketAddr]) -> bool {
+pub(crate) fn is_own_listener(address: &Address, listeners: &[SocketAddr]) -> bool {
     let ip = if address.host == "localhost" { Ok(IpAddr::V4(Ipv4Addr::LOCALHOST)) } else { address.host.parse() };
     ip.is_ok_and(|ip| proxy::is_own_listener((ip, address.port).into(), listeners))
 }

@@ -1,87 +1,157 @@
-//! The variables that make a program use `-http-proxy`.
+//! The proxy variables. The program's lead to `-http-proxy`, and the inherited ones become its next hops.
+//!
+//! Their values may hold passwords, so messages have only their names.
 
+#[cfg(test)]
+mod tests;
+
+use crate::discovery::is_own_listener;
+use crate::proxy::names::{NextHop, NextHops};
 use std::net::SocketAddr;
 
 /// Without `::1`, on which some versions of httpx fail. The proxy passes that address through.
 const LOOPBACK: &str = "localhost,127.0.0.1";
+/// In order of precedence.
+const HTTP_VARIABLES: [&str; 4] = ["http_proxy", "HTTP_PROXY", "all_proxy", "ALL_PROXY"];
+/// Node and gRPC fall back on `http_proxy` for their tunnels.
+const HTTPS_VARIABLES: [&str; 7] =
+    ["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY", "grpc_proxy", "http_proxy", "HTTP_PROXY"];
 
 pub(crate) type Variables = Vec<(&'static str, String)>;
 
-/// Empty if the program inherits another proxy, which it may need to reach other hosts.
-pub(crate) fn for_proxy(
-    listen: SocketAddr,
-    domains: &[String],
-    inherited: impl Fn(&str) -> Option<String>,
-) -> Variables {
-    let inherited = |name| inherited(name).filter(|value| !value.is_empty());
-    let own = [listen.to_string(), format!("localhost:{}", listen.port())];
-    let is_own = |url: &str| own.iter().any(|own| own == url.trim_start_matches("http://").trim_end_matches('/'));
-    for name in ["http_proxy", "HTTP_PROXY", "all_proxy", "ALL_PROXY"] {
-        if inherited(name).is_some_and(|url| !is_own(&url)) {
-            // Its value may hold a password.
-            tracing::warn!(
-                "the program keeps the proxy in {name}; unset that, or configure the program to use {listen}"
-            );
-            return Variables::new();
-        }
-    }
-    if inherited("grpc_proxy").or_else(|| inherited("https_proxy")).is_some_and(|url| !is_own(&url)) {
-        tracing::warn!(
-            "gRPC clients prefer the inherited https_proxy or grpc_proxy; set grpc_proxy=http://{listen} for them"
-        );
-    }
-    let node = inherited("NODE_USE_ENV_PROXY").unwrap_or_else(|| "1".to_owned());
-    let mut variables = vec![("http_proxy", format!("http://{listen}")), ("NODE_USE_ENV_PROXY", node)];
-    let services = format!(".service.{}", domains.first().map_or("consul", |domain| domain.trim_end_matches('.')));
-    let covers_services =
-        |host: &str| host == "*" || services.ends_with(&format!(".{}", host.trim_matches(['*', '.'])));
-    // Clients differ in the spelling that they prefer.
-    for (name, other) in [("no_proxy", "NO_PROXY"), ("NO_PROXY", "no_proxy")] {
-        if inherited(name).is_some_and(|hosts| hosts.split(',').map(str::trim).any(covers_services)) {
-            tracing::warn!("{name} makes the program bypass -http-proxy for *{services}; remove that entry");
-        }
-        let hosts = match inherited(name).or_else(|| inherited(other)) {
-            None => LOOPBACK.to_owned(),
-            // For curl, it is a wildcard only if it stands alone.
-            Some(hosts) if hosts == "*" => hosts,
-            Some(hosts) => format!("{hosts},{LOOPBACK}"),
-        };
-        variables.push((name, hosts));
-    }
-    variables
+/// What the program gets.
+#[derive(Default)]
+pub(crate) struct Environment {
+    pub(crate) variables: Variables,
+    pub(crate) warnings: Vec<String>,
+    /// An inherited variable with which even plain HTTP calls by name bypass the sidecar.
+    pub(crate) bypass: Option<&'static str>,
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
+/// The sidecar's own variables.
+pub(crate) struct Inheritance<'a> {
+    pub(crate) read: &'a dyn Fn(&str) -> Option<String>,
+    /// Those of `-http-proxy`.
+    pub(crate) listeners: &'a [SocketAddr],
+}
 
-    fn with(name: &str, value: &str) -> Vec<String> {
-        let inherited = |asked: &str| (asked == name).then(|| value.to_owned());
-        let variables = for_proxy("127.0.0.1:4140".parse().unwrap(), &[], inherited);
-        variables.iter().map(|(name, value)| format!("{name}={value}")).collect()
+impl Inheritance<'_> {
+    fn get(&self, name: &str) -> Option<String> {
+        (self.read)(name).filter(|value| !value.is_empty())
     }
 
-    #[test]
-    fn loopback_is_appended_in_both_spellings() {
-        let expected = [
-            "http_proxy=http://127.0.0.1:4140",
-            "NODE_USE_ENV_PROXY=1",
-            "no_proxy=.corp,localhost,127.0.0.1",
-            "NO_PROXY=.corp,localhost,127.0.0.1",
-        ];
-        assert_eq!(with("no_proxy", ".corp"), expected);
-        assert_eq!(with("NO_PROXY", ".corp"), expected);
-        assert_eq!(with("no_proxy", "*")[2..], ["no_proxy=*", "NO_PROXY=*"]);
+    /// The first of these variables that names another proxy, and its URL.
+    fn proxy(&self, names: &[&'static str]) -> Option<(&'static str, String)> {
+        let is_own = |url: &str| NextHop::parse(url).is_some_and(|hop| is_own_listener(&hop.address, self.listeners));
+        names.iter().filter_map(|name| Some((*name, self.get(name)?))).find(|(_, url)| !is_own(url))
     }
 
-    #[test]
-    fn only_another_proxy_for_http_is_left_alone() {
-        for name in ["http_proxy", "HTTP_PROXY", "ALL_PROXY"] {
-            assert!(with(name, "http://squid:3128").is_empty());
-            for own in ["", "127.0.0.1:4140", "http://localhost:4140/"] {
-                assert_eq!(with(name, own), with("https_proxy", "http://squid:3128"));
+    /// As [`Self::proxy`], if the sidecar cannot use it. The program then keeps it, to reach other hosts.
+    fn unsupported_proxy(&self, names: &[&'static str]) -> Option<&'static str> {
+        let (name, url) = self.proxy(names)?;
+        NextHop::parse(&url).is_none().then_some(name)
+    }
+
+    pub(crate) fn next_hops(&self) -> NextHops {
+        let url = |names: &[&'static str]| {
+            let mut urls = names.iter().filter_map(|name| self.proxy(&[name])).map(|(_, url)| url);
+            urls.find(|url| NextHop::parse(url).is_some()).unwrap_or_default()
+        };
+        let no_proxy = self.get("no_proxy").or_else(|| self.get("NO_PROXY")).unwrap_or_default();
+        NextHops::new(&url(&HTTP_VARIABLES), &url(&HTTPS_VARIABLES), &no_proxy)
+    }
+
+    pub(crate) fn for_program(&self, domains: &[String]) -> Environment {
+        let mut environment = Environment::default();
+        let Some(listen) = self.listeners.last() else { return environment };
+        if let Some(name) = self.unsupported_proxy(&HTTP_VARIABLES) {
+            let warning =
+                format!("the program keeps the proxy in {name}; unset that, or configure the program to use {listen}");
+            return Environment { warnings: vec![warning], bypass: Some(name), ..environment };
+        }
+        for name in HTTPS_VARIABLES {
+            let is_replaced = match self.proxy(&[name]) {
+                // Go prefers `HTTP_PROXY`.
+                Some((_, url)) => name == "HTTP_PROXY" || NextHop::parse(&url).is_some(),
+                None => name == "http_proxy",
+            };
+            if is_replaced {
+                environment.variables.push((name, format!("http://{listen}")));
             }
         }
-        assert_eq!(with("https_proxy", "http://squid:3128").len(), 4);
+        let node = self.get("NODE_USE_ENV_PROXY").unwrap_or_else(|| "1".to_owned());
+        environment.variables.push(("NODE_USE_ENV_PROXY", node));
+        let remaining = self.unsupported_proxy(&HTTPS_VARIABLES).or_else(|| self.unsupported_proxy(&["grpc_proxy"]));
+        if let Some(name) = remaining {
+            environment.warnings.push(format!(
+                "the program keeps the proxy in {name}, so HTTPS and gRPC may bypass -http-proxy; \
+                 set grpc_proxy=http://{listen} for gRPC clients"
+            ));
+        }
+        // Clients differ in the spelling that they prefer.
+        for (name, other) in [("no_proxy", "NO_PROXY"), ("NO_PROXY", "no_proxy")] {
+            let hosts = self.get(name).or_else(|| self.get(other)).unwrap_or_default();
+            environment.set_exceptions(name, &hosts, domains, remaining.is_some());
+        }
+        environment
+    }
+}
+
+impl Environment {
+    /// Removes the entries that cover all services, unless they also keep hosts from a proxy that the program still has.
+    fn set_exceptions(&mut self, name: &'static str, hosts: &str, domains: &[String], has_other_proxy: bool) {
+        let mut entries = Vec::new();
+        for entry in hosts.split([',', ' ']).filter(|entry| !entry.is_empty()) {
+            let coverage = Coverage::of(entry, domains);
+            match coverage {
+                Coverage::AllServices if !has_other_proxy => continue,
+                Coverage::AllServices => self.bypass = Some(name),
+                Coverage::OneService | Coverage::Nothing => {}
+            }
+            if coverage != Coverage::Nothing {
+                self.warnings
+                    .push(format!("{name} makes the program bypass -http-proxy for {entry}; remove that entry"));
+            }
+            entries.push(entry);
+        }
+        // For curl, it is a wildcard only if it stands alone.
+        if entries != ["*"] {
+            entries.push(LOOPBACK);
+        }
+        self.variables.push((name, entries.join(",")));
+    }
+}
+
+/// The names that an entry of `no_proxy` matches.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Coverage {
+    Nothing,
+    OneService,
+    /// In at least one datacenter.
+    AllServices,
+}
+
+impl Coverage {
+    fn of(entry: &str, domains: &[String]) -> Self {
+        let widest = domains.iter().map(|domain| Self::in_domain(entry, domain)).max();
+        widest.unwrap_or_else(|| Self::in_domain(entry, "consul"))
+    }
+
+    fn in_domain(entry: &str, domain: &str) -> Self {
+        let as_suffix = |name: &str| format!(".{}", name.trim_matches(['*', '.']).to_ascii_lowercase());
+        let suffix = as_suffix(entry);
+        let domain = as_suffix(domain);
+        if entry == "*" || domain.ends_with(&suffix) {
+            return Self::AllServices;
+        }
+        let Some(rest) = suffix.strip_suffix(&domain) else { return Self::Nothing };
+        let labels = Vec::from_iter(rest.split('.').skip(1));
+        match labels.iter().rposition(|label| ["service", "connect", "virtual"].contains(label)) {
+            Some(0) => Self::AllServices,
+            Some(_) => Self::OneService,
+            // It may be a datacenter.
+            None if labels.len() == 1 => Self::AllServices,
+            None => Self::Nothing,
+        }
     }
 }

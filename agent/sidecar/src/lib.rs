@@ -63,7 +63,7 @@ impl Sidecar {
     /// Finds the program and opens the ports.
     ///
     /// # Errors
-    /// When the program cannot be run, or a port is in use.
+    /// When the program cannot be run or would bypass the mesh, or a port is in use.
     pub fn new(settings: Settings) -> Result<Self, Error> {
         Self::with_options(settings, Options::default())
     }
@@ -76,7 +76,13 @@ impl Sidecar {
         }
         lictor_runtime::os::signals::survive_harmless_unless_ignored().map_err(Error::system("handle signals"))?;
         let program = Program::find(&settings, OpenFiles::raise())?;
-        let proxy = Proxy::bind(&settings, options)?;
+        let proxy = Proxy::bind(&settings, options, &|name| std::env::var(name).ok())?;
+        if program.is_some()
+            && settings.mesh.is_some()
+            && let Some(variable) = proxy.environment.bypass
+        {
+            return Err(Error::MeshBypass(variable));
+        }
         if let (Some(_), Some(service)) = (&program, &settings.service) {
             startup::check_port(service, &settings, &proxy.options)?;
         }

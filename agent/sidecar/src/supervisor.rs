@@ -1,6 +1,6 @@
 //! Starts, drains, stops and restarts the program.
 
-use crate::environment;
+use crate::environment::Environment;
 use crate::error::Error;
 use crate::options::Options;
 use crate::os::program::{Child, Program};
@@ -139,11 +139,12 @@ impl Supervisor<'_, '_> {
     async fn run_program(&mut self, program: &Program) -> Result<u8, Error> {
         let mut backoff = RESTART_BACKOFF;
         let mut rng = Rng::new(clock::now().0);
-        let for_proxy =
-            |listen| environment::for_proxy(listen, &self.proxy.options.domains, |name| std::env::var(name).ok());
-        let variables = self.proxy.program_address().map(for_proxy).unwrap_or_default();
+        let Environment { variables, warnings, .. } = &self.proxy.environment;
+        for warning in warnings {
+            tracing::warn!("{warning}");
+        }
         loop {
-            let mut child = program.start(self.settings.grace, &variables)?;
+            let mut child = program.start(self.settings.grace, variables)?;
             let started = clock::now();
             self.phase.send_replace(Phase::Serving);
             let (code, shutdown) = self.wait(&mut child).await?;
@@ -224,7 +225,7 @@ impl Supervisor<'_, '_> {
     /// Serves a program that runs elsewhere, or none.
     async fn run_alone(&mut self) {
         self.phase.send_replace(Phase::Serving);
-        if let Some(address) = self.proxy.program_address() {
+        if let Some(address) = self.proxy.name_addresses().last() {
             tracing::info!("the HTTP proxy is at {address}");
         }
         service_manager::sidecar_ready();

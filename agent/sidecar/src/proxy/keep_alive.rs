@@ -10,13 +10,15 @@ pub(crate) enum KeepAlive {
     Server,
     /// A proxy of the mesh that speaks HTTP. It keeps connections much longer, and a new one costs a handshake.
     MeshProxy,
+    /// Some of these, such as tinyproxy, close after each response without announcing it.
+    InheritedProxy,
 }
 
 impl KeepAlive {
     /// After this time, a pool closes a connection.
     pub(super) const fn idle_timeout(self) -> Duration {
         match self {
-            Self::Server => Duration::from_secs(3),
+            Self::Server | Self::InheritedProxy => Duration::from_secs(3),
             Self::MeshProxy => Duration::from_secs(60),
         }
     }
@@ -26,6 +28,7 @@ impl KeepAlive {
         match self {
             Self::Server => idle < Duration::from_millis(500),
             Self::MeshProxy => true,
+            Self::InheritedProxy => false,
         }
     }
 }

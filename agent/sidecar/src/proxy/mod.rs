@@ -36,6 +36,7 @@ pub(crate) use stream::Stream;
 pub(crate) use tcp::serve as serve_tcp;
 pub(crate) use tls::{Credentials, Identity, Parameters, Peer, TlsMaterial};
 
+use crate::environment::{Environment, Inheritance};
 use crate::error::Error;
 use crate::options::Options;
 use crate::settings::{Protocol, Settings};
@@ -71,6 +72,7 @@ const CONNECTION_WINDOW: u32 = STREAM_WINDOW * CLIENT_STREAMS_MAX;
 
 pub(crate) struct Proxy {
     pub(crate) options: Options,
+    pub(crate) environment: Environment,
     /// The upstreams outside the mesh.
     upstreams: Vec<Arc<DirectRouter>>,
     pub(crate) registry: Arc<Registry>,
@@ -88,7 +90,11 @@ pub(crate) struct Proxy {
 
 impl Proxy {
     /// Opens the ports. Connections wait in the backlog until [`Self::start`].
-    pub(crate) fn bind(settings: &Settings, options: Options) -> Result<Self, Error> {
+    pub(crate) fn bind(
+        settings: &Settings,
+        options: Options,
+        variable: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Self, Error> {
         let failed = || Error::system("start the proxy's threads");
         let (runtime, stop) = threads::start().map_err(failed())?;
         let connections = Connections::new(Workers::start(settings.threads).map_err(failed())?);
@@ -105,14 +111,18 @@ impl Proxy {
         }
         let metrics = settings.metrics.map(|address| open(&runtime, "-metrics".to_owned(), address)).transpose()?;
         let name_listeners = open_for_names(&runtime, settings, &options)?;
-        let names = name_listeners.first().map(|(_, listen)| {
-            let ports = name_listeners.iter().map(|(_, listen)| listen.port()).collect();
+        let addresses = Vec::from_iter(name_listeners.iter().map(|(_, listen)| *listen));
+        let inheritance = Inheritance { read: variable, listeners: &addresses };
+        let names = addresses.first().map(|listen| {
+            let ports = addresses.iter().map(SocketAddr::port).collect();
             let parser = TargetParser::new(&options.domains, ports, settings.mesh.is_some());
-            parser.map(|parser| Names::new(*listen, parser, options.passthrough(), Arc::clone(&connections)))
+            parser
+                .map(|parser| Names::new(*listen, parser, &options, inheritance.next_hops(), Arc::clone(&connections)))
         });
         let declared = upstreams.iter().flat_map(|direct| direct.0.clone()).collect();
         let registry = Arc::new(Registry::new(declared, names.transpose()?.map(Arc::new)));
         Ok(Self {
+            environment: inheritance.for_program(&options.domains),
             options,
             upstreams,
             registry,
@@ -138,11 +148,6 @@ impl Proxy {
 
     pub(crate) fn name_addresses(&self) -> Vec<SocketAddr> {
         self.name_listeners.iter().map(|(_, listen)| *listen).collect()
-    }
-
-    /// Where the program reaches `-http-proxy`.
-    pub(crate) fn program_address(&self) -> Option<SocketAddr> {
-        self.name_listeners.last().map(|(_, listen)| *listen)
     }
 
     /// Empty until it is known.

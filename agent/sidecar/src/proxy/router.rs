@@ -28,6 +28,11 @@ pub(crate) trait Destination: Router {
         false
     }
 
+    /// Whether its connections lead to another HTTP proxy, from which a tunnel must be requested.
+    fn is_proxy(&self) -> bool {
+        false
+    }
+
     fn has_instances(&self) -> bool {
         self.upstreams().iter().any(|upstream| upstream.size() > 0)
     }

@@ -9,6 +9,7 @@
 mod hosts;
 #[cfg(feature = "malformed")]
 pub(crate) mod malformed;
+mod next_hop;
 mod port;
 mod table;
 mod target;
@@ -16,6 +17,7 @@ mod target;
 mod tests;
 pub(super) mod tunnel;
 
+pub(crate) use next_hop::{NextHop, NextHops};
 pub(crate) use port::{NamedPort, Port};
 pub(crate) use table::{Resolution, Resolutions};
 pub(crate) use target::{Name, TargetParser};
@@ -25,7 +27,7 @@ use super::connection::{self, Socket};
 use super::connections::Connections;
 use super::router::{Destination, Rejection, Routing};
 use super::stream::Stream;
-use crate::options::UpstreamOptions;
+use crate::options::Options;
 use bytes::Bytes;
 use hosts::Hosts;
 use http::{StatusCode, Version, header, request};
@@ -47,14 +49,14 @@ pub(crate) struct Names {
 }
 
 impl Names {
-    /// `options` are those for other hosts.
     pub(super) fn new(
         listen: SocketAddr,
         parser: TargetParser,
-        options: UpstreamOptions,
+        options: &Options,
+        next_hops: NextHops,
         connections: Arc<Connections>,
     ) -> Self {
-        let hosts = Hosts::new(options, connections);
+        let hosts = Hosts { options: options.passthrough(), next_hops, connections };
         Self { listen, table: NameTable::new(), parser, hosts, buffers: Arc::new(Semaphore::new(BUFFERED_MAX)) }
     }
 
@@ -109,14 +111,15 @@ impl NameRouter {
             return self.resolve(target, head).await;
         }
         let target = self.names.parser.parse(head)?;
+        let destination = self.resolve(&target, head).await?;
         target::to_origin_form(head);
         head.headers.remove(header::PROXY_AUTHORIZATION);
-        self.resolve(&target, head).await
+        Ok(destination)
     }
 
     async fn resolve(&self, target: &Target, head: &request::Parts) -> Resolution {
         match target {
-            Target::Host(address) if is_loopback(self.listen) => Ok(self.names.hosts.get(address, self.listen)),
+            Target::Host(address) if is_loopback(self.listen) => self.names.hosts.get(address, head, self.listen),
             Target::Host(address) => Err(needs_loopback(&format!("{address} is not the name of a service"))),
             Target::Service(name, _) if name.port.is_some() && !is_loopback(self.listen) => {
                 Err(needs_loopback(&format!("{name} is not the service's default port")))

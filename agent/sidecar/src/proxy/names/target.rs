@@ -82,17 +82,15 @@ impl TargetParser {
 
     pub(crate) fn parse(&self, head: &request::Parts) -> Result<Target, Rejection> {
         let invalid = |reason: &str| Rejection::new(StatusCode::BAD_REQUEST, reason);
-        match head.uri.scheme_str() {
-            Some("http" | "ws") => {}
-            Some(_) => return Err(invalid("only http:// URLs are forwarded; use CONNECT for other schemes")),
-            None if head.uri.authority().is_some() == (head.method == Method::CONNECT) => {}
-            None => return Err(invalid("the target must be HOST:PORT for CONNECT, and otherwise a URL or a path")),
+        if head.uri.scheme().is_none() && head.uri.authority().is_some() != (head.method == Method::CONNECT) {
+            return Err(invalid("the target must be HOST:PORT for CONNECT, and otherwise a URL or a path"));
         }
         let from_header = || Authority::try_from(head.headers.get(HOST)?.as_bytes()).ok();
         let authority = head.uri.authority().cloned().or_else(from_header);
         let (host, port) =
             authority.as_ref().and_then(split).ok_or_else(|| invalid("the request names no valid host and port"))?;
         if let Some(name) = self.service(host) {
+            check_scheme(&head.uri)?;
             let is_named = name.port.is_some() && matches!(port, HTTP_PORT | HTTPS_PORT);
             if self.is_mesh || is_named || self.own_ports.contains(&port) {
                 return Ok(Target::Service(name, None));
@@ -125,12 +123,22 @@ impl TargetParser {
     }
 }
 
+/// Some clients, such as BusyBox's `wget`, leave TLS to their proxy.
+pub(super) fn check_scheme(target: &Uri) -> Result<(), Rejection> {
+    let Some(scheme) = target.scheme_str().filter(|scheme| !["http", "ws"].contains(scheme)) else { return Ok(()) };
+    let reason = format!(
+        "only http:// URLs are forwarded; for {scheme}://, make the client use CONNECT, \
+         list the host in no_proxy, or unset http_proxy and https_proxy for this call"
+    );
+    Err(Rejection::new(StatusCode::BAD_REQUEST, reason))
+}
+
 fn without_user(authority: &Authority) -> &str {
     authority.as_str().rsplit('@').next().unwrap_or_default()
 }
 
 /// [`Authority::port`] does not tell an invalid port from a missing one.
-fn split(authority: &Authority) -> Option<(&str, u16)> {
+pub(super) fn split(authority: &Authority) -> Option<(&str, u16)> {
     let port = match without_user(authority).strip_prefix(authority.host())? {
         "" | ":" => HTTP_PORT,
         rest => rest.strip_prefix(':')?.parse::<NonZeroU16>().ok()?.get(),

@@ -2,20 +2,26 @@
 
 use super::NameRouter;
 use super::target::{self, Target};
+use crate::balancer::Address;
 use crate::proxy::body::Body;
 use crate::proxy::connection::{self, Socket};
 use crate::proxy::connections::{Owner, Undelivered};
 use crate::proxy::forward::error_response;
 use crate::proxy::router::{Destination, Plan, Rejection, Routing};
 use crate::proxy::stream::Stream;
-use crate::proxy::tcp;
+use crate::proxy::{headers, tcp};
 use crate::settings::Protocol;
 use crate::upstream::Lease;
+use bytes::Bytes;
 use futures_util::future::{BoxFuture, FutureExt as _};
-use http::{HeaderValue, Response, StatusCode, Version, header, request};
+use http::{HeaderValue, Request, Response, StatusCode, Version, header, request};
+use hyper::client::conn::http1;
 use hyper::upgrade::OnUpgrade;
+use hyper_util::rt::TokioIo;
+use lictor_runtime::net::request_first::RequestFirst;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
 /// A client that is silent for this long waits for the server to speak first.
@@ -58,13 +64,42 @@ async fn open(router: &NameRouter, head: &mut request::Parts, owner: &Owner) -> 
         return Ok(());
     }
     // Here the response can report a failure to connect.
-    let instance = connect(&*destination).await?;
+    let (mut instance, lease) = connect(&*destination).await?;
+    let mut early = Bytes::new();
+    if destination.is_proxy() {
+        headers::prepare_request(head, &head.uri.to_string());
+        destination.route(head)?;
+        early = request_tunnel(&mut instance, &lease.endpoint.address, head).await?;
+    }
     owner.spawn(|owner| async move {
-        if let Some(Socket { stream, unread, .. }) = Socket::upgraded(upgrade, &owner).await {
-            tcp::transfer(stream, unread, instance, &owner).await;
+        if let Some(Socket { mut stream, unread, .. }) = Socket::upgraded(upgrade, &owner).await
+            && stream.write_all(&early).await.is_ok()
+        {
+            tcp::transfer(stream, unread, (instance, lease), &owner).await;
         }
     });
     Ok(())
+}
+
+/// Passes a CONNECT on to the next hop. Returns the bytes of the tunnel that have arrived with its response.
+async fn request_tunnel(stream: &mut Stream, hop: &Address, head: &request::Parts) -> Result<Bytes, Rejection> {
+    let failed = |error: hyper::Error| {
+        Rejection::new(StatusCode::BAD_GATEWAY, format!("CONNECT failed at the inherited proxy {hop}: {error}"))
+    };
+    let handshake = http1::Builder::new().title_case_headers(true).handshake(TokioIo::new(RequestFirst::new(stream)));
+    let (mut sender, connection) = handshake.await.map_err(failed)?;
+    let response = async {
+        let request = Request::from_parts(head.clone(), Body::default());
+        let status = sender.send_request(request).await.map_err(failed)?.status();
+        if status.is_success() {
+            return Ok(());
+        }
+        let reason =
+            format!("the inherited proxy {hop} responded {status}; check its rules, and the credentials in its URL");
+        Err(Rejection::new(status, reason))
+    };
+    let ((), parts) = tokio::try_join!(response, async { connection.without_shutdown().await.map_err(failed) })?;
+    Ok(parts.read_buf)
 }
 
 impl NameRouter {

@@ -54,6 +54,11 @@ struct Fixture {
 }
 
 async fn run(instances: &[SocketAddr], options: Options, test: impl AsyncFnOnce(&Fixture)) {
+    run_behind("", instances, options, test).await;
+}
+
+/// With this `http_proxy` in the sidecar's environment.
+async fn run_behind(hop: &str, instances: &[SocketAddr], options: Options, test: impl AsyncFnOnce(&Fixture)) {
     let settings = Settings {
         command: Vec::new(),
         restart_on_failure: false,
@@ -69,7 +74,8 @@ async fn run(instances: &[SocketAddr], options: Options, test: impl AsyncFnOnce(
         metrics: None,
         embedded_agent: false,
     };
-    let mut proxy = Proxy::bind(&settings, options.with_http_proxy("127.0.0.1:0".parse().ok(), Vec::new())).unwrap();
+    let options = options.with_http_proxy("127.0.0.1:0".parse().ok(), Vec::new());
+    let mut proxy = Proxy::bind(&settings, options, &|name| (name == "http_proxy").then(|| hop.to_owned())).unwrap();
     let (listener, public) = loopback();
     proxy.name_listeners.push((Arc::new(listener), ([0; 4], public.port()).into()));
     proxy.start();
