@@ -40,6 +40,7 @@ pub struct Options {
     pub(crate) wait_timeout: Duration,
     pub(crate) http_proxy: Option<SocketAddr>,
     pub(crate) domains: Vec<String>,
+    pub(crate) allows_forwarded: bool,
 }
 
 /// The options of one upstream. A duration of zero means no limit.
@@ -59,6 +60,8 @@ pub(crate) struct UpstreamOptions {
     pub(crate) adds_forwarded_for: bool,
     /// The catalog does not describe this port, so its traffic is neither limited nor reported.
     pub(crate) is_passthrough: bool,
+    /// A gateway's visitor may have chosen the host, so it must not resolve to a local address.
+    pub(crate) is_for_visitor: bool,
 }
 
 impl Options {
@@ -83,6 +86,12 @@ impl Options {
     #[must_use]
     pub fn with_http_proxy(self, http_proxy: Option<SocketAddr>, domains: Vec<String>) -> Self {
         Self { http_proxy, domains, ..self }
+    }
+
+    /// Lets requests with `X-Forwarded-For` or `Forwarded` reach all that other requests to the HTTP proxy do.
+    #[must_use]
+    pub fn allowing_forwarded(self, allows_forwarded: bool) -> Self {
+        Self { allows_forwarded, ..self }
     }
 
     /// Reads `[UPSTREAM=]DURATION`. `upstreams`: all of them, if they are known at the start.

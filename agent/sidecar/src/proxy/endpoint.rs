@@ -3,6 +3,7 @@
 use super::body::Body;
 use super::connections::{Connections, Owner};
 use super::names::Name;
+use super::names::gateway::{self, VisitorError};
 use super::private::PrivateConnection;
 use super::stream::Stream;
 use super::tls::Peer;
@@ -13,7 +14,7 @@ use crate::os;
 use crate::settings::{Protocol, UpstreamSpec};
 use crate::upstream::Upstream;
 use futures_util::future::Either;
-use http::{Request, Response, Version};
+use http::{Request, Response, StatusCode, Version};
 use hyper::body::Incoming;
 use hyper::client::conn::{TrySendError, http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -109,6 +110,15 @@ struct Pool {
 pub(super) struct ConnectError {
     address: Address,
     source: io::Error,
+}
+
+impl ConnectError {
+    pub(super) fn status(&self) -> StatusCode {
+        match self.source.get_ref() {
+            Some(cause) if cause.is::<VisitorError>() => StatusCode::FORBIDDEN,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        }
+    }
 }
 
 pub(super) enum Sender {
@@ -290,6 +300,10 @@ impl Endpoint {
         let stream =
             if tls.is_some() { dial::host(host, *port).await } else { dial::host_with_reset(host, *port).await }?;
         configure(&SockRef::from(&stream))?;
+        // A separate lookup could return another address than the one that is connected.
+        if options.is_for_visitor {
+            gateway::check_address(stream.peer_addr()?.ip()).map_err(io::Error::other)?;
+        }
         if listeners.iter().any(|listen| listen.port() == *port) && is_own_listener(stream.peer_addr()?, listeners) {
             return Err(io::Error::other("it is this proxy's own address"));
         }

@@ -138,7 +138,8 @@ pub(super) struct Exchange {
 const fn http_error(status: u16, fault: Fault) -> Option<Outcome> {
     match status {
         ..400 => None,
-        400..=499 | 501 => Some(Outcome::Error),
+        // One loop passes an instance often enough to have it ejected.
+        400..=499 | 501 | 508 => Some(Outcome::Error),
         _ => Some(Outcome::Failure(fault)),
     }
 }

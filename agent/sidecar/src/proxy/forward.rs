@@ -58,7 +58,8 @@ impl ForwardError {
 
     fn rejection(&self, upstream: &Upstream, forwarding: &ForwardingPolicy) -> Rejection {
         let status = match self {
-            Self::NoInstance(_) | Self::Connect(_) | Self::Refused(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Connect(error) => error.status(),
+            Self::NoInstance(_) | Self::Refused(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::Broken { .. } => StatusCode::BAD_GATEWAY,
             Self::Timeout { .. } | Self::Idle(_) => StatusCode::GATEWAY_TIMEOUT,
             Self::RequestBody(_) => StatusCode::BAD_REQUEST,

@@ -54,7 +54,7 @@ pub(super) async fn connect(
                     tried.clear();
                     fallbacks.abandon(&mut upstream)
                 });
-                lease = next.ok_or_else(|| failed(&upstream, &error))?;
+                lease = next.ok_or_else(|| Rejection { status: error.status(), ..failed(&upstream, &error) })?;
             }
         }
     }

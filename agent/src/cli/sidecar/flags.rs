@@ -69,6 +69,7 @@ fn own_arguments(command: Command) -> Command {
             texts("http-upstream", "NAME:PORT", "Like -upstream, but balances each HTTP request (repeatable)"),
             text("upstream-bind", "IP", "Address of the upstreams' ports [default: 127.0.0.1]"),
             text("http-proxy", "[IP:]PORT", "Serve an HTTP proxy that balances requests for any NAME.service.consul, and make the program use it"),
+            switch("http-proxy-allow-forwarded", "Let requests with X-Forwarded-For or Forwarded reach loopback, link-local addresses and unregistered ports"),
             text("domain", "DOMAIN", "Domain of the names at -http-proxy, and of an embedded agent [default: consul]"),
             text("alt-domain", "DOMAIN", "A second domain for the same names"),
             text("zone", "ZONE", "Zone of this instance, and of the instances to prefer [default: the agent's]"),
@@ -233,6 +234,7 @@ impl Flags<'_> {
         }
         let options = self.proxy_options(upstreams)?.with_stop_signal(self.stop_signal()?);
         let options = options.with_http_proxy(http_proxy, self.domains(embedded));
+        let options = options.allowing_forwarded(self.is_on("http-proxy-allow-forwarded")?);
         Ok(options.waiting_for(awaited, self.duration("wait-timeout", 60)?))
     }
 

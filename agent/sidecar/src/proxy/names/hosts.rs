@@ -2,7 +2,7 @@
 
 use super::next_hop::NextHops;
 use super::table::Resolution;
-use super::target;
+use super::{gateway, target};
 use crate::balancer::Address;
 use crate::discovery::Listing;
 use crate::options::UpstreamOptions;
@@ -24,7 +24,16 @@ pub(super) struct Hosts {
 
 impl Hosts {
     /// `head` is as the client has sent it.
-    pub(super) fn get(&self, host: &Address, head: &request::Parts, listen: SocketAddr) -> Resolution {
+    pub(super) async fn get(
+        &self,
+        host: &Address,
+        head: &request::Parts,
+        listen: SocketAddr,
+        is_for_visitor: bool,
+    ) -> Resolution {
+        if is_for_visitor && let Ok(ip) = host.host.parse() {
+            gateway::check_address(ip)?;
+        }
         let router = |peer, options| {
             let spec = UpstreamSpec::new(host.host.clone(), listen, Protocol::Http);
             let upstream = Upstream::new(spec, options, Arc::clone(&self.connections));
@@ -33,8 +42,11 @@ impl Hosts {
         };
         let Some(hop) = self.next_hops.select(host, head) else {
             target::check_scheme(&head.uri)?;
-            return Ok(Arc::new(router(host.clone(), self.options)));
+            return Ok(Arc::new(router(host.clone(), UpstreamOptions { is_for_visitor, ..self.options })));
         };
+        if is_for_visitor {
+            gateway::check_name(host.clone()).await?;
+        }
         Ok(Arc::new(ProxiedHost {
             hop: router(hop.address, UpstreamOptions { keep_alive: KeepAlive::InheritedProxy, ..self.options }),
             target: head.uri.clone(),

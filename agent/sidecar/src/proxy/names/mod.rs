@@ -1,11 +1,12 @@
 //! `-http-proxy`: one port at which each request names its destination.
 //!
-//! `target` reads the name. For a service, `table` has the main thread look it up, and keeps the result current. For another
-//! host, `hosts` creates an upstream. Either gives a `Destination`, which is served like a declared upstream. `tunnel` handles
-//! CONNECT.
+//! `target` reads the name. For a service, `table` has the main thread look it up, and keeps the result current, and `port` selects
+//! among its instances. `hosts` reaches any other host, directly or through a `next_hop`. Either gives a `Destination`, which is
+//! served like a declared upstream. `tunnel` handles CONNECT, and `gateway` the requests that were forwarded for visitors.
 //!
 //! Only a listener on loopback connects to an address that is not in the catalog.
 
+pub(super) mod gateway;
 mod hosts;
 #[cfg(feature = "malformed")]
 pub(crate) mod malformed;
@@ -29,6 +30,7 @@ use super::router::{Destination, Rejection, Routing};
 use super::stream::Stream;
 use crate::options::Options;
 use bytes::Bytes;
+use gateway::VisitorError;
 use hosts::Hosts;
 use http::{StatusCode, Version, header, request};
 use lictor_base::time::Instant;
@@ -45,6 +47,7 @@ pub(crate) struct Names {
     pub(crate) table: NameTable,
     parser: TargetParser,
     hosts: Hosts,
+    allows_forwarded: bool,
     buffers: Arc<Semaphore>,
 }
 
@@ -57,7 +60,14 @@ impl Names {
         connections: Arc<Connections>,
     ) -> Self {
         let hosts = Hosts { options: options.passthrough(), next_hops, connections };
-        Self { listen, table: NameTable::new(), parser, hosts, buffers: Arc::new(Semaphore::new(BUFFERED_MAX)) }
+        Self {
+            listen,
+            table: NameTable::new(),
+            parser,
+            hosts,
+            allows_forwarded: options.allows_forwarded,
+            buffers: Arc::new(Semaphore::new(BUFFERED_MAX)),
+        }
     }
 
     /// Whether `http://NAME` leads to an instance, on loopback.
@@ -105,8 +115,9 @@ pub(super) struct NameRouter {
 }
 
 impl NameRouter {
-    /// Leaves the request as its client would have sent it without a proxy.
+    /// Leaves the request as its client would have sent it without a proxy, except for the count of hops.
     pub(super) async fn select(&self, head: &mut request::Parts) -> Resolution {
+        gateway::count_hop(&mut head.headers)?;
         if let Some(target) = &self.tunnel {
             return self.resolve(target, head).await;
         }
@@ -119,7 +130,10 @@ impl NameRouter {
 
     async fn resolve(&self, target: &Target, head: &request::Parts) -> Resolution {
         match target {
-            Target::Host(address) if is_loopback(self.listen) => self.names.hosts.get(address, head, self.listen),
+            Target::Host(address) if is_loopback(self.listen) => {
+                // Boxed, so that calls to services do not need the memory for it.
+                Box::pin(self.names.hosts.get(address, head, self.listen, self.is_for_visitor(head))).await
+            }
             Target::Host(address) => Err(needs_loopback(&format!("{address} is not the name of a service"))),
             Target::Service(name, _) if name.port.is_some() && !is_loopback(self.listen) => {
                 Err(needs_loopback(&format!("{name} is not the service's default port")))
@@ -141,7 +155,14 @@ impl NameRouter {
         if !is_loopback && service.has_instances() && !at_port.has_instances() {
             return Err(needs_loopback(&format!("no healthy instance of {name} has registered the port {port}")));
         }
+        if name_at_port.port == Some(Port::Any(port)) && self.is_for_visitor(head) && !has_port(&*at_port, port) {
+            return Err(VisitorError(format!("the port {port}, which no instance of {name} has registered")).into());
+        }
         Ok(at_port)
+    }
+
+    fn is_for_visitor(&self, head: &request::Parts) -> bool {
+        !self.names.allows_forwarded && gateway::is_forwarded(&head.headers)
     }
 }
 

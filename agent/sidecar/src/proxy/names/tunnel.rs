@@ -1,7 +1,7 @@
 //! CONNECT. gRPC and Node send plain HTTP through tunnels, so the requests in a tunnel to a service are balanced one by one.
 
-use super::NameRouter;
 use super::target::{self, Target};
+use super::{NameRouter, gateway};
 use crate::balancer::Address;
 use crate::proxy::body::Body;
 use crate::proxy::connection::{self, Socket};
@@ -54,6 +54,7 @@ async fn open(router: &NameRouter, head: &mut request::Parts, owner: &Owner) -> 
     {
         return Err(Rejection::new(StatusCode::BAD_REQUEST, "CONNECT must have no body"));
     }
+    gateway::count_hop(&mut head.headers)?;
     let target = router.names.parser.parse(head)?;
     let destination = router.resolve(&target, head).await?;
     let preferred = destination.upstreams().first();

@@ -120,7 +120,7 @@ async fn tunnel(proxy: SocketAddr, target: &str, early: &str) -> TcpStream {
 }
 
 #[tokio::test]
-async fn one_connection_reaches_services_and_other_hosts_without_a_trace_of_the_proxy() {
+async fn one_connection_reaches_services_and_other_hosts_and_only_the_hop_is_added() {
     let [api, other] = [mirror(), mirror()];
     run(&[api], Options::default(), async |fixture| {
         let mut client = TcpStream::connect(fixture.private).await.unwrap();
@@ -132,7 +132,7 @@ async fn one_connection_reaches_services_and_other_hosts_without_a_trace_of_the_
             let headers = "proxy-authorization: x\r\nproxy-connection: keep-alive";
             let response =
                 exchange(&mut client, &format!("GET {url}/a?b HTTP/1.1\r\nhost: {host}\r\n{headers}\r\n\r\n")).await;
-            let seen = format!("<{expected}> get /a?b http/1.1\r\nhost: {host}\r\n\r\n");
+            let seen = format!("<{expected}> get /a?b http/1.1\r\nhost: {host}\r\nlictor-hops: 1\r\n\r\n");
             assert!(response.to_lowercase().ends_with(&seen), "{response}");
         }
         assert!(exchange(&mut client, &format!("GET / HTTP/1.1\r\nhost: {other}\r\n\r\n")).await.contains(" 421 "));
