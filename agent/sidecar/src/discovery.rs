@@ -219,11 +219,24 @@ pub(crate) async fn is_dotted(agent: &impl Agent, spec: &UpstreamSpec) -> bool {
     exists(agent, &dotted, 0).await.is_ok_and(|(exists, _)| exists)
 }
 
+/// Instances without the tag show that the token may read the service, in whichever case its name is registered.
+async fn has_other_tags(agent: &impl Agent, spec: &UpstreamSpec) -> bool {
+    let untagged = UpstreamSpec { tag: None, ..spec.clone() };
+    spec.tag.is_some() && exists(agent, &untagged, 0).await.is_ok_and(|(exists, _)| exists)
+}
+
+/// Confirms a denial. An agent that reaches no leader denies valid tokens too.
+async fn is_token_refused(agent: &impl Agent, spec: &UpstreamSpec) -> bool {
+    knows_leader(agent).await
+        && matches!(exists(agent, spec, 0).await, Err(AgentError::Denied { .. }))
+        && knows_leader(agent).await
+}
+
 /// Loads the first list.
 pub(crate) async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), AgentError> {
     upstream.is_dotted.store(is_dotted(agent, &upstream.spec).await, Relaxed);
     let listing = fetch(agent, upstream, 0).await?;
-    if listing.is_empty() {
+    if listing.is_empty() && !has_other_tags(agent, &upstream.spec).await {
         check_permission(agent, &upstream.spec).await?;
     }
     if listing.is_hidden() {
@@ -296,6 +309,10 @@ async fn watch_instances(agent: &impl Agent, upstream: &Upstream, index: u64) {
                 // The agent may return with other settings, such as `translate_wan_addrs`.
                 *lock(&upstream.catalog) = Default::default();
                 upstream.lookup_failed(&error);
+                let is_denied = matches!(error, AgentError::Denied { .. });
+                if is_denied && upstream.name().is_some() && is_token_refused(agent, &upstream.spec).await {
+                    upstream.hide();
+                }
                 retry.failed(error);
             }
         }

@@ -180,6 +180,11 @@ impl Upstream {
         self.state().is_hidden
     }
 
+    /// Has its name looked up again, as if the token could read none of its instances.
+    pub(crate) fn hide(&self) {
+        self.state().is_hidden = true;
+    }
+
     /// Whether a request or connection is in progress.
     pub(crate) fn is_active(&self) -> bool {
         self.state().counters.active > 0

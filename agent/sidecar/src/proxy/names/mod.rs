@@ -143,7 +143,7 @@ impl NameRouter {
     }
 
     async fn resolve_service(&self, name: &Name, port: Option<u16>, head: &request::Parts) -> Resolution {
-        let service = self.names.table.resolve(name).await?;
+        let service = self.look_up(name, head).await?;
         let Some((port, upstream)) = port.zip(service.upstreams().first()) else { return Ok(service) };
         let is_loopback = is_loopback(self.listen);
         let selection = Port::select(port, &upstream.registered_ports(), is_loopback, head.version == Version::HTTP_2);
@@ -159,6 +159,17 @@ impl NameRouter {
             return Err(VisitorError(format!("the port {port}, which no instance of {name} has registered")).into());
         }
         Ok(at_port)
+    }
+
+    /// Rules are case-sensitive, and without an instance only the request shows how a service is spelled.
+    async fn look_up(&self, name: &Name, head: &request::Parts) -> Resolution {
+        let resolution = self.names.table.resolve(name).await;
+        if resolution.as_ref().is_err_and(|rejection| rejection.status == StatusCode::FORBIDDEN)
+            && let Some(spelled) = name.as_spelled(head)
+        {
+            return self.names.table.resolve(&spelled).await.or(resolution);
+        }
+        resolution
     }
 
     fn is_for_visitor(&self, head: &request::Parts) -> bool {

@@ -23,7 +23,7 @@ pub(crate) enum Target {
     Host(Address),
 }
 
-/// A set of instances, in lower case.
+/// A set of instances. The parser returns it in lower case.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Name {
     pub(crate) service: String,
@@ -42,6 +42,14 @@ impl Name {
             datacenter: None,
             port: None,
         }
+    }
+
+    /// With the service as this request spells it, if that has capitals.
+    pub(super) fn as_spelled(&self, head: &request::Parts) -> Option<Self> {
+        let host = head.uri.host().or_else(|| head.headers.get(HOST)?.to_str().ok())?;
+        let service =
+            host.split('.').find(|label| *label != self.service && label.eq_ignore_ascii_case(&self.service))?;
+        Some(Self { service: service.to_owned(), ..self.clone() })
     }
 
     pub(crate) fn spec(&self, listen: SocketAddr) -> UpstreamSpec {
