@@ -299,7 +299,9 @@ async fn watch_instances(agent: &impl Agent, upstream: &Upstream, index: u64) {
                 if retry.succeeded(Some(listing.index)) {
                     recovery_end = clock::now() + RECOVERY_TIME;
                 }
-                if listing.instances.is_empty() && upstream.size() > 0 && clock::now() < recovery_end {
+                let is_emptied = (listing.instances.is_empty() && upstream.size() > 0)
+                    || (listing.is_empty() && upstream.has_portless());
+                if is_emptied && clock::now() < recovery_end {
                     retry.cursor.advance(None);
                 } else {
                     upstream.update(listing);

@@ -195,6 +195,11 @@ impl Upstream {
         Arc::clone(&self.state().registered_ports)
     }
 
+    /// Whether it is a name with instances that have no port. Calls to 80 and 443 depend on its list to find those.
+    pub(crate) fn has_portless(&self) -> bool {
+        self.name().is_some() && self.state().registered_ports.contains(&0)
+    }
+
     pub(crate) fn set_zone(&self, zone: &str) {
         self.state().balancer.set_zone(zone);
     }

@@ -60,6 +60,7 @@ impl Entry {
 
     fn has_instances(&self) -> bool {
         self.destination().is_some_and(|destination| destination.has_instances())
+            || self.any_upstream(Upstream::has_portless)
     }
 
     /// The lowest is evicted. Its requests in progress are not affected.
