@@ -27,6 +27,19 @@ use tokio::time::timeout;
 /// A client that is silent for this long waits for the server to speak first.
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Why there is no tunnel.
+struct Refusal {
+    rejection: Rejection,
+    /// The next hop's `Proxy-Authenticate`. Some clients send their credentials only after it.
+    challenges: Vec<HeaderValue>,
+}
+
+impl From<Rejection> for Refusal {
+    fn from(rejection: Rejection) -> Self {
+        Self { rejection, challenges: Vec::new() }
+    }
+}
+
 /// Boxed, since a tunnel serves requests in turn.
 pub(in crate::proxy) fn respond<'a>(
     router: &'a NameRouter,
@@ -34,8 +47,9 @@ pub(in crate::proxy) fn respond<'a>(
     owner: &'a Owner,
 ) -> BoxFuture<'a, Response<Body>> {
     let response = open(router, head, owner).map(|opened| {
-        let Err(rejection) = opened else { return Response::default() };
+        let Err(Refusal { rejection, challenges }) = opened else { return Response::default() };
         let mut response = error_response(rejection, false);
+        response.headers_mut().extend(challenges.into_iter().map(|challenge| (header::PROXY_AUTHENTICATE, challenge)));
         // What the client has sent for the tunnel must not be read as a request.
         response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         response
@@ -43,16 +57,16 @@ pub(in crate::proxy) fn respond<'a>(
     response.boxed()
 }
 
-async fn open(router: &NameRouter, head: &mut request::Parts, owner: &Owner) -> Result<(), Rejection> {
+async fn open(router: &NameRouter, head: &mut request::Parts, owner: &Owner) -> Result<(), Refusal> {
     let is_supported = head.version != Version::HTTP_2 && router.tunnel.is_none();
     let Some(upgrade) = head.extensions.remove::<OnUpgrade>().filter(|_| is_supported) else {
-        return Err(Rejection::new(StatusCode::NOT_IMPLEMENTED, "CONNECT needs an HTTP/1 connection of its own"));
+        return Err(Rejection::new(StatusCode::NOT_IMPLEMENTED, "CONNECT needs an HTTP/1 connection of its own").into());
     };
     // hyper would discard the tunnel's first bytes as that body.
     if head.headers.contains_key(header::TRANSFER_ENCODING)
         || head.headers.get(header::CONTENT_LENGTH).is_some_and(|length| length != "0")
     {
-        return Err(Rejection::new(StatusCode::BAD_REQUEST, "CONNECT must have no body"));
+        return Err(Rejection::new(StatusCode::BAD_REQUEST, "CONNECT must have no body").into());
     }
     gateway::count_hop(&mut head.headers)?;
     let target = router.names.parser.parse(head)?;
@@ -83,21 +97,24 @@ async fn open(router: &NameRouter, head: &mut request::Parts, owner: &Owner) -> 
 }
 
 /// Passes a CONNECT on to the next hop. Returns the bytes of the tunnel that have arrived with its response.
-async fn request_tunnel(stream: &mut Stream, hop: &Address, head: &request::Parts) -> Result<Bytes, Rejection> {
+async fn request_tunnel(stream: &mut Stream, hop: &Address, head: &request::Parts) -> Result<Bytes, Refusal> {
     let failed = |error: hyper::Error| {
-        Rejection::new(StatusCode::BAD_GATEWAY, format!("CONNECT failed at the inherited proxy {hop}: {error}"))
+        let reason = format!("CONNECT failed at the inherited proxy {hop}: {error}");
+        Refusal::from(Rejection::new(StatusCode::BAD_GATEWAY, reason))
     };
     let handshake = http1::Builder::new().title_case_headers(true).handshake(TokioIo::new(RequestFirst::new(stream)));
     let (mut sender, connection) = handshake.await.map_err(failed)?;
     let response = async {
         let request = Request::from_parts(head.clone(), Body::default());
-        let status = sender.send_request(request).await.map_err(failed)?.status();
+        let response = sender.send_request(request).await.map_err(failed)?;
+        let status = response.status();
         if status.is_success() {
             return Ok(());
         }
         let reason =
             format!("the inherited proxy {hop} responded {status}; check its rules, and the credentials in its URL");
-        Err(Rejection::new(status, reason))
+        let challenges = response.headers().get_all(header::PROXY_AUTHENTICATE).iter().cloned().collect();
+        Err(Refusal { rejection: Rejection::new(status, reason), challenges })
     };
     let ((), parts) = tokio::try_join!(response, async { connection.without_shutdown().await.map_err(failed) })?;
     Ok(parts.read_buf)
