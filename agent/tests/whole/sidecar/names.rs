@@ -5,10 +5,11 @@ use super::traffic::{Load, RULES, at, web_becomes};
 use crate::cluster::{Agent, LICTOR, require, until, write};
 use crate::production::Secure;
 use nix::sys::signal::Signal::SIGTERM;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::net::{Ipv4Addr, TcpListener};
 use std::process::Command;
 use std::time::Duration;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// Prints the bodies that it gets, until there were two different ones: by absolute targets, and then in one tunnel.
 const PYTHON_CLIENT: &str = "
@@ -137,4 +138,51 @@ async fn a_response_says_why_a_name_fails_and_a_used_name_survives_outages() {
     agent.kill();
     responds(client, "new.service.consul", 503, "cannot be looked up").await;
     assert_eq!(client.get(format!("http://{web}")).send().await.unwrap().status(), 200);
+}
+
+/// For requests that must keep the case of their host.
+async fn raw_get(proxy: Ipv4Addr, host: &str, headers: &str) -> String {
+    let mut stream = tokio::net::TcpStream::connect((proxy, 4140)).await.unwrap();
+    stream.write_all(format!("GET http://{host}/metrics HTTP/1.0\r\n{headers}\r\n").as_bytes()).await.unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await.unwrap();
+    response
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_port_leads_only_to_its_own_instances_and_403_means_the_token() {
+    let secure = Secure::new(1).await;
+    let agent = secure.client(11, "a").await;
+    let [proxy, elsewhere] = [20, 21].map(|host| secure.cluster.ip(host));
+    let rules = r#"service "Shop" { policy = "read" } node_prefix "" { policy = "read" }"#;
+    secure.admin_request("PUT", "/v1/acl/policy", json!({"Name": "shop", "Rules": rules})).await;
+    let token = secure.admin_request("PUT", "/v1/acl/token", json!({"Policies": [{"Name": "shop"}]})).await;
+    let token: Value = serde_json::from_str(&token).unwrap();
+    let [secret, accessor] = ["SecretID", "AccessorID"].map(|field| token[field].as_str().unwrap());
+    let flags = format!("{} -token={secret} -http-proxy={proxy}:4140 -metrics={proxy}:9100", at(&agent));
+    let _proxy = Sidecar::start(&secure.cluster, &flags, &[]);
+    let client = &client(proxy);
+    responds(client, "db.service.consul", 403, "").await;
+    assert!(raw_get(proxy, "Shop.service.consul", "").await.contains("none is registered"));
+
+    // The sidecar's own metrics serve as the instance.
+    let register = async |service| secure.put(&agent, &secure.root, "/v1/agent/service/register", service).await;
+    let ports = |port| json!([{"Name": "main", "Port": 9000, "Default": true}, {"Name": "admin", "Port": port}]);
+    register(json!({"Name": "Shop", "ID": "a", "Address": proxy, "Ports": ports(9100)})).await;
+    responds(client, "shop.service.admin.port.consul/metrics", 200, "discovery_up").await;
+    responds(client, "shop.service.none.port.consul", 503, "1 at another port").await;
+    responds(client, "v2.shop.service.consul", 503, "none is registered").await;
+    // The denial of this spelling, from before the registration, is cached for a moment.
+    responds(client, "shop.service.consul:9100/metrics", 200, "discovery_up").await;
+    assert!(raw_get(proxy, "shop.service.consul:9100", "Forwarded: for=a\r\n").await.contains("discovery_up"));
+
+    register(json!({"Name": "Shop", "ID": "a", "Address": proxy, "Port": 9001})).await;
+    for (field, value) in [("Ports", ports(9100)), ("Port", json!(9100))] {
+        register(json!({"Name": "Shop", "ID": "b", "Address": elsewhere, field: value, "Check": {"TTL": "1h"}})).await;
+        responds(client, "shop.service.consul:9100/metrics", 503, "1 at another port, 1 critical").await;
+    }
+
+    secure.admin_request("DELETE", &format!("/v1/acl/token/{accessor}"), Value::Null).await;
+    register(json!({"Name": "Shop", "ID": "a", "Address": proxy, "Port": 9002})).await;
+    responds(client, "shop.service.consul", 403, "ACL not found").await;
 }

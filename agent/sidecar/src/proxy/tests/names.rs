@@ -1,5 +1,10 @@
 //! `-http-proxy`, with a stand-in for the agent.
 
+mod gateways;
+mod logins;
+mod next_hop;
+mod transparency;
+
 use super::*;
 use crate::options::Timer;
 use crate::proxy::names::{Name, Port};
@@ -307,6 +312,17 @@ async fn a_name_has_one_lookup_and_outlasts_any_number_of_unknown_ones() {
         let upstreams = proxy.registry.upstreams();
         assert_eq!(upstreams.len(), 256);
         assert!(upstreams.iter().any(|upstream| upstream.alias().is_none()), "ports are evicted first");
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_name_whose_instances_have_no_port_does_not_expire() {
+    run(&["127.0.0.1:0".parse().unwrap()], Options::default(), async |Fixture { proxy, catalog, .. }| {
+        assert!(proxy.registry.has_instance("api").await);
+        catalog.instances.take();
+        proxy.registry.names.as_ref().unwrap().sweep(clock::now() + Duration::from_secs(60));
+        assert!(proxy.registry.has_instance("api").await);
     })
     .await;
 }

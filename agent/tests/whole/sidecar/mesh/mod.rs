@@ -146,22 +146,24 @@ async fn http_server(body: String) -> u16 {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let has_failed = Arc::new(AtomicBool::new(false));
-    let service = service_fn(move |request: http::Request<Incoming>| {
+    let respond = move |request: http::Request<Incoming>, peer: SocketAddr| {
         let fails = request.uri().path() == "/flaky" && !has_failed.fetch_xor(true, Ordering::Relaxed);
         let mut response = http::Response::builder().status(if fails { 500 } else { 200 });
         response = response.header("seen-path", request.uri().path_and_query().unwrap().as_str());
         response = response.header("seen-version", format!("{:?}", request.version()));
+        response = response.header("seen-peer", peer.to_string());
         for (name, value) in request.headers() {
             response = response.header(format!("seen-{name}"), value);
         }
         let response = response.body(body.clone()).unwrap();
         let is_slow = request.uri().path() == "/slow";
         async move { if is_slow { std::future::pending().await } else { Ok::<_, Infallible>(response) } }
-    });
+    };
     tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
+        while let Ok((stream, peer)) = listener.accept().await {
             let stream = TokioIo::new(stream);
-            let service = service.clone();
+            let respond = respond.clone();
+            let service = service_fn(move |request| respond(request, peer));
             tokio::spawn(
                 async move { auto::Builder::new(TokioExecutor::new()).serve_connection(stream, service).await },
             );

@@ -1,10 +1,14 @@
 //! `-http-proxy` with `-connect`.
 
 use super::{CLIENT, Mesh, echo_server, echoed, header, http_server};
-use crate::cluster::until;
+use crate::cluster::{LICTOR, until};
+use crate::sidecar::Sidecar;
 use crate::sidecar::names::{client, responds};
+use crate::sidecar::traffic::at;
 use serde_json::json;
 use std::collections::BTreeSet;
+use std::process::Command;
+use std::time::Duration;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn names_follow_intentions_and_routes_and_never_use_plain_text() {
@@ -55,4 +59,47 @@ async fn names_follow_intentions_and_routes_and_never_use_plain_text() {
     let overrides = json!({"Overrides": [{"Name": "canary", "Limits": {"MaxConcurrentRequests": 0}}]});
     mesh.write(json!({"Kind": "service-defaults", "Name": "web", "UpstreamConfig": overrides})).await;
     responds(client, "canary.service.consul", 503, "the upstream's limit").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_post_over_tcp_avoids_a_connection_that_the_service_may_be_closing() {
+    let mesh = Mesh::new(1).await;
+    mesh.intentions("api", json!([{"Name": "web", "Action": "allow"}])).await;
+    let _api = mesh.instance("api", 21, "").await;
+    let flags = format!("-http-proxy={} -http-upstream=api:9000", mesh.upstream(4140));
+    let _web = mesh.sidecar(&mesh.a, "web", CLIENT, &flags).await;
+    let declared = mesh.upstream(9000).to_string();
+    for (client, host) in [(&client(mesh.ip(CLIENT)), "api.service.consul"), (&mesh.secure.cluster.http, &declared)] {
+        responds(client, host, 200, "").await;
+        let post = async || client.post(format!("http://{host}/")).send().await.unwrap().error_for_status().unwrap();
+        let first = post().await;
+        tokio::time::sleep(Duration::from_millis(600)).await;
+        assert_ne!(header(&post().await, "seen-peer"), header(&first, "seen-peer"), "{host}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_job_that_inherits_a_proxy_stays_in_the_mesh_or_does_not_start() {
+    let mesh = Mesh::new(1).await;
+    mesh.protocol("api", "http").await;
+    let _api = mesh.instance("api", 21, "").await;
+    let hop = http_server("the next hop".to_owned()).await;
+    let token = mesh.token("job").await;
+    let flags = format!("{} -token={token} -connect -name=job -address={} -http-proxy=0", at(&mesh.a), mesh.ip(CLIENT));
+    let start = |scheme: &str| {
+        let mut command = Command::new(LICTOR);
+        command.env_clear().env("HTTP_PROXY", format!("{scheme}://user:secret@127.0.0.1:{hop}"));
+        command.arg("sidecar").args(flags.split(' ')).args(["--", "/bin/sh", "-c", "echo $HTTP_PROXY; read line"]);
+        Sidecar::spawn(&mesh.secure.cluster, command)
+    };
+    let mut refused = start("socks5");
+    assert_eq!(refused.exit_code().await, 1);
+    assert!(refused.stderr().contains("HTTP_PROXY") && refused.stdout().is_empty(), "{}", refused.stderr());
+
+    let job = start("http");
+    job.prints("\n").await;
+    let client = reqwest::Client::builder().proxy(reqwest::Proxy::http(job.stdout().trim()).unwrap()).build().unwrap();
+    responds(&client, "api.service.consul", 403, "").await;
+    responds(&client, "outside.invalid", 200, "the next hop").await;
+    assert!(!refused.stderr().contains("secret") && !job.stderr().contains("secret"));
 }

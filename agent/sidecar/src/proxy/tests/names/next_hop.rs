@@ -1,0 +1,64 @@
+//! With an inherited proxy.
+
+use super::*;
+
+/// Those of `user:p@ss`.
+const CREDENTIALS: &str = "Proxy-Authorization: Basic dXNlcjpwQHNz\r\n";
+
+#[tokio::test]
+async fn only_other_hosts_go_to_the_next_hop_and_only_it_gets_the_credentials() {
+    let [api, local, hop] = [mirror(), mirror(), mirror()];
+    run_behind(&format!("http://user:p%40ss@{hop}"), &[api], Options::default(), async |fixture| {
+        let mut client = TcpStream::connect(fixture.private).await.unwrap();
+        for (url, peer, target) in [
+            ("http://outside.invalid/a?b", hop, "http://outside.invalid/a?b"),
+            ("https://outside.invalid/", hop, "https://outside.invalid/"),
+            ("http://api.service.consul/a", api, "/a"),
+            (&format!("http://{local}/a"), local, "/a"),
+        ] {
+            let response = exchange(&mut client, &format!("GET {url} HTTP/1.1\r\nhost: virtual\r\n\r\n")).await;
+            assert!(response.contains(&format!("<{peer}> GET {target} ")), "{response}");
+            assert_eq!(response.to_lowercase().contains(&CREDENTIALS.to_lowercase()), peer == hop, "{response}");
+        }
+        expect(fixture.public, "GET http://outside.invalid/", 403, "on loopback").await;
+        expect(fixture.private, &format!("GET https://{local}/"), 400, "no_proxy").await;
+        expect(fixture.private, "GET https://api.service.consul/", 400, "CONNECT").await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_tunnel_passes_the_next_hop_or_gets_its_refusal() {
+    let hop = instance(async |mut stream| {
+        let head = read_until(&mut stream, "\r\n\r\n").await;
+        if head.starts_with("CONNECT outside.invalid:443 ") && head.contains(CREDENTIALS) {
+            stream.write_all(b"HTTP/1.0 200 Established\r\n\r\nhello ").await.unwrap();
+            echo(stream).await;
+        } else {
+            stream
+                .write_all(b"HTTP/1.1 407 No\r\nproxy-authenticate: Basic\r\ncontent-length: 2\r\n\r\nno")
+                .await
+                .unwrap();
+        }
+    });
+    run_behind(&format!("user:p%40ss@{hop}"), &[], Options::default(), async |fixture| {
+        let mut client = tunnel(fixture.private, "outside.invalid:443", "early\n").await;
+        assert_eq!(read_until(&mut client, "\n").await, "hello early\n");
+        assert_echoes(client).await;
+        expect(fixture.private, "CONNECT outside.invalid:25", 407, &format!("proxy {hop} responded 407")).await;
+        expect(fixture.private, "CONNECT outside.invalid:25", 407, "proxy-authenticate: Basic").await;
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn no_request_is_lost_at_a_next_hop_that_closes_after_each_response() {
+    let (hop, _) = scripted(&[OK]);
+    run_behind(&hop.to_string(), &[], Options::default(), async |fixture| {
+        let mut client = TcpStream::connect(fixture.private).await.unwrap();
+        for method in ["GET", "POST", "POST", "GET"] {
+            assert_eq!(exchange(&mut client, &format!("{method} http://outside.invalid/ HTTP/1.1\r\n\r\n")).await, OK);
+        }
+    })
+    .await;
+}
