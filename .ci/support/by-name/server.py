@@ -37,7 +37,7 @@ def serve_grpc():
     method = grpc.unary_unary_rpc_method_handler(lambda *_: name.encode())
     service = grpc.method_handlers_generic_handler("test.Instance", {"Name": method})
     server = grpc.server(ThreadPoolExecutor(), [service])
-    server.add_insecure_port(f"0.0.0.0:{port}")
+    server.add_insecure_port(f"127.0.0.1:{port}")
     server.start()
     server.wait_for_termination()
 
