@@ -211,11 +211,17 @@ impl Endpoint {
     }
 
     /// An open connection that can take a request now.
-    pub(super) fn reuse(&self, version: Version, is_repeatable: bool, owner: &Owner) -> Option<Sender> {
+    pub(super) fn reuse(
+        &self,
+        version: Version,
+        is_repeatable: bool,
+        has_login: bool,
+        owner: &Owner,
+    ) -> Option<Sender> {
         if version == Version::HTTP_2 {
             return self.reuse_http2();
         }
-        if let Some(connection) = owner.pool().take(self, is_repeatable) {
+        if let Some(connection) = owner.pool().take(self, is_repeatable, has_login) {
             return Some(Sender::Private(connection, owner.clone()));
         }
         let mut pool = self.pool();

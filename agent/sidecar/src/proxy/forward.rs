@@ -306,7 +306,8 @@ async fn attempt(
         access.request = Some(format!("{} {}", request.method(), request.uri().path()));
     }
     let is_repeatable = request.method().is_idempotent() && request.body().is_complete();
-    let idle = lease.endpoint.reuse(request.version(), is_repeatable, owner);
+    let has_login = headers::has_login(request.headers());
+    let idle = lease.endpoint.reuse(request.version(), is_repeatable, has_login, owner);
     let reused = idle.is_some();
     let mut sender = match idle {
         Some(sender) => sender,
@@ -319,7 +320,6 @@ async fn attempt(
             }
         },
     };
-    let has_login = headers::has_login(request.headers());
     if has_login || lease.options().is_passthrough {
         sender = sender.into_private(owner, has_login);
     }

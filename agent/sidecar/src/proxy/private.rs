@@ -3,6 +3,7 @@
 //! NTLM and Negotiate authenticate a connection, so the next client of a shared one would inherit the login. A connection is
 //! private once it has carried such credentials. Traffic that is passed through is private from the start.
 
+use super::KeepAlive;
 use super::body::Body;
 use super::endpoint::{Connector, Endpoint};
 use crate::balancer::Address;
@@ -28,6 +29,10 @@ struct IdleConnection {
 }
 
 impl IdleConnection {
+    fn has_expired(&self, now: Instant) -> bool {
+        !self.connection.has_login && now.since(self.since) >= self.connector.options.keep_alive.idle_timeout()
+    }
+
     fn leads_to(&self, endpoint: &Endpoint) -> bool {
         self.address == endpoint.address && self.connector.is_equivalent(&endpoint.connector)
     }
@@ -45,21 +50,24 @@ impl PrivatePool {
         logins.rfind(|idle| Arc::ptr_eq(&idle.connector, connector)).map(|idle| idle.address.clone())
     }
 
-    /// A connection with a login is used at any age, since a new one would not have that login.
-    pub(super) fn take(&self, endpoint: &Endpoint, is_repeatable: bool) -> Option<PrivateConnection> {
+    /// A connection with a login is used at any age, unless the request `has_login` credentials for a new one.
+    pub(super) fn take(&self, endpoint: &Endpoint, is_repeatable: bool, has_login: bool) -> Option<PrivateConnection> {
         let mut pool = lock(&self.0);
         let position = pool.iter().rposition(|idle| idle.leads_to(endpoint) && idle.connection.sender.is_ready())?;
         let IdleConnection { connection, connector, since, .. } = pool.remove(position);
         let is_safe = is_repeatable || connector.options.keep_alive.is_safe_after(clock::now().since(since));
-        (is_safe || connection.has_login).then_some(connection)
+        // No age is safe at an inherited proxy, but its handshake takes several requests on one connection.
+        let can_log_in = has_login && connector.options.keep_alive != KeepAlive::InheritedProxy;
+        (is_safe || (connection.has_login && !can_log_in)).then_some(connection)
     }
 
     pub(super) fn put(&self, endpoint: &Endpoint, connection: PrivateConnection) {
         let mut pool = lock(&self.0);
         let address = endpoint.address.clone();
         let connector = Arc::clone(&endpoint.connector);
-        pool.push(IdleConnection { connection, address, connector, since: clock::now() });
-        pool.retain(|idle| !idle.connection.sender.is_closed());
+        let now = clock::now();
+        pool.push(IdleConnection { connection, address, connector, since: now });
+        pool.retain(|idle| !idle.connection.sender.is_closed() && !idle.has_expired(now));
         if pool.len() > IDLE_MAX {
             pool.remove(0);
         }
