@@ -84,7 +84,7 @@ impl Inheritance<'_> {
         let remaining = self.unsupported_proxy(&HTTPS_VARIABLES).or_else(|| self.unsupported_proxy(&["grpc_proxy"]));
         if let Some(name) = remaining {
             environment.warnings.push(format!(
-                "the program keeps the proxy in {name}, so HTTPS and gRPC may bypass -http-proxy; \
+                "the program keeps the proxy in {name}, so HTTPS and gRPC may bypass -http-proxy and any mesh; \
                  set grpc_proxy=http://{listen} for gRPC clients"
             ));
         }
@@ -109,8 +109,9 @@ impl Environment {
                 Coverage::OneService | Coverage::Nothing => {}
             }
             if coverage != Coverage::Nothing {
-                self.warnings
-                    .push(format!("{name} makes the program bypass -http-proxy for {entry}; remove that entry"));
+                self.warnings.push(format!(
+                    "{name} makes the program bypass -http-proxy and any mesh for {entry}; remove that entry"
+                ));
             }
             entries.push(entry);
         }
@@ -139,7 +140,7 @@ impl Coverage {
 
     fn in_domain(entry: &str, domain: &str) -> Self {
         let as_suffix = |name: &str| format!(".{}", name.trim_matches(['*', '.']).to_ascii_lowercase());
-        let suffix = as_suffix(entry);
+        let suffix = as_suffix(entry.split_once(':').map_or(entry, |(host, _port)| host));
         let domain = as_suffix(domain);
         if entry == "*" || domain.ends_with(&suffix) {
             return Self::AllServices;
@@ -150,7 +151,9 @@ impl Coverage {
             Some(0) => Self::AllServices,
             Some(_) => Self::OneService,
             // It may be a datacenter.
-            None if labels.len() == 1 => Self::AllServices,
+            None if matches!(labels[..], [label] if !["node", "query", "addr", "ingress"].contains(&label)) => {
+                Self::AllServices
+            }
             None => Self::Nothing,
         }
     }

@@ -35,7 +35,9 @@ pub enum Error {
     Domain(String),
     #[error("{0:?} is a DNS name; in -wait-for and the timeouts, write NAME or TAG.NAME")]
     DnsName(String),
-    #[error("with the inherited {0}, the program's calls would bypass the mesh; unset it, or use only http:// proxies")]
+    #[error(
+        "with the inherited {0}, the program's calls would bypass the mesh; unset it, or use only http:// proxies with percent-encoded passwords"
+    )]
     MeshBypass(&'static str),
 }
 

@@ -28,10 +28,14 @@ fn hop(variables: &str, method: &str, host: &str, port: u16) -> String {
 fn no_proxy_gains_loopback_and_loses_what_covers_all_services() {
     for inherited in ["no_proxy", "NO_PROXY"] {
         for name in ["no_proxy", "NO_PROXY"] {
-            for entry in [".corp", "sul", "db.node.consul", "vault.service.consul"] {
+            for entry in
+                [".corp", "sul", "::1", ".node.consul", ".query.consul", "db.node.consul", "vault.service.consul"]
+            {
                 assert_eq!(value(&format!("{inherited}={entry}"), name).unwrap(), format!("{entry},{LOOPBACK}"));
             }
-            for entry in ["", "*", "consul", "*.CONSUL", ".dc1.consul", ".service.dc1.consul.", ".example"] {
+            for entry in
+                ["", "*", "consul", ".consul:80", "*.CONSUL", ".dc1.consul", ".service.dc1.consul.", ".example"]
+            {
                 assert_eq!(value(&format!("{inherited}={entry}"), name).unwrap(), LOOPBACK, "{entry}");
             }
         }
@@ -72,7 +76,13 @@ fn the_sidecar_itself_loopback_and_exceptions_have_no_next_hop() {
 #[test]
 fn an_unsupported_proxy_stays_with_a_warning_that_has_no_password() {
     for name in HTTP_VARIABLES {
-        for url in ["socks5h://u:secret@a:1", "https://u:secret@a", "http://u:secret@b@a", "http://u:secret/@a"] {
+        for url in [
+            "socks5h://u:secret@a:1",
+            "https://u:secret@a",
+            "http://u:secret@b@a",
+            "http://u:secret/@a",
+            "http://u:1/secret@a",
+        ] {
             let (environment, _) = inherit(&format!("{name}={url}"));
             assert_eq!((environment.variables.len(), environment.bypass), (0, Some(name)), "{url}");
             assert!(environment.warnings[0].contains(name) && !environment.warnings[0].contains("secret"));

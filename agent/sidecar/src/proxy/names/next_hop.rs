@@ -14,7 +14,9 @@ pub(crate) struct NextHop {
 impl NextHop {
     /// `None` unless the URL is that of a plain HTTP proxy.
     pub(crate) fn parse(url: &str) -> Option<Self> {
-        Self::new(&Matcher::builder().http(url).build().intercept(&Uri::from_static("http://host"))?)
+        let hop = Self::new(&Matcher::builder().http(url).build().intercept(&Uri::from_static("http://host"))?)?;
+        // With a `/` in the password, the credentials would be taken for the address, and logged.
+        (hop.credentials.is_some() || !url.contains('@')).then_some(hop)
     }
 
     fn new(proxy: &Intercept) -> Option<Self> {
