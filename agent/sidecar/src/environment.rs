@@ -53,8 +53,10 @@ impl Inheritance<'_> {
     }
 
     pub(crate) fn next_hops(&self) -> NextHops {
+        // `http_proxy=` also turns `HTTP_PROXY` off.
+        let is_enabled = |name: &&&str| (self.read)(&name.to_ascii_lowercase()).is_none_or(|value| !value.is_empty());
         let url = |names: &[&'static str]| {
-            let mut urls = names.iter().filter_map(|name| self.proxy(&[name])).map(|(_, url)| url);
+            let mut urls = names.iter().filter(is_enabled).filter_map(|name| self.proxy(&[name])).map(|(_, url)| url);
             urls.find(|url| NextHop::parse(url).is_some()).unwrap_or_default()
         };
         let no_proxy = self.get("no_proxy").or_else(|| self.get("NO_PROXY")).unwrap_or_default();
@@ -105,7 +107,7 @@ impl Environment {
             let coverage = Coverage::of(entry, domains);
             match coverage {
                 Coverage::AllServices if !has_other_proxy => continue,
-                Coverage::AllServices => self.bypass = Some(name),
+                Coverage::AllServices => self.bypass = Some("no_proxy or NO_PROXY"),
                 Coverage::OneService | Coverage::Nothing => {}
             }
             if coverage != Coverage::Nothing {

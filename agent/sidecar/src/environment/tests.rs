@@ -65,6 +65,7 @@ fn the_sidecar_itself_loopback_and_exceptions_have_no_next_hop() {
     for own in ["", "127.0.0.1:4140", "http://localhost:4140/"] {
         assert_eq!(hop(&format!("http_proxy={own}"), "GET", "a", 80), "direct");
     }
+    assert_eq!(hop("http_proxy= HTTP_PROXY=squid:3128", "GET", "a", 80), "direct");
     let variables = "http_proxy=squid:3128 NO_PROXY=.example,*.corp,10.0.0.0/8,web:81";
     for host in ["localhost", "::1", "a.example", "a.corp", "10.1.2.3", "web"] {
         assert_eq!(hop(variables, "GET", host, 81), "direct", "{host}");
