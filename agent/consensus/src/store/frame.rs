@@ -53,18 +53,21 @@ impl Origin {
         (header[9..] == self.checksum(offset as u64, payload)).then_some(payload)
     }
 
-    /// Whether the invalid frame at this offset has a sector that is still as it was before the write.
-    pub(super) fn lacks_sector(self, segment: &[u8], offset: usize) -> bool {
+    /// Whether the invalid frame at this offset has a sector that is still as it was before the write. `reserved`: the length
+    /// that the file had then.
+    pub(super) fn lacks_sector(self, segment: &[u8], offset: usize, reserved: u64) -> bool {
         let is_blank = |bytes: &[u8]| bytes.iter().all(|byte| *byte == 0);
-        let end = self.end_of(segment, offset);
+        let known_end = self.end_of(segment, offset);
+        let end = known_end.unwrap_or(offset + HEADER_BYTES);
+        // The last frame of a segment makes its file grow. Any other length is a cut.
+        let Some(rest) = segment.get(end..) else { return segment.len() as u64 == reserved };
         // Anything after the frame was written later, so the frame had been synced.
-        if end.is_some_and(|end| !segment.get(end..).is_some_and(is_blank)) {
+        if known_end.is_some() && !is_blank(rest) {
             return false;
         }
-        let first = offset - offset % SECTOR_BYTES;
-        let mut sectors = (first..end.unwrap_or(offset + HEADER_BYTES)).step_by(SECTOR_BYTES);
+        let mut sectors = (offset - offset % SECTOR_BYTES..end).step_by(SECTOR_BYTES);
         // The first sector may begin with the previous frame.
-        sectors.any(|start| segment.get(start.max(offset)..start + SECTOR_BYTES).is_some_and(is_blank))
+        sectors.any(|start| is_blank(&segment[start.max(offset)..segment.len().min(start + SECTOR_BYTES)]))
     }
 }
 
@@ -208,15 +211,16 @@ mod tests {
             for start in (0..end).step_by(SECTOR_BYTES) {
                 let mut torn = whole.clone();
                 torn[start.max(offset)..start + SECTOR_BYTES].fill(0);
-                assert!(ORIGIN.lacks_sector(&torn, offset), "byte {start} of the frame at {offset}");
+                assert!(ORIGIN.lacks_sector(&torn, offset, 4096), "byte {start} of the frame at {offset}");
                 torn[end] = FORMAT;
-                assert_eq!(ORIGIN.lacks_sector(&torn, offset), start < offset + HEADER_BYTES);
+                assert_eq!(ORIGIN.lacks_sector(&torn, offset, 4096), start < offset + HEADER_BYTES);
             }
+            assert!(ORIGIN.lacks_sector(&whole[..1024], offset, 1024), "the file has not grown");
             for at in offset..end {
                 let mut damaged = whole.clone();
                 damaged[at] ^= 1;
-                assert!(!ORIGIN.lacks_sector(&damaged, offset), "byte {at} of the frame at {offset}");
-                assert!(!ORIGIN.lacks_sector(&whole[..at], offset), "cut at {at}");
+                assert!(!ORIGIN.lacks_sector(&damaged, offset, 4096), "byte {at} of the frame at {offset}");
+                assert!(!ORIGIN.lacks_sector(&whole[..at], offset, 4096), "cut at {at}");
             }
         }
     }

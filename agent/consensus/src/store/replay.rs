@@ -61,8 +61,8 @@ impl LogStore {
         let vote = recent.find_map(|(_, frame)| frame.vote.clone());
         let discarded = bytes[content.length..].iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         let origin = Origin { engine: self.engine, segment: extents.last() };
-        let is_interrupted =
-            (1..=content.provisional_bytes).contains(&discarded) || origin.lacks_sector(&bytes, content.length);
+        let is_interrupted = (1..=content.provisional_bytes).contains(&discarded)
+            || origin.lacks_sector(&bytes, content.length, reserved);
         apply(content, &mut extents, log);
         let leftovers = self.leftovers(first, extents.last())?;
         let file_length = bytes.len() as u64;
