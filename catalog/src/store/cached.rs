@@ -35,7 +35,7 @@ impl Store {
     }
 
     /// This store with what an agent itself knows about its node in a scope; `None` if that is nothing. The permissions
-    /// decide about rows that the store does not show already. Of the instances with the folded IDs in `denied` (the empty
+    /// decide about names that the store does not show already. Of the instances with the folded IDs in `denied` (the empty
     /// one: the node), only maintenance and the failures of listed checks apply.
     pub fn with_own_rows<'a>(
         &self,
@@ -65,7 +65,7 @@ impl Store {
         let is_accepted = |id: &ServiceId| !denied.contains(&id.folded());
         let is_visible = |service: &Service| {
             permissions.service_read(&service.name)
-                || self.services.get(&key, &service.id.folded()).is_some_and(|shown| shown.name == service.name)
+                || self.services.of_name(&service.name.folded()).any(|shown| shown.name == service.name)
         };
         let own: Vec<_> = services
             .filter(|service| is_selected(service) && is_visible(service) && is_accepted(&service.id))

@@ -4,6 +4,8 @@ use crate::production::Token;
 use crate::scenarios::network::each_seed;
 use crate::scenarios::read::{CLIENT, cluster};
 use crate::{MS, OpResult, SECOND, Setup, World, dns};
+use lictor_api::acl::Permissions;
+use lictor_catalog::Scope;
 use serde_json::json;
 
 impl World {
@@ -45,6 +47,31 @@ fn an_agents_dns_follows_its_deploy_before_the_catalog_does() {
             assert_eq!(world.ports(CLIENT + 1), expected);
         }
     }
+}
+
+#[test]
+fn a_new_instance_replaces_a_listed_one_before_the_dns_token_is_resolved() {
+    let mut world = cluster(0);
+    world.deploy(CLIENT, 1);
+    let store = world.process(world.leader().unwrap()).unwrap().view.store.clone();
+    world.deploy(CLIENT, 2);
+    world.register_at(CLIENT, "extra");
+    let local = &world.process(CLIENT).unwrap().local;
+    let ports = |name: &str| {
+        let scope = Scope::Service(name.to_owned());
+        let services = local.services.values().filter(|service| service.port != 1);
+        let denied = Default::default();
+        let rows = store.with_own_rows(
+            &scope,
+            &local.node,
+            services,
+            local.checks.values(),
+            &denied,
+            &Permissions::nothing(),
+        )?;
+        Some(Vec::from_iter(dns::expected(&rows, name).into_iter().map(|(_, port)| port)))
+    };
+    assert_eq!([ports("app"), ports("extra")], [Some(vec![2]), None]);
 }
 
 #[test]
