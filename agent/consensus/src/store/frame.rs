@@ -59,8 +59,10 @@ impl Origin {
         let is_blank = |bytes: &[u8]| bytes.iter().all(|byte| *byte == 0);
         let known_end = self.end_of(segment, offset);
         let end = known_end.unwrap_or(offset + HEADER_BYTES);
-        // The last frame of a segment makes its file grow. Any other length is a cut.
-        let Some(rest) = segment.get(end..) else { return segment.len() as u64 == reserved };
+        let Some(rest) = segment.get(end..) else {
+            // The last frame of a segment makes its file grow, by whole sectors. Any other length is a cut.
+            return (1..=segment.len() as u64).contains(&reserved) && segment.len().is_multiple_of(SECTOR_BYTES);
+        };
         // Anything after the frame was written later, so the frame had been synced.
         if known_end.is_some() && !is_blank(rest) {
             return false;
@@ -216,6 +218,9 @@ mod tests {
                 assert_eq!(ORIGIN.lacks_sector(&torn, offset, 4096), start < offset + HEADER_BYTES);
             }
             assert!(ORIGIN.lacks_sector(&whole[..1024], offset, 1024), "the file has not grown");
+            assert!(ORIGIN.lacks_sector(&whole[..1536], offset, 1024), "it has grown by one sector");
+            assert!(!ORIGIN.lacks_sector(&whole[..1537], offset, 1024));
+            assert!(!ORIGIN.lacks_sector(&whole[..1536], offset, 0), "its former length is unknown");
             for at in offset..end {
                 let mut damaged = whole.clone();
                 damaged[at] ^= 1;
