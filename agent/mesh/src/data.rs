@@ -134,6 +134,7 @@ pub struct Instance {
     /// An IP address without brackets, or a host name.
     pub host: String,
     pub port: u16,
+    pub named_ports: BTreeMap<String, u16>,
     pub health: Health,
     /// Whether it is used although it fails, because its service is below its minimum.
     pub is_retained: bool,
@@ -291,6 +292,7 @@ impl HealthEntry {
         Instance {
             host: host.trim_matches(['[', ']']).to_owned(),
             port,
+            named_ports: service.ports.into_iter().flatten().map(|Port { name, port }| (name, port)).collect(),
             health,
             is_retained: retained.is_some(),
             weight: service.weights.map_or(1, weight),

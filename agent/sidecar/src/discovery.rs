@@ -5,7 +5,7 @@
 use crate::agent::Retry;
 use crate::balancer::{Address, Instance};
 use crate::definition::SLOW_START_KEY;
-use crate::proxy::names::{NamedPort, Port};
+use crate::proxy::names::RegisteredPorts;
 use crate::proxy::{self, Proxy};
 use crate::settings::{Settings, UpstreamSpec};
 use crate::upstream::Upstream;
@@ -16,11 +16,11 @@ use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_base::time::{Instant, parse_duration};
 use lictor_catalog::acl::{Level, Resource, Rule};
-use lictor_mesh::{Agent, AgentError, Health, Request, Response, knows_leader};
+use lictor_mesh::{Agent, AgentError, Health, Request, knows_leader};
 use lictor_runtime::os::clock;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -47,8 +47,7 @@ pub(crate) struct Listing {
     pub(crate) retained: usize,
     /// The numbers of instances that get no traffic, by reason.
     pub(crate) excluded: BTreeMap<&'static str, usize>,
-    /// The ports of all instances, healthy or not. It has their named ports only if the name needs those.
-    pub(crate) registered_ports: BTreeSet<u16>,
+    pub(crate) registered_ports: RegisteredPorts,
     /// The instances in maintenance.
     pub(crate) drained: Vec<Address>,
     /// The token may not read some instances.
@@ -105,7 +104,7 @@ pub(crate) fn drained(instances: &[lictor_mesh::Instance]) -> Vec<Address> {
 
 /// The instance for the balancer, or why it gets no traffic. As in DNS, an instance with a warning is used.
 fn usable(instance: lictor_mesh::Instance, listeners: &[SocketAddr]) -> Result<Instance, &'static str> {
-    let lictor_mesh::Instance { host, port, health, is_retained, weight, zone, meta } = instance;
+    let lictor_mesh::Instance { host, port, health, is_retained, weight, zone, meta, .. } = instance;
     let address = Address { host, port };
     match health {
         Health::Maintenance => Err("in maintenance"),
@@ -141,46 +140,26 @@ async fn exists(agent: &impl Agent, spec: &UpstreamSpec, index: u64) -> Result<(
     Ok((!response.json::<Vec<IgnoredAny>>()?.is_empty(), response.index()))
 }
 
-/// The named ports of each instance in a response without buckets.
-fn named_ports(response: &Response) -> Result<Vec<Vec<NamedPort>>, AgentError> {
-    #[derive(serde::Deserialize)]
-    #[serde(rename_all = "PascalCase")]
-    struct Entry {
-        service: Service,
-    }
-    #[derive(serde::Deserialize)]
-    #[serde(rename_all = "PascalCase")]
-    struct Service {
-        ports: Option<Vec<NamedPort>>,
-    }
-    Ok(response.json::<Vec<Entry>>()?.into_iter().map(|entry| entry.service.ports.unwrap_or_default()).collect())
-}
-
 async fn fetch(agent: &impl Agent, upstream: &Upstream, index: u64) -> Result<Listing, AgentError> {
     let spec = &upstream.current_spec();
     let catalog = || lock(&upstream.catalog);
     let selection = upstream.name().and_then(|name| name.port.as_ref());
-    let needs_named_ports = selection.is_some_and(Port::needs_named_ports);
-    let mut request = query("/v1/health/service/", spec, index);
-    // Buckets do not keep the named ports.
-    if !needs_named_ports {
-        request = catalog().only_changes(request);
-    }
+    let mut request = catalog().only_changes(query("/v1/health/service/", spec, index));
     request.query.extend(upstream.caller.clone().map(|name| ("caller", name)));
     let response = agent.send(request).await?.success()?;
     let instances = catalog().apply(&response, false)?;
-    let mut named = if needs_named_ports { named_ports(&response)? } else { Vec::new() };
-    named.resize_with(instances.len(), Vec::new);
-    let own_ports = instances.iter().map(|instance| instance.port);
     let mut listing = Listing {
         index: response.index().unwrap_or_default().max(LOWEST_INDEX),
         filtered: response.is_filtered(),
-        registered_ports: own_ports.chain(named.iter().flatten().map(|named| named.port)).collect(),
+        registered_ports: RegisteredPorts {
+            main: instances.iter().map(|instance| instance.port).collect(),
+            named: instances.iter().flat_map(|instance| instance.named_ports.values().copied()).collect(),
+        },
         ..Listing::default()
     };
-    for (instance, named) in instances.into_iter().zip(named) {
+    for instance in instances {
         let port = match selection {
-            Some(selection) => selection.of_instance(instance.port, &named, &listing.registered_ports),
+            Some(selection) => selection.of_instance(instance.port, &instance.named_ports, &listing.registered_ports),
             None => Some(instance.port),
         };
         match port {
@@ -356,6 +335,7 @@ mod tests {
     use crate::options::UpstreamOptions;
     use http::HeaderMap;
     use lictor_mesh::HealthEntry;
+    use lictor_mesh::Response;
 
     fn entry(service: &Value, checks: &[(&str, &str)]) -> Value {
         let mut fields = json!({"Address": "", "Port": 80, "Meta": null, "Weights": {"Passing": 5, "Warning": 2}});

@@ -4,7 +4,7 @@ use crate::balancer::{Address, Balancer, Fault, MemberId, Outcome, Results, Retr
 use crate::discovery::Listing;
 use crate::metrics::{Counters, Report};
 use crate::options::UpstreamOptions;
-use crate::proxy::names::Name;
+use crate::proxy::names::{Name, Port, RegisteredPorts};
 use crate::proxy::{Connections, Connector, Endpoint, Peer, UploadWait};
 use crate::settings::UpstreamSpec;
 use lictor_base::rng::Rng;
@@ -14,7 +14,6 @@ use lictor_mesh::{AgentError, Buckets};
 use lictor_runtime::os::clock;
 use lictor_runtime::os::exhaustion::OncePerMinute;
 use lictor_runtime::telemetry::log::ACCESS_TARGET;
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -55,7 +54,7 @@ struct State {
     is_current: bool,
     has_healthy: bool,
     is_hidden: bool,
-    registered_ports: Arc<BTreeSet<u16>>,
+    registered_ports: Arc<RegisteredPorts>,
     drained: Vec<Address>,
     /// The reason to give while there is no instance.
     absence_reason: String,
@@ -190,14 +189,13 @@ impl Upstream {
         self.state().counters.active > 0
     }
 
-    /// See [`Listing::registered_ports`].
-    pub(crate) fn registered_ports(&self) -> Arc<BTreeSet<u16>> {
+    pub(crate) fn registered_ports(&self) -> Arc<RegisteredPorts> {
         Arc::clone(&self.state().registered_ports)
     }
 
     /// Whether it is a name with instances that have no port. Calls to 80 and 443 depend on its list to find those.
     pub(crate) fn has_portless(&self) -> bool {
-        self.name().is_some() && self.state().registered_ports.contains(&0)
+        self.name().is_some() && self.state().registered_ports.main.contains(&0)
     }
 
     pub(crate) fn set_zone(&self, zone: &str) {
@@ -359,7 +357,8 @@ impl Upstream {
         let mut results = self.state().balancer.results(clock::now());
         if let Some(port) = self.name().and_then(|name| name.port.as_ref()) {
             let registered = self.registered_ports();
-            results.retain(|(address, _)| !port.needs_named_ports() && registered.contains(&address.port));
+            let is_main = !matches!(port, Port::Any(_) | Port::Named(_));
+            results.retain(|(address, _)| is_main && registered.main.contains(&address.port));
         }
         results
     }

@@ -180,6 +180,7 @@ fn instance(host: &str, health: Health, weight: u16) -> Instance {
         host: host.to_owned(),
         port: 1,
         health,
+        named_ports: Default::default(),
         is_retained: false,
         weight,
         zone: String::new(),

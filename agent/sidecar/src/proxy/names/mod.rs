@@ -19,14 +19,14 @@ mod tests;
 pub(super) mod tunnel;
 
 pub(crate) use next_hop::{NextHop, NextHops};
-pub(crate) use port::{NamedPort, Port};
+pub(crate) use port::{Port, RegisteredPorts};
 pub(crate) use table::{Resolution, Resolutions};
 pub(crate) use target::{Name, TargetParser};
 
 use super::BUFFERED_MAX;
 use super::connection::{self, Socket};
 use super::connections::Connections;
-use super::router::{Destination, Rejection, Routing};
+use super::router::{Rejection, Routing};
 use super::stream::Stream;
 use crate::options::Options;
 use bytes::Bytes;
@@ -73,7 +73,7 @@ impl Names {
     /// Whether `http://NAME` leads to an instance, on loopback.
     pub(super) async fn has_instance(&self, name: Name) -> bool {
         let Ok(service) = self.table.resolve(&name).await else { return false };
-        if service.has_instances() || !has_port(&*service, 0) {
+        if service.has_instances() || !service.upstreams().iter().any(|upstream| upstream.has_portless()) {
             return service.has_instances();
         }
         let name = Name { port: Some(Port::Standard(port::HTTP_PORT)), ..name };
@@ -146,17 +146,17 @@ impl NameRouter {
         let service = self.look_up(name, head).await?;
         let Some((port, upstream)) = port.zip(service.upstreams().first()) else { return Ok(service) };
         let is_loopback = is_loopback(self.listen);
-        let selection = Port::select(port, &upstream.registered_ports(), is_loopback, head.version == Version::HTTP_2);
+        let registered = upstream.registered_ports();
+        let selection = Port::select(port, &registered.main, is_loopback, head.version == Version::HTTP_2);
         if selection.is_none() {
             return Ok(service);
         }
-        let name_at_port = Name { port: selection, ..name.clone() };
-        let at_port = self.names.table.resolve(&name_at_port).await?;
+        if selection == Some(Port::Any(port)) && !registered.contains(port) && self.is_for_visitor(head) {
+            return Err(VisitorError(format!("the port {port}, which no instance of {name} has registered")).into());
+        }
+        let at_port = self.names.table.resolve(&Name { port: selection, ..name.clone() }).await?;
         if !is_loopback && service.has_instances() && !at_port.has_instances() {
             return Err(needs_loopback(&format!("no healthy instance of {name} has registered the port {port}")));
-        }
-        if name_at_port.port == Some(Port::Any(port)) && self.is_for_visitor(head) && !has_port(&*at_port, port) {
-            return Err(VisitorError(format!("the port {port}, which no instance of {name} has registered")).into());
         }
         Ok(at_port)
     }
@@ -175,10 +175,6 @@ impl NameRouter {
     fn is_for_visitor(&self, head: &request::Parts) -> bool {
         !self.names.allows_forwarded && gateway::is_forwarded(&head.headers)
     }
-}
-
-fn has_port(service: &dyn Destination, port: u16) -> bool {
-    service.upstreams().iter().any(|upstream| upstream.registered_ports().contains(&port))
 }
 
 fn needs_loopback(cause: &str) -> Rejection {

@@ -1,6 +1,6 @@
 //! Which instances a port in a name selects, and at which port each is called. It has no I/O.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 pub(super) const HTTP_PORT: u16 = 80;
@@ -15,24 +15,30 @@ pub(crate) enum Port {
     Standard(u16),
     /// 443 for instances without a port. gRPC clients default to 443 even without TLS, so it does not replace 80.
     PlainGrpc,
-    /// Only at the instances that have registered it.
+    /// Only at the instances whose main port it is.
     Registered(u16),
-    /// At the instances that have it among their named ports, or else at any, as with DNS.
+    /// At the instances that have registered it, or else at any, as with DNS.
     Any(u16),
     /// At the instances that have a port with this name.
     Named(String),
 }
 
-/// An element of a service's `Ports`.
-#[derive(serde::Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(crate) struct NamedPort {
-    name: String,
-    pub(crate) port: u16,
+/// The ports of all instances of a service, healthy or not.
+#[derive(Debug, Default, PartialEq)]
+pub(crate) struct RegisteredPorts {
+    /// From each instance's `Port`.
+    pub(crate) main: BTreeSet<u16>,
+    pub(crate) named: BTreeSet<u16>,
+}
+
+impl RegisteredPorts {
+    pub(super) fn contains(&self, port: u16) -> bool {
+        self.main.contains(&port) || self.named.contains(&port)
+    }
 }
 
 impl Port {
-    /// `registered` has the ports of all instances, healthy or not. `None` if the requested port changes nothing.
+    /// `registered` has the main ports of all instances. `None` if the requested port changes nothing.
     pub(super) fn select(
         requested: u16,
         registered: &BTreeSet<u16>,
@@ -47,28 +53,24 @@ impl Port {
                 replaces.then_some(Self::Standard(requested))
             }
             _ if registered.iter().all(|port| *port == requested) => None,
-            _ if registered.contains(&requested) || !is_loopback => Some(Self::Registered(requested)),
-            _ => Some(Self::Any(requested)),
+            _ if is_loopback => Some(Self::Any(requested)),
+            _ => Some(Self::Registered(requested)),
         }
     }
 
-    pub(crate) const fn needs_named_ports(&self) -> bool {
-        matches!(self, Self::Any(_) | Self::Named(_))
-    }
-
-    /// Where to call an instance with these ports; `None` if it is not selected. `registered` has those of all instances.
-    pub(crate) fn of_instance(&self, own: u16, named: &[NamedPort], registered: &BTreeSet<u16>) -> Option<u16> {
+    /// Where to call an instance with these ports; `None` if it is not selected.
+    pub(crate) fn of_instance(&self, own: u16, named: &BTreeMap<String, u16>, all: &RegisteredPorts) -> Option<u16> {
         match self {
             Self::Standard(port) if REPLACEABLE.contains(&own) => Some(*port),
             Self::PlainGrpc if own == 0 => Some(HTTPS_PORT),
             Self::Standard(_) | Self::PlainGrpc => Some(own),
             Self::Registered(port) => (own == *port).then_some(own),
             Self::Any(port) => {
-                let is_own = own == *port || named.iter().any(|named| named.port == *port);
-                (is_own || !registered.contains(port)).then_some(*port)
+                let is_own = own == *port || named.values().any(|named| named == port);
+                (is_own || !all.contains(*port)).then_some(*port)
             }
             Self::Named(name) => {
-                named.iter().find(|named| named.name.eq_ignore_ascii_case(name)).map(|named| named.port)
+                named.iter().find(|(candidate, _)| candidate.eq_ignore_ascii_case(name)).map(|(_, port)| *port)
             }
         }
     }

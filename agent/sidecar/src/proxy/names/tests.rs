@@ -1,6 +1,6 @@
 //! The parser of targets. `proxy/tests/names.rs` has the traffic.
 
-use super::port::Port;
+use super::port::{Port, RegisteredPorts};
 use super::target::{Name, Target, TargetParser, protocol, to_origin_form};
 use crate::balancer::Address;
 use crate::settings::Protocol;
@@ -111,9 +111,9 @@ fn a_tunnel_carries_http_only_after_a_request_line() {
 
 /// The ports at which instances with these registered ports are called.
 fn called(registered: &[u16], requested: u16, is_loopback: bool, is_http2: bool) -> Vec<u16> {
-    let all = BTreeSet::from_iter(registered.iter().copied());
-    match Port::select(requested, &all, is_loopback, is_http2) {
-        Some(selection) => registered.iter().filter_map(|own| selection.of_instance(*own, &[], &all)).collect(),
+    let all = RegisteredPorts { main: registered.iter().copied().collect(), named: BTreeSet::new() };
+    match Port::select(requested, &all.main, is_loopback, is_http2) {
+        Some(selection) => registered.iter().filter_map(|own| selection.of_instance(*own, &[].into(), &all)).collect(),
         None => registered.to_vec(),
     }
 }
@@ -140,4 +140,13 @@ fn another_port_leads_to_the_instances_that_have_registered_it_if_any() {
     assert_eq!(called(&registered, 8081, false, false), [8081]);
     assert_eq!(called(&registered, 9000, true, false), [9000; 3]);
     assert!(called(&registered, 9000, false, false).is_empty());
+}
+
+#[test]
+fn a_port_may_be_the_main_one_of_an_instance_and_a_named_one_of_another() {
+    let all = RegisteredPorts { main: [8081, 8082].into(), named: [8081].into() };
+    let selection = Port::select(8081, &all.main, true, false).unwrap();
+    assert_eq!(selection.of_instance(8082, &[("admin".to_owned(), 8081)].into(), &all), Some(8081));
+    assert_eq!(selection.of_instance(8082, &[].into(), &all), None);
+    assert_eq!(selection.to_string(), "8081", "the released label of its metrics");
 }
