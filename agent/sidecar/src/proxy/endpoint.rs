@@ -302,11 +302,15 @@ impl Endpoint {
     async fn open_stream(self: &Arc<Self>) -> io::Result<Stream> {
         let Connector { listeners, options, tls, connections, .. } = &*self.connector;
         let Address { host, port } = &self.address;
+        // Otherwise the status would show a visitor which ports are open.
+        if options.is_for_visitor {
+            Box::pin(gateway::check_name(self.address.clone())).await.map_err(io::Error::other)?;
+        }
         // A reset could discard the alert of a failed handshake.
         let stream =
             if tls.is_some() { dial::host(host, *port).await } else { dial::host_with_reset(host, *port).await }?;
         configure(&SockRef::from(&stream))?;
-        // A separate lookup could return another address than the one that is connected.
+        // The second lookup may have returned another address.
         if options.is_for_visitor {
             gateway::check_address(stream.peer_addr()?.ip()).map_err(io::Error::other)?;
         }

@@ -65,8 +65,8 @@ pub(in crate::proxy) fn check_address(ip: IpAddr) -> Result<(), VisitorError> {
     Ok(())
 }
 
-/// For a name that the next hop resolves. One that this machine cannot resolve is left to the rules of that proxy.
-pub(super) async fn check_name(Address { host, port }: Address) -> Result<(), VisitorError> {
+/// Accepts a name that this machine cannot resolve: a next hop may, and has its own rules.
+pub(in crate::proxy) async fn check_name(Address { host, port }: Address) -> Result<(), VisitorError> {
     let lookup = async {
         let permit = LOOKUPS.acquire().await.ok()?;
         let resolve = move || {

@@ -65,3 +65,18 @@ async fn a_request_that_keeps_returning_gets_508() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_refused_visitor_starts_no_watch_and_cannot_tell_a_closed_port() {
+    let closed = loopback().1.port();
+    run(&[mirror()], Options::default(), async |fixture| {
+        let mut client = TcpStream::connect(fixture.private).await.unwrap();
+        for host in ["localhost", "api.service.consul"] {
+            let request = format!("GET http://{host}:{closed}/ HTTP/1.1\r\nForwarded: for=a\r\n\r\n");
+            let response = exchange(&mut client, &request).await;
+            assert!(response.starts_with("HTTP/1.1 403"), "{response}");
+        }
+        assert_eq!(*fixture.catalog.lookups.borrow(), ["api"]);
+    })
+    .await;
+}
