@@ -1,10 +1,15 @@
 //! The inherited proxies, through which other hosts are reached.
 
-use super::port::HTTP_PORT;
+use super::port::{HTTP_PORT, HTTPS_PORT};
 use crate::balancer::Address;
 use http::{HeaderValue, Method, Uri, request};
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 
+/// Marks a CONNECT whose tunnel has begun with plain HTTP/1.
+#[derive(Clone, Copy)]
+pub(super) struct PlainTunnel;
+
+#[derive(PartialEq)]
 pub(crate) struct NextHop {
     pub(crate) address: Address,
     /// For `Proxy-Authorization`.
@@ -25,7 +30,7 @@ impl NextHop {
         if proxy.uri().scheme_str() != Some("http") || authority.as_str().contains('@') {
             return None;
         }
-        let (host, port) = super::target::split(authority)?;
+        let (host, port) = super::target::split(authority, HTTP_PORT)?;
         Some(Self { address: Address { host: host.to_owned(), port }, credentials: proxy.basic_auth().cloned() })
     }
 }
@@ -46,10 +51,21 @@ impl NextHops {
 
     /// `None` for a direct connection.
     pub(crate) fn select(&self, target: &Address, head: &request::Parts) -> Option<NextHop> {
-        // A tunnel does not name its scheme.
-        let is_https =
-            head.uri.scheme_str() == Some("https") || (head.method == Method::CONNECT && target.port != HTTP_PORT);
-        let scheme = if is_https { "https" } else { "http" };
+        let is_https = if head.method == Method::CONNECT {
+            target.port != HTTP_PORT && head.extensions.get::<PlainTunnel>().is_none()
+        } else {
+            head.uri.scheme_str() == Some("https")
+        };
+        self.for_scheme(if is_https { "https" } else { "http" }, target)
+    }
+
+    /// Whether only a tunnel's content shows its next hop. CONNECT names no scheme, and Node also uses it for `http://`.
+    pub(super) fn depends_on_content(&self, target: &Address) -> bool {
+        !matches!(target.port, HTTP_PORT | HTTPS_PORT)
+            && self.for_scheme("http", target) != self.for_scheme("https", target)
+    }
+
+    fn for_scheme(&self, scheme: &str, target: &Address) -> Option<NextHop> {
         let authority = target.to_string();
         if self.exceptions.iter().any(|entry| entry == "*" || *entry == authority) {
             return None;

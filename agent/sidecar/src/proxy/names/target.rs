@@ -95,8 +95,9 @@ impl TargetParser {
         }
         let from_header = || Authority::try_from(head.headers.get(HOST)?.as_bytes()).ok();
         let authority = head.uri.authority().cloned().or_else(from_header);
-        let (host, port) =
-            authority.as_ref().and_then(split).ok_or_else(|| invalid("the request names no valid host and port"))?;
+        let default_port = if head.uri.scheme_str() == Some("https") { HTTPS_PORT } else { HTTP_PORT };
+        let address = authority.as_ref().and_then(|authority| split(authority, default_port));
+        let (host, port) = address.ok_or_else(|| invalid("the request names no valid host and port"))?;
         if let Some(name) = self.service(host) {
             check_scheme(&head.uri)?;
             let is_named = name.port.is_some() && matches!(port, HTTP_PORT | HTTPS_PORT);
@@ -146,9 +147,9 @@ fn without_user(authority: &Authority) -> &str {
 }
 
 /// [`Authority::port`] does not tell an invalid port from a missing one.
-pub(super) fn split(authority: &Authority) -> Option<(&str, u16)> {
+pub(super) fn split(authority: &Authority, default_port: u16) -> Option<(&str, u16)> {
     let port = match without_user(authority).strip_prefix(authority.host())? {
-        "" | ":" => HTTP_PORT,
+        "" | ":" => default_port,
         rest => rest.strip_prefix(':')?.parse::<NonZeroU16>().ok()?.get(),
     };
     let host = authority.host().trim_matches(['[', ']']);

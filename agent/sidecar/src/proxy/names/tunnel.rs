@@ -1,5 +1,6 @@
 //! CONNECT. gRPC and Node send plain HTTP through tunnels, so the requests in a tunnel to a service are balanced one by one.
 
+use super::next_hop::PlainTunnel;
 use super::target::{self, Target};
 use super::{NameRouter, gateway};
 use crate::balancer::Address;
@@ -19,6 +20,7 @@ use hyper::client::conn::http1;
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 use lictor_runtime::net::request_first::RequestFirst;
+use lictor_runtime::os::exhaustion::OncePerMinute;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
@@ -26,6 +28,8 @@ use tokio::time::timeout;
 
 /// A client that is silent for this long waits for the server to speak first.
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longer than Linux tries to connect, so that the next hop's own error comes first.
+const HOP_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Why there is no tunnel.
 struct Refusal {
@@ -78,22 +82,84 @@ async fn open(router: &NameRouter, head: &mut request::Parts, owner: &Owner) -> 
         owner.spawn(|owner| serve(upgrade, inner, destination, owner));
         return Ok(());
     }
-    // Here the response can report a failure to connect.
-    let (mut instance, lease) = connect(&*destination).await?;
-    let mut early = Bytes::new();
-    if destination.is_proxy() {
-        headers::prepare_request(head, &head.uri.to_string());
-        destination.route(head)?;
-        early = request_tunnel(&mut instance, &lease.endpoint.address, head).await?;
+    if matches!(&target, Target::Host(address) if router.names.hosts.next_hops.depends_on_content(address)) {
+        let inner = router.for_tunnel(target.clone());
+        let head = head.clone();
+        owner.spawn(|owner| pass_by_content(upgrade, inner, target, head, owner));
+        return Ok(());
     }
+    // Here the response can report a failure to connect.
+    let tunnel = Tunnel::open(&*destination, head).await?;
     owner.spawn(|owner| async move {
-        if let Some(Socket { mut stream, unread, .. }) = Socket::upgraded(upgrade, &owner).await
-            && stream.write_all(&early).await.is_ok()
-        {
-            tcp::transfer(stream, unread, (instance, lease), &owner).await;
+        if let Some(client) = Socket::upgraded(upgrade, &owner).await {
+            tunnel.transfer(client, &owner).await;
         }
     });
     Ok(())
+}
+
+/// Selects the next hop by the client's first bytes.
+async fn pass_by_content(
+    upgrade: OnUpgrade,
+    router: Arc<NameRouter>,
+    target: Target,
+    mut head: request::Parts,
+    owner: Owner,
+) {
+    static LOG_THROTTLE: OncePerMinute = OncePerMinute::new();
+    let undelivered = Undelivered::new(&owner, true);
+    let Some(mut client) = Socket::upgraded(upgrade, &owner).await else { return };
+    // gRPC uses `https_proxy` even without TLS.
+    if timeout(DETECTION_TIMEOUT, detect(&mut client)).await == Ok(Protocol::Http)
+        && !client.unread.starts_with(b"PRI ")
+    {
+        head.extensions.insert(PlainTunnel);
+    }
+    let open = async {
+        let destination = router.resolve(&target, &head).await?;
+        Tunnel::open(&*destination, &mut head).await
+    };
+    let opened = open.await;
+    drop(undelivered);
+    match opened {
+        Ok(tunnel) => tunnel.transfer(client, &owner).await,
+        Err(refusal) if LOG_THROTTLE.lets() => {
+            tracing::warn!("no tunnel to {}: {}", head.uri, refusal.rejection.reason)
+        }
+        Err(_) => {}
+    }
+}
+
+/// The outgoing half of a tunnel that is passed through.
+struct Tunnel {
+    stream: Stream,
+    lease: Lease,
+    /// What has arrived with the next hop's response.
+    early: Bytes,
+}
+
+impl Tunnel {
+    async fn open(destination: &dyn Destination, head: &mut request::Parts) -> Result<Self, Refusal> {
+        let (mut stream, lease) = connect(destination).await?;
+        let mut early = Bytes::new();
+        if destination.is_proxy() {
+            headers::prepare_request(head, &head.uri.to_string());
+            destination.route(head)?;
+            let hop = &lease.endpoint.address;
+            let timed_out = |_| {
+                let reason = format!("the inherited proxy {hop} has not responded to CONNECT within {HOP_TIMEOUT:?}");
+                Rejection::new(StatusCode::GATEWAY_TIMEOUT, reason)
+            };
+            early = timeout(HOP_TIMEOUT, request_tunnel(&mut stream, hop, head)).await.map_err(timed_out)??;
+        }
+        Ok(Self { stream, lease, early })
+    }
+
+    async fn transfer(self, mut client: Socket, owner: &Owner) {
+        if client.stream.write_all(&self.early).await.is_ok() {
+            tcp::transfer(client.stream, client.unread, (self.stream, self.lease), owner).await;
+        }
+    }
 }
 
 /// Passes a CONNECT on to the next hop. Returns the bytes of the tunnel that have arrived with its response.

@@ -63,7 +63,8 @@ async fn run(instances: &[SocketAddr], options: Options, test: impl AsyncFnOnce(
 }
 
 /// With this `http_proxy` in the sidecar's environment.
-async fn run_behind(hop: &str, instances: &[SocketAddr], options: Options, test: impl AsyncFnOnce(&Fixture)) {
+/// `variable` is `NAME=VALUE`.
+async fn run_behind(variable: &str, instances: &[SocketAddr], options: Options, test: impl AsyncFnOnce(&Fixture)) {
     let settings = Settings {
         command: Vec::new(),
         restart_on_failure: false,
@@ -80,7 +81,8 @@ async fn run_behind(hop: &str, instances: &[SocketAddr], options: Options, test:
         embedded_agent: false,
     };
     let options = options.with_http_proxy("127.0.0.1:0".parse().ok(), Vec::new());
-    let mut proxy = Proxy::bind(&settings, options, &|name| (name == "http_proxy").then(|| hop.to_owned())).unwrap();
+    let read = |name: &str| variable.strip_prefix(&format!("{name}=")).map(str::to_owned);
+    let mut proxy = Proxy::bind(&settings, options, &read).unwrap();
     let (listener, public) = loopback();
     proxy.name_listeners.push((Arc::new(listener), ([0; 4], public.port()).into()));
     proxy.start();

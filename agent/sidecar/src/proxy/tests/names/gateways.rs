@@ -35,7 +35,7 @@ async fn a_visitor_reaches_this_machine_only_at_registered_ports() {
 
 #[tokio::test]
 async fn a_visitor_reaches_no_local_address_through_the_next_hop() {
-    run_behind(&mirror().to_string(), &[], Options::default(), async |fixture| {
+    run_behind(&format!("http_proxy={}", mirror()), &[], Options::default(), async |fixture| {
         let mut client = TcpStream::connect(fixture.private).await.unwrap();
         for (host, text) in [("127.0.0.2", "-allow-forwarded"), ("127.2", "-allow-forwarded"), ("192.0.2.1", "200 OK")]
         {

@@ -8,7 +8,7 @@ const CREDENTIALS: &str = "Proxy-Authorization: Basic dXNlcjpwQHNz\r\n";
 #[tokio::test]
 async fn only_other_hosts_go_to_the_next_hop_and_only_it_gets_the_credentials() {
     let [api, local, hop] = [mirror(), mirror(), mirror()];
-    run_behind(&format!("http://user:p%40ss@{hop}"), &[api], Options::default(), async |fixture| {
+    run_behind(&format!("http_proxy=http://user:p%40ss@{hop}"), &[api], Options::default(), async |fixture| {
         let mut client = TcpStream::connect(fixture.private).await.unwrap();
         for (url, peer, target) in [
             ("http://outside.invalid/a?b", hop, "http://outside.invalid/a?b"),
@@ -41,7 +41,7 @@ async fn a_tunnel_passes_the_next_hop_or_gets_its_refusal() {
                 .unwrap();
         }
     });
-    run_behind(&format!("user:p%40ss@{hop}"), &[], Options::default(), async |fixture| {
+    run_behind(&format!("http_proxy=user:p%40ss@{hop}"), &[], Options::default(), async |fixture| {
         let mut client = tunnel(fixture.private, "outside.invalid:443", "early\n").await;
         assert_eq!(read_until(&mut client, "\n").await, "hello early\n");
         assert_echoes(client).await;
@@ -54,10 +54,33 @@ async fn a_tunnel_passes_the_next_hop_or_gets_its_refusal() {
 #[tokio::test]
 async fn no_request_is_lost_at_a_next_hop_that_closes_after_each_response() {
     let (hop, _) = scripted(&[OK]);
-    run_behind(&hop.to_string(), &[], Options::default(), async |fixture| {
+    run_behind(&format!("http_proxy={hop}"), &[], Options::default(), async |fixture| {
         let mut client = TcpStream::connect(fixture.private).await.unwrap();
         for method in ["GET", "POST", "POST", "GET"] {
             assert_eq!(exchange(&mut client, &format!("{method} http://outside.invalid/ HTTP/1.1\r\n\r\n")).await, OK);
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn plain_http_in_a_tunnel_does_not_go_to_the_proxy_for_https() {
+    let hop = instance(async |mut stream| {
+        read_until(&mut stream, "\r\n\r\n").await;
+        stream.write_all(b"HTTP/1.0 200 Established\r\n\r\nnext hop\n").await.unwrap();
+        echo(stream).await;
+    });
+    // This spelling of loopback is no exception.
+    let host = format!("127.1:{}", mirror().port());
+    run_behind(&format!("https_proxy={hop}"), &[], Options::default(), async |fixture| {
+        for (start, expected) in [
+            ("GET / HTTP/1.1\r\n\r\n", "HTTP/1.1 200 OK\r\n"),
+            ("\x16\x03\x01", "next hop\n"),
+            ("PRI * HTTP/2.0\r\n", "next hop\n"),
+            ("", "next hop\n"),
+        ] {
+            let mut client = tunnel(fixture.private, &host, start).await;
+            assert_eq!(read_until(&mut client, "\n").await, expected, "{start:?}");
         }
     })
     .await;
