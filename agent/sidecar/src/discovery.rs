@@ -5,7 +5,7 @@
 use crate::agent::Retry;
 use crate::balancer::{Address, Instance};
 use crate::definition::SLOW_START_KEY;
-use crate::proxy::names::RegisteredPorts;
+use crate::proxy::names::{Port, RegisteredPorts};
 use crate::proxy::{self, Proxy};
 use crate::settings::{Settings, UpstreamSpec};
 use crate::upstream::Upstream;
@@ -144,7 +144,11 @@ async fn fetch(agent: &impl Agent, upstream: &Upstream, index: u64) -> Result<Li
     let spec = &upstream.current_spec();
     let catalog = || lock(&upstream.catalog);
     let selection = upstream.name().and_then(|name| name.port.as_ref());
-    let mut request = catalog().only_changes(query("/v1/health/service/", spec, index));
+    let mut request = query("/v1/health/service/", spec, index);
+    // Earlier releases send no named ports in buckets.
+    if !matches!(selection, Some(Port::Named(_))) {
+        request = catalog().only_changes(request);
+    }
     request.query.extend(upstream.caller.clone().map(|name| ("caller", name)));
     let response = agent.send(request).await?.success()?;
     let instances = catalog().apply(&response, false)?;

@@ -45,6 +45,10 @@ fn row(instance @ Instance { node, service, .. }: &Instance, datacenter: &str) -
     if let Some(locality) = &service.extension.locality {
         row["Service"]["Locality"] = json!({"Zone": locality.zone});
     }
+    if !service.extension.ports.is_empty() {
+        row["Service"]["Ports"] =
+            service.extension.ports.iter().map(|named| json!({"Name": named.name, "Port": named.port})).collect();
+    }
     if let Some((id, status)) = failure(instance) {
         row["Checks"] = json!([{"CheckID": id, "Status": status}]);
     }
@@ -67,6 +71,9 @@ fn hash_row(instance @ Instance { node, service, .. }: &Instance, hasher: &mut D
     service.meta.get(SLOW_START).hash(hasher);
     for (name, tagged) in &service.tagged_addresses {
         (name, &tagged.address, tagged.port).hash(hasher);
+    }
+    for named in &service.extension.ports {
+        (&named.name, named.port).hash(hasher);
     }
     service.extension.locality.as_ref().map(|locality| &locality.zone).hash(hasher);
 }
