@@ -34,7 +34,7 @@
 //! | zeros | is not ahead, or is missing | a clean stop; a kill or power loss between frames; a failed write, which is erased | `Intact` |
 //! | anything | ends here, and is of this boot | a kill or a full disk in a batch; damage to unused space | `Intact` |
 //! | a whole provisional frame | is not ahead, and is of another boot | a kill, power loss or full disk before the checkpoint | `Intact` |
-//! | a frame with a sector of zeros | is not ahead, and is of another boot | a power loss, or a kill and a reboot, in the write | `Intact` |
+//! | a frame with a sector of zeros, or one missing beyond the reserved length | is not ahead, and is of another boot | a power loss, or a kill and a reboot, in the write | `Intact` |
 //! | another invalid frame | is not ahead, and is of another boot | a write that ended inside a sector, **or** damage after a power loss | `Torn` |
 //! | a provisional frame, or part of any | is missing, of a release that names no boot, or behind in this boot | any interruption, **or** damage | `Torn` |
 //! | a provisional frame, or part of any | covers just that frame | damage to the frame or to its checkpoint | `Torn` |
@@ -49,7 +49,7 @@
 //!
 //! - An older copy of the whole directory, or of a database that has only gained a vote since.
 //! - Frames that become zeros while the watermark is lost, or is set back by a power loss.
-//! - Damage to the last frame after a power loss has set the watermark back, if that frame then has a sector of zeros.
+//! - Damage to the last frame after a power loss has set the watermark back, if that frame then has such a sector.
 //! - Damage to the last frame on a disk that has also lost just the last write of the watermark without a reboot, as by a
 //!   forced detachment.
 //!
