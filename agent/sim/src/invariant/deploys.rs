@@ -10,17 +10,23 @@ fn instances<'a>(store: &'a Store, node: &'a Node) -> impl Iterator<Item = &'a A
 }
 
 pub(super) fn check(sim: &Simulation) -> Result<(), String> {
-    let states = sim.world.discovery.states.values();
+    let states = &sim.world.discovery.states;
     // A restore undoes additions that were acknowledged, so only instances from after it count.
     let mut restored = Index(0);
-    for ((_, before), (published, after)) in states.clone().zip(states.skip(1)) {
+    for ((_, before), (published, after)) in states.values().zip(states.values().skip(1)) {
         if before.last_restore() != after.last_restore() {
             restored = after.index();
         }
         for node in after.nodes().filter(|node| instances(after, node).next().is_none()) {
-            let is_same = |former: &&Arc<Node>| former.id == node.id && former.create_index == node.create_index;
+            // An agent that has lost its directory returns with another ID, and without the instances of the former one.
+            let is_own = |instance: &&Arc<Service>| {
+                let first = states.range(instance.create_index..).next();
+                first.and_then(|(_, (_, store))| store.node(&node.name)).is_some_and(|former| former.id == node.id)
+            };
+            let is_same = |former: &&Arc<Node>| former.create_index == node.create_index;
             if let Some(former) = before.node(&node.name).filter(is_same)
-                && let Some(last) = instances(before, former).find(|instance| instance.create_index > restored)
+                && let Some(last) =
+                    instances(before, former).filter(is_own).find(|instance| instance.create_index > restored)
             {
                 return Err(format!("at {} ms, {} has lost its last instance {}", published / MS, node.name, last.id));
             }
