@@ -1,6 +1,6 @@
 //! Each DNS answer is a state that the catalog had, is within `max_stale`, and is current once faults end. The answers
 //! of one client agent process never go back in time. An answer in an outage or during a withdrawal may differ in the agent's
-//! own instances, and an incomplete one has no others.
+//! own instances, and an incomplete one has no others. A stale one may omit nodes that the catalog has removed since.
 
 use crate::discovery::{Period, Probe, ProbeResult, SERVICES};
 use crate::dns::{self, Basis, Instances, Resolution};
@@ -44,9 +44,17 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
             let others = |instances: &Instances| -> Instances {
                 instances.iter().filter(|(node, _)| !probe.node_name.eq_ignore_ascii_case(node)).cloned().collect()
             };
-            let explains = |state: &Instances| match resolution.basis {
-                Basis::Current => *state == resolution.instances,
-                Basis::Corrected | Basis::Stale => others(state) == others(&resolution.instances),
+            let is_removed = |node: &str, since: u64| {
+                let mut states = discovery.states.values();
+                states.any(|(published, store)| (since..=*ended).contains(published) && store.node(node).is_none())
+            };
+            let explains = |state: &Period<Instances>| match resolution.basis {
+                Basis::Current => state.value == resolution.instances,
+                Basis::Corrected => others(&state.value) == others(&resolution.instances),
+                Basis::Stale => {
+                    let [listed, given] = [&state.value, &resolution.instances].map(others);
+                    given.is_subset(&listed) && listed.difference(&given).all(|(node, _)| is_removed(node, state.until))
+                }
                 Basis::Incomplete => others(&resolution.instances).is_empty(),
             };
             let period = locate(known, explains, probe, earlier.unwrap_or(0), max_age);
@@ -59,13 +67,13 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
 /// The first period from `earliest` on that explains an answer.
 fn locate(
     timeline: &[Period<Instances>],
-    explains: impl Fn(&Instances) -> bool,
+    explains: impl Fn(&Period<Instances>) -> bool,
     probe: &Probe,
     earliest: usize,
     max_age: u64,
 ) -> Result<usize, &'static str> {
     let mut problem = "was never true";
-    for (position, period) in timeline.iter().enumerate().filter(|(_, period)| explains(&period.value)) {
+    for (position, period) in timeline.iter().enumerate().filter(|(_, period)| explains(period)) {
         if position < earliest {
             problem = "goes back in time";
         } else if period.until.saturating_add(max_age) < probe.begun {
