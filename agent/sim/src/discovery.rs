@@ -16,6 +16,7 @@ use hickory_proto::rr::Name;
 use lictor_api::call::{Call, Method};
 use lictor_base::rng::Rng;
 use lictor_catalog::{Index, Store};
+use lictor_config::DownPolicy;
 use lictor_dispatch::cache::lookup::Staleness;
 use lictor_dispatch::dispatch;
 use lictor_gossip::MemberStatus;
@@ -39,6 +40,8 @@ pub(super) struct Probe {
     /// The process that got it.
     pub(super) life: u64,
     pub(super) begun: u64,
+    /// Whether the agent could then answer from what it knew. A server must have caught up, and `down_policy` allow it.
+    pub(super) has_fallback: bool,
     pub(super) ended: Option<(u64, ProbeResult)>,
     /// The agent's conditions when it ended.
     pub(super) conditions: Conditions,
@@ -225,11 +228,15 @@ impl World {
 
     fn begin_probe(&mut self, node: usize) -> Option<usize> {
         let life = self.nodes.get(node).filter(|node| self.is_awake(node))?.life;
+        let process = self.process(node)?;
+        let config = &process.facts.config;
+        let has_fallback = if config.server { process.view.caught_up } else { config.acl.down != DownPolicy::Deny };
         self.discovery.probes.push(Probe {
             node,
             node_name: self.nodes[node].name.clone(),
             life,
             begun: self.now,
+            has_fallback,
             ended: None,
             conditions: Conditions::default(),
         });

@@ -17,7 +17,8 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
             continue;
         };
         let is_excused = if *code == ResponseCode::ServFail {
-            *max_age < UNLIMITED && conditions.faultless.is_none_or(|since| since + LAG > *begun)
+            let needs_leader = *max_age < UNLIMITED || !probe.has_fallback;
+            needs_leader && conditions.faultless.is_none_or(|since| since + LAG > *begun)
         } else {
             let node = String::from_utf8_lossy(target.iter().next().unwrap_or_default());
             let absences = discovery.timeline(|store| store.node(&node).is_none());
