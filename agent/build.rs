@@ -19,6 +19,8 @@ fn main() {
         "api",
         "migrate",
         "cloud",
+        "dispatch",
+        "client",
         "mesh",
         "xds",
         "runtime",

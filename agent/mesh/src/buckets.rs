@@ -1,7 +1,7 @@
 //! Reads only the changed parts of a list of instances.
 
-use crate::agent::{AgentError, Request, Response};
 use crate::data::{HealthEntry, Instance};
+use lictor_client::{AgentError, Request, Response};
 use std::collections::BTreeMap;
 
 /// The instances as the agent has sent them, by bucket, each with its tag. Only buckets whose tag differs are sent again.

@@ -1,12 +1,12 @@
 //! The decoded values of resources.
 
-use crate::agent::escape;
 use crate::intentions::Intentions;
 use lictor_catalog::mesh::{
     CentralDefaults, Chain, GatewayService, IngressGateway, MeshSettings, Proxy, ServiceResolver,
 };
 use lictor_catalog::model::{self, Secret, ServiceKind, Status};
 use lictor_catalog::query;
+use lictor_client::escape;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! The client side of the service mesh: everything that one proxy needs from the HTTP API, kept current.
 //!
-//! [`watch`] follows one [`Resource`] with blocking queries through an [`Agent`]. [`follow`] opens the watches that a
+//! [`watch`] follows one [`Resource`] with blocking queries through an agent. [`follow`] opens the watches that a
 //! proxy needs at each moment, and combines their [`Data`] into a stream of [`Snapshot`]s:
 //!
 //! ```text
@@ -8,9 +8,8 @@
 //! ```
 //!
 //! A watch keeps its last good value through an outage, so a proxy works on without its agent or the servers. The
-//! crate has no I/O and needs no particular runtime. The sidecar and the commands use its types for the HTTP API too.
+//! crate has no I/O and needs no particular runtime.
 
-mod agent;
 mod assembly;
 mod buckets;
 mod data;
@@ -22,7 +21,6 @@ mod snapshot;
 mod tests;
 mod watch;
 
-pub use agent::{Agent, AgentError, DEFAULT_POLICY_HEADER, Request, Response, knows_leader};
 pub use assembly::{EXT_AUTHZ, SnapshotError, Source};
 pub use buckets::Buckets;
 pub use data::{Data, Health, HealthEntry, Instance, Instances, Leaf, Registration, Roots, TaggedAddress};

@@ -1,12 +1,12 @@
 //! The resources of the HTTP API that proxies read: their requests, and how their responses are decoded.
 
-use crate::agent::{DEFAULT_POLICY_HEADER, Request, Response, escape};
 use crate::buckets::Buckets;
 use crate::data::{Data, HealthEntry, Instance, Instances, Leaf, Registration, Roots};
 use crate::intentions::Intentions;
 use http::Method;
 use lictor_catalog::mesh::{Chain, ChainOverrides, ConfigEntry, Intention};
 use lictor_catalog::query::qualified_name;
+use lictor_client::{DEFAULT_POLICY_HEADER, Request, Response, escape};
 use lictor_notation::weak;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};

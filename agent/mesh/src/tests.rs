@@ -2,6 +2,7 @@ use super::*;
 use futures_util::{FutureExt as _, Stream, StreamExt as _, stream};
 use http::HeaderMap;
 use lictor_base::rng::Rng;
+use lictor_client::{Agent, AgentError, Request, Response};
 use serde_json::{Value, json};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, VecDeque};

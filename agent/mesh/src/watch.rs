@@ -1,6 +1,5 @@
 //! Watches one resource with blocking queries.
 
-use crate::agent::{Agent, AgentError, Request, Response, knows_leader};
 use crate::buckets::Buckets;
 use crate::data::Data;
 use crate::resource::Resource;
@@ -9,6 +8,7 @@ use futures_util::stream::{self, Stream};
 use lictor_base::backoff::Backoff;
 use lictor_base::cursor::Cursor;
 use lictor_base::rng::Rng;
+use lictor_client::{Agent, AgentError, Request, Response, knows_leader};
 use std::pin::pin;
 use std::time::Duration;
 

@@ -3,7 +3,7 @@
 use lictor_base::backoff::Backoff;
 use lictor_base::cursor::Cursor;
 use lictor_base::rng::Rng;
-use lictor_mesh::AgentError;
+use lictor_client::AgentError;
 use lictor_runtime::os::clock;
 use std::time::Duration;
 

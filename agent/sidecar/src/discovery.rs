@@ -16,7 +16,8 @@ use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_base::time::{Instant, parse_duration};
 use lictor_catalog::acl::{Level, Resource, Rule};
-use lictor_mesh::{Agent, AgentError, Health, Request, knows_leader};
+use lictor_client::{Agent, AgentError, Request, knows_leader};
+use lictor_mesh::Health;
 use lictor_runtime::os::clock;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
@@ -338,8 +339,8 @@ mod tests {
     use super::*;
     use crate::options::UpstreamOptions;
     use http::HeaderMap;
+    use lictor_client::Response;
     use lictor_mesh::HealthEntry;
-    use lictor_mesh::Response;
 
     fn entry(service: &Value, checks: &[(&str, &str)]) -> Value {
         let mut fields = json!({"Address": "", "Port": 80, "Meta": null, "Weights": {"Passing": 5, "Warning": 2}});

@@ -1,7 +1,7 @@
 //! Why a sidecar fails.
 
 use lictor_base::cause::cause;
-use lictor_mesh::AgentError;
+use lictor_client::AgentError;
 use std::io;
 use std::net::SocketAddr;
 

@@ -34,7 +34,7 @@ pub use options::{Options, Timer, TimerError};
 pub use settings::{MeshProxy, Protocol, Settings, UpstreamError, UpstreamSpec};
 
 use futures_util::future::{join, join_all, join4};
-use lictor_mesh::Agent;
+use lictor_client::Agent;
 use lictor_runtime::os::open_files::OpenFiles;
 use mesh::{Mesh, MeshContext};
 use os::program::Program;

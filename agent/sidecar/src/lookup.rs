@@ -8,7 +8,7 @@ use crate::settings::Settings;
 use crate::upstream::Upstream;
 use futures_util::{FutureExt as _, StreamExt as _};
 use http::StatusCode;
-use lictor_mesh::{Agent, AgentError, knows_leader};
+use lictor_client::{Agent, AgentError, knows_leader};
 use std::sync::Arc;
 
 /// Never returns.

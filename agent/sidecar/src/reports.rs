@@ -8,7 +8,7 @@ use crate::balancer::{Address, Results};
 use crate::proxy::Registry;
 use crate::upstream::Upstream;
 use http::Method;
-use lictor_mesh::{Agent, AgentError, Request};
+use lictor_client::{Agent, AgentError, Request};
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::time::Duration;

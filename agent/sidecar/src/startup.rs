@@ -9,7 +9,7 @@ use crate::registration::Registration;
 use crate::settings::Settings;
 use crate::upstream::Upstream;
 use futures_util::future::join_all;
-use lictor_mesh::{Agent, AgentError, knows_leader};
+use lictor_client::{Agent, AgentError, knows_leader};
 use lictor_runtime::os::exec::has_sockets_from_systemd;
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, TcpListener};

@@ -4,7 +4,7 @@ use super::client::{self, ClientError};
 use super::format::{self, Format};
 use super::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
-use lictor_mesh::Response;
+use lictor_client::Response;
 use reqwest::Method;
 use serde::Deserialize;
 use serde_json::Value;

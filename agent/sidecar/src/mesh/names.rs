@@ -15,9 +15,8 @@ use futures_util::future::{FutureExt as _, join};
 use futures_util::stream::{self, LocalBoxStream, StreamExt as _};
 use http::StatusCode;
 use lictor_catalog::mesh::{CentralDefaults, ChainTarget, MeshGateway, Proxy, Upstream};
-use lictor_mesh::{
-    Agent, AgentError, Data, Leaf, Registration, Request, Resource, Response, Role, Roots, Snapshot, Source,
-};
+use lictor_client::{Agent, AgentError, Request, Response};
+use lictor_mesh::{Data, Leaf, Registration, Resource, Role, Roots, Snapshot, Source};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;

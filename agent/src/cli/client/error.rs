@@ -1,7 +1,7 @@
 //! Why a request has failed.
 
 use super::TIMEOUT;
-use lictor_mesh::Response;
+use lictor_client::Response;
 use lictor_pki::{describe, tls_error};
 use rustls::CertificateError;
 use std::error::Error as _;

@@ -14,7 +14,7 @@ use file_body::FileBody;
 use lictor_api::http::acl::FILTERED;
 use lictor_base::cause::cause;
 use lictor_base::sync::lock;
-use lictor_mesh::Response;
+use lictor_client::Response;
 use lictor_runtime::serve::http::local::LocalApi;
 use options::name_override;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};

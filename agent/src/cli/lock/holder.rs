@@ -5,7 +5,7 @@ use super::slots::{ConflictError, LockState, Request, Row, Slots};
 use crate::cli::client::{Client, ClientError, escape};
 use lictor_base::backoff::Backoff;
 use lictor_base::cursor::Cursor;
-use lictor_mesh::Response;
+use lictor_client::Response;
 use reqwest::Method;
 use serde::Deserialize;
 use std::pin::Pin;

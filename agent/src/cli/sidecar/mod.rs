@@ -10,7 +10,7 @@ use super::verb::{CommandError, Environment, Output};
 use clap::ArgMatches;
 use embedded::AgentConfig;
 use lictor_base::time::Instant;
-use lictor_mesh::{Agent, AgentError, Request, Response};
+use lictor_client::{Agent, AgentError, Request, Response};
 use lictor_runtime::embedded::EmbeddedAgent;
 use lictor_runtime::os::clock;
 use lictor_runtime::telemetry::log;

@@ -150,7 +150,7 @@ impl Response {
 }
 
 /// A name as it stands in a path or a SPIFFE ID.
-pub(crate) fn escape(name: &str) -> impl std::fmt::Display {
+pub fn escape(name: &str) -> impl std::fmt::Display {
     utf8_percent_encode(name, SEGMENT)
 }
 
