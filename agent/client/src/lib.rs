@@ -3,5 +3,13 @@
 //! The crate has no I/O and needs no particular runtime: an [`Agent`] supplies the transport and the clock.
 
 mod agent;
+mod endpoints;
+mod error;
+mod request;
+mod response;
 
-pub use agent::{Agent, AgentError, DEFAULT_POLICY_HEADER, Request, Response, escape, knows_leader};
+pub use agent::{Agent, TIMEOUT};
+pub use endpoints::{authorize, check_update, knows_leader};
+pub use error::{ClientError, ErrorKind};
+pub use request::{Request, escape, escape_segment};
+pub use response::Response;

@@ -1,7 +1,7 @@
 //! Reads only the changed parts of a list of instances.
 
 use crate::data::{HealthEntry, Instance};
-use lictor_client::{AgentError, Request, Response};
+use lictor_client::{ClientError, Request, Response};
 use std::collections::BTreeMap;
 
 /// The instances as the agent has sent them, by bucket, each with its tag. Only buckets whose tag differs are sent again.
@@ -32,7 +32,7 @@ impl Buckets {
     }
 
     /// Returns the whole list after this response. Earlier releases send all instances, without buckets.
-    pub fn apply(&mut self, response: &Response, is_remote: bool) -> Result<Vec<Instance>, AgentError> {
+    pub fn apply(&mut self, response: &Response, is_remote: bool) -> Result<Vec<Instance>, ClientError> {
         let rows = response.json::<Vec<Row>>()?;
         let is_partial = response.header("x-lictor-partial").is_some();
         self.0.retain(|number, _| is_partial && !number.is_empty());

@@ -6,7 +6,7 @@ use lictor_catalog::mesh::{
 };
 use lictor_catalog::model::{self, Secret, ServiceKind, Status};
 use lictor_catalog::query;
-use lictor_client::escape;
+use lictor_client::escape_segment;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -104,7 +104,7 @@ impl Roots {
 
     /// The URI in the certificates of a service.
     pub fn spiffe_id(&self, datacenter: &str, service: &str) -> String {
-        format!("spiffe://{}/ns/default/dc/{datacenter}/svc/{}", self.trust_domain, escape(service))
+        format!("spiffe://{}/ns/default/dc/{datacenter}/svc/{}", self.trust_domain, escape_segment(service))
     }
 }
 

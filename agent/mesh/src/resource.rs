@@ -6,13 +6,16 @@ use crate::intentions::Intentions;
 use http::Method;
 use lictor_catalog::mesh::{Chain, ChainOverrides, ConfigEntry, Intention};
 use lictor_catalog::query::qualified_name;
-use lictor_client::{DEFAULT_POLICY_HEADER, Request, Response, escape};
+use lictor_client::{Request, Response, escape_segment};
 use lictor_notation::weak;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
+
+/// On responses of `connect/intentions/match`: `allow` or `deny`, for what no intention matches.
+const DEFAULT_POLICY_HEADER: &str = "x-lictor-default-intention-policy";
 
 /// Another datacenter, or `None` for the agent's own.
 pub type Remote = Option<String>;
@@ -76,13 +79,11 @@ impl Resource {
 
     /// A request that does not block.
     pub(crate) fn request(&self) -> Request {
-        let mut request = self.local_request();
-        request.query.extend(self.remote().map(|name| ("dc", name.clone())));
-        request
+        self.local_request().queries(self.remote().map(|name| ("dc", name.clone())))
     }
 
     fn local_request(&self) -> Request {
-        let get = |path: &str, name: &str| Request::new(Method::GET, path, name);
+        let get = |path: &str, name: &str| Request::get(path).name(name);
         match self {
             // Without the parameter, an agent that has no server would omit the defaults, which may restrict traffic.
             Self::Registration(id) => get("/v1/agent/service/", id).query("merge-central-config", ""),
@@ -103,7 +104,9 @@ impl Resource {
                 ..get(if *connect { "/v1/health/connect/" } else { "/v1/health/service/" }, service)
             },
             Self::Rows(service, _) => get("/v1/health/service/", service),
-            Self::Query(name, _) => get(&format!("/v1/query/{}/execute", escape(name)), "").query("connect", true),
+            Self::Query(name, _) => {
+                get(&format!("/v1/query/{}/execute", escape_segment(name)), "").query("connect", true)
+            }
             Self::Services => get("/v1/catalog/services", ""),
             Self::MeshGateways(_) => {
                 get("/v1/catalog/services", "").query("filter", r#"ServiceKind == "mesh-gateway""#)

@@ -2,9 +2,10 @@ use super::*;
 use futures_util::{FutureExt as _, Stream, StreamExt as _, stream};
 use http::HeaderMap;
 use lictor_base::rng::Rng;
-use lictor_client::{Agent, AgentError, Request, Response};
+use lictor_base::time::Instant;
+use lictor_client::{Agent, ClientError, Request, Response};
 use serde_json::{Value, json};
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::pin;
 use std::task::Poll;
@@ -13,12 +14,13 @@ use std::time::Duration;
 /// Gives one response after the other, and then blocks. A status of 0 is an unreachable agent.
 #[derive(Default)]
 struct Script {
+    now: Cell<Instant>,
     responses: RefCell<VecDeque<(u16, u64, Value)>>,
     indexes: RefCell<Vec<Option<String>>>,
 }
 
 impl Agent for Script {
-    async fn send(&self, request: Request) -> Result<Response, AgentError> {
+    async fn send(&self, request: Request) -> Result<Response, ClientError> {
         let index = request.query.into_iter().find(|(key, _)| *key == "index");
         self.indexes.borrow_mut().push(index.map(|(_, index)| index));
         let Some((status, index, body)) = self.responses.borrow_mut().pop_front() else {
@@ -26,10 +28,16 @@ impl Agent for Script {
         };
         let response =
             Response::new(status, HeaderMap::new(), body.to_string()).with_header("x-consul-index", &index.to_string());
-        if status == 0 { Err(AgentError::Unavailable("unreachable".to_owned())) } else { Ok(response) }
+        if status == 0 { Err(ClientError::Unavailable("unreachable".to_owned())) } else { Ok(response) }
     }
 
-    async fn sleep(&self, _: Duration) {}
+    fn now(&self) -> Instant {
+        self.now.get()
+    }
+
+    async fn sleep(&self, span: Duration) {
+        self.now.set(self.now() + span);
+    }
 }
 
 fn ready<T>(stream: &mut (impl Stream<Item = T> + Unpin)) -> Vec<T> {

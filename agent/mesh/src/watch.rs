@@ -8,7 +8,7 @@ use futures_util::stream::{self, Stream};
 use lictor_base::backoff::Backoff;
 use lictor_base::cursor::Cursor;
 use lictor_base::rng::Rng;
-use lictor_client::{Agent, AgentError, Request, Response, knows_leader};
+use lictor_client::{Agent, ClientError, Request, Response, knows_leader};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -105,13 +105,13 @@ impl<A: Agent> Watch<A> {
         self.last.is_none() && self.resource.depends_on_wan()
     }
 
-    async fn send(&mut self, request: Request) -> Result<Response, AgentError> {
+    async fn send(&mut self, request: Request) -> Result<Response, ClientError> {
         if !self.is_waiting_for_wan() {
             return self.agent.send(request).await;
         }
         match select(pin!(self.agent.send(request)), pin!(self.agent.sleep(WAN_TIMEOUT))).await {
             Either::Left((response, _)) => response,
-            Either::Right(_) => Err(AgentError::Unavailable(format!("there is no response after {WAN_TIMEOUT:?}"))),
+            Either::Right(_) => Err(ClientError::Unavailable(format!("there is no response after {WAN_TIMEOUT:?}"))),
         }
     }
 
@@ -129,13 +129,15 @@ impl<A: Agent> Watch<A> {
         let data = match response.status {
             200 => self.resource.decode(&response, &mut self.buckets)?,
             // A proxy that has been deregistered still has its listeners, so it must still get its intentions.
-            404 if has_value && matches!(self.resource, Resource::Registration(_)) => return Err(response.reason()),
+            404 if has_value && matches!(self.resource, Resource::Registration(_)) => {
+                return Err(ClientError::from(response).reason());
+            }
             404 => Data::Missing,
             400 | 403 if !has_value || self.refusals >= REFUSALS_MAX => {
                 self.cursor.fail(&mut self.rng);
-                return Ok(Some(Data::Refused(response.reason().into())));
+                return Ok(Some(Data::Refused(ClientError::from(response).reason().into())));
             }
-            _ => return Err(response.reason()),
+            _ => return Err(ClientError::from(response).reason()),
         };
         if self.error.take().is_some() {
             tracing::info!("reading {} works again", self.resource);

@@ -3,7 +3,7 @@
 use lictor_base::backoff::Backoff;
 use lictor_base::cursor::Cursor;
 use lictor_base::rng::Rng;
-use lictor_client::AgentError;
+use lictor_client::ClientError;
 use lictor_runtime::os::clock;
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ pub(crate) struct Retry {
     task: String,
     pub(crate) cursor: Cursor,
     rng: Rng,
-    error: Option<AgentError>,
+    error: Option<String>,
 }
 
 impl Retry {
@@ -23,12 +23,13 @@ impl Retry {
     }
 
     /// Returns the delay before the next attempt.
-    pub(crate) fn failed(&mut self, error: AgentError) -> Duration {
-        if self.error.as_ref() != Some(&error) {
-            let is_denial = matches!(error, AgentError::Denied { .. });
-            let note = if is_denial { " (an agent that reaches no server denies valid tokens too)" } else { "" };
-            tracing::warn!("{} fails and is retried: {error}{note}", self.task);
-            self.error = Some(error);
+    pub(crate) fn failed(&mut self, error: ClientError) -> Duration {
+        let message = explain(&error);
+        if self.error.as_ref() != Some(&message) {
+            let note =
+                if error.is_denied() { " (an agent that reaches no server denies valid tokens too)" } else { "" };
+            tracing::warn!("{} fails and is retried: {message}{note}", self.task);
+            self.error = Some(message);
         }
         self.cursor.fail(&mut self.rng);
         self.cursor.delay()
@@ -40,5 +41,16 @@ impl Retry {
             tracing::info!("{} works again", self.task);
         }
         self.cursor.advance(index)
+    }
+}
+
+/// The cause of a failed request, and its remedy.
+pub(crate) fn explain(error: &ClientError) -> String {
+    let reason = error.reason();
+    match error.missing_rule() {
+        Some(rule) => format!("{reason}; use a token with the rule {rule}"),
+        None if error.is_denied() => format!("{reason}; check -token, -token-file or CONSUL_HTTP_TOKEN"),
+        None if matches!(error, ClientError::Decode { .. }) => format!("{reason}; check -http-addr"),
+        None => reason,
     }
 }

@@ -9,18 +9,17 @@ use crate::proxy::names::{Port, RegisteredPorts};
 use crate::proxy::{self, Proxy};
 use crate::settings::{Settings, UpstreamSpec};
 use crate::upstream::Upstream;
-use http::Method;
 use lictor_base::backoff::Backoff;
 use lictor_base::cursor::Cursor;
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_base::time::{Instant, parse_duration};
 use lictor_catalog::acl::{Level, Resource, Rule};
-use lictor_client::{Agent, AgentError, Request, knows_leader};
+use lictor_client::{Agent, ClientError, Request, authorize, knows_leader};
 use lictor_mesh::Health;
 use lictor_runtime::os::clock;
 use serde::de::IgnoredAny;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::Ordering::Relaxed;
@@ -129,19 +128,19 @@ pub(crate) fn is_own_listener(address: &Address, listeners: &[SocketAddr]) -> bo
 /// Waits for a change after `index`. The first query (`index` 0) is stale, so that it works without a leader. Later ones
 /// are answered by the leader, so that an older list never replaces a newer one.
 fn query(path: &'static str, spec: &UpstreamSpec, index: u64) -> Request {
-    let mut request = Request::new(Method::GET, path, &spec.service);
+    let mut request = Request::get(path).name(&spec.service);
     request.query.extend(spec.tag.clone().map(|tag| ("tag", tag)));
     request.query.extend(spec.datacenter.clone().map(|name| ("dc", name)));
     if index == 0 { request.query("stale", "") } else { request.query("index", index).query("wait", WAIT) }
 }
 
 /// Whether a service has instances, and the index of that.
-async fn exists(agent: &impl Agent, spec: &UpstreamSpec, index: u64) -> Result<(bool, Option<u64>), AgentError> {
+async fn exists(agent: &impl Agent, spec: &UpstreamSpec, index: u64) -> Result<(bool, Option<u64>), ClientError> {
     let response = agent.send(query("/v1/catalog/service/", spec, index)).await?.success()?;
     Ok((!response.json::<Vec<IgnoredAny>>()?.is_empty(), response.index()))
 }
 
-async fn fetch(agent: &impl Agent, upstream: &Upstream, index: u64) -> Result<Listing, AgentError> {
+async fn fetch(agent: &impl Agent, upstream: &Upstream, index: u64) -> Result<Listing, ClientError> {
     let spec = &upstream.current_spec();
     let catalog = || lock(&upstream.catalog);
     let selection = upstream.name().and_then(|name| name.port.as_ref());
@@ -175,26 +174,25 @@ async fn fetch(agent: &impl Agent, upstream: &Upstream, index: u64) -> Result<Li
     Ok(listing)
 }
 
-fn denied(reason: &str, rule: Rule) -> Result<(), AgentError> {
-    Err(AgentError::Denied { reason: reason.to_owned(), missing_rule: Some(rule.to_string()) })
+fn denied(reason: &str, rule: Rule) -> Result<(), ClientError> {
+    Err(ClientError::Filtered { reason: reason.to_owned(), missing_rule: rule.to_string() })
 }
 
 /// A health query silently omits what the token may not read.
-pub(crate) async fn check_permission(agent: &impl Agent, spec: &UpstreamSpec) -> Result<(), AgentError> {
+pub(crate) async fn check_permission(agent: &impl Agent, spec: &UpstreamSpec) -> Result<(), ClientError> {
     let dotted = spec.dotted();
-    let names = Vec::from_iter([spec].into_iter().chain(&dotted).map(|spec| &spec.service));
-    let permissions: Value =
-        names.iter().map(|name| json!({"Resource": "service", "Segment": name, "Access": "read"})).collect();
-    let response = agent.send(Request::new(Method::POST, "/v1/internal/acl/authorize", "").json(&permissions)).await?;
-    // Without ACLs, this request fails.
-    if response.status == 200 && response.json::<Vec<Value>>()?.iter().all(|decision| decision["Allow"] == false) {
-        let reason = match &names[..] {
-            [tagged, dotted] => format!("the token may read neither the service {tagged:?} nor {dotted:?}"),
-            _ => "the token may not read it".to_owned(),
-        };
-        return denied(&reason, Rule::exact(Resource::Service, &spec.service, Level::Read));
+    let services = Vec::from_iter([spec].into_iter().chain(&dotted).map(|spec| ("service", &*spec.service)));
+    let reason = match &dotted {
+        Some(dotted) => format!("the token may read neither the service {:?} nor {:?}", spec.service, dotted.service),
+        None => "the token may not read it".to_owned(),
+    };
+    match authorize(agent, "read", &services).await {
+        Ok(allowed) if !allowed.contains(&true) => {
+            denied(&reason, Rule::exact(Resource::Service, &spec.service, Level::Read))
+        }
+        Ok(_) | Err(ClientError::Status { .. }) => Ok(()),
+        Err(error) => Err(error),
     }
-    Ok(())
 }
 
 /// Whether a service has the whole name `TAG.NAME`. During an outage, the agent may know only the name with the tag.
@@ -212,12 +210,12 @@ async fn has_other_tags(agent: &impl Agent, spec: &UpstreamSpec) -> bool {
 /// Confirms a denial. An agent that reaches no leader denies valid tokens too.
 async fn is_token_refused(agent: &impl Agent, spec: &UpstreamSpec) -> bool {
     knows_leader(agent).await
-        && matches!(exists(agent, spec, 0).await, Err(AgentError::Denied { .. }))
+        && exists(agent, spec, 0).await.is_err_and(|error| error.is_denied())
         && knows_leader(agent).await
 }
 
 /// Loads the first list.
-pub(crate) async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), AgentError> {
+pub(crate) async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), ClientError> {
     upstream.is_dotted.store(is_dotted(agent, &upstream.spec).await, Relaxed);
     let listing = fetch(agent, upstream, 0).await?;
     if listing.is_empty() && !has_other_tags(agent, &upstream.spec).await {
@@ -295,7 +293,7 @@ async fn watch_instances(agent: &impl Agent, upstream: &Upstream, index: u64) {
                 // The agent may return with other settings, such as `translate_wan_addrs`.
                 *lock(&upstream.catalog) = Default::default();
                 upstream.lookup_failed(&error);
-                let is_denied = matches!(error, AgentError::Denied { .. });
+                let is_denied = error.is_denied();
                 if is_denied && upstream.name().is_some() && is_token_refused(agent, &upstream.spec).await {
                     upstream.hide();
                 }
@@ -317,18 +315,18 @@ pub(crate) async fn apply_zone(agent: &impl Agent, settings: &Settings, proxy: &
         match zone(agent, settings).await {
             Ok(zone) => return proxy.set_zone(zone),
             // A plain balancer needs `agent:read` for this, and works without it.
-            Err(AgentError::Denied { .. }) if is_final => return,
+            Err(error) if error.is_denied() && is_final => return,
             Err(_) => agent.sleep(Duration::from_secs(1)).await,
         }
     }
 }
 
-async fn zone(agent: &impl Agent, settings: &Settings) -> Result<String, AgentError> {
+async fn zone(agent: &impl Agent, settings: &Settings) -> Result<String, ClientError> {
     let (request, field) = match (&settings.zone, &settings.service) {
         (Some(zone), _) => return Ok(zone.clone()),
         // A service inherits its agent's zone, and the service's token can read it.
-        (None, Some(service)) => (Request::new(Method::GET, "/v1/agent/service/", &service.id), "/Locality/Zone"),
-        (None, None) => (Request::new(Method::GET, "/v1/agent/self", ""), "/DebugConfig/Locality/Zone"),
+        (None, Some(service)) => (Request::get("/v1/agent/service/").name(&service.id), "/Locality/Zone"),
+        (None, None) => (Request::get("/v1/agent/self"), "/DebugConfig/Locality/Zone"),
     };
     let document: Value = agent.send(request).await?.success()?.json()?;
     Ok(document.pointer(field).and_then(Value::as_str).unwrap_or_default().to_owned())
@@ -341,6 +339,7 @@ mod tests {
     use http::HeaderMap;
     use lictor_client::Response;
     use lictor_mesh::HealthEntry;
+    use serde_json::json;
 
     fn entry(service: &Value, checks: &[(&str, &str)]) -> Value {
         let mut fields = json!({"Address": "", "Port": 80, "Meta": null, "Weights": {"Passing": 5, "Warning": 2}});
@@ -384,13 +383,17 @@ mod tests {
     }
 
     impl Agent for Script<'_> {
-        async fn send(&self, _: Request) -> Result<Response, AgentError> {
+        async fn send(&self, _: Request) -> Result<Response, ClientError> {
             self.sizes.send(self.upstream.size()).unwrap();
             let Some(response) = self.responses.borrow_mut().next() else { return std::future::pending().await };
-            let (index, count) = response.ok_or_else(|| AgentError::Unavailable("away".to_owned()))?;
+            let (index, count) = response.ok_or_else(|| ClientError::Unavailable("away".to_owned()))?;
             let entries: Value = (1..=count).map(|port| entry(&json!({"Port": port}), &[])).collect();
             Ok(Response::new(200, HeaderMap::new(), entries.to_string())
                 .with_header("x-consul-index", &index.to_string()))
+        }
+
+        fn now(&self) -> Instant {
+            Default::default()
         }
 
         async fn sleep(&self, _: Duration) {}

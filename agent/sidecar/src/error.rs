@@ -1,7 +1,8 @@
 //! Why a sidecar fails.
 
+use crate::agent::explain;
 use lictor_base::cause::cause;
-use lictor_client::AgentError;
+use lictor_client::ClientError;
 use std::io;
 use std::net::SocketAddr;
 
@@ -19,10 +20,10 @@ pub enum Error {
     ServicePortInUse(u16),
     #[error("the service's port {0} is also that of an upstream, -http-proxy or -metrics; give each its own")]
     ServicePortGivenTwice(u16),
-    #[error("the service {service:?} cannot be registered: {source}")]
-    Registration { service: String, source: AgentError },
-    #[error("the upstream {upstream:?} cannot be looked up: {source}")]
-    Discovery { upstream: String, source: AgentError },
+    #[error("the service {service:?} cannot be registered: {}", explain(.source))]
+    Registration { service: String, source: ClientError },
+    #[error("the upstream {upstream:?} cannot be looked up: {}", explain(.source))]
+    Discovery { upstream: String, source: ClientError },
     #[error("the proxy cannot be configured: {0}")]
     Mesh(#[from] lictor_mesh::SnapshotError),
     #[error("{0:?} is a gateway, which this proxy cannot be; run it with lictor connect envoy")]

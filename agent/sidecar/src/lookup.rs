@@ -1,5 +1,6 @@
 //! Looks up the names that are requested at `-http-proxy`, outside the mesh.
 
+use crate::agent::explain;
 use crate::discovery;
 use crate::options::UpstreamOptions;
 use crate::proxy::names::{Name, Names, Port, Resolution, Resolutions};
@@ -8,7 +9,7 @@ use crate::settings::Settings;
 use crate::upstream::Upstream;
 use futures_util::{FutureExt as _, StreamExt as _};
 use http::StatusCode;
-use lictor_client::{Agent, AgentError, knows_leader};
+use lictor_client::{Agent, ClientError, knows_leader};
 use std::sync::Arc;
 
 /// Never returns.
@@ -46,15 +47,13 @@ fn resolutions<'a>(agent: &'a impl Agent, proxy: &'a Proxy, name: Name, upstream
     Box::pin(first).into_stream().chain(updates.into_stream()).boxed_local()
 }
 
-pub(crate) async fn rejection(agent: &impl Agent, name: &Name, error: AgentError) -> Rejection {
-    match error {
-        AgentError::Denied { .. } if knows_leader(agent).await => {
-            Rejection::of_lookup(StatusCode::FORBIDDEN, name, error)
+pub(crate) async fn rejection(agent: &impl Agent, name: &Name, error: ClientError) -> Rejection {
+    let mut cause = explain(&error);
+    if error.is_denied() {
+        if knows_leader(agent).await {
+            return Rejection::of_lookup(StatusCode::FORBIDDEN, name, cause);
         }
-        AgentError::Denied { .. } => {
-            let cause = format!("the agent reaches no leader, and may deny valid tokens: {error}");
-            Rejection::of_lookup(StatusCode::SERVICE_UNAVAILABLE, name, cause)
-        }
-        _ => Rejection::of_lookup(StatusCode::SERVICE_UNAVAILABLE, name, error),
+        cause.insert_str(0, "the agent reaches no leader, and may deny valid tokens: ");
     }
+    Rejection::of_lookup(StatusCode::SERVICE_UNAVAILABLE, name, cause)
 }

@@ -2,12 +2,10 @@
 
 use crate::agent::Retry;
 use crate::definition::{Definition, HEARTBEAT_NOTES};
-use http::Method;
-use lictor_catalog::model::CheckId;
-use lictor_client::{Agent, AgentError, Request};
+use lictor_catalog::model::{CheckId, Status};
+use lictor_client::{Agent, ClientError, Request, check_update};
 use lictor_local::Refused;
 use serde::Deserialize;
-use serde_json::json;
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -131,7 +129,7 @@ impl<'a, A: Agent> Registration<'a, A> {
         }
     }
 
-    async fn apply(&mut self, phase: Phase) -> Result<(), AgentError> {
+    async fn apply(&mut self, phase: Phase) -> Result<(), ClientError> {
         match phase {
             Phase::Starting => self.register().await,
             Phase::Waiting => {
@@ -153,14 +151,14 @@ impl<'a, A: Agent> Registration<'a, A> {
                 // The heartbeat may have found a new token.
                 self.register().await?;
                 match self.log_health().await {
-                    Err(AgentError::Denied { .. }) => Ok(()),
+                    Err(error) if error.is_denied() => Ok(()),
                     result => result,
                 }
             }
             Phase::Draining => {
                 let result = self.drain().await;
                 // An agent without servers may accept only the heartbeat, whose failure also ends the traffic.
-                if self.is_current && matches!(result, Err(AgentError::Denied { .. })) {
+                if self.is_current && result.as_ref().is_err_and(ClientError::is_denied) {
                     self.update_heartbeat(Some(DRAIN_REASON)).await?;
                 }
                 result
@@ -169,7 +167,7 @@ impl<'a, A: Agent> Registration<'a, A> {
         }
     }
 
-    async fn drain(&mut self) -> Result<(), AgentError> {
+    async fn drain(&mut self) -> Result<(), ClientError> {
         // The id may belong to another sidecar.
         if !self.was_sent || self.is_replaced().await? {
             return Ok(());
@@ -178,17 +176,17 @@ impl<'a, A: Agent> Registration<'a, A> {
         if self.is_current {
             self.register().await?;
         }
-        let request = Request::new(Method::PUT, "/v1/agent/service/maintenance/", &self.service.id);
+        let request = Request::put("/v1/agent/service/maintenance/").name(&self.service.id);
         self.agent.send(request.query("enable", true).query("reason", DRAIN_REASON)).await?.found()?;
         self.heartbeat().await.map(drop)
     }
 
-    pub(crate) async fn register(&mut self) -> Result<(), AgentError> {
+    pub(crate) async fn register(&mut self) -> Result<(), ClientError> {
         self.send(false).await
     }
 
     /// Sends the registration in one of its two forms, unless the agent has it.
-    async fn send(&mut self, is_waiting: bool) -> Result<(), AgentError> {
+    async fn send(&mut self, is_waiting: bool) -> Result<(), ClientError> {
         let has_other_checks = self.is_waiting != Some(is_waiting);
         let is_unchanged = !has_other_checks && self.token_version == Some(self.agent.token_version());
         if self.is_current && (is_unchanged || self.is_replaced().await?) {
@@ -198,7 +196,7 @@ impl<'a, A: Agent> Registration<'a, A> {
             self.remove_previous().await?;
         }
         self.was_sent = true;
-        let mut request = Request::new(Method::PUT, "/v1/agent/service/register", "");
+        let mut request = Request::put("/v1/agent/service/register");
         let checks_node_address = self.service.checks_node_address && !is_waiting;
         request.query.extend(checks_node_address.then(|| ("check-node-address", String::new())));
         let token_version = self.agent.token_version();
@@ -208,7 +206,7 @@ impl<'a, A: Agent> Registration<'a, A> {
         let response = self.agent.send(request.query("replace-existing-checks", replaces_checks).json(body)).await?;
         // Consul reports this mistake of the client as 500.
         if response.body == Refused::RemoteScriptsDisabled.to_string() {
-            return Err(AgentError::Invalid(response.reason()));
+            return Err(ClientError::Invalid(ClientError::from(response).reason()));
         }
         response.success()?;
         self.token_version = Some(token_version);
@@ -224,13 +222,13 @@ impl<'a, A: Agent> Registration<'a, A> {
 
     /// Removes the registration of an earlier run, whose checks may still pass. If an operator has put the instance into
     /// maintenance, it stays: it gets no traffic, and a crash must not return it to service.
-    async fn remove_previous(&self) -> Result<(), AgentError> {
+    async fn remove_previous(&self) -> Result<(), ClientError> {
         let Some(health) = self.health().await? else { return Ok(()) };
         let Definition { id, address, port, heartbeat, .. } = self.service;
         let has_sidecar = health.checks.iter().any(|check| *check.id == **heartbeat && check.status == "passing");
         if has_sidecar && (&health.service.address, &health.service.port) != (address, port) {
             let port = health.service.port;
-            return Err(AgentError::Invalid(format!(
+            return Err(ClientError::Invalid(format!(
                 "another sidecar uses the id {id:?}, for port {port}; change -id"
             )));
         }
@@ -242,20 +240,20 @@ impl<'a, A: Agent> Registration<'a, A> {
     }
 
     /// Whether another sidecar has registered the same id since.
-    async fn is_replaced(&self) -> Result<bool, AgentError> {
+    async fn is_replaced(&self) -> Result<bool, ClientError> {
         let is_foreign = |check: &LocalCheck| *check.id == *self.service.heartbeat && check.notes != *HEARTBEAT_NOTES;
         Ok(self.health().await?.is_some_and(|health| health.checks.iter().any(is_foreign)))
     }
 
     /// `None` if the agent does not have the service.
-    async fn health(&self) -> Result<Option<LocalHealth>, AgentError> {
-        let request = Request::new(Method::GET, "/v1/agent/health/service/id/", &self.service.id);
+    async fn health(&self) -> Result<Option<LocalHealth>, ClientError> {
+        let request = Request::get("/v1/agent/health/service/id/").name(&self.service.id);
         let response = self.agent.send(request).await?;
         // The status of this response reports the instance's health, so the body tells whether it is an error.
         response.json().map(Some).or_else(|_| response.found().map(|_| None))
     }
 
-    async fn log_health(&mut self) -> Result<(), AgentError> {
+    async fn log_health(&mut self) -> Result<(), ClientError> {
         let Some(health) = self.health().await? else { return Ok(()) };
         // A check that has not run yet is critical without any output, so the longest reason is the most useful.
         let failure =
@@ -291,23 +289,20 @@ impl<'a, A: Agent> Registration<'a, A> {
     }
 
     /// Returns whether the agent has the check.
-    async fn heartbeat(&self) -> Result<bool, AgentError> {
+    async fn heartbeat(&self) -> Result<bool, ClientError> {
         let failure = (!self.is_reachable.get()).then_some("The proxy does not accept connections; see its log.");
         self.update_heartbeat(failure).await
     }
 
-    async fn update_heartbeat(&self, failure: Option<&str>) -> Result<bool, AgentError> {
-        let request = Request::new(Method::PUT, "/v1/agent/check/update/", &self.service.heartbeat);
-        let update = match failure {
-            None => json!({"Status": "passing"}),
-            Some(output) => json!({"Status": "critical", "Output": output}),
-        };
-        let response = self.agent.send(request.json(&update)).await?;
+    async fn update_heartbeat(&self, failure: Option<&str>) -> Result<bool, ClientError> {
+        let status = if failure.is_some() { Status::Critical } else { Status::Passing };
+        let response =
+            self.agent.send(check_update(&self.service.heartbeat, status, failure.unwrap_or_default())).await?;
         Ok(response.found()?.is_some())
     }
 
-    async fn deregister(&self) -> Result<(), AgentError> {
-        let request = Request::new(Method::PUT, "/v1/agent/service/deregister/", &self.service.id);
+    async fn deregister(&self) -> Result<(), ClientError> {
+        let request = Request::put("/v1/agent/service/deregister/").name(&self.service.id);
         if self.agent.send(request).await?.found()?.is_some() {
             tracing::info!("deregistered {:?}", self.service.id);
         }

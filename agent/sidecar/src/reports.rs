@@ -7,8 +7,7 @@ use crate::agent::Retry;
 use crate::balancer::{Address, Results};
 use crate::proxy::Registry;
 use crate::upstream::Upstream;
-use http::Method;
-use lictor_client::{Agent, AgentError, Request};
+use lictor_client::{Agent, ClientError, Request};
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::time::Duration;
@@ -58,9 +57,9 @@ fn body(service: &str, results: &[(Address, Results)]) -> Value {
     json!({"Service": service, "Instances": instances})
 }
 
-async fn report(agent: &impl Agent, upstream: &Upstream, results: &[(Address, Results)]) -> Result<(), AgentError> {
+async fn report(agent: &impl Agent, upstream: &Upstream, results: &[(Address, Results)]) -> Result<(), ClientError> {
     let body = body(&upstream.current_spec().service, results);
-    let response = agent.send(Request::new(Method::PUT, "/v1/health/reports", "").json(&body)).await?;
+    let response = agent.send(Request::put("/v1/health/reports").json(&body)).await?;
     // Agents of earlier releases take no reports.
-    if response.status == 404 { Ok(()) } else { response.success().map(drop) }
+    response.found().map(drop)
 }

@@ -9,9 +9,9 @@ use crate::registration::Registration;
 use crate::settings::Settings;
 use crate::upstream::Upstream;
 use futures_util::future::join_all;
-use lictor_client::{Agent, AgentError, knows_leader};
+use lictor_client::{Agent, ClientError, ErrorKind, knows_leader};
 use lictor_runtime::os::exec::has_sockets_from_systemd;
-use std::io::ErrorKind;
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +35,7 @@ pub(crate) fn check_port(service: &Definition, settings: &Settings, options: &Op
         return Err(Error::ServicePortGivenTwice(service.port));
     }
     match TcpListener::bind((ip, service.port)) {
-        Err(error) if error.kind() == ErrorKind::AddrInUse && !has_sockets_from_systemd(std::process::id()) => {
+        Err(error) if error.kind() == io::ErrorKind::AddrInUse && !has_sockets_from_systemd(std::process::id()) => {
             Err(Error::ServicePortInUse(service.port))
         }
         // The address may belong to a NAT, or the port may need a privilege that only the program has.
@@ -62,12 +62,12 @@ pub(crate) async fn check<A: Agent>(
             let (Error::Registration { source, .. } | Error::Discovery { source, .. }) = &error else {
                 return Err(error);
             };
-            match source {
-                AgentError::Invalid(_) => return Err(error),
-                AgentError::Denied { .. } if has_leader => return Err(error),
+            match source.kind() {
+                ErrorKind::Invalid | ErrorKind::Unexpected => return Err(error),
+                ErrorKind::Denied if has_leader => return Err(error),
                 // An agent that reaches no leader cannot resolve tokens, and denies valid ones too.
-                AgentError::Denied { .. } => has_leader = knows_leader(agent).await,
-                AgentError::Unavailable(_) => has_leader = false,
+                ErrorKind::Denied => has_leader = knows_leader(agent).await,
+                ErrorKind::Unavailable => has_leader = false,
             }
             if !has_leader && !settings.embedded_agent {
                 return Ok(());
@@ -82,12 +82,13 @@ pub(crate) async fn check<A: Agent>(
 }
 
 /// An unreachable remote datacenter does not delay the start.
-async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), AgentError> {
+async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), ClientError> {
     if upstream.spec.datacenter.is_none() {
         return discovery::load(agent, upstream).await;
     }
     match timeout(REMOTE_TIMEOUT, discovery::load(agent, upstream)).await {
-        Ok(Err(AgentError::Unavailable(_))) | Err(_) => Ok(()),
+        Ok(Err(error)) if error.kind() == ErrorKind::Unavailable => Ok(()),
+        Err(_elapsed) => Ok(()),
         Ok(loaded) => loaded,
     }
 }

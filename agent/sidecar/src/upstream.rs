@@ -1,5 +1,6 @@
 //! The state of one upstream, shared by the proxy's threads, the discovery and the metrics.
 
+use crate::agent::explain;
 use crate::balancer::{Address, Balancer, Fault, MemberId, Outcome, Results, RetryBudget};
 use crate::discovery::Listing;
 use crate::metrics::{Counters, Report};
@@ -10,7 +11,7 @@ use crate::settings::UpstreamSpec;
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
-use lictor_client::AgentError;
+use lictor_client::ClientError;
 use lictor_mesh::Buckets;
 use lictor_runtime::os::clock;
 use lictor_runtime::os::exhaustion::OncePerMinute;
@@ -223,11 +224,11 @@ impl Upstream {
         }
     }
 
-    pub(crate) fn lookup_failed(&self, error: &AgentError) {
+    pub(crate) fn lookup_failed(&self, error: &ClientError) {
         let mut state = self.state();
         state.is_current = false;
         if state.balancer.values().len() == 0 {
-            state.absence_reason = format!("the lookup fails: {error}");
+            state.absence_reason = format!("the lookup fails: {}", explain(error));
         }
     }
 

@@ -6,6 +6,7 @@ use super::{client, table};
 use clap::{Arg, ArgMatches, Command};
 use client::Client;
 use lictor_base::nearest::nearest;
+use lictor_client::Request;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -27,8 +28,7 @@ struct Check {
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let client = environment.client(matches)?;
     let id = given(matches);
-    let path = format!("/v1/agent/check/run/{}", client::escape(id));
-    client.send_ok(reqwest::Method::PUT, &path, &[], Vec::new()).map_err(refused(&client, id))?;
+    client.send_ok(Request::put("/v1/agent/check/run/").key(id)).map_err(refused(&client, id))?;
     let checks: BTreeMap<String, Check> = client.get("/v1/agent/checks", &[])?;
     let check = checks.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(id)).map(|(_, check)| check);
     let Some(Check { status, output }) = check else {

@@ -5,8 +5,8 @@ use super::verb::{CommandError, Environment, Output};
 use super::{Verb, client, data, format, table};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use lictor_base::json::Members;
+use lictor_client::Request;
 use lictor_config::flags::switch;
-use reqwest::Method;
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -98,13 +98,9 @@ fn write(matches: &ArgMatches, environment: &Environment) -> Result<Output, Comm
     };
     let (id, json) = load(path)?;
     let client = environment.client(matches)?;
-    let response =
-        client.send_blocking(Method::PUT, "/v1/config", &cas_query(matches), json).and_then(|response| match response
-            .status
-        {
-            200 => Ok((client.parse(&response.body)?, response)),
-            _ => Err(response.into()),
-        });
+    let response = client
+        .send_ok(Request::put("/v1/config").queries(cas_query(matches)).body(json))
+        .and_then(|response| Ok((response.json()?, response)));
     if let (true, response) = response.map_err(CommandError::context(format!("Error writing config entry {id}")))? {
         let stderr = response.header("x-lictor-warning").map(|text| format!("Warning: {text}\n")).unwrap_or_default();
         Ok(Output { stderr, ..Output::line(format_args!("Config entry written: {id}")) })
@@ -164,10 +160,10 @@ fn delete(matches: &ArgMatches, environment: &Environment) -> Result<Output, Com
         _ => {}
     }
     let client = environment.client(matches)?;
-    let response = client.send_ok(Method::DELETE, &id.path(), &cas_query(matches), Vec::new());
+    let response = client.send_ok(Request::delete(&id.path()).queries(cas_query(matches)));
     let context = CommandError::context(format!("Error deleting config entry {id}"));
     // Without -cas, the response is an empty object.
-    if response.and_then(|body| client.parse::<Value>(&body)).map_err(context)? == false {
+    if response.and_then(|response| response.json::<Value>()).map_err(context)? == false {
         return Err(CommandError::Refused(format!("Config entry not deleted: {id}")));
     }
     Ok(Output::line(format_args!("Config entry deleted: {id}")))

@@ -4,6 +4,7 @@ use super::args::{flag_value, is_on, text};
 use super::verb::{CommandError, Environment, Output};
 use super::{client, maint};
 use clap::{ArgMatches, Command};
+use lictor_client::Request;
 use lictor_config::flags::switch;
 use reqwest::Method;
 
@@ -36,7 +37,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         (false, _) => (Method::PUT, "draining", "Drained"),
     };
     let client = environment.client(matches)?;
-    if let Err(error) = client.send_ok(method, &path, &query, Vec::new()) {
+    if let Err(error) = client.send_ok(Request::new(method, &path).queries(query)) {
         let unknown = service.filter(|_| error.is_not_found());
         let suggestion =
             unknown.and_then(|id| maint::nearest_service(&client, &id).filter(|suggestion| *suggestion != id));

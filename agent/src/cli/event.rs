@@ -4,6 +4,7 @@ use super::client;
 use super::verb::{CommandError, Environment, Output};
 use crate::cli::args::text;
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use lictor_client::Request;
 use serde::Deserialize;
 use uuid::Uuid;
 
@@ -40,8 +41,8 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let query: Vec<(&str, String)> = filters.filter_map(|name| Some((name, text(name)?.clone()))).collect();
     let client = environment.client(matches)?;
     let context = || CommandError::context("Error firing event");
-    let path = format!("/v1/event/fire/{}", client::escape(name));
-    let response = client.send_ok(reqwest::Method::PUT, &path, &query, body).map_err(context())?;
-    let fired: FiredEvent = client.parse(&response).map_err(context())?;
+    let request = Request::put("/v1/event/fire/").key(name).queries(query).body(body);
+    let response = client.send_ok(request).map_err(context())?;
+    let fired: FiredEvent = response.json().map_err(context())?;
     Ok(Output::line(format_args!("Event ID: {}", fired.id)))
 }

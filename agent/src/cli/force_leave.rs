@@ -5,6 +5,7 @@ use super::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use client::{Client, ClientError};
 use lictor_base::nearest::nearest;
+use lictor_client::Request;
 use lictor_config::flags::switch;
 
 pub(crate) fn arguments(command: Command) -> Command {
@@ -24,7 +25,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let query: Vec<(&str, String)> = flags.map(|name| (name, String::new())).collect();
     let client = environment.client(matches)?;
     let path = format!("/v1/agent/force-leave/{}", client::escape(node));
-    match client.send_ok(reqwest::Method::PUT, &path, &query, Vec::new()) {
+    match client.send_ok(Request::put(&path).queries(query)) {
         Ok(_) => Ok(Output::default()),
         Err(error) => {
             let refused = matches!(error, ClientError::Status { .. });

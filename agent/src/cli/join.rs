@@ -3,6 +3,7 @@
 use super::client;
 use super::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use lictor_client::Request;
 use lictor_config::flags::switch;
 use std::fmt::Write;
 
@@ -24,13 +25,13 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         return Err(CommandError::Usage("At least one address to join must be specified.".to_owned()));
     }
     let wan = matches.get_one::<bool>("wan") == Some(&true);
-    let query: &[(&str, String)] = if wan { &[("wan", "1".to_owned())] } else { &[] };
+    let query: &[(&'static str, String)] = if wan { &[("wan", "1".to_owned())] } else { &[] };
     let client = environment.client(matches)?;
     let mut joined = 0;
     let mut output = Output::default();
     for address in &addresses {
         let path = format!("/v1/agent/join/{}", client::escape(address));
-        match client.send_ok(reqwest::Method::PUT, &path, query, Vec::new()) {
+        match client.send_ok(Request::put(&path).queries(query.to_vec())) {
             Ok(_) => joined += 1,
             Err(error) => {
                 let _ = writeln!(output.stderr, "Error joining address '{address}': {error}");

@@ -5,6 +5,7 @@ use super::client::{self, Client, ClientError};
 use super::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_api::http::wan::MISSING;
+use lictor_client::Request;
 use lictor_config::flags::switch;
 use reqwest::Method;
 use serde::Deserialize;
@@ -69,8 +70,8 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             )
         }
         ([], [(key, method, heading)]) => {
-            let body = json!({ "Key": key }).to_string().into_bytes();
-            let changed = environment.client(matches)?.send_ok(method.clone(), PATH, &[], body);
+            let body = json!({ "Key": key });
+            let changed = environment.client(matches)?.send_ok(Request::new(method.clone(), PATH).json(&body));
             ((*heading).to_owned(), changed.map(|_nothing| (String::new(), String::new())))
         }
         ([], []) => return Err(CommandError::Usage("Give -list, -list-primary, -install, -use or -remove".to_owned())),
@@ -86,16 +87,13 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 pub(super) fn get_from_all<T: DeserializeOwned>(
     client: &Client,
     path: &str,
-    query: &[(&str, String)],
+    query: &[(&'static str, String)],
 ) -> Result<(T, String), ClientError> {
-    let response = client.send_blocking(Method::GET, path, query, Vec::new())?;
-    if response.status != 200 {
-        return Err(response.into());
-    }
+    let response = client.send_ok(Request::get(path).queries(query.to_vec()))?;
     let missing = response.header(MISSING);
     let warning = missing
         .map(|names| format!("Warning: datacenters that did not respond are left out: {}\n", names.replace(',', ", ")));
-    Ok((client.parse(&response.body)?, warning.unwrap_or_default()))
+    Ok((response.json()?, warning.unwrap_or_default()))
 }
 
 fn format_ring(ring: &Ring, primary: bool) -> String {

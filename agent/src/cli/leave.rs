@@ -3,6 +3,7 @@
 use super::client;
 use super::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
+use lictor_client::Request;
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::options(command)
@@ -11,7 +12,7 @@ pub(crate) fn arguments(command: Command) -> Command {
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     environment
         .client(matches)?
-        .send_ok(reqwest::Method::PUT, "/v1/agent/leave", &[], Vec::new())
+        .send_ok(Request::put("/v1/agent/leave"))
         .map_err(CommandError::context("Error leaving"))?;
     Ok(Output::line("Graceful leave complete"))
 }

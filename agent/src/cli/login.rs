@@ -6,6 +6,7 @@ use super::client;
 use super::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_base::cause::cause;
+use lictor_client::Request;
 use lictor_config::encoding::read_text;
 use lictor_runtime::storage::datadir;
 use serde_json::{Map, Value, json};
@@ -49,7 +50,7 @@ pub(crate) fn logout_arguments(command: Command) -> Command {
 pub(crate) fn logout(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     environment
         .client(matches)?
-        .send_ok(reqwest::Method::POST, "/v1/acl/logout", &[], Vec::new())
+        .send_ok(Request::post("/v1/acl/logout"))
         .map_err(CommandError::context("Error destroying token"))?;
     Ok(Output::default())
 }

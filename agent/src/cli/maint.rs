@@ -9,7 +9,7 @@ use clap::{ArgMatches, Command};
 use client::Client;
 use lictor_base::nearest::nearest;
 use lictor_catalog::model::{CheckId, NODE_MAINTENANCE};
-use lictor_client::Response;
+use lictor_client::{Request, Response};
 use lictor_config::flags::switch;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -89,7 +89,7 @@ fn set_maintenance(
         Some(id) => (format!("/v1/agent/service/maintenance/{}", client::escape(id)), "service"),
     };
     let context = format!("Error {} {what} maintenance", if enable { "enabling" } else { "disabling" });
-    if let Err(error) = client.send_ok(reqwest::Method::PUT, &path, &query, Vec::new()) {
+    if let Err(error) = client.send_ok(Request::put(&path).queries(query)) {
         return Err(match service {
             Some(id) if error.is_not_found() => CommandError::context(context)(error).hint(nearest_service(client, id)),
             _ => CommandError::context(context)(error),
@@ -144,13 +144,10 @@ struct Listing {
 
 fn list_maintenance(client: &Client) -> Result<Listing, CommandError> {
     let read = |response: Response| {
-        if response.status != 200 {
-            return Err(response.into());
-        }
-        let checks: BTreeMap<String, Check> = client.parse(&response.body)?;
+        let checks: BTreeMap<String, Check> = response.json()?;
         Ok(Listing { found: from_checks(checks.into_values()), is_filtered: response.is_filtered() })
     };
-    let response = client.send_blocking(reqwest::Method::GET, "/v1/agent/checks", &[], Vec::new());
+    let response = client.send_ok(Request::get("/v1/agent/checks"));
     response.and_then(read).map_err(CommandError::context("Error querying Consul agent"))
 }
 

@@ -5,6 +5,7 @@ use super::terminal;
 use super::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
 use client::StreamEnd;
+use lictor_client::Request;
 use lictor_config::flags::switch;
 use std::io::Write;
 
@@ -29,7 +30,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
     let mut stdout = terminal::stdout();
     let show = |chunk: &[u8]| stdout.write_all(chunk).and_then(|()| stdout.flush());
-    let streamed = environment.client(matches)?.stream("/v1/agent/monitor", &query, show);
+    let streamed = environment.client(matches)?.stream(Request::get("/v1/agent/monitor").queries(query), show);
     match streamed.map_err(CommandError::context("Error starting monitor"))? {
         StreamEnd::Interrupted | StreamEnd::OutputClosed => Ok(Output::default()),
         StreamEnd::Remote => Ok(Output::stderr_line(

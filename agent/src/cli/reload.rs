@@ -4,8 +4,7 @@ use super::client::{self, ClientError};
 use super::format::{self, Format};
 use super::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
-use lictor_client::Response;
-use reqwest::Method;
+use lictor_client::{Request, Response};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -26,7 +25,7 @@ pub(crate) fn arguments(command: Command) -> Command {
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let client = environment.client(matches)?;
     let format = Format::read(matches)?;
-    let response = client.send_blocking(Method::PUT, PATH, &[("report", String::new())], Vec::new());
+    let response = client.send_blocking(Request::put(PATH).query("report", ""));
     if format == Format::Pretty {
         return response.and_then(summary).map_err(CommandError::context("Error reloading"));
     }
@@ -44,9 +43,7 @@ fn summary(response: Response) -> Result<Output, ClientError> {
     if !refused.is_empty() {
         return Err(ClientError::Status { status: response.status, body: refused.join("\n"), missing_rule: None });
     }
-    if response.status != 200 {
-        return Err(response.into());
-    }
+    response.success()?;
     let mut output = Output::line("Configuration reload triggered");
     if !needs_restart.is_empty() {
         output.stderr = format!("Restart the agent to apply: {}\n", needs_restart.join(", "));

@@ -7,6 +7,7 @@ use super::verb::{CommandError, Environment, Output};
 use crate::cli::args::text;
 use clap::{ArgMatches, Command};
 use lictor_api::http::wire::WireTrouble;
+use lictor_client::{Agent as _, Request};
 use lictor_dispatch::dispatch::troubles::{COMPLETED, PATH};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -19,11 +20,8 @@ pub(crate) fn arguments(command: Command) -> Command {
 /// The agent's list of troubles. An agent of an earlier release does not report that its list is incomplete, so an
 /// entry for that is added.
 pub(super) async fn read(client: &Client) -> Result<Vec<WireTrouble>, ClientError> {
-    let response = client.send(reqwest::Method::GET, PATH, &[], Vec::new()).await?;
-    if response.status != 200 {
-        return Err(response.into());
-    }
-    let mut troubles: Vec<WireTrouble> = client.parse(&response.body)?;
+    let response = client.send(Request::get(PATH)).await?.success()?;
+    let mut troubles: Vec<WireTrouble> = response.json()?;
     if response.header(COMPLETED).is_none() {
         let output =
             "The agent is of an earlier release, which reports neither its own problems nor what a token hides.";

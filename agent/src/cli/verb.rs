@@ -98,8 +98,7 @@ impl CommandError {
     /// The rule that the client's token lacks, if that was the reason.
     pub(crate) fn missing_rule(&self) -> Option<&str> {
         match self {
-            Self::Request { source: ClientError::Status { missing_rule, .. }, .. }
-            | Self::Client(ClientError::Status { missing_rule, .. }) => missing_rule.as_deref(),
+            Self::Request { source, .. } | Self::Client(source) => source.missing_rule(),
             Self::DidYouMean(failure, _) => failure.missing_rule(),
             _ => None,
         }

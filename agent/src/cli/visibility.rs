@@ -4,8 +4,7 @@ use super::client::{Client, Options};
 use super::maint;
 use super::verb::{Environment, Output};
 use clap::ArgMatches;
-use reqwest::Method;
-use serde_json::{Value, json};
+use lictor_client::authorize;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The commands whose results ACLs filter, and what a token must read for them.
@@ -62,15 +61,5 @@ pub(super) fn may_read(client: &Client, resources: &[(&str, &str)]) -> Option<bo
 
 /// As [`may_read`], for any kind of access.
 pub(super) fn has_access(client: &Client, access: &str, resources: &[(&str, &str)]) -> Option<bool> {
-    let request: Value = resources
-        .iter()
-        .map(|(resource, name)| json!({"Resource": resource, "Segment": name, "Access": access}))
-        .collect();
-    let response =
-        client.send_blocking(Method::POST, "/v1/internal/acl/authorize", &[], request.to_string().into_bytes()).ok()?;
-    // ACLs are disabled.
-    if response.status == 401 {
-        return Some(true);
-    }
-    Some(client.parse::<Vec<Value>>(&response.body).ok()?.iter().all(|decision| decision["Allow"] == true))
+    client.block_on(authorize(client, access, resources)).ok().map(|allowed| !allowed.contains(&false))
 }

@@ -12,7 +12,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use lictor_base::backoff::Backoff;
 use lictor_base::cursor::Cursor;
 use lictor_base::rng::Rng;
-use lictor_client::Response;
+use lictor_client::{Agent as _, Request, Response};
 use lictor_config::flags::switch;
 use lictor_runtime::os::clock;
 use serde::Deserialize;
@@ -324,7 +324,7 @@ pub(super) async fn poll(
     if pretty {
         query.push(("pretty", String::new()));
     }
-    let response = client.send(reqwest::Method::GET, &watched.path, &query, Vec::new()).await?;
+    let response = client.send(Request::get(&watched.path).queries(query)).await?;
     let missing = response.status == 404
         && response.body.is_empty()
         && matches!(watched.form, PayloadForm::Key | PayloadForm::Keys);

@@ -14,8 +14,9 @@ use crate::{discovery, lookup};
 use futures_util::future::{FutureExt as _, join};
 use futures_util::stream::{self, LocalBoxStream, StreamExt as _};
 use http::StatusCode;
+use lictor_base::time::Instant;
 use lictor_catalog::mesh::{CentralDefaults, ChainTarget, MeshGateway, Proxy, Upstream};
-use lictor_client::{Agent, AgentError, Request, Response};
+use lictor_client::{Agent, ClientError, Request, Response};
 use lictor_mesh::{Data, Leaf, Registration, Resource, Role, Roots, Snapshot, Source};
 use std::sync::Arc;
 use std::time::Duration;
@@ -157,7 +158,7 @@ fn configure(snapshot: &Snapshot, spec: &UpstreamSpec, targets: &mut Targets<'_>
     let config = OutboundConfig::new(targets, spec.listen, false, settings, outbound, datacenter, &mut Vec::new());
     targets.finish();
     if !snapshot.warnings.is_empty() && !config.has_instances() {
-        let error = AgentError::Unavailable(snapshot.warnings.join("; "));
+        let error = ClientError::Unavailable(snapshot.warnings.join("; "));
         config.upstreams().iter().for_each(|upstream| upstream.lookup_failed(&error));
     }
     Ok(config)
@@ -170,9 +171,12 @@ struct TagFilter<A> {
 }
 
 impl<A: Agent> Agent for TagFilter<A> {
-    fn send(&self, mut request: Request) -> impl Future<Output = Result<Response, AgentError>> {
-        request.query.extend(self.tag.clone().map(|tag| ("tag", tag)));
-        self.agent.send(request)
+    fn send(&self, request: Request) -> impl Future<Output = Result<Response, ClientError>> {
+        self.agent.send(request.queries(self.tag.clone().map(|tag| ("tag", tag))))
+    }
+
+    fn now(&self) -> Instant {
+        self.agent.now()
     }
 
     fn sleep(&self, span: Duration) -> impl Future<Output = ()> {

@@ -3,6 +3,7 @@
 use crate::cli::client;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use lictor_client::Request;
 use serde_json::json;
 
 const KINDS: [&str; 6] =
@@ -32,10 +33,9 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if !KINDS.contains(&path) {
         return Err(usage("Unknown token type"));
     }
-    let body = json!({ "Token": secret }).to_string().into_bytes();
     environment
         .client(matches)?
-        .send_ok(reqwest::Method::PUT, &format!("/v1/agent/token/{path}"), &[], body)
+        .send_ok(Request::put(&format!("/v1/agent/token/{path}")).json(&json!({ "Token": secret })))
         .map_err(CommandError::context(format!("Failed to set ACL token {kind:?}")))?;
     Ok(Output::line(format_args!("ACL token {kind:?} set successfully")))
 }

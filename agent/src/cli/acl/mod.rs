@@ -22,6 +22,7 @@ use super::client::{Client, ClientError};
 use super::verb::{CommandError, Output};
 use clap::Arg;
 use lictor_catalog::model::{self, AclPolicy};
+use lictor_client::Request;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
@@ -128,8 +129,7 @@ pub(super) fn send<T: Serialize, U: DeserializeOwned>(
     path: &str,
     value: &T,
 ) -> Result<U, ClientError> {
-    let body = serde_json::to_vec(value).expect("a value with text for keys, in memory");
-    client.parse(&client.send_ok(method, path, &[], body)?)
+    client.send_ok(Request::new(method, path).json(value))?.json()
 }
 
 fn put<T: Serialize, U: DeserializeOwned>(
@@ -171,7 +171,7 @@ fn resolve_id(client: &Client, list: &str, field: &str, kind: &str, start: &str)
 
 /// Deletes a row. Messages call it by its `kind` and `name`.
 fn delete(client: &Client, path: &str, kind: &str, name: &str) -> Result<Output, CommandError> {
-    let deleted = client.send_ok(reqwest::Method::DELETE, path, &[], Vec::new());
+    let deleted = client.send_ok(Request::delete(path));
     deleted.map_err(CommandError::context(format!("Error deleting {kind} {name:?}")))?;
     let mut capitalized = kind.to_owned();
     capitalized[..1].make_ascii_uppercase();

@@ -3,8 +3,10 @@
 mod error;
 mod file_body;
 mod options;
+mod token;
 
-pub(crate) use error::{ClientError, causes};
+pub(crate) use error::causes;
+pub(crate) use lictor_client::{ClientError, escape};
 pub(crate) use options::{Options, leader_options, options, read_token, server_options};
 
 use super::progress::Progress;
@@ -13,20 +15,18 @@ use error::failure;
 use file_body::FileBody;
 use lictor_api::http::acl::FILTERED;
 use lictor_base::cause::cause;
-use lictor_base::sync::lock;
-use lictor_client::Response;
+use lictor_base::time::Instant;
+use lictor_client::{Agent, Request, Response, TIMEOUT};
+use lictor_runtime::os::clock;
 use lictor_runtime::serve::http::local::LocalApi;
 use options::name_override;
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
-use std::borrow::Cow;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
+use token::Token;
 
-/// Longer than an agent holds a request while there is no leader, and longer than a leave may take.
-const TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout of requests that stream until the user stops them.
 const FOREVER: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -37,18 +37,7 @@ pub(crate) const BODY_MAX: usize = 256 << 20;
 /// Keeps an operator's read of a service from being recorded as a dependency.
 pub(crate) const NO_CALLER: (&str, String) = ("caller", String::new());
 
-/// Every character to be escaped in a segment of a path. `/` is kept, for keys.
-const PATH: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~').remove(b'/');
-
-/// Escapes a path, except `/`. In keys it also escapes what an agent would clean away: repeated slashes, `.` and `..`.
-pub(crate) fn escape(path: &str) -> String {
-    let escaped = path.split_inclusive('/').map(|segment| match segment {
-        "/" => "%2F".into(),
-        "." | ".." | "./" | "../" => Cow::Owned(segment.replace('.', "%2E")),
-        segment => Cow::from(utf8_percent_encode(segment, PATH)),
-    });
-    escaped.collect()
-}
+pub(crate) type Query = [(&'static str, String)];
 
 /// How a streamed response ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,10 +52,9 @@ pub(crate) enum StreamEnd {
 /// A client for one agent, with its own runtime.
 pub(crate) struct Client {
     options: Options,
-    /// The latest token from the token file, if that has changed since the start.
-    new_token: std::sync::Mutex<Option<String>>,
+    token: Token,
     http: reqwest::Client,
-    /// Replaces the network for [`Client::send`] inside an agent.
+    /// Replaces the network inside an agent.
     local: Option<LocalApi>,
     runtime: tokio::runtime::Runtime,
     /// Set when ACLs have filtered a response.
@@ -98,8 +86,8 @@ impl Client {
             .build()
             .map_err(|error| broken(format!("cannot start: {}", cause(&error))))?;
         Ok(Self {
+            token: Token::new(&options.token),
             options,
-            new_token: std::sync::Mutex::default(),
             http,
             local: None,
             runtime,
@@ -113,37 +101,35 @@ impl Client {
     }
 
     /// Sends one request and waits for the response. An error status is not an `Err`.
-    pub(crate) fn send_blocking(
-        &self,
-        method: reqwest::Method,
-        path: &str,
-        query: &[(&str, String)],
-        body: Vec<u8>,
-    ) -> Result<Response, ClientError> {
-        self.block_on(self.send(method, path, query, body))
+    pub(crate) fn send_blocking(&self, request: Request) -> Result<Response, ClientError> {
+        self.block_on(self.send(request))
     }
 
-    /// As [`Client::send_blocking`], but asynchronous.
-    pub(crate) async fn send(
-        &self,
-        method: reqwest::Method,
-        path: &str,
-        query: &[(&str, String)],
-        body: Vec<u8>,
-    ) -> Result<Response, ClientError> {
-        let address = self.options.address();
-        let request =
-            self.request(method, path, query).body(body).build().map_err(|error| failure(&address, &error))?;
-        let mut response = match &self.local {
+    /// As [`Self::send_blocking`], but any status other than 200 is an error.
+    pub(crate) fn send_ok(&self, request: Request) -> Result<Response, ClientError> {
+        self.send_blocking(request)?.success()
+    }
+
+    /// Returns when the headers of the response have arrived.
+    async fn execute(&self, request: reqwest::RequestBuilder) -> Result<reqwest::Response, ClientError> {
+        let failed = |error| failure(&self.options.address(), &error);
+        let response = match &self.local {
             Some(api) => api
-                .execute(request)
+                .execute(request.build().map_err(failed)?)
                 .await
                 .map_err(|error| ClientError::Broken { address: "this agent".to_owned(), cause: cause(&error) })?,
-            None => self.http.execute(request).await.map_err(|error| failure(&address, &error))?,
+            None => request.send().await.map_err(failed)?,
         };
-        self.note_filter(&response);
+        self.saw_filtered.fetch_or(response.headers().get(FILTERED).is_some_and(|value| value == "true"), Relaxed);
+        Ok(response)
+    }
+
+    /// Sends a request with this token, and reads the whole response.
+    async fn exchange(&self, token: &str, request: Request) -> Result<Response, ClientError> {
+        let address = self.options.address();
+        let mut response = self.execute(self.build(token, request)).await?;
         let mut body = Vec::new();
-        while let Some(chunk) = response.chunk().await.map_err(|error| failure(&address, &error))? {
+        while let Some(chunk) = self.chunk(&mut response).await? {
             if body.len() + chunk.len() > BODY_MAX {
                 let cause = format!("it is longer than {BODY_MAX} bytes");
                 return Err(ClientError::Decode { address, cause });
@@ -151,19 +137,13 @@ impl Client {
             body.extend_from_slice(&chunk);
         }
         let headers = std::mem::take(response.headers_mut());
-        Ok(Response::new(response.status().as_u16(), headers, body))
+        Ok(Response::new(response.status().as_u16(), headers, body).with_address(address))
     }
 
-    /// Sends a GET whose response is read in chunks, without a timeout.
-    pub(crate) async fn open(&self, path: &str, query: &[(&str, String)]) -> Result<reqwest::Response, ClientError> {
-        let request = self.request(reqwest::Method::GET, path, query).timeout(FOREVER);
-        let response = request.send().await.map_err(|error| failure(&self.options.address(), &error))?;
-        self.note_filter(&response);
-        succeeded(response).await
-    }
-
-    fn note_filter(&self, response: &reqwest::Response) {
-        self.saw_filtered.fetch_or(response.headers().get(FILTERED).is_some_and(|value| value == "true"), Relaxed);
+    /// Sends a request whose response is read in chunks, without a timeout.
+    pub(crate) async fn open(&self, request: Request) -> Result<reqwest::Response, ClientError> {
+        self.reload_token().await;
+        succeeded(self.execute(self.build(&self.token.secret(), request).timeout(FOREVER)).await?).await
     }
 
     /// The next chunk of a response of [`Client::open`]; `None` at its end.
@@ -174,13 +154,12 @@ impl Client {
     /// Streams the response of a GET to `show`, until it ends, `show` fails, or Ctrl-C is pressed.
     pub(crate) fn stream(
         &self,
-        path: &str,
-        query: &[(&str, String)],
+        request: Request,
         mut show: impl FnMut(&[u8]) -> std::io::Result<()>,
     ) -> Result<StreamEnd, ClientError> {
         self.runtime.block_on(async {
             let streamed = async {
-                let mut response = self.open(path, query).await?;
+                let mut response = self.open(request).await?;
                 while let Ok(Some(chunk)) = response.chunk().await {
                     if show(&chunk).is_err() {
                         return Ok(StreamEnd::OutputClosed);
@@ -198,14 +177,13 @@ impl Client {
     /// Passes the whole response of a GET to `take`, in chunks.
     pub(crate) fn fetch(
         &self,
-        path: &str,
-        query: &[(&str, String)],
+        request: Request,
         mut take: impl FnMut(&[u8]) -> std::io::Result<()>,
     ) -> Result<(), ClientError> {
         let address = self.options.address();
         let broken = |error: std::io::Error| ClientError::Broken { address: address.clone(), cause: cause(&error) };
         self.runtime.block_on(async {
-            let mut response = self.open(path, query).await?;
+            let mut response = self.open(request).await?;
             while let Some(chunk) = self.chunk(&mut response).await? {
                 take(&chunk).map_err(broken)?;
             }
@@ -221,56 +199,17 @@ impl Client {
         size: u64,
         progress: Progress,
     ) -> Result<(reqwest::header::HeaderMap, Vec<u8>), ClientError> {
-        let address = self.options.address();
         let body = reqwest::Body::wrap(FileBody { file, left: size, progress });
-        let request = self.request(reqwest::Method::PUT, path, &[]).timeout(FOREVER).body(body);
+        let request = self.build(&self.token.secret(), Request::put(path)).timeout(FOREVER).body(body);
         self.runtime.block_on(async {
-            let response = succeeded(request.send().await.map_err(|error| failure(&address, &error))?).await?;
+            let response = succeeded(self.execute(request).await?).await?;
             // The status already means success, so a body that cannot be read is no error.
             Ok((response.headers().clone(), response.bytes().await.unwrap_or_default().into()))
         })
     }
 
-    /// Reads the token file again, and returns whether its token is new. One that the agent does not know is not used.
-    pub(crate) async fn reload_token(&self) -> Result<bool, ClientError> {
-        const TIMEOUT: Duration = Duration::from_secs(2);
-        // A pipe would block.
-        let Some(path) = self.options.token_file.as_ref().filter(|path| path.is_file() || !path.exists()) else {
-            return Ok(false);
-        };
-        let token = read_token("-token-file", path)?;
-        let new_token = || lock(&self.new_token);
-        if token.is_empty() || token == *new_token().as_ref().unwrap_or(&self.options.token) {
-            return Ok(false);
-        }
-        let request = self.request_with(&token, reqwest::Method::GET, "/v1/acl/token/self", &[]);
-        match request.timeout(TIMEOUT).send().await.map(|response| response.status().as_u16()) {
-            // 401: there are no ACLs.
-            Ok(200 | 401) => Ok(new_token().replace(token.clone()) != Some(token)),
-            _ => Err(ClientError::Option {
-                option: "-token-file",
-                problem: format!("the agent does not confirm the token in {}", path.display()),
-            }),
-        }
-    }
-
-    pub(crate) const fn has_token_file(&self) -> bool {
-        self.options.token_file.is_some()
-    }
-
-    fn request(&self, method: reqwest::Method, path: &str, query: &[(&str, String)]) -> reqwest::RequestBuilder {
-        let new_token = lock(&self.new_token);
-        self.request_with(new_token.as_ref().unwrap_or(&self.options.token), method, path, query)
-    }
-
-    fn request_with(
-        &self,
-        token: &str,
-        method: reqwest::Method,
-        path: &str,
-        query: &[(&str, String)],
-    ) -> reqwest::RequestBuilder {
-        let mut request = self.http.request(method, self.url(path, query));
+    fn build(&self, token: &str, Request { method, path, query, body }: Request) -> reqwest::RequestBuilder {
+        let mut request = self.http.request(method, self.url(&path, &query)).body(body);
         if !token.is_empty() {
             request = request.header("X-Consul-Token", token);
         }
@@ -280,7 +219,7 @@ impl Client {
         request
     }
 
-    fn url(&self, path: &str, query: &[(&str, String)]) -> String {
+    fn url(&self, path: &str, query: &Query) -> String {
         let mut serializer = form_urlencoded::Serializer::new(String::new());
         for (key, value) in query.iter().chain(&self.options.query) {
             if value.is_empty() {
@@ -294,30 +233,13 @@ impl Client {
         format!("{}{path}{mark}{query}", self.options.base)
     }
 
-    /// Sends a request and returns the body. Any status other than 200 is an error.
-    pub(crate) fn send_ok(
-        &self,
-        method: reqwest::Method,
-        path: &str,
-        query: &[(&str, String)],
-        body: Vec<u8>,
-    ) -> Result<Vec<u8>, ClientError> {
-        let response = self.send_blocking(method, path, query, body)?;
-        if response.status == 200 { Ok(response.body.into()) } else { Err(response.into()) }
-    }
-
     /// A GET whose response is JSON.
-    pub(crate) fn get<T: DeserializeOwned>(&self, path: &str, query: &[(&str, String)]) -> Result<T, ClientError> {
-        let body = self.send_ok(reqwest::Method::GET, path, query, Vec::new())?;
-        self.parse(&body)
+    pub(crate) fn get<T: DeserializeOwned>(&self, path: &str, query: &Query) -> Result<T, ClientError> {
+        self.send_ok(Request::get(path).queries(query.to_vec()))?.json()
     }
 
     /// As [`Self::get`]; `None` if the agent knows nothing at this path.
-    pub(crate) fn find<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        query: &[(&str, String)],
-    ) -> Result<Option<T>, ClientError> {
+    pub(crate) fn find<T: DeserializeOwned>(&self, path: &str, query: &Query) -> Result<Option<T>, ClientError> {
         match self.get(path, query) {
             Err(error) if error.is_not_found() => Ok(None),
             result => result.map(Some),
@@ -338,9 +260,46 @@ impl Client {
         reqwest::Url::parse(&self.options.base).ok()?.host_str()?.trim_matches(['[', ']']).parse().ok()
     }
 
-    /// Runs a future on this client's runtime.
+    /// Runs a future on this client's runtime, and meanwhile keeps the token current.
     pub(crate) fn block_on<F: Future>(&self, future: F) -> F::Output {
-        self.runtime.block_on(future)
+        self.runtime.block_on(async {
+            tokio::select! {
+                output = future => output,
+                never = self.poll_token_file() => match never {},
+            }
+        })
+    }
+}
+
+impl Agent for Client {
+    async fn send(&self, mut request: Request) -> Result<Response, ClientError> {
+        self.reload_token().await;
+        let Some(wait) = request.query.iter().position(|(name, _)| *name == "wait") else {
+            return self.exchange(&self.token.secret(), request).await;
+        };
+        // Another token may see other rows at the same index, so a blocking query is repeated with a short wait.
+        loop {
+            if self.token.is_new() {
+                "1s".clone_into(&mut request.query[wait].1);
+            }
+            let token = self.token.secret();
+            tokio::select! {
+                result = self.exchange(&token, request.clone()) => return result,
+                () = self.token.changed.notified() => {}
+            }
+        }
+    }
+
+    fn now(&self) -> Instant {
+        clock::now()
+    }
+
+    async fn sleep(&self, span: Duration) {
+        tokio::time::sleep(span).await;
+    }
+
+    fn token_version(&self) -> u64 {
+        self.token.version.get()
     }
 }
 

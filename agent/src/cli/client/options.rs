@@ -1,10 +1,10 @@
 //! How to reach the agent: the flags and environment variables of all client commands.
 
-use super::error::ClientError;
 use clap::{Arg, ArgMatches, Command};
 use lictor_api::http::bridge::Connection;
 use lictor_base::boolean::parse_bool;
 use lictor_base::cause::cause;
+use lictor_client::ClientError;
 use lictor_config::dial::with_host;
 use lictor_config::encoding::read_text;
 use lictor_config::flags::switch;

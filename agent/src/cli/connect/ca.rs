@@ -7,10 +7,10 @@ use clap::{ArgMatches, Command};
 use lictor_base::cause::cause;
 use lictor_base::json::same;
 use lictor_base::nearest::nearest;
+use lictor_client::Request;
 use lictor_config::flags::switch;
 use lictor_config::signing::VAULT;
 use lictor_config::vault;
-use reqwest::Method;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
@@ -55,7 +55,7 @@ fn set(matches: &ArgMatches, environment: &Environment) -> Result<Output, Comman
     let stderr = warnings(&config);
     let body = Value::from(config).to_string().into_bytes();
     let context = CommandError::context("Error setting CA configuration");
-    environment.client(matches)?.send_ok(Method::PUT, PATH, &[], body).map_err(context)?;
+    environment.client(matches)?.send_ok(Request::put(PATH).body(body)).map_err(context)?;
     Ok(Output { stderr, ..Output::line("Configuration updated!") })
 }
 

@@ -6,6 +6,7 @@ use super::{Settings, print_step, print_warning};
 use crate::cli::client::{Client, ClientError};
 use lictor_api::http::wire::rfc3339;
 use lictor_base::time::format_duration;
+use lictor_client::{Agent as _, Request};
 use lictor_runtime::os::clock;
 use lictor_runtime::os::signals::{Signal, Signals};
 use std::io::{self, Write as _};
@@ -112,8 +113,8 @@ impl Recorder<'_> {
     }
 
     async fn get(&self, path: &str) -> Result<Vec<u8>, ClientError> {
-        let response = self.client.send(reqwest::Method::GET, path, &[("pretty", String::new())], Vec::new()).await?;
-        if response.status == 200 { Ok(response.body.into()) } else { Err(response.into()) }
+        let response = self.client.send(Request::get(path).query("pretty", "")).await?;
+        Ok(response.success()?.body.into())
     }
 
     /// Captures the metrics at each interval, as a sequence of JSON objects.
@@ -151,7 +152,7 @@ impl Recorder<'_> {
         let following = async {
             let mut file = if self.wants(Target::Logs) { self.bundle.file("consul.log")? } else { return Ok(()) };
             loop {
-                match self.client.open("/v1/agent/monitor", &query).await {
+                match self.client.open(Request::get("/v1/agent/monitor").queries(query.clone())).await {
                     Ok(mut response) => {
                         while let Ok(Some(chunk)) = response.chunk().await {
                             file.write_all(&chunk)?;

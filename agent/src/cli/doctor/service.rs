@@ -12,6 +12,7 @@ use lictor_api::conditions::BLOCKING_WRITES;
 use lictor_api::http::wire::WireTrouble;
 use lictor_base::nearest::nearest;
 use lictor_catalog::model::{CheckId, ConditionKind};
+use lictor_client::Request;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::Value;
@@ -95,17 +96,9 @@ struct Catalog {
 impl Catalog {
     fn read(client: &Client, name: &str) -> Result<Self, ClientError> {
         let path = format!("/v1/health/service/{}", client::escape(name));
-        let response = client.send_blocking(
-            reqwest::Method::GET,
-            &path,
-            &[("stale", String::new()), client::NO_CALLER],
-            Vec::new(),
-        )?;
-        if response.status != 200 {
-            return Err(response.into());
-        }
+        let response = client.send_ok(Request::get(&path).queries([("stale", String::new()), client::NO_CALLER]))?;
         Ok(Self {
-            instances: client.parse(&response.body)?,
+            instances: response.json()?,
             is_filtered: response.is_filtered(),
             has_leader: response.header("x-consul-knownleader") == Some("true"),
         })

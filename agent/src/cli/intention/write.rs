@@ -7,8 +7,8 @@ use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_base::cause::cause;
 use lictor_base::json::{BadField, Object};
+use lictor_client::Request;
 use lictor_config::flags::switch;
-use reqwest::Method;
 use serde_json::{Map, Value, json};
 
 pub(super) fn create_arguments(command: Command) -> Command {
@@ -61,12 +61,12 @@ fn store(client: &Client, intention: &Intention, body: &Value, replace: bool) ->
     let previous = if replace { client.find::<Intention>(EXACT_PATH, &query) } else { Ok(None) };
     let Some(previous) = previous.map_err(context("looking up intention for replacement"))? else {
         let context = CommandError::context(format!("Error creating intention {:?}", intention.to_string()));
-        return client.send_ok(Method::POST, PATH, &[], body).map(|_| true).map_err(context);
+        return client.send_ok(Request::post(PATH).body(body)).map(|_| true).map_err(context);
     };
     // One that was written as a config entry has no id.
     let replaced = match previous.id.as_str() {
-        "" => client.send_ok(Method::PUT, EXACT_PATH, &query, body),
-        id => client.send_ok(Method::PUT, &id_path(id), &[], body),
+        "" => client.send_ok(Request::put(EXACT_PATH).queries(query).body(body)),
+        id => client.send_ok(Request::put(&id_path(id)).body(body)),
     };
     replaced.map(|_| false).map_err(context("replacing intention"))
 }
@@ -123,6 +123,6 @@ pub(super) fn delete(matches: &ArgMatches, environment: &Environment) -> Result<
         _ => return Err(CommandError::Usage("command requires exactly 1 or 2 arguments".to_owned())),
     };
     let context = CommandError::context("Error deleting the intention");
-    environment.client(matches)?.send_ok(Method::DELETE, &path, &query, Vec::new()).map_err(context)?;
+    environment.client(matches)?.send_ok(Request::delete(&path).queries(query)).map_err(context)?;
     Ok(Output::line("Intention deleted."))
 }

@@ -3,6 +3,7 @@
 use crate::cli::client;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command, value_parser};
+use lictor_client::Request;
 use lictor_config::flags::switch;
 
 pub(crate) fn arguments(command: Command) -> Command {
@@ -42,8 +43,8 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let client = environment.client(matches)?;
     let what = if on("recurse") { "prefix" } else { "key" };
     let context = || CommandError::context(format!("Error! Did not delete {what} {key}"));
-    let body = client.send_ok(reqwest::Method::DELETE, &super::path(key), &query, Vec::new()).map_err(context())?;
-    let done: bool = client.parse(&body).map_err(context())?;
+    let response = client.send_ok(Request::delete(&super::path(key)).queries(query)).map_err(context())?;
+    let done: bool = response.json().map_err(context())?;
     match (done, on("recurse")) {
         (true, true) => Ok(Output::line(format_args!("Success! Deleted keys with prefix: {key}"))),
         (true, false) => Ok(Output::line(format_args!("Success! Deleted key: {key}"))),

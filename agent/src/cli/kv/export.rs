@@ -5,6 +5,7 @@ use crate::cli::client::{self, BODY_MAX, ClientError};
 use crate::cli::progress::Progress;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
+use lictor_client::Request;
 use serde::{Deserialize, Serialize};
 
 pub(crate) fn arguments(command: Command) -> Command {
@@ -28,7 +29,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let client = environment.client(matches)?;
     let progress = Progress::unbounded("exporting");
     let mut body = Vec::new();
-    let fetched = client.fetch(&super::path(prefix), &[("recurse", String::new())], |chunk| {
+    let fetched = client.fetch(Request::get(&super::path(prefix)).query("recurse", ""), |chunk| {
         if body.len() + chunk.len() > BODY_MAX {
             let text = format!("it is longer than {BODY_MAX} bytes: export by longer prefixes, or use snapshot save");
             return Err(std::io::Error::other(text));

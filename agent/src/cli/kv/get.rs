@@ -6,6 +6,7 @@ use crate::cli::verb::{CommandError, Environment, Output};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Arg, ArgMatches, Command};
+use lictor_client::Request;
 use lictor_config::flags::switch;
 use serde::{Deserialize, Serialize};
 
@@ -59,18 +60,17 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         query.push(("recurse", String::new()));
     }
     let context = || CommandError::context("Error querying Consul agent");
-    let response =
-        client.send_blocking(reqwest::Method::GET, &super::path(key), &query, Vec::new()).map_err(context())?;
+    let response = client.send_blocking(Request::get(&super::path(key)).queries(query)).map_err(context())?;
     match response.status {
         200 if on("keys") => {
-            let keys: Vec<String> = client.parse(&response.body).map_err(context())?;
+            let keys: Vec<String> = response.json().map_err(context())?;
             if json {
                 return Ok(format::json(&keys));
             }
             Ok(Output::text(keys.into_iter().fold(String::new(), |all, key| all + &key + "\n")))
         }
         200 => {
-            let pairs: Vec<Pair> = client.parse(&response.body).map_err(context())?;
+            let pairs: Vec<Pair> = response.json().map_err(context())?;
             if json {
                 return Ok(format::json(&pairs));
             }

@@ -10,6 +10,7 @@ use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
 use lictor_base::json::{Object, same};
 use lictor_base::nearest::nearest;
+use lictor_client::Request;
 use lictor_config::encoding::base64;
 use lictor_config::encoding::decode;
 use serde_json::{Value, json};
@@ -130,11 +131,11 @@ fn write(client: &client::Client, batch: &[Entry]) -> Result<(), CommandError> {
         let query = [("flags", entry.flags.to_string())];
         let value = base64(&entry.value).unwrap_or_default();
         let path = format!("/v1/kv/{}", client::escape(key));
-        return client.send_ok(reqwest::Method::PUT, &path, &query, value).map(drop).map_err(context());
+        return client.send_ok(Request::put(&path).queries(query).body(value)).map(drop).map_err(context());
     }
     let operation = |Entry { key, flags, value }: &Entry| json!({"KV": {"Verb": "set", "Key": key, "Flags": flags, "Value": value}});
     let body = Value::from_iter(batch.iter().map(operation)).to_string().into_bytes();
-    client.send_ok(reqwest::Method::PUT, "/v1/txn", &[], body).map(drop).map_err(context())
+    client.send_ok(Request::put("/v1/txn").body(body)).map(drop).map_err(context())
 }
 
 /// Data from files and pipes: see [`crate::malformed`].

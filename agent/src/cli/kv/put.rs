@@ -5,6 +5,7 @@ use crate::cli::verb::{CommandError, Environment, Output};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Arg, ArgMatches, Command, value_parser};
+use lictor_client::Request;
 use lictor_config::flags::switch;
 
 pub(crate) fn arguments(command: Command) -> Command {
@@ -59,8 +60,8 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let value = read_value(words.get(1).map_or("", String::as_str), on("base64"))?;
     let client = environment.client(matches)?;
     let context = || CommandError::context("Error! Failed writing data");
-    let body = client.send_ok(reqwest::Method::PUT, &super::path(key), &query, value).map_err(context())?;
-    let done: bool = client.parse(&body).map_err(context())?;
+    let response = client.send_ok(Request::put(&super::path(key)).queries(query).body(value)).map_err(context())?;
+    let done: bool = response.json().map_err(context())?;
     outcome(key, done, on("acquire"), on("release"), cas)
 }
 

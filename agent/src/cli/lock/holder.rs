@@ -1,12 +1,11 @@
 //! A contender for a lock: keeps a session alive, and sends the requests of [`Slots`] to acquire, watch and release a
 //! slot. Starts no program and prints nothing.
 
-use super::slots::{ConflictError, LockState, Request, Row, Slots};
-use crate::cli::client::{Client, ClientError, escape};
+use super::slots::{ConflictError, LockState, Row, Slots};
+use crate::cli::client::{Client, ClientError};
 use lictor_base::backoff::Backoff;
 use lictor_base::cursor::Cursor;
-use lictor_client::Response;
-use reqwest::Method;
+use lictor_client::{Agent as _, Request, Response};
 use serde::Deserialize;
 use std::pin::Pin;
 use std::time::Duration;
@@ -72,14 +71,13 @@ impl<'a> LockHolder<'a> {
         }
         session["TTL"] = format!("{}s", TTL.as_secs()).into();
         let lease = SessionLease::begin();
-        let body = session.to_string().into_bytes();
-        let mut response = client.send(Method::PUT, "/v1/session/create", &[], body).await?;
+        let mut response = client.send(Request::put("/v1/session/create").json(&session)).await?;
         if response.body.ends_with(b"Missing node registration") {
             let remedy = ": a session needs this agent's node in the catalog; for another datacenter, use one of its agents with -http-addr";
             response.body = [&response.body, remedy.as_bytes()].concat().into();
         }
         let response = accepted(response)?;
-        let Created { id } = client.parse(&response.body)?;
+        let Created { id } = response.json()?;
         Ok((Self { client, slots: slots(id), retries }, lease))
     }
 
@@ -103,8 +101,7 @@ impl<'a> LockHolder<'a> {
         let session = self.slots.session();
         loop {
             let lease = SessionLease::begin();
-            let path = format!("/v1/session/renew/{session}");
-            match self.client.send(Method::PUT, &path, &[], Vec::new()).await.and_then(accepted) {
+            match self.client.send(Request::put("/v1/session/renew/").name(session)).await.and_then(accepted) {
                 Ok(_) => return Ok(lease),
                 Err(error) if error.is_not_found() => return Err(LockError::SessionEnded(session.to_owned())),
                 Err(error) if error.is_temporary() => sleep(RETRY_DELAY).await,
@@ -117,7 +114,7 @@ impl<'a> LockHolder<'a> {
     /// each time that it is read.
     pub(crate) async fn acquire(&self, observe: impl Fn(&[u8])) -> Result<String, LockError> {
         if let Some(enter) = self.slots.enter()
-            && !self.write(&enter).await?
+            && !self.write(enter).await?
         {
             return Err(LockError::Contender(self.slots.own_key()));
         }
@@ -132,7 +129,7 @@ impl<'a> LockHolder<'a> {
                 return self.sequencer().await;
             }
             if self.slots.is_free(&state) {
-                if self.write(&self.slots.take(&state)).await? {
+                if self.write(self.slots.take(&state)).await? {
                     return self.sequencer().await;
                 }
                 wait = WAIT_REFUSED;
@@ -148,11 +145,9 @@ impl<'a> LockHolder<'a> {
             session: String,
         }
         let key = self.slots.own_key();
-        let query = [("consistent", String::new())];
-        let response =
-            self.send_with_retries(Method::GET, &format!("/v1/lock/sequencer/{}", escape(&key)), &query, &[]).await?;
+        let response = self.send(Request::get("/v1/lock/sequencer/").key(&key).query("consistent", "")).await?;
         if response.status == 200 {
-            let held: Held = self.client.parse(&response.body)?;
+            let held: Held = response.json()?;
             if held.session == self.slots.session() {
                 return Ok(held.sequencer);
             }
@@ -162,7 +157,7 @@ impl<'a> LockHolder<'a> {
 
     /// Replaces the value of a lock of [`Slots::with_value`] that this session holds.
     pub(crate) async fn store(&self, value: Vec<u8>) -> Result<(), LockError> {
-        if self.write(&self.slots.store(value)).await? { Ok(()) } else { Err(LockError::Taken(self.slots.lock_key())) }
+        if self.write(self.slots.store(value)).await? { Ok(()) } else { Err(LockError::Taken(self.slots.lock_key())) }
     }
 
     /// Watches the slot. Returns the reason why it is lost. `observe`: as for [`LockHolder::acquire`].
@@ -185,8 +180,7 @@ impl<'a> LockHolder<'a> {
 
     async fn release_and_destroy(&self) -> Result<bool, LockError> {
         let left = self.leave().await;
-        let path = format!("/v1/session/destroy/{}", self.slots.session());
-        self.send_with_retries(Method::PUT, &path, &[], &[]).await?;
+        self.send(Request::put("/v1/session/destroy/").name(self.slots.session())).await?;
         left
     }
 
@@ -194,11 +188,11 @@ impl<'a> LockHolder<'a> {
         loop {
             let state = self.read_state(&mut START.clone(), WAIT).await?;
             if self.slots.is_held(&state) {
-                self.write(&self.slots.leave(&state)).await?;
+                self.write(self.slots.leave(&state)).await?;
                 continue;
             }
             return match self.slots.delete_if_unused(&state) {
-                Some(sweep) => self.write(&sweep).await,
+                Some(sweep) => self.write(sweep).await,
                 None => Ok(state.is_unused()),
             };
         }
@@ -207,35 +201,26 @@ impl<'a> LockHolder<'a> {
     /// The holders. If the cursor has an index, waits until it differs or the wait is over.
     async fn read_state(&self, cursor: &mut Cursor, wait: &str) -> Result<LockState, LockError> {
         sleep(cursor.delay()).await;
-        let Request { method, key, mut query, body } = self.slots.read_state();
-        query.push(("consistent", String::new()));
+        let mut request = self.slots.read_state();
         if let Some(index) = cursor.index() {
-            query.extend([("index", index.to_string()), ("wait", wait.to_owned())]);
+            request = request.query("index", index).query("wait", wait);
         }
-        let response = self.send_with_retries(method, &format!("/v1/kv/{}", escape(&key)), &query, &body).await?;
-        let rows: Vec<Row> = if response.status == 404 { Vec::new() } else { self.client.parse(&response.body)? };
+        let response = self.send(request).await?;
+        let rows: Vec<Row> = if response.status == 404 { Vec::new() } else { response.json()? };
         cursor.advance(response.index());
         Ok(self.slots.read(&rows)?)
     }
 
     /// Sends a write, and returns whether it was applied.
-    async fn write(&self, request: &Request) -> Result<bool, LockError> {
-        let path = format!("/v1/kv/{}", escape(&request.key));
-        let response = self.send_with_retries(request.method.clone(), &path, &request.query, &request.body).await?;
-        Ok(self.client.parse(&response.body)?)
+    async fn write(&self, request: Request) -> Result<bool, LockError> {
+        Ok(self.send(request).await?.json()?)
     }
 
     /// Sends a request, and repeats it after temporary failures. All requests are safe to repeat.
-    async fn send_with_retries(
-        &self,
-        method: Method,
-        path: &str,
-        query: &[(&str, String)],
-        body: &[u8],
-    ) -> Result<Response, ClientError> {
+    async fn send(&self, request: Request) -> Result<Response, ClientError> {
         let mut failures = 0;
         loop {
-            let response = self.client.send(method.clone(), path, query, body.to_vec()).await.and_then(accepted);
+            let response = self.client.send(request.clone()).await.and_then(accepted);
             match response {
                 Err(error) if error.is_temporary() && failures < self.retries => failures += 1,
                 other => return other,
@@ -247,9 +232,5 @@ impl<'a> LockHolder<'a> {
 
 /// Accepts 200, and a 404 that means that there is no such key.
 fn accepted(response: Response) -> Result<Response, ClientError> {
-    match response.status {
-        200 => Ok(response),
-        404 if response.body.is_empty() => Ok(response),
-        _ => Err(response.into()),
-    }
+    if response.is_missing_key() { Ok(response) } else { response.success() }
 }

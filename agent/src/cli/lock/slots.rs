@@ -8,10 +8,11 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use reqwest::Method;
+use lictor_client::Request;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+const KV: &str = "/v1/kv/";
 /// Flags of the key of a lock.
 const LOCK_FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
 /// Flags of the keys of a semaphore.
@@ -52,15 +53,6 @@ impl Row {
 struct Holders {
     limit: u32,
     holders: Option<BTreeMap<String, bool>>,
-}
-
-/// A request to the agent.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Request {
-    pub(super) method: Method,
-    pub(super) key: String,
-    pub(super) query: Vec<(&'static str, String)>,
-    pub(super) body: Vec<u8>,
 }
 
 /// The current holders.
@@ -127,11 +119,12 @@ impl Slots {
 
     /// Reads all keys that show the holders.
     pub(super) fn read_state(&self) -> Request {
+        let request = Request::get(KV).query("consistent", "");
         if self.is_mutex() {
-            return Request { method: Method::GET, key: self.lock_key(), query: Vec::new(), body: Vec::new() };
+            request.key(&self.key)
+        } else {
+            request.key(&format!("{}/", self.prefix)).query("recurse", "")
         }
-        let query = vec![("recurse", String::new())];
-        Request { method: Method::GET, key: format!("{}/", self.prefix), query, body: Vec::new() }
     }
 
     /// Decodes the response to [`Slots::read_state`].
@@ -177,7 +170,7 @@ impl Slots {
 
     /// Creates the contender's key, which must exist before a slot is taken, and is deleted with the session.
     pub(super) fn enter(&self) -> Option<Request> {
-        (!self.is_mutex()).then(|| self.put(self.own_key(), ("acquire", self.session.clone()), Vec::new()))
+        (!self.is_mutex()).then(|| self.put(&self.own_key()).query("acquire", &self.session))
     }
 
     /// Takes a free slot. `false`: another session was faster, or the lock's delay after a lost holder is not over.
@@ -190,37 +183,30 @@ impl Slots {
 
     /// Writes the value of a lock with one slot. `false`: another session holds it.
     pub(super) fn store(&self, value: Vec<u8>) -> Request {
-        self.put(self.lock_key(), ("acquire", self.session.clone()), value)
+        self.put(&self.key).query("acquire", &self.session).body(value)
     }
 
     /// Releases the slot. `false`: another session was faster.
     pub(super) fn leave(&self, state: &LockState) -> Request {
         if self.is_mutex() {
-            return self.put(self.lock_key(), ("release", self.session.clone()), state.value.clone());
+            return self.put(&self.key).query("release", &self.session).body(state.value.clone());
         }
         self.list(state, state.holders.iter().filter(|holder| **holder != self.session))
     }
 
     /// Removes the lock's key if it is unused. `false`: another session came meanwhile.
     pub(super) fn delete_if_unused(&self, state: &LockState) -> Option<Request> {
-        (state.index > 0 && state.is_unused() && !self.keeps_value).then(|| Request {
-            method: Method::DELETE,
-            key: self.lock_key(),
-            query: vec![("cas", state.index.to_string())],
-            body: Vec::new(),
-        })
+        let is_obsolete = state.index > 0 && state.is_unused() && !self.keeps_value;
+        is_obsolete.then(|| Request::delete(KV).key(&self.key).query("cas", state.index))
     }
 
-    fn put(&self, key: String, condition: (&'static str, String), body: Vec<u8>) -> Request {
-        let query = vec![("flags", self.flags().to_string()), condition];
-        Request { method: Method::PUT, key, query, body }
+    fn put(&self, key: &str) -> Request {
+        Request::put(KV).key(key).query("flags", self.flags())
     }
 
     fn list<'a>(&self, state: &LockState, holders: impl Iterator<Item = &'a String>) -> Request {
         let holders = holders.map(|holder| (holder.clone(), true)).collect();
-        let list = Holders { limit: self.limit, holders: Some(holders) };
-        let body = serde_json::to_vec(&list).expect("a number and a map from text have JSON");
-        self.put(self.lock_key(), ("cas", state.index.to_string()), body)
+        self.put(&self.key).query("cas", state.index).json(&Holders { limit: self.limit, holders: Some(holders) })
     }
 }
 
@@ -265,7 +251,7 @@ mod tests {
     fn shown(request: &Request) -> String {
         let query: Vec<String> = request.query.iter().map(|(name, value)| format!("{name}={value}")).collect();
         let body = String::from_utf8_lossy(&request.body);
-        format!("{} {}?{} {body}", request.method, request.key, query.join("&"))
+        format!("{} {}?{} {body}", request.method, &request.path[KV.len()..], query.join("&"))
     }
 
     #[test]
@@ -274,7 +260,7 @@ mod tests {
         let free = slots.read(&[]).expect("nothing is there");
         assert!(slots.is_free(&free) && !slots.is_held(&free));
         assert_eq!(slots.enter(), None);
-        assert_eq!(shown(&slots.read_state()), "GET p/.lock? ");
+        assert_eq!(shown(&slots.read_state()), "GET p/.lock?consistent= ");
         assert_eq!(shown(&slots.take(&free)), "PUT p/.lock?flags=3304740253564472344&acquire=me ");
         let row = |session: &str| {
             rows(&format!(
@@ -306,7 +292,7 @@ mod tests {
     #[test]
     fn a_semaphore_is_a_list_of_living_contenders() {
         let slots = Slots::new("p", 2, "me".to_owned());
-        assert_eq!(shown(&slots.read_state()), "GET p/?recurse= ");
+        assert_eq!(shown(&slots.read_state()), "GET p/?consistent=&recurse= ");
         let enter = slots.enter().expect("a contender's key");
         assert_eq!(shown(&enter), "PUT p/me?flags=16210313421097356768&acquire=me ");
         let none = slots.read(&semaphore("", &["me"])).expect("an empty list");

@@ -7,9 +7,9 @@ use crate::cli::format::{self, Format};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_api::http::bridge::Status;
+use lictor_client::Request;
 use lictor_config::flags::switch;
-use reqwest::Method;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::time::Duration;
 
 const PATH: &str = "/v1/operator/bridge";
@@ -55,12 +55,10 @@ fn start(matches: &ArgMatches, environment: &Environment) -> Result<Output, Comm
         connection.token = token;
     }
     let client = environment.client(matches)?;
-    client.send_ok(Method::PUT, PATH, &[], json!(connection).to_string().into_bytes()).map_err(
-        |error| match error {
-            ClientError::Status { status: 403, missing_rule: None, .. } => CommandError::context(UNKNOWN_TOKEN)(error),
-            _ => error.into(),
-        },
-    )?;
+    client.send_ok(Request::put(PATH).json(&connection)).map_err(|error| match error {
+        ClientError::Status { status: 403, missing_rule: None, .. } => CommandError::context(UNKNOWN_TOKEN)(error),
+        _ => error.into(),
+    })?;
     Ok(format_status(&wait(&client, is_known)?))
 }
 
@@ -76,7 +74,7 @@ fn status(matches: &ArgMatches, environment: &Environment) -> Result<Output, Com
 }
 
 fn confirm(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    environment.client(matches)?.send_ok(Method::PUT, &format!("{PATH}/confirm"), &[], Vec::new())?;
+    environment.client(matches)?.send_ok(Request::put(&format!("{PATH}/confirm")))?;
     Ok(Output::line("The next comparison may remove most mirrors."))
 }
 
@@ -98,7 +96,7 @@ fn finish(matches: &ArgMatches, environment: &Environment) -> Result<Output, Com
             "The move was not finished: {objection}. Correct that, or add -force."
         )));
     }
-    client.send_ok(Method::PUT, &format!("{PATH}/finish"), &[], Vec::new())?;
+    client.send_ok(Request::put(&format!("{PATH}/finish")))?;
     let Status { phase, last_error, .. } = wait(&client, |status| status.phase != "finishing")?;
     if phase != "finished" {
         let cause = last_error.unwrap_or_else(|| "the leader has changed; try again".to_owned());
@@ -122,7 +120,7 @@ fn stop(matches: &ArgMatches, environment: &Environment) -> Result<Output, Comma
             return Err(CommandError::Refused(format!("{effect}: move them back first, or add -force")));
         }
     }
-    client.send_ok(Method::DELETE, PATH, &[], Vec::new())?;
+    client.send_ok(Request::delete(PATH))?;
     match wait(&client, |status| status.phase != "stopping")?.last_error {
         Some(error) => Err(CommandError::Refused(format!(
             "The bridge has stopped, but {error}. Start and stop it again once Consul responds."

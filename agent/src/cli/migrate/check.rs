@@ -10,6 +10,7 @@ use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use lictor_catalog::Store;
 use lictor_catalog::mesh::Kind;
+use lictor_client::Request;
 use lictor_config::{AgentArgs, Host};
 use lictor_migrate::report::Report;
 use lictor_migrate::snapshot::{self, Snapshot, Target};
@@ -137,7 +138,7 @@ fn download(consul: &Client, target: Target<'_>) -> Result<Result<Snapshot, snap
         let unpacked = scope.spawn(|| snapshot::unpack(std::io::BufReader::new(reader), target));
         let progress = Progress::unbounded("reading");
         let mut is_refused = false;
-        let fetched = consul.fetch("/v1/snapshot", &[], |chunk| {
+        let fetched = consul.fetch(Request::get("/v1/snapshot"), |chunk| {
             progress.inc(chunk.len() as u64);
             writer.write_all(chunk).inspect_err(|_| is_refused = true)
         });

@@ -11,6 +11,7 @@ use clap::{ArgMatches, Command};
 use lictor_catalog::bridge::MIRROR;
 use lictor_catalog::mesh::Kind;
 use lictor_catalog::model::{AclPolicy, SERF_HEALTH};
+use lictor_client::Request;
 use lictor_migrate::SERVERS_SERVICE;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -349,7 +350,7 @@ fn keys(client: &Client, prefix: &str) -> Result<Vec<Value>, ClientError> {
     Ok(rows)
 }
 
-fn list(client: &Client, path: &str, query: &[(&str, String)]) -> Result<Vec<Value>, ClientError> {
+fn list(client: &Client, path: &str, query: &[(&'static str, String)]) -> Result<Vec<Value>, ClientError> {
     Ok(get::<Option<Vec<Value>>>(client, path, query)?.flatten().unwrap_or_default())
 }
 
@@ -357,18 +358,18 @@ fn list(client: &Client, path: &str, query: &[(&str, String)]) -> Result<Vec<Val
 fn get<T: serde::de::DeserializeOwned>(
     client: &Client,
     path: &str,
-    query: &[(&str, String)],
+    query: &[(&'static str, String)],
 ) -> Result<Option<T>, ClientError> {
-    let response = client.send_blocking(reqwest::Method::GET, path, query, Vec::new())?;
+    let response = client.send_blocking(Request::get(path).queries(query.to_vec()))?;
     match response.status {
         200 | 404 if response.is_filtered() => Err(ClientError::Option {
             option: "-token",
             problem: "it cannot read all of them; use a management token".to_owned(),
         }),
-        200 => client.parse(&response.body).map(Some),
+        200 => response.json().map(Some),
         401 if response.body.starts_with(b"ACL support disabled") => Ok(None),
         404 => Ok(None),
-        400 | 500 if response.reason().contains("invalid config entry kind") => Ok(None),
+        400 | 500 if String::from_utf8_lossy(&response.body).contains("invalid config entry kind") => Ok(None),
         500 if response.body.ends_with(b"Connect must be enabled in order to use this endpoint") => Ok(None),
         _ => Err(response.into()),
     }

@@ -6,6 +6,7 @@ use crate::cli::format::{self, Format};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_base::time::parse_duration;
+use lictor_client::Request;
 use lictor_config::flags::switch;
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -93,10 +94,9 @@ pub(crate) fn set_config(matches: &ArgMatches, environment: &Environment) -> Res
         client.get(PATH, &[]).map_err(CommandError::context("Error querying Autopilot configuration"))?;
     settings.extend(given);
     let index = settings.get("ModifyIndex").and_then(Value::as_u64).unwrap_or_default();
-    let body = Value::Object(settings).to_string().into_bytes();
     let set = client
-        .send_ok(reqwest::Method::PUT, PATH, &[("cas", index.to_string())], body)
-        .and_then(|response| client.parse::<bool>(&response))
+        .send_ok(Request::put(PATH).query("cas", index).json(&settings))
+        .and_then(|response| response.json::<bool>())
         .map_err(CommandError::context("Error setting Autopilot configuration"))?;
     if set {
         Ok(Output::line("Configuration updated!"))

@@ -4,6 +4,7 @@ use crate::cli::format::{self, Format};
 use crate::cli::verb::{CommandError, Environment, Output};
 use crate::cli::{client, table};
 use clap::{Arg, ArgMatches, Command};
+use lictor_client::Request;
 use lictor_config::flags::switch;
 use serde::{Deserialize, Serialize};
 use std::io::{IsTerminal, Write};
@@ -39,7 +40,7 @@ pub(crate) fn remove_peer(matches: &ArgMatches, environment: &Environment) -> Re
     };
     environment
         .client(matches)?
-        .send_ok(reqwest::Method::DELETE, "/v1/operator/raft/peer", &[(name, value.clone())], Vec::new())
+        .send_ok(Request::delete("/v1/operator/raft/peer").query(name, &value))
         .map_err(CommandError::context("Error removing peer"))?;
     Ok(Output::line(format_args!("Removed peer with {name} {value:?}")))
 }
@@ -59,7 +60,7 @@ pub(crate) fn transfer_leader(matches: &ArgMatches, environment: &Environment) -
     let id = matches.get_one::<String>("id").map(|id| ("id", id.clone()));
     environment
         .client(matches)?
-        .send_ok(reqwest::Method::POST, "/v1/operator/raft/transfer-leader", id.as_slice(), Vec::new())
+        .send_ok(Request::post("/v1/operator/raft/transfer-leader").queries(id))
         .map_err(CommandError::context("Error transferring leadership"))?;
     Ok(Output::line("Success"))
 }
@@ -105,9 +106,7 @@ pub(crate) fn recover(matches: &ArgMatches, environment: &Environment) -> Result
             return Ok(Output::text(format!("{plan}\n{again}")));
         }
     };
-    client
-        .send_ok(reqwest::Method::PUT, path, &[("confirm", code)], Vec::new())
-        .map_err(CommandError::context("Nothing is recovered"))?;
+    client.send_ok(Request::put(path).query("confirm", code)).map_err(CommandError::context("Nothing is recovered"))?;
     let mut done =
         "Recovered: this server leads. Add new servers; each becomes a voter once it has been well for ten seconds.\n"
             .to_owned();

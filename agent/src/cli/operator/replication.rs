@@ -4,6 +4,7 @@ use crate::cli::client;
 use crate::cli::format::{self, Format};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
+use lictor_client::Request;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -92,7 +93,7 @@ pub(crate) fn start_arguments(command: Command) -> Command {
 }
 
 pub(crate) fn start(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    let started = environment.client(matches)?.send_ok(reqwest::Method::PUT, PATH, &[], Vec::new());
+    let started = environment.client(matches)?.send_ok(Request::put(PATH));
     started.map_err(CommandError::context("Error starting replication"))?;
     Ok(Output::line("Replication is started"))
 }
@@ -102,7 +103,7 @@ pub(crate) fn stop_arguments(command: Command) -> Command {
 }
 
 pub(crate) fn stop(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    let stopped = environment.client(matches)?.send_ok(reqwest::Method::DELETE, PATH, &[], Vec::new());
+    let stopped = environment.client(matches)?.send_ok(Request::delete(PATH));
     stopped.map_err(CommandError::context("Error stopping replication"))?;
     Ok(Output::line("Replication is stopped"))
 }

@@ -5,6 +5,7 @@ use crate::cli::verb::{CommandError, Environment, Output};
 use crate::cli::{client, table};
 use clap::{ArgMatches, Command};
 use lictor_base::time::format_duration;
+use lictor_client::Request;
 use lictor_core::upgrade::{ServerLevel, UpgradeStatus};
 use reqwest::Method;
 use std::time::Duration;
@@ -49,10 +50,10 @@ fn request(
 ) -> Result<Output, CommandError> {
     let format = Format::read(matches)?;
     let client = environment.client(matches)?;
-    let body = client
-        .send_ok(method, path, &[], Vec::new())
+    let response = client
+        .send_ok(Request::new(method, path))
         .map_err(|error| CommandError::context(if error.is_not_found() { EARLIER_RELEASE } else { context })(error))?;
-    let status = client.parse(&body).map_err(CommandError::context(context))?;
+    let status = response.json().map_err(CommandError::context(context))?;
     Ok(match format {
         Format::Json => format::json(&status),
         Format::Pretty => Output::table(show(&status, environment.bold)),

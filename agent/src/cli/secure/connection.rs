@@ -7,7 +7,7 @@ use crate::cli::args::flag_value;
 use crate::cli::client::{Client, Options};
 use crate::cli::verb::{CommandError, Environment};
 use clap::ArgMatches;
-use reqwest::Method;
+use lictor_client::{Agent as _, Request};
 use serde_json::Value;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -35,9 +35,8 @@ pub(super) fn primary(matches: &ArgMatches, environment: &Environment) -> Result
             variable(environment, name).filter(|_| is_credential(name)).or_else(|| default(folder, &server, name))
         };
         let client = Client::new(Options::resolve(&given, false, &env).ok()?).ok()?;
-        let request =
-            async { timeout(PRIMARY_TIMEOUT, client.send(Method::GET, "/v1/agent/self", &[], Vec::new())).await };
-        let agent: Value = client.parse(&client.block_on(request).ok()?.ok()?.body).ok()?;
+        let request = async { timeout(PRIMARY_TIMEOUT, client.send(Request::get("/v1/agent/self"))).await };
+        let agent: Value = client.block_on(request).ok()?.ok()?.json().ok()?;
         agent["Config"]["PrimaryDatacenter"].as_str().filter(|_| agent["Config"]["Server"] == true).map(str::to_owned)
     };
     let servers = added.iter().flat_map(|folder| folder.servers().into_values().map(move |server| (folder, server)));

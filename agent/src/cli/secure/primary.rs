@@ -2,9 +2,9 @@
 
 use crate::cli::client::Client;
 use crate::cli::verb::CommandError;
+use lictor_client::Request;
 use lictor_dispatch::wan::secondaries::REPLICATION_TOKEN;
 use lictor_gossip::MemberStatus;
-use reqwest::Method;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 
@@ -148,9 +148,9 @@ fn replication_token(client: &Client, policy: &str, secondary: &str) -> Result<S
 }
 
 fn create(client: &Client, kind: &str, row: &Value) -> Result<Value, CommandError> {
-    let created = client.send_ok(Method::PUT, &format!("/v1/acl/{kind}"), &[], row.to_string().into_bytes());
+    let created = client.send_ok(Request::put(&format!("/v1/acl/{kind}")).json(row));
     created
-        .and_then(|body| client.parse(&body))
+        .and_then(|response| response.json())
         .map_err(CommandError::context(format!("Error creating the replication {kind}")))
 }
 

@@ -7,12 +7,12 @@ use crate::cli::verb::{CommandError, Environment, Output};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 use lictor_api::http::wire::read_rfc3339;
+use lictor_client::Request;
 use lictor_config::flags::switch;
 use lictor_dispatch::authorize::DNS_TOKEN;
 use lictor_dispatch::port::enrol::AGENT_TOKEN;
 use lictor_gossip::MemberStatus;
 use lictor_runtime::os::clock;
-use reqwest::Method;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -100,10 +100,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 
 fn delete(client: &Client, token: &Value) -> Result<(), CommandError> {
     let path = format!("/v1/acl/token/{}", accessor(token));
-    client
-        .send_ok(Method::DELETE, &path, &[], Vec::new())
-        .map(drop)
-        .map_err(CommandError::context("Error deleting a token"))
+    client.send_ok(Request::delete(&path)).map(drop).map_err(CommandError::context("Error deleting a token"))
 }
 
 fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Output, CommandError> {
@@ -111,16 +108,13 @@ fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Outpu
         client.get("/v1/acl/tokens", &[]).map_err(CommandError::context("Error listing tokens"))?;
     let mut present = BTreeSet::new();
     for (path, field) in [("/v1/catalog/nodes", "Node"), ("/v1/agent/members", "Name")] {
-        let response = client.send_blocking(Method::GET, path, &[("consistent", String::new())], Vec::new())?;
-        if response.status != 200 {
-            return Err(client::ClientError::from(response).into());
-        }
+        let response = client.send_ok(Request::get(path).query("consistent", ""))?;
         if response.is_filtered() {
             return Err(CommandError::Refused(
                 "Hidden nodes would count as gone: use a token with node:read for all nodes".to_owned(),
             ));
         }
-        let rows: Vec<Value> = client.parse(&response.body)?;
+        let rows: Vec<Value> = response.json()?;
         present
             .extend(rows.iter().filter_map(|row| row[field].as_str()).map(|name| format!("{name:?}").to_lowercase()));
     }
@@ -168,11 +162,10 @@ fn gone<'a>(
 fn remove(client: &Client, node: &str, member: Option<&Value>) -> Result<String, CommandError> {
     if member.is_some() {
         let path = format!("/v1/agent/force-leave/{}", client::escape(node));
-        let response = client.send_ok(Method::PUT, &path, &[("prune", String::new())], Vec::new());
+        let response = client.send_ok(Request::put(&path).query("prune", ""));
         response.map_err(CommandError::context("Error removing the member, after its tokens were deleted"))?;
     }
-    let response =
-        client.send_ok(Method::PUT, "/v1/catalog/deregister", &[], json!({"Node": node}).to_string().into_bytes());
+    let response = client.send_ok(Request::put("/v1/catalog/deregister").json(&json!({"Node": node})));
     response.map_err(CommandError::context("Error deregistering the node, after its tokens were deleted"))?;
     Ok(if member.is_some_and(|member| member["Status"] == MemberStatus::Alive.code()) {
         format!(

@@ -8,6 +8,7 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgMatches, Command};
 use lictor_api::http::meta::OTHER_NODES;
 use lictor_catalog::model::SERF_HEALTH;
+use lictor_client::Request;
 use reqwest::Method;
 use serde_json::Value;
 use std::path::PathBuf;
@@ -50,7 +51,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             None => (Method::PUT, format!("/v1/agent/service/deregister/{escaped}"), Vec::new()),
         };
         let failed = || CommandError::context(format!("Error deregistering service {id:?}"));
-        let response = client.send_blocking(method, &path, &query, Vec::new()).map_err(failed())?;
+        let response = client.send_blocking(Request::new(method, &path).queries(query)).map_err(failed())?;
         if response.status != 200 {
             let may_be_typo = response.status == 404 && node.is_none() && response.header(OTHER_NODES).is_none();
             let hint = if may_be_typo { maint::nearest_service(&client, &id) } else { None };

@@ -2,6 +2,7 @@
 
 use crate::cli::client::{self, Client};
 use crate::cli::verb::CommandError;
+use lictor_client::Request;
 use serde_json::{Value, json};
 
 const EXTERNAL: &str = "external-node";
@@ -21,7 +22,7 @@ pub(super) fn register(client: &Client, node: &str, service: Value) -> Result<()
         return Err(CommandError::Usage(format!("The node {node:?} is new, so it needs -address")));
     }
     let body = registration(node, exists, service).to_string().into_bytes();
-    client.send_ok(reqwest::Method::PUT, "/v1/catalog/register", &[], body).map(drop).map_err(context())
+    client.send_ok(Request::put("/v1/catalog/register").body(body)).map(drop).map_err(context())
 }
 
 fn registration(node: &str, exists: bool, mut service: Value) -> Value {

@@ -6,6 +6,7 @@ use crate::cli::sidecar::{Flags, check_flags};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgMatches, Command, value_parser};
+use lictor_client::Request;
 use serde_json::{Map, Value, json};
 use std::path::PathBuf;
 
@@ -58,7 +59,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             super::external::register(&client, node, definition.clone())?;
         } else {
             client
-                .send_ok(reqwest::Method::PUT, "/v1/agent/service/register", &[], definition.to_string().into_bytes())
+                .send_ok(Request::put("/v1/agent/service/register").json(&definition))
                 .map_err(CommandError::context(format!("Error registering service {name:?} of {file}")))?;
         }
         lines.push_str(&format!("Registered service: {name}\n"));

@@ -10,18 +10,11 @@ use super::verb::{CommandError, Environment, Output};
 use clap::ArgMatches;
 use embedded::AgentConfig;
 use lictor_base::time::Instant;
-use lictor_client::{Agent, AgentError, Request, Response};
+use lictor_client::{Agent, ClientError, Request, Response};
 use lictor_runtime::embedded::EmbeddedAgent;
-use lictor_runtime::os::clock;
 use lictor_runtime::telemetry::log;
 use lictor_sidecar::Sidecar;
-use std::cell::Cell;
-use std::convert::Infallible;
 use std::time::Duration;
-use tokio::sync::Notify;
-
-/// How often the token file is read between requests, or while it is unusable.
-const TOKEN_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     super::os::require_unix("sidecar")?;
@@ -45,117 +38,49 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
     let client = Client::new(options)?;
     let embedded = config.map(|config| config.spawn(log)).transpose()?;
-
-    AgentClient::new(&client, embedded.as_ref().map(|embedded| &embedded.agent)).run(&sidecar)
+    run_with(&sidecar, &client, embedded.as_ref().map(|embedded| &embedded.agent))
 }
 
-/// Runs a sidecar that has an external agent.
-pub(super) fn run_with(sidecar: &Sidecar, client: &Client) -> Result<Output, CommandError> {
-    AgentClient::new(client, None).run(sidecar)
+pub(super) fn run_with(
+    sidecar: &Sidecar,
+    client: &Client,
+    embedded: Option<&EmbeddedAgent>,
+) -> Result<Output, CommandError> {
+    let exit = async {
+        match embedded {
+            Some(agent) => agent.stopped().await,
+            None => std::future::pending().await,
+        }
+    };
+    let code = client.block_on(sidecar.run(&AgentClient { client, embedded }, exit))?;
+    Ok(Output { code, ..Output::default() })
 }
 
 struct AgentClient<'a> {
     client: &'a Client,
-    token_version: Cell<u64>,
-    token_change: Notify,
-    token_changed_at: Cell<Option<Instant>>,
-    /// When the token file was last found unusable.
-    token_failed_at: Cell<Option<Instant>>,
     embedded: Option<&'a EmbeddedAgent>,
 }
 
-impl<'a> AgentClient<'a> {
-    fn new(client: &'a Client, embedded: Option<&'a EmbeddedAgent>) -> Self {
-        Self {
-            client,
-            token_version: Cell::new(0),
-            token_change: Notify::new(),
-            token_changed_at: Cell::new(None),
-            token_failed_at: Cell::new(None),
-            embedded,
-        }
-    }
-
-    fn run(&self, sidecar: &Sidecar) -> Result<Output, CommandError> {
-        let code = self.client.block_on(async {
-            tokio::select! {
-                code = sidecar.run(self, self.exit()) => code,
-                never = self.poll_token_file() => match never {},
-            }
-        })?;
-        Ok(Output { code, ..Output::default() })
-    }
-
-    /// Queries that wait would not notice a new token by themselves.
-    async fn poll_token_file(&self) -> Infallible {
-        while self.client.has_token_file() {
-            tokio::time::sleep(TOKEN_INTERVAL).await;
-            self.reload_token().await;
-        }
-        std::future::pending().await
-    }
-
-    async fn reload_token(&self) {
-        // Slow attempts must not delay every heartbeat.
-        if self.token_failed_at.get().is_some_and(|at| clock::now().since(at) < TOKEN_INTERVAL) {
-            return;
-        }
-        let result = self.client.reload_token().await;
-        match (self.token_failed_at.replace(result.is_err().then(clock::now)), result) {
-            (None, Err(error)) => tracing::warn!("the last token stays in use: {error}"),
-            (_, Ok(true)) => {
-                tracing::info!("the token file has a new token");
-                self.token_version.set(self.token_version.get() + 1);
-                self.token_changed_at.set(Some(clock::now()));
-                self.token_change.notify_waiters();
-            }
-            _ => {}
-        }
-    }
-
-    async fn exit(&self) -> String {
-        match self.embedded {
-            Some(agent) => agent.stopped().await,
-            None => std::future::pending().await,
-        }
-    }
-}
-
 impl Agent for AgentClient<'_> {
-    async fn send(&self, mut request: Request) -> Result<Response, AgentError> {
+    async fn send(&self, request: Request) -> Result<Response, ClientError> {
         // Unless the embedded agent has its port, another agent might respond there.
         if let Some(agent) = self.embedded
             && !agent.is_running().await
         {
-            return Err(AgentError::Unavailable("the embedded agent does not run".to_owned()));
+            return Err(ClientError::Unavailable("the embedded agent does not run".to_owned()));
         }
-        self.reload_token().await;
-        // Another token may see other rows at the same index, so a blocking query is repeated with a short wait.
-        let wait = request.query.iter().position(|(name, _)| *name == "wait");
-        let result = loop {
-            let is_new = self.token_changed_at.get().is_some_and(|at| clock::now().since(at) < 2 * TOKEN_INTERVAL);
-            if let Some(wait) = wait.filter(|_| is_new) {
-                "1s".clone_into(&mut request.query[wait].1);
-            }
-            let response =
-                self.client.send(request.method.clone(), &request.path, &request.query, request.body.clone());
-            tokio::select! {
-                result = response => break result,
-                () = self.token_change.notified(), if wait.is_some() => {}
-            }
-        };
-        match result {
-            Ok(response) => Ok(response),
-            Err(error) if error.is_temporary() => Err(AgentError::Unavailable(error.to_string())),
-            Err(error) => Err(AgentError::Invalid(error.to_string())),
-        }
+        self.client.send(request).await
     }
 
-    fn token_version(&self) -> u64 {
-        self.token_version.get()
+    fn now(&self) -> Instant {
+        self.client.now()
     }
 
     async fn sleep(&self, span: Duration) {
-        tokio::time::sleep(span).await;
+        self.client.sleep(span).await;
+    }
+
+    fn token_version(&self) -> u64 {
+        self.client.token_version()
     }
 }

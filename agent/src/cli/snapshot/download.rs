@@ -5,6 +5,7 @@ use crate::cli::progress::Progress;
 use crate::cli::verb::CommandError;
 use lictor_base::cause::cause;
 use lictor_base::os::{self, TemporaryFile};
+use lictor_client::Request;
 use lictor_core::view::OUTDATED_AFTER;
 use lictor_migrate::snapshot::{self, Target};
 use std::io::{self, BufReader, Seek as _, Write as _};
@@ -50,13 +51,13 @@ pub(super) fn unverified_path(target: &Path) -> PathBuf {
 /// If this is cancelled, it leaves no file.
 pub(super) async fn save(
     client: &Client,
-    query: &[(&str, String)],
+    query: &[(&'static str, String)],
     path: &Path,
     progress: &Progress,
 ) -> Result<Saved, SaveError> {
     let unwritten = |source| SaveError::Write { path: path.to_owned(), source };
     let (unverified, mut file) = TemporaryFile::create(unverified_path(path)).map_err(unwritten)?;
-    let mut response = client.open("/v1/snapshot", query).await?;
+    let mut response = client.open(Request::get("/v1/snapshot").queries(query.to_vec())).await?;
     let may_be_outdated = may_be_outdated(response.headers());
     while let Some(chunk) = client.chunk(&mut response).await? {
         progress.inc(chunk.len() as u64);

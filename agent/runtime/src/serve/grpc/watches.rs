@@ -1,13 +1,14 @@
 //! Blocking queries against this agent's own API, shared by the streams that have the same token.
 
 use crate::driver::dispatch::Dispatcher;
-use crate::os::task;
+use crate::os::{clock, task};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use lictor_api::acl::Permissions;
 use lictor_api::call::{Call, Method, Params};
 use lictor_base::sync::lock;
+use lictor_base::time::Instant;
 use lictor_catalog::model::Secret;
-use lictor_client::{Agent, AgentError, Request, Response};
+use lictor_client::{Agent, ClientError, Request, Response};
 use lictor_dispatch::host::Host as _;
 use lictor_mesh::{Data, Resource};
 use std::collections::HashMap;
@@ -23,7 +24,7 @@ struct Api {
 }
 
 impl Agent for Api {
-    async fn send(&self, request: Request) -> Result<Response, AgentError> {
+    async fn send(&self, request: Request) -> Result<Response, ClientError> {
         let mut params = Params::default();
         for (name, value) in &request.query {
             params.push(*name, value);
@@ -33,6 +34,10 @@ impl Agent for Api {
         let reply = self.dispatcher.serve(call).await;
         let response = Response::new(reply.status, http::HeaderMap::new(), reply.body);
         Ok(reply.headers.iter().fold(response, |response, (name, value)| response.with_header(name, value)))
+    }
+
+    fn now(&self) -> Instant {
+        clock::now()
     }
 
     async fn sleep(&self, span: Duration) {

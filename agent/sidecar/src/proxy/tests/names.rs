@@ -9,7 +9,7 @@ use super::*;
 use crate::options::Timer;
 use crate::proxy::names::{Name, Port};
 use futures_util::future::join_all;
-use lictor_client::{Agent, AgentError, Response};
+use lictor_client::{Agent, ClientError, Response};
 use serde_json::{Value, json};
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -25,7 +25,7 @@ struct Catalog {
 }
 
 impl Agent for Catalog {
-    async fn send(&self, request: lictor_client::Request) -> Result<Response, AgentError> {
+    async fn send(&self, request: lictor_client::Request) -> Result<Response, ClientError> {
         let name = request.path.rsplit('/').next().unwrap();
         if name == "slow" || request.query.iter().any(|(key, _)| *key == "index") {
             let _watch = Rc::clone(&self.watches);
@@ -44,6 +44,10 @@ impl Agent for Catalog {
             }
         };
         Ok(Response::new(200, HeaderMap::new(), body.to_string()))
+    }
+
+    fn now(&self) -> lictor_base::time::Instant {
+        Default::default()
     }
 
     async fn sleep(&self, _: Duration) {}

@@ -7,7 +7,7 @@ use crate::cli::os::host;
 use crate::cli::verb::CommandError;
 use clap::ArgMatches;
 use lictor_catalog::model::ServiceKind;
-use reqwest::Method;
+use lictor_client::Request;
 use serde_json::{Value, json};
 use std::net::{IpAddr, UdpSocket};
 
@@ -83,8 +83,6 @@ pub(super) fn register(
         "DeregisterCriticalServiceAfter": flag_value(matches, "deregister-after-critical").unwrap_or_else(|| "6h".to_owned()),
     });
     let context = CommandError::context(format!("Error registering service {name:?}"));
-    client
-        .send_ok(Method::PUT, "/v1/agent/service/register", &[], service.to_string().into_bytes())
-        .map_err(context)?;
+    client.send_ok(Request::put("/v1/agent/service/register").json(&service)).map_err(context)?;
     Ok(id)
 }

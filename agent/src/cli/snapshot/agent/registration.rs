@@ -2,11 +2,11 @@
 
 use super::settings::Settings;
 use super::status::{Status, grace};
-use crate::cli::client::{Client, ClientError, escape};
+use crate::cli::client::{Client, ClientError};
 use lictor_base::time::format_duration;
 use lictor_catalog::model::Status as Health;
+use lictor_client::{Agent as _, Request, check_update};
 use lictor_runtime::os::clock;
-use reqwest::Method;
 use serde_json::{Value, json};
 use std::convert::Infallible;
 use std::time::Duration;
@@ -39,11 +39,11 @@ impl<'a> Registration<'a> {
 
     /// Reports the status at each change and as a heartbeat. Backups go on if that fails.
     pub(super) async fn maintain(&self, mut status: watch::Receiver<Status>) -> Infallible {
-        let mut is_registered = false;
+        let mut token_version = None;
         let mut logged = None;
         loop {
             let (health, output) = status.borrow_and_update().health(clock::unix_ms());
-            let reported = self.report(&mut is_registered, health, &output).await;
+            let reported = self.report(&mut token_version, health, &output).await;
             let error = reported.err().map(|error| error.message_with_missing_rule());
             match &error {
                 _ if error == logged => {}
@@ -55,24 +55,26 @@ impl<'a> Registration<'a> {
         }
     }
 
-    async fn report(&self, is_registered: &mut bool, health: Health, output: &str) -> Result<(), ClientError> {
+    /// `token_version` is that of the registration. The agent writes to the catalog with the token that registered.
+    async fn report(&self, token_version: &mut Option<u64>, health: Health, output: &str) -> Result<(), ClientError> {
         let path = self.settings.path.display();
         // An expired check shows its last output.
         let heartbeat = format!("heartbeat of lictor snapshot agent for {path}; without it, restart that process");
-        // An agent that has lost the service responds with 404.
-        *is_registered = *is_registered
-            && match self.update(ALIVE, Health::Passing, &heartbeat).await {
-                Err(error) if error.is_not_found() => false,
-                updated => updated.map(|()| true)?,
-            };
-        if !*is_registered {
-            self.put("/v1/agent/service/register", &self.definition()).await?;
+        let update = async || {
             self.update(ALIVE, Health::Passing, &heartbeat).await?;
-            *is_registered = true;
+            self.update(SAVING, health, output).await
+        };
+        let current = Some(self.client.token_version());
+        if *token_version == current {
+            match update().await {
+                // The agent has lost the service or a check.
+                Err(error) if error.is_not_found() => {}
+                updated => return updated,
+            }
         }
-        let updated = self.update(SAVING, health, output).await;
-        *is_registered = !updated.as_ref().is_err_and(ClientError::is_not_found);
-        updated
+        self.client.send(Request::put("/v1/agent/service/register").json(&self.definition())).await?.success()?;
+        *token_version = current;
+        update().await
     }
 
     /// The service stays registered: if it vanished with the process, the end of backups would go unnoticed.
@@ -106,12 +108,6 @@ impl<'a> Registration<'a> {
     }
 
     async fn update(&self, kind: &str, health: Health, output: &str) -> Result<(), ClientError> {
-        let path = format!("/v1/agent/check/update/{}", escape(&self.check_id(kind)));
-        self.put(&path, &json!({"Status": health.as_str(), "Output": output})).await
-    }
-
-    async fn put(&self, path: &str, body: &Value) -> Result<(), ClientError> {
-        let response = self.client.send(Method::PUT, path, &[], body.to_string().into_bytes()).await?;
-        if response.status == 200 { Ok(()) } else { Err(response.into()) }
+        self.client.send(check_update(&self.check_id(kind), health, output)).await?.success().map(drop)
     }
 }

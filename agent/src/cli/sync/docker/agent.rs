@@ -4,11 +4,9 @@ use super::Settings;
 use super::checks::{container_check_id, service_check_id};
 use super::mirror::{Action, Write};
 use super::ownership::AgentState;
-use crate::cli::client::{Client, ClientError, escape};
-use bytes::Bytes;
-use reqwest::Method;
+use lictor_client::{Agent, ClientError, Request, check_update};
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -17,67 +15,54 @@ use tokio::time::timeout;
 /// How long the run of a check is awaited. The agent completes a slower one on its own.
 const RUN_TIMEOUT: Duration = Duration::from_millis(200);
 
-#[derive(Clone, Copy)]
-pub(super) struct Agent<'a>(pub(super) &'a Client);
+/// All but the node's address, which needs another permission.
+pub(super) async fn read(client: &impl Agent) -> Result<AgentState, ClientError> {
+    let services = list(client, "/v1/agent/services").await?;
+    Ok(AgentState { services, checks: list(client, "/v1/agent/checks").await?, address: None })
+}
 
-impl Agent<'_> {
-    /// All but the node's address, which needs another permission.
-    pub(super) async fn read(self) -> Result<AgentState, ClientError> {
-        Ok(AgentState { services: self.list("services").await?, checks: self.list("checks").await?, address: None })
+async fn list<T: DeserializeOwned>(client: &impl Agent, path: &str) -> Result<BTreeMap<String, T>, ClientError> {
+    let rows: BTreeMap<String, T> = client.send(Request::get(path)).await?.success()?.json()?;
+    Ok(rows.into_iter().map(|(id, row)| (id.to_lowercase(), row)).collect())
+}
+
+/// `None` if the token may not read it.
+pub(super) async fn node_address(client: &impl Agent) -> Result<Option<IpAddr>, ClientError> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct AgentSelf {
+        member: Member,
     }
-
-    /// `None` if the token may not read it.
-    pub(super) async fn node_address(self) -> Result<Option<IpAddr>, ClientError> {
-        let body = match self.send(Method::GET, "self", &[], String::new()).await {
-            Err(ClientError::Status { status: 403, .. }) => return Ok(None),
-            body => body?,
-        };
-        let agent: Value = self.0.parse(&body)?;
-        Ok(agent["Member"]["Addr"].as_str().and_then(|address| address.parse().ok()))
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Member {
+        addr: String,
     }
+    match client.send(Request::get("/v1/agent/self")).await?.success() {
+        Err(error) if error.is_denied() => Ok(None),
+        response => Ok(response?.json::<AgentSelf>()?.member.addr.parse().ok()),
+    }
+}
 
-    pub(super) async fn write(self, settings: &Settings, Write { action, id }: &Write) -> Result<(), ClientError> {
-        match action {
-            Action::Register(registration) => {
-                let mut query = vec![("replace-existing-checks", registration.replaces_checks.to_string())];
-                // On loopback, Docker's proxy accepts connections even if the container does not listen.
-                if registration.target.is_none() {
-                    query.push(("check-node-address", String::new()));
-                }
-                self.send(Method::PUT, "service/register", &query, registration.body(settings).to_string())
-                    .await
-                    .map(drop)
+pub(super) async fn write(client: &impl Agent, settings: &Settings, write: &Write) -> Result<(), ClientError> {
+    let send = async |request| client.send(request).await?.success().map(drop);
+    match &write.action {
+        Action::Register(registration) => {
+            let mut request = Request::put("/v1/agent/service/register").json(&registration.body(settings));
+            // On loopback, Docker's proxy accepts connections even if the container does not listen.
+            if registration.target.is_none() {
+                request = request.query("check-node-address", "");
             }
-            Action::SetHealth(health) => {
-                let update =
-                    json!({"Status": health.status(), "Output": format!("The container is {}.", health.as_str())});
-                self.put("check/update", &container_check_id(id), update.to_string()).await
-            }
-            Action::RunCheck => {
-                let id = service_check_id(id);
-                timeout(RUN_TIMEOUT, self.put("check/run", &id, String::new())).await.unwrap_or(Ok(()))
-            }
-            Action::Deregister => self.put("service/deregister", id, String::new()).await,
+            send(request.query("replace-existing-checks", registration.replaces_checks)).await
         }
-    }
-
-    async fn list<T: DeserializeOwned>(self, route: &str) -> Result<BTreeMap<String, T>, ClientError> {
-        let rows: BTreeMap<String, T> = self.0.parse(&self.send(Method::GET, route, &[], String::new()).await?)?;
-        Ok(rows.into_iter().map(|(id, row)| (id.to_lowercase(), row)).collect())
-    }
-
-    async fn put(self, route: &str, id: &str, body: String) -> Result<(), ClientError> {
-        self.send(Method::PUT, &format!("{route}/{}", escape(id)), &[], body).await.map(drop)
-    }
-
-    async fn send(
-        self,
-        method: Method,
-        route: &str,
-        query: &[(&str, String)],
-        body: String,
-    ) -> Result<Bytes, ClientError> {
-        let response = self.0.send(method, &format!("/v1/agent/{route}"), query, body.into_bytes()).await?;
-        if response.status == 200 { Ok(response.body) } else { Err(response.into()) }
+        Action::SetHealth(health) => {
+            let output = format!("The container is {}.", health.as_str());
+            send(check_update(&container_check_id(&write.id), health.status(), &output)).await
+        }
+        Action::RunCheck => {
+            let request = Request::put("/v1/agent/check/run/").key(&service_check_id(&write.id));
+            timeout(RUN_TIMEOUT, send(request)).await.unwrap_or(Ok(()))
+        }
+        Action::Deregister => send(Request::put("/v1/agent/service/deregister/").key(&write.id)).await,
     }
 }

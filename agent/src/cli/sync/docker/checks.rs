@@ -48,8 +48,8 @@ impl Health {
         }
     }
 
-    pub(super) fn status(self) -> &'static str {
-        if self == Self::Running { "passing" } else { "critical" }
+    pub(super) fn status(self) -> Status {
+        if self == Self::Running { Status::Passing } else { Status::Critical }
     }
 
     pub(super) const fn as_str(self) -> &'static str {

@@ -1,7 +1,7 @@
 //! `-dry-run`: reads the engine and the agent once, and prints what a sync would do.
 
 use super::Settings;
-use super::agent::Agent;
+use super::agent;
 use super::checks::{Health, Kind};
 use super::engine::Engine;
 use super::instances::Container;
@@ -46,7 +46,7 @@ pub(super) fn run(client: &Client, engine: &Engine, settings: &Settings, bold: b
 async fn read(client: &Client, engine: &Engine, settings: &Settings) -> Result<(Inventory, AgentState), CommandError> {
     let mut inventory = Inventory::default();
     inventory.apply_list(now(), engine.list().await?);
-    let mut agent = Agent(client).read().await?;
+    let mut agent = agent::read(client).await?;
     for id in agent.containers(settings) {
         inventory.track(now(), id);
     }
@@ -55,7 +55,7 @@ async fn read(client: &Client, engine: &Engine, settings: &Settings) -> Result<(
         inventory.finish_inspection(now(), &id, result);
     }
     if needs_node_address(settings, &inventory) {
-        agent.address = Agent(client).node_address().await?;
+        agent.address = agent::node_address(client).await?;
     }
     Ok((inventory, agent))
 }

@@ -59,7 +59,7 @@ impl Registration {
     pub(super) fn body(&self, settings: &Settings) -> Value {
         let Instance { id, name, port, tags, meta, check, .. } = &*self.instance;
         let ttl = if settings.critical_when_stopped { SHORT_TTL } else { ENDLESS_TTL };
-        let status = self.health.status();
+        let status = self.health.status().as_str();
         let mut checks =
             vec![json!({"CheckID": container_check_id(id), "Name": "Container", "TTL": ttl, "Status": status})];
         if let Some(check) = check {
@@ -96,11 +96,15 @@ pub(super) struct Mirror {
     /// By lower-case ID.
     records: BTreeMap<String, Record>,
     failures: BTreeMap<Write, Failure>,
+    token_version: u64,
 }
 
 impl Mirror {
     /// The agent writes an instance to the catalog with the token that registered it, which may soon be deleted.
-    pub(super) fn token_changed(&mut self) {
+    pub(super) fn set_token_version(&mut self, version: u64) {
+        if std::mem::replace(&mut self.token_version, version) == version {
+            return;
+        }
         self.records.values_mut().for_each(|record| record.has_current_token = false);
         self.failures.values_mut().for_each(|failure| failure.retry_at = Instant::default());
     }
@@ -201,7 +205,7 @@ impl Record {
             && (is_registered || health != Health::Running)
         {
             let needs_heartbeat = settings.critical_when_stopped && now.since(self.reported_at) >= HEARTBEAT_INTERVAL;
-            if check.status != health.status() || self.health != Some(health) || needs_heartbeat {
+            if check.status != health.status().as_str() || self.health != Some(health) || needs_heartbeat {
                 actions.push(Action::SetHealth(health));
             }
         }

@@ -3,7 +3,7 @@
 //! None of them waits for another, so a container whose inspection hangs delays no other container.
 
 use super::Settings;
-use super::agent::Agent;
+use super::agent;
 use super::engine::{Engine, EngineError};
 use super::inventory::Inventory;
 use super::mirror::{Action, Mirror, Write};
@@ -12,6 +12,7 @@ use crate::cli::client::{Client, ClientError};
 use crate::cli::sync::ProblemLog;
 use crate::cli::verb::CommandError;
 use futures_util::stream::{self, FuturesUnordered, StreamExt as _};
+use lictor_client::Agent as _;
 use lictor_runtime::os::clock::now;
 use lictor_runtime::os::signals::{Signal, Signals};
 use std::cell::RefCell;
@@ -136,13 +137,9 @@ impl Runner<'_> {
         let failures = ProblemLog::default();
         loop {
             let mut errors = Vec::new();
-            match self.client.reload_token().await {
-                Ok(true) => mirror.token_changed(),
-                Ok(false) => {}
-                Err(error) => errors.push(format!("the former token stays in use: {error}")),
-            }
             let delay = match self.read_agent().await {
                 Ok(agent) => {
+                    mirror.set_token_version(self.client.token_version());
                     let writes = self.compare(&mut mirror, agent, &problems);
                     self.write(&mut mirror, &writes).await;
                     if writes.is_empty() { INTERVAL } else { FOLLOW_UP_DELAY }
@@ -159,11 +156,11 @@ impl Runner<'_> {
     }
 
     async fn read_agent(&self) -> Result<AgentState, ClientError> {
-        let mut state = Agent(self.client).read().await?;
+        let mut state = agent::read(self.client).await?;
         // This comes last, since a container may appear during any request.
         let needs_address = needs_node_address(self.settings, &self.inventory.borrow());
         if needs_address {
-            state.address = Agent(self.client).node_address().await?;
+            state.address = agent::node_address(self.client).await?;
         }
         Ok(state)
     }
@@ -182,7 +179,7 @@ impl Runner<'_> {
 
     async fn write(&self, mirror: &mut Mirror, writes: &[Write]) {
         let requests =
-            writes.iter().map(|write| async move { (write, Agent(self.client).write(self.settings, write).await) });
+            writes.iter().map(|write| async move { (write, agent::write(self.client, self.settings, write).await) });
         let mut responses = stream::iter(requests).buffer_unordered(WRITES_MAX);
         while let Some((write, result)) = responses.next().await {
             if !mirror.complete(now(), write, result.map_err(|error| error.message_with_missing_rule())) {

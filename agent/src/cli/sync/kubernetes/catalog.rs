@@ -4,9 +4,9 @@ use super::Settings;
 use super::cluster::ClusterId;
 use super::instances::SOURCE;
 use super::mirror::{CHECK_TYPE, Row, on_check};
-use crate::cli::client::{Client, ClientError, escape};
+use crate::cli::client::{Client, ClientError};
 use crate::cli::sync::nullable;
-use reqwest::Method;
+use lictor_client::{Agent as _, Request};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
@@ -83,7 +83,7 @@ impl Catalog<'_> {
     /// `former` is an ID that `cluster` is known to have had.
     pub(super) async fn claim(self, cluster: &ClusterId, former: &ClusterId) -> Result<(), CatalogError> {
         let name = &self.settings.node;
-        let (found, _) = self.get::<Option<NodeServices<IgnoredAny>>>("catalog/node-services").await?;
+        let (found, _) = self.get::<Option<NodeServices<IgnoredAny>>>("/v1/catalog/node-services/").await?;
         let found = found.and_then(|found| found.node);
         let is_new = found.is_none();
         let mut node =
@@ -105,12 +105,12 @@ impl Catalog<'_> {
 
     /// The node's instances, and whether the token hides some. Also corrects the node's own check.
     pub(super) async fn refresh(self) -> Result<(BTreeMap<String, Row>, bool), CatalogError> {
-        let (found, is_filtered) = self.get::<Option<NodeServices<Vec<Row>>>>("catalog/node-services").await?;
+        let (found, is_filtered) = self.get::<Option<NodeServices<Vec<Row>>>>("/v1/catalog/node-services/").await?;
         let found = found.filter(|found| found.node.is_some());
         let rows = found.ok_or_else(|| CatalogError::NoNode(self.settings.node.clone()))?.services;
         let mut rows: BTreeMap<_, _> = rows.into_iter().flatten().map(|row| (row.id.clone(), row)).collect();
         let mut own_passes = None;
-        for Check { id, service, r#type, status } in self.get::<Vec<Check>>("health/node").await?.0 {
+        for Check { id, service, r#type, status } in self.get::<Vec<Check>>("/v1/health/node/").await?.0 {
             if id == SESSION_CHECK {
                 own_passes = Some(status == "passing");
             } else if let Some(row) = rows.get_mut(&service.to_lowercase()).filter(|_| r#type == CHECK_TYPE) {
@@ -132,9 +132,8 @@ impl Catalog<'_> {
     pub(super) async fn write(self, operations: &[&str]) -> Result<BTreeMap<usize, String>, CatalogError> {
         let fence = self.sequencer.map(|sequencer| ("sequencer", sequencer.to_owned()));
         let body = format!("[{}]", operations.join(",")).into_bytes();
-        let response = self.client.send(Method::PUT, "/v1/txn", fence.as_slice(), body).await?;
-        let outcome = serde_json::from_slice::<Outcome>(&response.body);
-        match (response.status, outcome) {
+        let response = self.client.send(Request::put("/v1/txn").queries(fence).body(body)).await?;
+        match (response.status, response.json()) {
             (200, Ok(_)) => Ok(BTreeMap::new()),
             (409, Ok(Outcome { errors })) if errors.iter().any(|error| error.op_index < operations.len()) => {
                 Ok(errors.into_iter().map(|error| (error.op_index, error.what)).collect())
@@ -148,12 +147,9 @@ impl Catalog<'_> {
     }
 
     /// The result, and whether it is filtered.
-    async fn get<T: DeserializeOwned>(self, route: &str) -> Result<(T, bool), ClientError> {
-        let path = format!("/v1/{route}/{}", escape(&self.settings.node));
-        let response = self.client.send(Method::GET, &path, &[("consistent", String::new())], Vec::new()).await?;
-        if response.status != 200 {
-            return Err(response.into());
-        }
-        Ok((self.client.parse(&response.body)?, response.is_filtered()))
+    async fn get<T: DeserializeOwned>(self, path: &str) -> Result<(T, bool), ClientError> {
+        let request = Request::get(path).key(&self.settings.node).query("consistent", "");
+        let response = self.client.send(request).await?.success()?;
+        Ok((response.json()?, response.is_filtered()))
     }
 }

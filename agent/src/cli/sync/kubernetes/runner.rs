@@ -131,7 +131,6 @@ impl<'a> Runner<'a> {
         if !id.is_lasting() {
             tracing::info!("the cluster has no lasting ID: for one, allow the sync to get the namespace kube-system");
         }
-        self.reload_token().await;
         self.catalog.claim(&id, &id).await?;
         // On its own node, the session survives the agent that it was created at. Writes are fenced, and need no delay.
         let session = json!({"Name": SESSION_NAME, "Node": node, "NodeChecks": [], "LockDelay": "1ms"});
@@ -167,12 +166,6 @@ impl<'a> Runner<'a> {
             error = holder.lost(observe) => Err(error.into()),
             error = writer.run(&watches) => Err(error),
             never = watches.run(&self.cluster, &scopes) => Ok(never),
-        }
-    }
-
-    async fn reload_token(&self) {
-        if let Err(error) = self.catalog.client.reload_token().await {
-            tracing::warn!("the former token stays in use: {error}");
         }
     }
 }
@@ -258,7 +251,6 @@ impl Writer<'_> {
             return Ok(());
         }
         if now() >= self.next_refresh {
-            self.runner.reload_token().await;
             let (rows, is_filtered) = self.catalog.refresh().await?;
             self.mirror.set_stored(rows);
             self.next_refresh = now() + REFRESH_INTERVAL;

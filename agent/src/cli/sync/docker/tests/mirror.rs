@@ -78,7 +78,7 @@ impl Fixture {
                 Ok("register")
             }
             Action::SetHealth(health) => {
-                self.set_check(&format!("container:{id}"), id, health.status());
+                self.set_check(&format!("container:{id}"), id, health.status().as_str());
                 Ok(health.as_str())
             }
             Action::Deregister => {
@@ -101,7 +101,7 @@ fn only_differences_are_written() {
     assert_eq!(fixture.step(3600), "");
     fixture.set_check("container:web", "web", "critical");
     assert_eq!(fixture.step(5), "running web");
-    fixture.mirror.token_changed();
+    fixture.mirror.set_token_version(1);
     assert_eq!(fixture.step(5), "register web");
     fixture.run("m", "paused", "SERVICE_ID=web");
     assert_eq!(fixture.step(5), "paused web");

@@ -1,0 +1,84 @@
+//! A request to an agent, and the escaping of its path.
+
+use http::Method;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use serde::Serialize;
+use std::borrow::Cow;
+
+/// What is escaped in one segment of a path, and in several.
+const SEGMENT: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+const PATH: &AsciiSet = &SEGMENT.remove(b'/');
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Request {
+    pub method: Method,
+    /// Escaped.
+    pub path: String,
+    pub query: Vec<(&'static str, String)>,
+    pub body: Vec<u8>,
+}
+
+impl Request {
+    pub fn new(method: Method, path: &str) -> Self {
+        Self { method, path: path.to_owned(), query: Vec::new(), body: Vec::new() }
+    }
+
+    pub fn get(path: &str) -> Self {
+        Self::new(Method::GET, path)
+    }
+
+    pub fn put(path: &str) -> Self {
+        Self::new(Method::PUT, path)
+    }
+
+    pub fn post(path: &str) -> Self {
+        Self::new(Method::POST, path)
+    }
+
+    pub fn delete(path: &str) -> Self {
+        Self::new(Method::DELETE, path)
+    }
+
+    /// Appends a name to the path, as one segment.
+    pub fn name(self, name: &str) -> Self {
+        Self { path: self.path + &escape_segment(name), ..self }
+    }
+
+    /// Appends a key to the path, with its slashes.
+    pub fn key(self, key: &str) -> Self {
+        Self { path: self.path + &escape(key), ..self }
+    }
+
+    /// An empty value sends only the key.
+    pub fn query(self, key: &'static str, value: impl ToString) -> Self {
+        self.queries([(key, value.to_string())])
+    }
+
+    pub fn queries(mut self, parameters: impl IntoIterator<Item = (&'static str, String)>) -> Self {
+        self.query.extend(parameters);
+        self
+    }
+
+    pub fn body(self, body: Vec<u8>) -> Self {
+        Self { body, ..self }
+    }
+
+    pub fn json(self, body: &impl Serialize) -> Self {
+        self.body(serde_json::to_vec(body).expect("the maps of a request have text as keys"))
+    }
+}
+
+/// A name as it stands in a path or a SPIFFE ID.
+pub fn escape_segment(name: &str) -> Cow<'_, str> {
+    utf8_percent_encode(name, SEGMENT).into()
+}
+
+/// Escapes a path, except `/`. In keys it also escapes what an agent would clean away: repeated slashes, `.` and `..`.
+pub fn escape(path: &str) -> String {
+    let escaped = path.split_inclusive('/').map(|segment| match segment {
+        "/" => "%2F".into(),
+        "." | ".." | "./" | "../" => Cow::Owned(segment.replace('.', "%2E")),
+        segment => Cow::from(utf8_percent_encode(segment, PATH)),
+    });
+    escaped.collect()
+}

@@ -1,0 +1,72 @@
+//! A response of an agent, with any status.
+
+use crate::ClientError;
+use bytes::Bytes;
+use http::HeaderMap;
+use serde::Deserialize;
+
+/// It has no `Debug`, as it may contain a private key.
+pub struct Response {
+    pub status: u16,
+    pub body: Bytes,
+    headers: HeaderMap,
+    address: String,
+}
+
+impl Response {
+    pub fn new(status: u16, headers: HeaderMap, body: impl Into<Bytes>) -> Self {
+        Self { status, body: body.into(), headers, address: "the agent".to_owned() }
+    }
+
+    /// Names its origin in errors.
+    pub fn with_address(self, address: String) -> Self {
+        Self { address, ..self }
+    }
+
+    /// An invalid header is left out.
+    pub fn with_header(mut self, name: &str, value: &str) -> Self {
+        self.headers.extend(name.parse::<http::HeaderName>().ok().zip(value.parse().ok()));
+        self
+    }
+
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name)?.to_str().ok()
+    }
+
+    pub fn index(&self) -> Option<u64> {
+        self.header("x-consul-index")?.parse().ok()
+    }
+
+    /// Whether ACLs hid some rows.
+    pub fn is_filtered(&self) -> bool {
+        self.header("x-consul-results-filtered-by-acls") == Some("true")
+    }
+
+    /// The response, if its status is 200.
+    pub fn success(self) -> Result<Self, ClientError> {
+        if self.status == 200 { Ok(self) } else { Err(self.into()) }
+    }
+
+    /// As [`Self::success`], with `None` for 404.
+    pub fn found(self) -> Result<Option<Self>, ClientError> {
+        if self.status == 404 { Ok(None) } else { self.success().map(Some) }
+    }
+
+    /// Whether a key or prefix does not exist. Any other 404 has a text.
+    pub fn is_missing_key(&self) -> bool {
+        self.status == 404 && self.body.is_empty()
+    }
+
+    pub fn json<'a, T: Deserialize<'a>>(&'a self) -> Result<T, ClientError> {
+        serde_json::from_slice(&self.body)
+            .map_err(|error| ClientError::Decode { address: self.address.clone(), cause: error.to_string() })
+    }
+}
+
+impl From<Response> for ClientError {
+    fn from(response: Response) -> Self {
+        let body = String::from_utf8_lossy(&response.body).trim_end().to_owned();
+        let missing_rule = response.header("x-lictor-missing-rule").map(str::to_owned);
+        Self::Status { status: response.status, body, missing_rule }
+    }
+}
