@@ -7,6 +7,7 @@ mod endpoints;
 mod error;
 mod request;
 mod response;
+pub mod rows;
 
 pub use agent::{Agent, TIMEOUT};
 pub use endpoints::{authorize, check_update, knows_leader};

@@ -1,6 +1,7 @@
 //! Reads only the changed parts of a list of instances.
 
-use crate::data::{HealthEntry, Instance};
+use crate::data::Instance;
+use lictor_client::rows::HealthEntry;
 use lictor_client::{ClientError, Request, Response};
 use std::collections::BTreeMap;
 
@@ -40,7 +41,7 @@ impl Buckets {
         for row in rows {
             match row {
                 Row::Instance(entry) => {
-                    self.0.entry(number.clone()).or_default().instances.push(entry.into_instance(is_remote))
+                    self.0.entry(number.clone()).or_default().instances.push(Instance::new(*entry, is_remote))
                 }
                 Row::Start { bucket: tag } => {
                     number = tag.chars().take(2).collect();

@@ -7,6 +7,7 @@ use lictor_catalog::mesh::{
 use lictor_catalog::model::{self, Secret, ServiceKind, Status};
 use lictor_catalog::query;
 use lictor_client::escape_segment;
+use lictor_client::rows::{Check, HealthEntry, Locality, Port, TaggedAddress, Weights};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -59,13 +60,6 @@ pub struct Registration {
     pub datacenter: String,
     #[serde(skip)]
     pub is_node_ipv6: bool,
-}
-
-#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub struct TaggedAddress {
-    pub address: String,
-    pub port: u16,
 }
 
 impl Registration {
@@ -154,6 +148,38 @@ pub enum Health {
 }
 
 impl Instance {
+    /// Its port may be 0. As in Consul, an instance in another datacenter is reached at its tagged address `wan`.
+    pub fn new(HealthEntry { mut node, mut service, checks, retained, .. }: HealthEntry, is_remote: bool) -> Self {
+        if !is_remote {
+            service.tagged_addresses.clear();
+            node.tagged_addresses.clear();
+        }
+        let wan = service.tagged_addresses.remove("wan").unwrap_or_default();
+        let hosts =
+            [wan.address, service.address, node.tagged_addresses.remove("wan").unwrap_or_default(), node.address];
+        let host = hosts.into_iter().find(|host| !host.is_empty()).unwrap_or_default();
+        let health = checks.iter().map(|check| match check.status {
+            Status::Passing => Health::Passing,
+            Status::Warning => Health::Warning,
+            Status::Critical if check.id.is_maintenance() => Health::Maintenance,
+            Status::Critical => Health::Critical,
+        });
+        let health = health.max().unwrap_or(Health::Passing);
+        let weight = |weights: Weights| {
+            if health == Health::Warning && retained.is_none() { weights.warning } else { weights.passing }
+        };
+        Self {
+            host: host.trim_matches(['[', ']']).to_owned(),
+            port: if wan.port == 0 { service.port } else { wan.port },
+            named_ports: service.ports.into_iter().map(|port| (port.name, port.port)).collect(),
+            health,
+            is_retained: retained.is_some(),
+            weight: service.weights.map_or(1, weight),
+            zone: service.locality.unwrap_or_default().zone,
+            meta: service.meta,
+        }
+    }
+
     /// Whether it gets traffic. `only_passing` is that of the target's subset.
     pub fn is_usable(&self, only_passing: bool) -> bool {
         self.is_healthy(only_passing) || (self.weight > 0 && self.is_retained)
@@ -165,139 +191,33 @@ impl Instance {
     }
 }
 
-/// An element of the response of `health/service`.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub struct HealthEntry {
-    node: Node,
-    service: Service,
-    checks: Option<Vec<Check>>,
-    retained: Option<serde::de::IgnoredAny>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Node {
-    #[serde(default)]
-    node: String,
-    address: String,
-    tagged_addresses: Option<BTreeMap<String, String>>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-struct Service {
-    kind: String,
-    service: String,
-    tags: Option<Vec<String>>,
-    ports: Option<Vec<Port>>,
-    address: String,
-    port: u16,
-    tagged_addresses: Option<BTreeMap<String, TaggedAddress>>,
-    weights: Option<Weights>,
-    meta: Option<BTreeMap<String, String>>,
-    locality: Option<Locality>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Port {
-    name: String,
-    port: u16,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Weights {
-    passing: u16,
-    warning: u16,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-struct Locality {
-    region: String,
-    zone: String,
-}
-
-#[derive(Deserialize)]
-struct Check {
-    #[serde(rename = "CheckID")]
-    id: model::CheckId,
-    #[serde(rename = "Status")]
-    status: String,
-}
-
-impl HealthEntry {
-    /// The fields by which DNS chooses instances. `None` for a proxy or a gateway.
-    pub(crate) fn into_row(self) -> Option<query::Instance> {
-        let Self { node, service, checks, retained } = self;
-        let port = |Port { name, port }| model::ServicePort { name, port, default: false };
-        let service = model::Service {
-            kind: ServiceKind::parse(&service.kind).filter(|kind| *kind == ServiceKind::Typical)?,
-            name: service.service.into(),
-            tags: service.tags.unwrap_or_default(),
-            // Only these select a port. A change of other meta must not wake every client.
-            meta: service.meta.into_iter().flatten().filter(|(key, _)| key.starts_with("port-")).collect(),
-            address: service.address,
-            port: service.port,
-            weights: service
-                .weights
-                .map(|Weights { passing, warning }| model::Weights { passing, warning })
-                .unwrap_or_default(),
-            extension: model::Extension {
-                locality: service.locality.map(|Locality { region, zone }| model::Locality { region, zone }),
-                ports: service.ports.into_iter().flatten().map(port).collect(),
-            },
-            ..Default::default()
-        };
-        let check = |Check { id, status }| model::Check {
-            id,
-            status: Status::parse(&status).unwrap_or(Status::Critical),
-            ..Default::default()
-        };
-        let failing = checks.into_iter().flatten().map(check).filter(|check| check.status != Status::Passing);
-        // The catalog marks a retained instance with a check, which the API hides.
-        let marker = retained.map(|_| model::Check {
-            kind: "_retained".to_owned(),
-            status: Status::Passing,
-            ..Default::default()
-        });
-        Some(query::Instance {
-            node: Arc::new(model::Node { name: node.node.into(), address: node.address, ..Default::default() }),
-            service: Arc::new(service),
-            checks: failing.chain(marker).map(Arc::new).collect(),
-        })
-    }
-
-    /// Its port may be 0. As in Consul, an instance in another datacenter is reached at its tagged address `wan`.
-    pub fn into_instance(self, is_remote: bool) -> Instance {
-        let Self { node, service, checks, retained } = self;
-        let wan =
-            service.tagged_addresses.filter(|_| is_remote).and_then(|mut all| all.remove("wan")).unwrap_or_default();
-        let node_wan = node.tagged_addresses.filter(|_| is_remote).and_then(|mut all| all.remove("wan"));
-        let hosts = [wan.address, service.address, node_wan.unwrap_or_default(), node.address];
-        let host = hosts.into_iter().find(|host| !host.is_empty()).unwrap_or_default();
-        let port = if wan.port == 0 { service.port } else { wan.port };
-        let health = checks.iter().flatten().map(|check| match &*check.status {
-            "passing" => Health::Passing,
-            "warning" => Health::Warning,
-            _ if check.id.is_maintenance() => Health::Maintenance,
-            _ => Health::Critical,
-        });
-        let health = health.max().unwrap_or(Health::Passing);
-        let weight = |weights: Weights| {
-            if health == Health::Warning && retained.is_none() { weights.warning } else { weights.passing }
-        };
-        Instance {
-            host: host.trim_matches(['[', ']']).to_owned(),
-            port,
-            named_ports: service.ports.into_iter().flatten().map(|Port { name, port }| (name, port)).collect(),
-            health,
-            is_retained: retained.is_some(),
-            weight: service.weights.map_or(1, weight),
-            zone: service.locality.unwrap_or_default().zone,
-            meta: service.meta.unwrap_or_default(),
-        }
-    }
+/// The fields by which DNS chooses instances. `None` for a proxy or a gateway.
+pub(crate) fn catalog_row(HealthEntry { node, service, checks, retained, .. }: HealthEntry) -> Option<query::Instance> {
+    let port = |Port { name, port, .. }| model::ServicePort { name, port, default: false };
+    let weights = |Weights { passing, warning, .. }| model::Weights { passing, warning };
+    let service = model::Service {
+        kind: ServiceKind::parse(&service.kind).filter(|kind| *kind == ServiceKind::Typical)?,
+        name: service.name.into(),
+        tags: service.tags,
+        // Only these select a port. A change of other meta must not wake every client.
+        meta: service.meta.into_iter().filter(|(key, _)| key.starts_with("port-")).collect(),
+        address: service.address,
+        port: service.port,
+        weights: service.weights.map(weights).unwrap_or_default(),
+        extension: model::Extension {
+            locality: service.locality.map(|Locality { region, zone, .. }| model::Locality { region, zone }),
+            ports: service.ports.into_iter().map(port).collect(),
+        },
+        ..Default::default()
+    };
+    let check = |Check { id, status, .. }| model::Check { id, status, ..Default::default() };
+    let failing = checks.into_iter().map(check).filter(|check| check.status != Status::Passing);
+    // The catalog marks a retained instance with a check, which the API hides.
+    let marker =
+        retained.map(|_| model::Check { kind: "_retained".to_owned(), status: Status::Passing, ..Default::default() });
+    Some(query::Instance {
+        node: Arc::new(model::Node { name: node.name.into(), address: node.address, ..Default::default() }),
+        service: Arc::new(service),
+        checks: failing.chain(marker).map(Arc::new).collect(),
+    })
 }

@@ -23,9 +23,10 @@ mod watch;
 
 pub use assembly::{EXT_AUTHZ, SnapshotError, Source};
 pub use buckets::Buckets;
-pub use data::{Data, Health, HealthEntry, Instance, Instances, Leaf, Registration, Roots, TaggedAddress};
+pub use data::{Data, Health, Instance, Instances, Leaf, Registration, Roots};
 pub use follow::{follow, follow_for_envoy};
 pub use intentions::Intentions;
+pub use lictor_client::rows::TaggedAddress;
 pub use resource::{Remote, Resource};
 pub use snapshot::{
     ExposedPath, Inbound, Ingress, LinkedService, LocalTarget, MeshGateway, Network, Outbound, Role, Sidecar, Snapshot,

@@ -1,11 +1,12 @@
 //! The resources of the HTTP API that proxies read: their requests, and how their responses are decoded.
 
 use crate::buckets::Buckets;
-use crate::data::{Data, HealthEntry, Instance, Instances, Leaf, Registration, Roots};
+use crate::data::{Data, Instance, Instances, Leaf, Registration, Roots, catalog_row};
 use crate::intentions::Intentions;
 use http::Method;
 use lictor_catalog::mesh::{Chain, ChainOverrides, ConfigEntry, Intention};
 use lictor_catalog::query::qualified_name;
+use lictor_client::rows::HealthEntry;
 use lictor_client::{Request, Response, escape_segment};
 use lictor_notation::weak;
 use serde::Deserialize;
@@ -159,9 +160,7 @@ impl Resource {
             Self::Instances { .. } => Data::Instances(instances(
                 buckets.apply(response, self.remote().is_some()).map_err(|error| error.to_string())?,
             )),
-            Self::Rows(..) => {
-                Data::Rows(decode_strict::<Vec<_>>(body)?.into_iter().filter_map(HealthEntry::into_row).collect())
-            }
+            Self::Rows(..) => Data::Rows(decode_strict::<Vec<_>>(body)?.into_iter().filter_map(catalog_row).collect()),
             Self::Query(..) => {
                 #[derive(Deserialize)]
                 #[serde(rename_all = "PascalCase")]
@@ -174,7 +173,7 @@ impl Resource {
                 let Execution { service, datacenter, failovers, nodes } = decode_strict(body)?;
                 let is_remote = failovers > 0 || self.remote().is_some();
                 let instances =
-                    instances(nodes.into_iter().flatten().map(|entry| entry.into_instance(is_remote)).collect());
+                    instances(nodes.into_iter().flatten().map(|entry| Instance::new(entry, is_remote)).collect());
                 Data::Query { service, datacenter, instances }
             }
             Self::Services | Self::MeshGateways(_) => {

@@ -329,7 +329,7 @@ fn rows_keep_retention_and_leave_out_proxies() {
     let row = |kind: &str, status: &str, retained: Value| {
         let checks = json!([{"CheckID": "c", "Status": status}]);
         let entry = json!({"Node": {"Address": ""}, "Service": {"Kind": kind}, "Checks": checks, "Retained": retained});
-        let row = serde_json::from_value::<HealthEntry>(entry).unwrap().into_row();
+        let row = data::catalog_row(serde_json::from_value(entry).unwrap());
         row.map(|row| (row.status().as_str(), row.is_retained()))
     };
     assert_eq!(row("", "critical", json!([])), Some(("critical", true)));

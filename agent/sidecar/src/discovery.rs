@@ -338,7 +338,6 @@ mod tests {
     use crate::options::UpstreamOptions;
     use http::HeaderMap;
     use lictor_client::Response;
-    use lictor_mesh::HealthEntry;
     use serde_json::json;
 
     fn entry(service: &Value, checks: &[(&str, &str)]) -> Value {
@@ -351,7 +350,7 @@ mod tests {
     fn instance(service: Value, checks: &[(&str, &str)]) -> Result<Instance, &'static str> {
         let entry = entry(&service, checks);
         usable(
-            serde_json::from_value::<HealthEntry>(entry).unwrap().into_instance(false),
+            lictor_mesh::Instance::new(serde_json::from_value(entry).unwrap(), false),
             &["127.0.0.1:9000".parse().unwrap()],
         )
     }

@@ -3,9 +3,9 @@
 use crate::agent::Retry;
 use crate::definition::{Definition, HEARTBEAT_NOTES};
 use lictor_catalog::model::{CheckId, Status};
+use lictor_client::rows::{Check, HealthEntry};
 use lictor_client::{Agent, ClientError, Request, check_update};
 use lictor_local::Refused;
-use serde::Deserialize;
 use std::cell::Cell;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -52,34 +52,8 @@ pub(crate) struct Registration<'a, A> {
     has_explained_address: bool,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct LocalHealth {
-    service: LocalService,
-    checks: Vec<LocalCheck>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct LocalService {
-    address: String,
-    port: u16,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct LocalCheck {
-    #[serde(rename = "CheckID")]
-    id: CheckId,
-    status: String,
-    notes: String,
-    output: String,
-}
-
-impl LocalCheck {
-    fn reason(&self) -> &str {
-        if self.id.is_maintenance() { &self.notes } else { &self.output }
-    }
+fn reason(check: &Check) -> &str {
+    if check.id.is_maintenance() { &check.notes } else { &check.output }
 }
 
 impl<'a, A: Agent> Registration<'a, A> {
@@ -225,7 +199,7 @@ impl<'a, A: Agent> Registration<'a, A> {
     async fn remove_previous(&self) -> Result<(), ClientError> {
         let Some(health) = self.health().await? else { return Ok(()) };
         let Definition { id, address, port, heartbeat, .. } = self.service;
-        let has_sidecar = health.checks.iter().any(|check| *check.id == **heartbeat && check.status == "passing");
+        let has_sidecar = health.checks.iter().any(|check| *check.id == **heartbeat && check.status == Status::Passing);
         if has_sidecar && (&health.service.address, &health.service.port) != (address, port) {
             let port = health.service.port;
             return Err(ClientError::Invalid(format!(
@@ -241,12 +215,12 @@ impl<'a, A: Agent> Registration<'a, A> {
 
     /// Whether another sidecar has registered the same id since.
     async fn is_replaced(&self) -> Result<bool, ClientError> {
-        let is_foreign = |check: &LocalCheck| *check.id == *self.service.heartbeat && check.notes != *HEARTBEAT_NOTES;
+        let is_foreign = |check: &Check| *check.id == *self.service.heartbeat && check.notes != *HEARTBEAT_NOTES;
         Ok(self.health().await?.is_some_and(|health| health.checks.iter().any(is_foreign)))
     }
 
     /// `None` if the agent does not have the service.
-    async fn health(&self) -> Result<Option<LocalHealth>, ClientError> {
+    async fn health(&self) -> Result<Option<HealthEntry>, ClientError> {
         let request = Request::get("/v1/agent/health/service/id/").name(&self.service.id);
         let response = self.agent.send(request).await?;
         // The status of this response reports the instance's health, so the body tells whether it is an error.
@@ -256,8 +230,11 @@ impl<'a, A: Agent> Registration<'a, A> {
     async fn log_health(&mut self) -> Result<(), ClientError> {
         let Some(health) = self.health().await? else { return Ok(()) };
         // A check that has not run yet is critical without any output, so the longest reason is the most useful.
-        let failure =
-            health.checks.iter().filter(|check| check.status == "critical").max_by_key(|check| check.reason().len());
+        let failure = health
+            .checks
+            .iter()
+            .filter(|check| check.status == Status::Critical)
+            .max_by_key(|check| reason(check).len());
         let is_healthy = Some(failure.is_none());
         let is_refused =
             self.service.checks_node_address && failure.is_some_and(|check| check.output.starts_with("dial tcp"));
@@ -277,12 +254,12 @@ impl<'a, A: Agent> Registration<'a, A> {
                 "the program listens on loopback, but not at {address}, where its clients connect; bind it to 0.0.0.0, or give -address or -check"
             );
         }
-        if is_healthy == self.is_healthy || failure.is_some_and(|check| check.reason().is_empty()) {
+        if is_healthy == self.is_healthy || failure.is_some_and(|check| reason(check).is_empty()) {
             return Ok(());
         }
         self.is_healthy = is_healthy;
         match failure {
-            Some(check) => tracing::info!("{:?} gets no traffic: {}: {}", self.service.id, &*check.id, check.reason()),
+            Some(check) => tracing::info!("{:?} gets no traffic: {}: {}", self.service.id, &*check.id, reason(check)),
             None => tracing::info!("{:?} is healthy", self.service.id),
         }
         Ok(())

@@ -6,7 +6,9 @@ use super::{client, table};
 use clap::{Arg, ArgMatches, Command};
 use client::Client;
 use lictor_base::nearest::nearest;
+use lictor_catalog::Status;
 use lictor_client::Request;
+use lictor_client::rows::Check;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -18,23 +20,19 @@ pub(crate) fn run_arguments(command: Command) -> Command {
     client::options(command.arg(id()))
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Check {
-    status: String,
-    output: String,
-}
-
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let client = environment.client(matches)?;
     let id = given(matches);
     client.send_ok(Request::put("/v1/agent/check/run/").key(id)).map_err(refused(&client, id))?;
     let checks: BTreeMap<String, Check> = client.get("/v1/agent/checks", &[])?;
     let check = checks.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(id)).map(|(_, check)| check);
-    let Some(Check { status, output }) = check else {
+    let Some(Check { status, output, .. }) = check else {
         return Err(CommandError::Refused(format!("check {id:?} was removed meanwhile")));
     };
-    Ok(Output { code: if status == "passing" { 0 } else { 2 }, ..Output::line(format_args!("{status}\n{output}")) })
+    Ok(Output {
+        code: if status == Status::Passing { 0 } else { 2 },
+        ..Output::line(format_args!("{status}\n{output}"))
+    })
 }
 
 pub(crate) fn history_arguments(command: Command) -> Command {

@@ -8,10 +8,11 @@ use crate::cli::args::text;
 use clap::{ArgMatches, Command};
 use client::Client;
 use lictor_base::nearest::nearest;
-use lictor_catalog::model::{CheckId, NODE_MAINTENANCE};
+use lictor_catalog::model::NODE_MAINTENANCE;
+use lictor_client::rows::Check;
 use lictor_client::{Request, Response};
 use lictor_config::flags::switch;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -106,19 +107,6 @@ fn set_maintenance(
 pub(crate) fn nearest_service(client: &Client, id: &str) -> Option<String> {
     let services: BTreeMap<String, Value> = client.get("/v1/agent/services", &[]).ok()?;
     nearest(id, services.keys().map(String::as_str)).map(str::to_owned)
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Check {
-    #[serde(rename = "CheckID")]
-    id: CheckId,
-    #[serde(default)]
-    node: String,
-    #[serde(default)]
-    notes: String,
-    #[serde(rename = "ServiceID", default)]
-    service: String,
 }
 
 /// What is in maintenance.

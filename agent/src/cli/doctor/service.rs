@@ -11,11 +11,10 @@ use hickory_proto::rr::{Name, RecordType};
 use lictor_api::conditions::BLOCKING_WRITES;
 use lictor_api::http::wire::WireTrouble;
 use lictor_base::nearest::nearest;
-use lictor_catalog::model::{CheckId, ConditionKind};
+use lictor_catalog::model::{ConditionKind, Status};
 use lictor_client::Request;
-use serde::Deserialize;
+use lictor_client::rows::{Check, HealthEntry, Service};
 use serde::de::IgnoredAny;
-use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
@@ -27,67 +26,21 @@ const COMPARED_MAX: usize = 200;
 /// DNS and the catalog are read one after the other, so they count as different only if they still are after this time.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Instance {
-    node: Node,
-    service: Service,
-    checks: Vec<Check>,
-    retained: Option<IgnoredAny>,
+/// Only checks that were written to the catalog have a definition there, and every run leaves an output.
+fn awaits_monitor(check: &Check) -> bool {
+    let has = |kind| check.definition[kind].as_str().is_some_and(|target| !target.is_empty());
+    check.output.is_empty() && ["HTTP", "TCP", "GRPC", "H2PING"].into_iter().any(has)
 }
 
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Node {
-    node: String,
-    #[serde(default)]
-    address: String,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Service {
-    #[serde(rename = "ID")]
-    id: String,
-    service: String,
-    #[serde(default)]
-    address: String,
-    #[serde(default)]
-    port: u16,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Check {
-    #[serde(rename = "CheckID")]
-    id: CheckId,
-    name: String,
-    status: String,
-    notes: String,
-    output: String,
-    #[serde(default)]
-    definition: Value,
-}
-
-impl Check {
-    /// Only checks that were written to the catalog have a definition there, and every run leaves an output.
-    fn awaits_monitor(&self) -> bool {
-        let has = |kind| self.definition[kind].as_str().is_some_and(|target| !target.is_empty());
-        self.output.is_empty() && ["HTTP", "TCP", "GRPC", "H2PING"].into_iter().any(has)
-    }
-}
-
-impl Instance {
-    /// The check that keeps it out of DNS responses unless it is retained, maintenance first.
-    fn obstacle(&self, only_passing: bool) -> Option<&Check> {
-        let excludes = |check: &&Check| check.status == "critical" || (only_passing && check.status != "passing");
-        self.checks.iter().filter(excludes).min_by_key(|check| !check.id.is_maintenance())
-    }
+/// The check that keeps an instance out of DNS responses unless it is retained, maintenance first.
+fn obstacle(instance: &HealthEntry, only_passing: bool) -> Option<&Check> {
+    let threshold = if only_passing { Status::Warning } else { Status::Critical };
+    instance.checks.iter().filter(|check| check.status >= threshold).min_by_key(|check| !check.id.is_maintenance())
 }
 
 /// What the catalog has of the service.
 struct Catalog {
-    instances: Vec<Instance>,
+    instances: Vec<HealthEntry>,
     /// Whether the token may not read some.
     is_filtered: bool,
     has_leader: bool,
@@ -109,8 +62,8 @@ impl Catalog {
         let usable = self
             .instances
             .iter()
-            .filter(|instance| instance.retained.is_some() || instance.obstacle(only_passing).is_none());
-        let endpoints = usable.map(|one| (&one.node.node, &one.service.address, one.service.port));
+            .filter(|instance| instance.retained.is_some() || obstacle(instance, only_passing).is_none());
+        let endpoints = usable.map(|one| (&one.node.name, &one.service.address, one.service.port));
         endpoints.collect::<BTreeSet<_>>().len()
     }
 }
@@ -203,13 +156,13 @@ fn look_up(client: &Client, name: &str, dns: &Listener, has_catalog: bool) -> (R
     }
     resolve(name, dns, catalog.as_ref(), &mut report);
     let instances = catalog.into_iter().flat_map(|catalog| catalog.instances);
-    (report, instances.map(|instance| instance.node.node).collect())
+    (report, instances.map(|instance| instance.node.name).collect())
 }
 
 /// Why the catalog has no instance.
 fn registration(client: &Client, name: &str) -> Finding {
     let local: BTreeMap<String, Service> = client.get("/v1/agent/services", &[]).unwrap_or_default();
-    if let Some(service) = local.values().find(|service| service.service.eq_ignore_ascii_case(name)) {
+    if let Some(service) = local.values().find(|service| service.name.eq_ignore_ascii_case(name)) {
         let cause = format!("this agent has the instance {:?}, but could not write it to the catalog", service.id);
         let remedy =
             format!("Register it with a token that has service:write on {name:?}. The agent's log has the refusal.");
@@ -234,13 +187,13 @@ fn registration(client: &Client, name: &str) -> Finding {
 }
 
 /// The instances that DNS leaves out, by kind of reason. They are critical if none is left.
-fn checks(instances: &[Instance], only_passing: bool) -> Vec<Finding> {
-    let excluded: Vec<_> = instances.iter().filter_map(|one| Some((one, one.obstacle(only_passing)?))).collect();
+fn checks(instances: &[HealthEntry], only_passing: bool) -> Vec<Finding> {
+    let excluded: Vec<_> = instances.iter().filter_map(|one| Some((one, obstacle(one, only_passing)?))).collect();
     let new = if excluded.len() == instances.len() { Finding::critical } else { Finding::warning };
     let (maintenance, failing): (Vec<_>, Vec<_>) =
         excluded.into_iter().partition(|(_, check)| check.id.is_maintenance());
     let (retained, failing): (_, Vec<_>) = failing.into_iter().partition(|(instance, _)| instance.retained.is_some());
-    let (not_run, failing) = failing.into_iter().partition(|(_, check)| check.awaits_monitor());
+    let (not_run, failing) = failing.into_iter().partition(|(_, check)| awaits_monitor(check));
     let groups = [
         (
             retained,
@@ -258,7 +211,7 @@ fn checks(instances: &[Instance], only_passing: bool) -> Vec<Finding> {
         ),
         (failing, "checks-failing", "with a failing check", "Repair the instances, or correct their checks."),
     ];
-    let finding = |(group, name, state, remedy): (Vec<(&Instance, &Check)>, &str, &str, &'static str)| {
+    let finding = |(group, name, state, remedy): (Vec<(&HealthEntry, &Check)>, &str, &str, &'static str)| {
         let lines: Vec<String> =
             group.iter().take(LISTED_MAX).map(|(instance, check)| describe(instance, check)).collect();
         let title = format!("{} of {} instances {state}", group.len(), instances.len());
@@ -267,13 +220,13 @@ fn checks(instances: &[Instance], only_passing: bool) -> Vec<Finding> {
     groups.into_iter().filter(|(group, ..)| !group.is_empty()).map(finding).collect()
 }
 
-fn describe(instance: &Instance, check: &Check) -> String {
-    let place = format!("{} on {}", instance.service.id, instance.node.node);
+fn describe(instance: &HealthEntry, check: &Check) -> String {
+    let place = format!("{} on {}", instance.service.id, instance.node.name);
     if check.id.is_maintenance() {
         return format!("{place}: {}", check.notes);
     }
     let output = check.output.lines().find(|line| !line.trim().is_empty()).unwrap_or("no output yet");
-    let setting = if check.status == "warning" { ", and dns_config.only_passing is set" } else { "" };
+    let setting = if check.status == Status::Warning { ", and dns_config.only_passing is set" } else { "" };
     format!("{place}: {:?} is {}{setting}: {output}", check.name, check.status)
 }
 
@@ -315,14 +268,10 @@ fn resolve(service: &str, dns: &Listener, catalog: Option<&Catalog>, report: &mu
 }
 
 /// Most programs ask for addresses, and not for SRV records.
-fn no_address(name: &str, instances: &[Instance]) -> Finding {
-    let hosts = instances.iter().filter_map(|Instance { node, service, .. }| {
-        let address = if service.address.is_empty() { &node.address } else { &service.address };
-        address
-            .parse::<IpAddr>()
-            .is_err()
-            .then(|| format!("\n{} on {} has the host name {address:?}", service.id, node.node))
-    });
+fn no_address(name: &str, instances: &[HealthEntry]) -> Finding {
+    let hosts = instances.iter().filter(|entry| entry.address().parse::<IpAddr>().is_err());
+    let hosts = hosts
+        .map(|entry| format!("\n{} on {} has the host name {:?}", entry.service.id, entry.node.name, entry.address()));
     let cause = format!("{name} has SRV records, but no A or AAAA record{}", String::from_iter(hosts.take(LISTED_MAX)));
     let remedy = "Register IP addresses, or set `recursors` to DNS servers that resolve the host names.";
     Finding::critical("dns-no-address", "Name resolves to no address", cause, remedy)

@@ -12,10 +12,11 @@ use super::{terminal, troubles};
 use crate::cli::votes::{self, MonitoredCheck};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
-use instance::{Instance, ServiceEntry, Status};
+use instance::Instance;
 use lictor_api::http::wire::WireTrouble;
 use lictor_base::cause::cause;
-use lictor_catalog::model::{Token, folded};
+use lictor_catalog::model::{Status, Token, folded};
+use lictor_client::rows::HealthEntry;
 use lictor_config::flags::switch;
 use report::Report;
 use serde::Deserialize;
@@ -71,7 +72,7 @@ impl Selection {
     /// The selected instances in a response from [`Self::path`].
     fn instances(&self, client: &Client, body: &[u8]) -> Result<Vec<Instance>, ClientError> {
         let mut instances: Vec<Instance> = match self.service {
-            Some(_) => client.parse::<Vec<ServiceEntry>>(body)?.into_iter().map(Instance::from).collect(),
+            Some(_) => client.parse::<Vec<HealthEntry>>(body)?.into_iter().map(Instance::from).collect(),
             None => client.parse(body)?,
         };
         instances.retain(|instance| self.includes(instance));

@@ -1,12 +1,13 @@
 //! What `health` prints, and its exit code.
 
 use super::Selection;
-use super::instance::{Check, Instance, Status};
+use super::instance::{FailingCheck, Instance};
 use crate::cli::format::{self, Format};
 use crate::cli::table::{self, Tone};
 use crate::cli::verb::Output;
 use crate::cli::votes::MonitoredCheck;
 use lictor_api::http::wire::WireTrouble;
+use lictor_catalog::Status;
 use lictor_catalog::model::folded;
 use serde::Serialize;
 use serde_json::json;
@@ -128,7 +129,7 @@ fn tone(row: &[String]) -> Tone {
     }
 }
 
-fn reason(instance: &Instance, check: &Check) -> String {
+fn reason(instance: &Instance, check: &FailingCheck) -> String {
     // Maintenance has its reason in the notes.
     let text = [check.output.trim(), check.notes.trim()].into_iter().find(|text| !text.is_empty());
     let mut text = text.unwrap_or("no output").to_owned();

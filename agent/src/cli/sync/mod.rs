@@ -9,7 +9,6 @@ use clap::{Arg, ArgMatches};
 use lictor_config::flags::switch;
 use lictor_config::{LogConfig, LogLevel, Rotation};
 use lictor_runtime::telemetry::log;
-use serde::{Deserialize, Deserializer};
 use std::cell::RefCell;
 
 /// What [`service_name`] accepts.
@@ -44,11 +43,6 @@ impl ProblemLog {
         }
         self.0.replace(problems);
     }
-}
-
-/// Go writes an empty list or map as null.
-fn nullable<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(from: D) -> Result<T, D::Error> {
-    Ok(Option::deserialize(from)?.unwrap_or_default())
 }
 
 fn service_name(text: &str) -> Option<&str> {

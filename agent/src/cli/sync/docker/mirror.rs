@@ -176,12 +176,12 @@ impl Record {
         let container_check = agent.check(&container_check_id(&instance.id));
         let service_check = agent.check(&service_check_id(&instance.id));
         let is_registered =
-            agent.services.get(&instance.id.to_lowercase()).is_some_and(|service| service.equals(instance))
+            agent.services.get(&instance.id.to_lowercase()).is_some_and(|service| instance.equals(service))
                 && container_check.is_some()
                 && service_check.is_some() == instance.check.is_some();
         let is_failing = health == Health::Running
             && instance.check.as_ref().is_some_and(|check| check.is_periodic())
-            && service_check.is_some_and(|check| check.status == "critical");
+            && service_check.is_some_and(|check| check.status == Status::Critical);
 
         let mut actions = Vec::new();
         let target = if instance.check_needs_node_address() { agent.address } else { instance.address };
@@ -205,7 +205,7 @@ impl Record {
             && (is_registered || health != Health::Running)
         {
             let needs_heartbeat = settings.critical_when_stopped && now.since(self.reported_at) >= HEARTBEAT_INTERVAL;
-            if check.status != health.status().as_str() || self.health != Some(health) || needs_heartbeat {
+            if check.status != health.status() || self.health != Some(health) || needs_heartbeat {
                 actions.push(Action::SetHealth(health));
             }
         }
@@ -217,7 +217,7 @@ impl Record {
     }
 
     fn initial_status(&self, instance: &Rc<Instance>, agent: &AgentState) -> Option<Status> {
-        if agent.services.get(&instance.id.to_lowercase()).is_some_and(|service| service.is_adoptable_as(instance)) {
+        if agent.services.get(&instance.id.to_lowercase()).is_some_and(|service| instance.can_adopt(service)) {
             // Registrator's instance may have no check. It stays in service until the new one has run.
             return Some(Status::Passing);
         }

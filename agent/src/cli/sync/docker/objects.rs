@@ -1,6 +1,6 @@
 //! The fields of the Engine API that the sync reads. All of them are in its versions 1.41 to 1.56.
 
-use crate::cli::sync::nullable;
+use lictor_client::rows::nullable;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Deserializer};
 use std::collections::{BTreeMap, BTreeSet};

@@ -7,9 +7,8 @@ use super::instances::{
 };
 use super::inventory::{Inventory, Presence};
 use super::objects::is_container_id;
-use crate::cli::sync::nullable;
 use lictor_catalog::model::{CheckId, folded};
-use serde::Deserialize;
+use lictor_client::rows::{Check, Service};
 use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::net::IpAddr;
@@ -27,7 +26,7 @@ pub(super) struct AgentState {
 impl AgentState {
     /// The IDs of the containers that this sync has registered.
     pub(super) fn containers(&self, settings: &Settings) -> impl Iterator<Item = &str> {
-        self.services.values().filter_map(|service| service.container(settings))
+        self.services.values().filter_map(|service| container_of(service, settings))
     }
 
     fn is_in_maintenance(&self, instance: &str) -> bool {
@@ -39,56 +38,31 @@ impl AgentState {
     }
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-pub(super) struct Service {
-    #[serde(rename = "ID")]
-    pub(super) id: String,
-    #[serde(rename = "Service")]
-    name: String,
-    kind: String,
-    address: String,
-    port: u16,
-    #[serde(deserialize_with = "nullable")]
-    tags: Vec<String>,
-    #[serde(deserialize_with = "nullable")]
-    meta: BTreeMap<String, String>,
+/// The ID of a service's container, if it has the marks of this sync.
+fn container_of<'a>(Service { id, meta, .. }: &'a Service, settings: &Settings) -> Option<&'a str> {
+    let container = meta.get(CONTAINER_KEY)?;
+    let is_marked = meta.get(EXTERNAL_SOURCE_KEY)? == EXTERNAL_SOURCE && *meta.get(SOURCE_KEY)? == settings.source;
+    // Any client of the agent can write marks, and both IDs become parts of URLs.
+    (is_marked && is_container_id(container) && is_instance_id(id)).then_some(container)
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct Check {
-    #[serde(rename = "ServiceID")]
-    pub(super) service: String,
-    pub(super) status: String,
-}
-
-impl Service {
-    /// The ID of its container, if it has the marks of this sync.
-    pub(super) fn container(&self, settings: &Settings) -> Option<&str> {
-        let container = self.meta.get(CONTAINER_KEY)?;
-        let is_marked =
-            self.meta.get(EXTERNAL_SOURCE_KEY)? == EXTERNAL_SOURCE && *self.meta.get(SOURCE_KEY)? == settings.source;
-        // Any client of the agent can write marks, and both IDs become parts of URLs.
-        (is_marked && is_container_id(container) && is_instance_id(&self.id)).then_some(container)
+impl Instance {
+    pub(super) fn equals(&self, service: &Service) -> bool {
+        self.has_identity_of(service)
+            && self.address_text() == service.address
+            && self.tags == service.tags
+            && self.meta == service.meta
     }
 
-    pub(super) fn equals(&self, instance: &Instance) -> bool {
-        self.has_identity_of(instance)
-            && self.address == instance.address_text()
-            && self.tags == instance.tags
-            && self.meta == instance.meta
+    fn has_identity_of(&self, service: &Service) -> bool {
+        self.id == service.id && self.name == service.name && self.port == service.port && service.kind.is_empty()
     }
 
-    fn has_identity_of(&self, instance: &Instance) -> bool {
-        self.id == instance.id && self.name == instance.name && self.port == instance.port && self.kind.is_empty()
-    }
-
-    /// Whether this is the instance as registrator has left it, which often has a wrong address.
-    pub(super) fn is_adoptable_as(&self, instance: &Instance) -> bool {
-        !self.meta.contains_key(EXTERNAL_SOURCE_KEY)
-            && self.has_identity_of(instance)
-            && (!instance.is_self_declared || self.address == instance.address_text())
+    /// Whether a service is this instance as registrator has left it, which often has a wrong address.
+    pub(super) fn can_adopt(&self, service: &Service) -> bool {
+        !service.meta.contains_key(EXTERNAL_SOURCE_KEY)
+            && self.has_identity_of(service)
+            && (!self.is_self_declared || self.address_text() == service.address)
     }
 }
 
@@ -136,7 +110,7 @@ pub(super) fn assign<'a>(settings: &Settings, inventory: &'a Inventory, agent: &
         for instance in &container.instances {
             let claim = Claim { container, instance, can_register: true };
             let service = agent.services.get(&*folded(&instance.id));
-            let rival = service.and_then(|service| service.container(settings)).filter(|owner| *owner != id);
+            let rival = service.and_then(|service| container_of(service, settings)).filter(|owner| *owner != id);
             let result = match rival.map(|rival| inventory.get(rival)) {
                 // The rival's inspection will decide.
                 Some(Presence::Unknown) => continue,
@@ -153,7 +127,7 @@ pub(super) fn assign<'a>(settings: &Settings, inventory: &'a Inventory, agent: &
         }
     }
     for (key, service) in &agent.services {
-        if let Some(owner) = service.container(settings)
+        if let Some(owner) = container_of(service, settings)
             && !assignment.claims.contains_key(key)
         {
             match inventory.get(owner) {
@@ -177,7 +151,7 @@ impl<'a> Assignment<'a> {
         }
         let service = agent.services.get(&key);
         if let Some(service) =
-            service.filter(|service| service.container(settings).is_none() && !service.is_adoptable_as(instance))
+            service.filter(|service| container_of(service, settings).is_none() && !instance.can_adopt(service))
         {
             return Err(service
                 .meta
@@ -199,7 +173,7 @@ impl<'a> Assignment<'a> {
         };
         // That the node's address is unknown is no reason to remove a correct registration.
         claim.can_register = result.is_ok();
-        if claim.can_register || service.is_some_and(|service| service.equals(instance)) {
+        if claim.can_register || service.is_some_and(|service| instance.equals(service)) {
             self.claims.insert(key, claim);
         }
         result

@@ -5,7 +5,8 @@ use super::cluster::ClusterId;
 use super::instances::SOURCE;
 use super::mirror::{CHECK_TYPE, Row, on_check};
 use crate::cli::client::{Client, ClientError};
-use crate::cli::sync::nullable;
+use lictor_catalog::Status;
+use lictor_client::rows::{Check, nullable};
 use lictor_client::{Agent as _, Request};
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -43,17 +44,6 @@ pub(super) enum CatalogError {
 struct NodeServices<T> {
     node: Option<Value>,
     services: Option<T>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Check {
-    #[serde(rename = "CheckID")]
-    id: String,
-    #[serde(rename = "ServiceID")]
-    service: String,
-    r#type: String,
-    status: String,
 }
 
 #[derive(Deserialize)]
@@ -110,11 +100,13 @@ impl Catalog<'_> {
         let rows = found.ok_or_else(|| CatalogError::NoNode(self.settings.node.clone()))?.services;
         let mut rows: BTreeMap<_, _> = rows.into_iter().flatten().map(|row| (row.id.clone(), row)).collect();
         let mut own_passes = None;
-        for Check { id, service, r#type, status } in self.get::<Vec<Check>>("/v1/health/node/").await?.0 {
-            if id == SESSION_CHECK {
-                own_passes = Some(status == "passing");
-            } else if let Some(row) = rows.get_mut(&service.to_lowercase()).filter(|_| r#type == CHECK_TYPE) {
-                row.checks.push((id, status == "passing"));
+        for Check { id, service, kind, status, .. } in self.get::<Vec<Check>>("/v1/health/node/").await?.0 {
+            if *id == *SESSION_CHECK {
+                own_passes = Some(status == Status::Passing);
+            } else if kind == CHECK_TYPE
+                && let Some(row) = rows.get_mut(&service.to_lowercase())
+            {
+                row.checks.push((id.to_string(), status == Status::Passing));
             }
         }
         let is_wanted = self.settings.critical_when_stopped;

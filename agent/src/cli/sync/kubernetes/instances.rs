@@ -3,7 +3,7 @@
 use super::Settings;
 use super::annotations::Annotations;
 use super::objects::{ANNOTATION, Decoded, Endpoint, Node, Port, Service, ServiceType, SliceContent};
-use crate::cli::sync::nullable;
+use lictor_client::rows::nullable;
 use lictor_cloud::k8s::Key;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use serde::{Deserialize, Serialize};

@@ -1,6 +1,6 @@
 //! The fields of Kubernetes objects that the sync reads.
 
-use crate::cli::sync::nullable;
+use lictor_client::rows::nullable;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use std::collections::BTreeMap;

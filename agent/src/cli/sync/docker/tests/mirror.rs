@@ -1,6 +1,6 @@
 use super::super::inventory::{Inventory, Presence};
 use super::super::mirror::{Action, Mirror, Write};
-use super::super::ownership::{AgentState, Check, assign};
+use super::super::ownership::{AgentState, assign};
 use super::*;
 use lictor_base::time::Instant;
 use serde_json::{Value, json};
@@ -42,7 +42,8 @@ impl Fixture {
     }
 
     fn set_check(&mut self, id: &str, service: &str, status: &str) {
-        self.agent.checks.insert(id.to_lowercase(), Check { service: service.into(), status: status.into() });
+        let check = serde_json::from_value(json!({"ServiceID": service, "Status": status})).unwrap();
+        self.agent.checks.insert(id.to_lowercase(), check);
     }
 
     fn register(&mut self, mut body: Value) {
@@ -107,7 +108,7 @@ fn only_differences_are_written() {
     assert_eq!(fixture.step(5), "paused web");
     fixture.agent = AgentState::default();
     assert_eq!(fixture.step(5), "register web");
-    assert_eq!(fixture.agent.checks["container:web"].status, "critical");
+    assert_eq!(fixture.agent.checks["container:web"].status.as_str(), "critical");
     fixture.run("m", "exited", "");
     assert_eq!(fixture.step(5), "deregister web");
     assert_eq!(fixture.step(5), "");
@@ -137,7 +138,7 @@ fn an_id_stays_with_its_container_until_that_is_known_to_be_gone() {
     assert_eq!(fixture.step(5), "");
     fixture.observe("m", Presence::Removed);
     assert_eq!([5, 0].map(|seconds| fixture.step(seconds)), ["deregister web", "register WEB"]);
-    assert_eq!(fixture.agent.checks["service:web"].status, "critical");
+    assert_eq!(fixture.agent.checks["service:web"].status.as_str(), "critical");
     assert_eq!(fixture.problems(), "");
 }
 
@@ -174,7 +175,7 @@ fn an_instance_of_registrator_is_adopted_and_stays_in_service() {
     fixture.register(json!({"ID": "h:a:80", "Name": "web", "Address": "127.0.1.1", "Port": 8080}));
     fixture.run("a", "healthy", "");
     assert_eq!(fixture.step(0), "register h:a:80");
-    assert_eq!(Vec::from_iter(fixture.agent.checks.values().map(|check| &check.status)), ["passing"; 2]);
+    assert_eq!(Vec::from_iter(fixture.agent.checks.values().map(|check| check.status.as_str())), ["passing"; 2]);
 }
 
 #[test]

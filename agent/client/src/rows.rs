@@ -1,0 +1,122 @@
+//! The rows of responses, as far as clients read them. Consul and earlier releases omit fields, so each has a default.
+
+use lictor_catalog::model::{CheckId, Status};
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Deserializer};
+use std::collections::BTreeMap;
+
+/// For `deserialize_with`: Go writes an empty list or map as null.
+pub fn nullable<'de, D: Deserializer<'de>, T: Default + Deserialize<'de>>(from: D) -> Result<T, D::Error> {
+    Ok(Option::deserialize(from)?.unwrap_or_default())
+}
+
+/// For `deserialize_with`: an unknown status is critical.
+pub fn status<'de, D: Deserializer<'de>>(from: D) -> Result<Status, D::Error> {
+    Ok(Status::parse(&String::deserialize(from)?).unwrap_or(Status::Critical))
+}
+
+/// An instance with its checks. The agent's own `health/service` omits the node.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct HealthEntry {
+    #[serde(default)]
+    pub node: Node,
+    pub service: Service,
+    #[serde(default, deserialize_with = "nullable")]
+    pub checks: Vec<Check>,
+    /// Present if it is used although it fails, because its service is below its minimum.
+    pub retained: Option<IgnoredAny>,
+}
+
+impl HealthEntry {
+    /// That of the service, or else that of its node.
+    pub fn address(&self) -> &str {
+        if self.service.address.is_empty() { &self.node.address } else { &self.service.address }
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct Node {
+    #[serde(rename = "Node")]
+    pub name: String,
+    pub address: String,
+    #[serde(deserialize_with = "nullable")]
+    pub tagged_addresses: BTreeMap<String, String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct Service {
+    #[serde(rename = "ID")]
+    pub id: String,
+    #[serde(rename = "Service")]
+    pub name: String,
+    pub kind: String,
+    pub address: String,
+    pub port: u16,
+    #[serde(deserialize_with = "nullable")]
+    pub ports: Vec<Port>,
+    #[serde(deserialize_with = "nullable")]
+    pub tags: Vec<String>,
+    #[serde(deserialize_with = "nullable")]
+    pub meta: BTreeMap<String, String>,
+    #[serde(deserialize_with = "nullable")]
+    pub tagged_addresses: BTreeMap<String, TaggedAddress>,
+    pub weights: Option<Weights>,
+    pub locality: Option<Locality>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+pub struct TaggedAddress {
+    pub address: String,
+    pub port: u16,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct Port {
+    pub name: String,
+    pub port: u16,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct Weights {
+    pub passing: u16,
+    pub warning: u16,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct Locality {
+    pub region: String,
+    pub zone: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct Check {
+    #[serde(rename = "CheckID")]
+    pub id: CheckId,
+    pub name: String,
+    pub node: String,
+    #[serde(rename = "ServiceID")]
+    pub service: String,
+    #[serde(rename = "Type")]
+    pub kind: String,
+    #[serde(deserialize_with = "status")]
+    pub status: Status,
+    pub notes: String,
+    pub output: String,
+    /// Empty unless the check was written to the catalog directly.
+    pub definition: serde_json::Value,
+}
