@@ -5,6 +5,7 @@
 mod agent;
 mod endpoints;
 mod error;
+mod problems;
 mod request;
 mod response;
 pub mod rows;
@@ -12,5 +13,6 @@ pub mod rows;
 pub use agent::{Agent, TIMEOUT};
 pub use endpoints::{authorize, check_update, knows_leader};
 pub use error::{ClientError, ErrorKind};
+pub use problems::ProblemLog;
 pub use request::{Request, escape, escape_segment};
 pub use response::Response;

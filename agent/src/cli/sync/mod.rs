@@ -9,7 +9,6 @@ use clap::{Arg, ArgMatches};
 use lictor_config::flags::switch;
 use lictor_config::{LogConfig, LogLevel, Rotation};
 use lictor_runtime::telemetry::log;
-use std::cell::RefCell;
 
 /// What [`service_name`] accepts.
 const SERVICE_NAME_FORM: &str = "up to 255 letters, digits, - _ and ., and not consul";
@@ -28,21 +27,6 @@ fn start_log(matches: &ArgMatches) -> Result<impl Sized, CommandError> {
     let json = is_on(matches, "log-json");
     let log = LogConfig { level, json, file: None, rotation: Rotation::default(), syslog: None };
     log::start(&log).map_err(|error| CommandError::Refused(error.to_string()))
-}
-
-/// Logs a problem once for as long as it lasts.
-#[derive(Default)]
-struct ProblemLog(RefCell<Vec<String>>);
-
-impl ProblemLog {
-    /// Logs the problems that are new.
-    fn log(&self, mut problems: Vec<String>) {
-        problems.sort_unstable();
-        for problem in problems.iter().filter(|problem| self.0.borrow().binary_search(problem).is_err()) {
-            tracing::warn!("{problem}");
-        }
-        self.0.replace(problems);
-    }
 }
 
 fn service_name(text: &str) -> Option<&str> {

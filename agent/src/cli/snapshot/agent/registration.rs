@@ -5,7 +5,7 @@ use super::status::{Status, grace};
 use crate::cli::client::{Client, ClientError};
 use lictor_base::time::format_duration;
 use lictor_catalog::model::Status as Health;
-use lictor_client::{Agent as _, Request, check_update};
+use lictor_client::{Agent as _, ProblemLog, Request, check_update};
 use lictor_runtime::os::clock;
 use serde_json::{Value, json};
 use std::convert::Infallible;
@@ -40,17 +40,17 @@ impl<'a> Registration<'a> {
     /// Reports the status at each change and as a heartbeat. Backups go on if that fails.
     pub(super) async fn maintain(&self, mut status: watch::Receiver<Status>) -> Infallible {
         let mut token_version = None;
-        let mut logged = None;
+        let problems = ProblemLog::default();
         loop {
             let (health, output) = status.borrow_and_update().health(clock::unix_ms());
             let reported = self.report(&mut token_version, health, &output).await;
-            let error = reported.err().map(|error| error.message_with_missing_rule());
-            match &error {
-                _ if error == logged => {}
-                Some(error) => tracing::error!("cannot report the snapshot agent's health, retrying: {error}"),
-                None => tracing::info!("the snapshot agent's health is reported again"),
+            match reported.map_err(|error| error.message_with_missing_rule()) {
+                Err(error) if problems.set(&error) => {
+                    tracing::error!("cannot report the snapshot agent's health, retrying: {error}")
+                }
+                Ok(()) if problems.clear() => tracing::info!("the snapshot agent's health is reported again"),
+                _ => {}
             }
-            logged = error;
             let _ = timeout(HEARTBEAT_INTERVAL, status.changed()).await;
         }
     }

@@ -9,10 +9,9 @@ use super::inventory::Inventory;
 use super::mirror::{Action, Mirror, Write};
 use super::ownership::{AgentState, assign, needs_node_address};
 use crate::cli::client::{Client, ClientError};
-use crate::cli::sync::ProblemLog;
 use crate::cli::verb::CommandError;
 use futures_util::stream::{self, FuturesUnordered, StreamExt as _};
-use lictor_client::Agent as _;
+use lictor_client::{Agent as _, ProblemLog};
 use lictor_runtime::os::clock::now;
 use lictor_runtime::os::signals::{Signal, Signals};
 use std::cell::RefCell;
@@ -68,8 +67,7 @@ impl Runner<'_> {
     async fn subscribe(&self) -> Infallible {
         let failures = ProblemLog::default();
         loop {
-            let result = self.read_events().await;
-            failures.log(result.err().iter().map(ToString::to_string).collect());
+            failures.log(self.read_events().await.err());
             sleep(RETRY_DELAY).await;
         }
     }
@@ -94,7 +92,7 @@ impl Runner<'_> {
         let mut is_connected = false;
         loop {
             let result = self.engine.list().await;
-            failures.log(result.as_ref().err().iter().map(ToString::to_string).collect());
+            failures.log(result.as_ref().err());
             let was_connected = is_connected;
             is_connected = result.is_ok();
             if let Ok(list) = result {
@@ -136,20 +134,19 @@ impl Runner<'_> {
         let problems = ProblemLog::default();
         let failures = ProblemLog::default();
         loop {
-            let mut errors = Vec::new();
             let delay = match self.read_agent().await {
                 Ok(agent) => {
+                    failures.clear();
                     mirror.set_token_version(self.client.token_version());
                     let writes = self.compare(&mut mirror, agent, &problems);
                     self.write(&mut mirror, &writes).await;
                     if writes.is_empty() { INTERVAL } else { FOLLOW_UP_DELAY }
                 }
                 Err(error) => {
-                    errors.push(format!("cannot read the agent's services: {}", error.message_with_missing_rule()));
+                    failures.log([format!("cannot read the agent's services: {}", error.message_with_missing_rule())]);
                     RETRY_DELAY
                 }
             };
-            failures.log(errors);
             let _ = timeout(delay, self.needs_comparison.notified()).await;
             sleep(BATCH_DELAY).await;
         }

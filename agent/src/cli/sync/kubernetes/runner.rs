@@ -13,11 +13,11 @@ use super::status::Status;
 use crate::cli::client::Client;
 use crate::cli::lock::holder::{LockError, LockHolder, SessionLease};
 use crate::cli::lock::slots::Slots;
-use crate::cli::sync::ProblemLog;
 use crate::cli::verb::CommandError;
 use futures_util::future::select_all;
 use lictor_api::conditions::SYNC_PREFIX;
 use lictor_base::time::Instant;
+use lictor_client::ProblemLog;
 use lictor_cloud::k8s::Cluster;
 use lictor_runtime::net::metrics_port;
 use lictor_runtime::os::clock::now;
@@ -93,7 +93,7 @@ pub(super) async fn run(client: &Client, settings: &Settings) -> Result<(), Comm
         }
         runner.status.reset();
         runner.status.failures.increment();
-        runner.problems.log(vec![error.to_string()]);
+        runner.problems.log([&error]);
         if timeout(SESSION_DELAY, stop.next()).await.is_ok() {
             break;
         }
@@ -229,7 +229,7 @@ impl Writer<'_> {
             self.is_current = false;
             self.runner.status.ready.set(false);
             self.runner.status.failures.increment();
-            self.runner.problems.log(vec![error.to_string()]);
+            self.runner.problems.log([&error]);
             // A standby that cannot list Kubernetes has the same outage as its predecessor, and gives up at once.
             let is_hopeless = error.is_final() || (!self.has_listed && matches!(error, SyncError::Watch(_)));
             if is_hopeless || now().since(*self.failing_since.get_or_insert_with(now)) > FAILURE_MAX {
