@@ -9,10 +9,12 @@ mod problems;
 mod request;
 mod response;
 pub mod rows;
+mod watch;
 
-pub use agent::{Agent, TIMEOUT};
+pub use agent::{Agent, TIMEOUT, timeout};
 pub use endpoints::{authorize, check_update, knows_leader};
 pub use error::{ClientError, ErrorKind};
 pub use problems::ProblemLog;
 pub use request::{Request, escape, escape_segment};
 pub use response::Response;
+pub use watch::{RECOVERY_TIME, Watch};

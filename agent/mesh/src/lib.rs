@@ -4,7 +4,7 @@
 //! proxy needs at each moment, and combines their [`Data`] into a stream of [`Snapshot`]s:
 //!
 //! ```text
-//! follow(Source::Id(id), |resource| watch(&agent, resource.clone(), rng.split()))
+//! follow(Source::Id(id), |resource| watch(&agent, resource.clone()))
 //! ```
 //!
 //! A watch keeps its last good value through an outage, so a proxy works on without its agent or the servers. The

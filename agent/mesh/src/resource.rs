@@ -7,7 +7,7 @@ use http::Method;
 use lictor_catalog::mesh::{Chain, ChainOverrides, ConfigEntry, Intention};
 use lictor_catalog::query::qualified_name;
 use lictor_client::rows::HealthEntry;
-use lictor_client::{Request, Response, escape_segment};
+use lictor_client::{ClientError, Request, Response, escape_segment};
 use lictor_notation::weak;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
@@ -123,26 +123,25 @@ impl Resource {
     }
 
     /// Decodes a response with the status 200.
-    pub(crate) fn decode(&self, response: &Response, buckets: &mut Buckets) -> Result<Data, String> {
-        let body = &response.body[..];
+    pub(crate) fn decode(&self, response: &Response, buckets: &mut Buckets) -> Result<Data, ClientError> {
         Ok(match self {
             Self::Registration(_) => {
                 let is_node_ipv6 = response.header("x-lictor-node-family") == Some("ipv6");
-                Data::Registration(Arc::new(Registration { is_node_ipv6, ..decode_lenient(body)? }))
+                Data::Registration(Arc::new(Registration { is_node_ipv6, ..decode_lenient(response)? }))
             }
             Self::Roots => {
-                let roots: Roots = decode_lenient(body)?;
+                let roots: Roots = decode_lenient(response)?;
                 if roots.certificates.is_empty() {
-                    return Err("the cluster has no CA yet".to_owned());
+                    return Err(ClientError::Unavailable("the cluster has no CA yet".to_owned()));
                 }
                 Data::Roots(Arc::new(roots))
             }
-            Self::Leaf(_) => Data::Leaf(Arc::new(decode_strict::<Leaf>(body)?)),
+            Self::Leaf(_) => Data::Leaf(Arc::new(response.json::<Leaf>()?)),
             Self::Intentions(service) => {
-                let mut matches: BTreeMap<String, Option<Vec<serde_json::Value>>> = decode_strict(body)?;
+                let mut matches: BTreeMap<String, Option<Vec<serde_json::Value>>> = response.json()?;
                 let list = matches
                     .remove(&qualified_name(service))
-                    .ok_or_else(|| format!("{service:?} is missing in the response"))?;
+                    .ok_or_else(|| ClientError::Invalid(format!("{service:?} is missing in the response")))?;
                 let list: Vec<Intention> = decode(&list.unwrap_or_default().into())?;
                 Data::Intentions(Arc::new(Intentions::new(
                     list,
@@ -155,12 +154,10 @@ impl Resource {
                     #[serde(rename = "Chain")]
                     chain: Chain,
                 }
-                Data::Chain(Arc::new(decode_lenient::<Envelope>(body)?.chain))
+                Data::Chain(Arc::new(decode_lenient::<Envelope>(response)?.chain))
             }
-            Self::Instances { .. } => Data::Instances(instances(
-                buckets.apply(response, self.remote().is_some()).map_err(|error| error.to_string())?,
-            )),
-            Self::Rows(..) => Data::Rows(decode_strict::<Vec<_>>(body)?.into_iter().filter_map(catalog_row).collect()),
+            Self::Instances { .. } => Data::Instances(instances(buckets.apply(response, self.remote().is_some())?)),
+            Self::Rows(..) => Data::Rows(response.json::<Vec<_>>()?.into_iter().filter_map(catalog_row).collect()),
             Self::Query(..) => {
                 #[derive(Deserialize)]
                 #[serde(rename_all = "PascalCase")]
@@ -170,26 +167,26 @@ impl Resource {
                     failovers: u32,
                     nodes: Option<Vec<HealthEntry>>,
                 }
-                let Execution { service, datacenter, failovers, nodes } = decode_strict(body)?;
+                let Execution { service, datacenter, failovers, nodes } = response.json()?;
                 let is_remote = failovers > 0 || self.remote().is_some();
                 let instances =
                     instances(nodes.into_iter().flatten().map(|entry| Instance::new(entry, is_remote)).collect());
                 Data::Query { service, datacenter, instances }
             }
             Self::Services | Self::MeshGateways(_) => {
-                Data::Names(Arc::new(decode_strict::<BTreeMap<String, IgnoredAny>>(body)?.into_keys().collect()))
+                Data::Names(Arc::new(response.json::<BTreeMap<String, IgnoredAny>>()?.into_keys().collect()))
             }
-            Self::Datacenters => Data::Names(Arc::new(decode_strict(body)?)),
-            Self::ResolverEntries => Data::ResolverEntries(decode_lenient::<Vec<_>>(body)?.into()),
-            Self::MeshEntry => Data::MeshEntry(Arc::new(decode_lenient(body)?)),
-            Self::IngressEntry(_) => match decode_strict(body)? {
+            Self::Datacenters => Data::Names(Arc::new(response.json()?)),
+            Self::ResolverEntries => Data::ResolverEntries(decode_lenient::<Vec<_>>(response)?.into()),
+            Self::MeshEntry => Data::MeshEntry(Arc::new(decode_lenient(response)?)),
+            Self::IngressEntry(_) => match response.json()? {
                 ConfigEntry::IngressGateway(entry) => Data::IngressEntry(entry.into()),
-                other => return Err(format!("the response is a {}", other.kind())),
+                other => return Err(ClientError::Invalid(format!("the response is a {}", other.kind()))),
             },
-            Self::ResolverEntry(_) => Data::ResolverEntry(Arc::new(decode_lenient(body)?)),
-            Self::CentralDefaults(_) => Data::CentralDefaults(Arc::new(decode_strict(body)?)),
+            Self::ResolverEntry(_) => Data::ResolverEntry(Arc::new(decode_lenient(response)?)),
+            Self::CentralDefaults(_) => Data::CentralDefaults(Arc::new(response.json()?)),
             Self::GatewayServices(_) => {
-                let services: Option<Vec<serde_json::Value>> = decode_strict(body)?;
+                let services: Option<Vec<serde_json::Value>> = response.json()?;
                 Data::GatewayServices(decode::<Vec<_>>(&services.unwrap_or_default().into())?.into())
             }
         })
@@ -203,17 +200,15 @@ fn instances(mut instances: Vec<Instance>) -> Instances {
     instances.into()
 }
 
-fn decode_strict<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
-    serde_json::from_slice(body).map_err(|error| format!("the response cannot be decoded: {error}"))
+/// Accepts `null` for any field.
+fn decode_lenient<T: DeserializeOwned>(response: &Response) -> Result<T, ClientError> {
+    decode(&response.json()?)
 }
 
-/// As [`decode_strict`], but accepts `null` for any field.
-fn decode_lenient<T: DeserializeOwned>(body: &[u8]) -> Result<T, String> {
-    decode(&decode_strict(body)?)
-}
-
-fn decode<T: DeserializeOwned>(value: &serde_json::Value) -> Result<T, String> {
-    weak::decode(value).map(|(decoded, _)| decoded).map_err(|error| format!("the response cannot be decoded: {error}"))
+fn decode<T: DeserializeOwned>(value: &serde_json::Value) -> Result<T, ClientError> {
+    weak::decode(value)
+        .map(|(decoded, _)| decoded)
+        .map_err(|error| ClientError::Invalid(format!("the response cannot be decoded: {error}")))
 }
 
 impl fmt::Display for Resource {

@@ -1,7 +1,6 @@
 use super::*;
 use futures_util::{FutureExt as _, Stream, StreamExt as _, stream};
 use http::HeaderMap;
-use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_client::{Agent, ClientError, Request, Response};
 use serde_json::{Value, json};
@@ -57,7 +56,7 @@ fn watched(responses: &[(u16, u64, &[u16])]) -> (Vec<Option<usize>>, Vec<Option<
         .extend(responses.iter().map(|(status, index, ports)| (*status, *index, health(ports))));
     let resource =
         Resource::Instances { service: "api".to_owned(), filter: String::new(), connect: true, datacenter: None };
-    let values = ready(&mut pin!(watch(&script, resource, Rng::new(1))));
+    let values = ready(&mut pin!(watch(&script, resource)));
     let size = |data| if let Data::Instances(instances) = data { Some(instances.len()) } else { None };
     (values.into_iter().map(size).collect(), script.indexes.take())
 }
@@ -86,7 +85,7 @@ fn intentions_are_kept_through_refusals_only_without_a_leader() {
         let refusals = [(403, 0, Value::Null), (200, 0, leader.into())].into_iter().cycle().take(40);
         let script = Script::default();
         script.responses.borrow_mut().extend([(200, 1, json!({"web": []}))].into_iter().chain(refusals));
-        assert_eq!(ready(&mut pin!(watch(&script, Resource::Intentions("web".to_owned()), Rng::new(1)))).len(), values);
+        assert_eq!(ready(&mut pin!(watch(&script, Resource::Intentions("web".to_owned())))).len(), values);
     }
     let api = Api::new();
     api.set("health/connect/api", health(&[1]));
@@ -267,7 +266,7 @@ fn a_silent_datacenter_is_reported_once_and_a_lost_one_keeps_its_instances() {
         let datacenter = Some("dc2".to_owned());
         let resource =
             Resource::Instances { service: "api".to_owned(), filter: String::new(), connect: true, datacenter };
-        let values = ready(&mut pin!(watch(&script, resource, Rng::new(1))));
+        let values = ready(&mut pin!(watch(&script, resource)));
         values.iter().map(|data| matches!(data, Data::Instances(_))).collect::<Vec<_>>()
     };
     assert_eq!(values(&[]), [false]);

@@ -2,7 +2,7 @@
 //!
 //! `A.B` means the service of that name while it has instances, and otherwise those of `B` with the tag `A`.
 
-use crate::agent::Retry;
+use crate::agent::{BACKOFF, Retry};
 use crate::balancer::{Address, Instance};
 use crate::definition::SLOW_START_KEY;
 use crate::proxy::names::{Port, RegisteredPorts};
@@ -10,14 +10,11 @@ use crate::proxy::{self, Proxy};
 use crate::settings::{Settings, UpstreamSpec};
 use crate::upstream::Upstream;
 use lictor_base::backoff::Backoff;
-use lictor_base::cursor::Cursor;
-use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
-use lictor_base::time::{Instant, parse_duration};
+use lictor_base::time::parse_duration;
 use lictor_catalog::acl::{Level, Resource, Rule};
-use lictor_client::{Agent, ClientError, Request, authorize, knows_leader};
+use lictor_client::{Agent, ClientError, RECOVERY_TIME, Request, Response, Watch, authorize, knows_leader};
 use lictor_mesh::Health;
-use lictor_runtime::os::clock;
 use serde::de::IgnoredAny;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -25,13 +22,9 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// With the agent's jitter, this stays within a request's timeout.
 const WAIT: &str = "50s";
 /// Bounds the rate of queries for a service that changes constantly.
 const QUERY_INTERVAL: Duration = Duration::from_millis(50);
-/// After an outage or a restore, agents need some time to register their instances again. An empty list is ignored for
-/// this long.
-const RECOVERY_TIME: Duration = Duration::from_secs(10);
 /// Bounds the rate of queries for whether a service exists.
 const EXISTENCE_INTERVAL: Duration = Duration::from_secs(1);
 const EXISTENCE_RETRY: Backoff = Backoff::new(EXISTENCE_INTERVAL, Duration::from_secs(10));
@@ -125,33 +118,37 @@ pub(crate) fn is_own_listener(address: &Address, listeners: &[SocketAddr]) -> bo
     ip.is_ok_and(|ip| proxy::is_own_listener((ip, address.port).into(), listeners))
 }
 
-/// Waits for a change after `index`. The first query (`index` 0) is stale, so that it works without a leader. Later ones
-/// are answered by the leader, so that an older list never replaces a newer one.
-fn query(path: &'static str, spec: &UpstreamSpec, index: u64) -> Request {
-    let mut request = Request::get(path).name(&spec.service);
-    request.query.extend(spec.tag.clone().map(|tag| ("tag", tag)));
-    request.query.extend(spec.datacenter.clone().map(|name| ("dc", name)));
-    if index == 0 { request.query("stale", "") } else { request.query("index", index).query("wait", WAIT) }
+fn query(path: &str, spec: &UpstreamSpec) -> Request {
+    let request = Request::get(path).name(&spec.service).queries(spec.tag.clone().map(|tag| ("tag", tag)));
+    request.queries(spec.datacenter.clone().map(|name| ("dc", name)))
 }
 
-/// Whether a service has instances, and the index of that.
-async fn exists(agent: &impl Agent, spec: &UpstreamSpec, index: u64) -> Result<(bool, Option<u64>), ClientError> {
-    let response = agent.send(query("/v1/catalog/service/", spec, index)).await?.success()?;
-    Ok((!response.json::<Vec<IgnoredAny>>()?.is_empty(), response.index()))
+fn has_rows(response: Response) -> Result<bool, ClientError> {
+    Ok(!response.success()?.json::<Vec<IgnoredAny>>()?.is_empty())
 }
 
-async fn fetch(agent: &impl Agent, upstream: &Upstream, index: u64) -> Result<Listing, ClientError> {
-    let spec = &upstream.current_spec();
-    let catalog = || lock(&upstream.catalog);
-    let selection = upstream.name().and_then(|name| name.port.as_ref());
-    let mut request = query("/v1/health/service/", spec, index);
-    // Earlier releases send no named ports in buckets.
-    if !matches!(selection, Some(Port::Named(_))) {
-        request = catalog().only_changes(request);
+/// Whether a service has instances. It works without a leader.
+async fn exists(agent: &impl Agent, spec: &UpstreamSpec) -> Result<bool, ClientError> {
+    has_rows(agent.send(query("/v1/catalog/service/", spec).query("stale", "")).await?)
+}
+
+fn health_query(upstream: &Upstream, is_first: bool) -> Request {
+    let mut request = query("/v1/health/service/", &upstream.current_spec());
+    // The first list must not need a leader. Later ones come from it, so that an older list never replaces a newer one.
+    if is_first {
+        request = request.query("stale", "");
     }
-    request.query.extend(upstream.caller.clone().map(|name| ("caller", name)));
-    let response = agent.send(request).await?.success()?;
-    let instances = catalog().apply(&response, false)?;
+    // Earlier releases send no named ports in buckets.
+    if !upstream.name().is_some_and(|name| matches!(name.port, Some(Port::Named(_)))) {
+        request = lock(&upstream.catalog).only_changes(request);
+    }
+    request.queries(upstream.caller.clone().map(|name| ("caller", name)))
+}
+
+fn listing(upstream: &Upstream, response: Response) -> Result<Listing, ClientError> {
+    let response = response.success()?;
+    let selection = upstream.name().and_then(|name| name.port.as_ref());
+    let instances = lock(&upstream.catalog).apply(&response, false)?;
     let mut listing = Listing {
         index: response.index().unwrap_or_default().max(LOWEST_INDEX),
         filtered: response.is_filtered(),
@@ -198,26 +195,26 @@ pub(crate) async fn check_permission(agent: &impl Agent, spec: &UpstreamSpec) ->
 /// Whether a service has the whole name `TAG.NAME`. During an outage, the agent may know only the name with the tag.
 pub(crate) async fn is_dotted(agent: &impl Agent, spec: &UpstreamSpec) -> bool {
     let Some(dotted) = spec.dotted() else { return false };
-    exists(agent, &dotted, 0).await.is_ok_and(|(exists, _)| exists)
+    exists(agent, &dotted).await.unwrap_or(false)
 }
 
 /// Instances without the tag show that the token may read the service, in whichever case its name is registered.
 async fn has_other_tags(agent: &impl Agent, spec: &UpstreamSpec) -> bool {
     let untagged = UpstreamSpec { tag: None, ..spec.clone() };
-    spec.tag.is_some() && exists(agent, &untagged, 0).await.is_ok_and(|(exists, _)| exists)
+    spec.tag.is_some() && exists(agent, &untagged).await.unwrap_or(false)
 }
 
 /// Confirms a denial. An agent that reaches no leader denies valid tokens too.
 async fn is_token_refused(agent: &impl Agent, spec: &UpstreamSpec) -> bool {
     knows_leader(agent).await
-        && exists(agent, spec, 0).await.is_err_and(|error| error.is_denied())
+        && exists(agent, spec).await.is_err_and(|error| error.is_denied())
         && knows_leader(agent).await
 }
 
 /// Loads the first list.
 pub(crate) async fn load(agent: &impl Agent, upstream: &Upstream) -> Result<(), ClientError> {
     upstream.is_dotted.store(is_dotted(agent, &upstream.spec).await, Relaxed);
-    let listing = fetch(agent, upstream, 0).await?;
+    let listing = listing(upstream, agent.send(health_query(upstream, true)).await?)?;
     if listing.is_empty() && !has_other_tags(agent, &upstream.spec).await {
         check_permission(agent, &upstream.spec).await?;
     }
@@ -246,46 +243,37 @@ pub(crate) async fn watch(agent: &impl Agent, upstream: &Upstream) {
 
 /// Returns when a service has appeared, or has lost its last instance for longer than a deploy or a recovery takes.
 async fn existence_change(agent: &impl Agent, spec: &UpstreamSpec, did_exist: bool) {
-    let mut cursor = Cursor::new(EXISTENCE_RETRY);
+    let mut watch = Watch::new(agent, WAIT, EXISTENCE_RETRY);
+    watch.set_index(Some(LOWEST_INDEX));
     let mut is_confirming = false;
     loop {
-        match exists(agent, spec, cursor.index().unwrap_or(LOWEST_INDEX)).await {
-            Ok((exists, index)) if exists == did_exist => {
-                is_confirming = false;
-                cursor.advance(index);
-            }
-            Ok((false, _)) if !is_confirming => {
+        match watch.next(query("/v1/catalog/service/", spec), has_rows).await {
+            Ok(false) if did_exist && !is_confirming => {
                 is_confirming = true;
-                cursor.advance(None);
-                agent.sleep(RECOVERY_TIME).await;
+                watch.set_index(None);
+                watch.postpone(RECOVERY_TIME);
             }
-            Ok(_) => return,
-            // The query for the instances reports it.
-            Err(_) => {
-                is_confirming = false;
-                cursor.fail(&mut Rng::new(clock::now().0));
-            }
+            Ok(exists) if exists != did_exist => return,
+            // The query for the instances reports errors.
+            _ => is_confirming = false,
         }
-        agent.sleep(cursor.delay().max(EXISTENCE_INTERVAL)).await;
+        watch.postpone(EXISTENCE_INTERVAL);
     }
 }
 
 async fn watch_instances(agent: &impl Agent, upstream: &Upstream, index: u64) {
     let mut retry = Retry::new(format!("the lookup of {:?}", upstream.spec.to_string()));
-    retry.cursor.advance(Some(index).filter(|index| *index > 0));
-    let mut recovery_end = Instant(0);
+    let mut watch = Watch::new(agent, WAIT, BACKOFF);
+    if index > 0 {
+        watch.set_index(Some(index));
+    }
     loop {
-        let index = retry.cursor.index().unwrap_or_else(|| upstream.index().min(LOWEST_INDEX));
-        match fetch(agent, upstream, index).await {
+        match watch.next(health_query(upstream, upstream.index() == 0), |response| listing(upstream, response)).await {
             Ok(listing) => {
-                if retry.succeeded(Some(listing.index)) {
-                    recovery_end = clock::now() + RECOVERY_TIME;
-                }
+                retry.succeeded();
                 let is_emptied = (listing.instances.is_empty() && upstream.size() > 0)
                     || (listing.is_empty() && upstream.has_portless());
-                if is_emptied && clock::now() < recovery_end {
-                    retry.cursor.advance(None);
-                } else {
+                if !(is_emptied && watch.retry_if_recovering()) {
                     upstream.update(listing);
                 }
             }
@@ -293,14 +281,13 @@ async fn watch_instances(agent: &impl Agent, upstream: &Upstream, index: u64) {
                 // The agent may return with other settings, such as `translate_wan_addrs`.
                 *lock(&upstream.catalog) = Default::default();
                 upstream.lookup_failed(&error);
-                let is_denied = error.is_denied();
-                if is_denied && upstream.name().is_some() && is_token_refused(agent, &upstream.spec).await {
+                if error.is_denied() && upstream.name().is_some() && is_token_refused(agent, &upstream.spec).await {
                     upstream.hide();
                 }
                 retry.failed(error);
             }
         }
-        agent.sleep(retry.cursor.delay().max(QUERY_INTERVAL)).await;
+        watch.postpone(QUERY_INTERVAL);
     }
 }
 
@@ -337,7 +324,7 @@ mod tests {
     use super::*;
     use crate::options::UpstreamOptions;
     use http::HeaderMap;
-    use lictor_client::Response;
+    use lictor_base::time::Instant;
     use serde_json::json;
 
     fn entry(service: &Value, checks: &[(&str, &str)]) -> Value {

@@ -85,7 +85,7 @@ impl<'a, A: Agent> Registration<'a, A> {
                 let interval = sleep(HEARTBEAT_INTERVAL);
                 match self.apply(phase).await {
                     Ok(()) => {
-                        retry.succeeded(None);
+                        retry.succeeded();
                         interval.await;
                     }
                     Err(error) => sleep(retry.failed(error)).await,

@@ -41,7 +41,7 @@ pub(crate) async fn send(agent: &impl Agent, registry: &Registry, is_mesh: bool)
             let result = report(agent, upstream, &results).await;
             sent.insert(upstream.spec.clone(), (tick, result.is_ok().then_some(summary)));
             match result {
-                Ok(()) => _ = retry.succeeded(None),
+                Ok(()) => retry.succeeded(),
                 Err(error) => _ = retry.failed(error),
             }
         }

@@ -10,11 +10,8 @@ use super::verb::{CommandError, Environment, Output};
 use crate::cli::args::text;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use lictor_base::backoff::Backoff;
-use lictor_base::cursor::Cursor;
-use lictor_base::rng::Rng;
-use lictor_client::{Agent as _, Request, Response};
+use lictor_client::{Request, Response, Watch};
 use lictor_config::flags::switch;
-use lictor_runtime::os::clock;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::fmt::Display;
@@ -69,14 +66,13 @@ enum PayloadForm {
 /// The watch that the command line describes.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct WatchQuery {
-    path: String,
-    query: Vec<(&'static str, String)>,
+    request: Request,
     form: PayloadForm,
 }
 
 impl WatchQuery {
-    pub(super) fn list(path: String) -> Self {
-        Self { path, query: vec![client::NO_CALLER], form: PayloadForm::List }
+    pub(super) fn list(path: &str) -> Self {
+        Self { request: Request::get(path).queries([client::NO_CALLER]), form: PayloadForm::List }
     }
 
     pub(super) fn read(matches: &ArgMatches) -> Result<Self, CommandError> {
@@ -136,45 +132,44 @@ impl WatchQuery {
             }
         }
         query.extend(text("filter").map(|filter| ("filter", filter)));
-        Ok(Self { path, query, form })
+        Ok(Self { request: Request::get(&path).queries(query), form })
+    }
+
+    /// The current result, without a retry.
+    pub(super) fn send(&self, client: &Client) -> Result<Response, ClientError> {
+        self.accept(client.send_blocking(self.request.clone())?)
+    }
+
+    fn accept(&self, response: Response) -> Result<Response, ClientError> {
+        let is_absent = response.is_missing_key() && matches!(self.form, PayloadForm::Key | PayloadForm::Keys);
+        if is_absent { Ok(response) } else { response.success() }
     }
 }
 
-/// The position of a watch, and what it last passed on.
-#[derive(Debug)]
-pub(super) struct WatchState {
-    cursor: Cursor,
+/// What a watch has last passed on.
+#[derive(Default)]
+struct WatchState {
     /// Whether ACLs hid rows of the last response.
-    pub(super) filtered: bool,
+    filtered: bool,
     /// The last payload that was passed on.
     payload: Option<String>,
     event: Option<String>,
 }
 
 impl WatchState {
-    pub(super) const fn new() -> Self {
-        Self { cursor: Cursor::new(BACKOFF), filtered: false, payload: None, event: None }
-    }
-
-    /// The index of the last response; 0 if there is none.
-    pub(super) fn index(&self) -> u64 {
-        self.cursor.index().unwrap_or_default()
-    }
-
     /// Records a response. Returns its payload if that differs from the last one.
-    fn change(&mut self, form: PayloadForm, response: &Response) -> Result<Option<String>, serde_json::Error> {
-        self.cursor.advance(response.index());
+    fn change(&mut self, form: PayloadForm, response: &Response) -> Result<Option<String>, ClientError> {
         let payload = match form {
             PayloadForm::Key if response.status == 404 => "null".to_owned(),
             PayloadForm::Keys if response.status == 404 => "[]".to_owned(),
             PayloadForm::Whole | PayloadForm::List | PayloadForm::Keys => {
-                serde_json::from_slice::<&RawValue>(&response.body)?.get().to_owned()
+                response.json::<&RawValue>()?.get().to_owned()
             }
             PayloadForm::Key => {
-                let rows: Vec<&RawValue> = serde_json::from_slice(&response.body)?;
+                let rows: Vec<&RawValue> = response.json()?;
                 rows.first().map_or_else(|| "null".to_owned(), |row| outdented(row.get()))
             }
-            PayloadForm::Events => match self.events(&response.body)? {
+            PayloadForm::Events => match self.events(response)? {
                 Some(payload) => payload,
                 None => return Ok(None),
             },
@@ -190,15 +185,14 @@ impl WatchState {
     }
 
     /// The events after the last one that was seen; `None` when there are no new ones.
-    fn events(&mut self, body: &[u8]) -> Result<Option<String>, serde_json::Error> {
+    fn events(&mut self, response: &Response) -> Result<Option<String>, ClientError> {
         #[derive(Deserialize)]
         struct Event {
             #[serde(rename = "ID")]
             id: String,
         }
-        let rows: Vec<&RawValue> = serde_json::from_slice(body)?;
-        let ids = rows.iter().map(|row| serde_json::from_str::<Event>(row.get()).map(|event| event.id));
-        let ids: Vec<String> = ids.collect::<Result<_, _>>()?;
+        let rows: Vec<&RawValue> = response.json()?;
+        let ids: Vec<String> = response.json::<Vec<Event>>()?.into_iter().map(|event| event.id).collect();
         let old = ids.iter().position(|id| Some(id) == self.event.as_ref()).map_or(0, |last| last + 1);
         let first = self.payload.is_none();
         if old == rows.len() && !first {
@@ -233,40 +227,34 @@ pub(super) fn compact(json: &str) -> String {
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    let watched = WatchQuery::read(matches)?;
+    let mut watched = WatchQuery::read(matches)?;
     let words: Vec<String> = matches.get_many("child").into_iter().flatten().cloned().collect();
     let shell = matches.get_one::<bool>("shell") != Some(&false);
     let client = environment.client(matches)?;
     // Later failures are retried, but a wrong address or token at the start is a mistake in the command.
-    match client.block_on(poll(&client, &watched, 0, false)) {
+    match watched.send(&client) {
         Ok(_) => {}
         Err(ClientError::Status { status, .. }) if status != 403 => {}
         Err(error) => return Err(CommandError::context("Error querying Consul agent")(error)),
     }
-    let mut state = WatchState::new();
     if words.is_empty() {
-        let payload = client.block_on(next(&client, &watched, &mut state, true, warn))?;
-        return Ok(Output::line(payload));
+        watched.request = watched.request.query("pretty", "");
+        return client.block_on(Watcher::new(&client, watched).next(warn)).map(Output::line);
     }
-    client.block_on(follow(&client, &watched, &Program { words, shell, in_agent: false }, state))
+    client.block_on(follow(Watcher::new(&client, watched), &Program { words, shell, in_agent: false }))
 }
 
 /// Runs the program for each change, until it fails or a signal ends this process.
-async fn follow(
-    client: &Client,
-    watched: &WatchQuery,
-    program: &Program,
-    mut state: WatchState,
-) -> Result<Output, CommandError> {
+async fn follow(mut watcher: Watcher<'_>, program: &Program) -> Result<Output, CommandError> {
     let failed = |problem: &dyn Display| CommandError::Refused(format!("Error executing handler: {problem}"));
     let mut signals = child::signals().map_err(|error| failed(&error))?;
     loop {
         let payload = tokio::select! {
             biased;
             _ = signals.next() => return Ok(Output::default()),
-            payload = next(client, watched, &mut state, false, warn) => compact(&payload?) + "\n",
+            payload = watcher.next(warn) => compact(&payload?) + "\n",
         };
-        let index = state.index().to_string();
+        let index = watcher.index().to_string();
         let ran = program.run(("CONSUL_INDEX", &index), payload.as_bytes(), &mut signals).await;
         match ran.map_err(|error| failed(&error))? {
             // A signal that stops the program also stops this process.
@@ -281,54 +269,41 @@ pub(super) fn warn(problem: &str) {
     let _ = writeln!(terminal::stderr(), "{problem}");
 }
 
-/// Waits until the watched data differs from what was seen. While the agent is unreachable, it keeps trying.
-pub(super) async fn next(
-    client: &Client,
-    watched: &WatchQuery,
-    state: &mut WatchState,
-    pretty: bool,
-    warn: fn(&str),
-) -> Result<String, CommandError> {
-    let context = || CommandError::context("Watch errored");
-    loop {
-        tokio::time::sleep(state.cursor.delay()).await;
-        match poll(client, watched, state.index(), pretty).await {
-            Ok(response) => {
-                let change = state
-                    .change(watched.form, &response)
-                    .map_err(|error| client.decode_error(&error))
-                    .map_err(context())?;
-                if let Some(payload) = change {
-                    return Ok(payload);
-                }
-            }
-            Err(error) if error.is_temporary() => {
-                state.cursor.fail(&mut Rng::new(clock::now().0));
-                warn(&format!("Watch errored: {error}, retry in {:.0}s", state.cursor.delay().as_secs_f64()));
-            }
-            Err(error) => return Err(context()(error)),
-        }
-    }
+pub(super) struct Watcher<'a> {
+    watch: Watch<&'a Client>,
+    query: WatchQuery,
+    state: WatchState,
 }
 
-pub(super) async fn poll(
-    client: &Client,
-    watched: &WatchQuery,
-    index: u64,
-    pretty: bool,
-) -> Result<Response, ClientError> {
-    let mut query = watched.query.clone();
-    if index > 0 {
-        query.extend([("index", index.to_string()), ("wait", WAIT.to_owned())]);
+impl<'a> Watcher<'a> {
+    pub(super) fn new(client: &'a Client, query: WatchQuery) -> Self {
+        Self { watch: Watch::new(client, WAIT, BACKOFF), query, state: WatchState::default() }
     }
-    if pretty {
-        query.push(("pretty", String::new()));
+
+    /// The index of the last response; 0 if there is none.
+    pub(super) fn index(&self) -> u64 {
+        self.watch.index().unwrap_or_default()
     }
-    let response = client.send(Request::get(&watched.path).queries(query)).await?;
-    let missing = response.status == 404
-        && response.body.is_empty()
-        && matches!(watched.form, PayloadForm::Key | PayloadForm::Keys);
-    if response.status == 200 || missing { Ok(response) } else { Err(response.into()) }
+
+    pub(super) const fn is_filtered(&self) -> bool {
+        self.state.filtered
+    }
+
+    /// Waits until the watched data differs from what was seen. While the agent is unreachable, it keeps trying.
+    pub(super) async fn next(&mut self, warn: fn(&str)) -> Result<String, CommandError> {
+        let Self { watch, query, state } = self;
+        loop {
+            match watch.next(query.request.clone(), |response| state.change(query.form, &query.accept(response)?)).await
+            {
+                Ok(Some(payload)) => return Ok(payload),
+                Ok(None) => {}
+                Err(error) if error.is_temporary() => {
+                    warn(&format!("Watch errored: {error}, retry in {:.0}s", watch.delay().as_secs_f64()));
+                }
+                Err(error) => return Err(CommandError::context("Watch errored")(error)),
+            }
+        }
+    }
 }
 
 #[cfg(test)]
@@ -345,7 +320,7 @@ mod tests {
 
     #[track_caller]
     fn check(line: &str, path: &str, query: &[(&'static str, &str)]) {
-        let watched = watched(line).expect(line);
+        let watched = watched(line).expect(line).request;
         let query: Vec<_> = query.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
         assert_eq!((watched.path.as_str(), watched.query), (path, query), "{line}");
     }
@@ -405,29 +380,27 @@ mod tests {
 
     #[test]
     fn what_is_the_same_is_no_news() {
-        let state = &mut WatchState::new();
+        let state = &mut WatchState::default();
         change(state, PayloadForm::Key, &response(404, 3, ""), Some("null"));
         change(state, PayloadForm::Key, &response(404, 4, ""), None);
         change(state, PayloadForm::Key, &response(200, 5, "[{\"Key\":\"a\"}]"), Some("{\"Key\":\"a\"}"));
         change(state, PayloadForm::Key, &response(200, 9, "[{\"Key\":\"a\"}]"), None);
-        assert_eq!(state.index(), 9);
         change(state, PayloadForm::Key, &response(200, 2, "[{\"Key\":\"b\"}]"), Some("{\"Key\":\"b\"}"));
-        assert_eq!(state.index(), 2, "the server was reset");
-        let state = &mut WatchState::new();
+        let state = &mut WatchState::default();
         change(
             state,
             PayloadForm::Key,
             &response(200, 1, "[\n    {\n        \"Key\": \"a\"\n    }\n]\n"),
             Some("{\n    \"Key\": \"a\"\n}"),
         );
-        let state = &mut WatchState::new();
+        let state = &mut WatchState::default();
         change(state, PayloadForm::Keys, &response(404, 3, ""), Some("[]"));
         assert!(state.change(PayloadForm::Whole, &response(200, 4, "{")).is_err());
     }
 
     #[test]
     fn events_are_handed_on_once() {
-        let state = &mut WatchState::new();
+        let state = &mut WatchState::default();
         change(state, PayloadForm::Events, &response(200, 1, "[]"), Some("[]"));
         change(state, PayloadForm::Events, &response(200, 2, "[]"), None);
         change(

@@ -5,7 +5,7 @@ use super::child::{self, Program};
 use super::client::{Client, Options, causes};
 use super::os::process::describe_exit;
 use super::verb::CommandError;
-use super::watch::{self, WatchQuery, WatchState};
+use super::watch::{self, WatchQuery, Watcher};
 use clap::Command;
 use clap::error::{ContextKind, ErrorKind};
 use lictor_base::cause::cause;
@@ -146,17 +146,17 @@ impl Watch {
     fn run(self, mut dropped: oneshot::Receiver<()>) {
         let Self { client, watched, handler } = self;
         let ended = client.block_on(async {
-            let mut state = WatchState::new();
+            let mut watcher = Watcher::new(&client, watched);
             loop {
                 let change = tokio::select! {
-                    change = watch::next(&client, &watched, &mut state, false, |text| tracing::warn!("{text}")) => change,
+                    change = watcher.next(|text| tracing::warn!("{text}")) => change,
                     _ = &mut dropped => break None,
                 };
                 let payload = match change {
                     Ok(payload) => watch::compact(&payload) + "\n",
                     Err(failure) => break Some(failure),
                 };
-                if let Err(problem) = handler.invoke(&state.index().to_string(), payload).await {
+                if let Err(problem) = handler.invoke(&watcher.index().to_string(), payload).await {
                     tracing::error!("Failed to run watch handler: {problem}");
                 }
             }

@@ -2,18 +2,16 @@
 
 use crate::settings::MeshProxy;
 use futures_util::stream::{self, LocalBoxStream, StreamExt as _};
-use lictor_base::rng::Rng;
 use lictor_catalog::mesh::ChainOverrides;
 use lictor_client::Agent;
 use lictor_mesh::{Data, Registration, Resource, Snapshot, SnapshotError, Source};
-use lictor_runtime::os::clock;
 use std::sync::Arc;
 use std::task::Poll;
 
 pub(super) type Snapshots<'a> = LocalBoxStream<'a, Result<Snapshot, SnapshotError>>;
 
 pub(super) fn watch<'a>(agent: impl Agent + 'a, resource: Resource) -> LocalBoxStream<'a, Data> {
-    lictor_mesh::watch(agent, resource, Rng::new(clock::now().0)).boxed_local()
+    lictor_mesh::watch(agent, resource).boxed_local()
 }
 
 fn of_source<'a>(agent: &'a impl Agent, source: Source) -> Snapshots<'a> {

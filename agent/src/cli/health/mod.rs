@@ -7,7 +7,7 @@ use super::args::{flag_value, flag_values, is_on, texts};
 use super::client::{self, Client, ClientError};
 use super::format::{self, Format};
 use super::verb::{CommandError, Environment, Output};
-use super::watch::{self, WatchQuery, WatchState};
+use super::watch::{self, WatchQuery, Watcher};
 use super::{terminal, troubles};
 use crate::cli::votes::{self, MonitoredCheck};
 use clap::builder::NonEmptyStringValueParser;
@@ -126,11 +126,9 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         tags: flag_values(matches, "tag"),
         only_passing: is_on(matches, "passing"),
     };
-    let watched = WatchQuery::list(selection.path());
+    let watched = WatchQuery::list(&selection.path());
     // Not retried, even in a watch: a wrong address or token is a mistake in the command.
-    let first = client
-        .block_on(watch::poll(&client, &watched, 0, false))
-        .map_err(CommandError::context("Error reading health"))?;
+    let first = watched.send(&client).map_err(CommandError::context("Error reading health"))?;
     let may_hide = || may_hide_silently(&client, flag_value(matches, "datacenter").is_some());
     let render = |body: &[u8], is_filtered: bool| -> Result<Output, CommandError> {
         let instances = selection.instances(&client, body)?;
@@ -149,12 +147,12 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         let may_hide = may_hide().map_err(CommandError::context("Error reading the caller's permissions"))?;
         return render(&first.body, first.is_filtered() || may_hide);
     }
-    let mut state = WatchState::new();
+    let mut watcher = Watcher::new(&client, watched);
     let mut last = None;
     loop {
-        let body = client.block_on(watch::next(&client, &watched, &mut state, false, watch::warn))?;
+        let body = client.block_on(watcher.next(watch::warn))?;
         // Permissions can change during a watch.
-        let output = render(body.as_bytes(), state.filtered || may_hide().unwrap_or(true))?;
+        let output = render(body.as_bytes(), watcher.is_filtered() || may_hide().unwrap_or(true))?;
         if last.as_ref() == Some(&output) {
             continue;
         }

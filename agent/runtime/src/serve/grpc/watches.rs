@@ -1,7 +1,7 @@
 //! Blocking queries against this agent's own API, shared by the streams that have the same token.
 
 use crate::driver::dispatch::Dispatcher;
-use crate::os::{clock, task};
+use crate::os::task;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use lictor_api::acl::Permissions;
 use lictor_api::call::{Call, Method, Params};
@@ -37,7 +37,7 @@ impl Agent for Api {
     }
 
     fn now(&self) -> Instant {
-        clock::now()
+        self.dispatcher.now()
     }
 
     async fn sleep(&self, span: Duration) {
@@ -91,7 +91,7 @@ impl Watches {
     async fn run(self: Arc<Self>, key: Key, sender: watch::Sender<Option<Data>>) {
         let (token, resource, _) = &key;
         let api = Api { dispatcher: Arc::clone(&self.dispatcher), token: token.clone() };
-        let mut updates = pin!(lictor_mesh::watch(api, resource.clone(), self.dispatcher.rng()));
+        let mut updates = pin!(lictor_mesh::watch(api, resource.clone()));
         loop {
             tokio::select! {
                 Some(data) = updates.next() => {

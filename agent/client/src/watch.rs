@@ -1,0 +1,109 @@
+//! Blocking queries. The caller supplies each request with its consistency, and decides what an error means to it.
+
+use crate::{Agent, ClientError, Request, Response};
+use lictor_base::backoff::Backoff;
+use lictor_base::cursor::Cursor;
+use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
+use std::time::Duration;
+
+/// After an outage or a restore, agents need about this long to register their instances again.
+pub const RECOVERY_TIME: Duration = Duration::from_secs(10);
+
+/// A sequence of queries, each of which waits for a change since the one before.
+pub struct Watch<A> {
+    agent: A,
+    cursor: Cursor,
+    /// A service of the agent blocks on this instead of an index.
+    hash: Option<String>,
+    wait: &'static str,
+    min_delay: Duration,
+    recovery_end: Instant,
+}
+
+impl<A: Agent> Watch<A> {
+    /// With the agent's jitter, `wait` must stay within [`TIMEOUT`](crate::TIMEOUT).
+    pub const fn new(agent: A, wait: &'static str, backoff: Backoff) -> Self {
+        Self {
+            agent,
+            cursor: Cursor::new(backoff),
+            hash: None,
+            wait,
+            min_delay: Duration::ZERO,
+            recovery_end: Instant(0),
+        }
+    }
+
+    /// Sends the next query when it is due. After an error, also of `decode`, the following one does not block.
+    pub async fn next<T>(
+        &mut self,
+        request: Request,
+        decode: impl FnOnce(Response) -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        if !self.delay().is_zero() {
+            self.agent.sleep(self.delay()).await;
+        }
+        self.min_delay = Duration::ZERO;
+        let request = match (self.cursor.index(), &self.hash) {
+            (Some(_), Some(hash)) => request.query("hash", hash).query("wait", self.wait),
+            (Some(index), None) => request.query("index", index).query("wait", self.wait),
+            (None, _) => request,
+        };
+        let result = self.agent.send(request).await;
+        self.record(result, decode)
+    }
+
+    /// As [`Self::next`], for a query that the caller has sent.
+    pub fn record<T>(
+        &mut self,
+        result: Result<Response, ClientError>,
+        decode: impl FnOnce(Response) -> Result<T, ClientError>,
+    ) -> Result<T, ClientError> {
+        let result = result.and_then(|response| {
+            self.hash = response.header("x-consul-contenthash").map(str::to_owned);
+            // Hashes have no order, so the cursor gets a constant.
+            let index = if self.hash.is_some() { Some(1) } else { response.index() };
+            decode(response).inspect(|_| self.set_index(index))
+        });
+        result.inspect_err(|_| self.cursor.fail(&mut Rng::new(self.agent.now().0)))
+    }
+
+    pub const fn agent(&self) -> &A {
+        &self.agent
+    }
+
+    /// The index that the next query blocks on.
+    pub const fn index(&self) -> Option<u64> {
+        self.cursor.index()
+    }
+
+    /// With `None`, the next query is a poll.
+    pub fn set_index(&mut self, index: Option<u64>) {
+        if self.cursor.advance(index) {
+            self.recovery_end = self.agent.now() + RECOVERY_TIME;
+        }
+    }
+
+    pub(crate) const fn set_wait(&mut self, wait: &'static str) {
+        self.wait = wait;
+    }
+
+    /// The time until the next query.
+    pub fn delay(&self) -> Duration {
+        self.cursor.delay().max(self.min_delay)
+    }
+
+    /// Delays the next query by at least this time.
+    pub fn postpone(&mut self, delay: Duration) {
+        self.min_delay = self.min_delay.max(delay);
+    }
+
+    /// For a list that has become empty: within [`RECOVERY_TIME`], returns that it must be ignored, and polls it again.
+    pub fn retry_if_recovering(&mut self) -> bool {
+        let is_recovering = self.agent.now() < self.recovery_end;
+        if is_recovering {
+            self.set_index(None);
+        }
+        is_recovering
+    }
+}
