@@ -1,21 +1,21 @@
 //! A contender for a lock: keeps a session alive, and sends the requests of [`Slots`] to acquire, watch and release a
 //! slot. Starts no program and prints nothing.
 
-use super::slots::{ConflictError, LockState, Row, Slots};
-use crate::cli::client::{Client, ClientError};
+use super::slots::{ConflictError, LockState, Slots};
+use futures_util::FutureExt as _;
 use lictor_base::backoff::Backoff;
-use lictor_base::cursor::Cursor;
-use lictor_client::{Agent as _, Request, Response};
-use serde::Deserialize;
-use std::pin::Pin;
+use lictor_base::time::{Instant, format_duration};
+use lictor_client::{Agent, ClientError, Request, Response, Watch, race, timeout};
+use serde::{Deserialize, Serialize};
+use std::cell::Cell;
 use std::time::Duration;
-use tokio::time::{Sleep, sleep, timeout};
 
 /// Lifetime of a session without a renewal. It is renewed after half of it.
 const TTL: Duration = Duration::from_secs(15);
 /// Delay between a failure and the next attempt.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-const START: Cursor = Cursor::new(Backoff::new(RETRY_DELAY, RETRY_DELAY));
+/// Reads are retried like all other requests, so the watch adds no delay.
+const NO_BACKOFF: Backoff = Backoff::new(Duration::ZERO, Duration::ZERO);
 /// How long one read waits for a change; well below the timeout of a request.
 const WAIT: &str = "30s";
 /// The wait after a free slot was refused. It is short, since the end of a lock delay wakes no blocking query.
@@ -40,71 +40,115 @@ pub(crate) enum LockError {
     Slow,
 }
 
-/// The time until which a session is certainly valid: its TTL after the last successful renewal was sent.
-pub(crate) struct SessionLease(Pin<Box<Sleep>>);
-
-impl SessionLease {
-    fn begin() -> Self {
-        Self(Box::pin(sleep(TTL)))
+impl LockError {
+    pub(crate) fn message_with_missing_rule(&self) -> String {
+        if let Self::Request(error) = self { error.message_with_missing_rule() } else { self.to_string() }
     }
 }
 
-pub(crate) struct LockHolder<'a> {
-    client: &'a Client,
-    slots: Slots,
-    /// Number of consecutive failures that are tolerated.
-    pub(crate) retries: u32,
+/// The settings of a lock's session.
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub(crate) struct Session<'a> {
+    name: &'a str,
+    #[serde(rename = "TTL")]
+    ttl: String,
+    behavior: &'a str,
+    #[serde(flatten)]
+    node: Option<ExternalNode<'a>>,
 }
 
-impl<'a> LockHolder<'a> {
-    /// Creates a session with these fields, and a TTL.
-    pub(crate) async fn start(
-        client: &'a Client,
-        slots: impl FnOnce(String) -> Slots,
-        mut session: serde_json::Value,
+#[derive(Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct ExternalNode<'a> {
+    node: &'a str,
+    node_checks: &'a [&'a str],
+    lock_delay: &'a str,
+}
+
+impl<'a> Session<'a> {
+    /// A session on the agent's node.
+    pub(crate) fn new(name: &'a str) -> Self {
+        Self { name, ttl: format_duration(TTL), behavior: "release", node: None }
+    }
+
+    /// A session that survives the agent at which it was created. It has no lock delay, so writes must be fenced.
+    pub(crate) fn on_node(name: &'a str, node: &'a str) -> Self {
+        Self { node: Some(ExternalNode { node, node_checks: &[], lock_delay: "1ms" }), ..Self::new(name) }
+    }
+}
+
+/// Its session is renewed while [`Lock::acquire`], [`Lock::lost`] or [`Lock::hold`] runs.
+pub(crate) struct Lock<'a, A> {
+    agent: &'a A,
+    slots: Slots,
+    /// Number of consecutive failures that are tolerated.
+    retries: u32,
+    /// When the last successful renewal was sent. The session is certainly valid for its TTL from then.
+    renewed_at: Cell<Instant>,
+}
+
+impl<'a, A: Agent> Lock<'a, A> {
+    /// Creates the session.
+    pub(crate) async fn open(
+        agent: &'a A,
+        slots: Slots,
+        mut session: Session<'_>,
         retries: u32,
-    ) -> Result<(Self, SessionLease), ClientError> {
+    ) -> Result<Self, ClientError> {
         #[derive(Deserialize)]
         #[serde(rename_all = "UPPERCASE")]
         struct Created {
             id: String,
         }
-        session["TTL"] = format!("{}s", TTL.as_secs()).into();
-        let lease = SessionLease::begin();
-        let mut response = client.send(Request::put("/v1/session/create").json(&session)).await?;
+        // A contender's key must not outlive its session.
+        if !slots.is_mutex() {
+            session.behavior = "delete";
+        }
+        let renewed_at = Cell::new(agent.now());
+        let mut response = agent.send(Request::put("/v1/session/create").json(&session)).await?;
+        // As in Consul, only the text distinguishes this from other errors with the status 500.
         if response.body.ends_with(b"Missing node registration") {
             let remedy = ": a session needs this agent's node in the catalog; for another datacenter, use one of its agents with -http-addr";
             response.body = [&response.body, remedy.as_bytes()].concat().into();
         }
-        let response = accepted(response)?;
-        let Created { id } = response.json()?;
-        Ok((Self { client, slots: slots(id), retries }, lease))
+        let Created { id } = response.success()?.json()?;
+        Ok(Self { agent, slots: slots.with_session(id), retries, renewed_at })
+    }
+
+    /// Acquires a slot, and runs `work` with the sequencer. If the slot is lost, `work` is cancelled.
+    pub(crate) async fn hold<T, E: From<LockError>>(
+        &self,
+        observe: impl Fn(&[u8]),
+        work: impl AsyncFnOnce(String) -> Result<T, E>,
+    ) -> Result<T, E> {
+        let sequencer = self.acquire(&observe).await?;
+        tracing::info!("acquired the lock");
+        race(self.lost(observe).map(|error| Err(error.into())), work(sequencer)).await
     }
 
     /// Renews the session until that fails or takes too long, and returns the reason.
-    pub(crate) async fn keep_alive(&self, mut lease: SessionLease) -> LockError {
+    async fn keep_alive(&self) -> LockError {
         loop {
-            tokio::select! {
-                // After the machine was suspended both are ready at once, and the expiry takes precedence.
-                biased;
-                () = &mut lease.0 => return LockError::SessionUnconfirmed,
-                renewed = self.renew() => match renewed {
-                    Ok(longer) => lease = longer,
-                    Err(error) => return error,
-                },
+            let remaining = (self.renewed_at.get() + TTL).since(self.agent.now());
+            let renewal = self.renew(remaining.saturating_sub(TTL / 2));
+            match timeout(self.agent, remaining, renewal).await {
+                Some(Ok(sent_at)) => self.renewed_at.set(sent_at),
+                Some(Err(error)) => return error,
+                None => return LockError::SessionUnconfirmed,
             }
         }
     }
 
-    async fn renew(&self) -> Result<SessionLease, LockError> {
-        sleep(TTL / 2).await;
+    async fn renew(&self, mut delay: Duration) -> Result<Instant, LockError> {
         let session = self.slots.session();
         loop {
-            let lease = SessionLease::begin();
-            match self.client.send(Request::put("/v1/session/renew/").name(session)).await.and_then(accepted) {
-                Ok(_) => return Ok(lease),
+            self.agent.sleep(delay).await;
+            let sent_at = self.agent.now();
+            match self.agent.send(Request::put("/v1/session/renew/").name(session)).await.and_then(Response::success) {
+                Ok(_) => return Ok(sent_at),
                 Err(error) if error.is_not_found() => return Err(LockError::SessionEnded(session.to_owned())),
-                Err(error) if error.is_temporary() => sleep(RETRY_DELAY).await,
+                Err(error) if error.is_temporary() => delay = RETRY_DELAY,
                 Err(error) => return Err(error.into()),
             }
         }
@@ -113,16 +157,19 @@ impl<'a> LockHolder<'a> {
     /// Waits for a slot and takes it. Returns the sequencer that proves it. `observe` is given the lock's value
     /// each time that it is read.
     pub(crate) async fn acquire(&self, observe: impl Fn(&[u8])) -> Result<String, LockError> {
+        race(self.keep_alive().map(Err), self.take_slot(observe)).await
+    }
+
+    async fn take_slot(&self, observe: impl Fn(&[u8])) -> Result<String, LockError> {
         if let Some(enter) = self.slots.enter()
             && !self.write(enter).await?
         {
             return Err(LockError::Contender(self.slots.own_key()));
         }
-        let mut cursor = START;
-        let mut wait = WAIT;
+        let mut watch = Watch::new(self.agent, WAIT, NO_BACKOFF);
         loop {
-            let state = self.read_state(&mut cursor, wait).await?;
-            wait = WAIT;
+            let state = self.read_state(&mut watch).await?;
+            watch.set_wait(WAIT);
             observe(state.value());
             // An earlier request may have taken the slot although its response was lost.
             if self.slots.is_held(&state) {
@@ -132,7 +179,7 @@ impl<'a> LockHolder<'a> {
                 if self.write(self.slots.take(&state)).await? {
                     return self.sequencer().await;
                 }
-                wait = WAIT_REFUSED;
+                watch.set_wait(WAIT_REFUSED);
             }
         }
     }
@@ -160,11 +207,15 @@ impl<'a> LockHolder<'a> {
         if self.write(self.slots.store(value)).await? { Ok(()) } else { Err(LockError::Taken(self.slots.lock_key())) }
     }
 
-    /// Watches the slot. Returns the reason why it is lost. `observe`: as for [`LockHolder::acquire`].
+    /// Watches the slot. Returns the reason why it is lost. `observe`: as for [`Self::acquire`].
     pub(crate) async fn lost(&self, observe: impl Fn(&[u8])) -> LockError {
-        let mut cursor = START;
+        race(self.keep_alive(), self.watch_slot(observe)).await
+    }
+
+    async fn watch_slot(&self, observe: impl Fn(&[u8])) -> LockError {
+        let mut watch = Watch::new(self.agent, WAIT, NO_BACKOFF);
         loop {
-            match self.read_state(&mut cursor, WAIT).await {
+            match self.read_state(&mut watch).await {
                 Ok(state) if self.slots.is_held(&state) => observe(state.value()),
                 Ok(_) => return LockError::Taken(self.slots.lock_key()),
                 Err(error) => return error,
@@ -172,10 +223,15 @@ impl<'a> LockHolder<'a> {
         }
     }
 
+    /// For a release that must not wait. If it fails, the session ends by itself.
+    pub(crate) const fn stop_retrying(&mut self) {
+        self.retries = 0;
+    }
+
     /// Releases the slot if it is held, and destroys the session. Returns whether the lock's key was removed too,
     /// because it was unused.
     pub(crate) async fn release(self) -> Result<bool, LockError> {
-        timeout(TTL, self.release_and_destroy()).await.unwrap_or(Err(LockError::Slow))
+        timeout(self.agent, TTL, self.release_and_destroy()).await.unwrap_or(Err(LockError::Slow))
     }
 
     async fn release_and_destroy(&self) -> Result<bool, LockError> {
@@ -186,7 +242,7 @@ impl<'a> LockHolder<'a> {
 
     async fn leave(&self) -> Result<bool, LockError> {
         loop {
-            let state = self.read_state(&mut START.clone(), WAIT).await?;
+            let state = self.read_state(&mut Watch::new(self.agent, WAIT, NO_BACKOFF)).await?;
             if self.slots.is_held(&state) {
                 self.write(self.slots.leave(&state)).await?;
                 continue;
@@ -198,16 +254,10 @@ impl<'a> LockHolder<'a> {
         }
     }
 
-    /// The holders. If the cursor has an index, waits until it differs or the wait is over.
-    async fn read_state(&self, cursor: &mut Cursor, wait: &str) -> Result<LockState, LockError> {
-        sleep(cursor.delay()).await;
-        let mut request = self.slots.read_state();
-        if let Some(index) = cursor.index() {
-            request = request.query("index", index).query("wait", wait);
-        }
-        let response = self.send(request).await?;
-        let rows: Vec<Row> = if response.status == 404 { Vec::new() } else { response.json()? };
-        cursor.advance(response.index());
+    async fn read_state(&self, watch: &mut Watch<&A>) -> Result<LockState, LockError> {
+        let decode =
+            |response: Response| if response.is_missing_key() { Ok(Vec::new()) } else { response.success()?.json() };
+        let rows = self.retry(async || watch.next(self.slots.read_state(), decode).await).await?;
         Ok(self.slots.read(&rows)?)
     }
 
@@ -216,21 +266,20 @@ impl<'a> LockHolder<'a> {
         Ok(self.send(request).await?.json()?)
     }
 
-    /// Sends a request, and repeats it after temporary failures. All requests are safe to repeat.
     async fn send(&self, request: Request) -> Result<Response, ClientError> {
+        let accept = |response: Response| if response.is_missing_key() { Ok(response) } else { response.success() };
+        self.retry(async || accept(self.agent.send(request.clone()).await?)).await
+    }
+
+    /// Repeats a request after temporary failures, which is safe for all of them.
+    async fn retry<T>(&self, mut attempt: impl AsyncFnMut() -> Result<T, ClientError>) -> Result<T, ClientError> {
         let mut failures = 0;
         loop {
-            let response = self.client.send(request.clone()).await.and_then(accepted);
-            match response {
+            match attempt().await {
                 Err(error) if error.is_temporary() && failures < self.retries => failures += 1,
-                other => return other,
+                result => return result,
             }
-            sleep(RETRY_DELAY).await;
+            self.agent.sleep(RETRY_DELAY).await;
         }
     }
-}
-
-/// Accepts 200, and a 404 that means that there is no such key.
-fn accepted(response: Response) -> Result<Response, ClientError> {
-    if response.is_missing_key() { Ok(response) } else { response.success() }
 }

@@ -11,12 +11,12 @@ use super::terminal;
 use super::verb::{CommandError, Environment, Output};
 use crate::cli::args::text;
 use clap::{Arg, ArgMatches, Command, value_parser};
-use holder::{LockError, LockHolder};
+use holder::{Lock, LockError, Session};
 use lictor_base::time::parse_duration;
 use lictor_config::flags::switch;
 use lictor_runtime::os::process::Process;
 use lictor_runtime::os::signals::{Signal, Signals};
-use slots::Slots;
+use slots::{Slots, clean_prefix};
 use std::fmt::Display;
 use std::future::Future;
 use std::io::Write as _;
@@ -78,7 +78,7 @@ impl Settings {
         let limit = number("n").filter(|limit| *limit > 0);
         let limit = limit.ok_or_else(|| usage("Lock holder limit must be positive"))?;
         let mut words = matches.get_many::<String>("words").into_iter().flatten().cloned();
-        let prefix = slots::clean(&words.next().unwrap_or_default());
+        let prefix = clean_prefix(&words.next().unwrap_or_default());
         let words: Vec<String> = words.collect();
         if prefix.is_empty() || words.is_empty() {
             return Err(usage("Key prefix and child command must be specified"));
@@ -122,46 +122,27 @@ async fn hold(client: &Client, settings: &Settings) -> Result<Output, CommandErr
     }
     // From here on no signal ends this process before the lock is released.
     let mut signals = child::signals().map_err(failed("Lock setup failed"))?;
-    let slots = |session| Slots::new(prefix, *limit, session);
-    // The session of a semaphore deletes its contender's key when it ends.
-    let session =
-        serde_json::json!({"Name": settings.name, "Behavior": if *limit == 1 { "release" } else { "delete" }});
-    let started = LockHolder::start(client, slots, session, settings.retries).await;
-    let (mut holder, lease) = started.map_err(|error| match error {
+    let opened = Lock::open(client, Slots::new(prefix, *limit), Session::new(&settings.name), settings.retries).await;
+    let mut lock = opened.map_err(|error| match error {
         ClientError::Status { .. } => CommandError::context("Lock setup failed")(error),
         _ => CommandError::context("Error querying Consul agent")(error),
     })?;
-    let outcome = {
-        let ended = holder.keep_alive(lease);
-        tokio::pin!(ended);
-        settings.log("Attempting lock acquisition");
-        let acquired = tokio::select! {
-            biased;
-            _ = signals.next() => None,
-            error = &mut ended => Some(Err(error)),
-            acquired = within(settings.timeout, holder.acquire(|_| ())) => acquired,
-        };
-        match acquired {
-            Some(Ok(sequencer)) => {
-                let lost = async {
-                    tokio::select! {
-                        biased;
-                        error = ended => error,
-                        error = holder.lost(|_| ()) => error,
-                    }
-                };
-                hold_for(settings, &sequencer, &mut signals, lost).await
-            }
-            Some(Err(error)) => Err(failed("Lock acquisition failed")(error)),
-            None => Err(CommandError::Refused("Shutdown triggered or timeout during lock acquisition".to_owned())),
-        }
+    settings.log("Attempting lock acquisition");
+    let acquired = tokio::select! {
+        biased;
+        _ = signals.next() => None,
+        acquired = within(settings.timeout, lock.acquire(|_| ())) => acquired,
     };
+    let outcome = match acquired {
+        Some(Ok(sequencer)) => hold_for(settings, &sequencer, &mut signals, lock.lost(|_| ())).await,
+        Some(Err(error)) => Err(failed("Lock acquisition failed")(error)),
+        None => Err(CommandError::Refused("Shutdown triggered or timeout during lock acquisition".to_owned())),
+    };
+    // The same failure may happen again.
     if outcome.is_err() {
-        // The same failure may happen again, so nothing is retried. If the slot cannot be released, the session expires
-        // by itself.
-        holder.retries = 0;
+        lock.stop_retrying();
     }
-    let released = holder.release().await;
+    let released = lock.release().await;
     match &released {
         Ok(true) => settings.log("Cleanup succeeded"),
         Ok(false) => settings.log("Cleanup aborted, lock in use"),

@@ -87,20 +87,30 @@ pub(crate) struct Slots {
 }
 
 impl Slots {
-    pub(super) fn new(prefix: &str, limit: u32, session: String) -> Self {
-        Self { prefix: prefix.to_owned(), key: format!("{prefix}/.lock"), limit, session, keeps_value: false }
+    pub(crate) fn new(prefix: &str, limit: u32) -> Self {
+        Self {
+            prefix: prefix.to_owned(),
+            key: format!("{prefix}/.lock"),
+            limit,
+            session: String::new(),
+            keeps_value: false,
+        }
     }
 
     /// A lock with one slot at exactly this key. The key is never removed, and its value passes from holder to holder.
-    pub(crate) fn with_value(key: &str, session: String) -> Self {
-        Self { prefix: String::new(), key: key.to_owned(), limit: 1, session, keeps_value: true }
+    pub(crate) fn with_value(key: &str) -> Self {
+        Self { key: key.to_owned(), keeps_value: true, ..Self::new("", 1) }
+    }
+
+    pub(super) fn with_session(self, session: String) -> Self {
+        Self { session, ..self }
     }
 
     pub(super) fn session(&self) -> &str {
         &self.session
     }
 
-    const fn is_mutex(&self) -> bool {
+    pub(super) const fn is_mutex(&self) -> bool {
         self.limit == 1
     }
 
@@ -142,8 +152,11 @@ impl Slots {
             holders = self.listed(row)?;
             holders.retain(|holder| rows.iter().any(|row| row.session() == Some(holder)));
         }
-        let value = row.value.as_ref().filter(|_| self.keeps_value).and_then(|value| STANDARD.decode(value).ok());
-        Ok(LockState { holders, index: row.modify_index, value: value.unwrap_or_default() })
+        let value = match &row.value {
+            Some(value) if self.keeps_value => STANDARD.decode(value).unwrap_or_default(),
+            _ => Vec::new(),
+        };
+        Ok(LockState { holders, index: row.modify_index, value })
     }
 
     fn listed(&self, row: &Row) -> Result<BTreeSet<String>, ConflictError> {
@@ -212,7 +225,7 @@ impl Slots {
 
 /// Cleans a prefix like Go's `path.Join`, with which Consul makes its keys: no empty part, no `.`, and no `..` that can
 /// be resolved.
-pub(super) fn clean(prefix: &str) -> String {
+pub(crate) fn clean_prefix(prefix: &str) -> String {
     let mut parts = Vec::new();
     for part in prefix.split('/') {
         match part {
@@ -256,7 +269,7 @@ mod tests {
 
     #[test]
     fn a_mutex_is_one_locked_key() {
-        let slots = Slots::new("p", 1, "me".to_owned());
+        let slots = Slots::new("p", 1).with_session("me".to_owned());
         let free = slots.read(&[]).expect("nothing is there");
         assert!(slots.is_free(&free) && !slots.is_held(&free));
         assert_eq!(slots.enter(), None);
@@ -281,7 +294,7 @@ mod tests {
 
     #[test]
     fn a_value_passes_from_holder_to_holder() {
-        let slots = Slots::with_value("k", "me".to_owned());
+        let slots = Slots::with_value("k").with_session("me".to_owned());
         let row = format!(r#"[{{"Key":"k","Flags":{LOCK_FLAGS},"Value":"dg==","ModifyIndex":7}}]"#);
         let free = slots.read(&rows(&row)).expect("a lock");
         assert_eq!(shown(&slots.take(&free)), "PUT k?flags=3304740253564472344&acquire=me v");
@@ -291,7 +304,7 @@ mod tests {
 
     #[test]
     fn a_semaphore_is_a_list_of_living_contenders() {
-        let slots = Slots::new("p", 2, "me".to_owned());
+        let slots = Slots::new("p", 2).with_session("me".to_owned());
         assert_eq!(shown(&slots.read_state()), "GET p/?consistent=&recurse= ");
         let enter = slots.enter().expect("a contender's key");
         assert_eq!(shown(&enter), "PUT p/me?flags=16210313421097356768&acquire=me ");
@@ -319,10 +332,10 @@ mod tests {
 
     #[test]
     fn what_others_use_otherwise_is_left_alone() {
-        let mutex = Slots::new("p", 1, "me".to_owned());
+        let mutex = Slots::new("p", 1).with_session("me".to_owned());
         let conflict = mutex.read(&semaphore("", &[])).expect_err("a semaphore");
         assert!(conflict.to_string().starts_with("Existing key does not match lock use: p/.lock has flags 0xe0f6"));
-        let semaphore_of = |limit| Slots::new("p", limit, "me".to_owned());
+        let semaphore_of = |limit| Slots::new("p", limit).with_session("me".to_owned());
         let three = semaphore(r#"{"Limit":3,"Holders":null}"#, &[]);
         assert_eq!(semaphore_of(2).read(&three), Err(ConflictError::Limit { theirs: 3, ours: 2 }));
         assert!(semaphore_of(3).read(&three).is_ok());
@@ -335,7 +348,7 @@ mod tests {
         for (given, cleaned) in
             [("a", "a"), ("/a/b/", "a/b"), ("a//./b", "a/b"), ("a/../b", "b"), ("/", ""), ("..", "..")]
         {
-            assert_eq!(clean(given), cleaned, "{given}");
+            assert_eq!(clean_prefix(given), cleaned, "{given}");
         }
     }
 }

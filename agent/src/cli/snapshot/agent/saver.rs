@@ -5,7 +5,7 @@ use super::directory::{Directory, DirectoryError};
 use super::settings::Settings;
 use super::status::{Status, grace};
 use crate::cli::client::Client;
-use crate::cli::lock::holder::{LockError, LockHolder, SessionLease};
+use crate::cli::lock::holder::{Lock, LockError, Session};
 use crate::cli::lock::slots::Slots;
 use crate::cli::progress::Progress;
 use crate::cli::snapshot::download::{self, SaveError};
@@ -40,14 +40,6 @@ fn describe(error: &SaveError) -> String {
     }
 }
 
-/// Why a session ends.
-enum End {
-    Stopped,
-    /// `max_failures` was reached.
-    GaveUp,
-    Lock(LockError),
-}
-
 pub(super) struct Saver<'a> {
     client: &'a Client,
     settings: &'a Settings,
@@ -71,32 +63,27 @@ impl<'a> Saver<'a> {
     pub(super) async fn run(&self, stop: &mut Signals) {
         let mut delay = Duration::ZERO;
         loop {
-            let (holder, lease) = tokio::select! {
+            let lock = tokio::select! {
                 biased;
                 _ = stop.next() => return,
-                session = self.open_session(delay) => session,
+                lock = self.open_session(delay) => lock,
             };
-            let end = tokio::select! {
+            tracing::info!(key = self.settings.lock_key, "waiting for the lock");
+            tokio::select! {
                 biased;
-                _ = stop.next() => End::Stopped,
-                error = holder.keep_alive(lease) => End::Lock(error),
-                end = self.hold(&holder) => end,
-            };
-            match &end {
-                End::Stopped => {}
-                End::GaveUp => tracing::warn!("giving up the lock, so that another snapshot agent can try"),
-                End::Lock(error) => self.note_lock_error(error),
+                _ = stop.next() => return self.release(lock).await,
+                result = lock.hold(|value| self.observe(value), async |_| self.save_on_schedule(&lock).await) => match result {
+                    Ok(()) => tracing::warn!("giving up the lock, so that another snapshot agent can try"),
+                    Err(error) => self.note_lock_error(&error),
+                },
             }
-            self.release(holder).await;
-            if matches!(end, End::Stopped) {
-                return;
-            }
+            self.release(lock).await;
             delay = RETRY_DELAY;
         }
     }
 
     /// Waits until the directory can be written, so that a saver that cannot work leaves the lock to the others.
-    async fn open_session(&self, mut delay: Duration) -> (LockHolder<'a>, SessionLease) {
+    async fn open_session(&self, mut delay: Duration) -> Lock<'a, Client> {
         loop {
             sleep(std::mem::replace(&mut delay, RETRY_DELAY)).await;
             let error = self.directory.probe(unix_ms()).err().map(|error| error.to_string());
@@ -105,45 +92,25 @@ impl<'a> Saver<'a> {
             if !is_usable {
                 continue;
             }
-            let slots = |session| Slots::with_value(&self.settings.lock_key, session);
-            match LockHolder::start(
-                self.client,
-                slots,
-                serde_json::json!({"Name": "lictor snapshot agent"}),
-                LOCK_RETRIES,
-            )
-            .await
-            {
-                Ok(session) => return session,
+            let slots = Slots::with_value(&self.settings.lock_key);
+            match Lock::open(self.client, slots, Session::new("lictor snapshot agent"), LOCK_RETRIES).await {
+                Ok(lock) => return lock,
                 Err(error) => self.note_lock_error(&error.into()),
             }
         }
     }
 
-    async fn hold(&self, holder: &LockHolder<'_>) -> End {
-        tracing::info!(key = self.settings.lock_key, "waiting for the lock");
-        if let Err(error) = holder.acquire(|value| self.observe(value)).await {
-            return End::Lock(error);
-        }
-        tracing::info!("acquired the lock");
+    /// Returns after too many failures.
+    async fn save_on_schedule(&self, lock: &Lock<'_, Client>) -> Result<(), LockError> {
         // The files also count: a saver may have died before it recorded its last one.
         let times = self.directory.times().into_iter().flatten();
         self.status.send_modify(|status| {
             status.is_active = true;
             times.for_each(|at_ms| status.note_snapshot(at_ms, unix_ms()));
         });
-        tokio::select! {
-            biased;
-            error = holder.lost(|value| self.observe(value)) => End::Lock(error),
-            ended = self.save_on_schedule(holder) => ended.map_or_else(End::Lock, |()| End::GaveUp),
-        }
-    }
-
-    /// Returns after too many failures.
-    async fn save_on_schedule(&self, holder: &LockHolder<'_>) -> Result<(), LockError> {
         let mut failures = 0;
         loop {
-            self.record(holder).await?;
+            self.record(lock).await?;
             let wait = self.status.borrow().due_in(unix_ms());
             if !wait.is_zero() {
                 sleep(wait.min(RETRY_DELAY)).await;
@@ -194,7 +161,7 @@ impl<'a> Saver<'a> {
     }
 
     /// Writes the schedule into the lock if that has another: after a save, a restore, or a change of the interval.
-    async fn record(&self, holder: &LockHolder<'_>) -> Result<(), LockError> {
+    async fn record(&self, lock: &Lock<'_, Client>) -> Result<(), LockError> {
         let last_ms = self.status.borrow().last_ms(unix_ms());
         let allowed = self.settings.interval + grace(self.settings.interval);
         let schedule = last_ms.map(|last_ms| BackupSchedule {
@@ -202,20 +169,19 @@ impl<'a> Saver<'a> {
             overdue_unix_ms: last_ms.saturating_add(u64::try_from(allowed.as_millis()).unwrap_or(u64::MAX)),
         });
         if schedule.is_some() && schedule != self.recorded.get() {
-            holder.store(serde_json::json!(schedule).to_string().into_bytes()).await?;
+            lock.store(serde_json::json!(schedule).to_string().into_bytes()).await?;
             self.recorded.set(schedule);
         }
         Ok(())
     }
 
-    async fn release(&self, mut holder: LockHolder<'_>) {
-        // If it fails, the session ends by itself.
-        holder.retries = 0;
+    async fn release(&self, mut lock: Lock<'_, Client>) {
+        lock.stop_retrying();
         if self.status.send_if_modified(|status| std::mem::take(&mut status.is_active)) {
             // A signal may have come between a save and its record.
-            let _ = timeout(RETRY_DELAY, self.record(&holder)).await;
+            let _ = timeout(RETRY_DELAY, self.record(&lock)).await;
         }
-        if let Err(error) = holder.release().await {
+        if let Err(error) = lock.release().await {
             tracing::warn!("cannot release the lock; it is free once its session has expired: {error}");
         }
     }
@@ -224,8 +190,7 @@ impl<'a> Saver<'a> {
         let cause = match error {
             // Usual after a restore or a restart of the agent, and a new session cures it.
             LockError::SessionEnded(_) | LockError::Taken(_) => return tracing::warn!("lost the lock: {error}"),
-            LockError::Request(error) => error.message_with_missing_rule(),
-            other => other.to_string(),
+            other => other.message_with_missing_rule(),
         };
         let error = format!("cannot use the lock {}: {cause}", self.settings.lock_key);
         self.set_error(|status| &mut status.lock_error, Some(error));
@@ -235,7 +200,7 @@ impl<'a> Saver<'a> {
     fn set_error(&self, field: fn(&mut Status) -> &mut Option<String>, error: Option<String>) {
         self.status.send_if_modified(|status| {
             let is_new = *field(status) != error;
-            if let Some(error) = error.as_ref().filter(|_| is_new) {
+            if is_new && let Some(error) = &error {
                 tracing::error!("{error}");
             }
             *field(status) = error;

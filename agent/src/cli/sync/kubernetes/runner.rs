@@ -11,7 +11,7 @@ use super::objects::{Node, Slice, decode};
 use super::source::Source;
 use super::status::Status;
 use crate::cli::client::Client;
-use crate::cli::lock::holder::{LockError, LockHolder, SessionLease};
+use crate::cli::lock::holder::{Lock, LockError, Session};
 use crate::cli::lock::slots::Slots;
 use crate::cli::verb::CommandError;
 use futures_util::future::select_all;
@@ -22,7 +22,6 @@ use lictor_cloud::k8s::Cluster;
 use lictor_runtime::net::metrics_port;
 use lictor_runtime::os::clock::now;
 use lictor_runtime::os::signals::{Signal, Signals};
-use serde_json::json;
 use std::cell::RefCell;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -51,7 +50,7 @@ enum SyncError {
     Watch(String),
     #[error(transparent)]
     Catalog(#[from] CatalogError),
-    #[error("cannot hold the lock: {}", if let LockError::Request(error) = .0 { error.message_with_missing_rule() } else { .0.to_string() })]
+    #[error("cannot hold the lock: {}", .0.message_with_missing_rule())]
     Lock(#[from] LockError),
 }
 
@@ -105,25 +104,27 @@ pub(super) async fn run(client: &Client, settings: &Settings) -> Result<(), Comm
 impl<'a> Runner<'a> {
     /// One session. It ends without an error only by a signal.
     async fn attempt(&self, stop: &mut Signals) -> Result<(), SyncError> {
-        let (mut holder, lease) = tokio::select! {
+        let mut lock = tokio::select! {
             _ = stop.next() => return Ok(()),
-            session = self.open_session() => session?,
+            lock = self.open_session() => lock?,
         };
+        self.status.ready.set(true);
+        tracing::info!(node = self.catalog.settings.node, "waiting for the lock");
+        let observe = |value: &[u8]| value.clone_into(&mut self.reported.borrow_mut());
         let result = tokio::select! {
             biased;
             _ = stop.next() => Ok(()),
-            error = holder.keep_alive(lease) => Err(error.into()),
-            Err(error) = self.hold(&holder) => Err(error),
+            Err(error) = lock.hold(observe, async |sequencer| self.sync(&lock, &sequencer).await) => Err(error),
         };
-        holder.retries = 0;
-        if let Err(error) = holder.release().await {
+        lock.stop_retrying();
+        if let Err(error) = lock.release().await {
             tracing::debug!("the lock is free once its session has expired: {error}");
         }
         result
     }
 
     /// Only a sync that can read Kubernetes contends.
-    async fn open_session(&self) -> Result<(LockHolder<'a>, SessionLease), SyncError> {
+    async fn open_session(&self) -> Result<Lock<'a, Client>, SyncError> {
         let Catalog { client, settings, .. } = self.catalog;
         let node = &settings.node;
         cluster::scopes(&self.cluster, settings).await?;
@@ -132,26 +133,21 @@ impl<'a> Runner<'a> {
             tracing::info!("the cluster has no lasting ID: for one, allow the sync to get the namespace kube-system");
         }
         self.catalog.claim(&id, &id).await?;
-        // On its own node, the session survives the agent that it was created at. Writes are fenced, and need no delay.
-        let session = json!({"Name": SESSION_NAME, "Node": node, "NodeChecks": [], "LockDelay": "1ms"});
-        let slots = |session| Slots::with_value(&format!("{SYNC_PREFIX}{node}"), session);
-        Ok(LockHolder::start(client, slots, session, LOCK_RETRIES).await.map_err(LockError::from)?)
+        let slots = Slots::with_value(&format!("{SYNC_PREFIX}{node}"));
+        Ok(Lock::open(client, slots, Session::on_node(SESSION_NAME, node), LOCK_RETRIES)
+            .await
+            .map_err(LockError::from)?)
     }
 
-    async fn hold(&self, holder: &LockHolder<'_>) -> Result<Infallible, SyncError> {
-        self.status.ready.set(true);
-        let observe = |value: &[u8]| value.clone_into(&mut self.reported.borrow_mut());
-        tracing::info!(node = self.catalog.settings.node, "waiting for the lock");
-        let sequencer = holder.acquire(observe).await?;
-        tracing::info!("acquired the lock");
+    async fn sync(&self, lock: &Lock<'_, Client>, sequencer: &str) -> Result<Infallible, SyncError> {
         self.status.active.set(true);
         let scopes = cluster::scopes(&self.cluster, self.catalog.settings).await?;
         let source = Source::new(scopes.clone(), cluster::may_read_nodes(&self.cluster).await);
         let watches = Watches { source: source.into(), changed: Notify::new(), needs_nodes: Notify::new() };
         let writer = Writer {
             runner: self,
-            holder,
-            catalog: Catalog { sequencer: Some(&sequencer), ..self.catalog },
+            lock,
+            catalog: Catalog { sequencer: Some(sequencer), ..self.catalog },
             cluster: ClusterId::default(),
             identified_lists: 0,
             own_service: None,
@@ -163,7 +159,6 @@ impl<'a> Runner<'a> {
             has_listed: false,
         };
         tokio::select! {
-            error = holder.lost(observe) => Err(error.into()),
             error = writer.run(&watches) => Err(error),
             never = watches.run(&self.cluster, &scopes) => Ok(never),
         }
@@ -204,7 +199,7 @@ impl Watches {
 /// The work of the lock's holder.
 struct Writer<'a> {
     runner: &'a Runner<'a>,
-    holder: &'a LockHolder<'a>,
+    lock: &'a Lock<'a, Client>,
     catalog: Catalog<'a>,
     cluster: ClusterId,
     /// The number of lists that are known to be of that cluster.
@@ -320,7 +315,7 @@ impl Writer<'_> {
         let text = count.unwrap_or_default() + &problems[..problems.len().min(PROBLEMS_MAX)].join("; ");
         self.runner.problems.log(problems);
         if *self.runner.reported.borrow() != text.as_bytes() {
-            self.holder.store(text.clone().into_bytes()).await?;
+            self.lock.store(text.clone().into_bytes()).await?;
             self.runner.reported.replace(text.into_bytes());
         }
         Ok(())
