@@ -49,6 +49,6 @@ pub async fn timeout<T>(agent: &impl Agent, limit: Duration, future: impl Future
 }
 
 /// The output that is ready first, with a preference for `first`.
-pub async fn race<T>(first: impl Future<Output = T>, second: impl Future<Output = T>) -> T {
+pub(crate) async fn race<T>(first: impl Future<Output = T>, second: impl Future<Output = T>) -> T {
     select(pin!(first), pin!(second)).await.factor_first().0
 }

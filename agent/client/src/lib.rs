@@ -5,13 +5,14 @@
 mod agent;
 mod endpoints;
 mod error;
+pub mod lock;
 mod problems;
 mod request;
 mod response;
 pub mod rows;
 mod watch;
 
-pub use agent::{Agent, TIMEOUT, race, timeout};
+pub use agent::{Agent, TIMEOUT, timeout};
 pub use endpoints::{authorize, check_update, knows_leader};
 pub use error::{ClientError, ErrorKind};
 pub use problems::ProblemLog;

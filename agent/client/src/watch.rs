@@ -84,7 +84,7 @@ impl<A: Agent> Watch<A> {
         }
     }
 
-    pub const fn set_wait(&mut self, wait: &'static str) {
+    pub(crate) const fn set_wait(&mut self, wait: &'static str) {
         self.wait = wait;
     }
 

@@ -6,9 +6,9 @@
 //! locks `<prefix>/<session>`, and `<prefix>/.lock` lists the holders, written by check-and-set. A holder whose
 //! contender's key is gone no longer counts.
 
+use crate::Request;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use lictor_client::Request;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ const SEMAPHORE_FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
 
 /// Why a prefix cannot be used. Nothing was written.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum ConflictError {
+pub enum ConflictError {
     #[error("Existing key does not match {use_} use: {key} has flags {flags:#x}; choose another prefix")]
     Use { key: String, use_: &'static str, flags: u64 },
     #[error("semaphore limit conflict (lock: {theirs}, local: {ours}); all holders must give the same -n")]
@@ -77,7 +77,7 @@ impl LockState {
 
 /// The slots of one lock, from the view of one contending session.
 #[derive(Debug)]
-pub(crate) struct Slots {
+pub struct Slots {
     prefix: String,
     /// The key shared by all contenders.
     key: String,
@@ -87,7 +87,7 @@ pub(crate) struct Slots {
 }
 
 impl Slots {
-    pub(crate) fn new(prefix: &str, limit: u32) -> Self {
+    pub fn new(prefix: &str, limit: u32) -> Self {
         Self {
             prefix: prefix.to_owned(),
             key: format!("{prefix}/.lock"),
@@ -98,7 +98,7 @@ impl Slots {
     }
 
     /// A lock with one slot at exactly this key. The key is never removed, and its value passes from holder to holder.
-    pub(crate) fn with_value(key: &str) -> Self {
+    pub fn with_value(key: &str) -> Self {
         Self { key: key.to_owned(), keeps_value: true, ..Self::new("", 1) }
     }
 
@@ -225,7 +225,7 @@ impl Slots {
 
 /// Cleans a prefix like Go's `path.Join`, with which Consul makes its keys: no empty part, no `.`, and no `..` that can
 /// be resolved.
-pub(crate) fn clean_prefix(prefix: &str) -> String {
+pub fn clean_prefix(prefix: &str) -> String {
     let mut parts = Vec::new();
     for part in prefix.split('/') {
         match part {

@@ -1,8 +1,5 @@
 //! `lock`: runs a program while a lock is held, and stops it when the lock is lost. It prints by itself while it runs.
 
-pub(super) mod holder;
-pub(super) mod slots;
-
 use super::child::{self, Input, Program};
 use super::client;
 use super::client::{Client, ClientError};
@@ -11,12 +8,11 @@ use super::terminal;
 use super::verb::{CommandError, Environment, Output};
 use crate::cli::args::text;
 use clap::{Arg, ArgMatches, Command, value_parser};
-use holder::{Lock, LockError, Session};
 use lictor_base::time::parse_duration;
+use lictor_client::lock::{Lock, LockError, Session, Slots, clean_prefix};
 use lictor_config::flags::switch;
 use lictor_runtime::os::process::Process;
 use lictor_runtime::os::signals::{Signal, Signals};
-use slots::{Slots, clean_prefix};
 use std::fmt::Display;
 use std::future::Future;
 use std::io::Write as _;

@@ -1,12 +1,17 @@
 //! A contender for a lock: keeps a session alive, and sends the requests of [`Slots`] to acquire, watch and release a
 //! slot. Starts no program and prints nothing.
 
-use super::slots::{ConflictError, LockState, Slots};
+mod slots;
+
+pub use slots::{ConflictError, Slots, clean_prefix};
+
+use crate::agent::race;
+use crate::{Agent, ClientError, Request, Response, Watch, timeout};
 use futures_util::FutureExt as _;
 use lictor_base::backoff::Backoff;
 use lictor_base::time::{Instant, format_duration};
-use lictor_client::{Agent, ClientError, Request, Response, Watch, race, timeout};
 use serde::{Deserialize, Serialize};
+use slots::LockState;
 use std::cell::Cell;
 use std::time::Duration;
 
@@ -23,7 +28,7 @@ const WAIT_REFUSED: &str = "1s";
 
 /// Why a slot was not acquired, or was lost.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum LockError {
+pub enum LockError {
     #[error(transparent)]
     Request(#[from] ClientError),
     #[error(transparent)]
@@ -41,7 +46,7 @@ pub(crate) enum LockError {
 }
 
 impl LockError {
-    pub(crate) fn message_with_missing_rule(&self) -> String {
+    pub fn message_with_missing_rule(&self) -> String {
         if let Self::Request(error) = self { error.message_with_missing_rule() } else { self.to_string() }
     }
 }
@@ -49,7 +54,7 @@ impl LockError {
 /// The settings of a lock's session.
 #[derive(Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(crate) struct Session<'a> {
+pub struct Session<'a> {
     name: &'a str,
     #[serde(rename = "TTL")]
     ttl: String,
@@ -68,18 +73,18 @@ struct ExternalNode<'a> {
 
 impl<'a> Session<'a> {
     /// A session on the agent's node.
-    pub(crate) fn new(name: &'a str) -> Self {
+    pub fn new(name: &'a str) -> Self {
         Self { name, ttl: format_duration(TTL), behavior: "release", node: None }
     }
 
     /// A session that survives the agent at which it was created. It has no lock delay, so writes must be fenced.
-    pub(crate) fn on_node(name: &'a str, node: &'a str) -> Self {
+    pub fn on_node(name: &'a str, node: &'a str) -> Self {
         Self { node: Some(ExternalNode { node, node_checks: &[], lock_delay: "1ms" }), ..Self::new(name) }
     }
 }
 
 /// Its session is renewed while [`Lock::acquire`], [`Lock::lost`] or [`Lock::hold`] runs.
-pub(crate) struct Lock<'a, A> {
+pub struct Lock<'a, A> {
     agent: &'a A,
     slots: Slots,
     /// Number of consecutive failures that are tolerated.
@@ -90,12 +95,7 @@ pub(crate) struct Lock<'a, A> {
 
 impl<'a, A: Agent> Lock<'a, A> {
     /// Creates the session.
-    pub(crate) async fn open(
-        agent: &'a A,
-        slots: Slots,
-        mut session: Session<'_>,
-        retries: u32,
-    ) -> Result<Self, ClientError> {
+    pub async fn open(agent: &'a A, slots: Slots, mut session: Session<'_>, retries: u32) -> Result<Self, ClientError> {
         #[derive(Deserialize)]
         #[serde(rename_all = "UPPERCASE")]
         struct Created {
@@ -117,7 +117,7 @@ impl<'a, A: Agent> Lock<'a, A> {
     }
 
     /// Acquires a slot, and runs `work` with the sequencer. If the slot is lost, `work` is cancelled.
-    pub(crate) async fn hold<T, E: From<LockError>>(
+    pub async fn hold<T, E: From<LockError>>(
         &self,
         observe: impl Fn(&[u8]),
         work: impl AsyncFnOnce(String) -> Result<T, E>,
@@ -156,7 +156,7 @@ impl<'a, A: Agent> Lock<'a, A> {
 
     /// Waits for a slot and takes it. Returns the sequencer that proves it. `observe` is given the lock's value
     /// each time that it is read.
-    pub(crate) async fn acquire(&self, observe: impl Fn(&[u8])) -> Result<String, LockError> {
+    pub async fn acquire(&self, observe: impl Fn(&[u8])) -> Result<String, LockError> {
         race(self.keep_alive().map(Err), self.take_slot(observe)).await
     }
 
@@ -203,12 +203,12 @@ impl<'a, A: Agent> Lock<'a, A> {
     }
 
     /// Replaces the value of a lock of [`Slots::with_value`] that this session holds.
-    pub(crate) async fn store(&self, value: Vec<u8>) -> Result<(), LockError> {
+    pub async fn store(&self, value: Vec<u8>) -> Result<(), LockError> {
         if self.write(self.slots.store(value)).await? { Ok(()) } else { Err(LockError::Taken(self.slots.lock_key())) }
     }
 
     /// Watches the slot. Returns the reason why it is lost. `observe`: as for [`Self::acquire`].
-    pub(crate) async fn lost(&self, observe: impl Fn(&[u8])) -> LockError {
+    pub async fn lost(&self, observe: impl Fn(&[u8])) -> LockError {
         race(self.keep_alive(), self.watch_slot(observe)).await
     }
 
@@ -224,13 +224,13 @@ impl<'a, A: Agent> Lock<'a, A> {
     }
 
     /// For a release that must not wait. If it fails, the session ends by itself.
-    pub(crate) const fn stop_retrying(&mut self) {
+    pub const fn stop_retrying(&mut self) {
         self.retries = 0;
     }
 
     /// Releases the slot if it is held, and destroys the session. Returns whether the lock's key was removed too,
     /// because it was unused.
-    pub(crate) async fn release(self) -> Result<bool, LockError> {
+    pub async fn release(self) -> Result<bool, LockError> {
         timeout(self.agent, TTL, self.release_and_destroy()).await.unwrap_or(Err(LockError::Slow))
     }
 
