@@ -5,6 +5,7 @@
 //! any release. `ARCHITECTURE.md` has the map.
 
 pub mod cli;
+mod definition;
 #[cfg(feature = "malformed")]
 pub mod malformed;
 mod public;

@@ -87,7 +87,7 @@ impl<'a> Directory<'a> {
             let name = entry.file_name();
             let digits = name.to_str()?.strip_prefix("lictor-")?.strip_suffix(suffix)?.strip_suffix(".snap")?;
             let is_own = digits.len() == DIGITS && digits.bytes().all(|byte| byte.is_ascii_digit());
-            digits.parse().ok().filter(|_| is_own && entry.file_type().is_ok_and(|kind| kind.is_file()))
+            if is_own && entry.file_type().ok()?.is_file() { digits.parse().ok() } else { None }
         };
         let mut ids: Vec<u64> = entries.iter().filter_map(id).collect();
         ids.sort_unstable();

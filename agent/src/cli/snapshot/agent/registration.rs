@@ -3,11 +3,11 @@
 use super::settings::Settings;
 use super::status::{Status, grace};
 use crate::cli::client::{Client, ClientError};
+use crate::definition::{CheckDefinition, ServiceDefinition};
 use lictor_base::time::format_duration;
 use lictor_catalog::model::Status as Health;
 use lictor_client::{Agent as _, ProblemLog, Request, check_update};
 use lictor_runtime::os::clock;
-use serde_json::{Value, json};
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -92,15 +92,17 @@ impl<'a> Registration<'a> {
     }
 
     /// The checks have Consul's names, which alerts may refer to.
-    fn definition(&self) -> Value {
+    fn definition(&self) -> ServiceDefinition<'_> {
         let Settings { service, interval, deregister_after, .. } = self.settings;
-        let check = |kind: &str, name: &str, ttl: Duration| json!({"CheckID": self.check_id(kind), "Name": name, "TTL": format_duration(ttl), "Status": "passing"});
+        let check = |kind, name, ttl| {
+            CheckDefinition::with_ttl(self.check_id(kind), name, format_duration(ttl), Health::Passing)
+        };
         let mut alive = check(ALIVE, "Consul Snapshot Agent Alive", ALIVE_TTL);
         if !deregister_after.is_zero() {
-            alive["DeregisterCriticalServiceAfter"] = format_duration(*deregister_after).into();
+            alive.deregister_critical_service_after = Some(format_duration(*deregister_after));
         }
         let saving = check(SAVING, "Consul Snapshot Agent Saving Snapshots", *interval + grace(*interval));
-        json!({"ID": self.id, "Name": service, "Checks": [alive, saving]})
+        ServiceDefinition { id: &self.id, name: service, checks: vec![alive, saving], ..Default::default() }
     }
 
     fn check_id(&self, kind: &str) -> String {

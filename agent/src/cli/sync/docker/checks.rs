@@ -2,9 +2,9 @@
 
 use super::labels::{LabelError, PortLabels};
 use super::objects::State;
+use crate::definition::CheckDefinition;
 use lictor_base::time::parse_duration;
 use lictor_catalog::Status;
-use serde_json::{Value, json};
 use std::net::SocketAddr;
 
 pub(super) fn container_check_id(instance: &str) -> String {
@@ -117,22 +117,28 @@ impl ServiceCheck {
         !matches!(self.kind, Kind::Ttl(_))
     }
 
-    pub(super) fn definition(&self, target: SocketAddr) -> Value {
-        let mut check = match &self.kind {
-            // By a redirect, a container could send the agent's request to the host's loopback, and publish the response.
+    pub(super) fn definition(&self, target: SocketAddr) -> CheckDefinition<'_> {
+        let mut check = CheckDefinition::default();
+        match &self.kind {
             Kind::Http { scheme, path, method } => {
-                json!({"HTTP": format!("{scheme}://{target}{path}"), "Method": method, "DisableRedirects": true})
+                check.http = Some(format!("{scheme}://{target}{path}"));
+                check.method = method.as_deref();
+                // By a redirect, a container could send the agent's request to the host's loopback, and publish the response.
+                check.disable_redirects = true;
             }
-            Kind::Ttl(ttl) => json!({"TTL": ttl}),
-            Kind::Tcp => json!({"TCP": target}),
-            Kind::Grpc { uses_tls } => json!({"GRPC": target, "GRPCUseTLS": uses_tls}),
-        };
-        if self.is_periodic() {
-            check["Interval"] = json!(self.interval.as_deref().unwrap_or("10s"));
-            check["Timeout"] = json!(self.timeout);
-            check["TLSSkipVerify"] = json!(self.skips_verification);
+            Kind::Ttl(ttl) => check.ttl = Some(ttl.clone()),
+            Kind::Tcp => check.tcp = Some(target),
+            Kind::Grpc { uses_tls } => {
+                check.grpc = Some(target);
+                check.grpc_use_tls = *uses_tls;
+            }
         }
-        check["DeregisterCriticalServiceAfter"] = json!(self.deregister_after);
+        if self.is_periodic() {
+            check.interval = self.interval.as_deref().or(Some("10s"));
+            check.timeout = self.timeout.as_deref();
+            check.tls_skip_verify = self.skips_verification;
+        }
+        check.deregister_critical_service_after.clone_from(&self.deregister_after);
         check
     }
 }

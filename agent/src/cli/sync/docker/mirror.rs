@@ -7,9 +7,10 @@ use super::Settings;
 use super::checks::{Health, container_check_id, service_check_id};
 use super::instances::Instance;
 use super::ownership::{AgentState, Assignment, Claim, problem};
+use crate::definition::{CheckDefinition, ServiceDefinition};
 use lictor_base::time::Instant;
 use lictor_catalog::Status;
-use serde_json::{Value, json};
+use lictor_client::ClientError;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::rc::Rc;
@@ -56,21 +57,29 @@ pub(super) struct Registration {
 }
 
 impl Registration {
-    pub(super) fn body(&self, settings: &Settings) -> Value {
+    pub(super) fn body(&self, settings: &Settings) -> ServiceDefinition<'_> {
         let Instance { id, name, port, tags, meta, check, .. } = &*self.instance;
         let ttl = if settings.critical_when_stopped { SHORT_TTL } else { ENDLESS_TTL };
-        let status = self.health.status().as_str();
         let mut checks =
-            vec![json!({"CheckID": container_check_id(id), "Name": "Container", "TTL": ttl, "Status": status})];
+            vec![CheckDefinition::with_ttl(container_check_id(id), "Container", ttl.to_owned(), self.health.status())];
         if let Some(check) = check {
             let target = self.target.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
-            let mut definition = check.definition((target, *port).into());
-            definition["CheckID"] = json!(service_check_id(id));
-            definition["Status"] = json!(self.status.map(Status::as_str));
-            checks.push(definition);
+            let definition = check.definition((target, *port).into());
+            checks.push(CheckDefinition {
+                id: service_check_id(id),
+                status: self.status.map(Status::as_str),
+                ..definition
+            });
         }
-        let address = self.instance.address_text();
-        json!({"ID": id, "Name": name, "Address": address, "Port": port, "Tags": tags, "Meta": meta, "Checks": checks})
+        ServiceDefinition {
+            id,
+            name,
+            address: self.instance.address_text(),
+            port: *port,
+            tags,
+            meta: Some(meta),
+            checks,
+        }
     }
 }
 
@@ -87,7 +96,7 @@ struct Record {
 }
 
 struct Failure {
-    message: String,
+    error: ClientError,
     retry_at: Instant,
 }
 
@@ -141,11 +150,11 @@ impl Mirror {
     }
 
     /// Returns whether the write has changed what the sync had sent before.
-    pub(super) fn complete(&mut self, now: Instant, write: &Write, result: Result<(), String>) -> bool {
+    pub(super) fn complete(&mut self, now: Instant, write: &Write, result: Result<(), ClientError>) -> bool {
         let kind = std::mem::discriminant(&write.action);
         self.failures.retain(|failed, _| failed.id != write.id || std::mem::discriminant(&failed.action) != kind);
-        if let Err(message) = result {
-            self.failures.insert(write.clone(), Failure { message, retry_at: now + RETRY_DELAY });
+        if let Err(error) = result {
+            self.failures.insert(write.clone(), Failure { error, retry_at: now + RETRY_DELAY });
             return false;
         }
         self.records.get_mut(&write.id.to_lowercase()).is_none_or(|record| record.apply(now, &write.action))
@@ -153,13 +162,13 @@ impl Mirror {
 
     pub(super) fn problems(&self, assignment: &Assignment<'_>) -> Vec<String> {
         let mut problems = assignment.problems.clone();
-        for (Write { action, id }, Failure { message, .. }) in &self.failures {
+        for (Write { action, id }, Failure { error, .. }) in &self.failures {
             let verb = match action {
                 Action::Deregister => "deregister",
                 Action::Register(_) => "register",
                 Action::SetHealth(_) | Action::RunCheck => "update",
             };
-            let text = format!("cannot {verb} {id:?}: {message}");
+            let text = format!("cannot {verb} {id:?}: {}", error.message_with_missing_rule());
             problems.push(match assignment.claims.get(&id.to_lowercase()) {
                 Some(claim) => problem(claim.container, text),
                 None => text,

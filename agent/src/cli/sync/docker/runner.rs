@@ -179,7 +179,7 @@ impl Runner<'_> {
             writes.iter().map(|write| async move { (write, agent::write(self.client, self.settings, write).await) });
         let mut responses = stream::iter(requests).buffer_unordered(WRITES_MAX);
         while let Some((write, result)) = responses.next().await {
-            if !mirror.complete(now(), write, result.map_err(|error| error.message_with_missing_rule())) {
+            if !mirror.complete(now(), write, result) {
                 continue;
             }
             let id = &write.id;

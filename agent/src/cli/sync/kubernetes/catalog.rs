@@ -8,8 +8,8 @@ use crate::cli::client::{Client, ClientError};
 use lictor_catalog::Status;
 use lictor_client::rows::{Check, nullable};
 use lictor_client::{Agent as _, Request};
-use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -42,8 +42,20 @@ pub(super) enum CatalogError {
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct NodeServices<T> {
-    node: Option<Value>,
+    node: Option<Node>,
     services: Option<T>,
+}
+
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "PascalCase")]
+struct Node {
+    node: String,
+    address: String,
+    #[serde(default, deserialize_with = "nullable")]
+    meta: BTreeMap<String, String>,
+    /// Written back unchanged, with the index for check-and-set.
+    #[serde(flatten)]
+    other_fields: BTreeMap<String, Value>,
 }
 
 #[derive(Deserialize)]
@@ -76,18 +88,22 @@ impl Catalog<'_> {
         let (found, _) = self.get::<Option<NodeServices<IgnoredAny>>>("/v1/catalog/node-services/").await?;
         let found = found.and_then(|found| found.node);
         let is_new = found.is_none();
-        let mut node =
-            found.unwrap_or_else(|| json!({"Node": name, "Address": "127.0.0.1", "Meta": {SOURCE.0: SOURCE.1}}));
-        if node["Meta"][SOURCE.0] != SOURCE.1 {
+        let mut node = found.unwrap_or_else(|| Node {
+            node: name.clone(),
+            address: "127.0.0.1".to_owned(),
+            meta: [(SOURCE.0.to_owned(), SOURCE.1.to_owned())].into(),
+            other_fields: BTreeMap::new(),
+        });
+        if node.meta.get(SOURCE.0).is_none_or(|source| source != SOURCE.1) {
             return Err(CatalogError::ForeignNode(name.clone()));
         }
-        let owner = ClusterId::from_meta(&node["Meta"]);
+        let owner = ClusterId::from_meta(&node.meta);
         match cluster.matches(&owner).max(former.matches(&owner)) {
-            Some(true) => cluster.write_to(&mut node["Meta"]),
+            Some(true) => cluster.write_to(&mut node.meta),
             Some(false) => return Err(CatalogError::OtherCluster(name.clone())),
             None => return Err(CatalogError::UnknownCluster(name.clone())),
         }
-        if !is_new && ClusterId::from_meta(&node["Meta"]) == owner {
+        if !is_new && ClusterId::from_meta(&node.meta) == owner {
             return Ok(());
         }
         self.write_one(json!({"Node": {"Verb": "cas", "Node": node}}).to_string()).await

@@ -5,7 +5,7 @@ use super::objects::decode;
 use super::source::{ALL, own_service};
 use lictor_cloud::Error;
 use lictor_cloud::k8s::Cluster;
-use serde_json::Value;
+use std::collections::BTreeMap;
 
 pub(super) const NODES: &str = "api/v1/nodes";
 /// Selects the API server's own Service, and little else, so that a list costs nothing.
@@ -79,16 +79,16 @@ impl ClusterId {
         Ok(Self { namespace, service: services.as_ref().and_then(own_service).map(str::to_owned) })
     }
 
-    pub(super) fn from_meta(meta: &Value) -> Self {
-        let [namespace, service] = [NAMESPACE_KEY, SERVICE_KEY].map(|key| meta[key].as_str().map(str::to_owned));
+    pub(super) fn from_meta(meta: &BTreeMap<String, String>) -> Self {
+        let [namespace, service] = [NAMESPACE_KEY, SERVICE_KEY].map(|key| meta.get(key).cloned());
         Self { namespace, service }
     }
 
     /// Keeps the parts that this sync may not read.
-    pub(super) fn write_to(&self, meta: &mut Value) {
+    pub(super) fn write_to(&self, meta: &mut BTreeMap<String, String>) {
         for (key, uid) in [(NAMESPACE_KEY, &self.namespace), (SERVICE_KEY, &self.service)] {
             if let Some(uid) = uid {
-                meta[key] = uid.as_str().into();
+                meta.insert(key.to_owned(), uid.clone());
             }
         }
     }

@@ -163,7 +163,10 @@ pub(super) fn convert(
     let mut instances: Vec<_> = targets.iter().filter_map(|target| template.instance(target)).collect();
     instances.dedup_by(|later, first| later.registration.address == first.registration.address);
     // The slices follow a renamed port only after its Service.
-    if let Some(port) = template.port.filter(|_| instances.is_empty() && !targets.is_empty()) {
+    if let Some(port) = template.port
+        && instances.is_empty()
+        && !targets.is_empty()
+    {
         let serving = targets.iter().filter(|target| target.passes != Some(false));
         let serving = Some(serving.map(|target| target.address.to_owned()).collect());
         return Err(Skip { error: ServiceError::Port(port.name.clone()), serving });

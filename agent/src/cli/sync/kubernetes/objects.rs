@@ -82,6 +82,19 @@ pub(super) struct Ingress {
     pub(super) hostname: Option<String>,
 }
 
+/// A label of an object, whatever its other fields are.
+fn label(json: &str, key: &str) -> Option<String> {
+    #[derive(Deserialize)]
+    struct Object {
+        metadata: Labels,
+    }
+    #[derive(Deserialize)]
+    struct Labels {
+        labels: BTreeMap<String, String>,
+    }
+    decode::<Object>(json).ok()?.metadata.labels.remove(key)
+}
+
 /// An `EndpointSlice`. Its Service is known even if the rest is not understood.
 #[derive(PartialEq)]
 pub(super) struct Slice {
@@ -91,12 +104,7 @@ pub(super) struct Slice {
 
 impl Slice {
     pub(super) fn decode(json: &str) -> Self {
-        #[derive(Deserialize)]
-        struct Head {
-            metadata: serde_json::Value,
-        }
-        let label = |head: Head| head.metadata["labels"]["kubernetes.io/service-name"].as_str().map(str::to_owned);
-        Self { service: decode(json).ok().and_then(label), content: decode(json) }
+        Self { service: label(json, "kubernetes.io/service-name"), content: decode(json) }
     }
 }
 
@@ -151,12 +159,24 @@ pub(super) struct Node {
 
 impl Node {
     pub(super) fn decode(json: &str) -> Self {
-        let node: serde_json::Value = decode(json).unwrap_or_default();
-        let addresses = node["status"]["addresses"].as_array();
-        let of_type = |kind: &str| addresses?.iter().find(|address| address["type"] == kind)?["address"].as_str();
+        #[derive(Deserialize)]
+        struct Object {
+            status: Addresses,
+        }
+        #[derive(Deserialize)]
+        struct Addresses {
+            addresses: Vec<Address>,
+        }
+        #[derive(Deserialize)]
+        struct Address {
+            r#type: String,
+            address: String,
+        }
+        let addresses = decode::<Object>(json).map(|node| node.status.addresses).unwrap_or_default();
+        let of_type = |kind: &str| addresses.iter().find(|entry| entry.r#type == kind);
         Self {
-            address: of_type("ExternalIP").or_else(|| of_type("InternalIP")).map(str::to_owned),
-            region: node["metadata"]["labels"]["topology.kubernetes.io/region"].as_str().unwrap_or("").to_owned(),
+            address: of_type("ExternalIP").or_else(|| of_type("InternalIP")).map(|entry| entry.address.clone()),
+            region: label(json, "topology.kubernetes.io/region").unwrap_or_default(),
         }
     }
 }

@@ -147,7 +147,7 @@ impl Source {
         }
         let nodes = Nodes { objects: &self.nodes.objects, error: self.nodes.error(ALL) };
         for (key, slices) in changed.iter().zip(slices.values()) {
-            let service = self.services.objects.get(key).filter(|_| settings.includes(&key.0));
+            let service = if settings.includes(&key.0) { self.services.objects.get(key) } else { None };
             let converted = service.map(|service| convert(settings, key, service, slices, nodes));
             mirror.set_service(key, converted.unwrap_or(Ok(Vec::new())));
             let annotations = service.and_then(|service| Some(Annotations::of(settings, service.as_ref().ok()?)));

@@ -216,7 +216,10 @@ fn a_namespace_that_cannot_be_read_keeps_its_instances_and_stops_no_other() {
 #[test]
 fn a_cluster_is_known_by_its_namespace_or_else_by_its_service() {
     let id = |(namespace, service): (Option<&str>, Option<&str>)| {
-        ClusterId::from_meta(&json!({"external-k8s-cluster-uid": namespace, "external-k8s-cluster": service}))
+        let meta = [("external-k8s-cluster-uid", namespace), ("external-k8s-cluster", service)];
+        ClusterId::from_meta(
+            &meta.into_iter().filter_map(|(key, uid)| Some((key.to_owned(), uid?.to_owned()))).collect(),
+        )
     };
     let (a, b) = (Some("a"), Some("b"));
     for (own, owner, expected) in [

@@ -179,9 +179,13 @@ fn check_keys_become_definitions_that_the_agent_accepts() {
     ] {
         let labels: String = keys.split(' ').map(|key| format!("SERVICE_CHECK_{key} ")).collect();
         let container = container("docker", "healthy", &labels);
-        let mut definition = container.instances[0].check.as_ref().unwrap().definition("[fd00::1]:1".parse().unwrap());
+        let check = container.instances[0].check.as_ref().unwrap();
+        let mut definition = json!(check.definition("[fd00::1]:1".parse().unwrap()));
         lictor_local::ServiceSpec::parse(&json!({"Name": "web", "Check": definition})).unwrap();
-        definition.as_object_mut().unwrap().retain(|_, value| !matches!(value, Value::Null | Value::Bool(false)));
+        definition
+            .as_object_mut()
+            .unwrap()
+            .retain(|_, value| !matches!(value, Value::Null | Value::Bool(false)) && value != "");
         assert_eq!(definition, expected);
     }
     for (labels, has_check) in [("", false), ("SERVICE_CHECK_HTTP=/", false), ("SERVICE_CHECK_TTL=9s", true)] {

@@ -66,7 +66,11 @@ impl Fixture {
         for write in self.mirror.plan(self.now, &self.settings, &assignment, &self.agent) {
             let result = self.apply(&write);
             texts.push(format!("{} {}", result.unwrap_or("refused"), write.id));
-            self.mirror.complete(self.now, &write, result.map(drop).map_err(str::to_owned));
+            self.mirror.complete(
+                self.now,
+                &write,
+                result.map(drop).map_err(|text| lictor_client::ClientError::Invalid(text.to_owned())),
+            );
         }
         texts.join(", ")
     }
@@ -75,7 +79,7 @@ impl Fixture {
         match action {
             Action::Register(registration) if registration.instance.name == "denied" => Err("403"),
             Action::Register(registration) => {
-                self.register(registration.body(&self.settings));
+                self.register(json!(registration.body(&self.settings)));
                 Ok("register")
             }
             Action::SetHealth(health) => {
