@@ -24,6 +24,16 @@ pub trait Agent {
     }
 }
 
+/// A transport for responses that are too large for memory or [`TIMEOUT`].
+pub trait Download: Agent {
+    /// Passes the body to `write` in chunks, and returns the response without it. Any status other than 200 is an error.
+    fn download<E: From<ClientError>>(
+        &self,
+        request: Request,
+        write: impl FnMut(&[u8]) -> Result<(), E>,
+    ) -> impl Future<Output = Result<Response, E>>;
+}
+
 impl<A: Agent> Agent for &A {
     fn send(&self, request: Request) -> impl Future<Output = Result<Response, ClientError>> {
         A::send(self, request)

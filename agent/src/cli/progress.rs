@@ -21,11 +21,6 @@ impl Progress {
         Self::new(what, None, UNKNOWN)
     }
 
-    /// Shows nothing, for a command whose output is a log.
-    pub(crate) fn hidden() -> Self {
-        Self(ProgressBar::hidden())
-    }
-
     fn new(what: &'static str, len: Option<u64>, template: &str) -> Self {
         let terminal = std::io::stderr().is_terminal();
         let target = if terminal { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };

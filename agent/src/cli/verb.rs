@@ -6,6 +6,7 @@ use clap::ArgMatches;
 use lictor_base::cause::cause;
 use lictor_config::LogLevel;
 use lictor_runtime::console;
+use lictor_runtime::os::signals::{Signal, Signals};
 use std::io::Write;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -85,6 +86,10 @@ pub(crate) enum CommandError {
 }
 
 impl CommandError {
+    pub(crate) fn refused(error: impl std::fmt::Display) -> Self {
+        Self::Refused(error.to_string())
+    }
+
     pub(crate) fn no_signals(error: std::io::Error) -> Self {
         Self::Refused(format!("signals cannot be handled: {}", cause(&error)))
     }
@@ -138,4 +143,9 @@ impl Environment {
         }
         Ok(options)
     }
+}
+
+/// The signals that stop a command that runs as a service.
+pub(crate) fn stop_signals() -> Result<Signals, CommandError> {
+    Signals::new(&[Signal::SIGINT, Signal::SIGTERM]).map_err(CommandError::no_signals)
 }

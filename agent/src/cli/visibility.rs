@@ -56,10 +56,5 @@ pub(super) fn explain_empty(mut output: Output, root: &ArgMatches, environment: 
 
 /// Whether the token may read all these resources, each with a name. `None` if the agent does not say.
 pub(super) fn may_read(client: &Client, resources: &[(&str, &str)]) -> Option<bool> {
-    has_access(client, "read", resources)
-}
-
-/// As [`may_read`], for any kind of access.
-pub(super) fn has_access(client: &Client, access: &str, resources: &[(&str, &str)]) -> Option<bool> {
-    client.block_on(authorize(client, access, resources)).ok().map(|allowed| !allowed.contains(&false))
+    client.block_on(authorize(client, "read", resources)).ok().map(|allowed| !allowed.contains(&false))
 }

@@ -16,7 +16,7 @@ use file_body::FileBody;
 use lictor_api::http::acl::FILTERED;
 use lictor_base::cause::cause;
 use lictor_base::time::Instant;
-use lictor_client::{Agent, Request, Response, TIMEOUT};
+use lictor_client::{Agent, Download, Request, Response, TIMEOUT};
 use lictor_runtime::os::clock;
 use lictor_runtime::serve::http::local::LocalApi;
 use options::name_override;
@@ -146,8 +146,7 @@ impl Client {
         succeeded(self.execute(self.build(&self.token.secret(), request).timeout(FOREVER)).await?).await
     }
 
-    /// The next chunk of a response of [`Client::open`]; `None` at its end.
-    pub(crate) async fn chunk(&self, response: &mut reqwest::Response) -> Result<Option<bytes::Bytes>, ClientError> {
+    async fn chunk(&self, response: &mut reqwest::Response) -> Result<Option<bytes::Bytes>, ClientError> {
         response.chunk().await.map_err(|error| failure(&self.options.address(), &error))
     }
 
@@ -182,13 +181,7 @@ impl Client {
     ) -> Result<(), ClientError> {
         let address = self.options.address();
         let broken = |error: std::io::Error| ClientError::Broken { address: address.clone(), cause: cause(&error) };
-        self.runtime.block_on(async {
-            let mut response = self.open(request).await?;
-            while let Some(chunk) = self.chunk(&mut response).await? {
-                take(&chunk).map_err(broken)?;
-            }
-            Ok(())
-        })
+        self.block_on(self.download(request, |chunk| take(chunk).map_err(broken))).map(drop)
     }
 
     /// A PUT whose body is read from a file as it is sent.
@@ -300,6 +293,20 @@ impl Agent for Client {
 
     fn token_version(&self) -> u64 {
         self.token.version.get()
+    }
+}
+
+impl Download for Client {
+    async fn download<E: From<ClientError>>(
+        &self,
+        request: Request,
+        mut write: impl FnMut(&[u8]) -> Result<(), E>,
+    ) -> Result<Response, E> {
+        let mut response = self.open(request).await?;
+        while let Some(chunk) = self.chunk(&mut response).await? {
+            write(&chunk)?;
+        }
+        Ok(Response::new(200, std::mem::take(response.headers_mut()), ""))
     }
 }
 

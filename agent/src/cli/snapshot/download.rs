@@ -1,11 +1,8 @@
 //! Downloads a snapshot into a file, which gets its name only once it is verified and on disk.
 
-use crate::cli::client::{Client, ClientError};
-use crate::cli::progress::Progress;
-use crate::cli::verb::CommandError;
 use lictor_base::cause::cause;
 use lictor_base::os::{self, TemporaryFile};
-use lictor_client::Request;
+use lictor_client::{ClientError, Download, Request, Response};
 use lictor_core::view::OUTDATED_AFTER;
 use lictor_migrate::snapshot::{self, Target};
 use std::io::{self, BufReader, Seek as _, Write as _};
@@ -24,21 +21,12 @@ pub(super) struct Saved {
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SaveError {
-    #[error("Error requesting snapshot: {0}")]
+    #[error("Error requesting snapshot: {}", .0.message_with_missing_rule())]
     Request(#[from] ClientError),
     #[error("Error writing snapshot file {}: {}", path.display(), cause(source))]
     Write { path: PathBuf, source: io::Error },
     #[error("Error verifying snapshot file {}: {source}", path.display())]
     Verify { path: PathBuf, source: snapshot::Error },
-}
-
-impl From<SaveError> for CommandError {
-    fn from(error: SaveError) -> Self {
-        match error {
-            SaveError::Request(error) => Self::context("Error requesting snapshot")(error),
-            other => Self::Refused(other.to_string()),
-        }
-    }
 }
 
 /// The name of a backup until it is verified.
@@ -50,19 +38,19 @@ pub(super) fn unverified_path(target: &Path) -> PathBuf {
 
 /// If this is cancelled, it leaves no file.
 pub(super) async fn save(
-    client: &Client,
-    query: &[(&'static str, String)],
+    client: &impl Download,
+    is_stale: bool,
     path: &Path,
-    progress: &Progress,
+    progress: impl Fn(u64),
 ) -> Result<Saved, SaveError> {
     let unwritten = |source| SaveError::Write { path: path.to_owned(), source };
     let (unverified, mut file) = TemporaryFile::create(unverified_path(path)).map_err(unwritten)?;
-    let mut response = client.open(Request::get("/v1/snapshot").queries(query.to_vec())).await?;
-    let may_be_outdated = may_be_outdated(response.headers());
-    while let Some(chunk) = client.chunk(&mut response).await? {
-        progress.inc(chunk.len() as u64);
-        file.write_all(&chunk).map_err(unwritten)?;
-    }
+    let request = Request::get("/v1/snapshot").queries(is_stale.then(|| ("stale", String::new())));
+    let write = |chunk: &[u8]| {
+        progress(chunk.len() as u64);
+        file.write_all(chunk).map_err(unwritten)
+    };
+    let may_be_outdated = may_be_outdated(&client.download(request, write).await?);
     // On another thread, since a large file takes longer than a session lives without renewal.
     let verified = tokio::task::spawn_blocking(move || {
         file.sync_all()?;
@@ -76,8 +64,7 @@ pub(super) async fn save(
     Ok(Saved { index, may_be_outdated })
 }
 
-fn may_be_outdated(headers: &http::HeaderMap) -> bool {
-    let header = |name: &str| headers.get(name)?.to_str().ok();
-    let age = header("x-consul-lastcontact").and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
-    header("x-consul-knownleader") == Some("false") || age.is_some_and(|age| age > OUTDATED_AFTER)
+fn may_be_outdated(response: &Response) -> bool {
+    let age = response.header("x-consul-lastcontact").and_then(|ms| ms.parse().ok()).map(Duration::from_millis);
+    response.header("x-consul-knownleader") == Some("false") || age.is_some_and(|age| age > OUTDATED_AFTER)
 }

@@ -132,9 +132,12 @@ pub(crate) fn save(matches: &ArgMatches, environment: &Environment) -> Result<Ou
     }
     let path = target(path)?;
     let progress = Progress::unbounded("saving");
-    let saved = client.block_on(download::save(&client, &[], &path, &progress));
+    let saved = client.block_on(download::save(&client, false, &path, |size| progress.inc(size)));
     progress.finish();
-    let saved = saved?;
+    let saved = saved.map_err(|error| match error {
+        download::SaveError::Request(error) => CommandError::context("Error requesting snapshot")(error),
+        other => CommandError::refused(other),
+    })?;
     let stderr = if saved.may_be_outdated { format!("Warning: {}\n", download::OUTDATED) } else { String::new() };
     Ok(Output { stderr, ..Output::line(format_args!("Saved and verified snapshot to index {}", saved.index)) })
 }

@@ -13,15 +13,15 @@ mod status;
 pub(crate) use settings::arguments;
 
 use crate::cli::client::{Client, Options};
-use crate::cli::verb::{CommandError, Environment, Output};
+use crate::cli::verb::{CommandError, Environment, Output, stop_signals};
 use clap::ArgMatches;
 use directory::Directory;
+use lictor_client::Download;
 use lictor_runtime::os::clock;
-use lictor_runtime::os::signals::Signal;
 use lictor_runtime::os::signals::{self, Signals};
 use lictor_runtime::telemetry::log;
 use registration::Registration;
-use saver::Saver;
+use saver::{AttemptError, Saver};
 use settings::{RawSettings, Settings};
 use status::Status;
 use tokio::sync::watch;
@@ -38,18 +38,19 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
     signals::survive_harmless().map_err(CommandError::no_signals)?;
     let client = Client::new(options)?;
-    client.block_on(serve(&client, &settings)).map(|()| Output::default())
+    client.block_on(async { serve(&client, &settings, stop_signals()?).await.map_err(CommandError::refused) })?;
+    Ok(Output::default())
 }
 
-async fn serve(client: &Client, settings: &Settings) -> Result<(), CommandError> {
-    let mut stop = Signals::new(&[Signal::SIGINT, Signal::SIGTERM]).map_err(CommandError::no_signals)?;
+/// Returns after a signal, or without an interval after one snapshot.
+async fn serve(client: &impl Download, settings: &Settings, mut stop: Signals) -> Result<(), AttemptError> {
     let directory = Directory::new(&settings.path);
     let status = watch::Sender::new(Status::new(settings.interval, clock::unix_ms()));
     let saver = Saver::new(client, settings, &directory, &status);
     if settings.interval.is_zero() {
         return tokio::select! {
-            saved = saver.save() => saved.map_err(|error| CommandError::Refused(error.to_string())),
-            _ = stop.next() => Err(CommandError::Refused("stopped by a signal before the snapshot was saved".to_owned())),
+            saved = saver.save() => saved,
+            _ = stop.next() => Err(AttemptError::Stopped),
         };
     }
     let registration = Registration::new(client, settings);

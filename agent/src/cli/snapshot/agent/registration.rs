@@ -2,11 +2,10 @@
 
 use super::settings::Settings;
 use super::status::{Status, grace};
-use crate::cli::client::{Client, ClientError};
 use crate::definition::{CheckDefinition, ServiceDefinition};
 use lictor_base::time::format_duration;
 use lictor_catalog::model::Status as Health;
-use lictor_client::{Agent as _, ProblemLog, Request, check_update};
+use lictor_client::{Agent, ClientError, ProblemLog, Request, check_update};
 use lictor_runtime::os::clock;
 use std::convert::Infallible;
 use std::time::Duration;
@@ -20,14 +19,14 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 const ALIVE: &str = "alive";
 const SAVING: &str = "saving";
 
-pub(super) struct Registration<'a> {
-    client: &'a Client,
+pub(super) struct Registration<'a, A> {
+    client: &'a A,
     settings: &'a Settings,
     id: String,
 }
 
-impl<'a> Registration<'a> {
-    pub(super) fn new(client: &'a Client, settings: &'a Settings) -> Self {
+impl<'a, A: Agent> Registration<'a, A> {
+    pub(super) fn new(client: &'a A, settings: &'a Settings) -> Self {
         // The same after a restart, so that the new process replaces the failed instance.
         let directory = crc32c::crc32c(settings.path.as_os_str().as_encoded_bytes());
         Self { client, settings, id: format!("{}-{directory:08x}", settings.service) }

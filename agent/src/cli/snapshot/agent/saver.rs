@@ -4,10 +4,9 @@
 use super::directory::{Directory, DirectoryError};
 use super::settings::Settings;
 use super::status::{Status, grace};
-use crate::cli::client::Client;
-use crate::cli::progress::Progress;
 use crate::cli::snapshot::download::{self, SaveError};
 use lictor_api::conditions::BackupSchedule;
+use lictor_client::Download;
 use lictor_client::lock::{Lock, LockError, Session, Slots};
 use lictor_runtime::os::clock::unix_ms;
 use lictor_runtime::os::signals::Signals;
@@ -26,21 +25,16 @@ const LOCK_RETRIES: u32 = 10;
 pub(super) enum AttemptError {
     #[error(transparent)]
     Directory(#[from] DirectoryError),
-    #[error("{}", describe(.0))]
+    #[error(transparent)]
     Save(#[from] SaveError),
     #[error("the snapshot was not saved within {} minutes; check the disk and the network", SAVE_TIMEOUT.as_secs() / 60)]
     Timeout,
+    #[error("stopped by a signal before the snapshot was saved")]
+    Stopped,
 }
 
-fn describe(error: &SaveError) -> String {
-    match error {
-        SaveError::Request(error) => format!("Error requesting snapshot: {}", error.message_with_missing_rule()),
-        other => other.to_string(),
-    }
-}
-
-pub(super) struct Saver<'a> {
-    client: &'a Client,
+pub(super) struct Saver<'a, A> {
+    client: &'a A,
     settings: &'a Settings,
     directory: &'a Directory<'a>,
     status: &'a watch::Sender<Status>,
@@ -48,9 +42,9 @@ pub(super) struct Saver<'a> {
     recorded: Cell<Option<BackupSchedule>>,
 }
 
-impl<'a> Saver<'a> {
+impl<'a, A: Download> Saver<'a, A> {
     pub(super) const fn new(
-        client: &'a Client,
+        client: &'a A,
         settings: &'a Settings,
         directory: &'a Directory<'a>,
         status: &'a watch::Sender<Status>,
@@ -82,7 +76,7 @@ impl<'a> Saver<'a> {
     }
 
     /// Waits until the directory can be written, so that a saver that cannot work leaves the lock to the others.
-    async fn open_session(&self, mut delay: Duration) -> Lock<'a, Client> {
+    async fn open_session(&self, mut delay: Duration) -> Lock<'a, A> {
         loop {
             sleep(std::mem::replace(&mut delay, RETRY_DELAY)).await;
             let error = self.directory.probe(unix_ms()).err().map(|error| error.to_string());
@@ -100,7 +94,7 @@ impl<'a> Saver<'a> {
     }
 
     /// Returns after too many failures.
-    async fn save_on_schedule(&self, lock: &Lock<'_, Client>) -> Result<(), LockError> {
+    async fn save_on_schedule(&self, lock: &Lock<'_, A>) -> Result<(), LockError> {
         // The files also count: a saver may have died before it recorded its last one.
         let times = self.directory.times().into_iter().flatten();
         self.status.send_modify(|status| {
@@ -135,9 +129,7 @@ impl<'a> Saver<'a> {
         // First, since they may be what fills the disk.
         let cleaned = self.directory.remove_partial(began_ms.saturating_sub(SAVE_TIMEOUT.as_secs() * 1000));
         let path = self.directory.next_path(began_ms)?;
-        let progress = Progress::hidden();
-        let query = self.settings.stale.then(|| ("stale", String::new()));
-        let saved = timeout(SAVE_TIMEOUT, download::save(self.client, query.as_slice(), &path, &progress)).await;
+        let saved = timeout(SAVE_TIMEOUT, download::save(self.client, self.settings.stale, &path, |_| ())).await;
         let saved = saved.map_err(|_elapsed| AttemptError::Timeout)??;
         self.status.send_modify(|status| status.note_snapshot(began_ms, unix_ms()));
         tracing::info!(path = %path.display(), index = saved.index, "saved snapshot");
@@ -160,7 +152,7 @@ impl<'a> Saver<'a> {
     }
 
     /// Writes the schedule into the lock if that has another: after a save, a restore, or a change of the interval.
-    async fn record(&self, lock: &Lock<'_, Client>) -> Result<(), LockError> {
+    async fn record(&self, lock: &Lock<'_, A>) -> Result<(), LockError> {
         let last_ms = self.status.borrow().last_ms(unix_ms());
         let allowed = self.settings.interval + grace(self.settings.interval);
         let schedule = last_ms.map(|last_ms| BackupSchedule {
@@ -174,7 +166,7 @@ impl<'a> Saver<'a> {
         Ok(())
     }
 
-    async fn release(&self, mut lock: Lock<'_, Client>) {
+    async fn release(&self, mut lock: Lock<'_, A>) {
         lock.stop_retrying();
         if self.status.send_if_modified(|status| std::mem::take(&mut status.is_active)) {
             // A signal may have come between a save and its record.

@@ -1,4 +1,4 @@
-//! `-dry-run`: reads the engine and the agent once, and prints what a sync would do.
+//! `-dry-run`: reads the engine and the agent once, and lists what a sync would do.
 
 use super::Settings;
 use super::agent;
@@ -6,46 +6,29 @@ use super::checks::{Health, Kind};
 use super::engine::Engine;
 use super::instances::Container;
 use super::inventory::Inventory;
-use super::ownership::{AgentState, Claim, assign, needs_node_address, problem};
-use crate::cli::client::Client;
-use crate::cli::table;
-use crate::cli::verb::{CommandError, Output};
-use crate::cli::visibility::has_access;
+use super::objects::Summary;
+use super::ownership::{Claim, assign, needs_node_address, problem};
+use lictor_client::{Agent, ClientError, authorize};
 use lictor_runtime::os::clock::now;
 use std::net::SocketAddr;
 
-pub(super) fn run(client: &Client, engine: &Engine, settings: &Settings, bold: bool) -> Result<Output, CommandError> {
-    let (inventory, agent) = client.block_on(read(client, engine, settings))?;
-    let assignment = assign(settings, &inventory, &agent);
-    let mut notes = assignment.problems;
-    let mut rows = Vec::new();
-    for claim in assignment.claims.values() {
-        let name = &claim.instance.name;
-        if has_access(client, "write", &[("service", name)]) == Some(false) {
-            notes.push(problem(claim.container, format!("not registered: the token needs service:write for {name:?}")));
-        } else {
-            rows.push(row(claim));
-        }
-    }
-    rows.sort();
-    let mut text = if rows.is_empty() {
-        "No container would be registered.\n".to_owned()
-    } else {
-        table::render(&["Container", "State", "Service", "ID", "Address", "Check", "Tags"], &rows, bold)
-    };
-    notes.extend(inventory.containers().filter_map(|(_, container)| skip_note(settings, container)));
-    notes.extend(assignment.obsolete.iter().map(|id| format!("instance {id:?} would be deregistered")));
-    notes.sort();
-    if !notes.is_empty() {
-        text.push('\n');
-    }
-    text.extend(notes.iter().map(|note| table::printable(note) + "\n"));
-    Ok(Output::table(text))
+pub(super) struct Preview {
+    pub(super) rows: Vec<Vec<String>>,
+    pub(super) notes: Vec<String>,
 }
 
-async fn read(client: &Client, engine: &Engine, settings: &Settings) -> Result<(Inventory, AgentState), CommandError> {
+impl Preview {
+    pub(super) const COLUMNS: [&str; 7] = ["Container", "State", "Service", "ID", "Address", "Check", "Tags"];
+}
+
+pub(super) async fn run(
+    client: &impl Agent,
+    engine: &Engine,
+    settings: &Settings,
+    list: Vec<Summary>,
+) -> Result<Preview, ClientError> {
     let mut inventory = Inventory::default();
-    inventory.apply_list(now(), engine.list().await?);
+    inventory.apply_list(now(), list);
     let mut agent = agent::read(client).await?;
     for id in agent.containers(settings) {
         inventory.track(now(), id);
@@ -57,7 +40,23 @@ async fn read(client: &Client, engine: &Engine, settings: &Settings) -> Result<(
     if needs_node_address(settings, &inventory) {
         agent.address = agent::node_address(client).await?;
     }
-    Ok((inventory, agent))
+
+    let assignment = assign(settings, &inventory, &agent);
+    let mut notes = assignment.problems;
+    let mut rows = Vec::new();
+    for claim in assignment.claims.values() {
+        let name = &claim.instance.name;
+        if authorize(client, "write", &[("service", name)]).await.is_ok_and(|allowed| allowed == [false]) {
+            notes.push(problem(claim.container, format!("not registered: the token needs service:write for {name:?}")));
+        } else {
+            rows.push(row(claim));
+        }
+    }
+    rows.sort();
+    notes.extend(inventory.containers().filter_map(|(_, container)| skip_note(settings, container)));
+    notes.extend(assignment.obsolete.iter().map(|id| format!("instance {id:?} would be deregistered")));
+    notes.sort();
+    Ok(Preview { rows, notes })
 }
 
 fn row(Claim { container, instance, .. }: &Claim<'_>) -> Vec<String> {

@@ -5,7 +5,6 @@ use super::instances::convert;
 use super::inventory::Presence;
 use super::objects::{Event, EventDecoder, Summary, decode};
 use crate::cli::client::causes;
-use crate::cli::verb::CommandError;
 use lictor_base::redact;
 use lictor_runtime::net::docker::{self, Docker, DockerError, read_body};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -44,12 +43,6 @@ pub(super) struct EngineError {
     cause: String,
 }
 
-impl From<EngineError> for CommandError {
-    fn from(error: EngineError) -> Self {
-        Self::Refused(error.to_string())
-    }
-}
-
 pub(super) struct Engine {
     docker: Docker,
     /// Without its password.
@@ -64,9 +57,9 @@ pub(super) struct Subscription {
 }
 
 impl Engine {
-    pub(super) fn from_environment() -> Result<Self, CommandError> {
+    pub(super) fn from_environment() -> Result<Self, DockerError> {
         let host = docker::host();
-        let docker = Docker::new(&host).map_err(|error| CommandError::Usage(error.to_string()))?;
+        let docker = Docker::new(&host)?;
         Ok(Self { docker, host: redact::url(&host), prefix: RefCell::default() })
     }
 

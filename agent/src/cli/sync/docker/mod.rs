@@ -21,9 +21,10 @@ mod runner;
 mod tests;
 
 use crate::cli::args::{flag_value, flag_values, is_on, required, text, texts};
-use crate::cli::client;
-use crate::cli::verb::{CommandError, Environment, Output};
+use crate::cli::verb::{CommandError, Environment, Output, stop_signals};
+use crate::cli::{client, table};
 use clap::{ArgMatches, Command};
+use dry_run::Preview;
 use engine::Engine;
 use lictor_config::flags::switch;
 use lictor_runtime::os::{machine, signals};
@@ -88,12 +89,30 @@ fn parse_ip(text: &str) -> Result<IpAddr, CommandError> {
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let settings = Settings::read(matches)?;
-    let engine = Engine::from_environment()?;
+    let engine = Engine::from_environment().map_err(CommandError::refused)?;
     if is_on(matches, "dry-run") {
-        return dry_run::run(&environment.client(matches)?, &engine, &settings, environment.bold);
+        let client = environment.client(matches)?;
+        let list = client.block_on(engine.list()).map_err(CommandError::refused)?;
+        return Ok(render(&client.block_on(dry_run::run(&client, &engine, &settings, list))?, environment.bold));
     }
     let _log = super::start_log(matches)?;
     signals::survive_harmless().map_err(CommandError::no_signals)?;
     let client = environment.client(matches)?;
-    client.block_on(runner::run(&client, &engine, &settings)).map(|()| Output::default())
+    client.block_on(async {
+        runner::run(&client, &engine, &settings, stop_signals()?).await;
+        Ok(Output::default())
+    })
+}
+
+fn render(Preview { rows, notes }: &Preview, bold: bool) -> Output {
+    let mut text = if rows.is_empty() {
+        "No container would be registered.\n".to_owned()
+    } else {
+        table::render(&Preview::COLUMNS, rows, bold)
+    };
+    if !notes.is_empty() {
+        text.push('\n');
+    }
+    text.extend(notes.iter().map(|note| table::printable(note) + "\n"));
+    Output::table(text)
 }

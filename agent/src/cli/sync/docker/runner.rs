@@ -8,12 +8,10 @@ use super::engine::{Engine, EngineError};
 use super::inventory::Inventory;
 use super::mirror::{Action, Mirror, Write};
 use super::ownership::{AgentState, assign, needs_node_address};
-use crate::cli::client::{Client, ClientError};
-use crate::cli::verb::CommandError;
 use futures_util::stream::{self, FuturesUnordered, StreamExt as _};
-use lictor_client::{Agent as _, ProblemLog};
+use lictor_client::{Agent, ClientError, ProblemLog};
 use lictor_runtime::os::clock::now;
-use lictor_runtime::os::signals::{Signal, Signals};
+use lictor_runtime::os::signals::Signals;
 use std::cell::RefCell;
 use std::convert::Infallible;
 use std::time::Duration;
@@ -31,8 +29,8 @@ const BATCH_DELAY: Duration = Duration::from_millis(20);
 const INSPECTIONS_MAX: usize = 16;
 const WRITES_MAX: usize = 32;
 
-struct Runner<'a> {
-    client: &'a Client,
+struct Runner<'a, A> {
+    client: &'a A,
     engine: &'a Engine,
     settings: &'a Settings,
     inventory: RefCell<Inventory>,
@@ -42,8 +40,7 @@ struct Runner<'a> {
 }
 
 /// Returns after a signal, and leaves all instances registered.
-pub(super) async fn run(client: &Client, engine: &Engine, settings: &Settings) -> Result<(), CommandError> {
-    let mut stop = Signals::new(&[Signal::SIGINT, Signal::SIGTERM]).map_err(CommandError::no_signals)?;
+pub(super) async fn run(client: &impl Agent, engine: &Engine, settings: &Settings, mut stop: Signals) {
     let runner = Runner {
         client,
         engine,
@@ -60,10 +57,9 @@ pub(super) async fn run(client: &Client, engine: &Engine, settings: &Settings) -
         never = runner.inspect() => match never {},
         never = runner.reconcile() => match never {},
     }
-    Ok(())
 }
 
-impl Runner<'_> {
+impl<A: Agent> Runner<'_, A> {
     async fn subscribe(&self) -> Infallible {
         let failures = ProblemLog::default();
         loop {

@@ -4,10 +4,9 @@ use super::Settings;
 use super::cluster::ClusterId;
 use super::instances::SOURCE;
 use super::mirror::{CHECK_TYPE, Row, on_check};
-use crate::cli::client::{Client, ClientError};
 use lictor_catalog::Status;
 use lictor_client::rows::{Check, nullable};
-use lictor_client::{Agent as _, Request};
+use lictor_client::{Agent, ClientError, Request};
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -72,18 +71,17 @@ struct OperationError {
     what: String,
 }
 
-#[derive(Clone, Copy)]
-pub(super) struct Catalog<'a> {
-    pub(super) client: &'a Client,
+pub(super) struct Catalog<'a, A> {
+    pub(super) client: &'a A,
     pub(super) settings: &'a Settings,
     /// The lock's sequencer, once it is held. With it, the servers refuse the writes of a former holder.
     pub(super) sequencer: Option<&'a str>,
 }
 
-impl Catalog<'_> {
+impl<A: Agent> Catalog<'_, A> {
     /// Creates the node, or takes it over from consul-k8s, unless it belongs to another cluster.
     /// `former` is an ID that `cluster` is known to have had.
-    pub(super) async fn claim(self, cluster: &ClusterId, former: &ClusterId) -> Result<(), CatalogError> {
+    pub(super) async fn claim(&self, cluster: &ClusterId, former: &ClusterId) -> Result<(), CatalogError> {
         let name = &self.settings.node;
         let (found, _) = self.get::<Option<NodeServices<IgnoredAny>>>("/v1/catalog/node-services/").await?;
         let found = found.and_then(|found| found.node);
@@ -110,7 +108,7 @@ impl Catalog<'_> {
     }
 
     /// The node's instances, and whether the token hides some. Also corrects the node's own check.
-    pub(super) async fn refresh(self) -> Result<(BTreeMap<String, Row>, bool), CatalogError> {
+    pub(super) async fn refresh(&self) -> Result<(BTreeMap<String, Row>, bool), CatalogError> {
         let (found, is_filtered) = self.get::<Option<NodeServices<Vec<Row>>>>("/v1/catalog/node-services/").await?;
         let found = found.filter(|found| found.node.is_some());
         let rows = found.ok_or_else(|| CatalogError::NoNode(self.settings.node.clone()))?.services;
@@ -137,7 +135,7 @@ impl Catalog<'_> {
     }
 
     /// Sends a transaction. Returns the errors by the number of their operation; without any, it was applied.
-    pub(super) async fn write(self, operations: &[&str]) -> Result<BTreeMap<usize, String>, CatalogError> {
+    pub(super) async fn write(&self, operations: &[&str]) -> Result<BTreeMap<usize, String>, CatalogError> {
         let fence = self.sequencer.map(|sequencer| ("sequencer", sequencer.to_owned()));
         let body = format!("[{}]", operations.join(",")).into_bytes();
         let response = self.client.send(Request::put("/v1/txn").queries(fence).body(body)).await?;
@@ -150,12 +148,12 @@ impl Catalog<'_> {
         }
     }
 
-    async fn write_one(self, operation: String) -> Result<(), CatalogError> {
+    async fn write_one(&self, operation: String) -> Result<(), CatalogError> {
         self.write(&[&operation]).await?.pop_first().map_or(Ok(()), |(_, error)| Err(CatalogError::Refused(error)))
     }
 
     /// The result, and whether it is filtered.
-    async fn get<T: DeserializeOwned>(self, path: &str) -> Result<(T, bool), ClientError> {
+    async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<(T, bool), ClientError> {
         let request = Request::get(path).key(&self.settings.node).query("consistent", "");
         let response = self.client.send(request).await?.success()?;
         Ok((response.json()?, response.is_filtered()))

@@ -20,7 +20,7 @@ mod tests;
 
 use crate::cli::args::{flag_value, flag_values, is_on, listen_address, required, text, texts};
 use crate::cli::client;
-use crate::cli::verb::{CommandError, Environment, Output};
+use crate::cli::verb::{CommandError, Environment, Output, stop_signals};
 use clap::{ArgMatches, Command};
 use lictor_config::flags::switch;
 use lictor_runtime::os::signals;
@@ -104,5 +104,6 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let _log = super::start_log(matches)?;
     signals::survive_harmless().map_err(CommandError::no_signals)?;
     let client = environment.client(matches)?;
-    client.block_on(runner::run(&client, &settings)).map(|()| Output::default())
+    client.block_on(async { runner::run(&client, &settings, stop_signals()?).await.map_err(CommandError::refused) })?;
+    Ok(Output::default())
 }

@@ -10,19 +10,18 @@ use super::mirror::Mirror;
 use super::objects::{Node, Slice, decode};
 use super::source::Source;
 use super::status::Status;
-use crate::cli::client::Client;
-use crate::cli::verb::CommandError;
 use futures_util::future::select_all;
 use lictor_api::conditions::SYNC_PREFIX;
 use lictor_base::time::Instant;
-use lictor_client::ProblemLog;
 use lictor_client::lock::{Lock, LockError, Session, Slots};
+use lictor_client::{Agent, ProblemLog};
 use lictor_cloud::k8s::Cluster;
 use lictor_runtime::net::metrics_port;
 use lictor_runtime::os::clock::now;
-use lictor_runtime::os::signals::{Signal, Signals};
+use lictor_runtime::os::signals::Signals;
 use std::cell::RefCell;
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -42,7 +41,11 @@ const PROBLEMS_MAX: usize = 3;
 const FILTERED: &str = "the token may not read some services of the node, so they are neither updated nor removed";
 
 #[derive(Debug, thiserror::Error)]
-enum SyncError {
+pub(super) enum SyncError {
+    #[error(transparent)]
+    Cluster(#[from] lictor_cloud::Error),
+    #[error("cannot listen on {0}: {1}; choose another -metrics")]
+    Listen(SocketAddr, std::io::Error),
     #[error(transparent)]
     Read(#[from] ReadError),
     #[error("{0}")]
@@ -61,8 +64,8 @@ impl SyncError {
     }
 }
 
-struct Runner<'a> {
-    catalog: Catalog<'a>,
+struct Runner<'a, A> {
+    catalog: Catalog<'a, A>,
     cluster: Cluster,
     /// The value of the lock.
     reported: RefCell<Vec<u8>>,
@@ -71,23 +74,19 @@ struct Runner<'a> {
 }
 
 /// Returns after a signal, or if the node is not this cluster's.
-pub(super) async fn run(client: &Client, settings: &Settings) -> Result<(), CommandError> {
-    let mut stop = Signals::new(&[Signal::SIGINT, Signal::SIGTERM]).map_err(CommandError::no_signals)?;
-    let cluster =
-        Cluster::find(settings.kubeconfig.clone()).await.map_err(|error| CommandError::Refused(error.to_string()))?;
+pub(super) async fn run(client: &impl Agent, settings: &Settings, mut stop: Signals) -> Result<(), SyncError> {
+    let cluster = Cluster::find(settings.kubeconfig.clone()).await?;
     let catalog = Catalog { client, settings, sequencer: None };
     let status = Arc::<Status>::default();
     if let Some(address) = settings.metrics {
-        let listener = TcpListener::bind(address).await.map_err(|error| {
-            CommandError::Refused(format!("cannot listen on {address}: {error}; choose another -metrics"))
-        })?;
+        let listener = TcpListener::bind(address).await.map_err(|error| SyncError::Listen(address, error))?;
         let status = Arc::clone(&status);
         tokio::spawn(async move { metrics_port::serve(&listener, move |path| status.page(path)).await });
     }
     let runner = Runner { catalog, cluster, reported: RefCell::default(), problems: ProblemLog::default(), status };
     while let Err(error) = runner.attempt(&mut stop).await {
         if error.is_final() {
-            return Err(CommandError::Refused(error.to_string()));
+            return Err(error);
         }
         runner.status.reset();
         runner.status.failures.increment();
@@ -100,7 +99,7 @@ pub(super) async fn run(client: &Client, settings: &Settings) -> Result<(), Comm
     Ok(())
 }
 
-impl<'a> Runner<'a> {
+impl<'a, A: Agent> Runner<'a, A> {
     /// One session. It ends without an error only by a signal.
     async fn attempt(&self, stop: &mut Signals) -> Result<(), SyncError> {
         let mut lock = tokio::select! {
@@ -123,7 +122,7 @@ impl<'a> Runner<'a> {
     }
 
     /// Only a sync that can read Kubernetes contends.
-    async fn open_session(&self) -> Result<Lock<'a, Client>, SyncError> {
+    async fn open_session(&self) -> Result<Lock<'a, A>, SyncError> {
         let Catalog { client, settings, .. } = self.catalog;
         let node = &settings.node;
         cluster::scopes(&self.cluster, settings).await?;
@@ -138,7 +137,7 @@ impl<'a> Runner<'a> {
             .map_err(LockError::from)?)
     }
 
-    async fn sync(&self, lock: &Lock<'_, Client>, sequencer: &str) -> Result<Infallible, SyncError> {
+    async fn sync(&self, lock: &Lock<'_, A>, sequencer: &str) -> Result<Infallible, SyncError> {
         self.status.active.set(true);
         let scopes = cluster::scopes(&self.cluster, self.catalog.settings).await?;
         let source = Source::new(scopes.clone(), cluster::may_read_nodes(&self.cluster).await);
@@ -196,10 +195,10 @@ impl Watches {
 }
 
 /// The work of the lock's holder.
-struct Writer<'a> {
-    runner: &'a Runner<'a>,
-    lock: &'a Lock<'a, Client>,
-    catalog: Catalog<'a>,
+struct Writer<'a, A> {
+    runner: &'a Runner<'a, A>,
+    lock: &'a Lock<'a, A>,
+    catalog: Catalog<'a, A>,
     cluster: ClusterId,
     /// The number of lists that are known to be of that cluster.
     identified_lists: u64,
@@ -214,7 +213,7 @@ struct Writer<'a> {
     has_listed: bool,
 }
 
-impl Writer<'_> {
+impl<A: Agent> Writer<'_, A> {
     /// Returns a failure that has lasted too long.
     async fn run(mut self, watches: &Watches) -> SyncError {
         loop {
