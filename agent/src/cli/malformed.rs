@@ -1,8 +1,6 @@
 //! Malformed arguments, and malformed answers of an agent: see [`crate::malformed`].
 
 pub(crate) use super::kv::import::data as import;
-pub(crate) use super::sync::docker::malformed::response as docker;
-pub(crate) use super::sync::kubernetes::malformed::objects as kubernetes;
 use super::verb::{Environment, Output};
 use super::{VERBS, argv, dispatch, explain, parse, root, spelled_out};
 use lictor_base::malformed::Verdict;

@@ -69,7 +69,7 @@ pub(crate) fn module(target: &str) -> String {
         | ("base" | "core" | "api" | "dispatch", Some(name)) => {
             format!("agent.{name}")
         }
-        ("client", _) => "agent.cli".to_owned(),
+        ("client", _) | ("agent", Some("sync" | "backup")) => "agent.cli".to_owned(),
         (name, Some(second)) => format!("{name}.{second}"),
         (name, None) => name.to_owned(),
     }

@@ -1,21 +1,10 @@
 //! Converts the errors of the transport.
 
+use crate::http_error::causes;
 use lictor_client::ClientError;
 use lictor_pki::{describe, tls_error};
 use rustls::CertificateError;
 use std::error::Error as _;
-
-/// The innermost cause, which is the most specific.
-pub(crate) fn causes(error: &reqwest::Error) -> String {
-    if let Some(error) = tls_error(error) {
-        return describe(error);
-    }
-    let mut cause: &dyn std::error::Error = error;
-    while let Some(inner) = cause.source() {
-        cause = inner;
-    }
-    cause.downcast_ref::<std::io::Error>().map_or_else(|| cause.to_string(), lictor_base::cause::cause)
-}
 
 /// Why a certificate is not trusted, and the remedy.
 fn explain_certificate_error(error: &CertificateError) -> String {

@@ -5,7 +5,7 @@ mod file_body;
 mod options;
 mod token;
 
-pub(crate) use error::causes;
+pub(crate) use crate::http_error::causes;
 pub(crate) use lictor_client::{ClientError, escape};
 pub(crate) use options::{Options, leader_options, options, read_token, server_options};
 

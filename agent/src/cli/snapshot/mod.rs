@@ -1,12 +1,12 @@
 //! `snapshot`: saves, inspects and restores backups of the catalog.
 
 pub(super) mod agent;
-mod download;
 
 use super::client;
 use super::format::{self, Format};
 use super::progress::Progress;
 use super::verb::{CommandError, Environment, Output};
+use crate::backup::download;
 use clap::{Arg, ArgMatches, Command};
 use lictor_base::cause::cause;
 use lictor_config::flags::switch;

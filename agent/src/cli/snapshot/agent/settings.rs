@@ -1,6 +1,7 @@
 //! The saver's flags, and the keys of Consul's `snapshot_agent` block that correspond to them.
 
 use super::config_file;
+use crate::backup::Settings;
 use crate::cli::args::{flag_values, text, texts};
 use crate::cli::client;
 use clap::{ArgMatches, Command};
@@ -194,24 +195,6 @@ impl RawSettings {
             SettingsError::Value { origin, problem }
         })
     }
-}
-
-#[derive(Debug)]
-pub(super) struct Settings {
-    /// Zero: save once.
-    pub(super) interval: Duration,
-    /// Absolute.
-    pub(super) path: PathBuf,
-    /// Zero: all.
-    pub(super) retain: usize,
-    pub(super) stale: bool,
-    pub(super) lock_key: String,
-    /// Zero: no limit.
-    pub(super) max_failures: usize,
-    pub(super) service: String,
-    /// Zero: never.
-    pub(super) deregister_after: Duration,
-    pub(super) log: LogConfig,
 }
 
 impl Settings {

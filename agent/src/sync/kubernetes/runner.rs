@@ -41,7 +41,7 @@ const PROBLEMS_MAX: usize = 3;
 const FILTERED: &str = "the token may not read some services of the node, so they are neither updated nor removed";
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum SyncError {
+pub(crate) enum SyncError {
     #[error(transparent)]
     Cluster(#[from] lictor_cloud::Error),
     #[error("cannot listen on {0}: {1}; choose another -metrics")]
@@ -74,7 +74,7 @@ struct Runner<'a, A> {
 }
 
 /// Returns after a signal, or if the node is not this cluster's.
-pub(super) async fn run(client: &impl Agent, settings: &Settings, mut stop: Signals) -> Result<(), SyncError> {
+pub(crate) async fn run(client: &impl Agent, settings: &Settings, mut stop: Signals) -> Result<(), SyncError> {
     let cluster = Cluster::find(settings.kubeconfig.clone()).await?;
     let catalog = Catalog { client, settings, sequencer: None };
     let status = Arc::<Status>::default();

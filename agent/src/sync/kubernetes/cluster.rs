@@ -16,7 +16,7 @@ const SERVICE_KEY: &str = "external-k8s-cluster";
 
 #[derive(Debug, thiserror::Error)]
 #[error("cannot watch {kind}: {cause}")]
-pub(super) struct ReadError {
+pub(crate) struct ReadError {
     kind: &'static str,
     cause: Error,
 }

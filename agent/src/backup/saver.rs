@@ -1,10 +1,10 @@
 //! Contends for the lock, and saves on schedule while it is held. No failure ends it: each is put into the status, and
 //! the work is retried.
 
+use super::Settings;
 use super::directory::{Directory, DirectoryError};
-use super::settings::Settings;
+use super::download::{self, SaveError};
 use super::status::{Status, grace};
-use crate::cli::snapshot::download::{self, SaveError};
 use lictor_api::conditions::BackupSchedule;
 use lictor_client::Download;
 use lictor_client::lock::{Lock, LockError, Session, Slots};
@@ -22,7 +22,7 @@ const SAVE_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 const LOCK_RETRIES: u32 = 10;
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum AttemptError {
+pub(crate) enum AttemptError {
     #[error(transparent)]
     Directory(#[from] DirectoryError),
     #[error(transparent)]

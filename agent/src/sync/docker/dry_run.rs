@@ -12,16 +12,16 @@ use lictor_client::{Agent, ClientError, authorize};
 use lictor_runtime::os::clock::now;
 use std::net::SocketAddr;
 
-pub(super) struct Preview {
-    pub(super) rows: Vec<Vec<String>>,
-    pub(super) notes: Vec<String>,
+pub(crate) struct Preview {
+    pub(crate) rows: Vec<Vec<String>>,
+    pub(crate) notes: Vec<String>,
 }
 
 impl Preview {
-    pub(super) const COLUMNS: [&str; 7] = ["Container", "State", "Service", "ID", "Address", "Check", "Tags"];
+    pub(crate) const COLUMNS: [&str; 7] = ["Container", "State", "Service", "ID", "Address", "Check", "Tags"];
 }
 
-pub(super) async fn run(
+pub(crate) async fn run(
     client: &impl Agent,
     engine: &Engine,
     settings: &Settings,

@@ -103,7 +103,7 @@ pub(super) struct Network {
 /// A row of the list of containers. It is only compared with the previous one, to find changes that had no event.
 #[derive(Default, Deserialize, PartialEq)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct Summary {
+pub(crate) struct Summary {
     pub(super) id: String,
     names: Option<BTreeSet<String>>,
     state: String,

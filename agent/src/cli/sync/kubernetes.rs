@@ -1,30 +1,12 @@
-//! `sync kubernetes`: keeps the Services of one cluster on one node of the catalog.
-//!
-//! [`runner`] holds the node's lock and feeds watches into a [`source::Source`]. [`instances`] converts each changed
-//! Service, [`mirror::Mirror`] computes the differences, and [`catalog`] writes them. Only `runner`, `cluster` and
-//! `catalog` do I/O.
-
-mod annotations;
-mod catalog;
-mod cluster;
-mod instances;
-#[cfg(feature = "malformed")]
-pub(crate) mod malformed;
-mod mirror;
-mod objects;
-mod runner;
-mod source;
-mod status;
-#[cfg(test)]
-mod tests;
+//! `sync kubernetes`: its flags.
 
 use crate::cli::args::{flag_value, flag_values, is_on, listen_address, required, text, texts};
 use crate::cli::client;
 use crate::cli::verb::{CommandError, Environment, Output, stop_signals};
+use crate::sync::kubernetes::{Settings, runner};
 use clap::{ArgMatches, Command};
 use lictor_config::flags::switch;
 use lictor_runtime::os::signals;
-use std::net::SocketAddr;
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::options(
@@ -54,26 +36,6 @@ pub(crate) fn arguments(command: Command) -> Command {
         "Runs until it is stopped, and removes all other services from its catalog node. If several processes sync \
          the same node, only one is active.",
     )
-}
-
-#[derive(Default)]
-struct Settings {
-    kubeconfig: Option<String>,
-    node: String,
-    allowed: Vec<String>,
-    denied: Vec<String>,
-    annotated_only: bool,
-    no_suffix: bool,
-    tag: String,
-    critical_when_stopped: bool,
-    metrics: Option<SocketAddr>,
-}
-
-impl Settings {
-    fn includes(&self, namespace: &String) -> bool {
-        let by_default = self.allowed.is_empty() && !matches!(namespace.as_str(), "kube-system" | "kube-public");
-        (by_default || self.allowed.contains(namespace)) && !self.denied.contains(namespace)
-    }
 }
 
 /// A list or a pattern would match nothing, and so remove all instances.

@@ -11,16 +11,16 @@ use std::time::Duration;
 
 /// Appended to the name of a file while it is written.
 pub(super) const UNVERIFIED: &str = ".unverified";
-pub(super) const OUTDATED: &str =
+pub(crate) const OUTDATED: &str =
     "the snapshot is from a server that is not in contact with a leader, and may lack the latest writes";
 
-pub(super) struct Saved {
-    pub(super) index: u64,
-    pub(super) may_be_outdated: bool,
+pub(crate) struct Saved {
+    pub(crate) index: u64,
+    pub(crate) may_be_outdated: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum SaveError {
+pub(crate) enum SaveError {
     #[error("Error requesting snapshot: {}", .0.message_with_missing_rule())]
     Request(#[from] ClientError),
     #[error("Error writing snapshot file {}: {}", path.display(), cause(source))]
@@ -37,7 +37,7 @@ pub(super) fn unverified_path(target: &Path) -> PathBuf {
 }
 
 /// If this is cancelled, it leaves no file.
-pub(super) async fn save(
+pub(crate) async fn save(
     client: &impl Download,
     is_stale: bool,
     path: &Path,

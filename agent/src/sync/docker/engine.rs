@@ -4,7 +4,7 @@ use super::Settings;
 use super::instances::convert;
 use super::inventory::Presence;
 use super::objects::{Event, EventDecoder, Summary, decode};
-use crate::cli::client::causes;
+use crate::http_error::causes;
 use lictor_base::redact;
 use lictor_runtime::net::docker::{self, Docker, DockerError, read_body};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -37,13 +37,13 @@ const ACTIONS: &[&str] = &[
 
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {action} at {host}: {cause}; check DOCKER_HOST, that the engine runs, and that this user may use it")]
-pub(super) struct EngineError {
+pub(crate) struct EngineError {
     action: &'static str,
     host: String,
     cause: String,
 }
 
-pub(super) struct Engine {
+pub(crate) struct Engine {
     docker: Docker,
     /// Without its password.
     host: String,
@@ -57,14 +57,14 @@ pub(super) struct Subscription {
 }
 
 impl Engine {
-    pub(super) fn from_environment() -> Result<Self, DockerError> {
+    pub(crate) fn from_environment() -> Result<Self, DockerError> {
         let host = docker::host();
         let docker = Docker::new(&host)?;
         Ok(Self { docker, host: redact::url(&host), prefix: RefCell::default() })
     }
 
     /// The running containers.
-    pub(super) async fn list(&self) -> Result<Vec<Summary>, EngineError> {
+    pub(crate) async fn list(&self) -> Result<Vec<Summary>, EngineError> {
         self.attempt("list containers", async {
             let response = self.get("/containers/json").await?;
             Ok(decode(&read_body(response, LIST_SIZE_MAX).await?)?)

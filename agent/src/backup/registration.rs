@@ -1,6 +1,6 @@
 //! The saver's service at its agent, with two TTL checks: the process is alive, and backups are saved.
 
-use super::settings::Settings;
+use super::Settings;
 use super::status::{Status, grace};
 use crate::definition::{CheckDefinition, ServiceDefinition};
 use lictor_base::time::format_duration;

@@ -40,7 +40,7 @@ struct Runner<'a, A> {
 }
 
 /// Returns after a signal, and leaves all instances registered.
-pub(super) async fn run(client: &impl Agent, engine: &Engine, settings: &Settings, mut stop: Signals) {
+pub(crate) async fn run(client: &impl Agent, engine: &Engine, settings: &Settings, mut stop: Signals) {
     let runner = Runner {
         client,
         engine,

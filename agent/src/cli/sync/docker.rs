@@ -1,31 +1,12 @@
-//! `sync docker`: keeps the containers of one engine registered with the local agent.
-//!
-//! [`runner`] reads the [`engine`] into an [`inventory::Inventory`], and [`instances`] converts each inspection.
-//! [`ownership`] decides which container gets an ID, [`mirror::Mirror`] computes the differences to the agent's services,
-//! and [`agent`] writes them. Only `runner`, `dry_run`, `engine` and `agent` do I/O.
-
-mod agent;
-mod checks;
-mod dry_run;
-mod engine;
-mod instances;
-mod inventory;
-mod labels;
-#[cfg(feature = "malformed")]
-pub(crate) mod malformed;
-mod mirror;
-mod objects;
-mod ownership;
-mod runner;
-#[cfg(test)]
-mod tests;
+//! `sync docker`: its flags, and the output of `-dry-run`.
 
 use crate::cli::args::{flag_value, flag_values, is_on, required, text, texts};
 use crate::cli::verb::{CommandError, Environment, Output, stop_signals};
 use crate::cli::{client, table};
+use crate::sync::docker::dry_run::{self, Preview};
+use crate::sync::docker::engine::Engine;
+use crate::sync::docker::{Settings, runner};
 use clap::{ArgMatches, Command};
-use dry_run::Preview;
-use engine::Engine;
 use lictor_config::flags::switch;
 use lictor_runtime::os::{machine, signals};
 use std::net::IpAddr;
@@ -48,19 +29,6 @@ pub(crate) fn arguments(command: Command) -> Command {
     )
 }
 
-#[derive(Default)]
-struct Settings {
-    /// The first part of an instance's default ID.
-    host_name: String,
-    all: bool,
-    ip: Option<IpAddr>,
-    internal: bool,
-    tags: Vec<String>,
-    tag_labels: Vec<String>,
-    source: String,
-    critical_when_stopped: bool,
-}
-
 impl Settings {
     fn read(matches: &ArgMatches) -> Result<Self, CommandError> {
         let tags = flag_value(matches, "tags").unwrap_or_default();
@@ -74,7 +42,7 @@ impl Settings {
             all: is_on(matches, "all"),
             ip: flag_value(matches, "ip").as_deref().map(parse_ip).transpose()?,
             internal: is_on(matches, "internal"),
-            tags: super::tags(&tags),
+            tags: crate::sync::tags(&tags),
             tag_labels: flag_values(matches, "tag-labels"),
             source: required(matches, "source")?,
             critical_when_stopped: is_on(matches, "critical-when-stopped"),

@@ -17,7 +17,7 @@ pub(super) const SESSION_NAME: &str = "lictor sync kubernetes";
 const SESSION_CHECK: &str = "kubernetes-sync";
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum CatalogError {
+pub(crate) enum CatalogError {
     #[error("{}", .0.message_with_missing_rule())]
     Request(#[from] ClientError),
     #[error("the node {0} was not created by a Kubernetes sync: choose another -node-name")]

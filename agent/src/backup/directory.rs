@@ -1,7 +1,7 @@
 //! The directory of snapshots. A file is named `lictor-ID.snap`, where the ID is the Unix time in nanoseconds at which its
 //! save began. Files with other names are never touched.
 
-use crate::cli::snapshot::download::{UNVERIFIED, unverified_path};
+use super::download::{UNVERIFIED, unverified_path};
 use lictor_base::cause::cause;
 use lictor_base::os::{self, TemporaryFile};
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ const PROBE_BYTES: usize = 64 << 10;
 
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {action} {}: {}; check its permissions and the free space", path.display(), cause(source))]
-pub(super) struct DirectoryError {
+pub(crate) struct DirectoryError {
     action: &'static str,
     path: PathBuf,
     source: io::Error,

@@ -4,7 +4,7 @@ use super::Settings;
 use super::checks::{Health, Kind, ServiceCheck};
 use super::labels::{INSTANCES_MAX, LabelError, Labels, PortLabels, SIZE_MAX};
 use super::objects::{Binding, Inspection, Network, signal_number};
-use crate::cli::sync::{SERVICE_NAME_FORM, service_name, tags};
+use crate::sync::{SERVICE_NAME_FORM, service_name, tags};
 use lictor_local::meta::validate_meta;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -2,7 +2,7 @@
 
 use super::Settings;
 use super::objects::{ANNOTATION, Port, Service};
-use crate::cli::sync::{SERVICE_NAME_FORM, service_name, tags};
+use crate::sync::{SERVICE_NAME_FORM, service_name, tags};
 use lictor_base::boolean::parse_bool;
 use std::collections::BTreeMap;
 

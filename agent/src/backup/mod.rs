@@ -1,0 +1,62 @@
+//! Saves snapshots to a directory on a schedule.
+//!
+//! [`saver`] contends for the lock and saves while it holds it. It keeps a [`status::Status`], which [`registration`]
+//! reports as health checks. The lock's value is the time of the last snapshot, so all savers share one schedule.
+
+mod directory;
+pub(crate) mod download;
+mod registration;
+mod saver;
+mod status;
+
+use directory::Directory;
+use lictor_client::Download;
+use lictor_config::LogConfig;
+use lictor_runtime::os::clock;
+use lictor_runtime::os::signals::Signals;
+use registration::Registration;
+use saver::{AttemptError, Saver};
+use status::Status;
+use std::path::PathBuf;
+use std::time::Duration;
+use tokio::sync::watch;
+
+#[derive(Debug)]
+pub(crate) struct Settings {
+    /// Zero: save once.
+    pub(crate) interval: Duration,
+    /// Absolute.
+    pub(crate) path: PathBuf,
+    /// Zero: all.
+    pub(crate) retain: usize,
+    pub(crate) stale: bool,
+    pub(crate) lock_key: String,
+    /// Zero: no limit.
+    pub(crate) max_failures: usize,
+    pub(crate) service: String,
+    /// Zero: never.
+    pub(crate) deregister_after: Duration,
+    pub(crate) log: LogConfig,
+}
+
+/// Returns after a signal, or without an interval after one snapshot.
+pub(crate) async fn serve(client: &impl Download, settings: &Settings, mut stop: Signals) -> Result<(), AttemptError> {
+    let directory = Directory::new(&settings.path);
+    let status = watch::Sender::new(Status::new(settings.interval, clock::unix_ms()));
+    let saver = Saver::new(client, settings, &directory, &status);
+    if settings.interval.is_zero() {
+        return tokio::select! {
+            saved = saver.save() => saved,
+            _ = stop.next() => Err(AttemptError::Stopped),
+        };
+    }
+    let registration = Registration::new(client, settings);
+    tracing::info!(service_id = registration.id(), path = %settings.path.display(), "snapshot agent running");
+    tokio::select! {
+        () = saver.run(&mut stop) => {}
+        never = registration.maintain(status.subscribe()) => match never {},
+    }
+    registration.report_stop().await;
+    tracing::info!("snapshot agent stopped");
+    Ok(())
+}

@@ -1,0 +1,24 @@
+//! Copies services from another system into the catalog.
+
+pub(crate) mod docker;
+pub(crate) mod kubernetes;
+
+/// What [`service_name`] accepts.
+const SERVICE_NAME_FORM: &str = "up to 255 letters, digits, - _ and ., and not consul";
+
+fn service_name(text: &str) -> Option<&str> {
+    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.'));
+    (is_plain && (1..=255).contains(&text.len()) && !text.eq_ignore_ascii_case("consul")).then_some(text)
+}
+
+/// Splits at each comma that follows no backslash.
+pub(crate) fn tags(text: &str) -> Vec<String> {
+    let mut tags: Vec<String> = Vec::new();
+    for part in text.split(',') {
+        match tags.last_mut().filter(|last| last.ends_with('\\')) {
+            Some(last) => last.replace_range(last.len() - 1.., &format!(",{part}")),
+            None => tags.push(part.to_owned()),
+        }
+    }
+    tags.iter().map(|tag| tag.trim().to_owned()).filter(|tag| !tag.is_empty()).collect()
+}
