@@ -18,21 +18,25 @@ const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// # Errors
 /// That of the look-up, or of the last attempt.
 pub async fn host(host: &str, port: u16) -> io::Result<TcpStream> {
-    any(&lookup(host, port, Duration::MAX).await?).await
+    any(&addresses(host, port).await?).await
 }
 
-/// As [`host`], for a connection that is reset when it is closed, even if the process is killed while it connects.
-#[doc(hidden)]
-pub async fn host_with_reset(host: &str, port: u16) -> io::Result<TcpStream> {
+/// The addresses that [`host`] would try.
+pub async fn addresses(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+    lookup(host, port, Duration::MAX).await
+}
+
+/// As [`any`], for a connection that is reset when it is closed, even if the process is killed while it connects.
+pub async fn any_with_reset(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     let connect = |to| async move {
         let socket = socket_for(to)?;
         SockRef::from(&socket).set_linger(Some(Duration::ZERO))?;
         socket.connect(to).await
     };
-    any_with(&lookup(host, port, Duration::MAX).await?, connect).await
+    any_with(addresses, connect).await
 }
 
-pub(crate) async fn any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
+pub async fn any(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     any_with(addresses, TcpStream::connect).await
 }
 
@@ -123,7 +127,7 @@ mod tests {
     #[tokio::test]
     async fn an_unused_connection_does_not_look_like_an_empty_stream() {
         let listener = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
-        let stream = host_with_reset("127.0.0.1", listener.local_addr().unwrap().port()).await.unwrap();
+        let stream = any_with_reset(&[listener.local_addr().unwrap()]).await.unwrap();
         let (peer, _) = listener.accept().await.unwrap();
         drop(stream);
         assert_eq!(peer.peek(&mut [0]).await.unwrap_err().kind(), io::ErrorKind::ConnectionReset);

@@ -302,18 +302,14 @@ impl Endpoint {
     async fn open_stream(self: &Arc<Self>) -> io::Result<Stream> {
         let Connector { listeners, options, tls, connections, .. } = &*self.connector;
         let Address { host, port } = &self.address;
-        // Otherwise the status would show a visitor which ports are open.
+        let addresses = dial::addresses(host, *port).await?;
+        // Before connecting, since the status would show a visitor which ports are open.
         if options.is_for_visitor {
-            Box::pin(gateway::check_name(self.address.clone())).await.map_err(io::Error::other)?;
+            addresses.iter().try_for_each(|address| gateway::check_address(address.ip())).map_err(io::Error::other)?;
         }
         // A reset could discard the alert of a failed handshake.
-        let stream =
-            if tls.is_some() { dial::host(host, *port).await } else { dial::host_with_reset(host, *port).await }?;
+        let stream = if tls.is_some() { dial::any(&addresses).await } else { dial::any_with_reset(&addresses).await }?;
         configure(&SockRef::from(&stream))?;
-        // The second lookup may have returned another address.
-        if options.is_for_visitor {
-            gateway::check_address(stream.peer_addr()?.ip()).map_err(io::Error::other)?;
-        }
         if listeners.iter().any(|listen| listen.port() == *port) && is_own_listener(stream.peer_addr()?, listeners) {
             return Err(io::Error::other("it is this proxy's own address"));
         }

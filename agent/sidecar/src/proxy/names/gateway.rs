@@ -66,7 +66,7 @@ pub(in crate::proxy) fn check_address(ip: IpAddr) -> Result<(), VisitorError> {
 }
 
 /// Accepts a name that this machine cannot resolve: a next hop may, and has its own rules.
-pub(in crate::proxy) async fn check_name(Address { host, port }: Address) -> Result<(), VisitorError> {
+pub(super) async fn check_name(Address { host, port }: Address) -> Result<(), VisitorError> {
     let lookup = async {
         let permit = LOOKUPS.acquire().await.ok()?;
         let resolve = move || {

@@ -66,8 +66,7 @@ async fn run(instances: &[SocketAddr], options: Options, test: impl AsyncFnOnce(
     run_behind("", instances, options, test).await;
 }
 
-/// With this `http_proxy` in the sidecar's environment.
-/// `variable` is `NAME=VALUE`.
+/// With this `NAME=VALUE` in the sidecar's environment.
 async fn run_behind(variable: &str, instances: &[SocketAddr], options: Options, test: impl AsyncFnOnce(&Fixture)) {
     let settings = Settings {
         command: Vec::new(),
