@@ -21,17 +21,16 @@ pub use history::History;
 use super::claims::Claims;
 use super::reconcile::Reconciler;
 use super::replica::{DivergenceError, Replica};
-use super::reports::Reports;
 use super::standing::Standing;
 use super::tags::OwnServer;
 use super::verifier::Verifier;
-use super::voters::VoterPlanner;
 use crate::effect::{Answer, Effect, Ticket};
 use crate::unserved::Unserved;
+use leader::Leadership;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::model::{Condition, ConditionKind, NodeName};
-use lictor_catalog::{Autopilot, Command, Index, Outcome, Refusal, Store};
+use lictor_catalog::{Autopilot, Command, Outcome, Refusal, Store};
 use lictor_consensus::bootstrap::{Bootstrap, Candidate, PromiseDecodeError};
 use lictor_consensus::lease::Lease;
 use lictor_consensus::store::Recovered;
@@ -127,9 +126,10 @@ pub struct Role {
     bootstrap: Bootstrap,
     next_poll: Instant,
     bootstrap_wait: Option<BootstrapWait>,
+    /// Followers also track the members, so this outlasts `leadership`.
     reconciler: Reconciler,
-    reports: Reports,
-    electorate: VoterPlanner,
+    /// Present if the last turn found this server to be the settled leader.
+    leadership: Option<Leadership>,
     /// The failed servers whose votes this leader has given to others in this turn.
     replaced_servers: Vec<NodeName>,
     /// The members that announce a server, as gossip lists them, and those that `claims` still takes for one.
@@ -142,16 +142,8 @@ pub struct Role {
     claims: Option<Claims>,
     /// The live servers that claim to have a cluster, confirmed or not.
     established: Vec<Candidate>,
+    /// When a leader does the reconciler's work, or a follower discards it.
     next_pass: Instant,
-    next_sweep: Instant,
-    /// Index of the leader's own last write; the next pass waits until it is applied.
-    last_proposed: Index,
-    /// Index of the last command that ends a session. Until it is applied, the store still lists the same sessions as
-    /// expired.
-    last_expiry: Index,
-    was_settled: bool,
-    /// The wall clock was set since the last pass.
-    has_date_jumped: bool,
     operations: Vec<operate::Operation>,
     upgrade: upgrade::Upgrade,
     recovering: Option<recovery::PendingRecovery>,
@@ -191,7 +183,6 @@ impl Role {
             }
             None => None,
         };
-        let electorate = VoterPlanner::for_leader(config.me);
         Ok(Self {
             config,
             engine,
@@ -204,8 +195,7 @@ impl Role {
             next_poll: now,
             bootstrap_wait: None,
             reconciler: Reconciler::default(),
-            reports: Reports::default(),
-            electorate,
+            leadership: None,
             replaced_servers: Vec::new(),
             claimants: BTreeMap::new(),
             servers: Vec::new(),
@@ -213,11 +203,6 @@ impl Role {
             claims: None,
             established: Vec::new(),
             next_pass: now,
-            next_sweep: now,
-            last_proposed: Index(0),
-            last_expiry: Index(0),
-            was_settled: false,
-            has_date_jumped: false,
             operations: Vec::new(),
             upgrade: upgrade::Upgrade::default(),
             recovering: None,
@@ -334,7 +319,9 @@ impl Role {
     /// Sets the wall clock.
     pub const fn dated(&mut self, unix_ms_at_zero: u64) {
         self.config.unix_ms_at_zero = unix_ms_at_zero;
-        self.has_date_jumped = true;
+        if let Some(leadership) = &mut self.leadership {
+            leadership.has_date_jumped = true;
+        }
     }
 
     pub fn write(&mut self, ticket: Ticket, mut command: Command, now: Instant, effects: &mut Vec<Effect>) {
@@ -384,9 +371,10 @@ impl Role {
         let Some(replica) = &mut self.replica else { return Ok(()) };
         let settled = replica.settled();
         if replica.nodes_changed() {
-            match replica.take_changed_nodes() {
-                Some(names) => self.reconciler.note_nodes(names),
-                None => self.next_sweep = now,
+            if let Some(names) = replica.take_changed_nodes() {
+                self.reconciler.note_nodes(names);
+            } else if let Some(leadership) = &mut self.leadership {
+                leadership.next_sweep = now;
             }
             // A client may have overwritten what gossip knows better, such as a node that has just left.
             let delay = if self.reconciler.awaits_registration() { REGISTRATION_DELAY } else { SHORT_PASS_INTERVAL };
@@ -395,16 +383,13 @@ impl Role {
         if std::mem::take(&mut replica.has_clock_resumed) {
             self.next_pass = now;
         }
-        let was_settled = std::mem::replace(&mut self.was_settled, settled);
-        if settled && !was_settled {
+        if !settled {
+            self.leadership = None;
+        } else if self.leadership.is_none() {
+            self.leadership = Some(Leadership::new(self.config.me, now));
             self.next_pass = now;
-            self.next_sweep = now + SWEEP_INTERVAL;
             self.reconciler.restart(&self.servers, replica.store());
             self.update_brake(now);
-            self.reports = Reports::default();
-            self.electorate = VoterPlanner::for_leader(self.config.me);
-            self.last_proposed = Index(0);
-            self.last_expiry = Index(0);
         }
         if settled && now >= self.next_pass {
             self.run_leader_pass(now);
@@ -415,9 +400,7 @@ impl Role {
             self.reconciler.discard_work();
             self.next_pass = now + SWEEP_INTERVAL;
         }
-        if settled {
-            self.report_server_states(now, effects)?;
-        }
+        self.report_server_states(now, effects)?;
         self.expire_sessions(now, effects)
     }
 

@@ -4,8 +4,9 @@ use super::{Role, SHORT_PASS_INTERVAL, SWEEP_INTERVAL};
 use crate::effect::Effect;
 use crate::server::replica::reconfiguration::ReconfigurationError;
 use crate::server::replica::{DivergenceError, TICK};
+use crate::server::reports::Reports;
 use crate::server::standing::Standing;
-use crate::server::voters::Progress;
+use crate::server::voters::{Progress, VoterPlanner};
 use lictor_base::time::Instant;
 use lictor_catalog::command::SEGMENTS_LEVEL;
 use lictor_catalog::model::{NodeName, ServerState};
@@ -13,38 +14,67 @@ use lictor_catalog::{Autopilot, Command, Index, Store};
 use lictor_consensus::Members;
 use lictor_gossip::{Member, MemberStatus};
 use std::time::Duration;
+use uuid::Uuid;
 
 /// Pause between two slices of one pass.
 const SLICE_DELAY: Duration = Duration::from_millis(1);
 /// How far the time of day in the log may be off, in ms.
 const CLOCK_SKEW_MAX_MS: u64 = 10_000;
 
+/// The state that ends when this server loses the lead.
+pub(super) struct Leadership {
+    reports: Reports,
+    electorate: VoterPlanner,
+    /// Index of the leader's own last write; the next pass waits until it is applied.
+    last_proposed: Index,
+    /// Index of the last command that ends a session. Until it is applied, the store still lists the same sessions as
+    /// expired.
+    pub(super) last_expiry: Index,
+    pub(super) next_sweep: Instant,
+    /// The wall clock was set since the last pass.
+    pub(super) has_date_jumped: bool,
+}
+
+impl Leadership {
+    pub(super) fn new(me: Uuid, now: Instant) -> Self {
+        Self {
+            reports: Reports::default(),
+            electorate: VoterPlanner::for_leader(me),
+            last_proposed: Index(0),
+            last_expiry: Index(0),
+            next_sweep: now + SWEEP_INTERVAL,
+            has_date_jumped: false,
+        }
+    }
+}
+
 impl Role {
     /// One pass of the leader's work.
     pub(super) fn run_leader_pass(&mut self, now: Instant) {
-        let Some(replica) = &self.replica else { return };
+        let (Some(replica), Some(leadership)) = (&self.replica, &mut self.leadership) else { return };
         // The store does not show the last pass yet, so the same commands would be proposed again.
-        if replica.status().applied < self.last_proposed {
+        if replica.status().applied < leadership.last_proposed {
             self.next_pass = now + TICK;
             return;
         }
-        if now >= self.next_sweep {
-            self.next_sweep = now + SWEEP_INTERVAL;
+        if now >= leadership.next_sweep {
+            leadership.next_sweep = now + SWEEP_INTERVAL;
             self.reconciler.start_sweep(replica.store());
         }
-        if std::mem::take(&mut self.has_date_jumped) {
+        if std::mem::take(&mut leadership.has_date_jumped) {
             self.reconciler.restart_grace_periods();
         }
         let commands = self.pass_commands(now);
-        let Some(replica) = &mut self.replica else { return };
+        let (Some(replica), Some(leadership)) = (&mut self.replica, &mut self.leadership) else { return };
         for command in commands {
             let Ok((index, _)) = replica.propose(command, now) else {
-                self.next_sweep = now + SHORT_PASS_INTERVAL;
+                leadership.next_sweep = now + SHORT_PASS_INTERVAL;
                 self.reconciler.discard_work();
                 break;
             };
-            self.last_proposed = index;
+            leadership.last_proposed = index;
         }
+        let next_sweep = leadership.next_sweep;
         let has_more_work = self.reconciler.has_written()
             || replica.status().changing
             || !replica.status().members.learners.is_empty()
@@ -56,12 +86,13 @@ impl Role {
             self.update_configuration(now).map(|delay| now + delay),
             self.reconciler.due().map(|due| due.max(soon)),
         ];
-        self.next_pass = deadlines.into_iter().flatten().fold(self.next_sweep, Instant::min);
+        self.next_pass = deadlines.into_iter().flatten().fold(next_sweep, Instant::min);
     }
 
     /// Proposes the next change of voters and learners, if one is due. Returns when to look again.
     fn update_configuration(&mut self, now: Instant) -> Option<Duration> {
         let cluster = self.cluster?;
+        let electorate = &mut self.leadership.as_mut()?.electorate;
         let replica = self.replica.as_mut().filter(|replica| !replica.status().changing)?;
         let status = replica.status().clone();
         let rules = replica.store().autopilot();
@@ -70,12 +101,10 @@ impl Role {
         let voters = status.members.voters.iter().map(|voter| voter.engine);
         // Below this level, a voter that is down holds the level back so that its release can still start.
         let holds_level = replica.store().feature_level() < SEGMENTS_LEVEL;
-        self.electorate.set_level(replica.store().feature_level());
-        self.electorate
-            .set_exempt(voters.filter(|engine| holds_level || replica.is_responsive(*engine, now)).collect());
-        let Some(target) = self.electorate.wish(now, &status.members, &self.servers, cluster, datacenter, &progress)
-        else {
-            return self.electorate.has_failed_voter().then_some(SHORT_PASS_INTERVAL);
+        electorate.set_level(replica.store().feature_level());
+        electorate.set_exempt(voters.filter(|engine| holds_level || replica.is_responsive(*engine, now)).collect());
+        let Some(target) = electorate.wish(now, &status.members, &self.servers, cluster, datacenter, &progress) else {
+            return electorate.has_failed_voter().then_some(SHORT_PASS_INTERVAL);
         };
         match replica.reconfigure(&target, now) {
             Ok(()) => {
@@ -122,15 +151,15 @@ impl Role {
         now: Instant,
         effects: &mut Vec<Effect>,
     ) -> Result<(), DivergenceError> {
-        let Some(replica) = &mut self.replica else { return Ok(()) };
-        let commands = self.reports.wish(now, replica.servers(), replica.status().last, replica.store());
+        let (Some(replica), Some(leadership)) = (&mut self.replica, &mut self.leadership) else { return Ok(()) };
+        let commands = leadership.reports.wish(now, replica.servers(), replica.status().last, replica.store());
         if commands.is_empty() {
             return Ok(());
         }
         for command in commands {
             let leads = matches!(command, Command::Server { state: ServerState::Leads, .. });
             if replica.propose(command, now).is_err() && leads {
-                self.reports.lost();
+                leadership.reports.lost();
             }
         }
         replica.finish(now, effects)

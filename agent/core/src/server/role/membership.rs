@@ -106,11 +106,11 @@ impl Role {
     ) -> Vec<Uuid> {
         self.reconciler.brake.add_contacts(collected_at, contacts);
         self.update_brake(now);
-        if self.was_settled { self.reconciler.brake.doubted() } else { Vec::new() }
+        if self.leadership.is_some() { self.reconciler.brake.doubted() } else { Vec::new() }
     }
 
     pub(super) fn update_brake(&mut self, now: Instant) {
-        let Some(replica) = self.replica.as_ref().filter(|_| self.was_settled) else { return };
+        let (Some(replica), Some(_)) = (&self.replica, &self.leadership) else { return };
         let unix_ms = now.unix_ms(self.config.unix_ms_at_zero);
         if self.reconciler.update_brake(now, unix_ms, replica.store()) {
             self.next_pass = now;
@@ -118,13 +118,15 @@ impl Role {
     }
 
     pub(crate) fn brake_condition(&self) -> Option<Condition> {
-        self.reconciler.brake.condition().filter(|_| self.was_settled)
+        if self.leadership.is_some() { self.reconciler.brake.condition() } else { None }
     }
 
     /// Takes effect with the next [`Self::update_servers`].
     pub(crate) fn set_trust(&mut self, trust: GossipTrust) {
         self.reconciler.trust = trust;
-        self.next_sweep = Instant::default();
+        if let Some(leadership) = &mut self.leadership {
+            leadership.next_sweep = Instant::default();
+        }
         if trust == GossipTrust::Full {
             self.claims = None;
         } else if self.claims.is_none() {

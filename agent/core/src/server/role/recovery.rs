@@ -199,7 +199,7 @@ impl Role {
         match self.config.replica(cluster, &recovered_log, store, &mut self.rng, now) {
             Ok(replica) => {
                 self.replica = Some(replica);
-                self.was_settled = false;
+                self.leadership = None;
                 self.bootstrap.joined(cluster);
                 effects.push(Effect::Cluster(cluster));
                 self.update_peers();

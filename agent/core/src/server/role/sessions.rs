@@ -23,10 +23,11 @@ impl Role {
     /// Ends expired sessions and retentions. Deadlines are in log time, which stands still while no leader can write, so that a session
     /// never gets less than its TTL.
     pub(super) fn expire_sessions(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), DivergenceError> {
-        let Some(replica) = &mut self.replica else { return Ok(()) };
-        let Some(now_ms) = replica.log_time(now).filter(|_| replica.status().applied >= self.last_expiry) else {
+        let (Some(replica), Some(leadership)) = (&mut self.replica, &mut self.leadership) else { return Ok(()) };
+        if replica.status().applied < leadership.last_expiry {
             return Ok(());
-        };
+        }
+        let Some(now_ms) = replica.log_time(now) else { return Ok(()) };
         let sessions = replica.store().expiries(now_ms).take(EXPIRIES_MAX).map(Command::Session);
         let due: Vec<_> = sessions.chain(replica.store().retention_expiry(now_ms).map(Command::Health)).collect();
         if due.is_empty() {
@@ -35,7 +36,7 @@ impl Role {
         for command in due {
             // A session whose end is refused now is found again.
             let Ok((index, _)) = replica.propose(command, now) else { break };
-            self.last_expiry = index;
+            leadership.last_expiry = index;
         }
         replica.finish(now, effects)
     }
