@@ -79,11 +79,12 @@ impl Role {
             || replica.status().changing
             || !replica.status().members.learners.is_empty()
             || self.has_peer(Standing::Leaving);
+        let configuration_delay = self.update_configuration(now);
         let soon = now + SHORT_PASS_INTERVAL;
         let deadlines = [
             (!self.reconciler.is_finished()).then(|| now + SLICE_DELAY),
             has_more_work.then_some(soon),
-            self.update_configuration(now).map(|delay| now + delay),
+            configuration_delay.map(|delay| now + delay),
             self.reconciler.due().map(|due| due.max(soon)),
         ];
         self.next_pass = deadlines.into_iter().flatten().fold(next_sweep, Instant::min);
