@@ -24,7 +24,7 @@ use super::replica::{DivergenceError, Replica};
 use super::standing::Standing;
 use super::tags::OwnServer;
 use super::verifier::Verifier;
-use crate::effect::{Answer, Effect, Ticket};
+use crate::effect::{Answer, Effect, Job, Ticket};
 use crate::unserved::Unserved;
 use leader::Leadership;
 use lictor_base::rng::Rng;
@@ -34,7 +34,7 @@ use lictor_catalog::{Autopilot, Command, Outcome, Refusal, Store};
 use lictor_consensus::bootstrap::{Bootstrap, Candidate, PromiseDecodeError};
 use lictor_consensus::lease::Lease;
 use lictor_consensus::store::Recovered;
-use lictor_consensus::{self as consensus, Algorithm, EngineId, Envelope, Make, Member as Voter};
+use lictor_consensus::{self as consensus, Algorithm, EngineId, Envelope, Make, Member as Voter, Write};
 use lictor_gossip::Member;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -47,12 +47,28 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 const SHORT_PASS_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay of the pass that gives a newly registered agent its `serfHealth`.
 const REGISTRATION_DELAY: Duration = Duration::from_millis(20);
-/// Batch numbers of writes that bypass the engine, whose own numbers start at 1: a cluster id, the log's integrity, a
-/// recovered state and a promise.
-const CLUSTER_BATCH: u64 = 0;
-const INTEGRITY_BATCH: u64 = u64::MAX - 2;
-const RECOVERY_BATCH: u64 = u64::MAX - 1;
-const PROMISE_BATCH: u64 = u64::MAX;
+
+/// The kinds of writes that bypass the engine. The released [`Job`] is identified only by a batch number, so each kind
+/// has one that the engine, which counts from 1, never uses.
+#[derive(Clone, Copy)]
+#[repr(u64)]
+enum WriteKind {
+    Cluster = 0,
+    Integrity = u64::MAX - 2,
+    Recovery,
+    Promise,
+}
+
+impl WriteKind {
+    /// `None` for a batch of the engine.
+    fn of(batch: u64) -> Option<Self> {
+        [Self::Cluster, Self::Integrity, Self::Recovery, Self::Promise].into_iter().find(|kind| *kind as u64 == batch)
+    }
+
+    const fn persist(self, writes: Vec<Write>, state: Option<Store>) -> Effect {
+        Effect::Store(Job { batch: self as u64, writes, sync: true, state })
+    }
+}
 
 /// Configuration of a server.
 #[derive(Clone, Debug)]
@@ -273,16 +289,19 @@ impl Role {
     }
 
     pub fn stored(&mut self, batch: u64, now: Instant, effects: &mut Vec<Effect>) {
-        match (batch, self.cluster, &mut self.replica) {
-            (INTEGRITY_BATCH, ..) => self.with_replica(Replica::unmute),
-            (RECOVERY_BATCH, ..) => self.recovered(now, effects),
-            (CLUSTER_BATCH, Some(cluster), _) => self.bootstrap.joined(cluster),
-            (PROMISE_BATCH, ..) => {
+        match WriteKind::of(batch) {
+            Some(WriteKind::Cluster) => {
+                if let Some(cluster) = self.cluster {
+                    self.bootstrap.joined(cluster);
+                }
+            }
+            Some(WriteKind::Integrity) => self.with_replica(Replica::unmute),
+            Some(WriteKind::Recovery) => self.recovered(now, effects),
+            Some(WriteKind::Promise) => {
                 let outputs = self.bootstrap.persisted();
                 self.handle_bootstrap_outputs(outputs, now, effects);
             }
-            (_, _, Some(replica)) => replica.stored(batch, effects),
-            (_, _, None) => {}
+            None => self.with_replica(|replica| replica.stored(batch, effects)),
         }
     }
 

@@ -1,7 +1,7 @@
 //! How a server without a cluster gets one: it bootstraps with other servers, or waits until a leader adds it.
 
-use super::{BootstrapWait, CLUSTER_BATCH, PROMISE_BATCH, Role};
-use crate::effect::{Effect, Job};
+use super::{BootstrapWait, Role, WriteKind};
+use crate::effect::Effect;
 use crate::server::tags::ServerTags;
 use lictor_base::time::Instant;
 use lictor_catalog::Store;
@@ -81,8 +81,7 @@ impl Role {
                     }
                 }
                 Output::Persist(promise) => {
-                    let writes = vec![Write::Promise(Some(promise))];
-                    effects.push(Effect::Store(Job { batch: PROMISE_BATCH, writes, sync: true, state: None }));
+                    effects.push(WriteKind::Promise.persist(vec![Write::Promise(Some(promise))], None));
                 }
                 Output::Start { .. } if self.replica.is_some() => {}
                 Output::Start { cluster, members } => self.enter_cluster(cluster, Some(&members), now, effects),
@@ -104,7 +103,7 @@ impl Role {
         writes.extend(snapshot.clone().map(Write::Install));
         effects.push(Effect::Cluster(cluster));
         // Writes are stored in order: nothing of the engine's can be durable before this is.
-        effects.push(Effect::Store(Job { batch: CLUSTER_BATCH, writes, sync: true, state: None }));
+        effects.push(WriteKind::Cluster.persist(writes, None));
         let recovered_log = Recovered { engine: self.engine, snapshot, ..Recovered::default() };
         match self.config.replica(cluster, &recovered_log, Store::default(), &mut self.rng, now) {
             Ok(replica) => {

@@ -1,7 +1,7 @@
 //! Connects the [`Verifier`](crate::server::verifier::Verifier) to the replica, the disk and the operator.
 
-use super::{INTEGRITY_BATCH, Role};
-use crate::effect::{Effect, Job};
+use super::{Role, WriteKind};
+use crate::effect::Effect;
 use crate::report::{Digest, ReplicaReport};
 use crate::server::replica::{DivergenceError, Replica};
 use crate::server::tags::ServerTags;
@@ -138,5 +138,5 @@ fn unreported_end(members: &[Member], server: EngineId) -> Option<LogEnd> {
 }
 
 fn persist(integrity: Integrity) -> Effect {
-    Effect::Store(Job { batch: INTEGRITY_BATCH, writes: vec![Write::Integrity(integrity)], sync: true, state: None })
+    WriteKind::Integrity.persist(vec![Write::Integrity(integrity)], None)
 }

@@ -8,8 +8,8 @@
 //!
 //! It never starts by itself: an operator confirms exactly the situation that was shown.
 
-use super::{RECOVERY_BATCH, Recovered, Role, no_leader};
-use crate::effect::{Answer, Effect, Job, Ticket};
+use super::{Recovered, Role, WriteKind, no_leader};
+use crate::effect::{Answer, Effect, Ticket};
 use crate::order::{ClusterRecoveryError, RecoveryPlan};
 use crate::server::lineage;
 use crate::server::replica::Replica;
@@ -169,7 +169,7 @@ impl Role {
             Write::Install(snapshot.clone()),
             Write::Vote { record: vote.clone(), guard: true },
         ];
-        effects.push(Effect::Store(Job { batch: RECOVERY_BATCH, writes, sync: true, state: Some(store.clone()) }));
+        effects.push(WriteKind::Recovery.persist(writes, Some(store.clone())));
         // There is no replica until that is on the disk: reports of the old engine's last batches come before, and are
         // ignored.
         if let Some(mut old) = self.replica.take() {
