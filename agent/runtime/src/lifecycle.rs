@@ -5,12 +5,12 @@
 
 use crate::assemble::{self, RunningAgent, STOP_TIMEOUT, StartError};
 use crate::background::enrol;
-use crate::os::fs::is_full;
 use crate::preflight;
 use crate::reload::reloader::Reloader;
 use crate::reload::{self, ConfigSource};
 use crate::serve::http::local::LocalApi;
 use crate::telemetry::log::LogHandle;
+use lictor_base::os::is_full;
 use lictor_config::Resolved;
 use lictor_core::effect::ExitReason;
 use std::path::{Path, PathBuf};

@@ -17,6 +17,11 @@ pub fn private_file_options() -> FileOptions {
     options_with_mode(0o600)
 }
 
+/// Whether a write has failed for lack of blocks, inodes or quota.
+pub fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
 /// Makes the creation and renaming of a directory's entries durable.
 pub fn sync_directory(path: &Path) -> io::Result<()> {
     system::sync(&system::open_directory(path)?)

@@ -2,14 +2,11 @@
 //! but the origin decides what to do: a full disk is waited out, a failed sync ends the process.
 
 use crate::os;
+use lictor_base::os::is_full;
 use lictor_base::sync::lock;
 use redb::StorageBackend;
 use std::io;
 use std::sync::{Arc, Mutex};
-
-const fn is_full(kind: io::ErrorKind) -> bool {
-    matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
-}
 
 /// The first call that failed.
 #[derive(Clone, Debug)]
@@ -22,7 +19,7 @@ pub struct Failure {
 impl Failure {
     /// The disk is full; nothing else is wrong with it.
     pub fn is_full(&self) -> bool {
-        matches!(self.call, "write" | "grow") && is_full(self.kind)
+        matches!(self.call, "write" | "grow") && is_full(&self.kind.into())
     }
 
     pub const fn call(&self) -> &'static str {
@@ -58,7 +55,7 @@ impl FailureRecorder {
         result: io::Result<T>,
     ) -> io::Result<Option<T>> {
         match result {
-            Err(error) if is_full(error.kind()) || os::is_too_many_open_files(&error) => Ok(None),
+            Err(error) if is_full(&error) || os::is_too_many_open_files(&error) => Ok(None),
             result => self.record(call, result).map(Some),
         }
     }

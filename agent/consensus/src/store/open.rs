@@ -10,6 +10,7 @@ use super::{CHUNKS, Integrity, LOG, META, Overlay, Recovered, row};
 use crate::file::FileDirectory;
 use crate::{EngineId, Snapshot};
 use bytes::Bytes;
+use lictor_base::os::is_full;
 use redb::{Builder, Database, DatabaseError, ReadableDatabase as _, ReadableTable as _, StorageBackend, StorageError};
 use std::fmt;
 use std::io;
@@ -405,7 +406,7 @@ pub(crate) fn io_error(path: &Path, cause: io::Error) -> OpenError {
     let path = DisplayPath(path.to_owned());
     match cause.kind() {
         io::ErrorKind::PermissionDenied | io::ErrorKind::ReadOnlyFilesystem => OpenError::Permission { path, cause },
-        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => OpenError::Full { path, cause },
+        _ if is_full(&cause) => OpenError::Full { path, cause },
         _ => OpenError::Io { path, cause },
     }
 }

@@ -1,17 +1,11 @@
 //! Permissions of log files, and free space.
 
 use lictor_base::os::{FileOptions, options_with_mode};
-use std::io;
 use std::path::Path;
 
 /// Options that create a file which the owner's group may read too, as log collectors need.
 pub(crate) fn group_readable_file() -> FileOptions {
     options_with_mode(0o640)
-}
-
-/// Whether a write has failed for lack of blocks, inodes or quota.
-pub(crate) fn is_full(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
 /// What this process can still write to a file system.

@@ -19,8 +19,7 @@
 use super::deferred;
 use super::peers::Peers;
 use crate::os::clock;
-use crate::os::fs::is_full;
-use lictor_base::os::{TemporaryFile, create_private_dir_all, private_file_options, sync_directory};
+use lictor_base::os::{TemporaryFile, create_private_dir_all, is_full, private_file_options, sync_directory};
 use lictor_consensus::file::{self, FileBackend};
 use lictor_consensus::store::{OpenError, stored_node};
 use ring::rand::{SecureRandom as _, SystemRandom};

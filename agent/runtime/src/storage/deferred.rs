@@ -2,7 +2,7 @@
 //! waits here, and the [writer's thread](super::writer) tries again.
 
 use super::datadir;
-use crate::os::fs::is_full;
+use lictor_base::os::is_full;
 use lictor_base::sync::lock;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

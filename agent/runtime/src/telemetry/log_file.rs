@@ -2,7 +2,8 @@
 //! old enough.
 
 use crate::os::clock;
-use crate::os::fs::{group_readable_file, is_full};
+use crate::os::fs::group_readable_file;
+use lictor_base::os::is_full;
 use lictor_base::time::Instant;
 use lictor_config::Rotation;
 use std::fs::{self, File};
