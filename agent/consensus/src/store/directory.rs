@@ -24,29 +24,19 @@ pub trait Directory: Send {
     /// A power failure may undo the removal.
     fn remove(&self, number: u64) -> io::Result<()>;
 
-    fn read_watermark(&self) -> io::Result<Vec<u8>> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
+    fn read_watermark(&self) -> io::Result<Vec<u8>>;
 
     /// Overwrites a small file beside the segments, without a sync.
-    fn write_watermark(&self, _content: &[u8]) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
+    fn write_watermark(&self, content: &[u8]) -> io::Result<()>;
 
-    /// Makes that file's content durable. A directory that implements [`Self::write_watermark`] should implement this too.
-    fn sync_watermark(&self) -> io::Result<()> {
-        Ok(())
-    }
+    /// Makes that file's content durable.
+    fn sync_watermark(&self) -> io::Result<()>;
 
     /// Changes whenever unsynced writes may have been lost. Empty if that cannot be known.
-    fn boot_id(&self) -> &str {
-        ""
-    }
+    fn boot_id(&self) -> &str;
 
     /// Takes a segment out of the list, and keeps its content for the operator.
-    fn orphan(&self, _number: u64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
+    fn orphan(&self, number: u64) -> io::Result<()>;
 }
 
 /// How a store uses segments.

@@ -53,10 +53,8 @@ impl LogStore {
         let directory = &self.options.directory;
         let payload = postcard::to_allocvec(&(segments.watermark(), FORMAT, directory.boot_id()));
         let payload = payload.expect("serializing to a Vec cannot fail");
-        match directory.write_watermark(&record::with_checksum(&self.engine.0.to_le_bytes(), &payload)) {
-            Err(error) if error.kind() == io::ErrorKind::Unsupported => Ok(()),
-            written => self.failures().record("write", written),
-        }
+        let content = record::with_checksum(&self.engine.0.to_le_bytes(), &payload);
+        self.failures().record("write", directory.write_watermark(&content))
     }
 
     pub(super) fn sync_watermark(&self) -> io::Result<()> {
