@@ -42,7 +42,7 @@ impl<'a> Scan<'a> {
     /// The instances in its ranges, by name, node and ID.
     pub(super) fn instances_by_name(self, store: &'a Store) -> Box<dyn Iterator<Item = &'a Arc<Service>> + 'a> {
         if self.ranges.iter().any(|range| range.is_all()) {
-            return Box::new(store.services.by_name().map(|(_, service)| service));
+            return Box::new(store.services.by_name());
         }
         let mut instances = Vec::from_iter(self.nodes(store).flat_map(|node| store.services_of(&node.name)));
         instances.sort_by_cached_key(|service| service.name.folded());

@@ -132,9 +132,9 @@ impl Services {
         self.tags.keys().map(Parts::parts)
     }
 
-    /// Every instance with the folded name of its service, by name, node and id.
-    pub(crate) fn by_name(&self) -> impl Iterator<Item = (&Arc<str>, &Arc<Service>)> {
-        self.instances.iter().map(|(key, service)| (&key.0[0], service))
+    /// Every instance, by name, node and id.
+    pub(crate) fn by_name(&self) -> impl Iterator<Item = &Arc<Service>> {
+        self.instances.values()
     }
 
     pub(crate) fn name(&self, name: &str) -> Option<&NameRow> {

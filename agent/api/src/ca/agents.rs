@@ -57,7 +57,12 @@ impl CertificateOptions {
     #[doc(hidden)]
     pub fn add_names_of(&mut self, certificate: &[u8]) {
         let Ok(der) = CertificateDer::from_pem_slice(certificate) else { return };
-        let Ok((_, parsed)) = x509_parser::parse_x509_certificate(&der) else { return };
+        self.add_names_of_der(&der);
+    }
+
+    #[doc(hidden)]
+    pub fn add_names_of_der(&mut self, certificate: &[u8]) {
+        let Ok((_, parsed)) = x509_parser::parse_x509_certificate(certificate) else { return };
         let Ok(Some(names)) = parsed.subject_alternative_name() else { return };
         for name in &names.value.general_names {
             match *name {

@@ -1,12 +1,13 @@
 //! The format of kubeconfig files. They hold credentials, so nothing here is `Debug`.
 
 use crate::{Error, system};
+use lictor_base::sync::lock;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::Mutex;
 
 /// A release accepted any value in these fields of clusters and users, as it did not read them.
 const LENIENT_FIELDS: [&str; 9] = [
@@ -173,7 +174,7 @@ fn warn_unsupported(user: &User) {
 /// Warns only once, since the file is read again for each search and each watch.
 pub(super) fn warn_ignored(what: &'static str, advice: &str) {
     static WARNED: Mutex<BTreeSet<&str>> = Mutex::new(BTreeSet::new());
-    if WARNED.lock().unwrap_or_else(PoisonError::into_inner).insert(what) {
+    if lock(&WARNED).insert(what) {
         tracing::warn!("the kubeconfig file has {what}, which is ignored: {advice}");
     }
 }

@@ -20,7 +20,6 @@ use arc_swap::ArcSwap;
 use contexts::{TlsContexts, TlsMaterial};
 use files::{OwnCertificate, PortFiles};
 use lictor_api::ca::agents::CertificateOptions;
-use lictor_api::ca::pem;
 use lictor_base::sync::lock;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_config::{ListenerTls, TlsConfig};
@@ -163,7 +162,7 @@ impl Tls {
     pub(crate) fn has_https_name(&self, name: &str) -> bool {
         let mut listed = CertificateOptions::default();
         if let Some(certificate) = self.material().https_certificate() {
-            listed.add_names_of(pem::certificate(certificate).as_bytes());
+            listed.add_names_of_der(certificate);
         }
         listed.names.iter().any(|own| own.eq_ignore_ascii_case(name))
     }
