@@ -141,6 +141,12 @@ impl Options {
         self.mass_failure_brake
     }
 
+    /// For the simulator, which reads no configuration files.
+    #[doc(hidden)]
+    pub const fn set_mass_failure_brake(&mut self, is_enabled: bool) {
+        self.mass_failure_brake = is_enabled;
+    }
+
     /// Whether `limits.http_max_conns_per_client` is set.
     pub const fn has_connection_limit(&self) -> bool {
         self.has_connection_limit

@@ -100,7 +100,7 @@ struct PollState {
 }
 
 impl SimHost {
-    pub(super) fn new(facts: Arc<Facts>, thresholds: Thresholds, rng: Rng) -> Self {
+    pub(super) fn new(facts: Arc<Facts>, options: Options, thresholds: Thresholds, rng: Rng) -> Self {
         let poll_state = PollState {
             now: Instant::default(),
             unix_ms: 0,
@@ -116,7 +116,7 @@ impl SimHost {
             last_id: 0,
         };
         let token_resolver = TokenResolver::new(&facts.config.acl, &facts.config.datacenter, &facts.node_name);
-        let state = State::new(Options::from_debug(&facts.config), thresholds, None);
+        let state = State::new(options, thresholds, None);
         #[cfg(test)]
         let state = state.with_bridge(crate::scenarios::bridge::Link);
 

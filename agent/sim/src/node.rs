@@ -15,7 +15,7 @@ use lictor_base::time::Instant;
 use lictor_catalog::store::Restore;
 use lictor_catalog::{Autopilot, Node as CatalogNode, Store};
 use lictor_config::facts::Facts;
-use lictor_config::{self as config, Resolved};
+use lictor_config::{self as config, Options, Resolved};
 use lictor_consensus::store::{Identity as StoreIdentity, LogStore, Recovered, Storage, open_log, open_or_read_log};
 use lictor_consensus::{self as consensus, Algorithm, EngineId};
 use lictor_core::agent::{self, Agent, AgentComponents};
@@ -203,6 +203,7 @@ impl Node {
     pub(super) fn start(
         &mut self,
         facts: Facts,
+        options: Options,
         global: u64,
         mut rng: Rng,
         logs: &mut Logs,
@@ -248,7 +249,7 @@ impl Node {
         }
         let view = Arc::new(View::default());
         let thresholds = hub::thresholds(seed[0]);
-        let host = Arc::new(SimHost::new(Arc::clone(&facts), thresholds, rng));
+        let host = Arc::new(SimHost::new(Arc::clone(&facts), options, thresholds, rng));
         host.state.set_denied_services(agent.denied_services());
         let mut process = Process {
             local: Arc::new(agent.local_view()),

@@ -21,6 +21,7 @@ use lictor_api::call::Method;
 use lictor_api::rpc::transport::{RpcError, RpcResponse};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
+use lictor_config::Options;
 use lictor_consensus as consensus;
 use lictor_consensus::Algorithm;
 use lictor_core::agent::TURN_INTERVAL_MAX;
@@ -426,12 +427,11 @@ impl World {
         }
         self.trace.mix(&[now, node as u64, 100]);
         let mut facts = self.nodes[node].facts(node, self.production);
-        if self.mass_failure_brake {
-            facts.config.debug = with_brake(&facts.config.debug);
-        }
         facts.config.join.retry_join =
             self.nodes[node].retry_join.clone().unwrap_or_else(|| self.default_retry_join(node));
-        if let Err(problem) = self.nodes[node].start(facts, now, rng, &mut self.logs, node) {
+        let mut options = Options::from_debug(&facts.config);
+        options.set_mass_failure_brake(self.mass_failure_brake);
+        if let Err(problem) = self.nodes[node].start(facts, options, now, rng, &mut self.logs, node) {
             self.trace.text(&problem);
             self.observe(node, Observation::Dead(problem));
             if self.supervised {
@@ -588,13 +588,6 @@ impl World {
             self.start_later(node, 2 * SECOND);
         }
     }
-}
-
-/// A simulated agent reads its options from the JSON form of its configuration.
-fn with_brake(config: &str) -> Arc<str> {
-    let mut config: serde_json::Value = serde_json::from_str(config).expect("the agent's own JSON");
-    config["MassFailureBrake"] = true.into();
-    config.to_string().into()
 }
 
 pub(super) fn new_node(setup: &Setup, at: usize, server: bool, expect: usize, rng: &mut Rng) -> Node {
