@@ -6,7 +6,6 @@ use super::node::{Node, WAN_PORT};
 use super::production::Token;
 use super::task::{Origin, TaskOutput};
 use super::world::{MS, SECOND, Setup, World};
-use lictor_api::call::{Call, Method};
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
@@ -99,12 +98,6 @@ impl World {
         let epoch =
             |node: &usize| self.process(*node).filter(|process| process.view.leading).map(|process| process.view.epoch);
         self.nodes_of(datacenter).into_iter().filter(|node| epoch(node).is_some()).max_by_key(epoch)
-    }
-
-    /// As [`World::call`], with this token.
-    #[doc(hidden)]
-    pub fn call_with(&mut self, token: &str, node: usize, method: Method, target: &str) -> usize {
-        self.operate(node, super::OpKind::Other, Call { token: token.to_owned(), ..super::call(method, target, "") })
     }
 
     /// The nodes that a client agent's DNS names for a service of another datacenter; `None` for SERVFAIL.
