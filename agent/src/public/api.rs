@@ -260,7 +260,8 @@ pub mod http {
         pub use lictor_api::http::usage::{Instances, Usage, usage};
     }
     pub mod watch {
-        pub use lictor_api::http::watch::{WATCHES_MAX, stream};
+        pub use lictor_api::http::routes::serve_watch as stream;
+        pub use lictor_api::http::watch::WATCHES_MAX;
         pub mod feed {
             pub use lictor_api::http::watch::feed::{Feed, MalformedResponseError as Strange};
         }

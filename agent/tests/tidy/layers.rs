@@ -10,7 +10,10 @@ type Layers = &'static [&'static [&'static str]];
 /// The modules of a crate, from the top layer down. A module may use those below its layer, and none beside it. A
 /// submodule belongs to its parent unless it is listed, and every submodule `state` of a subject belongs to `state`.
 const LAYERS: [(&str, Layers); 4] = [
-    ("agent/api/src/", &[&["lib"], &["hub", "rpc"], &["http"], &["call"], &["acl"], &["ca", "conditions"]]),
+    (
+        "agent/api/src/",
+        &[&["lib"], &["hub", "rpc"], &["http::routes"], &["http"], &["call"], &["acl"], &["ca", "conditions"]],
+    ),
     (
         "agent/dispatch/src/",
         &[

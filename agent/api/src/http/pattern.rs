@@ -16,7 +16,10 @@ pub struct Pattern {
 
 impl Pattern {
     pub const fn new(template: &'static str) -> Self {
-        let properties = properties::of(template);
+        Self::with_properties(template, properties::of(template))
+    }
+
+    const fn with_properties(template: &'static str, properties: Option<&'static [Property]>) -> Self {
         let bytes = template.as_bytes();
         let mut open = bytes.len();
         let mut close = bytes.len();
@@ -69,6 +72,15 @@ impl Pattern {
     /// If several patterns match a path, the one with the highest weight is used.
     pub(super) const fn weight(&self) -> (bool, usize, usize) {
         (self.id.is_none(), self.prefix.len(), self.suffix.len())
+    }
+}
+
+impl Property {
+    /// For a request whose route is not at hand. It searches all paths.
+    pub fn applies_to(self, path: &str) -> bool {
+        properties::TABLE.iter().any(|&(template, row)| {
+            row.contains(&self) && Pattern::with_properties(template, Some(row)).id_in(path).is_some()
+        })
     }
 }
 

@@ -1,6 +1,5 @@
 //! How the request path treats each route. A route without a row here does not compile.
 
-use super::routes::ROUTES;
 use Property::*;
 
 /// A property of all methods of a path.
@@ -56,14 +55,7 @@ pub enum Property {
     ManyNodes,
 }
 
-impl Property {
-    /// For a request whose route is not at hand. It searches all routes.
-    pub fn applies_to(self, path: &str) -> bool {
-        ROUTES.iter().any(|route| route.has(self) && route.pattern.id_in(path).is_some())
-    }
-}
-
-const TABLE: &[(&str, &[Property])] = &[
+pub(super) const TABLE: &[(&str, &[Property])] = &[
     ("/v1/acl/auth-method", &[InConsul]),
     ("/v1/acl/auth-method/{name}", &[InConsul]),
     ("/v1/acl/auth-methods", &[InConsul]),
@@ -230,6 +222,7 @@ pub(super) const fn of(template: &str) -> Option<&'static [Property]> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::http::routes::ROUTES;
     use std::collections::BTreeSet;
 
     #[test]

@@ -1,5 +1,6 @@
 //! The table of all routes, with one submodule for each subject. Dispatch, the responses 404, 405 and OPTIONS,
-//! `/v1/openapi.json` and the permission that a request needs are all derived from it.
+//! `/v1/openapi.json` and the permission that a request needs are all derived from it. The two handlers that need
+//! the table are here, so that no other module of `http` depends on it.
 
 mod acl;
 mod agent;
@@ -18,10 +19,15 @@ mod upgrade;
 
 pub use find::{Found, body, find, plan};
 
-use super::openapi::{document, one};
+use super::openapi::document::document;
+use super::openapi::one;
 use super::route::{Permission, Route, ServedBy};
+use super::{Context, pretty, watch, wire};
+use crate::call::{Call, Plan, Reply};
+use bytes::Bytes;
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 /// All endpoints. Methods of one pattern are next to each other, in the order in which `Allow` lists them.
 pub static ROUTES: &[Route] = &concat::<{ total_len(GROUPS) }>(GROUPS);
@@ -51,11 +57,23 @@ const GROUPS: &[&[Route]] = &[
     acl::ROUTES,
 ];
 
-const OPENAPI: Route = entries::get("/v1/openapi.json", Permission::Open, ServedBy::Agent, document::serve).says(
+const OPENAPI: Route = entries::get("/v1/openapi.json", Permission::Open, ServedBy::Agent, serve_openapi).says(
     "This document",
     &[],
     one::<BTreeMap<String, Value>>(),
 );
+
+fn serve_openapi(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    static COMPACT: LazyLock<Bytes> = LazyLock::new(|| wire::shown(&document(ROUTES), false).into());
+    static PRETTY: LazyLock<Bytes> = LazyLock::new(|| wire::shown(&document(ROUTES), true).into());
+    let body = if pretty(context.facts, call) { &PRETTY } else { &COMPACT };
+    Ok(Plan::Answer(Reply::json(Bytes::clone(body))))
+}
+
+/// Validates every watch with the handler of its endpoint, and opens the stream.
+pub fn serve_watch(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    watch::stream(context, call, plan)
+}
 
 const fn total_len(groups: &[&[Route]]) -> usize {
     match groups {

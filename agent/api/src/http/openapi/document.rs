@@ -1,26 +1,12 @@
-//! The document itself: generated once from the table of routes, then served from memory.
+//! The document itself, generated from the table of routes.
 
 use super::param::{self, Param};
 use super::{Content, Doc, Other, generator};
-use crate::call::{Call, Plan, Reply};
 use crate::http::route::Route;
-use crate::http::routes::ROUTES;
-use crate::http::{Context, wire};
-use bytes::Bytes;
 use lictor_core::view::VERSION;
 use schemars::SchemaGenerator;
 use schemars::generate::Contract;
 use serde_json::{Map, Value, json};
-use std::sync::LazyLock;
-
-/// Without and with indentation.
-static COMPACT: LazyLock<Bytes> = LazyLock::new(|| wire::shown(&document(ROUTES), false).into());
-static PRETTY: LazyLock<Bytes> = LazyLock::new(|| wire::shown(&document(ROUTES), true).into());
-
-pub(crate) fn serve(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
-    let made = if crate::http::pretty(context.facts, call) { &PRETTY } else { &COMPACT };
-    Ok(Plan::Answer(Reply::json(Bytes::clone(made))))
-}
 
 /// The schema of a request may have fewer required fields than that of a response, so each kind has its own generator.
 struct Schemas {
@@ -41,7 +27,7 @@ impl Schemas {
 }
 
 /// The document for a table of routes.
-pub(super) fn document(routes: &[Route]) -> Value {
+pub(crate) fn document(routes: &[Route]) -> Value {
     let mut schemas = Schemas::new();
     let mut paths = Map::new();
     for route in routes {

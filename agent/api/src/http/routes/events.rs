@@ -1,12 +1,12 @@
 //! The routes of user events and of `/v1/watch`.
 
 use super::entries::{agent_put, get};
+use crate::http::event;
 use crate::http::openapi::{BYTES, EVENTS, list, one, param, words};
 use crate::http::route::Permission::{Filtered, Write};
 use crate::http::route::ServedBy::Agent;
 use crate::http::route::{Body, Route};
 use crate::http::wire::WireEvent;
-use crate::http::{event, watch};
 use lictor_catalog::acl::Resource;
 
 pub(super) const ROUTES: &[Route] = &[
@@ -19,7 +19,7 @@ pub(super) const ROUTES: &[Route] = &[
         &[param::EVENTS, param::BLOCKING],
         list::<WireEvent<'_>>(),
     ),
-    get("/v1/watch", Filtered, Agent, watch::stream).says(
+    get("/v1/watch", Filtered, Agent, super::serve_watch).says(
         "Streams several watches at once, and refuses unknown parameters; an addition to Consul's API",
         &[param::WATCH, param::FILTER, param::NEAR, param::META, param::TAG, param::PASSING],
         &[EVENTS],

@@ -60,7 +60,6 @@ pub mod feed;
 mod tests;
 
 use super::Context;
-use super::routes::plan;
 use crate::call::subscription::{Position, Shape, Subscription, Watch};
 use crate::call::{Call, Method, Params, Plan, Reply, Source};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -95,8 +94,10 @@ const OPTIONS: &[&str] = &[
     "token",
 ];
 
-/// Validates every watch with the handler of its endpoint, and opens the stream.
-pub fn stream(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+type Planner = fn(&Context<'_>, &Call) -> Plan;
+
+/// Validates every watch by planning the read of its endpoint, and opens the stream.
+pub(super) fn stream(context: &Context<'_>, call: &Call, plan: Planner) -> Result<Plan, Reply> {
     let mut options = Params::default();
     let mut requested = Vec::new();
     for (name, value) in call.params.iter() {
@@ -138,7 +139,7 @@ pub fn stream(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply
         if !seen.insert((kind, value)) {
             return Err(Reply::text(400, format!("{kind}={value} is named twice")));
         }
-        watches.push(watch(context, &common, kind, value)?);
+        watches.push(watch(context, &common, kind, value, plan)?);
     }
     // The header comes last. It is newer than the parameter, which a browser repeats in the URL.
     let last = call.params.all("last-event-id").last().filter(|id| !id.is_empty()).map(Position::parse);
@@ -153,7 +154,7 @@ fn unknown_parameter(name: &str) -> String {
     )
 }
 
-fn watch(context: &Context<'_>, common: &Call, kind: &str, value: &str) -> Result<Watch, Reply> {
+fn watch(context: &Context<'_>, common: &Call, kind: &str, value: &str, plan: Planner) -> Result<Watch, Reply> {
     let (endpoint, shape) = match kind {
         "service" => ("/v1/health/service/", Shape::Health),
         "kv" | "key" => ("/v1/kv/", Shape::Keys),
