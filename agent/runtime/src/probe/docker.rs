@@ -144,6 +144,8 @@ mod tests {
     use hyper::body::Incoming;
     use hyper::service::service_fn;
     use hyper_util::rt::TokioIo;
+    use std::task::{Context, Poll};
+    use tokio::io::{AsyncRead, AsyncWrite};
     use tokio::net::UnixListener;
 
     /// A stand-in that has the container "web".
@@ -166,16 +168,21 @@ mod tests {
         Ok(Response::builder().status(status).body(Full::new(body)).unwrap())
     }
 
+    async fn serve<S, A>(mut accept: impl FnMut(&mut Context<'_>) -> Poll<std::io::Result<(S, A)>>)
+    where
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
+        while let Ok((stream, _)) = std::future::poll_fn(&mut accept).await {
+            let connection = hyper::server::conn::http1::Builder::new();
+            tokio::spawn(connection.serve_connection(TokioIo::new(stream), service_fn(docker)));
+        }
+    }
+
     #[tokio::test]
     async fn docker_host_may_name_a_tcp_port() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let host = format!("tcp://:{}", listener.local_addr().unwrap().port());
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                let connection = hyper::server::conn::http1::Builder::new();
-                tokio::spawn(connection.serve_connection(TokioIo::new(stream), service_fn(docker)));
-            }
-        });
+        tokio::spawn(serve(move |context| listener.poll_accept(context)));
         let unfinished = UnfinishedPrograms::default();
         let args = ["check".to_owned(), "it".to_owned()];
         assert!(matches!(run(&unfinished, &host, "web", &args, 100).await, Outcome::Exited { code: Some(1), .. }));
@@ -202,12 +209,7 @@ mod tests {
             tokio::time::timeout(crate::net::docker::BUSY_DELAY * 3, &mut check).await.is_err(),
             "it has not failed"
         );
-        tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                let connection = hyper::server::conn::http1::Builder::new();
-                tokio::spawn(connection.serve_connection(TokioIo::new(stream), service_fn(docker)));
-            }
-        });
+        tokio::spawn(serve(move |context| listener.poll_accept(context)));
         assert!(matches!(check.await, Outcome::Exited { code: Some(1), .. }));
         std::fs::remove_file(path).unwrap();
     }
@@ -217,12 +219,7 @@ mod tests {
         let socket = std::env::temp_dir().join(format!("lictor-docker-{}.sock", std::process::id()));
         let host = format!("unix://{}", socket.display());
         let listener = UnixListener::bind(&socket).unwrap();
-        let server = tokio::spawn(async move {
-            while let Ok((stream, _)) = listener.accept().await {
-                let connection = hyper::server::conn::http1::Builder::new();
-                tokio::spawn(connection.serve_connection(TokioIo::new(stream), service_fn(docker)));
-            }
-        });
+        let server = tokio::spawn(serve(move |context| listener.poll_accept(context)));
         let unfinished = UnfinishedPrograms::default();
         let args = ["check".to_owned(), "it".to_owned()];
         let output = CapturedOutput { tail: b"slow disk".to_vec(), total: 9 };
