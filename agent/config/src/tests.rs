@@ -157,7 +157,8 @@ fn later_sources_win_lists_grow_and_maps_merge() {
 
 #[test]
 fn files_and_directories_are_read_in_order() {
-    let root = std::env::temp_dir().join(format!("lictor-config-{}", std::process::id()));
+    let scratch = tempfile::tempdir().unwrap();
+    let root = scratch.path();
     let sub = root.join("conf.d");
     std::fs::create_dir_all(sub.join("deeper.hcl")).expect("made");
     let write = |path: PathBuf, text: &str| std::fs::write(path, text).expect("written");
@@ -188,7 +189,6 @@ fn files_and_directories_are_read_in_order() {
     write(root.join("bad.json"), "{\n  \"a\": }");
     let error = load(&flags(&[&flag("file", "bad.json")]), &host()).expect_err("bad").to_string();
     assert_eq!(error, format!("{}:2:8: expected value", root.join("bad.json").display()));
-    std::fs::remove_dir_all(root).expect("removed");
 }
 
 #[test]
@@ -426,11 +426,11 @@ fn what_has_no_effect_yet_is_said_and_what_has_is_kept() {
 #[test]
 fn what_is_written_twice_is_told_and_nothing_of_a_block_is_lost() {
     let said = |name: &str, text: &str| {
-        let path = std::env::temp_dir().join(format!("lictor-twice-{}-{name}", std::process::id()));
+        let scratch = tempfile::tempdir().unwrap();
+        let path = scratch.path().join(name);
         std::fs::write(&path, text).expect("written");
         let args = AgentArgs { paths: vec![path.clone()], ..flags(&["--data-dir=/d"]) };
         let read = load(&args, &host());
-        std::fs::remove_file(&path).expect("removed");
         let file = path.display().to_string();
         read.map(|read| (read.warnings.join("; ").replace(&file, "f"), read))
             .map_err(|error| error.to_string().replace(&file, "f"))
@@ -523,13 +523,12 @@ fn any_data_dir_overrides_the_default_one() {
 
 #[test]
 fn a_file_that_is_named_twice_applies_once_at_its_last_position() {
-    let dir = std::env::temp_dir().join(format!("lictor-twice-{}", std::process::id()));
-    std::fs::create_dir_all(&dir).expect("a folder for tests");
+    let scratch = tempfile::tempdir().unwrap();
+    let dir = scratch.path();
     std::fs::write(dir.join("a.hcl"), "data_dir = \"/a\" retry_join = [\"a\"] service { name = \"web\" }")
         .expect("writable");
     std::fs::write(dir.join("b.hcl"), "data_dir = \"/b\"").expect("writable");
-    let config = loaded(AgentArgs { paths: vec![dir.clone(), dir.join("./a.hcl")], ..AgentArgs::default() });
-    std::fs::remove_dir_all(&dir).expect("it is there");
+    let config = loaded(AgentArgs { paths: vec![dir.to_owned(), dir.join("./a.hcl")], ..AgentArgs::default() });
     assert_eq!(config.data_dir, Some("/a".into()));
     assert_eq!(config.join.names(), ["a"]);
     assert_eq!(config.warnings, Vec::<String>::new());
@@ -557,14 +556,14 @@ fn mistakes_are_named_with_their_place_however_the_file_was_saved() {
     for case in cases.split(CASE) {
         let (format, text) = case.split_once('\n').expect("a format, and a text");
         let (text, expected) = text.split_once(SAID).expect("what is said of it");
-        let path = std::env::temp_dir().join(format!("lictor-refused-{}.{format}", std::process::id()));
+        let scratch = tempfile::tempdir().unwrap();
+        let path = scratch.path().join(format!("refused.{format}"));
         let said = said_of(&path, text.as_bytes());
         let windows = text.replace('\n', "\r\n");
         let wide: Vec<u8> = std::iter::once(0xfeff).chain(windows.encode_utf16()).flat_map(u16::to_le_bytes).collect();
         for saved in [format!("\u{feff}{text}").into_bytes(), windows.into_bytes(), wide] {
             assert_eq!(said_of(&path, &saved), said, "{text}");
         }
-        std::fs::remove_file(&path).expect("it was written");
         now += &format!("{CASE}{format}\n{text}{SAID}\n{}", said.trim());
         if expected.trim() != said.trim() {
             differing.push(format!("{text}\n{said}"));

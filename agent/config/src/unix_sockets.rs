@@ -81,15 +81,13 @@ mod tests {
 
     #[test]
     fn a_file_gets_the_mode_and_an_unknown_name_is_told() {
-        let path = std::env::temp_dir().join(format!("lictor-unix-{}", std::process::id()));
-        std::fs::write(&path, "").expect("writable");
+        let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
         let nobody = UnixSockets { user: Some("no such user".to_owned()), ..UnixSockets::default() };
         let error = nobody.apply(&path).expect_err("unknown").to_string();
         assert_eq!(error, "unix_sockets: there is no user or group \"no such user\"");
         let own = Some(Uid::effective().to_string());
         UnixSockets { mode: Some(0o640), user: own, group: None }.apply(&path).expect("its owner may");
         let mode = std::fs::metadata(&path).expect("it is there").permissions().mode();
-        std::fs::remove_file(&path).expect("it is there");
         assert_eq!(mode & 0o7777, 0o640);
     }
 }

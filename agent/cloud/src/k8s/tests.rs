@@ -5,10 +5,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use serde_json::{Value, json};
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex, Once};
 use std::time::Duration;
 use std::{fs, io};
+use tempfile::{NamedTempFile, TempPath};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
@@ -125,7 +125,7 @@ async fn relay(mut stream: Box<dyn Stream>, port: u16) -> io::Result<()> {
 /// An API server, and the fields of a kubeconfig file for it.
 struct Setup {
     port: u16,
-    path: PathBuf,
+    path: TempPath,
     ca: String,
     cluster: Value,
     user: Value,
@@ -140,7 +140,7 @@ impl Setup {
         });
         let (ca, tls) = certificate(&[name]);
         let port = listen(Some(tls), api_server).await;
-        let path = std::env::temp_dir().join(format!("lictor-kubeconfig-{}-{port}", std::process::id()));
+        let path = NamedTempFile::new().unwrap().into_temp_path();
         let cluster = json!({"server": format!("https://localhost:{port}")});
         Self { port, path, ca, cluster, user: json!({"token": "good"}) }
     }
@@ -170,7 +170,7 @@ impl Setup {
             "users": [{"name": "u", "user": self.user}],
         });
         fs::write(&self.path, file.to_string()).unwrap();
-        let result = crate::discover(&format!("provider=k8s kubeconfig={}", json!(self.path))).await;
+        let result = crate::discover(&format!("provider=k8s kubeconfig={}", json!(*self.path))).await;
         let shown = format!("{result:?} {}", LOG.lock().unwrap());
         assert!(!shown.contains("swordfish"), "{shown}");
         result.map_err(|error| error.to_string())
@@ -200,12 +200,6 @@ impl Setup {
     async fn fails(&mut self, expected: &str) {
         let error = self.discover().await.unwrap_err();
         assert!(error.contains(expected), "{error}");
-    }
-}
-
-impl Drop for Setup {
-    fn drop(&mut self) {
-        let _ = fs::remove_file(&self.path);
     }
 }
 

@@ -10,21 +10,19 @@ use std::path::PathBuf;
 
 const IDENTITY: Identity = Identity { node: Uuid::from_u128(5), fresh: EngineId(77) };
 
-struct Scratch(PathBuf);
+struct Scratch(tempfile::TempDir);
 
 impl Scratch {
-    fn new(name: &str) -> Self {
-        let path = std::env::temp_dir().join(format!("lictor-segments-{}-{name}", std::process::id()));
-        fs::create_dir_all(&path).unwrap();
-        Self(path)
+    fn new() -> Self {
+        Self(tempfile::tempdir().unwrap())
     }
 
     fn database(&self) -> PathBuf {
-        self.0.join("log.redb")
+        self.0.path().join("log.redb")
     }
 
     fn segment(&self, number: u64) -> PathBuf {
-        self.0.join(segment_name(number))
+        self.0.path().join(segment_name(number))
     }
 
     fn numbers(&self) -> Vec<u64> {
@@ -56,12 +54,6 @@ impl Scratch {
     }
 }
 
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
 fn records(indexes: Range<u64>, byte: u8) -> Write {
     Write::Append(indexes.map(|index| (index, Bytes::from(vec![byte; 1500]))).collect())
 }
@@ -87,7 +79,7 @@ fn hex(bytes: &[u8]) -> String {
 
 #[test]
 fn format_2_is_pinned() {
-    let scratch = Scratch::new("pinned");
+    let scratch = Scratch::new();
     let mut store = scratch.migrated();
     let vote = |record: &'static str, guard| Write::Vote { record: record.into(), guard };
     write(&mut store, &[Write::Append(vec![(5, "five".into()), (6, "six".into())]), vote("commit", false)]);
@@ -95,7 +87,7 @@ fn format_2_is_pinned() {
     assert_eq!(store.meta(row::FORMAT).unwrap().unwrap(), [2].as_slice());
     assert_eq!(hex(&store.meta(row::MANIFEST).unwrap().unwrap()), "010134");
     assert_eq!(hex(&store.meta(row::RESERVED).unwrap().unwrap()), "0101340010000000000000");
-    let bytes = fs::read(scratch.0.join("0000000001.segment")).unwrap();
+    let bytes = fs::read(scratch.0.path().join("0000000001.segment")).unwrap();
     let frames = [
         "011500000099006cbb4887084e000106636f6d6d6974010502046669766503736978",
         "0105000000e2a9b802e94ebf7c0100010600",
@@ -108,7 +100,7 @@ fn format_2_is_pinned() {
 
 #[test]
 fn the_size_of_a_discarded_write_is_reported_once() {
-    let scratch = Scratch::new("discarded");
+    let scratch = Scratch::new();
     write(&mut scratch.migrated(), &[records(5..6, 2)]);
     let mut bytes = fs::read(scratch.segment(1)).unwrap();
     let end = bytes.iter().rposition(|byte| *byte != 0).unwrap() + 1;
@@ -119,7 +111,7 @@ fn the_size_of_a_discarded_write_is_reported_once() {
 
 #[test]
 fn the_released_way_to_open_a_store_reads_both_formats_and_keeps_them() {
-    let scratch = Scratch::new("released");
+    let scratch = Scratch::new();
     let path = scratch.database();
     let open = || LogStore::open(FileBackend::open(&path).unwrap(), &path, IDENTITY, 1 << 20).unwrap();
     let (mut store, _) = open();
@@ -134,7 +126,7 @@ fn the_released_way_to_open_a_store_reads_both_formats_and_keeps_them() {
 
 #[test]
 fn segments_are_removed_once_a_snapshot_covers_them_and_no_peer_needs_them() {
-    let scratch = Scratch::new("removed");
+    let scratch = Scratch::new();
     let mut store = scratch.migrated();
     for indexes in [5..8, 8..11, 11..14] {
         write(&mut store, &[records(indexes, 2)]);
@@ -150,7 +142,7 @@ fn segments_are_removed_once_a_snapshot_covers_them_and_no_peer_needs_them() {
 
 #[test]
 fn replaced_records_of_the_database_do_not_outlive_the_segment_that_replaced_them() {
-    let scratch = Scratch::new("replaced");
+    let scratch = Scratch::new();
     let (mut store, _) = scratch.open().unwrap();
     write(&mut store, &[records(1..10, 1), Write::UseSegments]);
     write(&mut store, &[records(2..5, 2)]);
@@ -162,7 +154,7 @@ fn replaced_records_of_the_database_do_not_outlive_the_segment_that_replaced_the
 
 #[test]
 fn a_missing_short_or_newer_segment_is_refused_by_name() {
-    let scratch = Scratch::new("missing");
+    let scratch = Scratch::new();
     drop(scratch.migrated());
     let outdated = fs::read(scratch.database()).unwrap();
     let (mut store, _) = scratch.open().unwrap();
@@ -188,17 +180,17 @@ fn a_missing_short_or_newer_segment_is_refused_by_name() {
 
 #[test]
 fn a_new_store_does_not_read_the_segments_of_one_that_was_moved_away() {
-    let scratch = Scratch::new("moved");
+    let scratch = Scratch::new();
     write(&mut scratch.migrated(), &[records(5..8, 2)]);
     fs::remove_file(scratch.database()).unwrap();
     drop(scratch.migrated());
     assert_eq!((scratch.open().unwrap().1.log.len(), scratch.numbers()), (4, vec![1]));
-    assert!(scratch.0.join("0000000001.segment.orphaned").exists());
+    assert!(scratch.0.path().join("0000000001.segment.orphaned").exists());
 }
 
 #[test]
 fn a_database_from_before_the_migration_is_refused() {
-    let scratch = Scratch::new("unmigrated");
+    let scratch = Scratch::new();
     drop(scratch.open().unwrap());
     let outdated = fs::read(scratch.database()).unwrap();
     write(&mut scratch.migrated(), &[records(5..6, 2)]);
@@ -212,7 +204,7 @@ fn a_database_from_before_the_migration_is_refused() {
 #[test]
 fn a_cut_segment_is_remembered_until_the_host_resets_it() {
     for (length, expected) in [(0, Integrity::Shortened), (700, Integrity::Shortened), (2000, Integrity::Intact)] {
-        let scratch = Scratch::new("cut");
+        let scratch = Scratch::new();
         let mut store = scratch.migrated();
         write(&mut store, &[records(5..6, 2)]);
         // As a kill: no last checkpoint.
@@ -231,14 +223,14 @@ fn a_cut_segment_is_remembered_until_the_host_resets_it() {
 #[test]
 fn frames_that_became_zeros_are_missed() {
     for (kept, expected) in [(0, Integrity::Shortened), (700, Integrity::Shortened), (2000, Integrity::Torn)] {
-        let scratch = Scratch::new("zeroed");
+        let scratch = Scratch::new();
         let mut store = scratch.migrated();
         for indexes in [5..6, 6..7] {
             write(&mut store, &[records(indexes, 2)]);
         }
         store.has_failed = true;
         drop(store);
-        let watermark = fs::read(scratch.0.join("watermark")).unwrap();
+        let watermark = fs::read(scratch.0.path().join("watermark")).unwrap();
         assert_eq!(hex(&watermark[5..]), "0100000000000000f005000000000000e00b00000000000002036f6e65");
         let mut bytes = fs::read(scratch.segment(1)).unwrap();
         bytes[kept..].fill(0);
@@ -249,7 +241,7 @@ fn frames_that_became_zeros_are_missed() {
 
 #[test]
 fn a_provisional_frame_without_its_checkpoint_makes_the_log_unconfirmed() {
-    let scratch = Scratch::new("checkpoint");
+    let scratch = Scratch::new();
     let mut store = scratch.migrated();
     let outdated = fs::read(scratch.database()).unwrap();
     write(&mut store, &[records(5..6, 2), Write::Vote { record: "term".into(), guard: true }]);
@@ -277,9 +269,9 @@ fn an_incomplete_batch_is_no_loss_only_if_the_watermark_shows_that() {
         // Zeros in a part of the last sector, in all of it, and nowhere.
         let frames = [(false, 1100), (true, 1100), (false, 1024), (true, 1024), (true, 2048)];
         let found = frames.map(|(is_provisional, written)| {
-            let scratch = Scratch::new("incomplete");
+            let scratch = Scratch::new();
             let mut store = scratch.migrated();
-            let path = scratch.0.join(WATERMARK);
+            let path = scratch.0.path().join(WATERMARK);
             let earlier = fs::read(&path).unwrap();
             let database = fs::read(scratch.database()).unwrap();
             write(&mut store, &[records(5..6, 2), Write::Vote { record: "term".into(), guard: is_provisional }]);

@@ -6,7 +6,7 @@ use crate::raft::{Raft, bootstrap};
 use crate::{Committed, Config, Engine as _, Index, Member, Members};
 use lictor_base::rng::Rng;
 use redb::{ReadableTableMetadata as _, StorageBackend};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Mutex, MutexGuard};
 
 const SECTOR: usize = 512;
@@ -381,28 +381,21 @@ fn foreign_files_and_other_nodes_are_refused_by_name() {
     assert!(matches!(error, OpenError::OtherNode { .. }) && error.to_string().contains("/data/consensus.redb"));
 }
 
-fn scratch(name: &str) -> PathBuf {
-    let directory = std::env::temp_dir().join(format!("lictor-consensus-{}-{name}", std::process::id()));
-    std::fs::create_dir_all(&directory).unwrap();
-    directory
-}
-
 #[test]
 fn a_file_is_private_and_locked() {
     use std::os::unix::fs::PermissionsExt as _;
-    let directory = scratch("lock");
-    let path = directory.join("consensus.redb");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("consensus.redb");
     let backend = FileBackend::open(&path).unwrap();
     assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
     let (mut store, _) = LogStore::open(backend, &path, identity(), 1 << 20).unwrap();
     let error = FileBackend::open(&path).err().unwrap();
     assert!(matches!(error, OpenError::Locked { .. }));
-    assert!(error.to_string().contains(&directory.display().to_string()), "{error}");
+    assert!(error.to_string().contains(&directory.path().display().to_string()), "{error}");
     store.write(&[vote("kept")], &States::new(), true).unwrap();
     drop(store);
     let (_store, found) = LogStore::open(FileBackend::open(&path).unwrap(), &path, identity(), 1 << 20).unwrap();
     assert_eq!(found.vote.as_deref(), Some(b"kept".as_slice()));
-    std::fs::remove_dir_all(directory).unwrap();
 }
 
 /// Runs the engine until it is idle: everything it wants is written, applied and reported.

@@ -196,8 +196,8 @@ mod tests {
 
     #[test]
     fn a_dead_unix_socket_is_replaced_and_a_living_one_or_a_file_is_not() {
-        let path = std::env::temp_dir().join(format!("lictor-sockets-{}", std::process::id()));
-        let _ = std::fs::remove_file(&path);
+        let scratch = tempfile::tempdir().unwrap();
+        let path = scratch.path().join("socket");
         let living = unix(&path).expect("a free path");
         let text = unix(&path).expect_err("it is in use").to_string();
         assert!(text.contains(&path.display().to_string()) && text.contains("addresses.http"), "{text}");
@@ -207,6 +207,5 @@ mod tests {
         std::fs::write(&path, "precious").expect("writable");
         unix(&path).expect_err("a file is not ours to remove");
         assert_eq!(std::fs::read(&path).expect("it is still there"), b"precious");
-        std::fs::remove_file(&path).expect("it is there");
     }
 }

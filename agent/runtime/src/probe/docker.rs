@@ -195,7 +195,8 @@ mod tests {
     #[cfg(target_os = "linux")]
     #[tokio::test]
     async fn a_busy_docker_is_waited_for() {
-        let path = std::env::temp_dir().join(format!("lictor-docker-busy-{}.sock", std::process::id()));
+        let scratch = tempfile::tempdir().unwrap();
+        let path = scratch.path().join("docker.sock");
         let host = format!("unix://{}", path.display());
         let socket = tokio::net::UnixSocket::new_stream().unwrap();
         socket.bind(&path).unwrap();
@@ -211,12 +212,12 @@ mod tests {
         );
         tokio::spawn(serve(move |context| listener.poll_accept(context)));
         assert!(matches!(check.await, Outcome::Exited { code: Some(1), .. }));
-        std::fs::remove_file(path).unwrap();
     }
 
     #[tokio::test]
     async fn a_program_in_a_container_is_run_to_its_end() {
-        let socket = std::env::temp_dir().join(format!("lictor-docker-{}.sock", std::process::id()));
+        let scratch = tempfile::tempdir().unwrap();
+        let socket = scratch.path().join("docker.sock");
         let host = format!("unix://{}", socket.display());
         let listener = UnixListener::bind(&socket).unwrap();
         let server = tokio::spawn(serve(move |context| listener.poll_accept(context)));

@@ -50,16 +50,15 @@ pub(super) fn retry(dir: &Path) -> Result<(), String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::datadir::tests::Scratch;
 
     #[test]
     fn a_retry_undoes_no_later_change() {
-        let dir = Scratch::new("deferred");
-        let paths = ["waiting", "replaced", "removed"].map(|name| dir.0.join(name));
+        let dir = tempfile::tempdir().unwrap();
+        let paths = ["waiting", "replaced", "removed"].map(|name| dir.path().join(name));
         lock(&WAITING).extend(paths.clone().map(|path| (path, b"old".to_vec())));
         replace(&paths[1], b"new").unwrap();
         remove(&paths[2]).unwrap_err();
-        retry(&dir.0).unwrap();
+        retry(dir.path()).unwrap();
         assert_eq!(paths.map(|path| fs::read_to_string(path).ok()), [Some("old".into()), Some("new".into()), None]);
     }
 }

@@ -25,17 +25,16 @@ pub(crate) fn write(dir: &Path, level: Option<u32>) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::datadir::tests::Scratch;
 
     #[test]
     fn a_damaged_hold_still_holds() {
-        let dir = Scratch::new("hold");
-        write(&dir.0, Some(13)).unwrap();
-        assert_eq!(fs::read_to_string(dir.0.join(FILE)).unwrap(), "13\n");
-        assert_eq!(read(&dir.0), Some(13));
-        fs::write(dir.0.join(FILE), b"\xff").unwrap();
-        assert_eq!(read(&dir.0), Some(FEATURE_LEVEL - 1));
-        write(&dir.0, None).unwrap();
-        assert_eq!(read(&dir.0), None);
+        let dir = tempfile::tempdir().unwrap();
+        write(dir.path(), Some(13)).unwrap();
+        assert_eq!(fs::read_to_string(dir.path().join(FILE)).unwrap(), "13\n");
+        assert_eq!(read(dir.path()), Some(13));
+        fs::write(dir.path().join(FILE), b"\xff").unwrap();
+        assert_eq!(read(dir.path()), Some(FEATURE_LEVEL - 1));
+        write(dir.path(), None).unwrap();
+        assert_eq!(read(dir.path()), None);
     }
 }

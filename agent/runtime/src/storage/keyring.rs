@@ -123,7 +123,8 @@ mod tests {
 
     #[test]
     fn keys_are_kept_for_the_agent_alone() {
-        let dir = std::env::temp_dir().join(format!("lictor-keyring-{}", std::process::id()));
+        let scratch = tempfile::tempdir().unwrap();
+        let dir = scratch.path().join("data");
         let keys = [Key::from(vec![1; 16]), Key::from(vec![2; 32])];
         assert_eq!(read(&dir).expect("no file"), []);
         write(&dir, &keys).expect("written");
@@ -132,6 +133,5 @@ mod tests {
         std::fs::write(file(&dir), "[\"c2VjcmV0\" 7").expect("written");
         let refused = read(&dir).expect_err("damaged").to_string();
         assert!(refused.contains("local.keyring") && !refused.contains("c2VjcmV0"), "{refused}");
-        std::fs::remove_dir_all(&dir).expect("cleaned");
     }
 }

@@ -181,13 +181,12 @@ mod tests {
 
     #[test]
     fn segments_without_their_database_are_kept_under_another_name() {
-        let directory = std::env::temp_dir().join(format!("lictor-orphans-{}", std::process::id()));
-        std::fs::create_dir_all(&directory).expect("a directory");
+        let scratch = tempfile::tempdir().unwrap();
+        let directory = scratch.path();
         std::fs::write(directory.join("0000000001.segment"), "entries").expect("a file");
         let identity = StoreIdentity { fresh: EngineId(1), node: Uuid::from_u128(1) };
         drop(open_store(&directory.join("log.redb"), identity, true).expect("a new store"));
         let kept = std::fs::read_to_string(directory.join("0000000001.segment.orphaned"));
-        std::fs::remove_dir_all(&directory).expect("it is ours");
         assert_eq!(kept.expect("it was renamed"), "entries");
     }
 }

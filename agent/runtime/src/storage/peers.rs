@@ -97,16 +97,15 @@ fn text(dir: &Path) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::storage::datadir::tests::Scratch;
 
     #[test]
     fn only_additions_to_a_long_list_are_delayed() {
-        let dir = Scratch::new("delayed");
+        let dir = tempfile::tempdir().unwrap();
         let mut writer = Writer::default();
         let list = |length| Peers::without_cluster((0..length).map(|port| ([10, 0, 0, 1], port).into()).collect());
         let mut stored_after = |(second, length): (u64, Option<u16>)| {
-            writer.update(&dir.0, length.map(list), Instant::BOOT + Duration::from_secs(second)).unwrap();
-            addresses(&dir.0).len()
+            writer.update(dir.path(), length.map(list), Instant::BOOT + Duration::from_secs(second)).unwrap();
+            addresses(dir.path()).len()
         };
         let joins = [(0, Some(15)), (0, Some(16)), (0, Some(17)), (2, Some(18)), (3, None)];
         assert_eq!(joins.map(&mut stored_after), [15, 16, 16, 16, 18]);

@@ -216,64 +216,50 @@ mod tests {
     use lictor_local::{RecordKey, RecordKind};
     use std::fs;
 
-    struct Scratch(PathBuf);
-
-    impl Scratch {
-        fn new(name: &str) -> Self {
-            let path = std::env::temp_dir().join(format!("lictor-records-{}-{name}", std::process::id()));
-            let _ = fs::remove_file(&path);
-            Self(path)
-        }
-    }
-
-    impl Drop for Scratch {
-        fn drop(&mut self) {
-            let _ = fs::remove_file(&self.0);
-            let _ = fs::remove_file(self.0.with_extension("commits"));
-        }
-    }
-
     fn put(id: &str, content: &str) -> Write {
         Write::Put { key: RecordKey::new(RecordKind::Service, id), content: content.into() }
     }
 
     #[test]
     fn what_was_written_is_there_again() {
-        let scratch = Scratch::new("again");
-        let (mut records, none) = Records::open(scratch.0.clone()).unwrap();
+        let scratch = tempfile::tempdir().unwrap();
+        let path = scratch.path().join("local.redb");
+        let (mut records, none) = Records::open(path.clone()).unwrap();
         assert!(none.is_empty());
         let removed = Write::Remove(RecordKey::new(RecordKind::Service, "b"));
         records.write([put("a", "old"), put("b", "gone"), put("a", "new"), removed].iter()).unwrap();
-        let twice = Records::open(scratch.0.clone()).map(|_| ()).unwrap_err().to_string();
+        let twice = Records::open(path.clone()).map(|_| ()).unwrap_err().to_string();
         assert!(twice.contains("another agent is using"), "{twice}");
         drop(records);
-        let (_, found) = Records::open(scratch.0.clone()).unwrap();
+        let (_, found) = Records::open(path.clone()).unwrap();
         assert_eq!(found, [("service/a".to_owned(), b"new".to_vec())]);
     }
 
     #[test]
     fn damage_is_refused_by_name_and_nothing_is_changed() {
-        let scratch = Scratch::new("damaged");
-        let (mut records, _) = Records::open(scratch.0.clone()).unwrap();
+        let scratch = tempfile::tempdir().unwrap();
+        let path = scratch.path().join("local.redb");
+        let (mut records, _) = Records::open(path.clone()).unwrap();
         records.write([put("a", &"content ".repeat(1000))].iter()).unwrap();
         drop(records);
-        let mut bytes = fs::read(&scratch.0).unwrap();
+        let mut bytes = fs::read(&path).unwrap();
         let at = bytes.windows(8).position(|window| window == b"content ").unwrap();
         bytes[at] ^= 1;
         for bytes in [&bytes[..], &bytes[..at]] {
-            fs::write(&scratch.0, bytes).unwrap();
-            let error = Records::open(scratch.0.clone()).map(|_| ()).unwrap_err().to_string();
+            fs::write(&path, bytes).unwrap();
+            let error = Records::open(path.clone()).map(|_| ()).unwrap_err().to_string();
             assert!(error.contains("damaged") && error.contains("move the file away"), "{error}");
-            assert_eq!(fs::read(&scratch.0).unwrap(), bytes);
+            assert_eq!(fs::read(&path).unwrap(), bytes);
         }
     }
 
     #[test]
     fn an_interrupted_creation_is_repeated() {
-        let scratch = Scratch::new("interrupted");
-        let unfinished = scratch.0.with_extension("unfinished");
+        let scratch = tempfile::tempdir().unwrap();
+        let path = scratch.path().join("local.redb");
+        let unfinished = path.with_extension("unfinished");
         fs::write(&unfinished, [0; 4096]).unwrap();
-        let (records, found) = Records::open(scratch.0.clone()).unwrap();
+        let (records, found) = Records::open(path.clone()).unwrap();
         assert!(records.is_unwritten() && found.is_empty() && !unfinished.exists());
     }
 }

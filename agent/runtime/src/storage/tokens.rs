@@ -88,10 +88,10 @@ mod tests {
 
     #[test]
     fn tokens_outlive_the_process_for_its_user_alone() {
-        let dir = std::env::temp_dir().join(format!("lictor-tokens-{}", std::process::id()));
-        std::fs::create_dir_all(&dir).expect("a folder for tests");
+        let scratch = tempfile::tempdir().unwrap();
+        let dir = scratch.path();
         let secret = |text: &str| Secret::from(text.to_owned());
-        let mut stored = TokenFile::open(&dir).expect("none yet");
+        let mut stored = TokenFile::open(dir).expect("none yet");
         stored.keep(AgentToken::Default, &secret("a")).expect("written");
         stored.keep(AgentToken::Dns, &secret("b")).expect("written");
         stored.keep(AgentToken::Dns, &secret("")).expect("written");
@@ -99,11 +99,10 @@ mod tests {
         assert_eq!(std::fs::read_to_string(&path).expect("there"), r#"{"default":"a"}"#);
         assert_eq!(std::fs::metadata(&path).expect("there").permissions().mode() & 0o777, 0o600);
         let mut tokens = AgentTokens { default: secret("old"), agent: secret("own"), ..AgentTokens::default() };
-        TokenFile::open(&dir).expect("readable").apply(&mut tokens);
+        TokenFile::open(dir).expect("readable").apply(&mut tokens);
         assert_eq!((tokens.default.reveal(), tokens.agent.reveal()), ("a", "own"));
         std::fs::write(&path, "{\"default\": \"tell-nobody\" \"agent\"}").expect("written");
-        let refused = TokenFile::open(&dir).map(drop).expect_err("damaged");
+        let refused = TokenFile::open(dir).map(drop).expect_err("damaged");
         assert!(refused.contains("acl-tokens.json: line 1 ") && !refused.contains("tell-nobody"), "{refused}");
-        std::fs::remove_dir_all(&dir).expect("cleaned");
     }
 }

@@ -126,39 +126,28 @@ impl Write for LogFile {
 mod tests {
     use super::*;
 
-    /// A folder for one test.
-    struct Folder(PathBuf);
-
-    impl Folder {
-        fn texts(&self) -> Vec<String> {
-            let entries = fs::read_dir(&self.0).expect("a folder").map(|entry| entry.expect("an entry").path());
-            let mut paths: Vec<PathBuf> = entries.collect();
-            paths.sort();
-            paths.iter().map(|path| fs::read_to_string(path).expect("a text")).collect()
-        }
-    }
-
-    impl Drop for Folder {
-        fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.0);
-        }
+    fn texts(directory: &Path) -> Vec<String> {
+        let entries = fs::read_dir(directory).expect("a folder").map(|entry| entry.expect("an entry").path());
+        let mut paths: Vec<PathBuf> = entries.collect();
+        paths.sort();
+        paths.iter().map(|path| fs::read_to_string(path).expect("a text")).collect()
     }
 
     #[test]
     fn a_full_file_is_followed_by_another_and_old_ones_go() {
-        let directory = Folder(std::env::temp_dir().join(format!("lictor-log-{}", std::process::id())));
-        fs::create_dir_all(&directory.0).expect("a folder");
-        fs::write(directory.0.join("a-1.log"), "old").expect("a file");
-        fs::write(directory.0.join("a-b.log"), "another's").expect("a file");
+        let scratch = tempfile::tempdir().unwrap();
+        let directory = scratch.path();
+        fs::write(directory.join("a-1.log"), "old").expect("a file");
+        fs::write(directory.join("a-b.log"), "another's").expect("a file");
         let mut rotation = Rotation { bytes: 4, ..Rotation::default() };
-        let path = directory.0.join("a.log");
+        let path = directory.join("a.log");
         let mut log = LogFile::open(&path, &rotation).expect("a log");
         log.write_all(b"one\n").expect("never fails");
-        assert_eq!(directory.texts(), ["old", "one\n", "another's"]);
+        assert_eq!(texts(directory), ["old", "one\n", "another's"]);
         rotation.old_files = Some(0);
         let mut log = LogFile::open(&path, &rotation).expect("a log");
         log.write_all(b"two\n").expect("never fails");
-        assert!(!directory.texts().contains(&"old".to_owned()));
-        assert!(LogFile::open(&directory.0.join("none/a.log"), &rotation).is_err());
+        assert!(!texts(directory).contains(&"old".to_owned()));
+        assert!(LogFile::open(&directory.join("none/a.log"), &rotation).is_err());
     }
 }

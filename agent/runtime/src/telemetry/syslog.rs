@@ -83,8 +83,8 @@ mod tests {
 
     #[test]
     fn a_line_is_a_message_of_its_level_and_facility() {
-        let path = std::env::temp_dir().join(format!("lictor-syslog-{}", std::process::id()));
-        let _ = std::fs::remove_file(&path);
+        let scratch = tempfile::tempdir().unwrap();
+        let path = scratch.path().join("log");
         let facility = Syslog::named("LOCAL3").expect("a facility");
         let sender = Sender::new(&path, facility).expect("a socket");
         assert!(sender.test().is_err(), "nothing listens");
@@ -98,12 +98,12 @@ mod tests {
         let length = syslog.recv(&mut buffer).expect("a message");
         let text = std::str::from_utf8(&buffer[..length]).expect("text");
         assert_eq!(text, format!("<156>lictor[{}]: [WARN]  agent: low disk", std::process::id()));
-        std::fs::remove_file(&path).expect("it is there");
     }
 
     #[test]
     fn a_stream_socket_works_after_it_was_full_or_closed() {
-        let path = std::env::temp_dir().join(format!("lictor-syslog-stream-{}", std::process::id()));
+        let scratch = tempfile::tempdir().unwrap();
+        let path = scratch.path().join("log");
         let syslog = UnixListener::bind(&path).unwrap();
         let sender = Sender::new(&path, Syslog::named("LOCAL3").unwrap()).unwrap();
         sender.test().unwrap();
@@ -121,6 +121,5 @@ mod tests {
         drop(lines);
         sender.send(LogLevel::Info, "time again\n");
         assert!(accept().next().unwrap().ends_with(": again"));
-        std::fs::remove_file(&path).unwrap();
     }
 }

@@ -304,7 +304,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_directory_shows_only_what_is_in_it() {
-        let dir = std::env::temp_dir().join(format!("lictor-page-{}", std::process::id()));
+        let scratch = tempfile::tempdir().unwrap();
+        let dir = scratch.path();
         std::fs::create_dir_all(dir.join("ui")).expect("a directory");
         for (name, text) in
             [("secret", "secret"), ("ui/index.html", "mine"), ("ui/.hidden", "hidden"), ("ui/a.js", "a")]
@@ -321,6 +322,5 @@ mod tests {
         ] {
             assert_eq!(get(&own, path).await.map(|(.., body)| body).as_deref(), Some(text), "{path}");
         }
-        std::fs::remove_dir_all(dir).expect("removed");
     }
 }
