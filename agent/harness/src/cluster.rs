@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
+use tempfile::TempDir;
 
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
 pub type Result<T> = std::result::Result<T, Error>;
@@ -64,6 +65,7 @@ pub struct Cluster {
     network: [u8; 3],
     /// Keeps other programs off the network, also while no agent runs.
     _claim: TcpListener,
+    temporary: TempDir,
     keep_files: AtomicBool,
 }
 
@@ -94,12 +96,20 @@ impl Cluster {
         let _ = rustls::crypto::ring::default_provider().install_default();
         let (network, claim) =
             free_network().ok_or("no free network in 127.128.0.0/9; does this system have all of 127.0.0.0/8?")?;
-        let [_, b, c] = network;
-        let dir = std::env::temp_dir().join(format!("lictor-{}-{b}-{c}", std::process::id()));
-        fs::create_dir_all(&dir)?;
+        let temporary = TempDir::with_prefix("lictor-")?;
+        let dir = temporary.path().to_owned();
         let http = Client::builder().no_proxy().timeout(TIMEOUT).build()?;
         let consensus = std::env::var("LICTOR_CONSENSUS").ok();
-        Ok(Self { program, consensus, dir, http, network, _claim: claim, keep_files: AtomicBool::new(false) })
+        Ok(Self {
+            program,
+            consensus,
+            dir,
+            http,
+            network,
+            _claim: claim,
+            temporary,
+            keep_files: AtomicBool::new(false),
+        })
     }
 
     pub fn ip(&self, host: u8) -> Ipv4Addr {
@@ -195,8 +205,7 @@ impl Drop for Cluster {
     fn drop(&mut self) {
         if std::thread::panicking() || *self.keep_files.get_mut() {
             eprintln!("data and logs are kept in {}", self.dir.display());
-        } else {
-            let _ = fs::remove_dir_all(&self.dir);
+            self.temporary.disable_cleanup(true);
         }
     }
 }

@@ -109,7 +109,7 @@ async fn the_agent_may_open_more_files_than_the_programs_that_it_starts() {
 #[tokio::test]
 async fn the_service_manager_is_told_that_an_agent_is_ready_and_lives_although_it_reaches_no_member() {
     let cluster = Cluster::new();
-    let path = std::env::temp_dir().join(format!("lictor-manager-{}", std::process::id()));
+    let path = cluster.dir.join("manager");
     let manager = UnixDatagram::bind(&path).unwrap();
     let ip = cluster.ip(1);
     let mut agent = tokio::process::Command::new(LICTOR)
@@ -134,13 +134,12 @@ async fn the_service_manager_is_told_that_an_agent_is_ready_and_lives_although_i
     kill(Pid::from_raw(agent.id().unwrap().cast_signed()), Signal::SIGTERM).unwrap();
     heard("STOPPING=1").await;
     agent.wait().await.unwrap();
-    std::fs::remove_file(path).unwrap();
 }
 
 #[tokio::test]
 async fn only_a_start_that_lacks_an_address_is_reported_to_the_service_manager_as_such() {
     let cluster = Cluster::new();
-    let path = std::env::temp_dir().join(format!("lictor-failed-start-{}", std::process::id()));
+    let path = cluster.dir.join("manager");
     let manager = std::os::unix::net::UnixDatagram::bind(&path).unwrap();
     manager.set_nonblocking(true).unwrap();
     let start = async |flag: &str| {
@@ -154,7 +153,6 @@ async fn only_a_start_that_lacks_an_address_is_reported_to_the_service_manager_a
     // 198.51.100.0/24 is reserved for documentation.
     tokio::join!(start("-bind=198.51.100.1"), start(r#"-bind={{ GetInterfaceIP "absent0" }}"#));
     assert_eq!(messages(), 2);
-    std::fs::remove_file(path).unwrap();
 }
 
 #[tokio::test]

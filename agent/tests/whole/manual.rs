@@ -14,6 +14,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
+use tempfile::TempDir;
 use tokio::sync::Mutex;
 
 /// Time limit for the commands of one page. The tour takes about 15 s.
@@ -50,22 +51,23 @@ impl Block {
 }
 
 /// A temporary directory, removed if the test succeeds.
-struct Folder(PathBuf);
+struct Folder(TempDir);
 
 impl Folder {
     fn new(name: &str) -> Self {
-        let path = std::env::temp_dir().join(format!("lictor-manual-{name}-{}", std::process::id()));
-        fs::create_dir_all(&path).unwrap();
-        Self(path)
+        Self(TempDir::with_prefix(format!("lictor-manual-{name}-")).unwrap())
+    }
+
+    fn path(&self) -> &Path {
+        self.0.path()
     }
 }
 
 impl Drop for Folder {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("files are kept in {}", self.0.display());
-        } else {
-            let _ = fs::remove_dir_all(&self.0);
+            eprintln!("files are kept in {}", self.path().display());
+            self.0.disable_cleanup(true);
         }
     }
 }
@@ -268,7 +270,7 @@ async fn the_tour_does_what_it_says() {
     for block in &mut blocks {
         block.shown.get_or_insert_default();
     }
-    check(&folder.0, &blocks).await;
+    check(folder.path(), &blocks).await;
 }
 
 #[tokio::test]
@@ -287,7 +289,7 @@ async fn the_pages_work_in_a_secure_cluster() {
         blocks(page("docs/tour.md").split("\n## ").find(|section| section.starts_with("One agent")).unwrap());
     blocks[0] = Block::secure_agent();
     blocks.pop();
-    check(&Folder::new("secure-tour").0, &blocks).await;
+    check(Folder::new("secure-tour").path(), &blocks).await;
 }
 
 /// Runs each page that has no test of its own, with a new agent.
@@ -297,7 +299,7 @@ async fn check_pages(label: &str, agent: fn() -> Block, skipped: &[&str]) {
         let mut blocks = blocks(&page(&name));
         if !blocks.is_empty() {
             blocks.insert(0, agent());
-            check(&Folder::new(&format!("{label}-{}", name.replace('/', "-"))).0, &blocks).await;
+            check(Folder::new(&format!("{label}-{}", name.replace('/', "-"))).path(), &blocks).await;
         }
     }
 }
@@ -312,8 +314,8 @@ async fn all_metrics_are_described() {
          \"dc1-server-consul-0.pem\" key_file = \"dc1-server-consul-0-key.pem\" } }'",
     );
     let ask = Block::new("curl -s 'http://127.0.0.1:8500/v1/agent/metrics?format=prometheus' > metrics", &[]);
-    check(&folder.0, &[certificate, agent, ask]).await;
-    let shown = fs::read_to_string(folder.0.join("metrics")).unwrap();
+    check(folder.path(), &[certificate, agent, ask]).await;
+    let shown = fs::read_to_string(folder.path().join("metrics")).unwrap();
     let shown: BTreeSet<&str> =
         shown.lines().filter_map(|line| line.strip_prefix("# TYPE consul_")?.split(' ').next()).collect();
     assert!(shown.len() > 30, "the agent has metrics: {shown:?}");
@@ -356,7 +358,7 @@ END
 #[ignore = "needs curl, dig and python3: install them, and pass --ignored"]
 async fn keys_move_over_from_consul() {
     let folder = Folder::new("move");
-    let consul = folder.0.join("consul");
+    let consul = folder.path().join("consul");
     fs::write(&consul, EXPORT).unwrap();
     fs::set_permissions(&consul, fs::Permissions::from_mode(0o755)).unwrap();
     let moving = blocks(&page("docs/migration.md"));
@@ -371,7 +373,7 @@ async fn keys_move_over_from_consul() {
         given("lictor kv get -base64 'odd/a b?ü'", &["AP8="]),
         given("lictor kv get -detailed 'odd/a b?ü' | grep -a Flags", &["Flags            42"]),
     ];
-    check(&folder.0, &blocks).await;
+    check(folder.path(), &blocks).await;
 }
 
 #[test]
@@ -386,10 +388,10 @@ fn the_configurations_are_valid() {
         .collect();
     assert!(found.len() > 8, "the manual has configurations: {found:?}");
     // What each may leave to others: a directory, and an address, which depends on the machine unless it is given.
-    let around = folder.0.join("around.hcl");
+    let around = folder.path().join("around.hcl");
     fs::write(&around, "data_dir = \"/var/lib/lictor\"\nbind_addr = \"10.0.0.11\"").unwrap();
     for (place, configuration) in found.into_iter().enumerate() {
-        let file = folder.0.join(format!("{place}.hcl"));
+        let file = folder.path().join(format!("{place}.hcl"));
         let entry = configuration.starts_with("Kind = ");
         let entry = entry.then(|| format!("config_entries {{\nbootstrap {{\n{configuration}\n}}\n}}"));
         fs::write(&file, entry.as_deref().unwrap_or(configuration)).unwrap();
