@@ -1,11 +1,12 @@
 //! The steps of docs/servers.md, "Full disk". An agent is restarted to move it onto a small disk, and off it again.
 
-use crate::disk::SmallDisk;
 use crate::operator::eventually;
 use crate::site::Site;
 use lictor_harness::cluster::{Agent, Result};
+use lictor_harness::disk::SmallDisk;
 use rand::RngExt as _;
 
+const DISK_BYTES: u64 = 96 << 20;
 /// Together more than a log allocates in advance.
 const LARGE_WRITES: usize = 40;
 const LARGE_BYTES: usize = 400_000;
@@ -41,7 +42,7 @@ impl Site<'_> {
     pub async fn start_full_client(&mut self) -> Result<()> {
         let client = self.rng.random_range(0..self.clients.len());
         self.stop_client(client).await?;
-        let disk = SmallDisk::mount(&self.clients[client].dir)?;
+        let disk = SmallDisk::mount(&self.clients[client].dir, DISK_BYTES)?;
         disk.fill()?;
         self.start_client(client).await?;
         self.reports_full_disk(&self.clients[client], true).await?;
@@ -55,7 +56,7 @@ impl Site<'_> {
 
     async fn stop_and_mount(&mut self, place: usize) -> Result<SmallDisk> {
         self.end_server(place).await?;
-        SmallDisk::mount(&self.servers[place].dir)
+        SmallDisk::mount(&self.servers[place].dir, DISK_BYTES)
     }
 
     async fn recover_and_unmount(&mut self, place: usize, disk: SmallDisk) -> Result<()> {

@@ -14,7 +14,6 @@
 #![expect(clippy::disallowed_methods, reason = "real processes run on real time")]
 
 mod deploy;
-mod disk;
 mod full_disk;
 mod ledger;
 mod namespace;

@@ -1,6 +1,7 @@
 //! The namespaces in which a drill may mount disks and cut machines off. They end with this program.
 
 use lictor_harness::cluster::Result;
+use lictor_harness::namespace::{run, unshare};
 use std::net::Ipv4Addr;
 use std::os::unix::process::CommandExt as _;
 use std::process::Command;
@@ -15,14 +16,8 @@ pub fn enter() -> Result<()> {
             .into_iter()
             .try_for_each(ip);
     }
-    let unshare = || {
-        let mut command = Command::new("unshare");
-        command.args(["--mount", "--net"]).args((!nix::unistd::geteuid().is_root()).then_some("--map-root-user"));
-        command
-    };
-    // Some systems allow the namespace, but no mount in it.
-    run(unshare().args(["mount", "-t", "tmpfs", "none"]).arg(std::env::temp_dir()))?;
-    Err(unshare().arg(std::env::current_exe()?).args(std::env::args_os().skip(1)).env(MARK, "1").exec().into())
+    let mut command = unshare(&["--mount", "--net"])?;
+    Err(command.arg(std::env::current_exe()?).args(std::env::args_os().skip(1)).env(MARK, "1").exec().into())
 }
 
 /// Drops all packets from and to an address, or lets them pass again.
@@ -33,12 +28,4 @@ pub fn set_cut_off(address: Ipv4Addr, is_cut_off: bool) -> Result<()> {
 
 fn ip(arguments: &str) -> Result<()> {
     run(Command::new("ip").args(arguments.split(' ')))
-}
-
-pub fn run(command: &mut Command) -> Result<()> {
-    let output = command.output().map_err(|error| format!("{command:?}: {error}"))?;
-    if !output.status.success() {
-        return Err(format!("{command:?}: {}", String::from_utf8_lossy(&output.stderr).trim()).into());
-    }
-    Ok(())
 }

@@ -2,6 +2,7 @@
 //! small tmpfs in the server's own mount namespace becomes full.
 
 use lictor_harness::cluster::{Agent, Cluster, Result, until};
+use lictor_harness::disk::small_disk_wrapper;
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -88,20 +89,11 @@ pub async fn failing_sync(servers: u8) -> Result<Told> {
 /// With a full disk a server still answers reads, and refuses writes. Once there is space again it accepts them,
 /// without a restart. The disk is filled before values of this size are written.
 pub async fn full_disk(value_bytes: usize) -> Result<Told> {
-    let prefix: &[&str] = [&["-m"][..], &["-r", "-m"]]
-        .into_iter()
-        .find(|flags| can("unshare", &[*flags, &["mount", "-t", "tmpfs", "none", "/mnt"]].concat()))
-        .unwrap_or_default();
-    if prefix.is_empty() {
-        return Ok(Err("a full disk: skipped, as no mount namespace may be made".to_owned()));
-    }
     let cluster = Cluster::new()?;
     let dir = cluster.dir.join("small");
-    fs::create_dir_all(&dir)?;
-    let script = "mount -t tmpfs -o size=16m none \"$0\" && exec \"$@\"".to_owned();
-    let mut wrapper = vec!["unshare".to_owned()];
-    wrapper.extend(prefix.iter().map(|&flag| flag.to_owned()));
-    wrapper.extend(["sh".to_owned(), "-c".to_owned(), script, dir.display().to_string()]);
+    let Ok(wrapper) = small_disk_wrapper(&dir) else {
+        return Ok(Err("a full disk: skipped, as no mount namespace may be made".to_owned()));
+    };
     let args = ["-server", "-bootstrap-expect=1"].map(str::to_owned);
     let agent = cluster.agent_within(&wrapper, 1, "small", &args)?;
     until("a first write", async || accepted(&cluster, &agent, "before").await.then_some(())).await?;

@@ -2,5 +2,7 @@
 //! makes the files of a secure one. Each program of this package is run by its name: `cargo run --example drills`.
 
 pub mod cluster;
+pub mod disk;
 pub mod example;
+pub mod namespace;
 pub mod production;

@@ -3,7 +3,7 @@
 //! No test may reach a real cloud or a metadata address. Each runs in a network namespace with only loopback, and its
 //! agents have an empty environment in which every endpoint is the stand-in.
 
-use crate::cluster::{Agent, Cluster, LICTOR, require, until, write};
+use crate::cluster::{Agent, Cluster, LICTOR, is_in_namespaces, until, write};
 use crate::stand_in::{Request, StandIn};
 use serde_json::json;
 use std::fs::{self, File};
@@ -14,22 +14,10 @@ use tokio::process::{Child, Command};
 
 /// Whether this is the run inside the namespace. Outside, it repeats the current test there.
 fn is_isolated() -> bool {
-    const MARK: &str = "LICTOR_TEST_NAMESPACE";
-    if std::env::var_os(MARK).is_some() {
-        return true;
-    }
-    require("unshare");
-    let mut command = std::process::Command::new("unshare");
     // The entry point would read the configuration of an installed package.
     let script = r#"{ [ ! -d /etc/lictor.d ] || mount -t tmpfs none /etc/lictor.d; } &&
-        ip address add 127.9.9.9/8 dev lo && ip link set lo up && exec "$@""#;
-    command.args(["--map-root-user", "--net", "--mount", "sh", "-c", script, "sh"]).env(MARK, "1");
-    let test = std::thread::current().name().unwrap().to_owned();
-    let output = command.arg(std::env::current_exe().unwrap()).args(["--ignored", "--exact", &test]).output().unwrap();
-    let errors = String::from_utf8_lossy(&output.stderr);
-    let report = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && report.contains("1 passed"), "{report}{errors}");
-    false
+        ip address add 127.9.9.9/8 dev lo && ip link set lo up"#;
+    is_in_namespaces(&["--net", "--mount"], script)
 }
 
 /// A server, and a cloud that may know its address.

@@ -2,6 +2,7 @@
 //! test gets its own network 127.a.b.0/24, in which default ports are free.
 
 use lictor_harness::cluster as harness;
+use lictor_harness::namespace::unshare;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use std::fs;
@@ -229,6 +230,23 @@ pub fn lictor(http: Option<&Agent>, args: &[&str]) -> (i32, String, String) {
 
 pub fn write(path: &Path, text: &str) {
     fs::write(path, text).expect("the test's directory is writable");
+}
+
+/// Whether this is the run inside the namespaces of these flags of `unshare`. Outside, it repeats the current test there,
+/// after the shell command `setup`.
+pub fn is_in_namespaces(flags: &[&str], setup: &str) -> bool {
+    const MARK: &str = "LICTOR_TEST_NAMESPACE";
+    if std::env::var_os(MARK).is_some() {
+        return true;
+    }
+    let mut command = unshare(flags).unwrap();
+    command.args(["sh", "-c", &format!(r#"{setup} && exec "$@""#), "sh"]).env(MARK, "1");
+    let test = std::thread::current().name().unwrap().to_owned();
+    let output = command.arg(std::env::current_exe().unwrap()).args(["--ignored", "--exact", &test]).output().unwrap();
+    let errors = String::from_utf8_lossy(&output.stderr);
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && report.contains("1 passed"), "{report}{errors}");
+    false
 }
 
 /// Panics with the name of a program if it cannot be run.

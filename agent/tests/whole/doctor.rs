@@ -5,9 +5,9 @@ use crate::production::Secure;
 use crate::relay::relay;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use lictor_harness::disk::small_disk_wrapper;
 use serde_json::{Value, json};
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
@@ -124,13 +124,8 @@ async fn listens(agent: &Agent) {
 /// An agent whose data directory is a small file system of its own, and the path of a file on that.
 fn on_small_disk(site: &Site, host: u8) -> (Agent, PathBuf) {
     let dir = site.secure.cluster.dir.join("small");
-    std::fs::create_dir_all(&dir).unwrap();
-    let mount = ["sh", "-c", "mount -t tmpfs -o size=16m none \"$0\" && exec \"$@\"", dir.to_str().unwrap()];
-    let works = |wrapper: &Vec<&str>| {
-        Command::new(wrapper[0]).args(&wrapper[1..]).arg("true").output().is_ok_and(|output| output.status.success())
-    };
-    let wrappers = [&["unshare", "-m"][..], &["unshare", "-r", "-m"]].map(|way| [way, &mount].concat());
-    let wrapper = wrappers.into_iter().find(works).expect("this user must be allowed to create a mount namespace");
+    let wrapper = small_disk_wrapper(&dir).unwrap();
+    let wrapper: Vec<&str> = wrapper.iter().map(String::as_str).collect();
     let agent = site.secure.cluster.agent_within(&wrapper, host, "small", &[&site.config(host, |_| {})]);
     let ballast = format!("/proc/{}/root{}/ballast", agent.pid(), dir.display());
     (agent, ballast.into())

@@ -1,58 +1,14 @@
 //! A client agent of a production cluster starts on a full disk, and catches up once there is room.
 
-use crate::cluster::{Agent, until, write};
+use crate::cluster::{Agent, is_in_namespaces, until, write};
 use crate::dig;
 use crate::production::Secure;
+use lictor_harness::disk::SmallDisk;
 use serde_json::{Value, json};
 use std::fs;
-use std::io::{BufRead as _, BufReader, ErrorKind};
 use std::net::TcpListener;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 
-const DISK_BYTES: usize = 8 << 20;
-const INODES: usize = 64;
-
-/// A tmpfs in a mount namespace that outlives the agent.
-struct SmallDisk {
-    holder: Child,
-    /// Where the test sees it.
-    path: PathBuf,
-}
-
-impl SmallDisk {
-    fn mount(dir: &Path) -> Self {
-        fs::create_dir_all(dir).unwrap();
-        let script =
-            format!("mount -t tmpfs -o size={DISK_BYTES},nr_inodes={INODES} none \"$0\" && echo mounted && exec cat");
-        let mut command = Command::new("unshare");
-        command.args(["-r", "-m", "sh", "-c", &script]).arg(dir).stdin(Stdio::piped()).stdout(Stdio::piped());
-        let mut holder = command.spawn().unwrap();
-        let line = BufReader::new(holder.stdout.take().unwrap()).lines().next();
-        assert_eq!(line.expect("this user must be allowed to create a mount namespace").unwrap(), "mounted");
-        Self { path: format!("/proc/{}/root{}", holder.id(), dir.display()).into(), holder }
-    }
-
-    /// Adds files of this size until one is refused.
-    fn fill(&self, bytes: usize) {
-        let ballast = self.path.join("ballast");
-        fs::create_dir_all(&ballast).unwrap();
-        let mut names = fs::read_dir(&ballast).unwrap().count()..INODES;
-        let refused = names.find_map(|name| fs::write(ballast.join(name.to_string()), vec![1; bytes]).err());
-        assert_eq!(refused.unwrap().kind(), ErrorKind::StorageFull);
-    }
-
-    fn read(&self, name: &str) -> Vec<u8> {
-        fs::read(self.path.join(name)).unwrap_or_default()
-    }
-}
-
-impl Drop for SmallDisk {
-    fn drop(&mut self) {
-        // This closes its input, which ends it.
-        let _ = self.holder.wait();
-    }
-}
+const DISK_BYTES: u64 = 8 << 20;
 
 async fn get(secure: &Secure, agent: &Agent, path: &str) -> String {
     secure.send_request(agent, &secure.root, "GET", path, Value::Null).await.1
@@ -68,12 +24,16 @@ async fn resolves(agent: &Agent, service: &str, ports: &[u16]) {
         .await;
 }
 
-async fn restarts_and_recovers(ballast_bytes: usize) {
+async fn restarts_and_recovers(ballast_bytes: u64) {
     const REGISTER: &str = "/v1/agent/service/register";
+    if !is_in_namespaces(&["--mount"], "true") {
+        return;
+    }
     let secure = Secure::new(1).await;
     let Secure { cluster, root, .. } = &secure;
     let dir = cluster.dir.join("small");
-    let disk = SmallDisk::mount(&dir);
+    fs::create_dir(&dir).unwrap();
+    let disk = SmallDisk::mount(&dir, DISK_BYTES).unwrap();
     let files = secure.invited("small");
     let config = json!({
         "service": {"name": "filed", "port": 1, "token": root},
@@ -81,8 +41,7 @@ async fn restarts_and_recovers(ballast_bytes: usize) {
         "addresses": {"http": format!("{} unix://{}/http.sock", cluster.ip(9), dir.display())},
     });
     write(&files.join("more.json"), &config.to_string());
-    let wrapper = ["nsenter", "--preserve-credentials", "-U", "-m", "-t", &disk.holder.id().to_string()];
-    let mut agent = cluster.agent_within(&wrapper, 9, "small", &[&format!("-config-dir={}", files.display())]);
+    let mut agent = secure.agent(9, "small", &files, &[]);
     secure.joined(&agent).await;
     let target = format!("{}:8080", agent.ip);
     let probed = json!({"Name": "probed", "Port": 2, "Check": {"TCP": target, "Interval": "1s"}});
@@ -95,13 +54,13 @@ async fn restarts_and_recovers(ballast_bytes: usize) {
     }
 
     for is_killed in [true, false] {
-        disk.fill(ballast_bytes);
+        disk.fill_with(ballast_bytes).unwrap();
         if is_killed {
             agent.kill()
         } else {
             agent.stop().await
         }
-        disk.fill(ballast_bytes);
+        disk.fill_with(ballast_bytes).unwrap();
         agent.start();
         cluster.up(&agent).await;
         reports_full(&secure, &agent, true).await;
@@ -129,10 +88,11 @@ async fn restarts_and_recovers(ballast_bytes: usize) {
         resolves(&secure.servers[0], service, &[]).await;
     }
 
-    let outdated = ["starts", "auto-encrypt.pem", "pid"].map(|name| (name, disk.read(name)));
-    fs::remove_dir_all(disk.path.join("ballast")).unwrap();
+    let read = |name| fs::read(dir.join(name)).unwrap_or_default();
+    let outdated = ["starts", "auto-encrypt.pem", "pid"].map(|name| (name, read(name)));
+    disk.make_room().unwrap();
     for (name, old) in outdated {
-        until(name, async || (disk.read(name) != old).then_some(())).await;
+        until(name, async || (read(name) != old).then_some(())).await;
     }
     reports_full(&secure, &agent, false).await;
     agent.kill();

@@ -5,6 +5,7 @@
 //! and otherwise on the machine's own ports if these are free. Linux only, because the tour uses all of 127.0.0.0/8.
 
 use crate::cluster::LICTOR;
+use lictor_harness::namespace::unshare;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use std::collections::BTreeSet;
@@ -146,24 +147,22 @@ static TURN: Mutex<()> = Mutex::const_new(());
 
 /// The network in which commands run.
 enum Network {
-    /// A namespace, made by this command. All processes in it end with the command.
-    Own(Vec<&'static str>),
+    /// A namespace. All processes in it end with the shell.
+    Own,
     Shared,
 }
 
 impl Network {
+    const NAMESPACES: &[&str] = &["--net", "--pid", "--fork", "--kill-child"];
+
     /// `Err`: why the commands cannot run here.
     fn find() -> Result<Self, String> {
         for tool in ["bash", "curl", "dig", "python3"] {
             let tried = Command::new(tool).arg("--version").output();
             tried.map_err(|error| format!("the manual's commands need {tool}: {error}"))?;
         }
-        for way in [vec!["unshare", "--map-root-user"], vec!["unshare"]] {
-            let way = [way, vec!["--net", "--pid", "--fork", "--kill-child"]].concat();
-            let tried = Command::new(way[0]).args(&way[1..]).args(["ip", "link", "set", "lo", "up"]).output();
-            if tried.is_ok_and(|output| output.status.success()) {
-                return Ok(Self::Own(way));
-            }
+        if unshare(Self::NAMESPACES).is_ok() {
+            return Ok(Self::Own);
         }
         for address in ["127.0.0.1:8500", "127.0.0.1:8600", "127.0.0.1:8080", "127.0.0.1:9500", "127.0.0.11:8500"] {
             TcpListener::bind(address).map_err(|error| {
@@ -175,9 +174,9 @@ impl Network {
 
     fn command(&self) -> Command {
         match self {
-            Self::Own(way) => {
-                let mut command = Command::new(way[0]);
-                command.args(&way[1..]).args(["bash", "-c", "ip link set lo up && exec bash ./pasted"]);
+            Self::Own => {
+                let mut command = unshare(Self::NAMESPACES).unwrap();
+                command.args(["bash", "-c", "ip link set lo up && exec bash ./pasted"]);
                 command
             }
             Self::Shared => {

@@ -1,7 +1,7 @@
 //! Agents of one local network find each other by multicast DNS. They run in a network namespace of their own.
 
 use crate::cluster::{Cluster, LICTOR, write};
-use std::process::Command;
+use lictor_harness::namespace::unshare;
 
 /// Two agents that know nothing but `provider=mdns`. Everything ends with the shell, at the latest after a minute.
 const SCRIPT: &str = r#"
@@ -31,18 +31,8 @@ fn agents_of_one_network_find_each_other() {
     let cluster = Cluster::new();
     let script = cluster.dir.join("neighbours.sh");
     write(&script, SCRIPT);
-    let way = |root: &[&str]| {
-        let mut command = Command::new("unshare");
-        command.args(root).args(["--net", "--pid", "--fork", "--kill-child", "bash"]);
-        command.arg(&script).arg(LICTOR).arg(&cluster.dir).output()
-    };
-    // Some machines allow no namespaces at all.
-    let allowed = |root: &[&str]| {
-        let tried = Command::new("unshare").args(root).args(["--net", "--pid", "--fork", "true"]).output();
-        tried.is_ok_and(|tried| tried.status.success())
-    };
-    let root = [&["--map-root-user"][..], &[]].into_iter().find(|root| allowed(root));
-    let ended = way(root.expect("this user must be allowed to create a network namespace")).unwrap();
+    let mut command = unshare(&["--net", "--pid", "--fork", "--kill-child"]).unwrap();
+    let ended = command.arg("bash").arg(&script).arg(LICTOR).arg(&cluster.dir).output().unwrap();
     let out = String::from_utf8_lossy(&ended.stdout);
     let err = String::from_utf8_lossy(&ended.stderr);
     assert!(out.contains("found"), "{out}{err}");

@@ -1,7 +1,7 @@
 //! The program's life and its registration, beside one agent.
 
 use super::{Sidecar, states};
-use crate::cluster::{Agent, Cluster, LICTOR, lictor, require, until, write};
+use crate::cluster::{Agent, Cluster, LICTOR, lictor, until, write};
 use nix::sys::signal::Signal::{SIGHUP, SIGINT, SIGKILL, SIGPROF, SIGTERM, SIGTTIN};
 use std::net::TcpListener;
 use std::process::{Command, Stdio};
@@ -206,13 +206,7 @@ async fn as_pid_1_sidecar_and_agent_reap_orphans() {
     // The orphan's entry in /proc stays until it is reaped.
     const ORPHAN: &str =
         "pid=$(sleep 0.1 >/dev/null & echo $!); while [ -e /proc/$pid ]; do sleep 0.05; done; touch reaped";
-    let unshare = || {
-        let mut command = Command::new("unshare");
-        command.args(["--map-root-user", "--pid", "--fork", "--kill-child", "--mount-proc"]);
-        command
-    };
-    require("unshare");
-    assert!(unshare().arg("true").status().unwrap().success(), "this user must be allowed to create a PID namespace");
+    let unshare = || lictor_harness::namespace::unshare(&["--pid", "--fork", "--kill-child", "--mount-proc"]).unwrap();
     let cluster = Cluster::new();
     let ip = cluster.ip(1);
     let reaped = cluster.dir.join("reaped");
