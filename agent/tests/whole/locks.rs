@@ -81,18 +81,19 @@ async fn a_lock_moves_from_a_killed_holder_to_another() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_lives_its_ttl_and_no_longer_when_that_is_configured() {
     let cluster = Cluster::new();
-    let exact = "session_ttl_exact = true session_ttl_min = \"1s\"";
-    let agent = cluster.agent(1, "dev1", &["-dev", "-hcl", exact]);
-    cluster.leader(std::slice::from_ref(&agent)).await;
+    let minimum = "-hcl=session_ttl_min = \"1s\"";
+    let exact = cluster.agent(1, "exact", &["-dev", minimum, "-hcl=session_ttl_exact = true"]);
+    let ordinary = cluster.agent(2, "ordinary", &["-dev", minimum]);
+    for agent in [&exact, &ordinary] {
+        cluster.leader(std::slice::from_ref(agent)).await;
+    }
+    let has_session = async |agent| cluster.json(agent, "/v1/session/list").await[0].is_object();
     let made = clock::now();
-    let id = session(&cluster, &agent, r#"{"TTL":"2s","NodeChecks":[]}"#).await;
-    let info = format!("/v1/session/info/{id}");
-    until("its end", async || {
-        let (_, body) = cluster.get(&agent, &format!("{info}?index=1&wait=10s")).await.ok()?;
-        (body.trim() == "[]").then_some(())
-    })
-    .await;
-    // The simulator tests the exact time.
+    // Only the setting can make the longer TTL end first. The simulator tests the exact time.
+    session(&cluster, &exact, r#"{"TTL":"7s","NodeChecks":[]}"#).await;
+    session(&cluster, &ordinary, r#"{"TTL":"6s","NodeChecks":[]}"#).await;
+    until("its end", async || (!has_session(&exact).await).then_some(())).await;
     let lived = clock::now().since(made);
-    assert!(lived >= Duration::from_secs(2), "{lived:?}");
+    assert!(lived >= Duration::from_secs(7), "{lived:?}");
+    assert!(has_session(&ordinary).await, "the shorter TTL has ended first");
 }
