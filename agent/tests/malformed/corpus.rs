@@ -1,8 +1,8 @@
 //! Every stored input gets the verdict of its folder, within the limits of its decoder.
 
 use lictor_agent::malformed::{DECODERS, Decoder, Verdict, judge};
+use lictor_harness::checkout;
 use std::fs;
-use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 /// One stored input.
@@ -12,19 +12,17 @@ pub(crate) struct Input {
     pub(crate) bytes: Vec<u8>,
 }
 
-fn folder(decoder: &Decoder) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/malformed/corpus").join(decoder.name)
-}
+const CORPUS: &str = "agent/tests/malformed/corpus/";
 
 /// A decoder's corpus, by name.
 pub(crate) fn inputs(decoder: &Decoder) -> Vec<Input> {
     let mut inputs = Vec::new();
     for kind in ["good", "bad"] {
-        let folder = folder(decoder).join(kind);
-        for entry in fs::read_dir(&folder).unwrap_or_else(|error| panic!("{}: {error}", folder.display())) {
-            let path = entry.unwrap().path();
-            let name = format!("{}/{kind}/{}", decoder.name, path.file_name().unwrap().to_str().unwrap());
-            inputs.push(Input { name, good: kind == "good", bytes: fs::read(path).unwrap() });
+        let paths = checkout::files(&format!("{CORPUS}{}/{kind}/", decoder.name));
+        assert!(!paths.is_empty(), "add an input in {CORPUS}{}/{kind} to Git", decoder.name);
+        for path in paths {
+            let name = path.strip_prefix(CORPUS).unwrap().to_owned();
+            inputs.push(Input { name, good: kind == "good", bytes: fs::read(checkout::root().join(path)).unwrap() });
         }
     }
     inputs.sort_by(|a, b| a.name.cmp(&b.name));
@@ -81,7 +79,7 @@ fn what_the_encoders_write_is_stored() {
     let store = std::env::var_os("STORE_SEEDS").is_some();
     for decoder in DECODERS {
         for (name, bytes) in (decoder.seeds)() {
-            let path = folder(decoder).join("good").join(format!("{name}.bin"));
+            let path = checkout::root().join(format!("{CORPUS}{}/good/{name}.bin", decoder.name));
             if store && fs::read(&path).ok().as_ref() != Some(&bytes) {
                 assert!(!path.exists(), "{} holds an older form: keep it under another name", path.display());
                 fs::create_dir_all(path.parent().unwrap()).unwrap();

@@ -2,6 +2,7 @@
 //! routes that exist.
 
 use crate::{check, root};
+use lictor_harness::checkout;
 use std::fs;
 use std::path::Path;
 
@@ -22,25 +23,8 @@ const BANNED: &[&str] = &[
 
 /// Every file of `ui/` except hidden ones, as (path within it, text).
 fn files() -> Vec<(String, String)> {
-    let ui = root().join("ui");
-    let mut files = Vec::new();
-    let mut folders = vec![ui.clone()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder).unwrap() {
-            let path = entry.unwrap().path();
-            if path.file_name().unwrap().to_str().unwrap().starts_with('.') {
-                continue;
-            }
-            if path.is_dir() {
-                folders.push(path);
-            } else {
-                let name = path.strip_prefix(&ui).unwrap().to_str().unwrap().to_owned();
-                files.push((name, fs::read_to_string(path).unwrap()));
-            }
-        }
-    }
-    files.sort();
-    files
+    let visible = checkout::files("ui/").into_iter().filter(|path| !path.contains("/."));
+    visible.map(|path| (path.strip_prefix("ui/").unwrap().to_owned(), checkout::read(path))).collect()
 }
 
 fn is_module(name: &str) -> bool {
@@ -86,10 +70,9 @@ fn the_page_loads_nothing_from_outside() {
 
 #[test]
 fn the_page_asks_only_for_what_the_agent_has() {
-    let tables = fs::read_dir(root().join("agent/api/src/http/routes")).unwrap().map(|entry| entry.unwrap().path());
+    let tables = checkout::files("agent/api/src/http/routes").into_iter();
     // `find.rs` has no routes, and its paths would match too much.
-    let tables = tables.filter(|path| !path.ends_with("find.rs")).chain([root().join("agent/api/src/http/routes.rs")]);
-    let routes: String = tables.map(|path| fs::read_to_string(path).unwrap()).collect();
+    let routes: String = tables.filter(|path| !path.ends_with("/find.rs")).map(checkout::read).collect();
     let patterns: Vec<&str> = routes.split("\"/v1/").skip(1).filter_map(|rest| rest.split('"').next()).collect();
     assert!(patterns.len() > 100, "the routes are where they are looked for");
     // Up to where something is filled in.

@@ -5,6 +5,7 @@
 //! and otherwise on the machine's own ports if these are free. Linux only, because the tour uses all of 127.0.0.0/8.
 
 use crate::cluster::LICTOR;
+use lictor_harness::checkout;
 use lictor_harness::namespace::unshare;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
@@ -84,10 +85,7 @@ fn top() -> PathBuf {
 
 /// The paths of all pages.
 fn pages() -> Vec<String> {
-    let docs = ["docs", "docs/reference"].into_iter().flat_map(|directory| {
-        let entries = fs::read_dir(top().join(directory)).unwrap();
-        entries.map(move |entry| format!("{directory}/{}", entry.unwrap().file_name().into_string().unwrap()))
-    });
+    let docs = checkout::files("docs/").into_iter().map(str::to_owned);
     let docs = docs.filter(|path| Path::new(path).extension().is_some_and(|extension| extension == "md"));
     let mut pages: Vec<String> = docs.chain(["README.md".to_owned()]).collect();
     pages.sort();

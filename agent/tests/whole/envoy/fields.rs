@@ -1,9 +1,9 @@
 //! What each field of a config entry means for access, by the table in `fields.txt`.
 
 use super::*;
+use lictor_harness::checkout;
 use regex_lite::Regex;
 use std::collections::BTreeSet;
-use std::path::Path;
 
 /// Documents in the same files that are no part of an entry.
 const OTHER_TYPES: [&str; 4] = ["GatewayService", "Proxy", "ExposedChecks", "Upstream"];
@@ -19,9 +19,8 @@ fn rows() -> impl Iterator<Item = (&'static str, &'static str, Option<Value>)> {
 
 #[test]
 fn every_field_has_a_row() {
-    let mesh = Path::new(env!("CARGO_MANIFEST_DIR")).join("../catalog/src/mesh");
-    let files = mesh.join("entry").read_dir().unwrap().map(|file| file.unwrap().path()).chain([mesh.join("proxy.rs")]);
-    let source: String = files.map(|path| std::fs::read_to_string(path).unwrap()).collect();
+    let files = checkout::files("catalog/src/mesh/entry/").into_iter().chain(["catalog/src/mesh/proxy.rs"]);
+    let source: String = files.map(checkout::read).collect();
     let mut declared = BTreeSet::new();
     let mut name = "";
     for found in Regex::new(r#"(?m)^ {4}(\w+) \{$|^ {8}\w+: .* = "(\w+)""#).unwrap().captures_iter(&source) {

@@ -3,10 +3,10 @@
 use super::{Site, browser, disabled, inspect, rows_begin_with};
 use crate::browser::Browser;
 use crate::cluster::Cluster;
+use lictor_harness::checkout;
 use nix::sys::signal::Signal;
 use serde_json::json;
 use std::collections::BTreeSet;
-use std::path::Path;
 
 /// A shop in which one certificate has expired and one disk is nearly full, and three servers.
 async fn shop(cluster: &Cluster) -> Site<'_> {
@@ -176,27 +176,20 @@ async fn the_page_reads_fields_that_the_api_has_and_no_other_page_writes() {
     let document = cluster.get(agent, "/v1/openapi.json").await.unwrap().1;
     // A property access, or a property of a JSDoc type.
     let field = regex_lite::Regex::new(r"(?:[\w)\]?]\.|@property \{.*\} \[?)([A-Z]\w+)").unwrap();
-    let ui = contents("../ui");
+    let ui = contents("ui/");
     let mut fields: BTreeSet<&str> = field.captures_iter(&ui).map(|found| found.get(1).unwrap().as_str()).collect();
     // The document has no schema for the events of a stream or for a chain's envelope, and the others are JavaScript's own.
     let exempt = ["Watch", "Row", "Rows", "Chain", "Collator", "ListFormat", "MAX_SAFE_INTEGER", "MAX_VALUE"];
     // Nor has it one for the documents of the mesh, whose keys the catalog declares.
-    let mesh = contents("../catalog/src/mesh");
+    let mesh = contents("catalog/src/mesh/");
     let is_known = |name: &str| document.contains(&format!("\"{name}\":")) || mesh.contains(&format!(" = \"{name}\""));
     fields.retain(|name| !exempt.contains(name) && !is_known(name));
     assert!(fields.is_empty(), "the API lacks the fields {fields:?}");
 }
 
-/// The text of all files below a directory, which is relative to this package.
+/// The text of all files below a directory, by its path from the top.
 fn contents(directory: &str) -> String {
-    let mut text = String::new();
-    let mut paths = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join(directory)];
-    while let Some(path) = paths.pop() {
-        if path.is_dir() {
-            paths.extend(std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
-        } else {
-            text += &std::fs::read_to_string(path).unwrap();
-        }
-    }
-    text
+    let files = checkout::files(directory);
+    assert!(!files.is_empty(), "{directory} has no files");
+    files.into_iter().map(checkout::read).collect()
 }
