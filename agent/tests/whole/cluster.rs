@@ -49,7 +49,8 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Cluster {
     pub fn new() -> Self {
-        Self(harness::Cluster::of(LICTOR.into()).unwrap())
+        let program = std::env::var_os("LICTOR_AGENT_BINARY").unwrap_or_else(|| LICTOR.into());
+        Self(harness::Cluster::of(program.into()).unwrap())
     }
 
     /// Starts an agent on `host` with these additional arguments. It keeps its directory when it is started again.
@@ -59,11 +60,16 @@ impl Cluster {
 
     /// As [`Cluster::agent`], through a command that replaces itself with its arguments.
     pub fn agent_within(&self, wrapper: &[&str], host: u8, name: &str, args: &[&str]) -> Agent {
-        let owned = |words: &[&str]| words.iter().map(|&word| word.to_owned()).collect::<Vec<_>>();
-        let args = [&["-log-level=debug"], args].concat();
-        let mut agent = Agent(self.describe(&owned(wrapper), host, name, &owned(&args)));
+        let mut agent = self.unstarted(wrapper, host, name, args);
         agent.start();
         agent
+    }
+
+    /// As [`Cluster::agent_within`], but not started yet.
+    pub fn unstarted(&self, wrapper: &[&str], host: u8, name: &str, args: &[&str]) -> Agent {
+        let owned = |words: &[&str]| words.iter().map(|&word| word.to_owned()).collect::<Vec<_>>();
+        let args = [&["-log-level=debug"], args].concat();
+        Agent(self.describe(&owned(wrapper), host, name, &owned(&args)))
     }
 
     /// One of three servers, which use hosts 1 to 3.
@@ -161,6 +167,10 @@ impl Agent {
     /// Waits until the agent stops by itself.
     pub async fn ended(&mut self) -> ExitStatus {
         until("its end", async || self.0.ended()).await
+    }
+
+    pub fn has_ended(&mut self) -> bool {
+        self.0.ended().is_some()
     }
 
     pub fn log(&self) -> String {

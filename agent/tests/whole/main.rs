@@ -1,5 +1,6 @@
 //! The whole binary over real sockets and a real disk, at its default ports on addresses of 127.0.0.0/8.
 //! `LICTOR_CONSENSUS=paxos` runs all of it with the other engine.
+//! `LICTOR_AGENT_BINARY` gives the absolute path of another program for the agents, such as an earlier release.
 #![expect(unreachable_pub, reason = "a test binary has no outside")]
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -67,6 +68,7 @@ mod prepared;
 mod production;
 mod registry;
 mod relay;
+mod released_data;
 mod released_host;
 mod reload;
 mod rename;
