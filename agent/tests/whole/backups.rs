@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 
 /// As in the manual.
-const RULES: &str = r#"
+pub const RULES: &str = r#"
     acl = "write"
     key "consul-snapshot/lock" { policy = "write" }
     session_prefix "" { policy = "write" }
@@ -66,7 +66,7 @@ impl Drop for Saver {
 }
 
 /// The snapshots in a directory, oldest first.
-fn snapshots(dir: &Path) -> Vec<PathBuf> {
+pub fn snapshots(dir: &Path) -> Vec<PathBuf> {
     let paths = fs::read_dir(dir).into_iter().flatten().map(|entry| entry.unwrap().path());
     let mut paths: Vec<_> = paths.filter(|path| path.extension().is_some_and(|end| end == "snap")).collect();
     paths.sort();

@@ -10,7 +10,30 @@ use std::path::PathBuf;
 use tokio::net::TcpListener;
 use tokio::process::{Child, Command};
 
-const RULES: &str = r#"service_prefix "web" { policy = "write" }"#;
+pub const RULES: &str = r#"service_prefix "web" { policy = "write" }"#;
+
+/// An inspection. `name` is also the ID of the container and of its instance.
+pub fn container(name: &str, service: &str, port: u16) -> Value {
+    let labels = json!({"SERVICE_NAME": service, "SERVICE_ID": name});
+    json!({"Id": name, "Name": format!("/{name}"), "State": {"Status": "running"},
+           "Config": {"Labels": labels, "Env": ["SERVICE_PASSWORD=hunter2"], "StopTimeout": 3600},
+           "NetworkSettings": {"Ports": {"80/tcp": [{"HostIp": "0.0.0.0", "HostPort": port.to_string()}]}}})
+}
+
+/// Every subscription gets `event`, and then ends.
+pub fn serve(engine: &StandIn, containers: Vec<Value>, event: Option<Value>) {
+    engine.serve(move |request| match request.path.split('/').collect::<Vec<_>>()[1..] {
+        ["events"] => (200, event.iter().map(|event| format!("{event}\n")).collect()),
+        ["containers", "json"] => {
+            (200, Value::from_iter(containers.iter().map(|container| json!({"Id": container["Id"]}))).to_string())
+        }
+        ["containers", id, "json"] => match containers.iter().find(|container| container["Id"] == id) {
+            Some(container) => (200, container.to_string()),
+            None => (404, json!({"message": format!("No such container: {id}")}).to_string()),
+        },
+        _ => (200, String::new()),
+    });
+}
 
 struct Host {
     agent: Agent,
@@ -37,27 +60,12 @@ impl Host {
         self.agent.dir.with_file_name(name)
     }
 
-    /// An inspection. `name` is also the ID of the container and of its instance.
     fn container(&self, name: &str, service: &str) -> Value {
-        let labels = json!({"SERVICE_NAME": service, "SERVICE_ID": name});
-        json!({"Id": name, "Name": format!("/{name}"), "State": {"Status": "running"},
-               "Config": {"Labels": labels, "Env": ["SERVICE_PASSWORD=hunter2"], "StopTimeout": 3600},
-               "NetworkSettings": {"Ports": {"80/tcp": [{"HostIp": "0.0.0.0", "HostPort": self.port.to_string()}]}}})
+        container(name, service, self.port)
     }
 
-    /// Every subscription gets `event`, and then ends.
     fn serve(&self, containers: Vec<Value>, event: Option<Value>) {
-        self.engine.serve(move |request| match request.path.split('/').collect::<Vec<_>>()[1..] {
-            ["events"] => (200, event.iter().map(|event| format!("{event}\n")).collect()),
-            ["containers", "json"] => {
-                (200, Value::from_iter(containers.iter().map(|container| json!({"Id": container["Id"]}))).to_string())
-            }
-            ["containers", id, "json"] => match containers.iter().find(|container| container["Id"] == id) {
-                Some(container) => (200, container.to_string()),
-                None => (404, json!({"message": format!("No such container: {id}")}).to_string()),
-            },
-            _ => (200, String::new()),
-        });
+        serve(&self.engine, containers, event);
     }
 
     fn command(&self) -> Command {

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
 
-const RULES: &str = r#"
+pub const RULES: &str = r#"
     node "k8s-sync" { policy = "write" }
     session "k8s-sync" { policy = "write" }
     key "lictor-sync/k8s-sync" { policy = "write" }
@@ -51,7 +51,7 @@ impl Syncer {
     }
 }
 
-fn slice(service: &str, port: u16) -> Value {
+pub fn slice(service: &str, port: u16) -> Value {
     let labels = json!({"kubernetes.io/service-name": service});
     json!({"metadata": {"namespace": "shop", "name": service, "resourceVersion": "2", "labels": labels},
            "addressType": "IPv4", "ports": [{"name": "http", "port": port}], "endpoints": [{"addresses": ["10.0.0.1"], "zone": "a"}]})
@@ -59,7 +59,7 @@ fn slice(service: &str, port: u16) -> Value {
 
 /// Lists one object on each page, with `web` at this port. Every watch of slices gets `event`.
 /// The API server's own Service is recreated with each port.
-fn serve(api: &StandIn, cluster: &'static str, port: u16, event: Option<Value>) {
+pub fn serve(api: &StandIn, cluster: &'static str, port: u16, event: Option<Value>) {
     let service = |(namespace, name)| json!({"metadata": {"namespace": namespace, "name": name, "uid": port.to_string()}, "spec": {"ports": [{"name": "http", "port": 80}]}});
     let services = [("default", "kubernetes"), ("shop", "db"), ("shop", "web")].map(service).to_vec();
     let slices = vec![slice("db", 1), slice("web", port)];

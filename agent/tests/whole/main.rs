@@ -28,6 +28,7 @@ mod debug;
 mod dev;
 mod dig;
 mod discovery;
+mod disruptions;
 mod docker;
 mod doctor;
 mod drain;

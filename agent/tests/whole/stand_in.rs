@@ -42,6 +42,7 @@ struct State {
 /// Serves until the test's runtime ends.
 pub struct StandIn {
     pub url: String,
+    pub port: u16,
     state: Arc<Mutex<State>>,
 }
 
@@ -49,6 +50,7 @@ impl StandIn {
     /// With `tls`, a directory that holds `certificate.pem` and `key.pem`, it serves HTTPS.
     pub async fn start(ip: Ipv4Addr, tls: Option<&Path>) -> Self {
         let listener = TcpListener::bind((ip, 0)).await.unwrap();
+        let port = listener.local_addr().unwrap().port();
         let url = format!("http{}://{}", if tls.is_some() { "s" } else { "" }, listener.local_addr().unwrap());
         let state = Arc::new(Mutex::new(State { handler: Box::new(|_| (404, String::new())), requests: Vec::new() }));
         let shared = Arc::clone(&state);
@@ -65,7 +67,7 @@ impl StandIn {
                 });
             }
         });
-        Self { url, state }
+        Self { url, port, state }
     }
 
     pub fn serve(&self, handler: impl Fn(&Request) -> (u16, String) + Send + 'static) {
