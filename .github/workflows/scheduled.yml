@@ -1,0 +1,101 @@
+# The scripts of .ci/ that the gate omits. CONTRIBUTING.md says what each tests.
+on:
+  schedule:
+    - cron: "17 3 * * 0"
+  workflow_dispatch:
+permissions:
+  contents: read
+jobs:
+  script:
+    name: ${{ matrix.script }}
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - script: api
+          - script: seeds
+          - script: drills
+          - script: diagrams
+            packages: chromium npm
+          - script: windows
+            packages: gcc-mingw-w64-x86-64-win32 wine wine64
+            prepare: rustup target add x86_64-pc-windows-gnu
+          - script: bridge
+            binary: true
+          - script: by-name
+            binary: true
+            go: true
+            packages: default-jdk-headless maven nginx-light npm tinyproxy-bin
+          - script: clouds
+            binary: true
+          - script: docker
+            binary: true
+            packages: aardvark-dns buildah busybox-static containerd debootstrap docker.io iptables netavark podman runc tini
+            prepare: cargo build --release --locked --package lictor-dist
+          - script: failover
+            binary: true
+            packages: postgresql redis-server
+          - script: failover-managers
+            binary: true
+            packages: etcd-server patroni postgresql python3-etcd redis-server
+          - script: health
+            binary: true
+            packages: mariadb-server pgbouncer postgresql redis-server
+          - script: kubernetes
+            binary: true
+          - script: mesh-limits
+            binary: true
+          - script: orchestrators
+            binary: true
+          # The gate skips it without root.
+          - script: production
+            binary: true
+          - script: recipes
+            binary: true
+            go: true
+            packages: default-jdk-headless haproxy maven npm
+            prepare: rustup component add clippy rustfmt
+          - script: arm64
+            packages: gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static
+            prepare: rustup target add aarch64-unknown-linux-gnu && dist/build x86_64 aarch64
+          - script: image
+            packages: aardvark-dns buildah debootstrap iptables netavark podman runc
+            prepare: dist/build
+          - script: systemd
+            packages: debootstrap systemd-container
+            prepare: dist/build
+    runs-on: ubuntu-latest
+    # The scripts are written for Debian's packages, and create namespaces as root.
+    container:
+      image: rust:bookworm
+      options: --privileged --init
+    timeout-minutes: 240
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - name: Install the tools
+        env:
+          DEBIAN_FRONTEND: noninteractive
+        run: |
+          apt-get update -q
+          apt-get install -qy --no-install-recommends dnsutils iproute2 jq nftables python3-venv ${{ matrix.packages }}
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v4
+        with:
+          # Earlier releases are built from their commits.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - if: matrix.go
+        uses: actions/setup-go@v5
+        with:
+          go-version: stable
+          cache: false
+      - if: matrix.prepare
+        run: ${{ matrix.prepare }}
+      - if: matrix.binary
+        run: cargo build --release --locked --bin lictor
+      - run: .ci/${{ matrix.script }} ${{ matrix.binary && 'target/release/lictor' || '' }}
