@@ -52,7 +52,7 @@ fn paths(text: &str) -> impl Iterator<Item = &str> {
 
 /// Every page for readers, as (path from the top, text).
 fn pages() -> Vec<(String, String)> {
-    let folders = ["", ".github", "agent/harness", "docs", "docs/reference", "examples"];
+    let folders = ["", ".github", "agent/harness", "agent/tests/released", "docs", "docs/reference", "examples"];
     let is_listed = |name: &str| folders.contains(&name.rsplit_once('/').map_or("", |(folder, _)| folder));
     let pages = checkout::files("").into_iter().filter(|name| name.ends_with(".md") && is_listed(name));
     pages.map(|name| (name.to_owned(), checkout::read(name))).collect()
@@ -115,6 +115,14 @@ fn the_index_lists_every_page() {
     let names = pages().into_iter().filter_map(|(name, _)| name.strip_prefix("docs/").map(str::to_owned));
     let missing = names.filter(|name| name != "README.md" && !index.contains(&format!("]({name})")));
     check("add these to docs/README.md:", &Vec::from_iter(missing));
+}
+
+#[test]
+fn contributing_lists_every_script() {
+    let page = checkout::read(".github/CONTRIBUTING.md");
+    let scripts = checkout::files(".ci/").into_iter().filter(|path| path.matches('/').count() == 1);
+    let missing = scripts.filter(|path| !['`', ' '].iter().any(|end| page.contains(&format!("\n| `{path}{end}"))));
+    check("add these to the scripts in .github/CONTRIBUTING.md:", &Vec::from_iter(missing.map(str::to_owned)));
 }
 
 #[test]
