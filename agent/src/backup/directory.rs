@@ -101,7 +101,8 @@ mod tests {
 
     #[test]
     fn only_own_files_are_removed_and_the_last_saved_stays() {
-        let root = std::env::temp_dir().join(format!("lictor-directory-{}", std::process::id()));
+        let parent = tempfile::tempdir().unwrap();
+        let root = parent.path().join("backups");
         let directory = Directory::new(&root);
         directory.probe(1).unwrap();
         let foreign = ["consul-0000000000000000001.snap", "lictor-0000000000000000001.snap.gz", "lictor-1.snap"];
@@ -119,6 +120,5 @@ mod tests {
         names.sort();
         let own = ["lictor-0000000000007000000.snap", "lictor-0000000000007000001.snap", &partial(9)];
         assert_eq!(names, [foreign[0], foreign[1], own[0], own[1], own[2], foreign[2]]);
-        fs::remove_dir_all(root).unwrap();
     }
 }

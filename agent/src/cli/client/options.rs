@@ -386,7 +386,7 @@ pub(super) mod tests {
 
     #[test]
     fn a_token_file_may_be_as_powershell_writes_it() {
-        let path = std::env::temp_dir().join(format!("lictor-token-{}", std::process::id()));
+        let path = tempfile::NamedTempFile::new().unwrap().into_temp_path();
         for saved in [&b"ab\n"[..], b"\xef\xbb\xbfab\r\n", b"\xff\xfea\0b\0\r\0\n\0"] {
             std::fs::write(&path, saved).unwrap();
             assert_eq!(read_token("-token-file", &path).unwrap(), "ab");
@@ -394,6 +394,5 @@ pub(super) mod tests {
         std::fs::write(&path, "\r\n").unwrap();
         let options = options_of(&[&format!("--token-file={}", path.display())], &[]).unwrap();
         assert!(options.warnings.concat().ends_with("since it is empty"), "{:?}", options.warnings);
-        std::fs::remove_file(path).unwrap();
     }
 }

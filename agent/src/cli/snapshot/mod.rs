@@ -284,9 +284,8 @@ mod tests {
 
     #[test]
     fn a_snapshot_goes_where_a_link_leads_and_takes_the_place_of_files_alone() {
-        let root = std::env::temp_dir().join(format!("lictor-target-{}", std::process::id()));
-        std::fs::create_dir_all(&root).expect("made");
-        let root = std::fs::canonicalize(root).expect("there");
+        let directory = tempfile::tempdir().expect("made");
+        let root = std::fs::canonicalize(&directory).expect("there");
         let at = |name: &str| root.join(name);
         std::fs::write(at("old"), "").expect("written");
         symlink("old", at("link")).expect("linked");
@@ -303,6 +302,5 @@ mod tests {
         assert!(refused(root.clone()).ends_with("it is a directory; give the name of a file in it"));
         assert!(refused(PathBuf::from("-")).ends_with("one of this name is ./-"));
         assert!(regular(&at("pipe")).is_err(), "a pipe is refused without waiting");
-        std::fs::remove_dir_all(root).expect("removed");
     }
 }

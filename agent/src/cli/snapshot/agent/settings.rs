@@ -256,13 +256,12 @@ fn key(text: &str) -> Result<String, String> {
 mod tests {
     use super::*;
 
-    fn read(name: &str, config: &str, flags: &[&str]) -> Result<Settings, String> {
-        let path = std::env::temp_dir().join(format!("lictor-saver-{}-{name}.hcl", std::process::id()));
+    fn read(config: &str, flags: &[&str]) -> Result<Settings, String> {
+        let path = tempfile::NamedTempFile::with_suffix(".hcl").unwrap().into_temp_path();
         std::fs::write(&path, config).unwrap();
         let file = format!("--config-file={}", path.display());
         let matches = arguments(Command::new("agent")).get_matches_from([&["agent", &file], flags].concat());
         let settings = RawSettings::read(&matches).and_then(|given| Settings::new(&given));
-        std::fs::remove_file(path).unwrap();
         settings.map_err(|error| error.to_string())
     }
 
@@ -272,7 +271,7 @@ mod tests {
             "snapshot": {"interval": "5m", "retain": 7, "stale": true},
             "backup_destinations": {"local_storage": [{"path": "/b/"}],
                 "aws_storage": [{"s3_bucket": "", "s3_key_prefix": "consul-snapshot", "s3_force_path_style": false}]}}}"#;
-        let settings = read("merged", config, &["--retain=2", "--stale=false"]).unwrap();
+        let settings = read(config, &["--retain=2", "--stale=false"]).unwrap();
         assert_eq!((settings.interval.as_secs(), settings.retain, settings.stale), (300, 2, false));
         assert_eq!((settings.path.to_str(), settings.lock_key.as_str()), (Some("/b"), "consul-snapshot/lock"));
     }
@@ -288,9 +287,9 @@ mod tests {
             (r#"snapshot { interval = "1ms" }"#, "snapshot.interval: must be at least 1s"),
             ("snapshot { retain = -1 }", "snapshot.retain: \"-1\" is not a whole number"),
         ] {
-            let error = read("refused", &format!("snapshot_agent {{ {block} }}"), &[]).unwrap_err();
+            let error = read(&format!("snapshot_agent {{ {block} }}"), &[]).unwrap_err();
             assert!(error.contains(expected) && !error.contains("hidden"), "{error}");
         }
-        assert!(read("none", "server = true", &[]).unwrap_err().starts_with("no configuration file has"));
+        assert!(read("server = true", &[]).unwrap_err().starts_with("no configuration file has"));
     }
 }
