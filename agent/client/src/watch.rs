@@ -107,3 +107,65 @@ impl<A: Agent> Watch<A> {
         is_recovering
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt as _;
+    use std::cell::{Cell, RefCell};
+    use std::collections::VecDeque;
+
+    /// Responds with one status, index and body after the other. Its clock advances only by sleeping.
+    #[derive(Default)]
+    struct Script {
+        responses: RefCell<VecDeque<(u16, u64, &'static str)>>,
+        queries: RefCell<Vec<String>>,
+        now: Cell<Instant>,
+    }
+
+    impl Script {
+        fn new(responses: impl Into<VecDeque<(u16, u64, &'static str)>>) -> Self {
+            Self { responses: RefCell::new(responses.into()), ..Self::default() }
+        }
+    }
+
+    impl Agent for Script {
+        async fn send(&self, request: Request) -> Result<Response, ClientError> {
+            let query = Vec::from_iter(request.query.iter().map(|(key, value)| format!("{key}={value}")));
+            self.queries.borrow_mut().push(query.join(" "));
+            let (status, index, body) = self.responses.borrow_mut().pop_front().unwrap();
+            Ok(Response::new(status, http::HeaderMap::new(), body).with_header("x-consul-index", &index.to_string()))
+        }
+
+        fn now(&self) -> Instant {
+            self.now.get()
+        }
+
+        async fn sleep(&self, span: Duration) {
+            self.now.set(self.now() + span);
+        }
+    }
+
+    #[test]
+    fn a_query_blocks_on_the_last_index_except_after_an_error() {
+        let script =
+            Script::new([(200, 9, "1"), (200, 2, "1"), (429, 0, ""), (200, 3, "{"), (200, 4, "1"), (200, 4, "1")]);
+        let mut watch = Watch::new(&script, "5s", Backoff::new(RECOVERY_TIME, RECOVERY_TIME));
+        let mut next = || watch.next(Request::get("/"), |response| response.success()?.json::<u8>()).now_or_never();
+        assert_eq!([(); 6].map(|()| next().unwrap().is_ok()), [true, true, false, false, true, true]);
+        assert_eq!(script.queries.take(), ["", "index=9 wait=5s", "index=2 wait=5s", "", "", "index=4 wait=5s"]);
+        assert!(script.now() >= Instant(0) + RECOVERY_TIME, "each error causes a backoff");
+    }
+
+    #[test]
+    fn an_empty_list_is_polled_for_a_limited_time_after_a_restore() {
+        let script = Script::new([]);
+        let mut watch = Watch::new(&script, "5s", Backoff::new(RECOVERY_TIME, RECOVERY_TIME));
+        watch.set_index(Some(9));
+        assert!(!watch.retry_if_recovering());
+        watch.set_index(Some(2));
+        assert!(watch.retry_if_recovering() && watch.index().is_none());
+        script.sleep(RECOVERY_TIME).now_or_never();
+        assert!(!watch.retry_if_recovering());
+    }
+}
