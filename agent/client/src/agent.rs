@@ -1,7 +1,7 @@
 //! The transport and the clock of a client.
 
 use crate::{ClientError, Request, Response};
-use futures_util::future::{FutureExt as _, select};
+use futures_util::future::select;
 use lictor_base::time::Instant;
 use std::pin::pin;
 use std::time::Duration;
@@ -52,13 +52,7 @@ impl<A: Agent> Agent for &A {
     }
 }
 
-/// The output of `future`, or `None` if that takes longer than `limit`. If both are ready, as after the machine was
-/// suspended, the limit applies.
-pub async fn timeout<T>(agent: &impl Agent, limit: Duration, future: impl Future<Output = T>) -> Option<T> {
-    race(agent.sleep(limit).map(|()| None), future.map(Some)).await
-}
-
 /// The output that is ready first, with a preference for `first`.
-pub(crate) async fn race<T>(first: impl Future<Output = T>, second: impl Future<Output = T>) -> T {
+pub async fn race<T>(first: impl Future<Output = T>, second: impl Future<Output = T>) -> T {
     select(pin!(first), pin!(second)).await.factor_first().0
 }

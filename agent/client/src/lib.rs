@@ -12,7 +12,7 @@ mod response;
 pub mod rows;
 mod watch;
 
-pub use agent::{Agent, Download, TIMEOUT, timeout};
+pub use agent::{Agent, Download, TIMEOUT, race};
 pub use endpoints::{authorize, check_update, knows_leader};
 pub use error::{ClientError, ErrorKind};
 pub use problems::ProblemLog;

@@ -16,7 +16,7 @@ pub struct Watch<A> {
     cursor: Cursor,
     /// A service of the agent blocks on this instead of an index.
     hash: Option<String>,
-    wait: &'static str,
+    pub(crate) wait: &'static str,
     min_delay: Duration,
     recovery_end: Instant,
 }
@@ -84,10 +84,6 @@ impl<A: Agent> Watch<A> {
         }
     }
 
-    pub(crate) const fn set_wait(&mut self, wait: &'static str) {
-        self.wait = wait;
-    }
-
     /// The time until the next query.
     pub fn delay(&self) -> Duration {
         self.cursor.delay().max(self.min_delay)
@@ -105,6 +101,10 @@ impl<A: Agent> Watch<A> {
             self.set_index(None);
         }
         is_recovering
+    }
+
+    pub const fn end_recovery(&mut self) {
+        self.recovery_end = Instant(0);
     }
 }
 

@@ -74,6 +74,7 @@ fn an_empty_list_is_believed_late_after_an_outage_or_a_restore() {
     assert_eq!(watched(&[(200, 5, &[1]), (200, 6, &[])]).0, [Some(1), Some(0)]);
     assert_eq!(watched(&[(200, 5, &[1]), (0, 0, &[]), (200, 6, &[]), (200, 7, &[1])]).0, [Some(1)]);
     assert_eq!(watched(&[(200, 5, &[1]), (200, 2, &[]), (200, 3, &[1])]).0, [Some(1)]);
+    assert_eq!(watched(&[(200, 5, &[1]), (0, 0, &[]), (200, 6, &[1]), (200, 7, &[])]).0, [Some(1), Some(0)]);
     let mut long: Vec<(u16, u64, &[u16])> = vec![(200, 5, &[1]), (0, 0, &[])];
     long.resize(30, (200, 6, &[]));
     assert_eq!(watched(&long).0, [Some(1), Some(0)]);

@@ -3,9 +3,10 @@
 use crate::buckets::Buckets;
 use crate::data::Data;
 use crate::resource::Resource;
+use futures_util::FutureExt as _;
 use futures_util::stream::{self, Stream};
 use lictor_base::backoff::Backoff;
-use lictor_client::{Agent, ClientError, ProblemLog, Response, Watch, knows_leader, timeout};
+use lictor_client::{Agent, ClientError, ProblemLog, Response, Watch, knows_leader, race};
 use std::time::Duration;
 
 const WAIT: &str = "50s";
@@ -66,9 +67,9 @@ impl State {
         if !self.is_waiting_for_wan() {
             return watch.next(request, |response| self.decode(response)).await;
         }
-        let result = timeout(watch.agent(), WAN_TIMEOUT, Box::pin(watch.agent().send(request))).await;
-        let timed_out = || Err(ClientError::Unavailable(format!("there is no response after {WAN_TIMEOUT:?}")));
-        watch.record(result.unwrap_or_else(timed_out), |response| self.decode(response))
+        let timed_out = |()| Err(ClientError::Unavailable(format!("there is no response after {WAN_TIMEOUT:?}")));
+        let result = race(Box::pin(watch.agent().send(request)), watch.agent().sleep(WAN_TIMEOUT).map(timed_out)).await;
+        watch.record(result, |response| self.decode(response))
     }
 
     /// A client outside the mesh can start without a leader. Later reads need one, so that they never go back in time.
@@ -128,6 +129,7 @@ impl State {
         if is_emptied && watch.retry_if_recovering() {
             return None;
         }
+        watch.end_recovery();
         watch.postpone(match (&self.resource, &data) {
             (Resource::MeshGateways(_), Data::Names(names)) if !names.is_empty() => GATEWAY_NAMES_INTERVAL,
             (Resource::Query(..) | Resource::Datacenters | Resource::MeshGateways(_), _) => SLOW_POLL_INTERVAL,

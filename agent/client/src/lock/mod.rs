@@ -5,8 +5,7 @@ mod slots;
 
 pub use slots::{ConflictError, Slots, clean_prefix};
 
-use crate::agent::race;
-use crate::{Agent, ClientError, Request, Response, Watch, timeout};
+use crate::{Agent, ClientError, Request, Response, Watch, race};
 use futures_util::FutureExt as _;
 use lictor_base::backoff::Backoff;
 use lictor_base::time::{Instant, format_duration};
@@ -131,11 +130,11 @@ impl<'a, A: Agent> Lock<'a, A> {
     async fn keep_alive(&self) -> LockError {
         loop {
             let remaining = (self.renewed_at.get() + TTL).since(self.agent.now());
-            let renewal = self.renew(remaining.saturating_sub(TTL / 2));
-            match timeout(self.agent, remaining, renewal).await {
-                Some(Ok(sent_at)) => self.renewed_at.set(sent_at),
-                Some(Err(error)) => return error,
-                None => return LockError::SessionUnconfirmed,
+            let expiry = self.agent.sleep(remaining).map(|()| Err(LockError::SessionUnconfirmed));
+            // After the process was stopped, both are ready at once, and the expiry takes precedence.
+            match race(expiry, self.renew(remaining.saturating_sub(TTL / 2))).await {
+                Ok(sent_at) => self.renewed_at.set(sent_at),
+                Err(error) => return error,
             }
         }
     }
@@ -169,7 +168,7 @@ impl<'a, A: Agent> Lock<'a, A> {
         let mut watch = Watch::new(self.agent, WAIT, NO_BACKOFF);
         loop {
             let state = self.read_state(&mut watch).await?;
-            watch.set_wait(WAIT);
+            watch.wait = WAIT;
             observe(state.value());
             // An earlier request may have taken the slot although its response was lost.
             if self.slots.is_held(&state) {
@@ -179,7 +178,7 @@ impl<'a, A: Agent> Lock<'a, A> {
                 if self.write(self.slots.take(&state)).await? {
                     return self.sequencer().await;
                 }
-                watch.set_wait(WAIT_REFUSED);
+                watch.wait = WAIT_REFUSED;
             }
         }
     }
@@ -231,7 +230,7 @@ impl<'a, A: Agent> Lock<'a, A> {
     /// Releases the slot if it is held, and destroys the session. Returns whether the lock's key was removed too,
     /// because it was unused.
     pub async fn release(self) -> Result<bool, LockError> {
-        timeout(self.agent, TTL, self.release_and_destroy()).await.unwrap_or(Err(LockError::Slow))
+        race(self.release_and_destroy(), self.agent.sleep(TTL).map(|()| Err(LockError::Slow))).await
     }
 
     async fn release_and_destroy(&self) -> Result<bool, LockError> {
