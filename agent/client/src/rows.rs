@@ -2,7 +2,7 @@
 
 use lictor_catalog::model::{CheckId, Status};
 use serde::de::IgnoredAny;
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
 
 /// For `deserialize_with`: Go writes an empty list or map as null.
@@ -77,25 +77,23 @@ pub struct TaggedAddress {
     pub port: u16,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-#[non_exhaustive]
+#[derive(Clone, Debug, Default, Hash, PartialEq, Serialize, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
 pub struct Port {
     pub name: String,
     pub port: u16,
+    pub default: bool,
 }
 
-#[derive(Deserialize)]
+#[derive(Clone, Debug, Default, Hash, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-#[non_exhaustive]
 pub struct Weights {
     pub passing: u16,
     pub warning: u16,
 }
 
-#[derive(Default, Deserialize)]
+#[derive(Clone, Debug, Default, Hash, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-#[non_exhaustive]
 pub struct Locality {
     pub region: String,
     pub zone: String,
@@ -119,4 +117,54 @@ pub struct Check {
     pub output: String,
     /// Empty unless the check was written to the catalog directly.
     pub definition: serde_json::Value,
+}
+
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct Pair {
+    pub key: String,
+    /// In Base64.
+    pub value: Option<String>,
+    #[serde(default)]
+    pub flags: u64,
+    pub session: Option<String>,
+    pub create_index: u64,
+    pub modify_index: u64,
+    pub lock_index: u64,
+}
+
+/// Any object of which only the ID is needed.
+#[derive(Deserialize)]
+#[non_exhaustive]
+pub struct ObjectId {
+    #[serde(rename = "ID")]
+    pub id: String,
+}
+
+/// The response of `agent/self`.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct AgentSelf {
+    pub config: AgentConfig,
+    pub member: Member,
+    #[serde(deserialize_with = "nullable")]
+    pub stats: BTreeMap<String, BTreeMap<String, serde_json::Value>>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct AgentConfig {
+    pub datacenter: String,
+    pub node_name: String,
+    pub version: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "PascalCase")]
+#[non_exhaustive]
+pub struct Member {
+    pub addr: String,
 }

@@ -5,8 +5,7 @@ use super::verb::{CommandError, Environment, Output};
 use crate::cli::args::text;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use lictor_client::Request;
-use serde::Deserialize;
-use uuid::Uuid;
+use lictor_client::rows::ObjectId;
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::server_options(command.args([
@@ -16,12 +15,6 @@ pub(crate) fn arguments(command: Command) -> Command {
         text("tag", "REGEX", "With -service: only for nodes where that service has a matching tag"),
         Arg::new("payload").value_name("PAYLOAD").help("Payload of the event").action(ArgAction::Append),
     ]))
-}
-
-#[derive(Deserialize)]
-struct FiredEvent {
-    #[serde(rename = "ID")]
-    id: Uuid,
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
@@ -43,6 +36,6 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let context = || CommandError::context("Error firing event");
     let request = Request::put("/v1/event/fire/").key(name).queries(query).body(body);
     let response = client.send_ok(request).map_err(context())?;
-    let fired: FiredEvent = response.json().map_err(context())?;
+    let fired: ObjectId = response.json().map_err(context())?;
     Ok(Output::line(format_args!("Event ID: {}", fired.id)))
 }

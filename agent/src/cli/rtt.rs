@@ -6,6 +6,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command};
 use client::Client;
 use lictor_catalog::Coordinate;
 use lictor_catalog::model::DIMENSIONS;
+use lictor_client::rows::{AgentConfig, AgentSelf};
 use lictor_config::flags::switch;
 use serde::Deserialize;
 
@@ -44,19 +45,6 @@ struct WireCoordinate {
     height: f64,
 }
 
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Agent {
-    config: Config,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Config {
-    node_name: String,
-    datacenter: String,
-}
-
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let wan = matches.get_one::<bool>("wan") == Some(&true);
     let nodes: Vec<&String> = matches.get_many("nodes").into_iter().flatten().collect();
@@ -91,7 +79,8 @@ fn servers(client: &Client) -> Result<Vec<NodeCoordinate>, client::ClientError> 
 
 fn own_name(client: &Client, wan: bool) -> Result<String, CommandError> {
     let context = CommandError::context("Unable to look up agent info");
-    let Agent { config: Config { node_name, datacenter } } = client.get("/v1/agent/self", &[]).map_err(context)?;
+    let AgentSelf { config: AgentConfig { node_name, datacenter, .. }, .. } =
+        client.get("/v1/agent/self", &[]).map_err(context)?;
     Ok(if wan { format!("{node_name}.{datacenter}") } else { node_name })
 }
 

@@ -10,9 +10,9 @@ use super::verb::{CommandError, Environment, Output};
 use crate::cli::args::text;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use lictor_base::backoff::Backoff;
+use lictor_client::rows::ObjectId;
 use lictor_client::{Request, Response, Watch};
 use lictor_config::flags::switch;
-use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::fmt::Display;
 use std::io::Write as _;
@@ -186,13 +186,8 @@ impl WatchState {
 
     /// The events after the last one that was seen; `None` when there are no new ones.
     fn events(&mut self, response: &Response) -> Result<Option<String>, ClientError> {
-        #[derive(Deserialize)]
-        struct Event {
-            #[serde(rename = "ID")]
-            id: String,
-        }
         let rows: Vec<&RawValue> = response.json()?;
-        let ids: Vec<String> = response.json::<Vec<Event>>()?.into_iter().map(|event| event.id).collect();
+        let ids: Vec<String> = response.json::<Vec<ObjectId>>()?.into_iter().map(|event| event.id).collect();
         let old = ids.iter().position(|id| Some(id) == self.event.as_ref()).map_or(0, |last| last + 1);
         let first = self.payload.is_none();
         if old == rows.len() && !first {

@@ -5,6 +5,7 @@ mod slots;
 
 pub use slots::{ConflictError, Slots, clean_prefix};
 
+use crate::rows::ObjectId;
 use crate::{Agent, ClientError, Request, Response, Watch, race};
 use futures_util::FutureExt as _;
 use lictor_base::backoff::Backoff;
@@ -95,11 +96,6 @@ pub struct Lock<'a, A> {
 impl<'a, A: Agent> Lock<'a, A> {
     /// Creates the session.
     pub async fn open(agent: &'a A, slots: Slots, mut session: Session<'_>, retries: u32) -> Result<Self, ClientError> {
-        #[derive(Deserialize)]
-        #[serde(rename_all = "UPPERCASE")]
-        struct Created {
-            id: String,
-        }
         // A contender's key must not outlive its session.
         if !slots.is_mutex() {
             session.behavior = "delete";
@@ -111,7 +107,7 @@ impl<'a, A: Agent> Lock<'a, A> {
             let remedy = ": a session needs this agent's node in the catalog; for another datacenter, use one of its agents with -http-addr";
             response.body = [&response.body, remedy.as_bytes()].concat().into();
         }
-        let Created { id } = response.success()?.json()?;
+        let ObjectId { id } = response.success()?.json()?;
         Ok(Self { agent, slots: slots.with_session(id), retries, renewed_at })
     }
 

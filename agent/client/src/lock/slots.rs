@@ -7,6 +7,7 @@
 //! contender's key is gone no longer counts.
 
 use crate::Request;
+use crate::rows::Pair;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde::{Deserialize, Serialize};
@@ -27,24 +28,6 @@ pub enum ConflictError {
     Limit { theirs: u32, ours: u32 },
     #[error("lock decoding failed: {key}: {cause}")]
     Value { key: String, cause: String },
-}
-
-/// A key, as returned by the API.
-#[derive(Debug, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-pub(super) struct Row {
-    key: String,
-    value: Option<String>,
-    flags: u64,
-    #[serde(default)]
-    session: Option<String>,
-    modify_index: u64,
-}
-
-impl Row {
-    fn session(&self) -> Option<&str> {
-        self.session.as_deref().filter(|session| !session.is_empty())
-    }
 }
 
 /// The value of a semaphore's `.lock`.
@@ -138,7 +121,7 @@ impl Slots {
     }
 
     /// Decodes the response to [`Slots::read_state`].
-    pub(super) fn read(&self, rows: &[Row]) -> Result<LockState, ConflictError> {
+    pub(super) fn read(&self, rows: &[Pair]) -> Result<LockState, ConflictError> {
         let key = self.lock_key();
         let Some(row) = rows.iter().find(|row| row.key == key) else {
             return Ok(LockState { holders: BTreeSet::new(), index: 0, value: Vec::new() });
@@ -147,10 +130,10 @@ impl Slots {
             let use_ = if self.is_mutex() { "lock" } else { "semaphore" };
             return Err(ConflictError::Use { key, use_, flags: row.flags });
         }
-        let mut holders: BTreeSet<String> = row.session().map(str::to_owned).into_iter().collect();
+        let mut holders: BTreeSet<String> = row.session.iter().filter(|id| !id.is_empty()).cloned().collect();
         if !self.is_mutex() {
             holders = self.listed(row)?;
-            holders.retain(|holder| rows.iter().any(|row| row.session() == Some(holder)));
+            holders.retain(|holder| rows.iter().any(|row| row.session.as_ref() == Some(holder)));
         }
         let value = match &row.value {
             Some(value) if self.keeps_value => STANDARD.decode(value).unwrap_or_default(),
@@ -159,7 +142,7 @@ impl Slots {
         Ok(LockState { holders, index: row.modify_index, value })
     }
 
-    fn listed(&self, row: &Row) -> Result<BTreeSet<String>, ConflictError> {
+    fn listed(&self, row: &Pair) -> Result<BTreeSet<String>, ConflictError> {
         let value = row.value.as_deref().unwrap_or_default();
         if value.is_empty() {
             return Ok(BTreeSet::new());
@@ -243,12 +226,12 @@ pub fn clean_prefix(prefix: &str) -> String {
 mod tests {
     use super::*;
 
-    fn rows(json: &str) -> Vec<Row> {
+    fn rows(json: &str) -> Vec<Pair> {
         serde_json::from_str(json).expect("rows")
     }
 
     /// The keys of a semaphore: its `.lock` and these contenders.
-    fn semaphore(lock: &str, contenders: &[&str]) -> Vec<Row> {
+    fn semaphore(lock: &str, contenders: &[&str]) -> Vec<Pair> {
         let value = STANDARD.encode(lock);
         let mut json = format!(
             r#"[{{"LockIndex":0,"Key":"p/.lock","Flags":{SEMAPHORE_FLAGS},"Value":"{value}","CreateIndex":3,"ModifyIndex":9}}"#
@@ -295,7 +278,9 @@ mod tests {
     #[test]
     fn a_value_passes_from_holder_to_holder() {
         let slots = Slots::with_value("k").with_session("me".to_owned());
-        let row = format!(r#"[{{"Key":"k","Flags":{LOCK_FLAGS},"Value":"dg==","ModifyIndex":7}}]"#);
+        let row = format!(
+            r#"[{{"Key":"k","Flags":{LOCK_FLAGS},"Value":"dg==","LockIndex":1,"CreateIndex":3,"ModifyIndex":7}}]"#
+        );
         let free = slots.read(&rows(&row)).expect("a lock");
         assert_eq!(shown(&slots.take(&free)), "PUT k?flags=3304740253564472344&acquire=me v");
         assert_eq!(shown(&slots.leave(&free)), "PUT k?flags=3304740253564472344&release=me v");

@@ -4,6 +4,7 @@ use crate::cli::format::{self, Format};
 use crate::cli::verb::{CommandError, Environment, Output};
 use crate::cli::{client, table};
 use clap::{Arg, ArgMatches, Command};
+use lictor_client::rows::Service;
 use lictor_config::flags::switch;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,15 +23,7 @@ type Names = BTreeMap<String, BTreeSet<String>>;
 #[derive(Deserialize)]
 struct NodeServices {
     #[serde(rename = "Services")]
-    services: Option<BTreeMap<String, Instance>>,
-}
-
-#[derive(Deserialize)]
-struct Instance {
-    #[serde(rename = "Service")]
-    service: String,
-    #[serde(rename = "Tags")]
-    tags: Option<Vec<String>>,
+    services: Option<BTreeMap<String, Service>>,
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
@@ -49,7 +42,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             let found: Option<NodeServices> = client.get(&path, &query).map_err(context())?;
             let mut names = Names::new();
             for instance in found.and_then(|node| node.services).unwrap_or_default().into_values() {
-                names.entry(instance.service).or_default().extend(instance.tags.unwrap_or_default());
+                names.entry(instance.name).or_default().extend(instance.tags);
             }
             names
         }

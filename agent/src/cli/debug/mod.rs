@@ -16,10 +16,10 @@ use clap::{ArgAction, ArgMatches, Command};
 use lictor_api::http::wire::rfc3339;
 use lictor_base::cause::cause;
 use lictor_base::time::{format_duration, parse_duration};
+use lictor_client::rows::AgentSelf;
 use lictor_config::flags::switch;
 use lictor_runtime::os::clock;
 use record::{Recorder, Target};
-use serde::Deserialize;
 use std::fmt::Display;
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -118,19 +118,6 @@ const NO_PROFILES: &str = "pprof is the profiler of Go programs, and lictor is n
 
 fn list(targets: &[Target]) -> String {
     targets.iter().map(|target| target.name()).collect::<Vec<_>>().join(", ")
-}
-
-/// The part of `agent/self` that is needed here.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct AgentSelf {
-    config: Config,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Config {
-    version: String,
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {

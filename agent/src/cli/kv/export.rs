@@ -6,21 +6,13 @@ use crate::cli::progress::Progress;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_client::Request;
-use serde::{Deserialize, Serialize};
+use lictor_client::rows::Pair;
+use serde::Serialize;
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::server_options(
         command.arg(super::positional().value_name("PREFIX").help("Key prefix; all keys if not given")),
     )
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Pair {
-    key: String,
-    #[serde(default)]
-    flags: u64,
-    value: Option<String>,
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
@@ -46,7 +38,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         Err(error) => return Err(context()(error)),
     };
     let entries =
-        pairs.into_iter().map(|Pair { key, flags, value }| Entry { key, flags, value: value.unwrap_or_default() });
+        pairs.into_iter().map(|Pair { key, flags, value, .. }| Entry { key, flags, value: value.unwrap_or_default() });
     Ok(to_json(&entries.collect::<Vec<_>>()))
 }
 

@@ -7,8 +7,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{Arg, ArgMatches, Command};
 use lictor_client::Request;
+use lictor_client::rows::Pair;
 use lictor_config::flags::switch;
-use serde::{Deserialize, Serialize};
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::server_options(
@@ -26,20 +26,6 @@ pub(crate) fn arguments(command: Command) -> Command {
             super::positional(),
         ]),
     )
-}
-
-#[derive(Clone, Debug, Deserialize, Serialize)]
-#[serde(rename_all = "PascalCase")]
-struct Pair {
-    key: String,
-    value: Option<String>,
-    #[serde(default)]
-    flags: u64,
-    #[serde(default)]
-    session: Option<String>,
-    create_index: u64,
-    modify_index: u64,
-    lock_index: u64,
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {

@@ -9,11 +9,11 @@ use super::verb::{CommandError, Environment, Output};
 use crate::backup::download;
 use clap::{Arg, ArgMatches, Command};
 use lictor_base::cause::cause;
+use lictor_client::rows::AgentSelf;
 use lictor_config::flags::switch;
 use lictor_core::archive;
 use lictor_migrate::report::Report;
 use lictor_migrate::snapshot::{self, Snapshot, Target};
-use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::BufReader;
@@ -43,21 +43,6 @@ pub(crate) fn save_arguments(command: Command) -> Command {
                     .help("Adds any of version, dc, node and status to the file's name, separated by commas"),
             ),
     )
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct AgentSelf {
-    config: Config,
-    stats: BTreeMap<String, BTreeMap<String, String>>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct Config {
-    datacenter: String,
-    node_name: String,
-    version: String,
 }
 
 /// The error for a file that cannot be used, with its name.

@@ -4,8 +4,8 @@ use super::Settings;
 use super::checks::{container_check_id, service_check_id};
 use super::mirror::{Action, Write};
 use super::ownership::AgentState;
+use lictor_client::rows::AgentSelf;
 use lictor_client::{Agent, ClientError, Request, check_update};
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -28,16 +28,6 @@ async fn list<T: DeserializeOwned>(client: &impl Agent, path: &str) -> Result<BT
 
 /// `None` if the token may not read it.
 pub(super) async fn node_address(client: &impl Agent) -> Result<Option<IpAddr>, ClientError> {
-    #[derive(Deserialize)]
-    #[serde(rename_all = "PascalCase")]
-    struct AgentSelf {
-        member: Member,
-    }
-    #[derive(Deserialize)]
-    #[serde(rename_all = "PascalCase")]
-    struct Member {
-        addr: String,
-    }
     match client.send(Request::get("/v1/agent/self")).await?.success() {
         Err(error) if error.is_denied() => Ok(None),
         response => Ok(response?.json::<AgentSelf>()?.member.addr.parse().ok()),

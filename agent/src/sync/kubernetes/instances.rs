@@ -3,7 +3,7 @@
 use super::Settings;
 use super::annotations::Annotations;
 use super::objects::{ANNOTATION, Decoded, Endpoint, Node, Port, Service, ServiceType, SliceContent};
-use lictor_client::rows::nullable;
+use lictor_client::rows::{Locality, Port as NamedPort, Weights, nullable};
 use lictor_cloud::k8s::Key;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use serde::{Deserialize, Serialize};
@@ -46,28 +46,6 @@ pub(super) struct Registration {
     weights: Weights,
     #[serde(skip_serializing_if = "Option::is_none")]
     locality: Option<Locality>,
-}
-
-#[derive(Clone, Debug, Default, Hash, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Weights {
-    passing: u16,
-    warning: u16,
-}
-
-#[derive(Clone, Debug, Default, Hash, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-struct NamedPort {
-    name: String,
-    port: u16,
-    default: bool,
-}
-
-#[derive(Clone, Debug, Default, Hash, PartialEq, Serialize, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-struct Locality {
-    region: String,
-    zone: String,
 }
 
 impl Registration {
