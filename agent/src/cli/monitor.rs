@@ -3,23 +3,18 @@
 use super::client;
 use super::terminal;
 use super::verb::{CommandError, Environment, Output};
-use clap::{Arg, ArgMatches, Command};
+use crate::cli::args::text;
+use clap::{ArgMatches, Command};
 use client::StreamEnd;
 use lictor_client::Request;
 use lictor_config::flags::switch;
 use std::io::Write;
 
 pub(crate) fn arguments(command: Command) -> Command {
-    client::options(
-        command.args([
-            Arg::new("log-level")
-                .long("log-level")
-                .value_name("LEVEL")
-                .help("Minimum level: trace, debug, info, warn or error")
-                .default_value("INFO"),
-            switch("log-json", "Show lines as JSON objects"),
-        ]),
-    )
+    client::options(command.args([
+        text("log-level", "LEVEL", "Minimum level: trace, debug, info, warn or error").default_value("INFO"),
+        switch("log-json", "Show lines as JSON objects"),
+    ]))
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {

@@ -3,6 +3,7 @@
 use super::os::{self, host};
 use super::verb::{CommandError, Environment, Output};
 use super::{agent, argv, watches};
+use crate::cli::args::text;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use lictor_base::cause::cause;
 use lictor_config::flags::switch;
@@ -19,10 +20,7 @@ const SCRIPT_CHECKS: &str = "enable_local_script_checks = true";
 pub(crate) fn arguments(command: Command) -> Command {
     command.args_override_self(true).args([
         switch("quiet", "Print nothing if the configuration is valid"),
-        Arg::new("pid")
-            .long("pid")
-            .value_name("PID")
-            .help("Instead of paths, check the files and flags of this running agent (Linux)")
+        text("pid", "PID", "Instead of paths, check the files and flags of this running agent (Linux)")
             .value_parser(value_parser!(u32))
             .conflicts_with_all(["paths", "config-format"]),
         Arg::new("config-format").long("config-format").value_name("FORMAT").help("Read all files as hcl or as json"),

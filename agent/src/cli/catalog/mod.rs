@@ -14,9 +14,5 @@ fn node_meta(matches: &clap::ArgMatches) -> Result<Vec<(&'static str, String)>, 
 }
 
 fn node_meta_flag() -> clap::Arg {
-    clap::Arg::new("node-meta")
-        .long("node-meta")
-        .value_name("KEY=VALUE")
-        .help("Only nodes with this metadata (repeatable)")
-        .action(clap::ArgAction::Append)
+    super::args::texts("node-meta", "KEY=VALUE", "Only nodes with this metadata (repeatable)")
 }

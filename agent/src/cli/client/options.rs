@@ -1,5 +1,6 @@
 //! How to reach the agent: the flags and environment variables of all client commands.
 
+use crate::cli::args::text;
 use clap::{Arg, ArgMatches, Command};
 use lictor_api::http::bridge::Connection;
 use lictor_base::boolean::parse_bool;
@@ -39,12 +40,7 @@ pub(crate) fn server_options(command: Command) -> Command {
 
 /// Adds the options of commands that query the servers but cannot use a stale response.
 pub(crate) fn leader_options(command: Command) -> Command {
-    options(command).arg(
-        Arg::new("datacenter")
-            .long("datacenter")
-            .value_name("NAME")
-            .help("Datacenter to query; the agent's own if not given"),
-    )
+    options(command).arg(text("datacenter", "NAME", "Datacenter to query; the agent's own if not given"))
 }
 
 /// How to reach the agent, from flags and environment.

@@ -53,9 +53,8 @@ fn set(matches: &ArgMatches, environment: &Environment) -> Result<Output, Comman
     config.retain(|key, _| !same(key, FORCE));
     config.insert(FORCE.to_owned(), is_on(matches, "force-without-cross-signing").into());
     let stderr = warnings(&config);
-    let body = Value::from(config).to_string().into_bytes();
     let context = CommandError::context("Error setting CA configuration");
-    environment.client(matches)?.send_ok(Request::put(PATH).body(body)).map_err(context)?;
+    environment.client(matches)?.send_ok(Request::put(PATH).json(&config)).map_err(context)?;
     Ok(Output { stderr, ..Output::line("Configuration updated!") })
 }
 

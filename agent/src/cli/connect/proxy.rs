@@ -66,7 +66,7 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         (None, Some(service)) => (MeshProxy::Registered(sidecar_of(&client, service)?), None),
         (None, None) => described(matches)?,
     };
-    let _log = log::start_on_stderr(&log_config).map_err(|error| CommandError::Refused(error.to_string()))?;
+    let _log = log::start_on_stderr(&log_config).map_err(CommandError::refused)?;
     for flag in DESCRIPTION_FLAGS.iter().filter(|flag| is_registered && matches.contains_id(flag)) {
         tracing::warn!("-{flag} is ignored: the proxy's registration configures it");
     }

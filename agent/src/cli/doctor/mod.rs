@@ -14,6 +14,7 @@ use super::client::{self, Client, ClientError, Options};
 use super::format::{self, Format};
 use super::os::fs::installed_config_dir;
 use super::verb::{CommandError, Environment, Output};
+use crate::cli::args::text;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 use lictor_config::{AgentArgs, HttpAddr, Resolved, flags};
@@ -28,11 +29,8 @@ pub(crate) fn arguments(command: Command) -> Command {
     client::options(
         command.after_help(AFTER_HELP).args(agent_flags()).args([
             Arg::new("service").value_name("SERVICE").help("Explain why this service's name does not resolve"),
-            Arg::new("dns-addr")
-                .long("dns-addr")
-                .value_name("IP:PORT")
-                .value_parser(clap::value_parser!(SocketAddr))
-                .help("The agent's DNS address, if it cannot be found out"),
+            text("dns-addr", "IP:PORT", "The agent's DNS address, if it cannot be found out")
+                .value_parser(clap::value_parser!(SocketAddr)),
             format::flag(),
         ]),
     )

@@ -54,19 +54,18 @@ pub(super) fn create(matches: &ArgMatches, environment: &Environment) -> Result<
 fn store(client: &Client, intention: &Intention, body: &Value, replace: bool) -> Result<bool, CommandError> {
     let Intention { source_name: source, destination_name: destination, .. } = intention;
     let query = pair_query(source, destination);
-    let body = body.to_string().into_bytes();
     let context = |action| {
         CommandError::context(format!("Error {action} with source {source:?} and destination {destination:?}"))
     };
     let previous = if replace { client.find::<Intention>(EXACT_PATH, &query) } else { Ok(None) };
     let Some(previous) = previous.map_err(context("looking up intention for replacement"))? else {
         let context = CommandError::context(format!("Error creating intention {:?}", intention.to_string()));
-        return client.send_ok(Request::post(PATH).body(body)).map(|_| true).map_err(context);
+        return client.send_ok(Request::post(PATH).json(&body)).map(|_| true).map_err(context);
     };
     // One that was written as a config entry has no id.
     let replaced = match previous.id.as_str() {
-        "" => client.send_ok(Request::put(EXACT_PATH).queries(query).body(body)),
-        id => client.send_ok(Request::put(&id_path(id)).body(body)),
+        "" => client.send_ok(Request::put(EXACT_PATH).queries(query).json(&body)),
+        id => client.send_ok(Request::put(&id_path(id)).json(&body)),
     };
     replaced.map(|_| false).map_err(context("replacing intention"))
 }

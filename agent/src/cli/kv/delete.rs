@@ -1,25 +1,20 @@
 //! `kv delete`: removes a key, or all under a prefix.
 
+use crate::cli::args::text;
 use crate::cli::client;
 use crate::cli::verb::{CommandError, Environment, Output};
-use clap::{Arg, ArgMatches, Command, value_parser};
+use clap::{ArgMatches, Command, value_parser};
 use lictor_client::Request;
 use lictor_config::flags::switch;
 
 pub(crate) fn arguments(command: Command) -> Command {
-    client::server_options(
-        command.args([
-            switch("cas", "Remove only if the key is still at -modify-index"),
-            Arg::new("modify-index")
-                .long("modify-index")
-                .value_name("N")
-                .help("The index that -cas compares with")
-                .value_parser(value_parser!(u64)),
-            switch("recurse", "Remove all keys under a prefix"),
-            super::sequencer(),
-            super::positional(),
-        ]),
-    )
+    client::server_options(command.args([
+        switch("cas", "Remove only if the key is still at -modify-index"),
+        text("modify-index", "N", "The index that -cas compares with").value_parser(value_parser!(u64)),
+        switch("recurse", "Remove all keys under a prefix"),
+        super::sequencer(),
+        super::positional(),
+    ]))
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {

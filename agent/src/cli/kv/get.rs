@@ -1,11 +1,12 @@
 //! `kv get`: one value, its details, or many values.
 
+use crate::cli::args::text;
 use crate::cli::client;
 use crate::cli::format::{self, Format};
 use crate::cli::verb::{CommandError, Environment, Output};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use clap::{Arg, ArgMatches, Command};
+use clap::{ArgMatches, Command};
 use lictor_client::Request;
 use lictor_client::rows::Pair;
 use lictor_config::flags::switch;
@@ -17,10 +18,7 @@ pub(crate) fn arguments(command: Command) -> Command {
             switch("detailed", "Show indexes, flags and session as well"),
             switch("keys", "Show keys under a prefix instead of values"),
             switch("recurse", "Show all keys under a prefix"),
-            Arg::new("separator")
-                .long("separator")
-                .value_name("TEXT")
-                .help("With -keys: truncate names at the first separator after the prefix")
+            text("separator", "TEXT", "With -keys: truncate names at the first separator after the prefix")
                 .default_value("/"),
             format::flag(),
             super::positional(),

@@ -134,8 +134,8 @@ fn write(client: &client::Client, batch: &[Entry]) -> Result<(), CommandError> {
         return client.send_ok(Request::put(&path).queries(query).body(value)).map(drop).map_err(context());
     }
     let operation = |Entry { key, flags, value }: &Entry| json!({"KV": {"Verb": "set", "Key": key, "Flags": flags, "Value": value}});
-    let body = Value::from_iter(batch.iter().map(operation)).to_string().into_bytes();
-    client.send_ok(Request::put("/v1/txn").body(body)).map(drop).map_err(context())
+    let body = Value::from_iter(batch.iter().map(operation));
+    client.send_ok(Request::put("/v1/txn").json(&body)).map(drop).map_err(context())
 }
 
 /// Data from files and pipes: see [`crate::malformed`].

@@ -41,10 +41,11 @@ fn positional() -> clap::Arg {
 /// Refuses the write unless this lock is held. An empty value is sent, too, and refused: it probably comes from an
 /// unset variable.
 fn sequencer() -> clap::Arg {
-    clap::Arg::new("sequencer")
-        .long("sequencer")
-        .value_name("SEQUENCER")
-        .help("Apply only while this lock is held; lictor lock provides the value in LICTOR_LOCK_SEQUENCER")
+    super::args::text(
+        "sequencer",
+        "SEQUENCER",
+        "Apply only while this lock is held; lictor lock provides the value in LICTOR_LOCK_SEQUENCER",
+    )
 }
 
 fn fence(matches: &clap::ArgMatches) -> Option<(&'static str, String)> {

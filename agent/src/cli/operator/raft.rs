@@ -1,5 +1,6 @@
 //! `operator raft`: the Raft configuration of the servers.
 
+use crate::cli::args::text;
 use crate::cli::format::{self, Format};
 use crate::cli::verb::{CommandError, Environment, Output};
 use crate::cli::{client, table};
@@ -46,14 +47,11 @@ pub(crate) fn remove_peer(matches: &ArgMatches, environment: &Environment) -> Re
 }
 
 pub(crate) fn transfer_leader_arguments(command: Command) -> Command {
-    client::server_options(
-        command.arg(
-            Arg::new("id")
-                .long("id")
-                .value_name("ID")
-                .help("ID of the new leader; by default the most up-to-date healthy voter"),
-        ),
-    )
+    client::server_options(command.arg(text(
+        "id",
+        "ID",
+        "ID of the new leader; by default the most up-to-date healthy voter",
+    )))
 }
 
 pub(crate) fn transfer_leader(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
@@ -72,12 +70,7 @@ pub(crate) fn recover_arguments(command: Command) -> Command {
                 "Run this on a surviving server. It shows what would be lost, and asks for confirmation. It refuses \
                  to run while a majority is alive, or if another survivor has a more recent log.",
             )
-            .arg(
-                Arg::new("confirm")
-                    .long("confirm")
-                    .value_name("CODE")
-                    .help("Recover without prompting; run without this flag to get the code"),
-            ),
+            .arg(text("confirm", "CODE", "Recover without prompting; run without this flag to get the code")),
     )
 }
 

@@ -21,8 +21,8 @@ pub(super) fn register(client: &Client, node: &str, service: Value) -> Result<()
     if !exists && service["Address"].is_null() {
         return Err(CommandError::Usage(format!("The node {node:?} is new, so it needs -address")));
     }
-    let body = registration(node, exists, service).to_string().into_bytes();
-    client.send_ok(Request::put("/v1/catalog/register").body(body)).map(drop).map_err(context())
+    let body = registration(node, exists, service);
+    client.send_ok(Request::put("/v1/catalog/register").json(&body)).map(drop).map_err(context())
 }
 
 fn registration(node: &str, exists: bool, mut service: Value) -> Value {

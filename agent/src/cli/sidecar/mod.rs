@@ -28,7 +28,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let sidecar = Sidecar::with_options(settings, extras)?;
 
     let log_config = config.as_ref().map_or_else(|| flags.log(), |config| Ok(config.resolved.log.clone()))?;
-    let log = log::start_on_stderr(&log_config).map_err(|error| CommandError::Refused(error.to_string()))?;
+    let log = log::start_on_stderr(&log_config).map_err(CommandError::refused)?;
     file.warnings.lines().for_each(|warning| tracing::warn!("{warning}"));
     for name in flags::unknown_variables() {
         tracing::warn!("{name} is ignored: it names no flag that a variable can set; see lictor sidecar -h");

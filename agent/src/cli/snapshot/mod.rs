@@ -7,6 +7,7 @@ use super::format::{self, Format};
 use super::progress::Progress;
 use super::verb::{CommandError, Environment, Output};
 use crate::backup::download;
+use crate::cli::args::text;
 use clap::{Arg, ArgMatches, Command};
 use lictor_base::cause::cause;
 use lictor_client::rows::AgentSelf;
@@ -36,12 +37,11 @@ pub(crate) fn save_arguments(command: Command) -> Command {
                  is moved to FILE. If there is no leader, run this on a surviving server with -stale.",
             )
             .arg(file_argument())
-            .arg(
-                Arg::new("append-filename")
-                    .long("append-filename")
-                    .value_name("LIST")
-                    .help("Adds any of version, dc, node and status to the file's name, separated by commas"),
-            ),
+            .arg(text(
+                "append-filename",
+                "LIST",
+                "Adds any of version, dc, node and status to the file's name, separated by commas",
+            )),
     )
 }
 
@@ -156,12 +156,9 @@ pub(crate) fn inspect_arguments(command: Command) -> Command {
         .arg(file_argument())
         .arg(switch("kvdetails", "Also count the keys under each prefix"))
         .arg(
-            Arg::new("kvdepth")
-                .long("kvdepth")
-                .value_name("N")
+            text("kvdepth", "N", "Number of path segments in a prefix")
                 .default_value("2")
-                .value_parser(clap::value_parser!(usize))
-                .help("Number of path segments in a prefix"),
+                .value_parser(clap::value_parser!(usize)),
         )
         .arg(Arg::new("kvfilter").long("kvfilter").value_name("PREFIX").help("Only keys with this prefix"))
         .arg(format::flag())

@@ -23,5 +23,5 @@ fn start_log(matches: &ArgMatches) -> Result<impl Sized, CommandError> {
         .ok_or_else(|| CommandError::Usage("-log-level must be trace, debug, info, warn or error".to_owned()))?;
     let json = is_on(matches, "log-json");
     let log = LogConfig { level, json, file: None, rotation: Rotation::default(), syslog: None };
-    log::start(&log).map_err(|error| CommandError::Refused(error.to_string()))
+    log::start(&log).map_err(CommandError::refused)
 }

@@ -19,7 +19,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let settings = Settings::new(&given).map_err(refused)?;
     // Not stale: that applies to the snapshot, and never to the lock.
     let options = Options::resolve(&|flag| given.text(flag), false, &environment.env)?;
-    let _log = log::start(&settings.log).map_err(|error| CommandError::Refused(error.to_string()))?;
+    let _log = log::start(&settings.log).map_err(CommandError::refused)?;
     for warning in given.warnings.iter().chain(&options.warnings) {
         tracing::warn!("{warning}");
     }
