@@ -39,6 +39,7 @@ pub enum Resource {
     /// With `connect`, the proxies of the service instead of the service itself.
     Instances {
         service: String,
+        tag: Option<String>,
         filter: String,
         connect: bool,
         datacenter: Remote,
@@ -100,10 +101,11 @@ impl Resource {
                 let method = if body.is_some() { Method::POST } else { Method::GET };
                 Request { method, body: body.unwrap_or_default(), query, ..get("/v1/discovery-chain/", service) }
             }
-            Self::Instances { service, filter, connect, .. } => Request {
-                query: (!filter.is_empty()).then(|| ("filter", filter.clone())).into_iter().collect(),
-                ..get(if *connect { "/v1/health/connect/" } else { "/v1/health/service/" }, service)
-            },
+            Self::Instances { service, tag, filter, connect, .. } => {
+                get(if *connect { "/v1/health/connect/" } else { "/v1/health/service/" }, service)
+                    .queries((!filter.is_empty()).then(|| ("filter", filter.clone())))
+                    .queries(tag.clone().map(|tag| ("tag", tag)))
+            }
             Self::Rows(service, _) => get("/v1/health/service/", service),
             Self::Query(name, _) => {
                 get(&format!("/v1/query/{}/execute", escape_segment(name)), "").query("connect", true)

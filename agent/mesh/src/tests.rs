@@ -54,8 +54,13 @@ fn watched(responses: &[(u16, u64, &[u16])]) -> (Vec<Option<usize>>, Vec<Option<
         .responses
         .borrow_mut()
         .extend(responses.iter().map(|(status, index, ports)| (*status, *index, health(ports))));
-    let resource =
-        Resource::Instances { service: "api".to_owned(), filter: String::new(), connect: true, datacenter: None };
+    let resource = Resource::Instances {
+        service: "api".to_owned(),
+        tag: None,
+        filter: String::new(),
+        connect: true,
+        datacenter: None,
+    };
     let values = ready(&mut pin!(watch(&script, resource)));
     let size = |data| if let Data::Instances(instances) = data { Some(instances.len()) } else { None };
     (values.into_iter().map(size).collect(), script.indexes.take())
@@ -265,8 +270,13 @@ fn a_silent_datacenter_is_reported_once_and_a_lost_one_keeps_its_instances() {
         let script = Script::default();
         script.responses.borrow_mut().extend(responses.iter().map(|status| (*status, 5, health(&[1]))));
         let datacenter = Some("dc2".to_owned());
-        let resource =
-            Resource::Instances { service: "api".to_owned(), filter: String::new(), connect: true, datacenter };
+        let resource = Resource::Instances {
+            service: "api".to_owned(),
+            tag: None,
+            filter: String::new(),
+            connect: true,
+            datacenter,
+        };
         let values = ready(&mut pin!(watch(&script, resource)));
         values.iter().map(|data| matches!(data, Data::Instances(_))).collect::<Vec<_>>()
     };

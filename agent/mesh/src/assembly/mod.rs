@@ -309,7 +309,7 @@ impl<'a> Assembly<'a> {
         } else {
             filter.to_owned()
         };
-        let resource = Resource::Instances { service: service.to_owned(), filter, connect, datacenter };
+        let resource = Resource::Instances { service: service.to_owned(), tag: None, filter, connect, datacenter };
         let instances = read!(self, resource, Instances);
         Ok(self.optional(instances)?.unwrap_or_default())
     }

@@ -14,12 +14,10 @@ use crate::{discovery, lookup};
 use futures_util::future::{FutureExt as _, join};
 use futures_util::stream::{self, LocalBoxStream, StreamExt as _};
 use http::StatusCode;
-use lictor_base::time::Instant;
 use lictor_catalog::mesh::{CentralDefaults, ChainTarget, MeshGateway, Proxy, Upstream};
-use lictor_client::{Agent, ClientError, Request, Response};
+use lictor_client::{Agent, ClientError};
 use lictor_mesh::{Data, Leaf, Registration, Resource, Role, Roots, Snapshot, Source};
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::watch;
 
 /// What all names take from the proxy's own configuration.
@@ -130,10 +128,16 @@ async fn follow<'a>(
         // The proxy's own snapshot applies these two.
         Resource::Intentions(_) => stream::iter([Data::Intentions(Arc::default())]).boxed_local(),
         Resource::MeshEntry => stream::iter([Data::Missing]).boxed_local(),
-        Resource::Instances { service, connect: true, .. } if *service == watched.service => {
-            snapshots::watch(TagFilter { agent, tag: watched.tag.clone() }, resource.clone())
+        _ => {
+            let mut resource = resource.clone();
+            // A proxy inherits the tags of its service.
+            if let Resource::Instances { service, connect: true, tag, .. } = &mut resource
+                && *service == watched.service
+            {
+                tag.clone_from(&watched.tag);
+            }
+            snapshots::watch(agent, resource)
         }
-        _ => snapshots::watch(agent, resource.clone()),
     };
     let mut targets = Targets::new(context, Some(name.clone()));
     let resolutions = lictor_mesh::follow(Source::Id(String::new()), open).map(move |snapshot| -> Resolution {
@@ -162,24 +166,4 @@ fn configure(snapshot: &Snapshot, spec: &UpstreamSpec, targets: &mut Targets<'_>
         config.upstreams().iter().for_each(|upstream| upstream.lookup_failed(&error));
     }
     Ok(config)
-}
-
-/// Restricts health queries to a tag. A proxy inherits the tags of its service.
-struct TagFilter<A> {
-    agent: A,
-    tag: Option<String>,
-}
-
-impl<A: Agent> Agent for TagFilter<A> {
-    fn send(&self, request: Request) -> impl Future<Output = Result<Response, ClientError>> {
-        self.agent.send(request.queries(self.tag.clone().map(|tag| ("tag", tag))))
-    }
-
-    fn now(&self) -> Instant {
-        self.agent.now()
-    }
-
-    fn sleep(&self, span: Duration) -> impl Future<Output = ()> {
-        self.agent.sleep(span)
-    }
 }
