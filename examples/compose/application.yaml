@@ -26,6 +26,8 @@ services:
     # The IDs of the instances begin with this name.
     hostname: compose
     command: sync docker -internal
+    # It exits if Docker replaces this socket.
+    restart: unless-stopped
     volumes: [/var/run/docker.sock:/var/run/docker.sock]
     depends_on:
       agent: {condition: service_healthy}

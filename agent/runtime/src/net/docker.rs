@@ -1,6 +1,6 @@
 //! A client for the API of Docker or Podman.
 
-use crate::os::docker::{DEFAULT_PATH, SCHEME, connect_to, is_busy};
+use crate::os::docker::{DEFAULT_PATH, SCHEME, connect_to, is_busy, is_dead_mount};
 use http::{Method, Uri};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Bytes;
@@ -21,6 +21,11 @@ pub type DockerError = Box<dyn Error + Send + Sync>;
 pub fn host() -> String {
     let host = std::env::var("DOCKER_HOST").ok().filter(|host| !matches!(host.as_str(), "" | "unix://"));
     host.unwrap_or_else(|| format!("{SCHEME}://{DEFAULT_PATH}"))
+}
+
+/// Whether the socket of [`host`] can never work again in this process.
+pub fn is_socket_lost() -> bool {
+    matches!(host().split_once("://"), Some((SCHEME, path)) if is_dead_mount(path))
 }
 
 pub struct Docker {

@@ -2,6 +2,7 @@
 
 use reqwest::ClientBuilder;
 use std::io;
+use std::path::Path;
 
 pub(crate) const SCHEME: &str = if cfg!(windows) { "npipe" } else { "unix" };
 pub(crate) const DEFAULT_PATH: &str = if cfg!(windows) { "//./pipe/docker_engine" } else { "/var/run/docker.sock" };
@@ -22,4 +23,13 @@ pub(crate) fn is_busy(error: &io::Error) -> bool {
     } else {
         error.kind() == io::ErrorKind::WouldBlock
     }
+}
+
+/// Whether this path, or its directory, is the mount of a deleted file. A new socket never appears there.
+pub(crate) fn is_dead_mount(path: &str) -> bool {
+    #[cfg(unix)]
+    let is_deleted = |metadata| std::os::unix::fs::MetadataExt::nlink(&metadata) == 0;
+    #[cfg(windows)]
+    let is_deleted = |_| false;
+    Path::new(path).ancestors().find_map(|path| path.metadata().ok()).is_some_and(is_deleted)
 }

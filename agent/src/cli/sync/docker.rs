@@ -67,7 +67,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     signals::survive_harmless().map_err(CommandError::no_signals)?;
     let client = environment.client(matches)?;
     client.block_on(async {
-        runner::run(&client, &engine, &settings, stop_signals()?).await;
+        runner::run(&client, &engine, &settings, stop_signals()?).await.map_err(CommandError::refused)?;
         Ok(Output::default())
     })
 }

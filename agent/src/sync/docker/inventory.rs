@@ -20,7 +20,7 @@ const URGENT: Instant = Instant(0);
 
 #[derive(Debug, Default, PartialEq)]
 pub(super) enum Presence {
-    /// No inspection has succeeded yet.
+    /// No inspection has succeeded yet, or none since a failure.
     #[default]
     Unknown,
     Present(Container),
@@ -37,6 +37,8 @@ struct Entry {
     inspected_at: Instant,
     /// Why the last inspection has failed.
     failure: Option<String>,
+    /// The engine has failed since the last inspection.
+    is_stale: bool,
     /// Docker shows only by an event that a container is stopping.
     stopping_until: Option<Instant>,
 }
@@ -47,11 +49,11 @@ pub(super) struct Inventory(BTreeMap<String, Entry>);
 
 impl Inventory {
     pub(super) fn get(&self, id: &str) -> &Presence {
-        self.0.get(id).map_or(&Presence::Unknown, |entry| &entry.presence)
+        self.0.get(id).map_or(&Presence::Unknown, Entry::presence)
     }
 
     pub(super) fn containers(&self) -> impl Iterator<Item = (&str, &Container)> {
-        self.0.iter().filter_map(|(id, entry)| match &entry.presence {
+        self.0.iter().filter_map(|(id, entry)| match entry.presence() {
             Presence::Present(container) => Some((id.as_str(), container)),
             Presence::Unknown | Presence::Removed => None,
         })
@@ -81,6 +83,11 @@ impl Inventory {
         }
     }
 
+    /// After the engine has failed: each container is unknown until its next inspection.
+    pub(super) fn invalidate(&mut self) {
+        self.0.values_mut().for_each(|entry| entry.is_stale = true);
+    }
+
     /// Takes the list of running containers.
     pub(super) fn apply_list(&mut self, now: Instant, list: Vec<Summary>) {
         let mut summaries = BTreeMap::new();
@@ -91,11 +98,7 @@ impl Inventory {
         self.0.retain(|id, entry| summaries.contains_key(id) || !entry.has_ended());
         for (id, entry) in &mut self.0 {
             let summary = summaries.remove(id);
-            if summary.is_none()
-                || summary != entry.summary
-                || entry.failure.is_some()
-                || entry.stopping_until.is_some()
-            {
+            if summary.is_none() || summary != entry.summary || entry.is_stale || entry.stopping_until.is_some() {
                 entry.due.get_or_insert(now);
             }
             entry.summary = summary;
@@ -119,10 +122,14 @@ impl Inventory {
         if event.action == "start" {
             entry.stopping_until = None;
         } else if event.action == "kill"
-            && let Presence::Present(container) = &entry.presence
+            && let Presence::Present(container) = &mut entry.presence
             && signal_number(&event.actor.attributes.signal) == container.stop_signal
         {
             entry.stopping_until = Some(now + container.stop_timeout);
+            // A Docker that shuts down still sends this event, but answers no inspection.
+            if container.health != Health::Stopped {
+                container.health = Health::Stopping;
+            }
         }
         true
     }
@@ -143,7 +150,7 @@ impl Inventory {
         Some(id)
     }
 
-    /// Returns whether the container has changed. After a failure, it stays as it was last seen.
+    /// Returns whether the container has changed.
     pub(super) fn finish_inspection(
         &mut self,
         now: Instant,
@@ -154,18 +161,26 @@ impl Inventory {
         entry.is_inspecting = false;
         entry.inspected_at = now;
         entry.failure = result.as_ref().err().map(ToString::to_string);
+        let was_stale = std::mem::replace(&mut entry.is_stale, result.is_err());
         let Ok(mut presence) = result else { return false };
         entry.stopping_until.take_if(|until| *until <= now);
         if let Presence::Present(container) = &mut presence {
             entry.correct_health(container);
         }
-        let has_changed = presence != entry.presence;
+        let has_changed = was_stale || presence != entry.presence;
         entry.presence = presence;
         has_changed
     }
 }
 
 impl Entry {
+    fn presence(&self) -> &Presence {
+        match &self.presence {
+            Presence::Present(container) if self.is_stale && container.health != Health::Stopping => &Presence::Unknown,
+            presence => presence,
+        }
+    }
+
     /// Adds what a single inspection does not show.
     fn correct_health(&mut self, container: &mut Container) {
         if container.health == Health::Stopped {

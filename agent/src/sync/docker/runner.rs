@@ -10,6 +10,7 @@ use super::mirror::{Action, Mirror, Write};
 use super::ownership::{AgentState, assign, needs_node_address};
 use futures_util::stream::{self, FuturesUnordered, StreamExt as _};
 use lictor_client::{Agent, ClientError, ProblemLog};
+use lictor_runtime::net::docker::is_socket_lost;
 use lictor_runtime::os::clock::now;
 use lictor_runtime::os::signals::Signals;
 use std::cell::RefCell;
@@ -29,6 +30,12 @@ const BATCH_DELAY: Duration = Duration::from_millis(20);
 const INSPECTIONS_MAX: usize = 16;
 const WRITES_MAX: usize = 32;
 
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the engine's socket was deleted, and its mount cannot show a new one; restart this container, and give it a restart policy"
+)]
+pub(crate) struct SocketLost;
+
 struct Runner<'a, A> {
     client: &'a A,
     engine: &'a Engine,
@@ -39,8 +46,13 @@ struct Runner<'a, A> {
     needs_comparison: Notify,
 }
 
-/// Returns after a signal, and leaves all instances registered.
-pub(crate) async fn run(client: &impl Agent, engine: &Engine, settings: &Settings, mut stop: Signals) {
+/// Runs until a signal, and leaves all instances registered.
+pub(crate) async fn run(
+    client: &impl Agent,
+    engine: &Engine,
+    settings: &Settings,
+    mut stop: Signals,
+) -> Result<(), SocketLost> {
     let runner = Runner {
         client,
         engine,
@@ -53,10 +65,11 @@ pub(crate) async fn run(client: &impl Agent, engine: &Engine, settings: &Setting
     tokio::select! {
         _ = stop.next() => tracing::info!("sync stopped"),
         never = runner.subscribe() => match never {},
-        never = runner.list() => match never {},
+        error = runner.list() => return Err(error),
         never = runner.inspect() => match never {},
         never = runner.reconcile() => match never {},
     }
+    Ok(())
 }
 
 impl<A: Agent> Runner<'_, A> {
@@ -64,6 +77,7 @@ impl<A: Agent> Runner<'_, A> {
         let failures = ProblemLog::default();
         loop {
             failures.log(self.read_events().await.err());
+            self.needs_list.notify_one();
             sleep(RETRY_DELAY).await;
         }
     }
@@ -77,26 +91,32 @@ impl<A: Agent> Runner<'_, A> {
             for event in &events {
                 if self.inventory.borrow_mut().apply_event(now(), event) {
                     self.needs_inspection.notify_one();
+                    if event.action == "kill" {
+                        self.needs_comparison.notify_one();
+                    }
                 }
             }
         }
         Ok(())
     }
 
-    async fn list(&self) -> Infallible {
+    async fn list(&self) -> SocketLost {
         let failures = ProblemLog::default();
         let mut is_connected = false;
         loop {
             let result = self.engine.list().await;
             failures.log(result.as_ref().err());
-            let was_connected = is_connected;
-            is_connected = result.is_ok();
-            if let Ok(list) = result {
-                if !was_connected {
-                    tracing::info!(containers = list.len(), "connected to the engine");
+            let was_connected = std::mem::replace(&mut is_connected, result.is_ok());
+            match result {
+                Ok(list) => {
+                    if !was_connected {
+                        tracing::info!(containers = list.len(), "connected to the engine");
+                    }
+                    self.inventory.borrow_mut().apply_list(now(), list);
+                    self.needs_inspection.notify_one();
                 }
-                self.inventory.borrow_mut().apply_list(now(), list);
-                self.needs_inspection.notify_one();
+                Err(_) if is_socket_lost() => return SocketLost,
+                Err(_) => self.inventory.borrow_mut().invalidate(),
             }
             let _ = timeout(INTERVAL, self.needs_list.notified()).await;
         }

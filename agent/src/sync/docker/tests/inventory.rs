@@ -101,7 +101,7 @@ fn only_its_own_inspection_removes_a_container() {
     for engine in ENGINES {
         let mut inventory = Inventory::default();
         inventory.apply_list(at(0), decode(&recording(engine, "list")).unwrap());
-        inspect(&mut inventory, at(0));
+        let ids = inspect(&mut inventory, at(0));
         for (second, is_removed, left) in [(5, false, 3), (10, true, 0)] {
             inventory.apply_list(at(second), Vec::new());
             while let Some(id) = inventory.start_inspection(at(second)) {
@@ -111,7 +111,10 @@ fn only_its_own_inspection_removes_a_container() {
                     if is_removed { Ok(Presence::Removed) } else { Err("500") },
                 );
             }
-            assert_eq!(inventory.containers().count(), left);
+            assert!(
+                ids.iter()
+                    .all(|id| *inventory.get(id) == if is_removed { Presence::Removed } else { Presence::Unknown })
+            );
             assert_eq!(inventory.problems().len(), left);
         }
         inventory.apply_list(at(15), Vec::new());

@@ -235,3 +235,25 @@ fn http_checks_and_loopback_depend_on_the_node_address() {
         assert_eq!(fixture.step(10), writes);
     }
 }
+
+#[test]
+fn nothing_is_written_or_renewed_while_the_engine_fails() {
+    let mut fixture = Fixture::with_web();
+    fixture.settings.critical_when_stopped = true;
+    fixture.inventory.invalidate();
+    assert_eq!(fixture.step(10), "");
+    fixture.run("m", "healthy", "SERVICE_ID=web");
+    assert_eq!(fixture.step(0), "running web");
+    fixture.inventory.invalidate();
+    fixture.agent = AgentState::default();
+    assert_eq!(fixture.step(10), "");
+}
+
+#[test]
+fn a_stop_signal_counts_even_if_the_engine_then_fails() {
+    let mut fixture = Fixture::with_web();
+    let event = json!({"Action": "kill", "Actor": {"ID": "m", "Attributes": {"signal": "15"}}});
+    fixture.inventory.apply_event(fixture.now, &serde_json::from_value(event).unwrap());
+    fixture.inventory.invalidate();
+    assert_eq!(fixture.step(0), "stopping web");
+}
