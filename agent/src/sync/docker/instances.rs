@@ -3,11 +3,12 @@
 use super::Settings;
 use super::checks::{Health, Kind, ServiceCheck};
 use super::labels::{INSTANCES_MAX, LabelError, Labels, PortLabels, SIZE_MAX};
-use super::objects::{Binding, Inspection, Network, signal_number};
+use super::objects::{Inspection, Network, signal_number};
+use super::ports::{self, Location, Port};
 use crate::sync::{SERVICE_NAME_FORM, service_name, tags};
 use lictor_local::meta::validate_meta;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::IpAddr;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -82,46 +83,23 @@ pub(super) fn convert(settings: &Settings, inspection: &Inspection) -> Container
     };
     // Podman still lists the ports of a stopped container.
     if container.health != Health::Stopped {
-        Converter { settings, inspection, labels: &labels, container: &mut container }.add_instances();
+        let ports = &ports::reachable(settings, inspection, &labels);
+        Converter { settings, inspection, labels: &labels, ports, container: &mut container }.add_instances();
     }
     container
-}
-
-/// A port inside a container.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Port<'a> {
-    number: u16,
-    protocol: &'a str,
-}
-
-impl<'a> Port<'a> {
-    fn parse(text: &'a str) -> Option<Self> {
-        let (number, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-        Some(Self { number: number.parse().ok()?, protocol })
-    }
-
-    fn is_tcp(self) -> bool {
-        self.protocol == "tcp"
-    }
-}
-
-/// Where clients reach a port.
-#[derive(Clone, Copy, PartialEq)]
-enum Location {
-    Host(SocketAddr),
-    Container,
 }
 
 struct Converter<'a> {
     settings: &'a Settings,
     inspection: &'a Inspection,
     labels: &'a Labels<'a>,
+    ports: &'a BTreeMap<Port<'a>, Location>,
     container: &'a mut Container,
 }
 
-impl<'a> Converter<'a> {
+impl Converter<'_> {
     fn add_instances(&mut self) {
-        let mut ports = self.ports();
+        let mut ports = self.ports.clone();
         self.report_missing(&ports);
         // Registrator also counts ignored ports.
         let has_several = ports.len() > 1;
@@ -147,43 +125,6 @@ impl<'a> Converter<'a> {
 
     fn report(&mut self, error: LabelError) {
         self.container.errors.insert(error);
-    }
-
-    /// The ports that clients can reach.
-    fn ports(&self) -> BTreeMap<Port<'a>, Location> {
-        let bindings = &self.inspection.network_settings.ports;
-        let is_on_host = self.inspection.host_config.network_mode == "host";
-        if !is_on_host && !self.settings.internal {
-            let published = bindings.iter().filter_map(|(port, bindings)| {
-                let address = self.published_address(bindings.as_deref()?)?;
-                Some((Port::parse(port)?, Location::Host(address)))
-            });
-            return published.collect();
-        }
-        let exposed = bindings.keys().chain(self.inspection.config.exposed_ports.keys());
-        let mut ports: BTreeSet<_> = exposed.filter_map(|port| Port::parse(port)).collect();
-        for number in self.labels.named_ports() {
-            if !ports.contains(&Port { number, protocol: "udp" }) {
-                ports.insert(Port { number, protocol: "tcp" });
-            }
-        }
-        let location = |number| {
-            if is_on_host { Location::Host((Ipv4Addr::UNSPECIFIED, number).into()) } else { Location::Container }
-        };
-        ports.into_iter().map(|port| (port, location(port.number))).collect()
-    }
-
-    /// The binding that most clients can use. Docker may publish another port for IPv6 than for IPv4.
-    fn published_address(&self, bindings: &[Binding]) -> Option<SocketAddr> {
-        let wants_ipv6 = self.settings.ip.is_some_and(|ip| ip.is_ipv6());
-        let addresses = bindings.iter().filter_map(|binding| {
-            let ip = if binding.host_ip.is_empty() { "0.0.0.0" } else { &binding.host_ip };
-            Some(SocketAddr::new(ip.parse().ok()?, binding.host_port.parse().ok()?))
-        });
-        addresses.min_by_key(|address| {
-            let ip = address.ip();
-            (Some(ip) != self.settings.ip, ip.is_loopback(), ip.is_ipv6() != wants_ipv6, *address)
-        })
     }
 
     /// Reports the names that have no port.
@@ -225,7 +166,7 @@ impl<'a> Converter<'a> {
         // The host's TCP port of that number may belong to another program.
         if !port.is_tcp()
             && location != Location::Container
-            && !self.ports().iter().any(|(other, at)| other.is_tcp() && *at == location)
+            && !self.ports.iter().any(|(other, at)| other.is_tcp() && *at == location)
             && check.take_if(|check| check.is_periodic()).is_some()
         {
             self.report(LabelError::CheckNeedsTcp(port.number));

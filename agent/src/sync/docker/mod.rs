@@ -16,6 +16,7 @@ pub(crate) mod malformed;
 mod mirror;
 mod objects;
 mod ownership;
+mod ports;
 pub(crate) mod runner;
 #[cfg(test)]
 mod tests;
