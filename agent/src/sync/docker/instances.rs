@@ -5,6 +5,7 @@ use super::checks::{Health, Kind, ServiceCheck};
 use super::labels::{INSTANCES_MAX, LabelError, Labels, PortLabels, SIZE_MAX};
 use super::objects::{Inspection, Network, signal_number};
 use super::ports::{self, Location, Port};
+use super::tag_labels::TagLabels;
 use crate::sync::{SERVICE_NAME_FORM, service_name, tags};
 use lictor_local::meta::validate_meta;
 use std::collections::{BTreeMap, BTreeSet};
@@ -111,13 +112,21 @@ impl Converter<'_> {
         if ports.len() > INSTANCES_MAX {
             return self.report(LabelError::TooManyPorts);
         }
-        let size = self.labels.size() + self.copied_labels().map(|tag| tag.len()).sum::<usize>();
-        if size > SIZE_MAX && !ports.is_empty() {
+        let copied = TagLabels::of(self.settings, &self.inspection.config);
+        if self.labels.size() + copied.size() > SIZE_MAX && !ports.is_empty() {
             return self.report(LabelError::TooLarge);
         }
+        let recipient = copied.recipient(&ports);
         for (port, location) in ports {
             match self.instance(port, location, has_several) {
-                Ok(instance) => self.container.instances.push(Rc::new(instance)),
+                Ok(mut instance) => {
+                    if Some(port) == recipient {
+                        let (tags, error) = copied.tags(location, self.ports);
+                        instance.tags.extend(tags);
+                        self.container.errors.extend(error);
+                    }
+                    self.container.instances.push(Rc::new(instance));
+                }
                 Err(error) => self.report(error),
             }
         }
@@ -132,8 +141,7 @@ impl Converter<'_> {
         let numbers: BTreeSet<_> = ports.keys().map(|port| port.number).collect();
         let unpublished = self.labels.named_ports().filter(|number| !numbers.contains(number));
         let explain = |number| {
-            let published =
-                ports.iter().find(|(_, at)| matches!(at, Location::Host(address) if address.port() == number));
+            let published = ports.iter().find(|(_, at)| at.is_host_port(number));
             published.map_or(LabelError::Unpublished(number), |(port, _)| LabelError::HostPort(number, port.number))
         };
         let mut errors: Vec<_> = unpublished.take(INSTANCES_MAX).map(explain).collect();
@@ -237,15 +245,7 @@ impl Converter<'_> {
         if !port.is_tcp() {
             all.push(port.protocol.to_owned());
         }
-        all.extend(self.copied_labels());
         all
-    }
-
-    fn copied_labels(&self) -> impl Iterator<Item = String> {
-        let prefixes = &self.settings.tag_labels;
-        let labels = self.inspection.config.labels.iter();
-        let copied = labels.filter(|(name, _)| prefixes.iter().any(|prefix| name.starts_with(prefix.as_str())));
-        copied.map(|(name, value)| format!("{name}={value}"))
     }
 
     fn meta(&mut self, labels: PortLabels<'_>) -> Result<BTreeMap<String, String>, LabelError> {

@@ -67,6 +67,8 @@ pub(super) enum LabelError {
     TooLarge,
     #[error("not registered: it has more than {INSTANCES_MAX} ports; select some with SERVICE_<port>_NAME")]
     TooManyPorts,
+    #[error("{0} names a port that the container does not publish at its address; correct or remove that label")]
+    ServerPort(String),
 }
 
 #[derive(Clone, Copy)]

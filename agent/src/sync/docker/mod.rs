@@ -18,6 +18,7 @@ mod objects;
 mod ownership;
 mod ports;
 pub(crate) mod runner;
+mod tag_labels;
 #[cfg(test)]
 mod tests;
 

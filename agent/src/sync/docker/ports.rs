@@ -31,6 +31,12 @@ pub(super) enum Location {
     Container,
 }
 
+impl Location {
+    pub(super) const fn is_host_port(self, number: u16) -> bool {
+        matches!(self, Self::Host(address) if address.port() == number)
+    }
+}
+
 /// The ports that clients can reach.
 pub(super) fn reachable<'a>(
     settings: &Settings,

@@ -193,3 +193,26 @@ fn check_keys_become_definitions_that_the_agent_accepts() {
         assert_eq!(udp.instances[0].check.is_some(), has_check, "{labels}");
     }
 }
+
+#[test]
+fn copied_labels_go_to_one_port() {
+    let settings = Settings { tag_labels: vec!["t.".into()], ..settings() };
+    for (labels, expected, errors) in [
+        ("t.a=1", "80: t.a=1", 0),
+        ("t.a=1 SERVICE_80_IGNORE=1", "443: t.a=1", 0),
+        ("t.a=1 SERVICE_80_CHECK_HTTP=wrong", "", 1),
+        ("t.Server.Port=443", "443: t.Server.Port=8443", 0),
+        ("t.server.port=8443", "443: t.server.port=8443", 0),
+        ("t.server.port=80 SERVICE_80_IGNORE=1", "443: t.server.port=8081", 0),
+        ("t.udp.services.a.server.port=53", "53:udp: t.udp.services.a.server.port=5353", 0),
+        ("t.server.port=7", "80: t.server.port=7", 1),
+        ("t.a.server.port=80 t.b.server.port=9000", "80: t.a.server.port=8081, 80: t.b.server.port=9000", 1),
+    ] {
+        let container = convert(&settings, &inspection("docker", "ports", &format!("SERVICE_NAME=a {labels}")));
+        let copied = container.instances.iter().flat_map(|instance| {
+            let tags = instance.tags.iter().filter(|tag| tag.starts_with("t."));
+            tags.map(|tag| format!("{}: {tag}", instance.id.trim_start_matches("h:ports:")))
+        });
+        assert_eq!((&*Vec::from_iter(copied).join(", "), container.errors.len()), (expected, errors), "{labels}");
+    }
+}
