@@ -25,6 +25,7 @@ pub(crate) struct CheckDefinition<'a> {
     #[serde(rename = "CheckID")]
     pub(crate) id: String,
     pub(crate) name: Option<&'a str>,
+    pub(crate) notes: Option<String>,
     pub(crate) status: Option<&'a str>,
     #[serde(rename = "TTL")]
     pub(crate) ttl: Option<String>,

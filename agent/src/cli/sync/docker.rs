@@ -18,8 +18,11 @@ pub(crate) fn arguments(command: Command) -> Command {
         switch("internal", "Register the containers' own addresses and ports instead of the published ones"),
         text("tags", "TAG,...", "Tags of all instances"),
         texts("tag-labels", "PREFIX", "Copy labels with this prefix as KEY=VALUE tags; may be repeated"),
-        text("source", "NAME", "Marks this sync's instances; use one for each engine of an agent")
-            .default_value("default"),
+        text(
+            "source",
+            "NAME",
+            "Identifies this sync's instances; must differ for each engine [default: the engine's identity]",
+        ),
         switch("critical-when-stopped", "Make all instances critical while no sync runs"),
         switch("dry-run", "Print what would be registered, and why a container is skipped; change nothing"),
     ]);
@@ -44,7 +47,7 @@ impl Settings {
             internal: is_on(matches, "internal"),
             tags: crate::sync::tags(&tags),
             tag_labels: flag_values(matches, "tag-labels"),
-            source: required(matches, "source")?,
+            source: matches.contains_id("source").then(|| required(matches, "source")).transpose()?,
             critical_when_stopped: is_on(matches, "critical-when-stopped"),
         })
     }

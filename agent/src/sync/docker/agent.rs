@@ -2,8 +2,8 @@
 
 use super::Settings;
 use super::checks::{container_check_id, service_check_id};
+use super::marks::AgentState;
 use super::mirror::{Action, Write};
-use super::ownership::AgentState;
 use lictor_client::rows::AgentSelf;
 use lictor_client::{Agent, ClientError, Request, check_update};
 use serde::de::DeserializeOwned;
@@ -43,7 +43,7 @@ pub(super) async fn write(client: &impl Agent, settings: &Settings, write: &Writ
             if registration.target.is_none() {
                 request = request.query("check-node-address", "");
             }
-            send(request.query("replace-existing-checks", registration.replaces_checks)).await
+            send(request).await
         }
         Action::SetHealth(health) => {
             let output = format!("The container is {}.", health.as_str());
@@ -52,6 +52,9 @@ pub(super) async fn write(client: &impl Agent, settings: &Settings, write: &Writ
         Action::RunCheck => {
             let request = Request::put("/v1/agent/check/run/").key(&service_check_id(&write.id));
             timeout(RUN_TIMEOUT, send(request)).await.unwrap_or(Ok(()))
+        }
+        Action::RemoveCheck => {
+            send(Request::put("/v1/agent/check/deregister/").key(&service_check_id(&write.id))).await
         }
         Action::Deregister => send(Request::put("/v1/agent/service/deregister/").key(&write.id)).await,
     }

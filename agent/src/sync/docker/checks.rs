@@ -24,6 +24,9 @@ pub(super) enum Health {
     Paused,
     Stopping,
     Stopped,
+    Removed,
+    /// It runs, but no longer has the port or address of an instance.
+    Unpublished,
     /// The engine reports a state that this release does not know.
     Unknown,
 }
@@ -60,12 +63,14 @@ impl Health {
             Self::Paused => "paused",
             Self::Stopping => "stopping",
             Self::Stopped => "stopped",
+            Self::Removed => "removed",
+            Self::Unpublished => "no longer at this address",
             Self::Unknown => "in an unknown state",
         }
     }
 }
 
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     Http { scheme: &'static str, path: String, method: Option<String> },
     Ttl(String),
@@ -73,7 +78,7 @@ pub(super) enum Kind {
     Grpc { uses_tls: bool },
 }
 
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ServiceCheck {
     pub(super) kind: Kind,
     pub(super) initial_status: Option<Status>,

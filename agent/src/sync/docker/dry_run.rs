@@ -30,9 +30,7 @@ pub(crate) async fn run(
     let mut inventory = Inventory::default();
     inventory.apply_list(now(), list);
     let mut agent = agent::read(client).await?;
-    for id in agent.containers(settings) {
-        inventory.track(now(), id);
-    }
+    inventory.set_registered(now(), agent.containers(settings));
     while let Some(id) = inventory.start_inspection(now()) {
         let result = engine.inspect(settings, &id).await;
         inventory.finish_inspection(now(), &id, result);
@@ -41,8 +39,9 @@ pub(crate) async fn run(
         agent.address = agent::node_address(client).await?;
     }
 
-    let assignment = assign(settings, &inventory, &agent);
-    let mut notes = assignment.problems;
+    let identity = engine.identity(settings).await;
+    let assignment = assign(settings, &identity, &inventory, &agent);
+    let mut notes = Vec::from_iter(assignment.problems);
     let mut rows = Vec::new();
     for claim in assignment.claims.values() {
         let name = &claim.instance.name;

@@ -3,7 +3,7 @@
 use super::Settings;
 use super::instances::convert;
 use super::inventory::Presence;
-use super::objects::{Event, EventDecoder, Summary, decode};
+use super::objects::{Event, EventDecoder, Info, Summary, decode};
 use crate::http_error::causes;
 use lictor_base::redact;
 use lictor_runtime::net::docker::{self, Docker, DockerError, read_body};
@@ -61,6 +61,22 @@ impl Engine {
         let host = docker::host();
         let docker = Docker::new(&host)?;
         Ok(Self { docker, host: redact::url(&host), prefix: RefCell::default() })
+    }
+
+    /// Distinguishes the engines that share an agent. A proxy for the socket may refuse the request.
+    pub(super) async fn identity(&self, settings: &Settings) -> String {
+        let info = || {
+            self.attempt("read /info", async {
+                Ok(decode::<Info>(&read_body(self.get("/info").await?, RESPONSE_SIZE_MAX).await?)?)
+            })
+        };
+        match tokio::try_join!(info(), info()) {
+            Ok((first, second)) => first.identity(&second),
+            Err(EngineError { cause, .. }) => {
+                tracing::warn!("the sync's host name identifies the engine, since its /info cannot be read: {cause}");
+                settings.host_name.clone()
+            }
+        }
     }
 
     /// The running containers.

@@ -37,9 +37,11 @@ pub(super) struct Container {
     pub(super) errors: BTreeSet<LabelError>,
 }
 
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Instance {
     pub(super) id: String,
+    /// The end of a default ID, which names the port. `None` with `SERVICE_ID`.
+    pub(super) id_suffix: Option<String>,
     pub(super) name: String,
     /// `None` stands for the node's address.
     pub(super) address: Option<IpAddr>,
@@ -181,6 +183,7 @@ impl Converter<'_> {
         }
         Ok(Instance {
             id: self.id(labels, port)?,
+            id_suffix: if labels.has("ID") { None } else { Some(port.id_suffix()) },
             name,
             address,
             port: number,
@@ -203,10 +206,7 @@ impl Converter<'_> {
         if let Some(id) = labels.read("ID", ID_FORM, is_instance_id)? {
             return Ok(id.to_owned());
         }
-        let mut id = format!("{}:{}:{}", self.settings.host_name, self.container.name, port.number);
-        if !port.is_tcp() {
-            id = format!("{id}:{}", port.protocol);
-        }
+        let id = format!("{}:{}{}", self.settings.host_name, self.container.name, port.id_suffix());
         if !is_instance_id(&id) {
             return Err(LabelError::Invalid { label: "SERVICE_ID".to_owned(), form: ID_FORM });
         }
@@ -262,7 +262,7 @@ impl Converter<'_> {
         }
         // The marks come last, so that no label replaces one.
         meta.insert(EXTERNAL_SOURCE_KEY.to_owned(), EXTERNAL_SOURCE.to_owned());
-        meta.insert(SOURCE_KEY.to_owned(), self.settings.source.clone());
+        meta.insert(SOURCE_KEY.to_owned(), self.settings.source().to_owned());
         meta.insert(CONTAINER_KEY.to_owned(), self.inspection.id.clone());
         validate_meta(&meta, false).or(Err(LabelError::TooMuchMeta))?;
         Ok(meta)

@@ -7,7 +7,7 @@ use super::checks::Health;
 use super::instances::Container;
 use super::objects::{Event, Summary, is_container_id, signal_number};
 use lictor_base::time::Instant;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 const CONTAINERS_MAX: usize = 10_000;
@@ -39,6 +39,10 @@ struct Entry {
     failure: Option<String>,
     /// The engine has failed since the last inspection.
     is_stale: bool,
+    /// Whether the engine has ever shown it.
+    was_present: bool,
+    /// Whether the agent has one of its instances.
+    is_registered: bool,
     /// Docker shows only by an event that a container is stopping.
     stopping_until: Option<Instant>,
 }
@@ -76,9 +80,21 @@ impl Inventory {
         }
     }
 
+    /// Takes the containers that the agent's instances name. They may be of other engines.
+    pub(super) fn set_registered(&mut self, now: Instant, ids: BTreeSet<&str>) {
+        ids.iter().for_each(|id| self.track(now, id));
+        for (id, entry) in &mut self.0 {
+            entry.is_registered = ids.contains(id.as_str());
+        }
+    }
+
+    pub(super) fn was_present(&self, id: &str) -> bool {
+        self.0.get(id).is_some_and(|entry| entry.was_present)
+    }
+
     /// For the time after events may have been missed.
     pub(super) fn inspect_all(&mut self, now: Instant) {
-        for entry in self.0.values_mut() {
+        for entry in self.0.values_mut().filter(|entry| !entry.is_absent()) {
             entry.due.get_or_insert(now);
         }
     }
@@ -98,12 +114,13 @@ impl Inventory {
         self.0.retain(|id, entry| summaries.contains_key(id) || !entry.has_ended());
         for (id, entry) in &mut self.0 {
             let summary = summaries.remove(id);
-            if summary.is_none() || summary != entry.summary || entry.is_stale || entry.stopping_until.is_some() {
+            let has_changed = summary.is_none() || summary != entry.summary;
+            entry.summary = summary;
+            if (has_changed || entry.is_stale || entry.stopping_until.is_some()) && !entry.is_absent() {
                 entry.due.get_or_insert(now);
             }
-            entry.summary = summary;
         }
-        let mut entries: Vec<_> = self.0.values_mut().collect();
+        let mut entries: Vec<_> = self.0.values_mut().filter(|entry| !entry.is_absent()).collect();
         entries.sort_by_key(|entry| entry.inspected_at);
         for entry in entries.into_iter().take(ROTATION) {
             entry.due.get_or_insert(now);
@@ -165,6 +182,7 @@ impl Inventory {
         let Ok(mut presence) = result else { return false };
         entry.stopping_until.take_if(|until| *until <= now);
         if let Presence::Present(container) = &mut presence {
+            entry.was_present = true;
             entry.correct_health(container);
         }
         let has_changed = was_stale || presence != entry.presence;
@@ -183,27 +201,32 @@ impl Entry {
 
     /// Adds what a single inspection does not show.
     fn correct_health(&mut self, container: &mut Container) {
-        if container.health == Health::Stopped {
+        let before = match &self.presence {
+            Presence::Present(before) if before.started_at == container.started_at => Some(before.health),
+            _ => None,
+        };
+        if container.health == Health::Stopped || before.is_none() {
             self.stopping_until = None;
         } else if self.stopping_until.is_some() {
             container.health = Health::Stopping;
-        } else if container.health == Health::Starting
-            && let Presence::Present(before) = &self.presence
-            && before.health == Health::Running
-            && before.started_at == container.started_at
-        {
+        } else if container.health == Health::Starting && before == Some(Health::Running) {
             // After its own restart, a newer Docker shows a healthy container as starting until the next health check.
             container.health = Health::Running;
         }
     }
 
-    /// Whether it can be dropped. It is tracked again for as long as the agent has one of its instances.
+    /// Whether no further inspection can find it.
+    fn is_absent(&self) -> bool {
+        self.presence == Presence::Removed && self.summary.is_none()
+    }
+
+    /// Whether it can be dropped.
     fn has_ended(&self) -> bool {
         let is_gone = match &self.presence {
             Presence::Unknown => false,
             Presence::Present(container) => container.health == Health::Stopped,
             Presence::Removed => true,
         };
-        is_gone && self.due.is_none() && !self.is_inspecting
+        is_gone && !self.is_registered && self.due.is_none() && !self.is_inspecting
     }
 }

@@ -41,7 +41,7 @@ fn check_instances(settings: &Settings, inspection: &Inspection) {
         assert_eq!(Url::parse(&url).map(String::from), Ok(url));
         let target = Some(Ipv4Addr::new(192, 0, 2, 1).into());
         let registration =
-            Registration { instance, target, health: container.health, status: None, replaces_checks: false };
+            Registration { instance, target, health: container.health, status: None, origin: Default::default() };
         if let Some(url) = registration.body(settings).checks.get(1).and_then(|check| check.http.as_ref()) {
             assert!(Url::parse(url).is_ok_and(|url| url.host_str() == Some("192.0.2.1")), "{url}");
         }

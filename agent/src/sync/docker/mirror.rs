@@ -6,7 +6,8 @@
 use super::Settings;
 use super::checks::{Health, container_check_id, service_check_id};
 use super::instances::Instance;
-use super::ownership::{AgentState, Assignment, Claim, problem};
+use super::marks::{AgentState, Origin};
+use super::ownership::{Assignment, Claim, problem};
 use crate::definition::{CheckDefinition, ServiceDefinition};
 use lictor_base::time::Instant;
 use lictor_catalog::Status;
@@ -27,6 +28,8 @@ const STARTUP_PERIOD: Duration = Duration::from_secs(10);
 const RUNS_MAX: usize = 16;
 /// How often an instance is sent again while its check of the node's address fails, since that address may have changed.
 const ADDRESS_INTERVAL: Duration = Duration::from_secs(30);
+/// How long an instance in maintenance outlasts its container, so that a replacement keeps the maintenance.
+const REPLACEMENT_TIME: Duration = Duration::from_secs(10);
 
 /// One request to the agent. Those that take traffic away sort first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,6 +43,8 @@ pub(super) struct Write {
 pub(super) enum Action {
     Deregister,
     SetHealth(Health),
+    /// Removes the check that the labels define, and so its status.
+    RemoveCheck,
     Register(Registration),
     RunCheck,
 }
@@ -52,16 +57,16 @@ pub(super) struct Registration {
     /// The first statuses of its two checks. A check that exists keeps its status.
     pub(super) health: Health,
     pub(super) status: Option<Status>,
-    /// Only set when necessary, since it also removes the checks that an operator has added.
-    pub(super) replaces_checks: bool,
+    pub(super) origin: Origin,
 }
 
 impl Registration {
     pub(super) fn body(&self, settings: &Settings) -> ServiceDefinition<'_> {
         let Instance { id, name, port, tags, meta, check, .. } = &*self.instance;
         let ttl = if settings.critical_when_stopped { SHORT_TTL } else { ENDLESS_TTL };
-        let mut checks =
-            vec![CheckDefinition::with_ttl(container_check_id(id), "Container", ttl.to_owned(), self.health.status())];
+        let state =
+            CheckDefinition::with_ttl(container_check_id(id), "Container", ttl.to_owned(), self.health.status());
+        let mut checks = vec![CheckDefinition { notes: serde_json::to_string(&self.origin).ok(), ..state }];
         if let Some(check) = check {
             let target = self.target.unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST));
             let definition = check.definition((target, *port).into());
@@ -135,11 +140,16 @@ impl Mirror {
         for &id in &assignment.obsolete {
             writes.push(Write { action: Action::Deregister, id: id.to_owned() });
         }
-        for &id in &assignment.stopped {
-            let is_reported = self.records.entry(id.to_lowercase()).or_default().health == Some(Health::Stopped);
-            if !is_reported && agent.check(&container_check_id(id)).is_some() {
-                writes.push(Write { action: Action::SetHealth(Health::Stopped), id: id.to_owned() });
-            }
+        for &(id, health) in &assignment.drained {
+            let record = self.records.entry(id.to_lowercase()).or_default();
+            let action = if record.health != Some(health) && agent.check(&container_check_id(id)).is_some() {
+                Action::SetHealth(health)
+            } else if health == Health::Removed && now.since(record.changed_at) >= REPLACEMENT_TIME {
+                Action::Deregister
+            } else {
+                continue;
+            };
+            writes.push(Write { action, id: id.to_owned() });
         }
         writes.sort();
         writes.truncate(writes.partition_point(|write| write.action != Action::RunCheck) + RUNS_MAX);
@@ -161,12 +171,12 @@ impl Mirror {
     }
 
     pub(super) fn problems(&self, assignment: &Assignment<'_>) -> Vec<String> {
-        let mut problems = assignment.problems.clone();
+        let mut problems = Vec::from_iter(assignment.problems.iter().cloned());
         for (Write { action, id }, Failure { error, .. }) in &self.failures {
             let verb = match action {
                 Action::Deregister => "deregister",
                 Action::Register(_) => "register",
-                Action::SetHealth(_) | Action::RunCheck => "update",
+                Action::SetHealth(_) | Action::RemoveCheck | Action::RunCheck => "update",
             };
             let text = format!("cannot {verb} {id:?}: {}", error.message_with_missing_rule());
             problems.push(match assignment.claims.get(&id.to_lowercase()) {
@@ -180,13 +190,22 @@ impl Mirror {
 
 impl Record {
     fn actions(&self, now: Instant, settings: &Settings, claim: &Claim<'_>, agent: &AgentState) -> Vec<Action> {
-        let instance = claim.instance;
+        let instance = &claim.instance;
         let health = claim.container.health;
         let container_check = agent.check(&container_check_id(&instance.id));
         let service_check = agent.check(&service_check_id(&instance.id));
+        // A registration keeps the statuses of its checks, so these go first. Only then are the notes replaced, so that another
+        // process can continue after any step.
+        if claim.has_outdated_health && container_check.is_some_and(|check| check.status != Status::Critical) {
+            return vec![Action::SetHealth(Health::Stopped)];
+        }
+        if service_check.is_some() && (claim.has_outdated_health || instance.check.is_none()) {
+            return vec![Action::RemoveCheck];
+        }
         let is_registered =
             agent.services.get(&instance.id.to_lowercase()).is_some_and(|service| instance.equals(service))
                 && container_check.is_some()
+                && !claim.has_outdated_health
                 && service_check.is_some() == instance.check.is_some();
         let is_failing = health == Health::Running
             && instance.check.as_ref().is_some_and(|check| check.is_periodic())
@@ -195,16 +214,19 @@ impl Record {
         let mut actions = Vec::new();
         let target = if instance.check_needs_node_address() { agent.address } else { instance.address };
         let may_have_moved = is_failing && target.is_none() && now.since(self.registered_at) >= ADDRESS_INTERVAL;
-        let is_current = is_registered && self.has_sent(instance, target) && self.has_current_token && !may_have_moved;
+        let is_current = is_registered
+            && claim.registered_origin.as_ref() == Some(&claim.origin)
+            && self.has_sent(instance, target)
+            && self.has_current_token
+            && !may_have_moved;
         if claim.can_register && !is_current {
-            let status = self.initial_status(instance, agent);
-            let replaces_checks = service_check.is_some() && instance.check.is_none();
+            let status = self.initial_status(claim, agent);
             actions.push(Action::Register(Registration {
                 instance: Rc::clone(instance),
                 target,
                 health,
                 status,
-                replaces_checks,
+                origin: claim.origin.clone(),
             }));
         } else if is_failing && now.since(self.changed_at) < STARTUP_PERIOD {
             actions.push(Action::RunCheck);
@@ -225,12 +247,12 @@ impl Record {
         self.registration.as_ref().is_some_and(|sent| sent.instance == *instance && sent.target == target)
     }
 
-    fn initial_status(&self, instance: &Rc<Instance>, agent: &AgentState) -> Option<Status> {
+    fn initial_status(&self, Claim { instance, origin, .. }: &Claim<'_>, agent: &AgentState) -> Option<Status> {
         if agent.services.get(&instance.id.to_lowercase()).is_some_and(|service| instance.can_adopt(service)) {
             // Registrator's instance may have no check. It stays in service until the new one has run.
             return Some(Status::Passing);
         }
-        if self.registration.as_ref().is_some_and(|sent| sent.instance == *instance) {
+        if self.registration.as_ref().is_some_and(|sent| sent.instance == *instance && sent.origin == *origin) {
             // The agent may have removed it because it was critical.
             return None;
         }
@@ -256,7 +278,7 @@ impl Record {
                 *self = Self::default();
                 true
             }
-            Action::RunCheck => false,
+            Action::RemoveCheck | Action::RunCheck => false,
         };
         if is_change {
             self.changed_at = now;

@@ -1,8 +1,8 @@
 //! `sync docker`: keeps the containers of one engine registered with the local agent.
 //!
 //! [`runner`] reads the [`engine`] into an [`inventory::Inventory`], and [`instances`] converts each inspection.
-//! [`ownership`] decides which container gets an ID, [`mirror::Mirror`] computes the differences to the agent's services,
-//! and [`agent`] writes them. Only `runner`, `dry_run`, `engine` and `agent` do I/O.
+//! [`marks`] recognizes the engine's instances, [`ownership`] decides which container gets an ID, [`mirror::Mirror`] computes the
+//! differences to the agent's services, and [`agent`] writes them. Only `runner`, `dry_run`, `engine` and `agent` do I/O.
 
 mod agent;
 mod checks;
@@ -13,6 +13,7 @@ mod inventory;
 mod labels;
 #[cfg(feature = "malformed")]
 pub(crate) mod malformed;
+mod marks;
 mod mirror;
 mod objects;
 mod ownership;
@@ -33,6 +34,12 @@ pub(crate) struct Settings {
     pub(crate) internal: bool,
     pub(crate) tags: Vec<String>,
     pub(crate) tag_labels: Vec<String>,
-    pub(crate) source: String,
+    /// If it is given, it alone decides which instances are this sync's.
+    pub(crate) source: Option<String>,
     pub(crate) critical_when_stopped: bool,
+}
+impl Settings {
+    fn source(&self) -> &str {
+        self.source.as_deref().unwrap_or("default")
+    }
 }

@@ -100,6 +100,25 @@ pub(super) struct Network {
     pub(super) ipv6: String,
 }
 
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Info {
+    name: String,
+    #[serde(default, rename = "ID")]
+    id: String,
+    #[serde(default)]
+    docker_root_dir: String,
+}
+
+impl Info {
+    /// Machines from one image share an ID, and the engines of one machine a name. Podman sends another ID each time, which a
+    /// `second` response shows.
+    pub(super) fn identity(&self, second: &Self) -> String {
+        let id = if self.id == second.id { &self.id } else { "" };
+        format!("{:.64}/{:08x}", self.name, crc32c::crc32c([id, &self.docker_root_dir].concat().as_bytes()))
+    }
+}
+
 /// A row of the list of containers. It is only compared with the previous one, to find changes that had no event.
 #[derive(Default, Deserialize, PartialEq)]
 #[serde(default, rename_all = "PascalCase")]

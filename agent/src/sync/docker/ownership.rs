@@ -2,49 +2,14 @@
 
 use super::Settings;
 use super::checks::{Health, container_check_id, service_check_id};
-use super::instances::{
-    CONTAINER_KEY, Container, EXTERNAL_SOURCE, EXTERNAL_SOURCE_KEY, Instance, SOURCE_KEY, is_instance_id,
-};
+use super::instances::{Container, EXTERNAL_SOURCE_KEY, Instance, SOURCE_KEY};
 use super::inventory::{Inventory, Presence};
-use super::objects::is_container_id;
-use lictor_catalog::model::{CheckId, folded};
-use lictor_client::rows::{Check, Service};
-use std::collections::BTreeMap;
+use super::marks::{AgentState, MarkedService, Origin};
+use lictor_catalog::model::folded;
+use lictor_client::rows::Service;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
-use std::net::IpAddr;
 use std::rc::Rc;
-
-/// The agent's services and checks, by their lower-case IDs.
-#[derive(Default)]
-pub(super) struct AgentState {
-    pub(super) services: BTreeMap<String, Service>,
-    pub(super) checks: BTreeMap<String, Check>,
-    /// The node's address, if it is needed and the token may read it.
-    pub(super) address: Option<IpAddr>,
-}
-
-impl AgentState {
-    /// The IDs of the containers that this sync has registered.
-    pub(super) fn containers(&self, settings: &Settings) -> impl Iterator<Item = &str> {
-        self.services.values().filter_map(|service| container_of(service, settings))
-    }
-
-    fn is_in_maintenance(&self, instance: &str) -> bool {
-        self.check(&CheckId::maintenance_of(instance)).is_some()
-    }
-
-    pub(super) fn check(&self, id: &str) -> Option<&Check> {
-        self.checks.get(&*folded(id))
-    }
-}
-
-/// The ID of a service's container, if it has the marks of this sync.
-fn container_of<'a>(Service { id, meta, .. }: &'a Service, settings: &Settings) -> Option<&'a str> {
-    let container = meta.get(CONTAINER_KEY)?;
-    let is_marked = meta.get(EXTERNAL_SOURCE_KEY)? == EXTERNAL_SOURCE && *meta.get(SOURCE_KEY)? == settings.source;
-    // Any client of the agent can write marks, and both IDs become parts of URLs.
-    (is_marked && is_container_id(container) && is_instance_id(id)).then_some(container)
-}
 
 impl Instance {
     pub(super) fn equals(&self, service: &Service) -> bool {
@@ -64,6 +29,14 @@ impl Instance {
             && self.has_identity_of(service)
             && (!self.is_self_declared || self.address_text() == service.address)
     }
+
+    /// Whether an instance with the same ID, whose engine is another or unknown, was that of this container's predecessor. Two engines
+    /// cannot publish one address and port.
+    fn succeeds(&self, settings: &Settings, MarkedService { service, origin, .. }: &MarkedService<'_>) -> bool {
+        self.name == service.name
+            && self.address_text() == service.address
+            && (origin.is_none() || (self.port == service.port && !settings.internal))
+    }
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -76,6 +49,10 @@ pub(super) enum ClaimError {
         "the agent has another instance with this ID, of -source={0:?}; use that source, or deregister the instance"
     )]
     ForeignSource(String),
+    #[error(
+        "the agent has another instance with this ID, which may be of another engine; change SERVICE_ID, or deregister the instance"
+    )]
+    ForeignEngine,
     #[error("the agent has another check with the ID {0:?}; change SERVICE_ID")]
     ForeignCheck(String),
     #[error("its port is published only on loopback; publish it on an address that other nodes can reach")]
@@ -85,9 +62,16 @@ pub(super) enum ClaimError {
 }
 
 /// An instance whose ID belongs to its container.
+#[derive(Clone)]
 pub(super) struct Claim<'a> {
+    container_id: &'a str,
     pub(super) container: &'a Container,
-    pub(super) instance: &'a Rc<Instance>,
+    pub(super) instance: Rc<Instance>,
+    pub(super) origin: Origin,
+    /// As the agent has it.
+    pub(super) registered_origin: Option<Origin>,
+    /// Whether the statuses at the agent are those of an earlier start, or of another container.
+    pub(super) has_outdated_health: bool,
     /// If not, only the health of an earlier registration is updated.
     pub(super) can_register: bool,
 }
@@ -98,60 +82,117 @@ pub(super) struct Assignment<'a> {
     pub(super) claims: BTreeMap<String, Claim<'a>>,
     /// The IDs of the instances to deregister.
     pub(super) obsolete: Vec<&'a str>,
-    /// Instances in maintenance whose container has stopped. They stay, since a restart must not end the maintenance.
-    pub(super) stopped: Vec<&'a str>,
-    pub(super) problems: Vec<String>,
+    /// Instances in maintenance that no container serves, and why. They stay, so that the maintenance does.
+    pub(super) drained: Vec<(&'a str, Health)>,
+    pub(super) problems: BTreeSet<String>,
 }
 
-pub(super) fn assign<'a>(settings: &Settings, inventory: &'a Inventory, agent: &'a AgentState) -> Assignment<'a> {
-    let mut assignment = Assignment { problems: inventory.problems(), ..Assignment::default() };
-    for (id, container) in inventory.containers() {
-        assignment.problems.extend(container.errors.iter().map(|error| problem(container, error)));
-        for instance in &container.instances {
-            let claim = Claim { container, instance, can_register: true };
-            let service = agent.services.get(&*folded(&instance.id));
-            let rival = service.and_then(|service| container_of(service, settings)).filter(|owner| *owner != id);
-            let result = match rival.map(|rival| inventory.get(rival)) {
-                // The rival's inspection will decide.
-                Some(Presence::Unknown) => continue,
-                Some(Presence::Present(rival)) if defines(rival, &instance.id) => {
-                    Err(ClaimError::Duplicate(rival.name.clone()))
-                }
-                // The former instance is removed first, so that neither it nor its statuses outlive their container.
-                Some(_) if !agent.is_in_maintenance(&instance.id) => continue,
-                _ => assignment.claim(settings, agent, claim),
-            };
-            if let Err(error) = result {
-                assignment.problems.push(problem(container, format!("cannot register {:?}: {error}", instance.id)));
-            }
-        }
-    }
-    for (key, service) in &agent.services {
-        if let Some(owner) = container_of(service, settings)
-            && !assignment.claims.contains_key(key)
+pub(super) fn assign<'a>(
+    settings: &Settings,
+    engine: &str,
+    inventory: &'a Inventory,
+    agent: &'a AgentState,
+) -> Assignment<'a> {
+    let assignment = Assignment { problems: inventory.problems().into_iter().collect(), ..Assignment::default() };
+    let marked = agent.marked(settings, engine, inventory);
+    let mut assigner = Assigner { settings, inventory, agent, marked, assignment };
+    for mut claim in assigner.candidates(engine) {
+        let mut result = assigner.claim(claim.clone());
+        // A renamed container has kept this default ID, or another engine's sync has the same host name.
+        if let (Err(ClaimError::Duplicate(_) | ClaimError::ForeignEngine), Some(suffix)) =
+            (&result, &claim.instance.id_suffix)
         {
-            match inventory.get(owner) {
-                Presence::Unknown => {}
-                Presence::Present(container) if container.health == Health::Stopped && agent.is_in_maintenance(key) => {
-                    assignment.stopped.push(&service.id);
-                }
-                Presence::Present(_) | Presence::Removed => assignment.obsolete.push(&service.id),
-            }
+            let id = format!("{}:{:.12}{suffix}", settings.host_name, claim.container_id);
+            Rc::make_mut(&mut claim.instance).id = id;
+            result = assigner.claim(claim.clone());
+        }
+        if let Err(error) = result {
+            assigner
+                .assignment
+                .problems
+                .insert(problem(claim.container, format!("cannot register {:?}: {error}", claim.instance.id)));
         }
     }
-    assignment
+    assigner.finish()
 }
 
-impl<'a> Assignment<'a> {
-    fn claim(&mut self, settings: &Settings, agent: &AgentState, mut claim: Claim<'a>) -> Result<(), ClaimError> {
-        let instance = claim.instance;
-        let key = instance.id.to_lowercase();
-        if let Some(earlier) = self.claims.get(&key) {
-            return Err(ClaimError::Duplicate(earlier.container.name.clone()));
+struct Assigner<'s, 'a> {
+    settings: &'s Settings,
+    inventory: &'a Inventory,
+    agent: &'a AgentState,
+    marked: BTreeMap<&'a str, MarkedService<'a>>,
+    assignment: Assignment<'a>,
+}
+
+impl<'a> Assigner<'_, 'a> {
+    /// The instances of all containers. Those that are registered come first, and so keep their IDs.
+    fn candidates(&mut self, engine: &str) -> Vec<Claim<'a>> {
+        let mut registered = BTreeMap::<_, Vec<_>>::new();
+        for marked in self.marked.values().filter(|marked| marked.is_own) {
+            registered.entry(marked.container).or_default().push(marked.service);
         }
+        let mut known = Vec::new();
+        let mut new = Vec::new();
+        for (container_id, container) in self.inventory.containers() {
+            self.assignment.problems.extend(container.errors.iter().map(|error| problem(container, error)));
+            let services = registered.remove(container_id).unwrap_or_default();
+            for instance in &container.instances {
+                let claim = |instance| Claim {
+                    container_id,
+                    container,
+                    instance,
+                    origin: Origin { engine: engine.to_owned(), started_at: container.started_at.clone() },
+                    registered_origin: None,
+                    has_outdated_health: false,
+                    can_register: true,
+                };
+                match as_registered(container, instance, &services) {
+                    Some(instance) => known.push(claim(instance)),
+                    None => new.push(claim(Rc::clone(instance))),
+                }
+            }
+        }
+        known.append(&mut new);
+        known
+    }
+
+    /// `Ok` without a claim means that a later comparison decides.
+    fn claim(&mut self, mut claim: Claim<'a>) -> Result<(), ClaimError> {
+        let key = claim.instance.id.to_lowercase();
+        if let Some(earlier) = self.assignment.claims.get(&key) {
+            // Of two containers with one name, one is gone, which its inspection will show.
+            let is_replaced =
+                earlier.container_id != claim.container_id && earlier.container.name == claim.container.name;
+            return if is_replaced { Ok(()) } else { Err(ClaimError::Duplicate(earlier.container.name.clone())) };
+        }
+        if let Some(marked) = self.marked.get_mut(key.as_str()) {
+            if *self.inventory.get(marked.container) == Presence::Unknown {
+                return Ok(());
+            }
+            marked.is_own |= claim.instance.succeeds(self.settings, marked);
+            if !marked.is_own {
+                return Err(ClaimError::ForeignEngine);
+            }
+            let is_replacement = marked.container != claim.container_id;
+            // The former instance is removed first, so that neither it nor its checks outlive their container.
+            if is_replacement && !self.agent.is_in_maintenance(&key) {
+                return Ok(());
+            }
+            claim.has_outdated_health = is_replacement
+                || marked.origin.as_ref().is_some_and(|origin| origin.started_at != claim.origin.started_at);
+            claim.registered_origin.clone_from(&marked.origin);
+        }
+        self.add(key, claim)
+    }
+
+    /// Adds a claim unless it conflicts with other services or with the node's address.
+    fn add(&mut self, key: String, mut claim: Claim<'a>) -> Result<(), ClaimError> {
+        let Self { settings, agent, .. } = *self;
+        let instance = &claim.instance;
         let service = agent.services.get(&key);
-        if let Some(service) =
-            service.filter(|service| container_of(service, settings).is_none() && !instance.can_adopt(service))
+        if let Some(service) = service
+            && !self.marked.contains_key(key.as_str())
+            && !instance.can_adopt(service)
         {
             return Err(service
                 .meta
@@ -174,9 +215,58 @@ impl<'a> Assignment<'a> {
         // That the node's address is unknown is no reason to remove a correct registration.
         claim.can_register = result.is_ok();
         if claim.can_register || service.is_some_and(|service| instance.equals(service)) {
-            self.claims.insert(key, claim);
+            self.assignment.claims.insert(key, claim);
         }
         result
+    }
+
+    /// Decides on the instances that no container has claimed.
+    fn finish(self) -> Assignment<'a> {
+        let Self { inventory, agent, marked, mut assignment, .. } = self;
+        for (key, MarkedService { service, container, origin, is_own }) in marked {
+            let health = match inventory.get(container) {
+                _ if assignment.claims.contains_key(key) => continue,
+                Presence::Unknown => continue,
+                Presence::Present(container) if container.health == Health::Stopped => Health::Stopped,
+                Presence::Present(_) => Health::Unpublished,
+                Presence::Removed => Health::Removed,
+            };
+            if !is_own {
+                assignment.problems.insert(foreign_instance(&service.id, origin));
+            } else if agent.is_in_maintenance(key) {
+                assignment.drained.push((&service.id, health));
+            } else {
+                assignment.obsolete.push(&service.id);
+            }
+        }
+        assignment
+    }
+}
+
+/// The instance with the ID that it has among its container's `services`. The default ID changes with the names of the container and the host.
+fn as_registered(container: &Container, instance: &Rc<Instance>, services: &[&Service]) -> Option<Rc<Instance>> {
+    let has_former_id = |service: &&&Service| {
+        instance.id_suffix.as_ref().is_some_and(|suffix| service.id.ends_with(suffix))
+            && container.instances.iter().all(|other| other.id != service.id)
+    };
+    let service =
+        services.iter().find(|service| service.id == instance.id).or_else(|| services.iter().find(has_former_id))?;
+    let mut instance = Rc::clone(instance);
+    if instance.id != service.id {
+        Rc::make_mut(&mut instance).id.clone_from(&service.id);
+    }
+    Some(instance)
+}
+
+/// The text is the same for all instances of one engine.
+fn foreign_instance(id: &str, origin: Option<Origin>) -> String {
+    match origin {
+        Some(Origin { engine, .. }) => format!(
+            "the agent also has instances of the engine {engine:?}; if that is gone, remove them with lictor services deregister"
+        ),
+        None => format!(
+            "instance {id:?} has no container at this engine; unless it is of another host, remove it with lictor services deregister"
+        ),
     }
 }
 
@@ -187,8 +277,4 @@ pub(super) fn needs_node_address(settings: &Settings, inventory: &Inventory) -> 
 
 pub(super) fn problem(container: &Container, text: impl Display) -> String {
     format!("container {}: {text}", container.name)
-}
-
-fn defines(container: &Container, id: &str) -> bool {
-    container.instances.iter().any(|instance| instance.id.eq_ignore_ascii_case(id))
 }

@@ -22,6 +22,10 @@ impl<'a> Port<'a> {
     pub(super) fn is_tcp(self) -> bool {
         self.protocol == "tcp"
     }
+
+    pub(super) fn id_suffix(self) -> String {
+        if self.is_tcp() { format!(":{}", self.number) } else { format!(":{}:{}", self.number, self.protocol) }
+    }
 }
 
 /// Where clients reach a port.

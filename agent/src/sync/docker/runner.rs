@@ -4,10 +4,12 @@
 
 use super::Settings;
 use super::agent;
+use super::checks::Health;
 use super::engine::{Engine, EngineError};
 use super::inventory::Inventory;
+use super::marks::AgentState;
 use super::mirror::{Action, Mirror, Write};
-use super::ownership::{AgentState, assign, needs_node_address};
+use super::ownership::{assign, needs_node_address};
 use futures_util::stream::{self, FuturesUnordered, StreamExt as _};
 use lictor_client::{Agent, ClientError, ProblemLog};
 use lictor_runtime::net::docker::is_socket_lost;
@@ -41,6 +43,7 @@ struct Runner<'a, A> {
     engine: &'a Engine,
     settings: &'a Settings,
     inventory: RefCell<Inventory>,
+    connected: Notify,
     needs_list: Notify,
     needs_inspection: Notify,
     needs_comparison: Notify,
@@ -58,6 +61,7 @@ pub(crate) async fn run(
         engine,
         settings,
         inventory: RefCell::default(),
+        connected: Notify::new(),
         needs_list: Notify::new(),
         needs_inspection: Notify::new(),
         needs_comparison: Notify::new(),
@@ -111,6 +115,7 @@ impl<A: Agent> Runner<'_, A> {
                 Ok(list) => {
                     if !was_connected {
                         tracing::info!(containers = list.len(), "connected to the engine");
+                        self.connected.notify_one();
                     }
                     self.inventory.borrow_mut().apply_list(now(), list);
                     self.needs_inspection.notify_one();
@@ -146,6 +151,9 @@ impl<A: Agent> Runner<'_, A> {
     }
 
     async fn reconcile(&self) -> Infallible {
+        self.connected.notified().await;
+        // Read once, so that the instances stay its own if the engine is renamed or reset.
+        let engine = self.engine.identity(self.settings).await;
         let mut mirror = Mirror::default();
         let problems = ProblemLog::default();
         let failures = ProblemLog::default();
@@ -154,9 +162,9 @@ impl<A: Agent> Runner<'_, A> {
                 Ok(agent) => {
                     failures.clear();
                     mirror.set_token_version(self.client.token_version());
-                    let writes = self.compare(&mut mirror, agent, &problems);
+                    let writes = self.compare(&mut mirror, &engine, agent, &problems);
                     self.write(&mut mirror, &writes).await;
-                    if writes.is_empty() { INTERVAL } else { FOLLOW_UP_DELAY }
+                    writes.iter().map(follow_up_delay).min().unwrap_or(INTERVAL)
                 }
                 Err(error) => {
                     failures.log([format!("cannot read the agent's services: {}", error.message_with_missing_rule())]);
@@ -178,13 +186,11 @@ impl<A: Agent> Runner<'_, A> {
         Ok(state)
     }
 
-    fn compare(&self, mirror: &mut Mirror, agent: AgentState, problems: &ProblemLog) -> Vec<Write> {
+    fn compare(&self, mirror: &mut Mirror, engine: &str, agent: AgentState, problems: &ProblemLog) -> Vec<Write> {
         let mut inventory = self.inventory.borrow_mut();
-        for id in agent.containers(self.settings) {
-            inventory.track(now(), id);
-        }
+        inventory.set_registered(now(), agent.containers(self.settings));
         self.needs_inspection.notify_one();
-        let assignment = assign(self.settings, &inventory, &agent);
+        let assignment = assign(self.settings, engine, &inventory, &agent);
         let writes = mirror.plan(now(), self.settings, &assignment, &agent);
         problems.log(mirror.problems(&assignment));
         writes
@@ -205,8 +211,16 @@ impl<A: Agent> Runner<'_, A> {
                 }
                 Action::SetHealth(health) => tracing::info!("the container of {id:?} is {}", health.as_str()),
                 Action::Deregister => tracing::info!("deregistered {id:?}"),
-                Action::RunCheck => {}
+                Action::RunCheck | Action::RemoveCheck => {}
             }
         }
+    }
+}
+
+/// The steps that prepare the registration of a restarted container follow each other at once.
+const fn follow_up_delay(write: &Write) -> Duration {
+    match write.action {
+        Action::SetHealth(Health::Stopped) | Action::RemoveCheck => Duration::ZERO,
+        _ => FOLLOW_UP_DELAY,
     }
 }

@@ -1,104 +1,7 @@
-use super::super::inventory::{Inventory, Presence};
-use super::super::mirror::{Action, Mirror, Write};
-use super::super::ownership::{AgentState, assign};
-use super::*;
-use lictor_base::time::Instant;
-use serde_json::{Value, json};
-use std::time::Duration;
-
-/// A sync, and an agent that refuses the service `denied`.
-#[derive(Default)]
-struct Fixture {
-    settings: Settings,
-    now: Instant,
-    inventory: Inventory,
-    mirror: Mirror,
-    agent: AgentState,
-}
-
-impl Fixture {
-    fn new() -> Self {
-        Self { settings: settings(), now: Instant::BOOT, ..Self::default() }
-    }
-
-    /// With the container `m`, whose instance `web` is registered and passes.
-    fn with_web() -> Self {
-        let mut fixture = Self::new();
-        fixture.run("m", "healthy", "SERVICE_ID=web");
-        assert_eq!(fixture.step(0), "register web");
-        assert_eq!(fixture.step(0), "running web, check web");
-        fixture.set_check("service:web", "web", "passing");
-        fixture
-    }
-
-    fn run(&mut self, name: &str, state: &str, labels: &str) {
-        let inspection = Inspection { id: name.into(), name: name.into(), ..inspection("docker", state, labels) };
-        self.observe(name, Presence::Present(convert(&self.settings, &inspection)));
-    }
-
-    fn observe(&mut self, id: &str, presence: Presence) {
-        self.inventory.track(self.now, id);
-        self.inventory.finish_inspection(self.now, id, Ok::<_, &str>(presence));
-    }
-
-    fn set_check(&mut self, id: &str, service: &str, status: &str) {
-        let check = serde_json::from_value(json!({"ServiceID": service, "Status": status})).unwrap();
-        self.agent.checks.insert(id.to_lowercase(), check);
-    }
-
-    fn register(&mut self, mut body: Value) {
-        body["Service"] = body["Name"].take();
-        let id = body["ID"].as_str().unwrap();
-        for check in body["Checks"].as_array().into_iter().flatten() {
-            let check_id = check["CheckID"].as_str().unwrap();
-            if self.agent.check(check_id).is_none() {
-                self.set_check(check_id, id, check["Status"].as_str().unwrap_or("critical"));
-            }
-        }
-        self.agent.services.insert(id.to_lowercase(), serde_json::from_value(body).unwrap());
-    }
-
-    /// Lets some seconds pass, applies one plan, and describes its writes.
-    fn step(&mut self, seconds: u64) -> String {
-        self.now = self.now + Duration::from_secs(seconds);
-        let assignment = assign(&self.settings, &self.inventory, &self.agent);
-        let mut texts = Vec::new();
-        for write in self.mirror.plan(self.now, &self.settings, &assignment, &self.agent) {
-            let result = self.apply(&write);
-            texts.push(format!("{} {}", result.unwrap_or("refused"), write.id));
-            self.mirror.complete(
-                self.now,
-                &write,
-                result.map(drop).map_err(|text| lictor_client::ClientError::Invalid(text.to_owned())),
-            );
-        }
-        texts.join(", ")
-    }
-
-    fn apply(&mut self, Write { action, id }: &Write) -> Result<&'static str, &'static str> {
-        match action {
-            Action::Register(registration) if registration.instance.name == "denied" => Err("403"),
-            Action::Register(registration) => {
-                self.register(json!(registration.body(&self.settings)));
-                Ok("register")
-            }
-            Action::SetHealth(health) => {
-                self.set_check(&format!("container:{id}"), id, health.status().as_str());
-                Ok(health.as_str())
-            }
-            Action::Deregister => {
-                self.agent.services.remove(id);
-                self.agent.checks.retain(|_, check| check.service != *id);
-                Ok("deregister")
-            }
-            Action::RunCheck => Ok("check"),
-        }
-    }
-
-    fn problems(&self) -> String {
-        self.mirror.problems(&assign(&self.settings, &self.inventory, &self.agent)).join("\n")
-    }
-}
+use super::super::inventory::Presence;
+use super::super::marks::AgentState;
+use super::fixture::Fixture;
+use serde_json::json;
 
 #[test]
 fn only_differences_are_written() {
@@ -196,7 +99,7 @@ fn a_container_cannot_adopt_a_service_by_declaring_its_port() {
 #[test]
 fn maintenance_outlasts_a_stop_but_not_the_container() {
     let mut fixture = Fixture::with_web();
-    fixture.set_check("_service_maintenance:web", "web", "critical");
+    fixture.drain("web");
     fixture.run("m", "paused", "SERVICE_ID=web");
     assert_eq!(fixture.step(5), "paused web");
     fixture.run("m", "exited", "");
@@ -204,7 +107,7 @@ fn maintenance_outlasts_a_stop_but_not_the_container() {
     fixture.run("m", "healthy", "SERVICE_ID=web SERVICE_TAGS=new");
     assert_eq!([5, 0].map(|seconds| fixture.step(seconds)), ["register web", "running web"]);
     fixture.observe("m", Presence::Removed);
-    assert_eq!(fixture.step(5), "deregister web");
+    assert_eq!([5, 5, 5].map(|seconds| fixture.step(seconds)), ["removed web", "", "deregister web"]);
 }
 
 #[test]

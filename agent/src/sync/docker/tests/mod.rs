@@ -8,8 +8,11 @@
 //! | `host` | `--network host --expose 80 -l SERVICE_80_NAME=web` |
 
 mod conversion;
+mod fixture;
 mod inventory;
 mod mirror;
+mod ownership;
+mod simulation;
 
 use super::Settings;
 use super::instances::{Container, convert};
@@ -32,7 +35,7 @@ fn inspection(engine: &str, name: &str, labels: &str) -> Inspection {
 }
 
 fn settings() -> Settings {
-    Settings { host_name: "h".into(), source: "default".into(), ..Settings::default() }
+    Settings { host_name: "h".into(), ..Settings::default() }
 }
 
 fn container(engine: &str, name: &str, labels: &str) -> Container {
