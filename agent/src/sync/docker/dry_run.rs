@@ -36,7 +36,7 @@ pub(crate) async fn run(
         inventory.finish_inspection(now(), &id, result);
     }
     if needs_node_address(settings, &inventory) {
-        agent.address = agent::node_address(client).await?;
+        agent::read_address(client, &mut agent).await?;
     }
 
     let identity = engine.identity(settings).await;

@@ -4,7 +4,7 @@ use super::Settings;
 use super::checks::{Health, Kind, ServiceCheck};
 use super::labels::{INSTANCES_MAX, LabelError, Labels, PortLabels, SIZE_MAX};
 use super::objects::{Inspection, Network, signal_number};
-use super::ports::{self, Location, Port};
+use super::ports::{self, Listener, Location, Port};
 use super::tag_labels::TagLabels;
 use crate::sync::{SERVICE_NAME_FORM, service_name, tags};
 use lictor_local::meta::validate_meta;
@@ -33,7 +33,10 @@ pub(super) struct Container {
     pub(super) stop_signal: Option<u8>,
     pub(super) stop_timeout: Duration,
     pub(super) is_ignored: bool,
+    /// On a node with an IPv4 address, and on one with an IPv6 address.
     pub(super) instances: Vec<Rc<Instance>>,
+    pub(super) ipv6_instances: Vec<Rc<Instance>>,
+    pub(super) listeners: Vec<Listener>,
     pub(super) errors: BTreeSet<LabelError>,
 }
 
@@ -46,6 +49,8 @@ pub(super) struct Instance {
     /// `None` stands for the node's address.
     pub(super) address: Option<IpAddr>,
     pub(super) port: u16,
+    /// See [`ports::rival`].
+    pub(super) rival: Option<Listener>,
     pub(super) tags: Vec<String>,
     pub(super) meta: BTreeMap<String, String>,
     pub(super) check: Option<ServiceCheck>,
@@ -82,12 +87,23 @@ pub(super) fn convert(settings: &Settings, inspection: &Inspection) -> Container
         stop_timeout: Duration::from_secs(stop_seconds).min(STOP_TIMEOUT_MAX),
         is_ignored: labels.for_port(None).has("IGNORE"),
         instances: Vec::new(),
+        ipv6_instances: Vec::new(),
+        listeners: Vec::new(),
         errors: BTreeSet::new(),
     };
     // Podman still lists the ports of a stopped container.
     if container.health != Health::Stopped {
-        let ports = &ports::reachable(settings, inspection, &labels);
-        Converter { settings, inspection, labels: &labels, ports, container: &mut container }.add_instances();
+        container.listeners = ports::listeners(inspection);
+        let [ipv4, ipv6] = [false, true].map(|is_node_ipv6| {
+            let is_ipv6 = settings.ip.map_or(is_node_ipv6, |ip| ip.is_ipv6());
+            let ports = &ports::reachable(settings, inspection, &labels, is_ipv6);
+            Converter { settings, inspection, labels: &labels, ports, is_ipv6, container: &mut container }
+                .add_instances();
+            std::mem::take(&mut container.instances)
+        });
+        // Equal instances share their memory.
+        container.ipv6_instances = if ipv6 == ipv4 { ipv4.clone() } else { ipv6 };
+        container.instances = ipv4;
     }
     container
 }
@@ -97,6 +113,7 @@ struct Converter<'a> {
     inspection: &'a Inspection,
     labels: &'a Labels<'a>,
     ports: &'a BTreeMap<Port<'a>, Location>,
+    is_ipv6: bool,
     container: &'a mut Container,
 }
 
@@ -187,6 +204,7 @@ impl Converter<'_> {
             name,
             address,
             port: number,
+            rival: ports::rival(port, location, self.is_ipv6),
             tags: self.tags(labels, port),
             meta: self.meta(labels)?,
             check,

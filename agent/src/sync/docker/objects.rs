@@ -4,6 +4,7 @@ use lictor_client::rows::nullable;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Deserializer};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 
 /// Maximum size of an event in bytes. It repeats the labels of its container.
 const EVENT_SIZE_MAX: usize = 1 << 20;
@@ -89,6 +90,13 @@ pub(super) struct NetworkSettings {
 pub(super) struct Binding {
     pub(super) host_ip: String,
     pub(super) host_port: String,
+}
+
+impl Binding {
+    pub(super) fn address(&self) -> Option<SocketAddr> {
+        let ip = if self.host_ip.is_empty() { "0.0.0.0" } else { &self.host_ip };
+        Some(SocketAddr::new(ip.parse().ok()?, self.host_port.parse().ok()?))
+    }
 }
 
 #[derive(Default, Deserialize, PartialEq)]

@@ -5,10 +5,12 @@ use super::checks::{Health, container_check_id, service_check_id};
 use super::instances::{Container, EXTERNAL_SOURCE_KEY, Instance, SOURCE_KEY};
 use super::inventory::{Inventory, Presence};
 use super::marks::{AgentState, MarkedService, Origin};
+use super::ports::Listener;
 use lictor_catalog::model::folded;
 use lictor_client::rows::Service;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::net::SocketAddr;
 use std::rc::Rc;
 
 impl Instance {
@@ -57,6 +59,8 @@ pub(super) enum ClaimError {
     ForeignCheck(String),
     #[error("its port is published only on loopback; publish it on an address that other nodes can reach")]
     Loopback,
+    #[error("its port leads elsewhere at {0}; publish it for both IPv4 and IPv6")]
+    OtherFamily(SocketAddr),
     #[error("its check needs the node's address; start the sync with -ip, or give its token agent:read for this node")]
     NoNodeAddress,
 }
@@ -95,7 +99,7 @@ pub(super) fn assign<'a>(
 ) -> Assignment<'a> {
     let assignment = Assignment { problems: inventory.problems().into_iter().collect(), ..Assignment::default() };
     let marked = agent.marked(settings, engine, inventory);
-    let mut assigner = Assigner { settings, inventory, agent, marked, assignment };
+    let mut assigner = Assigner { settings, inventory, agent, marked, listeners: listeners(inventory), assignment };
     for mut claim in assigner.candidates(engine) {
         let mut result = assigner.claim(claim.clone());
         // A renamed container has kept this default ID, or another engine's sync has the same host name.
@@ -121,6 +125,7 @@ struct Assigner<'s, 'a> {
     inventory: &'a Inventory,
     agent: &'a AgentState,
     marked: BTreeMap<&'a str, MarkedService<'a>>,
+    listeners: BTreeSet<Listener>,
     assignment: Assignment<'a>,
 }
 
@@ -136,7 +141,8 @@ impl<'a> Assigner<'_, 'a> {
         for (container_id, container) in self.inventory.containers() {
             self.assignment.problems.extend(container.errors.iter().map(|error| problem(container, error)));
             let services = registered.remove(container_id).unwrap_or_default();
-            for instance in &container.instances {
+            let instances = if self.agent.is_ipv6 { &container.ipv6_instances } else { &container.instances };
+            for instance in instances {
                 let claim = |instance| Claim {
                     container_id,
                     container,
@@ -206,6 +212,9 @@ impl<'a> Assigner<'_, 'a> {
                 return Err(ClaimError::ForeignCheck(id));
             }
         }
+        if let Some((address, _)) = instance.rival.filter(|rival| self.listeners.contains(rival)) {
+            return Err(ClaimError::OtherFamily(address));
+        }
         let result = match settings.ip.or(agent.address) {
             Some(node) if instance.is_on_loopback() && !node.is_loopback() => return Err(ClaimError::Loopback),
             None if instance.is_on_loopback() => Err(ClaimError::Loopback),
@@ -271,8 +280,20 @@ fn foreign_instance(id: &str, origin: Option<Origin>) -> String {
 }
 
 pub(super) fn needs_node_address(settings: &Settings, inventory: &Inventory) -> bool {
-    let mut instances = inventory.containers().flat_map(|(_, container)| &container.instances);
-    settings.ip.is_none() && instances.any(|instance| instance.is_on_loopback() || instance.check_needs_node_address())
+    let listeners = listeners(inventory);
+    let mut pairs =
+        inventory.containers().flat_map(|(_, container)| container.instances.iter().zip(&container.ipv6_instances));
+    settings.ip.is_none()
+        && pairs.any(|(instance, ipv6)| {
+            let depends_on_family = (instance.address, instance.port, &instance.tags)
+                != (ipv6.address, ipv6.port, &ipv6.tags)
+                || instance.rival.iter().chain(&ipv6.rival).any(|rival| listeners.contains(rival));
+            depends_on_family || instance.is_on_loopback() || instance.check_needs_node_address()
+        })
+}
+
+fn listeners(inventory: &Inventory) -> BTreeSet<Listener> {
+    inventory.containers().flat_map(|(_, container)| container.listeners.iter().copied()).collect()
 }
 
 pub(super) fn problem(container: &Container, text: impl Display) -> String {

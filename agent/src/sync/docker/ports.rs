@@ -4,7 +4,7 @@ use super::Settings;
 use super::labels::Labels;
 use super::objects::{Binding, Inspection};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// A port inside a container.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,17 +41,18 @@ impl Location {
     }
 }
 
-/// The ports that clients can reach.
+/// The ports that clients can reach at a host address of this family.
 pub(super) fn reachable<'a>(
     settings: &Settings,
     inspection: &'a Inspection,
     labels: &Labels<'_>,
+    is_ipv6: bool,
 ) -> BTreeMap<Port<'a>, Location> {
     let bindings = &inspection.network_settings.ports;
     let is_on_host = inspection.host_config.network_mode == "host";
     if !is_on_host && !settings.internal {
         let published = bindings.iter().filter_map(|(port, bindings)| {
-            let address = published_address(settings, bindings.as_deref()?)?;
+            let address = published_address(settings, bindings.as_deref()?, is_ipv6)?;
             Some((Port::parse(port)?, Location::Host(address)))
         });
         return published.collect();
@@ -70,14 +71,32 @@ pub(super) fn reachable<'a>(
 }
 
 /// The binding that most clients can use. Docker may publish another port for IPv6 than for IPv4.
-fn published_address(settings: &Settings, bindings: &[Binding]) -> Option<SocketAddr> {
-    let wants_ipv6 = settings.ip.is_some_and(|ip| ip.is_ipv6());
-    let addresses = bindings.iter().filter_map(|binding| {
-        let ip = if binding.host_ip.is_empty() { "0.0.0.0" } else { &binding.host_ip };
-        Some(SocketAddr::new(ip.parse().ok()?, binding.host_port.parse().ok()?))
-    });
-    addresses.min_by_key(|address| {
+fn published_address(settings: &Settings, bindings: &[Binding], is_ipv6: bool) -> Option<SocketAddr> {
+    bindings.iter().filter_map(Binding::address).min_by_key(|address| {
         let ip = address.ip();
-        (Some(ip) != settings.ip, ip.is_loopback(), ip.is_ipv6() != wants_ipv6, *address)
+        (Some(ip) != settings.ip, ip.is_loopback(), ip.is_ipv6() != is_ipv6, *address)
     })
+}
+
+/// An address at which the engine listens, and whether for TCP.
+pub(super) type Listener = (SocketAddr, bool);
+
+pub(super) fn listeners(inspection: &Inspection) -> Vec<Listener> {
+    let mut listeners = Vec::new();
+    for (port, bindings) in &inspection.network_settings.ports {
+        let is_tcp = Port::parse(port).is_some_and(Port::is_tcp);
+        listeners.extend(bindings.iter().flatten().filter_map(|binding| Some((binding.address()?, is_tcp))));
+    }
+    listeners
+}
+
+/// For a port that is published only for the other family: the listener that would get its clients instead. Without that, the
+/// port may work, since Podman and older versions of Docker report one binding for both families.
+pub(super) fn rival(port: Port<'_>, location: Location, is_ipv6: bool) -> Option<Listener> {
+    let Location::Host(mut bound) = location else { return None };
+    if !bound.ip().is_unspecified() || bound.is_ipv6() == is_ipv6 {
+        return None;
+    }
+    bound.set_ip(if is_ipv6 { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() });
+    Some((bound, port.is_tcp()))
 }

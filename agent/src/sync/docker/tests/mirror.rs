@@ -1,5 +1,6 @@
 use super::super::inventory::Presence;
 use super::super::marks::AgentState;
+use super::super::ownership::needs_node_address;
 use super::fixture::Fixture;
 use serde_json::json;
 
@@ -159,4 +160,28 @@ fn a_stop_signal_counts_even_if_the_engine_then_fails() {
     fixture.inventory.apply_event(fixture.now, &serde_json::from_value(event).unwrap());
     fixture.inventory.invalidate();
     assert_eq!(fixture.step(0), "stopping web");
+}
+
+#[test]
+fn a_port_is_that_of_the_family_of_the_node() {
+    for (is_ipv6, expected) in
+        [(false, &[("h:a:80", 1), ("h:b:80", 2), ("h:c:80", 9)][..]), (true, &[("h:b:80", 1), ("h:c:80", 9)])]
+    {
+        let mut fixture = Fixture::new();
+        fixture.agent.is_ipv6 = is_ipv6;
+        for (id, bindings) in
+            [("a", &[("0.0.0.0", "1")][..]), ("b", &[("0.0.0.0", "2"), ("::", "1")]), ("c", &[("", "9")])]
+        {
+            let bindings = Vec::from_iter(bindings.iter().map(|(ip, port)| json!({"HostIp": ip, "HostPort": port})));
+            let ports = serde_json::from_value(json!({"80/tcp": bindings})).unwrap();
+            fixture.run_with(id, "", |container| container.network_settings.ports = ports);
+            assert_eq!(needs_node_address(&fixture.settings, &fixture.inventory), id != "a");
+        }
+        fixture.step(0);
+        assert_eq!(
+            Vec::from_iter(fixture.agent.services.values().map(|service| (&*service.id, service.port))),
+            expected
+        );
+        assert_eq!(fixture.problems().contains("leads elsewhere at [::]:1"), is_ipv6);
+    }
 }
