@@ -3,7 +3,7 @@
 use super::Settings;
 use super::checks::{Health, Kind, ServiceCheck};
 use super::labels::{INSTANCES_MAX, LabelError, Labels, PortLabels, SIZE_MAX};
-use super::objects::{Inspection, Network, signal_number};
+use super::objects::{Inspection, signal_number};
 use super::ports::{self, Listener, Location, Port};
 use super::tag_labels::TagLabels;
 use crate::sync::{SERVICE_NAME_FORM, service_name, tags};
@@ -36,6 +36,8 @@ pub(super) struct Container {
     /// On a node with an IPv4 address, and on one with an IPv6 address.
     pub(super) instances: Vec<Rc<Instance>>,
     pub(super) ipv6_instances: Vec<Rc<Instance>>,
+    /// By the name of their network.
+    pub(super) addresses: BTreeMap<String, IpAddr>,
     pub(super) listeners: Vec<Listener>,
     pub(super) errors: BTreeSet<LabelError>,
 }
@@ -56,6 +58,8 @@ pub(super) struct Instance {
     pub(super) check: Option<ServiceCheck>,
     /// The container has chosen both the ID and the port, so these do not show that a registration is its own.
     pub(super) is_self_declared: bool,
+    /// Whether any address of the container will do.
+    pub(super) has_default_network: bool,
 }
 
 impl Instance {
@@ -79,6 +83,7 @@ pub(super) fn convert(settings: &Settings, inspection: &Inspection) -> Container
     let config = &inspection.config;
     let labels = Labels::of(config);
     let stop_seconds = u64::try_from(config.stop_timeout.unwrap_or(STOP_SECONDS_DEFAULT)).unwrap_or(u64::MAX);
+    let networks = inspection.network_settings.networks.iter();
     let mut container = Container {
         name: inspection.name.trim_start_matches('/').to_owned(),
         health: Health::of(&inspection.state),
@@ -88,6 +93,7 @@ pub(super) fn convert(settings: &Settings, inspection: &Inspection) -> Container
         is_ignored: labels.for_port(None).has("IGNORE"),
         instances: Vec::new(),
         ipv6_instances: Vec::new(),
+        addresses: networks.filter_map(|(name, network)| Some((name.clone(), network.address()?))).collect(),
         listeners: Vec::new(),
         errors: BTreeSet::new(),
     };
@@ -208,6 +214,7 @@ impl Converter<'_> {
             tags: self.tags(labels, port),
             meta: self.meta(labels)?,
             check,
+            has_default_network: location == Location::Container && !labels.has("NETWORK"),
             is_self_declared: labels.has("ID") && matches!(location, Location::Container),
         })
     }
@@ -248,13 +255,12 @@ impl Converter<'_> {
             _ if networks.is_empty() && self.shares_network() => return Err(LabelError::SharedNetwork),
             _ if networks.is_empty() => return Err(LabelError::NoAddress),
             Some(label) => networks.get(label.value),
-            None if networks.len() == 1 => networks.values().next(),
-            None => None,
+            None => return self.inspection.default_address().ok_or(LabelError::NoAddress),
         };
-        let Some(Network { ipv4, ipv6 }) = network else {
+        let Some(network) = network else {
             return Err(LabelError::Network(networks.keys().map(String::as_str).collect::<Vec<_>>().join(", ")));
         };
-        ipv4.parse().or_else(|_| ipv6.parse()).or(Err(LabelError::NoAddress))
+        network.address().ok_or(LabelError::NoAddress)
     }
 
     fn tags(&self, labels: PortLabels<'_>, port: Port<'_>) -> Vec<String> {

@@ -4,7 +4,7 @@ use lictor_client::rows::nullable;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Deserializer};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 /// Maximum size of an event in bytes. It repeats the labels of its container.
 const EVENT_SIZE_MAX: usize = 1 << 20;
@@ -102,10 +102,31 @@ impl Binding {
 #[derive(Default, Deserialize, PartialEq)]
 #[serde(default)]
 pub(super) struct Network {
+    #[serde(rename = "NetworkID")]
+    id: String,
     #[serde(rename = "IPAddress")]
-    pub(super) ipv4: String,
+    ipv4: String,
     #[serde(rename = "GlobalIPv6Address")]
-    pub(super) ipv6: String,
+    ipv6: String,
+}
+
+impl Network {
+    pub(super) fn address(&self) -> Option<IpAddr> {
+        self.ipv4.parse().or_else(|_| self.ipv6.parse()).ok()
+    }
+}
+
+impl Inspection {
+    /// The address in the network that it was created in, or else in the first by name. Podman reports only `bridge` as the mode.
+    pub(super) fn default_address(&self) -> Option<IpAddr> {
+        let mode = self.host_config.network_mode.as_str();
+        let is_initial = |name: &str, network: &Network| match mode {
+            "" | "default" | "bridge" => matches!(name, "bridge" | "podman"),
+            _ => name == mode || (mode.len() >= 12 && network.id.starts_with(mode)),
+        };
+        let networks = self.network_settings.networks.iter().filter(|(_, network)| network.address().is_some());
+        networks.min_by_key(|(name, network)| !is_initial(name, network))?.1.address()
+    }
 }
 
 #[derive(Deserialize)]

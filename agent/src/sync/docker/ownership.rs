@@ -252,7 +252,8 @@ impl<'a> Assigner<'_, 'a> {
     }
 }
 
-/// The instance with the ID that it has among its container's `services`. The default ID changes with the names of the container and the host.
+/// The instance with the ID and the network that it has among its container's `services`. Their defaults change with the names of
+/// the container and the host, and with further networks.
 fn as_registered(container: &Container, instance: &Rc<Instance>, services: &[&Service]) -> Option<Rc<Instance>> {
     let has_former_id = |service: &&&Service| {
         instance.id_suffix.as_ref().is_some_and(|suffix| service.id.ends_with(suffix))
@@ -263,6 +264,13 @@ fn as_registered(container: &Container, instance: &Rc<Instance>, services: &[&Se
     let mut instance = Rc::clone(instance);
     if instance.id != service.id {
         Rc::make_mut(&mut instance).id.clone_from(&service.id);
+    }
+    let address = service.address.parse().ok();
+    if instance.has_default_network
+        && instance.address != address
+        && container.addresses.values().any(|own| Some(*own) == address)
+    {
+        Rc::make_mut(&mut instance).address = address;
     }
     Some(instance)
 }

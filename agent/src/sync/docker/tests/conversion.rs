@@ -78,16 +78,16 @@ fn ip_replaces_every_address_but_loopback() {
 }
 
 #[test]
-fn internal_addresses_need_one_network() {
+fn an_internal_address_is_of_the_named_or_the_initial_network() {
     let settings = Settings { internal: true, ..settings() };
     let error = "not registered: set SERVICE_NETWORK to one of its networks: back, front";
-    check(&settings, "ports", "SERVICE_NAME=a", &[], &[error]);
     check(&settings, "ports", "SERVICE_NAME=a SERVICE_NETWORK=side", &[], &[error]);
     check(&settings, "host", "", &["h:host:80 web :80 []"], &[]);
     let addresses = |engine, name, labels| {
         let instances = convert(&settings, &inspection(engine, name, labels)).instances;
         Vec::from_iter(instances.iter().map(|instance| format!("{}:{}", instance.address_text(), instance.port)))
     };
+    assert_eq!(addresses("docker", "ports", "SERVICE_7_NAME=a"), ["172.18.0.2:7"]);
     assert_eq!(addresses("docker", "healthy", ""), ["172.17.0.2:80", "172.17.0.2:81"]);
     assert_eq!(addresses("podman", "healthy", ""), ["10.88.0.2:80", "10.88.0.2:81"]);
     assert_eq!(addresses("docker", "ports", "SERVICE_7_NAME=a SERVICE_NETWORK=front"), ["172.18.0.2:7"]);

@@ -185,3 +185,21 @@ fn a_port_is_that_of_the_family_of_the_node() {
         assert_eq!(fixture.problems().contains("leads elsewhere at [::]:1"), is_ipv6);
     }
 }
+
+#[test]
+fn a_second_network_changes_no_address() {
+    let mut fixture = Fixture::new();
+    fixture.settings.internal = true;
+    let [front, back] = ["10.0.1.2", "10.0.2.2"].map(|ip| json!({"IPAddress": ip}));
+    for (networks, address) in [
+        (json!({"front": front}), "10.0.1.2"),
+        (json!({"back": back, "front": front}), "10.0.1.2"),
+        (json!({"back": back}), "10.0.2.2"),
+    ] {
+        fixture.run_with("a", "", |container| {
+            container.network_settings.networks = serde_json::from_value(networks).unwrap()
+        });
+        fixture.step(0);
+        assert_eq!(fixture.agent.services["h:a:80"].address, address);
+    }
+}
