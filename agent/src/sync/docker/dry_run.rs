@@ -89,6 +89,8 @@ fn skip_note(settings: &Settings, container: &Container) -> Option<String> {
     }
     let reason = if container.health == Health::Stopped {
         "it does not run"
+    } else if container.is_one_off {
+        "it was started by compose run"
     } else if container.is_ignored {
         "it has SERVICE_IGNORE"
     } else if settings.all {

@@ -20,7 +20,8 @@ pub(super) const SOURCE_KEY: &str = "docker-source";
 pub(super) const CONTAINER_KEY: &str = "docker-container";
 
 const ID_FORM: &str = "up to 255 letters, digits, - _ . : and @, and not consul or only dots";
-const STOP_SECONDS_DEFAULT: i128 = 10;
+/// For a container without a timeout of its own. Neither that of `docker stop -t` nor the engine's default is reported.
+const STOP_SECONDS_DEFAULT: i128 = 60;
 /// Also applies to a negative timeout, with which the engine waits forever.
 const STOP_TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 
@@ -33,6 +34,8 @@ pub(super) struct Container {
     pub(super) stop_signal: Option<u8>,
     pub(super) stop_timeout: Duration,
     pub(super) is_ignored: bool,
+    /// `compose run` copies a service's labels, but runs another command.
+    pub(super) is_one_off: bool,
     /// On a node with an IPv4 address, and on one with an IPv6 address.
     pub(super) instances: Vec<Rc<Instance>>,
     pub(super) ipv6_instances: Vec<Rc<Instance>>,
@@ -91,6 +94,7 @@ pub(super) fn convert(settings: &Settings, inspection: &Inspection) -> Container
         stop_signal: signal_number(if config.stop_signal.is_empty() { "TERM" } else { &config.stop_signal }),
         stop_timeout: Duration::from_secs(stop_seconds).min(STOP_TIMEOUT_MAX),
         is_ignored: labels.for_port(None).has("IGNORE"),
+        is_one_off: config.labels.get("com.docker.compose.oneoff").is_some_and(|value| value == "True"),
         instances: Vec::new(),
         ipv6_instances: Vec::new(),
         addresses: networks.filter_map(|(name, network)| Some((name.clone(), network.address()?))).collect(),
@@ -125,6 +129,9 @@ struct Converter<'a> {
 
 impl Converter<'_> {
     fn add_instances(&mut self) {
+        if self.container.is_one_off {
+            return;
+        }
         let mut ports = self.ports.clone();
         self.report_missing(&ports);
         // Registrator also counts ignored ports.
@@ -185,6 +192,9 @@ impl Converter<'_> {
     fn instance(&mut self, port: Port<'_>, location: Location, has_several: bool) -> Result<Instance, LabelError> {
         let labels = self.labels.for_port(Some(port.number));
         let mut name = self.name(labels)?;
+        if self.shares_network() && !self.settings.internal && !labels.has_own_name() {
+            self.report(LabelError::PodPorts);
+        }
         if has_several && !labels.has_own_name() {
             name = format!("{name}-{}", port.number);
         }

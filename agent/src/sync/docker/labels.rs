@@ -51,6 +51,8 @@ pub(super) enum LabelError {
     NoPort,
     #[error("not registered: it uses the network of another container; put its labels on that container")]
     SharedNetwork,
+    #[error("it is registered at every port of its pod; name its own with SERVICE_<port>_NAME")]
+    PodPorts,
     #[error("port {0} is not registered: it is not published; publish it, or start the sync with -internal")]
     Unpublished(u16),
     #[error("SERVICE_{0}_NAME names the host's port; name the container's, as in SERVICE_{1}_NAME")]

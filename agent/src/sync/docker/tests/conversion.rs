@@ -100,7 +100,8 @@ fn states_and_stop_settings_are_read_from_both_engines() {
         let states = ["starting", "healthy", "unhealthy", "paused", "exited", "ports"];
         let found = states.map(|name| container(engine, name, "").health.as_str());
         assert_eq!(found, ["starting", "running", "unhealthy", "paused", "stopped", "running"]);
-        for (name, signal, seconds) in [("healthy", 15, 10), ("ports", 3, 30)] {
+        let default_seconds = if engine == "docker" { 60 } else { 10 };
+        for (name, signal, seconds) in [("healthy", 15, default_seconds), ("ports", 3, 30)] {
             let container = container(engine, name, "");
             assert_eq!(container.stop_signal, Some(signal));
             assert_eq!(container.stop_timeout.as_secs(), seconds);
@@ -214,5 +215,16 @@ fn copied_labels_go_to_one_port() {
             tags.map(|tag| format!("{}: {tag}", instance.id.trim_start_matches("h:ports:")))
         });
         assert_eq!((&*Vec::from_iter(copied).join(", "), container.errors.len()), (expected, errors), "{labels}");
+    }
+}
+
+#[test]
+fn a_one_off_container_is_skipped_and_a_member_of_a_pod_should_name_its_port() {
+    check(&settings(), "healthy", "com.docker.compose.oneoff=True", &[], &[]);
+    check(&settings(), "healthy", "com.docker.compose.oneoff=False", &["h:web:80 web :8080 [v1]"], &[]);
+    for (labels, errors) in [("SERVICE_NAME=a", 1), ("SERVICE_80_NAME=a", 0)] {
+        let mut member = inspection("podman", "ports", labels);
+        member.host_config.network_mode = "container:infra".to_owned();
+        assert_eq!(convert(&settings(), &member).errors.len(), errors);
     }
 }

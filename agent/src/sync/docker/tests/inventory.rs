@@ -35,10 +35,10 @@ fn only_the_stop_signal_means_stopping_and_only_until_the_timeout_or_a_start() {
         (0, &start, Health::Running),
         (1, &reload, Health::Running),
         (2, stop, Health::Stopping),
-        (11, &reload, Health::Stopping),
-        (12, &reload, Health::Running),
-        (13, stop, Health::Stopping),
-        (14, &start, Health::Running),
+        (61, &reload, Health::Stopping),
+        (62, &reload, Health::Running),
+        (63, stop, Health::Stopping),
+        (64, &start, Health::Running),
     ] {
         inventory.apply_event(at(second), event);
         inspect(&mut inventory, at(second));
