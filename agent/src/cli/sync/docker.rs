@@ -23,8 +23,9 @@ pub(crate) fn arguments(command: Command) -> Command {
             "NAME",
             "Identifies this sync's instances; must differ for each engine [default: the engine's identity]",
         ),
+        switch("no-tcp-check", "Add no TCP check to ports whose labels define no check"),
         switch("critical-when-stopped", "Make all instances critical while no sync runs"),
-        switch("dry-run", "Print what would be registered, and why a container is skipped; change nothing"),
+        switch("dry-run", "Print what would be registered or skipped, and which checks would fail; change nothing"),
     ]);
     client::options(command.args(super::log_arguments())).after_help(
         "Runs until it is stopped, and registers each container that has the label or variable SERVICE_NAME. \
@@ -48,6 +49,7 @@ impl Settings {
             tags: crate::sync::tags(&tags),
             tag_labels: flag_values(matches, "tag-labels"),
             source: matches.contains_id("source").then(|| required(matches, "source")).transpose()?,
+            no_tcp_check: is_on(matches, "no-tcp-check"),
             critical_when_stopped: is_on(matches, "critical-when-stopped"),
         })
     }

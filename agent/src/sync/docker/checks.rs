@@ -3,6 +3,7 @@
 use super::labels::{LabelError, PortLabels};
 use super::objects::State;
 use crate::definition::CheckDefinition;
+use lictor_base::boolean::parse_bool;
 use lictor_base::time::parse_duration;
 use lictor_catalog::Status;
 use std::net::SocketAddr;
@@ -90,18 +91,19 @@ pub(super) struct ServiceCheck {
 
 impl ServiceCheck {
     /// Of several kinds, the one that registrator would choose applies.
-    pub(super) fn of(labels: PortLabels<'_>, is_tcp: bool) -> Result<Option<Self>, LabelError> {
+    pub(super) fn of(labels: PortLabels<'_>, adds_tcp: bool) -> Result<Option<Self>, LabelError> {
+        let wants_tcp = labels.get("CHECK_TCP").map(|label| parse_bool(label.value) != Some(false));
         let kind = if let Some(kind) = http(labels, "CHECK_HTTP", "http")? {
             kind
         } else if let Some(kind) = http(labels, "CHECK_HTTPS", "https")? {
             kind
         } else if let Some(ttl) = duration(labels, "CHECK_TTL")? {
             Kind::Ttl(ttl)
-        } else if labels.has("CHECK_TCP") {
+        } else if wants_tcp == Some(true) {
             Kind::Tcp
         } else if labels.has("CHECK_GRPC") {
             Kind::Grpc { uses_tls: labels.has("CHECK_GRPC_USE_TLS") }
-        } else if is_tcp {
+        } else if adds_tcp && wants_tcp.is_none() {
             Kind::Tcp
         } else {
             return Ok(None);

@@ -205,7 +205,7 @@ impl Converter<'_> {
         for label in ["CHECK_SCRIPT", "CHECK_CMD"].into_iter().filter_map(|key| labels.get(key)) {
             self.report(LabelError::Command(label.name.to_owned()));
         }
-        let mut check = ServiceCheck::of(labels, port.is_tcp())?;
+        let mut check = ServiceCheck::of(labels, port.is_tcp() && !self.settings.no_tcp_check)?;
         // The host's TCP port of that number may belong to another program.
         if !port.is_tcp()
             && location != Location::Container

@@ -36,6 +36,7 @@ pub(crate) struct Settings {
     pub(crate) tag_labels: Vec<String>,
     /// If it is given, it alone decides which instances are this sync's.
     pub(crate) source: Option<String>,
+    pub(crate) no_tcp_check: bool,
     pub(crate) critical_when_stopped: bool,
 }
 impl Settings {

@@ -228,3 +228,17 @@ fn a_one_off_container_is_skipped_and_a_member_of_a_pod_should_name_its_port() {
         assert_eq!(convert(&settings(), &member).errors.len(), errors);
     }
 }
+
+#[test]
+fn the_added_tcp_check_can_be_switched_off() {
+    for (no_tcp_check, labels, has_check) in [
+        (false, "SERVICE_CHECK_TCP=false", false),
+        (false, "SERVICE_CHECK_TCP=false SERVICE_CHECK_GRPC=1", true),
+        (true, "", false),
+        (true, "SERVICE_CHECK_TCP=yes", true),
+        (true, "SERVICE_CHECK_HTTP=/", true),
+    ] {
+        let container = convert(&Settings { no_tcp_check, ..settings() }, &inspection("docker", "healthy", labels));
+        assert_eq!(container.instances[0].check.is_some(), has_check, "{labels}");
+    }
+}
