@@ -193,6 +193,31 @@ async fn a_dry_run_explains_each_container_and_writes_nothing() {
     assert_eq!(lines[3], r#"container denied: not registered: the token needs service:write for "db""#);
     assert_eq!(lines[4], "container plain: skipped: it has no SERVICE_NAME");
     assert!(lines[5].starts_with("container web1: SERVICE_ [2J is ignored"), "{text}");
+    assert_eq!(lines[6], "container web1: ignored variables: SERVICE_PASSWORD; for metadata, use labels");
+
+    let redirector = StandIn::start(host.agent.ip, None).await;
+    redirector.serve(|_| (302, String::new()));
+    let at_port = |name, port: &str| {
+        let mut container = host.container(name, "web");
+        container["Config"]["Labels"]["SERVICE_CHECK_HTTP"] = json!("/");
+        container["NetworkSettings"]["Ports"]["80/tcp"][0]["HostPort"] = json!(port);
+        container
+    };
+    host.serve(
+        vec![
+            host.container("open", "web"),
+            at_port("closed", "1"),
+            at_port("moved", redirector.url.rsplit(':').next().unwrap()),
+        ],
+        None,
+    );
+    let output = host.command().args(["-dry-run", &format!("-ip={}", host.agent.ip)]).output().await.unwrap();
+    let text = String::from_utf8(output.stdout).unwrap();
+    let warnings = Vec::from_iter(text.lines().filter(|line| line.contains("its check")));
+    assert!(
+        matches!(warnings[..], [closed, moved] if closed.contains("closed: its check cannot reach") && moved.contains("redirects (302")),
+        "{text}"
+    );
     host.has_instances(&[]).await;
 
     host.engine.serve(|_| (500, String::new()));

@@ -2,7 +2,7 @@
 
 use super::Settings;
 use super::checks::{Health, Kind, ServiceCheck};
-use super::labels::{INSTANCES_MAX, LabelError, Labels, PortLabels, SIZE_MAX};
+use super::labels::{INSTANCES_MAX, LabelError, Labels, PortLabels, SIZE_MAX, ignored_variables};
 use super::objects::{Inspection, signal_number};
 use super::ports::{self, Listener, Location, Port};
 use super::tag_labels::TagLabels;
@@ -42,6 +42,7 @@ pub(super) struct Container {
     /// By the name of their network.
     pub(super) addresses: BTreeMap<String, IpAddr>,
     pub(super) listeners: Vec<Listener>,
+    pub(super) ignored_variables: Vec<String>,
     pub(super) errors: BTreeSet<LabelError>,
 }
 
@@ -99,6 +100,7 @@ pub(super) fn convert(settings: &Settings, inspection: &Inspection) -> Container
         ipv6_instances: Vec::new(),
         addresses: networks.filter_map(|(name, network)| Some((name.clone(), network.address()?))).collect(),
         listeners: Vec::new(),
+        ignored_variables: ignored_variables(config),
         errors: BTreeSet::new(),
     };
     // Podman still lists the ports of a stopped container.

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 pub(super) const SIZE_MAX: usize = 32 << 10;
 /// Maximum number of instances of one container.
 pub(super) const INSTANCES_MAX: usize = 128;
+const IGNORED_MAX: usize = 128;
 
 /// The keys that are no metadata. Only these are read from the environment, which may hold secrets.
 const KEYS: &[&str] = &[
@@ -117,6 +118,13 @@ impl<'a> Labels<'a> {
             labels.has_own_name() && !labels.has("IGNORE")
         })
     }
+}
+
+/// The names of the variables that registrator would have read, and the sync does not.
+pub(super) fn ignored_variables(config: &Config) -> Vec<String> {
+    let names = config.env.iter().filter_map(|variable| Some(variable.split_once('=')?.0));
+    let ignored = names.filter(|name| split(name).is_some_and(|(_, key)| !KEYS.contains(&key.as_str())));
+    ignored.take(IGNORED_MAX).map(|name| format!("{name:.128}")).collect()
 }
 
 /// The port and the key in a name.

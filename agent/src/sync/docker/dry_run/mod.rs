@@ -1,5 +1,7 @@
 //! `-dry-run`: reads the engine and the agent once, and lists what a sync would do.
 
+mod probes;
+
 use super::Settings;
 use super::agent;
 use super::checks::{Health, Kind};
@@ -7,7 +9,7 @@ use super::engine::Engine;
 use super::instances::Container;
 use super::inventory::Inventory;
 use super::objects::Summary;
-use super::ownership::{Claim, assign, needs_node_address, problem};
+use super::ownership::{Claim, assign, problem};
 use lictor_client::{Agent, ClientError, authorize};
 use lictor_runtime::os::clock::now;
 use std::net::SocketAddr;
@@ -35,26 +37,28 @@ pub(crate) async fn run(
         let result = engine.inspect(settings, &id).await;
         inventory.finish_inspection(now(), &id, result);
     }
-    if needs_node_address(settings, &inventory) {
-        agent::read_address(client, &mut agent).await?;
-    }
+    agent::read_address(client, &mut agent).await?;
 
     let identity = engine.identity(settings).await;
     let assignment = assign(settings, &identity, &inventory, &agent);
     let mut notes = Vec::from_iter(assignment.problems);
-    let mut rows = Vec::new();
+    let mut claims = Vec::new();
     for claim in assignment.claims.values() {
         let name = &claim.instance.name;
         if authorize(client, "write", &[("service", name)]).await.is_ok_and(|allowed| allowed == [false]) {
             notes.push(problem(claim.container, format!("not registered: the token needs service:write for {name:?}")));
         } else {
-            rows.push(row(claim));
+            claims.push(claim);
         }
     }
+    let mut rows: Vec<_> = claims.iter().copied().map(row).collect();
     rows.sort();
+    notes.extend(probes::warnings(&claims, &inventory, agent.address).await);
+    notes.extend(claims.iter().filter_map(|claim| variables_note(claim.container)));
     notes.extend(inventory.containers().filter_map(|(_, container)| skip_note(settings, container)));
     notes.extend(assignment.obsolete.iter().map(|id| format!("instance {id:?} would be deregistered")));
     notes.sort();
+    notes.dedup();
     Ok(Preview { rows, notes })
 }
 
@@ -99,4 +103,9 @@ fn skip_note(settings: &Settings, container: &Container) -> Option<String> {
         "it has no SERVICE_NAME"
     };
     Some(problem(container, format!("skipped: {reason}")))
+}
+
+fn variables_note(container: &Container) -> Option<String> {
+    let names = container.ignored_variables.join(", ");
+    (!names.is_empty()).then(|| problem(container, format!("ignored variables: {names}; for metadata, use labels")))
 }
