@@ -27,6 +27,7 @@ def responses():
     inspection["Config"]["Labels"] = LABELS
     summary = json.loads((RECORDINGS / "docker_list.json").read_text())[-1]
     bodies = {f"/v1.41/containers/{id}/json": inspection | {"Id": id, "Name": f"/web-{id[-3:]}"} for id in IDS}
+    bodies["/v1.41/info"] = {"Name": "host1"}
     bodies["/v1.41/containers/json"] = [summary | {"Id": id, "Labels": LABELS} for id in IDS]
     return {path: json.dumps(body).encode() for path, body in bodies.items()} | {"/_ping": b"OK"}
 

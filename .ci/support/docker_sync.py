@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import shutil
+import signal
 import subprocess
 import sys
 import time
@@ -58,9 +59,10 @@ def stop(name, kill=False):
 
 
 def start(name, *options, delay=0, **settings):
-    """Starts a web server that responds with its name, and ignores SIGTERM. Each setting becomes a label."""
+    """Starts a web server that responds with its name, and only notes SIGTERM. Each setting becomes a label."""
     labels = [f"--label=SERVICE_{key}={value}" for key, value in ({"NAME": "web"} | settings).items() if value]
-    script = f"echo {name} >/tmp/index.html; sleep {delay}; exec httpd -f -h /tmp"
+    script = f"echo {name} >/tmp/index.html; echo admin >/bin/index.html; sleep {delay}; httpd -p 9090 -h /bin; httpd -h /tmp; "
+    script += "trap 'echo yes >/tmp/stopping' TERM; while :; do sleep 3600 & wait; done"
     common = ["--detach", "--pull=never", f"--cgroup-parent={os.environ['TEST_CGROUP']}", f"--name={name}"]
     engine("run", *common, *(options or ["-p80"]), *labels, IMAGE, "/bin/sh", "-c", script)
 
@@ -88,8 +90,9 @@ def resolve(service="web"):
     return [f"{dig(target, 'A')[0]}:{port}" for _, _, port, target in records]
 
 
-def fetch(address, **headers):
-    return urllib.request.urlopen(urllib.request.Request(f"http://{address}/", headers=headers), timeout=1).read().decode().strip()
+def fetch(address, path="", **headers):
+    request = urllib.request.Request(f"http://{address}/{path}", headers=headers)
+    return urllib.request.urlopen(request, timeout=1).read().decode().strip()
 
 
 def reached(service="web"):
@@ -155,8 +158,11 @@ def health_counts():
     [address] = resolve()
     # Otherwise, the second inspection after the last event would find the stop.
     time.sleep(1)
-    stopping = spawn("stop", ENGINE, "stop", "-t8", "one")
+    stopping = spawn("stop", ENGINE, "stop", "-t22" if ENGINE == "docker" else "-t10", "one")
+    within(10, "(the program has its signal)", lambda: fetch(address, "stopping"))
     within(1 if ENGINE == "docker" else 6, "a stopping one leaves", lambda: not resolve())
+    time.sleep(16 if ENGINE == "docker" else 0)
+    assert not resolve(), "it stays out beyond the default timeout"
     assert fetch(address) == "one", "it still serves"
     stopping.wait(60)
     within(2, "a stopped one is deregistered", lambda: "host1:one:80" not in instances())
@@ -182,9 +188,10 @@ def missed_changes_are_found():
 
 def restarts_change_nothing():
     start_sync()
-    start("one")
+    # A published port can be closed while Docker restarts, so the agent's checks must not run then.
+    start("one", CHECK_INTERVAL="1h")
     # Docker counts a health check during its own shutdown as failed.
-    start("two", "-p80", *HEALTHCHECK, "--health-retries=10")
+    start("two", "-p80", *HEALTHCHECK, "--health-retries=10", CHECK_INTERVAL="1h")
     await_health("two", "healthy")
     within(2, "two containers", lambda: reached() == ["one", "two"])
     with unchanged("a restart of the sync"):
@@ -214,6 +221,27 @@ def idle_containers_and_maintenance():
     within(2, "a stopped container in maintenance stays", lambda: "is stopped" in str(api("agent/checks")))
     engine("start", "c0")
     within(5, "only its maintenance fails", lambda: [check["Type"] for check in api("health/state/critical")] == ["maintenance"])
+    remove("c0")
+    start("c0")
+    container = json.loads(engine("inspect", "c0"))[0]["Id"]
+    within(5, "a replacement takes the ID", lambda: instances()["host1:c0:80"]["Meta"]["docker-container"] == container)
+    within(5, "and the maintenance", lambda: [check["Type"] for check in api("health/state/critical")] == ["maintenance"])
+    with unchanged("a renamed container, and a sync with another host name"):
+        engine("rename", "c0", "renamed")
+        stop("sync")
+        processes["sync"] = spawn("sync", "unshare", "--uts", "sh", "-c", 'hostname other && exec "$@"', "-", *sync_command())
+    api("agent/service/maintenance/host1:c0:80?enable=false", {})
+
+
+def a_crash_resets_the_health():
+    start_sync()
+    start("one", "-p8081:80", "--restart=always", CHECK_TTL="1h")
+    for _ in range(3):
+        within(10, "it waits for its report", lambda: [check["CheckID"] for check in api("health/state/critical")] == ["service:host1:one:80"])
+        api("agent/check/pass/service:host1:one:80", {})
+        within(5, "and then passes", lambda: reached() == ["one"])
+        os.kill(json.loads(engine("inspect", "one"))[0]["State"]["Pid"], signal.SIGKILL)
+        within(5, "a crashed container leaves DNS", lambda: not resolve())
 
 
 def keys_work():
@@ -253,15 +281,16 @@ def keys_work():
 
 def flags_work():
     start("unnamed", NAME="")
-    start("inner", "--network=front", "--expose=80", NETWORK="front")
+    start("inner", "--network=front", "--expose=80")
     engine("network", "create", "back")
-    engine("network", "connect", "back", "inner")
     run("ip", "address", "add", "10.99.0.2/24", "dev", "node")
     start_sync("-all", "-ip=10.99.0.2")
     within(5, "-all and -ip", lambda: reached("web-image") == ["unnamed"] and resolve("web-image")[0].startswith("10.99.0.2:"))
     stop("sync")
     start_sync("-internal", "-critical-when-stopped")
     within(5, "-internal", lambda: reached() == ["inner"] and list(instances()) == ["host1:inner:80"])
+    with unchanged("a second network"):
+        engine("network", "connect", "back", "inner")
     stop("sync")
     within(35, "-critical-when-stopped", lambda: not resolve())
     start_sync("-internal")
@@ -301,8 +330,11 @@ def traefik_routes():
     flags = ["--global.checkNewVersion=false", "--entryPoints.web.address=:8000", "--entryPoints.tls.address=:8443"]
     flags += ["--entryPoints.tls.http.tls=true", *(f"--providers.consulCatalog.{flag}" for flag in provider)]
     processes["traefik"] = spawn("traefik", "traefik", *flags)
+    router = ["-ltraefik.enable=true", f"-ltraefik.http.routers.shop.rule=Host(`shop.test`) || Host(`{NODE}`)"]
+    names = {"80_NAME": "web", "9090_NAME": "web-admin"}
     for name in ["one", "two"]:
-        start(name, "-p80", "-ltraefik.enable=true", f"-ltraefik.http.routers.shop.rule=Host(`shop.test`) || Host(`{NODE}`)")
+        start(name, "-p80", "-p9090", *router, **names)
+    within(5, "the admin ports are registered", lambda: reached("web-admin") == ["admin", "admin"])
 
     def routed():
         return {fetch("127.0.0.1:8000", Host="shop.test") for _ in range(4)}
@@ -310,6 +342,10 @@ def traefik_routes():
     within(30, "Traefik routes to both containers", lambda: routed() == {"one", "two"})
     remove("one")
     within(10, "and then to the remaining one", lambda: routed() == {"two"})
+    remove("two")
+    for name in ["three", "four"]:
+        start(name, "-p80", "-p9090", *router, "-ltraefik.http.services.shop.loadbalancer.server.port=80", **names)
+    within(10, "server.port may be the port inside the container", lambda: routed() == {"three", "four"})
 
     # BusyBox has no TLS, so this container declares Traefik's ports. The gRPC check finds no health service there.
     labels = {"8443_NAME": "web-tls", "8443_CHECK_HTTPS": "/", "8000_NAME": "web-grpc", "8000_CHECK_GRPC": "1"}
@@ -328,6 +364,7 @@ for case in [
     missed_changes_are_found,
     restarts_change_nothing,
     idle_containers_and_maintenance,
+    a_crash_resets_the_health,
     keys_work,
     flags_work,
     registrator_is_replaced,
