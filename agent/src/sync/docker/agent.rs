@@ -2,13 +2,13 @@
 
 use super::Settings;
 use super::checks::{container_check_id, service_check_id};
-use super::instances::is_instance_id;
 use super::marks::AgentState;
 use super::mirror::{Action, Write};
 use lictor_client::rows::AgentSelf;
 use lictor_client::{Agent, ClientError, Request, check_update};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -18,7 +18,7 @@ const RUN_TIMEOUT: Duration = Duration::from_millis(200);
 /// All but the node's address, which needs another permission.
 pub(super) async fn read(client: &impl Agent) -> Result<AgentState, ClientError> {
     let services = list(client, "/v1/agent/services").await?;
-    Ok(AgentState { services, checks: list(client, "/v1/agent/checks").await?, ..AgentState::default() })
+    Ok(AgentState { services, checks: list(client, "/v1/agent/checks").await?, address: None })
 }
 
 async fn list<T: DeserializeOwned>(client: &impl Agent, path: &str) -> Result<BTreeMap<String, T>, ClientError> {
@@ -26,17 +26,12 @@ async fn list<T: DeserializeOwned>(client: &impl Agent, path: &str) -> Result<BT
     Ok(rows.into_iter().map(|(id, row)| (id.to_lowercase(), row)).collect())
 }
 
-/// Adds the node's address. If the token may not read that, any service shows its family.
-pub(super) async fn read_address(client: &impl Agent, state: &mut AgentState) -> Result<(), ClientError> {
-    let response = client.send(Request::get("/v1/agent/self")).await?;
-    if response.status != 403 {
-        state.address = response.success()?.json::<AgentSelf>()?.member.addr.parse().ok();
-        state.is_ipv6 = state.address.is_some_and(|address| address.is_ipv6());
-    } else if let Some(service) = state.services.values().find(|service| is_instance_id(&service.id)) {
-        let response = client.send(Request::get("/v1/agent/service/").name(&service.id)).await?.success()?;
-        state.is_ipv6 = response.header("x-lictor-node-family") == Some("ipv6");
+/// `None` if the token may not read it.
+pub(super) async fn node_address(client: &impl Agent) -> Result<Option<IpAddr>, ClientError> {
+    match client.send(Request::get("/v1/agent/self")).await?.success() {
+        Err(error) if error.is_denied() => Ok(None),
+        response => Ok(response?.json::<AgentSelf>()?.member.addr.parse().ok()),
     }
-    Ok(())
 }
 
 pub(super) async fn write(client: &impl Agent, settings: &Settings, write: &Write) -> Result<(), ClientError> {

@@ -38,8 +38,6 @@ pub(super) struct AgentState {
     pub(super) checks: BTreeMap<String, Check>,
     /// The node's address, if it is needed and the token may read it.
     pub(super) address: Option<IpAddr>,
-    /// Whether that address is needed, and known to be IPv6.
-    pub(super) is_ipv6: bool,
 }
 
 impl AgentState {

@@ -13,6 +13,8 @@ use std::fmt::Display;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
+const UNKNOWN_FAMILY: &str = "its ports differ for IPv4 and IPv6, and IPv4 is assumed; start the sync with -ip, or give its token agent:read for this node";
+
 impl Instance {
     pub(super) fn equals(&self, service: &Service) -> bool {
         self.has_identity_of(service)
@@ -141,7 +143,11 @@ impl<'a> Assigner<'_, 'a> {
         for (container_id, container) in self.inventory.containers() {
             self.assignment.problems.extend(container.errors.iter().map(|error| problem(container, error)));
             let services = registered.remove(container_id).unwrap_or_default();
-            let instances = if self.agent.is_ipv6 { &container.ipv6_instances } else { &container.instances };
+            if self.settings.ip.or(self.agent.address).is_none() && depends_on_family(container, &self.listeners) {
+                self.assignment.problems.insert(problem(container, UNKNOWN_FAMILY));
+            }
+            let is_ipv6 = self.agent.address.is_some_and(|address| address.is_ipv6());
+            let instances = if is_ipv6 { &container.ipv6_instances } else { &container.instances };
             for instance in instances {
                 let claim = |instance| Claim {
                     container_id,
@@ -289,15 +295,18 @@ fn foreign_instance(id: &str, origin: Option<Origin>) -> String {
 
 pub(super) fn needs_node_address(settings: &Settings, inventory: &Inventory) -> bool {
     let listeners = listeners(inventory);
-    let mut pairs =
-        inventory.containers().flat_map(|(_, container)| container.instances.iter().zip(&container.ipv6_instances));
+    let needs_address = |instance: &Rc<Instance>| instance.is_on_loopback() || instance.check_needs_node_address();
+    let mut containers = inventory.containers().map(|(_, container)| container);
     settings.ip.is_none()
-        && pairs.any(|(instance, ipv6)| {
-            let depends_on_family = (instance.address, instance.port, &instance.tags)
-                != (ipv6.address, ipv6.port, &ipv6.tags)
-                || instance.rival.iter().chain(&ipv6.rival).any(|rival| listeners.contains(rival));
-            depends_on_family || instance.is_on_loopback() || instance.check_needs_node_address()
-        })
+        && containers
+            .any(|container| container.instances.iter().any(needs_address) || depends_on_family(container, &listeners))
+}
+
+fn depends_on_family(container: &Container, listeners: &BTreeSet<Listener>) -> bool {
+    container.instances.iter().zip(&container.ipv6_instances).any(|(ipv4, ipv6)| {
+        (ipv4.address, ipv4.port, &ipv4.tags) != (ipv6.address, ipv6.port, &ipv6.tags)
+            || ipv4.rival.iter().chain(&ipv6.rival).any(|rival| listeners.contains(rival))
+    })
 }
 
 fn listeners(inventory: &Inventory) -> BTreeSet<Listener> {

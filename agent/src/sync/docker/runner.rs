@@ -181,7 +181,7 @@ impl<A: Agent> Runner<'_, A> {
         // This comes last, since a container may appear during any request.
         let needs_address = needs_node_address(self.settings, &self.inventory.borrow());
         if needs_address {
-            agent::read_address(self.client, &mut state).await?;
+            state.address = agent::node_address(self.client).await?;
         }
         Ok(state)
     }

@@ -37,7 +37,7 @@ pub(crate) async fn run(
         let result = engine.inspect(settings, &id).await;
         inventory.finish_inspection(now(), &id, result);
     }
-    agent::read_address(client, &mut agent).await?;
+    agent.address = agent::node_address(client).await?;
 
     let identity = engine.identity(settings).await;
     let assignment = assign(settings, &identity, &inventory, &agent);

@@ -168,7 +168,6 @@ fn a_port_is_that_of_the_family_of_the_node() {
         [(false, &[("h:a:80", 1), ("h:b:80", 2), ("h:c:80", 9)][..]), (true, &[("h:b:80", 1), ("h:c:80", 9)])]
     {
         let mut fixture = Fixture::new();
-        fixture.agent.is_ipv6 = is_ipv6;
         for (id, bindings) in
             [("a", &[("0.0.0.0", "1")][..]), ("b", &[("0.0.0.0", "2"), ("::", "1")]), ("c", &[("", "9")])]
         {
@@ -177,6 +176,8 @@ fn a_port_is_that_of_the_family_of_the_node() {
             fixture.run_with(id, "", |container| container.network_settings.ports = ports);
             assert_eq!(needs_node_address(&fixture.settings, &fixture.inventory), id != "a");
         }
+        assert_eq!(fixture.problems().matches("IPv4 is assumed").count(), 2);
+        fixture.agent.address = if is_ipv6 { "fd00::1" } else { "10.0.0.1" }.parse().ok();
         fixture.step(0);
         assert_eq!(
             Vec::from_iter(fixture.agent.services.values().map(|service| (&*service.id, service.port))),
