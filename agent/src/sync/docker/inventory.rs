@@ -116,7 +116,9 @@ impl Inventory {
             let summary = summaries.remove(id);
             let has_changed = summary.is_none() || summary != entry.summary;
             entry.summary = summary;
-            if (has_changed || entry.is_stale || entry.stopping_until.is_some()) && !entry.is_absent() {
+            if entry.is_absent() {
+                entry.is_stale = false;
+            } else if has_changed || entry.is_stale || entry.stopping_until.is_some() {
                 entry.due.get_or_insert(now);
             }
         }
@@ -194,7 +196,8 @@ impl Inventory {
 impl Entry {
     fn presence(&self) -> &Presence {
         match &self.presence {
-            Presence::Present(container) if self.is_stale && container.health != Health::Stopping => &Presence::Unknown,
+            Presence::Present(container) if container.health == Health::Stopping => &self.presence,
+            _ if self.is_stale => &Presence::Unknown,
             presence => presence,
         }
     }

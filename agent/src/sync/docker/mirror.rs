@@ -140,6 +140,14 @@ impl Mirror {
         for &id in &assignment.obsolete {
             writes.push(Write { action: Action::Deregister, id: id.to_owned() });
         }
+        // The time for a replacement begins again after the engine has failed.
+        for (key, record) in &mut self.records {
+            if record.health == Some(Health::Removed)
+                && !assignment.drained.iter().any(|(id, _)| id.eq_ignore_ascii_case(key))
+            {
+                record.health = None;
+            }
+        }
         for &(id, health) in &assignment.drained {
             let record = self.records.entry(id.to_lowercase()).or_default();
             let action = if record.health != Some(health) && agent.check(&container_check_id(id)).is_some() {

@@ -108,7 +108,7 @@ pub(super) fn assign<'a>(
         if let (Err(ClaimError::Duplicate(_) | ClaimError::ForeignEngine), Some(suffix)) =
             (&result, &claim.instance.id_suffix)
         {
-            let id = format!("{}:{:.12}{suffix}", settings.host_name, claim.container_id);
+            let id = format!("{:.12}:{}{suffix}", claim.container_id, claim.container.name);
             Rc::make_mut(&mut claim.instance).id = id;
             result = assigner.claim(claim.clone());
         }
@@ -160,12 +160,25 @@ impl<'a> Assigner<'_, 'a> {
                 };
                 match as_registered(container, instance, &services) {
                     Some(instance) => known.push(claim(instance)),
-                    None => new.push(claim(Rc::clone(instance))),
+                    None => new.push(claim(self.with_drained_id(container, instance))),
                 }
             }
         }
         known.append(&mut new);
         known
+    }
+
+    /// A new instance takes the ID of a drained one with its container's name, which may begin with a former host name.
+    fn with_drained_id(&self, container: &Container, instance: &Rc<Instance>) -> Rc<Instance> {
+        let mut instance = Rc::clone(instance);
+        if let Some(suffix) = &instance.id_suffix {
+            let end = format!(":{}{suffix}", container.name);
+            let mut ids = self.marked.values().filter(|marked| marked.is_own).map(|marked| &marked.service.id);
+            if let Some(id) = ids.find(|id| id.ends_with(&end) && self.agent.is_in_maintenance(id)) {
+                Rc::make_mut(&mut instance).id.clone_from(id);
+            }
+        }
+        instance
     }
 
     /// `Ok` without a claim means that a later comparison decides.
@@ -261,12 +274,12 @@ impl<'a> Assigner<'_, 'a> {
 /// The instance with the ID and the network that it has among its container's `services`. Their defaults change with the names of
 /// the container and the host, and with further networks.
 fn as_registered(container: &Container, instance: &Rc<Instance>, services: &[&Service]) -> Option<Rc<Instance>> {
-    let has_former_id = |service: &&&Service| {
+    let has_former_id = |service: &Service| {
         instance.id_suffix.as_ref().is_some_and(|suffix| service.id.ends_with(suffix))
             && container.instances.iter().all(|other| other.id != service.id)
     };
-    let service =
-        services.iter().find(|service| service.id == instance.id).or_else(|| services.iter().find(has_former_id))?;
+    // The first, so that two syncs with different host names keep the same one.
+    let service = services.iter().find(|service| service.id == instance.id || has_former_id(service))?;
     let mut instance = Rc::clone(instance);
     if instance.id != service.id {
         Rc::make_mut(&mut instance).id.clone_from(&service.id);

@@ -88,7 +88,7 @@ fn a_renamed_container_keeps_its_id_and_the_next_one_of_that_name_gets_another()
     named(&mut fixture, "a", "web");
     assert_eq!(fixture.step(0), "");
     named(&mut fixture, "b", "old");
-    assert_eq!([0, 0].map(|seconds| fixture.step(seconds)), ["register h:a:80", "running h:a:80"]);
+    assert_eq!([0, 0].map(|seconds| fixture.step(seconds)), ["register a:web:80", "running a:web:80"]);
     fixture.observe("b", Presence::Removed);
     assert_eq!([0, 0].map(|seconds| fixture.step(seconds)), ["deregister h:web:80", ""]);
 }
@@ -116,4 +116,33 @@ fn a_replacement_keeps_the_maintenance_and_nothing_else() {
         ["uncheck web", "register web", "running web, register web"]
     );
     assert!(fixture.agent.is_in_maintenance("web"));
+}
+
+#[test]
+fn a_replacement_keeps_the_maintenance_under_a_former_host_name_and_through_a_failure_of_the_engine() {
+    let mut fixture = Fixture::new();
+    fixture.run("a", "healthy", "");
+    fixture.step(0);
+    fixture.drain("h:a:80");
+    fixture.restart("h2");
+    fixture.observe("a", Presence::Removed);
+    assert_eq!(fixture.step(0), "removed h:a:80");
+    fixture.inventory.invalidate();
+    assert_eq!(fixture.step(60), "");
+    fixture.inventory.apply_list(fixture.now, Vec::new());
+    assert_eq!(fixture.step(0), "removed h:a:80");
+    fixture.run_with("b", "", |container| container.name = "a".into());
+    assert_eq!([0, 0].map(|seconds| fixture.step(seconds)), ["uncheck h:a:80", "register h:a:80"]);
+}
+
+#[test]
+fn two_syncs_of_one_engine_keep_the_same_of_two_ids() {
+    for host_name in ["h1", "h2"] {
+        let mut fixture = Fixture::new();
+        fixture.restart(host_name);
+        register_unmarked(&mut fixture, "h1:a:80", "a");
+        register_unmarked(&mut fixture, "h2:a:80", "a");
+        fixture.run("a", "healthy", "");
+        assert!(fixture.step(0).starts_with("deregister h2:a:80"));
+    }
 }
