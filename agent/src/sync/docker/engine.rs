@@ -64,19 +64,13 @@ impl Engine {
     }
 
     /// Distinguishes the engines that share an agent. A proxy for the socket may refuse the request.
-    pub(super) async fn identity(&self, settings: &Settings) -> String {
+    pub(super) async fn identity(&self) -> Result<String, EngineError> {
         let info = || {
             self.attempt("read /info", async {
                 Ok(decode::<Info>(&read_body(self.get("/info").await?, RESPONSE_SIZE_MAX).await?)?)
             })
         };
-        match tokio::try_join!(info(), info()) {
-            Ok((first, second)) => first.identity(&second),
-            Err(EngineError { cause, .. }) => {
-                tracing::warn!("the sync's host name identifies the engine, since its /info cannot be read: {cause}");
-                settings.host_name.clone()
-            }
-        }
+        tokio::try_join!(info(), info()).map(|(first, second)| first.identity(&second))
     }
 
     /// The running containers.

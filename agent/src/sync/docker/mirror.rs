@@ -223,7 +223,7 @@ impl Record {
         let target = if instance.check_needs_node_address() { agent.address } else { instance.address };
         let may_have_moved = is_failing && target.is_none() && now.since(self.registered_at) >= ADDRESS_INTERVAL;
         let is_current = is_registered
-            && claim.registered_origin.as_ref() == Some(&claim.origin)
+            && self.registration.as_ref().is_some_and(|sent| sent.origin == claim.origin)
             && self.has_sent(instance, target)
             && self.has_current_token
             && !may_have_moved;

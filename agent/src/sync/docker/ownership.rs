@@ -74,8 +74,6 @@ pub(super) struct Claim<'a> {
     pub(super) container: &'a Container,
     pub(super) instance: Rc<Instance>,
     pub(super) origin: Origin,
-    /// As the agent has it.
-    pub(super) registered_origin: Option<Origin>,
     /// Whether the statuses at the agent are those of an earlier start, or of another container.
     pub(super) has_outdated_health: bool,
     /// If not, only the health of an earlier registration is updated.
@@ -154,7 +152,6 @@ impl<'a> Assigner<'_, 'a> {
                     container,
                     instance,
                     origin: Origin { engine: engine.to_owned(), started_at: container.started_at.clone() },
-                    registered_origin: None,
                     has_outdated_health: false,
                     can_register: true,
                 };
@@ -205,7 +202,6 @@ impl<'a> Assigner<'_, 'a> {
             }
             claim.has_outdated_health = is_replacement
                 || marked.origin.as_ref().is_some_and(|origin| origin.started_at != claim.origin.started_at);
-            claim.registered_origin.clone_from(&marked.origin);
         }
         self.add(key, claim)
     }

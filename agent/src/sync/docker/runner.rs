@@ -1,4 +1,4 @@
-//! Runs the sync. Three tasks keep the inventory current, and one loop compares it with the agent and writes.
+//! Runs the sync. Several tasks read the engine, and one loop compares it with the agent and writes.
 //!
 //! None of them waits for another, so a container whose inspection hangs delays no other container.
 
@@ -11,6 +11,8 @@ use super::marks::AgentState;
 use super::mirror::{Action, Mirror, Write};
 use super::ownership::{assign, needs_node_address};
 use futures_util::stream::{self, FuturesUnordered, StreamExt as _};
+use lictor_base::backoff::Backoff;
+use lictor_base::rng::Rng;
 use lictor_client::{Agent, ClientError, ProblemLog};
 use lictor_runtime::net::docker::is_socket_lost;
 use lictor_runtime::os::clock::now;
@@ -24,6 +26,7 @@ use tokio::time::{sleep, timeout};
 /// How often the engine and the agent are read without an event.
 const INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+const IDENTITY_INTERVAL_MAX: Duration = Duration::from_secs(300);
 /// Time from a comparison that led to writes to the next one.
 const FOLLOW_UP_DELAY: Duration = Duration::from_millis(400);
 /// Changes within this time share one comparison.
@@ -43,6 +46,7 @@ struct Runner<'a, A> {
     engine: &'a Engine,
     settings: &'a Settings,
     inventory: RefCell<Inventory>,
+    identity: RefCell<Option<String>>,
     connected: Notify,
     needs_list: Notify,
     needs_inspection: Notify,
@@ -61,6 +65,7 @@ pub(crate) async fn run(
         engine,
         settings,
         inventory: RefCell::default(),
+        identity: RefCell::default(),
         connected: Notify::new(),
         needs_list: Notify::new(),
         needs_inspection: Notify::new(),
@@ -70,6 +75,7 @@ pub(crate) async fn run(
         _ = stop.next() => tracing::info!("sync stopped"),
         never = runner.subscribe() => match never {},
         error = runner.list() => return Err(error),
+        never = runner.identify() => match never {},
         never = runner.inspect() => match never {},
         never = runner.reconcile() => match never {},
     }
@@ -150,10 +156,22 @@ impl<A: Agent> Runner<'_, A> {
         }
     }
 
-    async fn reconcile(&self) -> Infallible {
+    /// Succeeds only once, so that the instances stay this sync's if the engine is renamed or reset.
+    async fn identify(&self) -> Infallible {
+        let failures = ProblemLog::default();
+        let mut backoff = Backoff::new(RETRY_DELAY, IDENTITY_INTERVAL_MAX);
         self.connected.notified().await;
-        // Read once, so that the instances stay its own if the engine is renamed or reset.
-        let engine = self.engine.identity(self.settings).await;
+        loop {
+            let result = self.engine.identity().await;
+            self.identity.replace(Some(result.as_ref().unwrap_or(&self.settings.host_name).clone()));
+            self.needs_comparison.notify_one();
+            let Err(error) = result else { return std::future::pending().await };
+            failures.log([format!("the sync's host name stands for the engine's identity: {error}")]);
+            sleep(backoff.delay(&mut Rng::new(now().0))).await;
+        }
+    }
+
+    async fn reconcile(&self) -> Infallible {
         let mut mirror = Mirror::default();
         let problems = ProblemLog::default();
         let failures = ProblemLog::default();
@@ -162,7 +180,7 @@ impl<A: Agent> Runner<'_, A> {
                 Ok(agent) => {
                     failures.clear();
                     mirror.set_token_version(self.client.token_version());
-                    let writes = self.compare(&mut mirror, &engine, agent, &problems);
+                    let writes = self.compare(&mut mirror, agent, &problems);
                     self.write(&mut mirror, &writes).await;
                     writes.iter().map(follow_up_delay).min().unwrap_or(INTERVAL)
                 }
@@ -186,10 +204,11 @@ impl<A: Agent> Runner<'_, A> {
         Ok(state)
     }
 
-    fn compare(&self, mirror: &mut Mirror, engine: &str, agent: AgentState, problems: &ProblemLog) -> Vec<Write> {
+    fn compare(&self, mirror: &mut Mirror, agent: AgentState, problems: &ProblemLog) -> Vec<Write> {
         let mut inventory = self.inventory.borrow_mut();
         inventory.set_registered(now(), agent.containers(self.settings));
         self.needs_inspection.notify_one();
+        let Some(engine) = &*self.identity.borrow() else { return Vec::new() };
         let assignment = assign(self.settings, engine, &inventory, &agent);
         let writes = mirror.plan(now(), self.settings, &assignment, &agent);
         problems.log(mirror.problems(&assignment));

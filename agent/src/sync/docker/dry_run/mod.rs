@@ -39,7 +39,7 @@ pub(crate) async fn run(
     }
     agent.address = agent::node_address(client).await?;
 
-    let identity = engine.identity(settings).await;
+    let identity = engine.identity().await.unwrap_or_else(|_| settings.host_name.clone());
     let assignment = assign(settings, &identity, &inventory, &agent);
     let mut notes = Vec::from_iter(assignment.problems);
     let mut claims = Vec::new();

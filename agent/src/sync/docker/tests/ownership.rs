@@ -146,3 +146,10 @@ fn two_syncs_of_one_engine_keep_the_same_of_two_ids() {
         assert!(fixture.step(0).starts_with("deregister h2:a:80"));
     }
 }
+
+#[test]
+fn an_identity_that_is_learned_late_replaces_the_host_name() {
+    let mut fixture = Fixture { engine: "e2", ..Fixture::with_web() };
+    assert_eq!([0, 0].map(|seconds| fixture.step(seconds)), ["register web", ""]);
+    assert!(fixture.agent.checks["container:web"].notes.contains("e2"));
+}
