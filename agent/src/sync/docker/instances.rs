@@ -157,7 +157,10 @@ impl Converter<'_> {
                     if Some(port) == recipient {
                         let (tags, error) = copied.tags(location, self.ports);
                         instance.tags.extend(tags);
-                        self.container.errors.extend(error);
+                        // On the host's network, any port is reachable.
+                        if self.inspection.host_config.network_mode != "host" {
+                            self.container.errors.extend(error);
+                        }
                     }
                     self.container.instances.push(Rc::new(instance));
                 }

@@ -25,7 +25,10 @@ impl<'a> TagLabels<'a> {
     pub(super) fn recipient<'p>(&self, registered: &Ports<'p>) -> Option<Port<'p>> {
         let named = self.0.iter().filter_map(|(name, value)| find(server_port(name, value)?, registered));
         let named: Vec<_> = named.map(|(port, _)| port).collect();
-        registered.keys().copied().min_by_key(|port| (!named.contains(port), !port.is_tcp()))
+        // A port on loopback is refused unless the node is there too.
+        let is_on_loopback =
+            |port: &Port<'p>| matches!(registered[port], Location::Host(bound) if bound.ip().is_loopback());
+        registered.keys().copied().min_by_key(|port| (!named.contains(port), !port.is_tcp(), is_on_loopback(port)))
     }
 
     /// The tags for an instance at `location`. Traefik connects to `server.port` at the instance's address, so a port inside the

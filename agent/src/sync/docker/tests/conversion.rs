@@ -242,3 +242,13 @@ fn the_added_tcp_check_can_be_switched_off() {
         assert_eq!(container.instances[0].check.is_some(), has_check, "{labels}");
     }
 }
+
+#[test]
+fn copied_labels_avoid_a_port_on_loopback() {
+    let mut inspection = inspection("docker", "ports", "SERVICE_NAME=a t.a=1");
+    let ports = &mut inspection.network_settings.ports;
+    let loopback = ports.remove("9000/tcp").unwrap();
+    ports.insert("22/tcp".to_owned(), loopback);
+    let container = convert(&Settings { tag_labels: vec!["t.".into()], ..settings() }, &inspection);
+    assert_eq!(container.instances.iter().find(|instance| instance.tags == ["t.a=1"]).unwrap().id, "h:ports:80");
+}
