@@ -25,7 +25,7 @@ pub(crate) fn arguments(command: Command) -> Command {
         ),
         switch("no-tcp-check", "Add no TCP check to ports whose labels define no check"),
         switch("critical-when-stopped", "Make all instances critical while no sync runs"),
-        switch("dry-run", "Print what would be registered or skipped, and which checks would fail; change nothing"),
+        switch("dry-run", "Print what would be registered or skipped, and which checks cannot connect or are redirected; change nothing"),
     ]);
     client::options(command.args(super::log_arguments())).after_help(
         "Runs until it is stopped, and registers each container that has the label or variable SERVICE_NAME. \

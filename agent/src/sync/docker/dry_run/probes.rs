@@ -1,4 +1,4 @@
-//! Predicts which checks would fail. The agent runs only registered checks, so this process connects in its place.
+//! Finds checks that cannot connect, or are redirected. The agent runs only registered checks, so this process connects in its place.
 
 use crate::sync::docker::checks::{Health, Kind};
 use crate::sync::docker::instances::Container;
@@ -29,6 +29,10 @@ pub(super) async fn warnings(claims: &[&Claim<'_>], inventory: &Inventory, node:
     if !is_beside_agent && claims.iter().any(|claim| claim.instance.address.is_some() && claim.instance.check.is_some())
     {
         warnings.push(OTHER_NETWORK.to_owned());
+    }
+    if node.is_none() && claims.iter().any(|claim| claim.instance.address.is_none() && claim.instance.check.is_some()) {
+        warnings
+            .push("the checks at the node's address were not tried; give -ip, or a token with agent:read".to_owned());
     }
     warnings
 }
