@@ -7,6 +7,7 @@ use lictor_base::time::format_duration;
 use lictor_catalog::model::Status as Health;
 use lictor_client::{Agent, ClientError, ProblemLog, Request, check_update};
 use lictor_runtime::os::clock;
+use std::cell::Cell;
 use std::convert::Infallible;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -23,13 +24,15 @@ pub(super) struct Registration<'a, A> {
     client: &'a A,
     settings: &'a Settings,
     id: String,
+    /// That of the registration. The agent writes to the catalog with the token that registered.
+    token_version: Cell<Option<u64>>,
 }
 
 impl<'a, A: Agent> Registration<'a, A> {
     pub(super) fn new(client: &'a A, settings: &'a Settings) -> Self {
         // The same after a restart, so that the new process replaces the failed instance.
         let directory = crc32c::crc32c(settings.path.as_os_str().as_encoded_bytes());
-        Self { client, settings, id: format!("{}-{directory:08x}", settings.service) }
+        Self { client, settings, id: format!("{}-{directory:08x}", settings.service), token_version: Cell::new(None) }
     }
 
     pub(super) fn id(&self) -> &str {
@@ -38,11 +41,10 @@ impl<'a, A: Agent> Registration<'a, A> {
 
     /// Reports the status at each change and as a heartbeat. Backups go on if that fails.
     pub(super) async fn maintain(&self, mut status: watch::Receiver<Status>) -> Infallible {
-        let mut token_version = None;
         let problems = ProblemLog::default();
         loop {
             let (health, output) = status.borrow_and_update().health(clock::unix_ms());
-            let reported = self.report(&mut token_version, health, &output).await;
+            let reported = self.report(health, &output).await;
             match reported.map_err(|error| error.message_with_missing_rule()) {
                 Err(error) if problems.set(&error) => {
                     tracing::error!("cannot report the snapshot agent's health, retrying: {error}")
@@ -54,8 +56,7 @@ impl<'a, A: Agent> Registration<'a, A> {
         }
     }
 
-    /// `token_version` is that of the registration. The agent writes to the catalog with the token that registered.
-    async fn report(&self, token_version: &mut Option<u64>, health: Health, output: &str) -> Result<(), ClientError> {
+    async fn report(&self, health: Health, output: &str) -> Result<(), ClientError> {
         let path = self.settings.path.display();
         // An expired check shows its last output.
         let heartbeat = format!("heartbeat of lictor snapshot agent for {path}; without it, restart that process");
@@ -63,17 +64,24 @@ impl<'a, A: Agent> Registration<'a, A> {
             self.update(ALIVE, Health::Passing, &heartbeat).await?;
             self.update(SAVING, health, output).await
         };
-        let current = Some(self.client.token_version());
-        if *token_version == current {
-            match update().await {
-                // The agent has lost the service or a check.
-                Err(error) if error.is_not_found() => {}
-                updated => return updated,
-            }
+        self.register().await?;
+        match update().await {
+            // The agent has lost the service or a check.
+            Err(error) if error.is_not_found() => self.token_version.set(None),
+            updated => return updated,
         }
-        self.client.send(Request::put("/v1/agent/service/register").json(&self.definition())).await?.success()?;
-        *token_version = current;
+        self.register().await?;
         update().await
+    }
+
+    /// Does nothing if the service was registered with the current token.
+    async fn register(&self) -> Result<(), ClientError> {
+        let current = Some(self.client.token_version());
+        if self.token_version.get() != current {
+            self.client.send(Request::put("/v1/agent/service/register").json(&self.definition())).await?.success()?;
+            self.token_version.set(current);
+        }
+        Ok(())
     }
 
     /// The service stays registered: if it vanished with the process, the end of backups would go unnoticed.
@@ -83,7 +91,12 @@ impl<'a, A: Agent> Registration<'a, A> {
         let output = format!(
             "lictor snapshot agent for {path} was stopped; start it again, or run on its machine: lictor services deregister -id={id}"
         );
-        match timeout(STOP_TIMEOUT, self.update(ALIVE, Health::Critical, &output)).await {
+        let report = async {
+            self.update(ALIVE, Health::Critical, &output).await?;
+            // The update may have found a new token.
+            self.register().await
+        };
+        match timeout(STOP_TIMEOUT, report).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => tracing::warn!("cannot report the stop; the check will expire: {error}"),
             Err(_) => tracing::warn!("cannot report the stop in time; the check will expire"),
