@@ -40,6 +40,10 @@ pub(crate) async fn run(
     agent.address = agent::node_address(client).await?;
 
     let identity = engine.identity().await.unwrap_or_else(|_| settings.host_name.clone());
+    // A container takes the ID of its predecessor only in the second comparison.
+    let obsolete: Vec<_> =
+        assign(settings, &identity, &inventory, &agent).obsolete.into_iter().map(str::to_owned).collect();
+    agent.services.retain(|_, service| !obsolete.contains(&service.id));
     let assignment = assign(settings, &identity, &inventory, &agent);
     let mut notes = Vec::from_iter(assignment.problems);
     let mut claims = Vec::new();
@@ -56,7 +60,7 @@ pub(crate) async fn run(
     notes.extend(probes::warnings(&claims, &inventory, agent.address).await);
     notes.extend(claims.iter().filter_map(|claim| variables_note(claim.container)));
     notes.extend(inventory.containers().filter_map(|(_, container)| skip_note(settings, container)));
-    notes.extend(assignment.obsolete.iter().map(|id| format!("instance {id:?} would be deregistered")));
+    notes.extend(obsolete.iter().map(|id| format!("instance {id:?} would be deregistered")));
     notes.sort();
     notes.dedup();
     Ok(Preview { rows, notes })
