@@ -12,7 +12,7 @@ if [[ ! -x $directory/lictor ]]; then
   checkout=$(mktemp -d)
   trap 'rm -rf "$checkout"' EXIT
   git archive "$commit" | tar --extract --directory "$checkout"
-  (cd "$checkout" && cargo build --release --locked --bin lictor --target-dir "$directory/build") >&2
+  (cd "$checkout" && LICTOR_REVISION=${commit:0:8} cargo build --release --locked --bin lictor --target-dir "$directory/build") >&2
   mv "$directory/build/release/lictor" "$directory/lictor"
   rm -rf "$directory/build"
 fi
