@@ -39,7 +39,7 @@ pub enum Resource {
     /// With `connect`, the proxies of the service instead of the service itself.
     Instances {
         service: String,
-        tag: Option<String>,
+        tag: Option<Box<str>>,
         filter: String,
         connect: bool,
         datacenter: Remote,
@@ -104,7 +104,7 @@ impl Resource {
             Self::Instances { service, tag, filter, connect, .. } => {
                 get(if *connect { "/v1/health/connect/" } else { "/v1/health/service/" }, service)
                     .queries((!filter.is_empty()).then(|| ("filter", filter.clone())))
-                    .queries(tag.clone().map(|tag| ("tag", tag)))
+                    .queries(tag.as_deref().map(|tag| ("tag", tag.to_owned())))
             }
             Self::Rows(service, _) => get("/v1/health/service/", service),
             Self::Query(name, _) => {

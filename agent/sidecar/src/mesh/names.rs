@@ -134,7 +134,7 @@ async fn follow<'a>(
             if let Resource::Instances { service, connect: true, tag, .. } = &mut resource
                 && *service == watched.service
             {
-                tag.clone_from(&watched.tag);
+                *tag = watched.tag.as_deref().map(Box::from);
             }
             snapshots::watch(agent, resource)
         }
