@@ -89,7 +89,7 @@ impl Engine {
             match read_body(response, RESPONSE_SIZE_MAX).await {
                 // A proxy in front of the engine may also respond with 404, but knows nothing of the container.
                 Err(error) if is_not_found && error.to_string().contains(id) => Ok(Presence::Removed),
-                body => Ok(Presence::Present(convert(settings, &decode(&body?)?))),
+                body => Ok(Presence::Present(Box::new(convert(settings, &decode(&body?)?)))),
             }
         })
         .await

@@ -23,7 +23,7 @@ pub(super) enum Presence {
     /// No inspection has succeeded yet, or none since a failure.
     #[default]
     Unknown,
-    Present(Container),
+    Present(Box<Container>),
     Removed,
 }
 
@@ -58,7 +58,7 @@ impl Inventory {
 
     pub(super) fn containers(&self) -> impl Iterator<Item = (&str, &Container)> {
         self.0.iter().filter_map(|(id, entry)| match entry.presence() {
-            Presence::Present(container) => Some((id.as_str(), container)),
+            Presence::Present(container) => Some((id.as_str(), &**container)),
             Presence::Unknown | Presence::Removed => None,
         })
     }

@@ -35,14 +35,14 @@ impl Fixture {
 
     pub(super) fn run(&mut self, name: &str, state: &str, labels: &str) {
         let inspection = Inspection { id: name.into(), name: name.into(), ..inspection("docker", state, labels) };
-        self.observe(name, Presence::Present(convert(&self.settings, &inspection)));
+        self.observe(name, Presence::Present(Box::new(convert(&self.settings, &inspection))));
     }
 
     /// Runs the healthy container `id` with a changed inspection.
     pub(super) fn run_with(&mut self, id: &str, labels: &str, change: impl FnOnce(&mut Inspection)) {
         let mut inspection = Inspection { id: id.into(), name: id.into(), ..inspection("docker", "healthy", labels) };
         change(&mut inspection);
-        self.observe(id, Presence::Present(convert(&self.settings, &inspection)));
+        self.observe(id, Presence::Present(Box::new(convert(&self.settings, &inspection))));
     }
 
     /// Starts a new process for the sync.

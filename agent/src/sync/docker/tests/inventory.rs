@@ -19,7 +19,11 @@ fn event(id: &str, action: &str, signal: &str) -> Event {
 fn inspect(inventory: &mut Inventory, now: Instant) -> Vec<String> {
     let ids: Vec<_> = std::iter::from_fn(|| inventory.start_inspection(now)).collect();
     for id in &ids {
-        inventory.finish_inspection(now, id, Ok::<_, &str>(Presence::Present(container("docker", "stopping", ""))));
+        inventory.finish_inspection(
+            now,
+            id,
+            Ok::<_, &str>(Presence::Present(Box::new(container("docker", "stopping", "")))),
+        );
     }
     ids
 }
@@ -58,7 +62,7 @@ fn a_healthy_container_is_starting_again_only_after_its_own_restart() {
         ("starting", "2", Health::Starting),
     ] {
         let container = Container { started_at: Some(started_at.into()), ..container("docker", state, "") };
-        inventory.finish_inspection(at(0), "a", Ok::<_, &str>(Presence::Present(container)));
+        inventory.finish_inspection(at(0), "a", Ok::<_, &str>(Presence::Present(Box::new(container))));
         assert_eq!(inventory.containers().next().unwrap().1.health, health);
     }
 }

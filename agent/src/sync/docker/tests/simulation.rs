@@ -95,7 +95,7 @@ impl Host {
             "State": {"Status": process.port.map_or("exited", |_| "running"), "StartedAt": process.starts.to_string()},
             "NetworkSettings": {"Ports": {"80/tcp": [{"HostPort": process.port.unwrap_or(0).to_string()}]}},
         });
-        Ok(Presence::Present(convert(&self.sync.settings, &serde_json::from_value(inspection).unwrap())))
+        Ok(Presence::Present(Box::new(convert(&self.sync.settings, &serde_json::from_value(inspection).unwrap()))))
     }
 
     /// Lists and inspects the containers, and applies one plan.
