@@ -1,6 +1,6 @@
 //! The server's side of enrolment: certificates (`auto_encrypt`) and settings (`auto_config`) for new agents.
 
-mod tokens;
+mod signed;
 
 use crate::authorize::authorize_node_write;
 use crate::host::Host;
@@ -23,8 +23,8 @@ use lictor_core::unserved::Unserved;
 use lictor_gossip::{Key, MemberStatus};
 use serde_json::json;
 use std::sync::Arc;
-pub use tokens::AGENT_TOKEN;
-use tokens::Invitation;
+pub use signed::AGENT_TOKEN;
+use signed::Invitation;
 use uuid::Uuid;
 
 /// Why an agent gets no certificate or settings.
@@ -107,7 +107,7 @@ pub fn issuer<H: Host>(
         return Err(EnrolmentError::NoCredential(request.node.clone()));
     }
     // Operators rotate the tokens that they made, which must not cut agents off.
-    let token = token.filter(|token| tokens::is_from_enrolment(token)).map(|token| TokenBinding::new(token));
+    let token = token.filter(|token| signed::is_from_enrolment(token)).map(|token| TokenBinding::new(token));
     Ok((Arc::clone(authority), AgentIdentity { node: request.node.to_string(), token }))
 }
 
@@ -131,7 +131,7 @@ pub async fn settings_for<H: Host>(
     }
     let secrets = match Invitation::of(&request.token, authorization) {
         Some(invitation) => invitation.redeem(host, &request.node, machine).await?,
-        None => tokens::create(host, &request.node).await?,
+        None => signed::create(host, &request.node).await?,
     };
     let down_policy = match config.acl.down {
         DownPolicy::ExtendCache => "extend-cache",
