@@ -97,7 +97,12 @@ impl Command {
                 Self::Session(command) => !matches!(command, SessionCommand::Expire { .. }),
                 Self::Txn(txn) => txn.fence.is_some() || txn.ops.iter().any(|op| matches!(op, TxnOp::Kv(_))),
                 Self::Mesh(MeshCommand::Put { .. } | MeshCommand::Delete { .. } | MeshCommand::Intention(_)) => true,
-                Self::Kv(_) | Self::Fenced(..) | Self::Prepared(_) | Self::Acl(_) | Self::Replication(_) => true,
+                Self::Kv(_)
+                | Self::Fenced(..)
+                | Self::Prepared(_)
+                | Self::Acl(_)
+                | Self::Replication(_)
+                | Self::Enrolment(_) => true,
                 _ => false,
             }
     }

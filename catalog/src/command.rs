@@ -25,8 +25,8 @@ use uuid::Uuid;
 /// agents, and maintenance in the journal; level 9 the service mesh; level 10 replication from a primary datacenter;
 /// level 11 the index of a restore; level 12 old dependencies that make room for new ones; level 13 minimums of instances, monitors,
 /// session checks, Vault and the bridge to Consul; level 14 the predecessors of a restored cluster, typed results of checks, and
-/// verdicts of callers.
-pub const FEATURE_LEVEL: u32 = 14;
+/// verdicts of callers; level 15 stored invitations.
+pub const FEATURE_LEVEL: u32 = 15;
 
 /// The feature level from which on there is a journal.
 pub const JOURNAL_LEVEL: u32 = 4;
@@ -68,6 +68,8 @@ pub const SUCCESSOR_LEVEL: u32 = 14;
 /// The feature level from which a minimum ranks instances by their node and their [`Contact`](crate::health::Contact).
 #[doc(hidden)]
 pub const LIVENESS_LEVEL: u32 = 14;
+/// The feature level of [`Command::Enrolment`].
+pub(crate) const ENROLMENT_LEVEL: u32 = 15;
 
 /// First byte of every encoded entry.
 const FORMAT: u8 = 1;
@@ -162,6 +164,9 @@ pub enum Command {
     /// A step of a move from Consul, if the bridge still has this index.
     #[doc(hidden)]
     Bridge(Option<Index>, crate::bridge::BridgeCommand),
+    /// Changes invitations and their machines.
+    #[doc(hidden)]
+    Enrolment(crate::enrolment::EnrolmentCommand),
 }
 
 impl Command {
@@ -186,6 +191,7 @@ impl Command {
             Self::Drain { .. } => return DRAIN_LEVEL,
             Self::Conditions { .. } => return CONDITIONS_LEVEL,
             Self::Bridge(..) => return BRIDGE_LEVEL,
+            Self::Enrolment(_) => return ENROLMENT_LEVEL,
             Self::Health(command) => return command.level(),
             Self::Mesh(MeshCommand::DelegateCa { .. }) => return PROVIDER_LEVEL,
             Self::Mesh(_) => return MESH_LEVEL,

@@ -16,6 +16,8 @@ pub mod bridge;
 pub mod command;
 mod cost;
 #[doc(hidden)]
+pub mod enrolment;
+#[doc(hidden)]
 pub mod health;
 pub mod mesh;
 pub mod model;

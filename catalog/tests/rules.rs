@@ -388,6 +388,8 @@ fn the_authorizer_is_asked_for_each_row() {
         Rows::Authority(authority) => usize::from(authority.is_some()),
         Rows::Txn(result) => result.map_or(0, |rows| rows.len()),
         Rows::Acl(rows) => rows.len(),
+        Rows::Invitations(rows) => rows.len(),
+        Rows::Machines(rows) => rows.len(),
         Rows::Transitions(changes) => changes.map_or(0, |changes| changes.len()),
         Rows::Standings(found) => found.rows.len(),
         Rows::Troubles(rows) => rows.len(),

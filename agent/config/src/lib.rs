@@ -92,7 +92,8 @@ const DEV: &str = r#"
 "#;
 const DEV_SOURCE: &str = "-dev";
 /// The settings that servers may give to an agent, and what they are called in messages.
-const GIVEN: [&str; 6] = ["acl", "auto_encrypt", "encrypt", "primary_datacenter", "retry_join", "tls"];
+const GIVEN: [&str; 8] =
+    ["acl", "auto_encrypt", "encrypt", "node_meta", "node_name", "primary_datacenter", "retry_join", "tls"];
 const GIVEN_SOURCE: &str = "auto_config";
 
 /// The agent's complete configuration: defaults, `-dev`, files, `-hcl` fragments and flags, merged and checked. Later
@@ -159,6 +160,7 @@ fn merge(
         });
         raw.merge(faults.collect(read).unwrap_or_default());
     }
+    let given_name = Settings(&raw).text("node_name").map(str::to_owned);
     files.iter().for_each(|(_, file)| raw.merge(file.clone()));
     for (place, fragment) in args.fragments.iter().enumerate() {
         let name = format!("-hcl fragment {}", place + 1);
@@ -166,6 +168,12 @@ fn merge(
         raw.merge(faults.collect(read).unwrap_or_default());
     }
     raw.merge(args.settings.clone());
+    if let Some(name) = given_name
+        && Settings(&raw).text("node_name") != Some(&name)
+    {
+        let problem = format!("must be left out, since the servers name the machines of a group; this one is {name}");
+        faults.collect(Settings(&raw).refuse::<()>("node_name", problem));
+    }
     warnings.append(&mut raw.warnings);
     if !faults.is_empty() {
         // The other files may have mistakes that are found later only.

@@ -4,7 +4,7 @@ use crate::upgrade::UpgradeOrder;
 use lictor_base::time::Instant;
 use lictor_catalog::model::{CheckId, Secret};
 use lictor_config::AgentToken;
-use lictor_gossip::{EventRequest, KeyringOperation};
+use lictor_gossip::{EventRequest, Key, KeyringOperation};
 use lictor_local::Change;
 use std::net::SocketAddr;
 use uuid::Uuid;
@@ -87,4 +87,7 @@ pub enum AgentAction {
     /// Returns the token with which a service was registered.
     #[doc(hidden)]
     ListServiceCredentials(lictor_catalog::model::ServiceId),
+    /// Takes the primary gossip key that a server has sent.
+    #[doc(hidden)]
+    AdoptKey(Key),
 }

@@ -291,6 +291,10 @@ impl Agent {
                 let answer = Answer::Prompt(self.role.as_ref().is_some_and(Role::is_prompt));
                 effects.push(Effect::Answer { ticket, answer });
             }
+            AgentAction::AdoptKey(key) => {
+                self.gossip.adopt_key(key);
+                effects.push(done);
+            }
             AgentAction::Resync => {
                 self.registry.resync(now);
                 effects.push(done);

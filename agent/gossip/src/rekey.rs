@@ -3,7 +3,7 @@
 
 use super::core::Gossip;
 use super::exchange::DialPurpose;
-use super::keyring::{Key, KeyringError, KeyringOperation};
+use super::keyring::{Key, Keyring, KeyringError, KeyringOperation};
 use super::output::{JoinError, Output};
 use super::wire::{Request, Response};
 use lictor_base::time::Instant;
@@ -54,6 +54,18 @@ pub(super) struct Rekeying {
 }
 
 impl Gossip {
+    /// Replaces this member's keys by the cluster's primary key, unless it has that one.
+    #[doc(hidden)]
+    pub fn adopt_key(&mut self, key: Key) {
+        let keyring = self.seal.keyring();
+        if !keyring.keys().contains(&key)
+            && let Ok(adopted) = Keyring::new(&[key])
+        {
+            self.out.push(Output::Rekeyed(adopted.keys()));
+            *keyring = adopted;
+        }
+    }
+
     /// Runs a keyring operation on all live members. [`Output::Keys`] reports the result.
     pub fn rekey(&mut self, now: Instant, ticket: u64, order: KeyringOperation) {
         let dry_run = order != KeyringOperation::List;

@@ -99,7 +99,7 @@ async fn run(host: &SimHost, task: Task, peers: Vec<std::net::SocketAddr>, cache
             };
             ca::trust_roots(host, trust).await;
         }
-        Task::AgentCertificate => enrol::renew(host, host).await,
+        Task::AgentCertificate => enrol::renew(host, host, host).await,
         Task::Acl => acl::run(host).await,
         Task::Ca => ca::maintain(host, None, || Ok::<_, Infallible>(tls::root(host.secret()))).await,
         Task::Monitor => {
@@ -123,7 +123,7 @@ async fn run(host: &SimHost, task: Task, peers: Vec<std::net::SocketAddr>, cache
             let key = || Ok::<_, Infallible>(IntermediateKey { public: Vec::new(), private: tls::KEY.into() });
             replication::run(host, key).await;
         }
-        // Simulated agents have neither invitations nor config entries in files.
+        // Simulated agents have neither settings nor config entries in files.
         Task::ServerAddresses | Task::MeshBootstrap => {}
     }
 }

@@ -23,6 +23,7 @@ mod discovery;
 mod disk;
 mod dns;
 mod effects;
+mod enrolment;
 mod fault;
 mod federation;
 mod history;

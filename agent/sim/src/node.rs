@@ -91,6 +91,8 @@ pub struct Node {
     /// How far its wall clock is ahead.
     pub(super) date_error_ms: i64,
     pub(super) reconnect_timeout: Duration,
+    /// That of its group, if it has no tokens of its own.
+    pub(super) invitation: Option<lictor_catalog::model::Secret>,
     /// The cluster of `peers`.
     pub(super) lineage: Option<Lineage>,
     /// Stored with `peers`.
@@ -303,6 +305,10 @@ impl Node {
             2 => config.dns_config.allow_stale = false,
             _ => {}
         }
+        if let Some(invitation) = &self.invitation {
+            crate::enrolment::configure(&mut config, invitation);
+        }
+        config.reconnect_timeout = self.reconnect_timeout;
         config.services.extend(self.services.iter().cloned());
         config.addresses.advertise = self.ip;
         config.http_config.session_ttl_exact = self.session_ttl_exact;

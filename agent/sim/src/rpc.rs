@@ -10,7 +10,7 @@ use super::{bug, tls};
 use bytes::Bytes;
 use lictor_api::rpc::transport::{RpcError, RpcResponse};
 use lictor_api::rpc::views::{HOME_SUBSCRIBE, REGISTRATION};
-use lictor_api::rpc::{self, Answered, AskedCertificate, Submitted, wan};
+use lictor_api::rpc::{self, Answered, AskedCertificate, AskedSettings, Submitted, wan};
 use lictor_base::sync::lock;
 use lictor_dispatch::admission;
 use lictor_dispatch::admission::state::Class;
@@ -38,6 +38,10 @@ pub(super) enum Request {
         pipes: Pipes,
     },
     Certificate(AskedCertificate),
+    Settings {
+        request: AskedSettings,
+        machine: uuid::Uuid,
+    },
     /// The first of two steps that open a connection.
     Handshake,
     Hello,
@@ -244,6 +248,12 @@ impl World {
                     Err(error) => TaskOutput::Refusal(RpcError::Denied(error.to_string())),
                 })
             }
+            Request::Settings { request, machine } => self.spawn(node, origin, async move |host| {
+                match port::enrol::settings_for(&*host, &request, Some(machine), None).await {
+                    Ok(settings) => TaskOutput::Response(settings.into()),
+                    Err(error) => TaskOutput::Refusal(RpcError::Denied(error.to_string())),
+                }
+            }),
             _ if !self.handshake(requester.node, node) => self.respond(node, requester, Err(RpcError::NotSent)),
             Request::Unary { path, .. } if fault.missing_paths.contains(&path) => {
                 self.respond(node, requester, Err(RpcError::Unsupported { server, path }))

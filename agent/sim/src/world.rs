@@ -626,6 +626,7 @@ pub(super) fn new_node(setup: &Setup, at: usize, server: bool, expect: usize, rn
         level: None,
         date_error_ms: drift % 200,
         reconnect_timeout: std::time::Duration::from_secs(72 * 3600),
+        invitation: None,
         retry_join: None,
         join_rounds: Vec::new(),
         bug: setup.bug,

@@ -3,6 +3,7 @@
 
 use super::{Access, Authorizer, Resource, Right};
 use crate::command::{Command, Deregister, KvCommand, MeshCommand, PreparedCommand, Register, SessionCommand};
+use crate::enrolment::EnrolmentCommand;
 use crate::mesh::{Kind, Proxy};
 use crate::model::{Check, CheckId, Node, PreparedQuery, Sequencer, Service, folded};
 use crate::query::{MeshQuery, Query};
@@ -70,6 +71,7 @@ impl Command {
                 }
             }
             Self::Restore(_) | Self::Acl(_) => write(Resource::Acl, "")?,
+            Self::Enrolment(EnrolmentCommand::Invite(_) | EnrolmentCommand::Revoke { .. }) => write(Resource::Acl, "")?,
             Self::Autopilot { .. } | Self::Signing(_) => write(Resource::Operator, "")?,
             Self::Coordinate(placed) => write_node(&placed.node, store, permissions)?,
             Self::Depend { node, .. } | Self::Conditions { node, .. } => write_node(node, store, permissions)?,
@@ -83,6 +85,7 @@ impl Command {
             | Self::Clock(_)
             | Self::Health(_)
             | Self::Bridge(..)
+            | Self::Enrolment(_)
             | Self::Server { .. }
             | Self::Replication(_) => {
                 return Err(Denied::Leader);
@@ -345,7 +348,7 @@ impl Query {
             }
             Self::PreparedQuery { id } => store.prepared(*id).map_or(Ok(()), |query| of_query(query))?,
             Self::Explain { name } => crate::query::resolve(store, name).map_or(Ok(()), |query| of_query(&query))?,
-            Self::Acl(_) => read(Resource::Acl, "")?,
+            Self::Acl(_) | Self::Invitations { .. } | Self::Machines => read(Resource::Acl, "")?,
             Self::Mesh(MeshQuery::Merged(query)) => query.permit(store, permissions, listed)?,
             Self::Mesh(query) => query.permit(store, permissions)?,
             Self::Txn { looks } => {

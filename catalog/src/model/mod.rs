@@ -38,6 +38,10 @@ pub use template::{BadTemplate, BadText, interpolate};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
+/// The ID and the name of the service that every server has.
+#[doc(hidden)]
+pub const SERVERS_SERVICE: &str = "consul";
+
 /// A position in the replicated log, and what clients see as `X-Consul-Index`. Zero means "never".
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Index(pub u64);

@@ -43,6 +43,8 @@ impl Rows {
             | Self::Txn(_)
             | Self::Authority(_)
             | Self::Acl(_)
+            | Self::Invitations(_)
+            | Self::Machines(_)
             | Self::Transitions(_) => {}
         }
     }

@@ -30,6 +30,7 @@ mod troubles;
 mod txn;
 
 use crate::acl::{Authorizer, Resource};
+use crate::enrolment::{InvitationSummary, Machine};
 use crate::model::{
     Authority, Check, EventKind, Index, JournalEntry, KvRow, Node, NodeCoordinate, PreparedQuery, Service, Session,
     Status, Transition, folded,
@@ -188,6 +189,12 @@ pub enum Query {
     Mesh(MeshQuery),
     /// The instances that have this ID, on all nodes, without their checks.
     InstancesWithId(String),
+    /// The stored invitations, with their status at this Unix time in ms.
+    #[doc(hidden)]
+    Invitations { now_ms: u64 },
+    /// The machines that have enrolled with them.
+    #[doc(hidden)]
+    Machines,
 }
 
 /// Which entries of the journal are wanted. Without `kind` and `about`, only the last write of each key is among them.
@@ -248,6 +255,12 @@ pub enum Rows {
     Acl(Vec<Linked>),
     /// Rows of the service mesh.
     Mesh(MeshRows),
+    /// Invitations, the oldest first.
+    #[doc(hidden)]
+    Invitations(Vec<InvitationSummary>),
+    /// Machines, by name.
+    #[doc(hidden)]
+    Machines(Vec<Arc<Machine>>),
 }
 
 /// One instance of a service, its node, and the checks of both.
@@ -370,6 +383,12 @@ impl Query {
             }
             Self::Txn { looks } => with(txn::run(store, looks, may), Rows::Txn),
             Self::Acl(query) => with(acl::run(store, query, may), Rows::Acl),
+            Self::Invitations { now_ms } => {
+                (store.acl().index(), Rows::Invitations(store.enrolments().summaries(*now_ms)))
+            }
+            Self::Machines => {
+                (store.acl().index(), Rows::Machines(store.enrolments().machines.values().cloned().collect()))
+            }
             Self::Mesh(query) => query.run(store, scan, may),
             Self::InstancesWithId(id) => with(services::with_id(store, id, may), Rows::Instances),
         }
@@ -418,7 +437,7 @@ impl Query {
             // It cannot be waited for: which service it looks at is known only when it is run.
             Self::Execute(_) => vec![Watch::Prepared],
             Self::Authority => vec![Watch::Authority],
-            Self::Acl(_) => vec![Watch::Acl],
+            Self::Acl(_) | Self::Invitations { .. } | Self::Machines => vec![Watch::Acl],
             Self::Mesh(query) => query.watches(),
             Self::Txn { looks } => looks.iter().map(txn::watch).collect(),
         }

@@ -50,6 +50,8 @@ impl Query {
             Self::Txn { looks } => looks.iter().map(|look| transaction(store, look)).fold(0, usize::saturating_add),
             Self::Acl(AclQuery::Tokens(_)) => store.acl().tokens().size_hint().0 * ROW,
             Self::Acl(AclQuery::Policies) => store.acl().policies().size_hint().0 * ROW,
+            Self::Invitations { .. } => store.enrolments().invitations().size_hint().0 * ROW,
+            Self::Machines => store.enrolments().machines.len() * ROW,
             Self::Mesh(query) => mesh(store, query),
             Self::Acl(_)
             | Self::History { .. }

@@ -1,6 +1,7 @@
 //! The ACL tables, their constraints, and the permissions that a token resolves to.
 
 use super::apply::Change;
+use super::enrolment::Enrolments;
 use super::{Outcome, Refusal, Store, Watch};
 use crate::acl::{Level, Resource, Rights, Rule};
 use crate::command::{AclCommand, AclKey, AclRow};
@@ -24,6 +25,8 @@ pub struct Acl {
     expiries: OrdMap<(u64, Uuid), ()>,
     pub(super) methods: OrdMap<Arc<str>, Arc<AuthMethod>>,
     pub(super) bindings: OrdMap<Uuid, Arc<BindingRule>>,
+    /// Machines refer to tokens, so whatever replaces the tokens must replace them too.
+    pub(super) enrolments: Enrolments,
     /// The index of the last change to any of these tables.
     pub(crate) index: Index,
     /// The index at which the bootstrap token was created.
@@ -405,10 +408,13 @@ impl Store {
     }
 
     /// Returns whether the row existed. Deleting an auth method also deletes its binding rules and the tokens of its
-    /// logins.
+    /// logins. Deleting a machine's agent token revokes the machine.
     pub(super) fn delete_acl(&mut self, key: &AclKey, change: &mut Change) -> bool {
         if !self.acl.remove(key) {
             return false;
+        }
+        if let AclKey::Token(accessor) = key {
+            self.revoke_machine(*accessor, change);
         }
         if let AclKey::Method(name) = key {
             // In a secondary, global tokens come from the primary's method of that name.

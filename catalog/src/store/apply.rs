@@ -94,6 +94,7 @@ impl Store {
                 Outcome::Done
             }
             Command::Acl(command) => self.apply_acl(command, &mut change),
+            Command::Enrolment(command) => self.apply_enrolment(command, &mut change),
             Command::Clock(zero_ms) => {
                 self.history.zero_ms = *zero_ms;
                 Outcome::Done

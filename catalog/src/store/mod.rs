@@ -15,6 +15,7 @@ mod delays;
 mod delta;
 mod dependencies;
 mod drain;
+mod enrolment;
 mod health;
 mod history;
 mod import;
@@ -457,6 +458,9 @@ pub enum Refusal {
     Secondary,
     /// During a move, this data has its home in Consul.
     Bridged,
+    /// An invitation does not allow it.
+    #[doc(hidden)]
+    Enrolment(crate::enrolment::EnrolmentRefusal),
 }
 
 /// What a batch of commands changed: the keys under which waiting reads are found.

@@ -61,7 +61,7 @@ macro_rules! field {
 /// Every table, in snapshot order. Formats never decrease along it.
 ///
 /// Formats 1 to 4 came with the feature levels 1 to 4. Later ones: 5 with level 6, 6 with 8, 7 with 9, 8 with 10, 9 with 11,
-/// 10 to 12 with 13, and 13 with 14.
+/// 10 to 12 with 13, 13 with 14, and 14 with 15.
 pub(super) static TABLES: &[Table] = &[
     Table {
         number: 1,
@@ -419,6 +419,26 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| sequence(store.predecessors.clone().into_iter()),
         decode: |store, rows| each(rows, |cluster| store.predecessors.push(cluster)),
         on_restore: Some(|store, live| store.predecessors.clone_from(&live.predecessors)),
+    },
+    Table {
+        number: 36,
+        name: "Invitation",
+        format: 14,
+        header: &[field!(acl.enrolments.index.0)],
+        len: |store| store.enrolments().invitations.len(),
+        encode: |store| values(&store.enrolments().invitations),
+        decode: |store, rows| each(rows, |row| store.acl.enrolments.insert_invitation(row)),
+        on_restore: None,
+    },
+    Table {
+        number: 37,
+        name: "Machine",
+        format: 14,
+        header: &[],
+        len: |store| store.enrolments().machines.len(),
+        encode: |store| values(&store.enrolments().machines),
+        decode: |store, rows| each(rows, |row| store.acl.enrolments.insert_machine(row)),
+        on_restore: None,
     },
 ];
 

@@ -89,7 +89,11 @@ impl Naive {
                 }
                 Outcome::Done
             }
-            Command::Mesh(_) | Command::Replication(_) | Command::Health(_) | Command::Bridge(..) => {
+            Command::Mesh(_)
+            | Command::Replication(_)
+            | Command::Health(_)
+            | Command::Bridge(..)
+            | Command::Enrolment(_) => {
                 unreachable!("it has tests of its own")
             }
             Command::Signing(signing) => {
@@ -584,7 +588,13 @@ impl Naive {
             Query::Explain { name } => Rows::PreparedQueries(self.resolve(name).into_iter().map(Arc::new).collect()),
             Query::Execute(execution) => Rows::Executed(self.execute(&execution.name)),
             Query::Authority => Rows::Authority(self.authority.clone().map(Arc::new)),
-            Query::Acl(_) | Query::Mesh(_) | Query::Standings { .. } | Query::Troubles | Query::Journal(_) => {
+            Query::Acl(_)
+            | Query::Invitations { .. }
+            | Query::Machines
+            | Query::Mesh(_)
+            | Query::Standings { .. }
+            | Query::Troubles
+            | Query::Journal(_) => {
                 unreachable!("these have tests of their own")
             }
             Query::Txn { looks } => Rows::Txn(self.looks(looks)),

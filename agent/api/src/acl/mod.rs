@@ -6,6 +6,7 @@
 
 mod caller;
 mod compat;
+pub mod invitation;
 mod issuers;
 mod jwks;
 pub mod jwt;
@@ -26,5 +27,5 @@ pub use kubernetes::KubernetesConfigError;
 pub use method::{AuthMethodError, check_method};
 pub use method::{Identity, Validator};
 pub use needs::{permit_change, permit_run};
-pub use outcome::{denied_outcome, generate_ids, token_error_outcome};
+pub use outcome::{denied_outcome, generate_ids, generate_token_ids, token_error_outcome};
 pub use resolver::{ResolvedToken, TokenResolver, digest};

@@ -47,7 +47,8 @@ pub fn generate_ids(command: &mut AclCommand, next: impl Fn() -> Uuid) {
     }
 }
 
-fn generate_token_ids(token: &mut Arc<Token>, next: impl Fn() -> Uuid) {
+/// As [`generate_ids`], for a token.
+pub fn generate_token_ids(token: &mut Arc<Token>, next: impl Fn() -> Uuid) {
     let mut completed = (**token).clone();
     if completed.accessor.is_nil() {
         completed.accessor = next();

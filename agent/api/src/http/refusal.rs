@@ -1,6 +1,7 @@
 //! Commands and transactions that the catalog refused, in Consul's words.
 
 use lictor_catalog::command::SUCCESSOR_LEVEL;
+use lictor_catalog::enrolment::EnrolmentRefusal;
 use lictor_catalog::model::ServiceName;
 use lictor_catalog::store::AclRefusal;
 use lictor_catalog::{AclKey, Refusal, TxnFault, TxnThing};
@@ -9,7 +10,8 @@ pub(super) const fn status(refusal: &Refusal) -> u16 {
     match refusal {
         Refusal::StaleSequencer { .. } | Refusal::TooFewInstances { .. } => 409,
         Refusal::Denied { .. } | Refusal::Acl(AclRefusal::Bootstrapped(_)) => 403,
-        Refusal::Acl(AclRefusal::Missing(_)) => 404,
+        Refusal::Acl(AclRefusal::Missing(_)) | Refusal::Enrolment(EnrolmentRefusal::Unknown) => 404,
+        Refusal::Enrolment(_) => 409,
         _ => 500,
     }
 }
@@ -71,6 +73,7 @@ pub fn text(refusal: &Refusal) -> String {
             "no sequential key can be created: all 10,000,000,000 numbers have been given".to_owned()
         }
         Refusal::Acl(refusal) => acl_text(refusal),
+        Refusal::Enrolment(refusal) => refusal.to_string(),
         Refusal::Denied { why, rule: _ } | Refusal::Mesh(why) => why.clone(),
         Refusal::Bridged => "only Consul may write this until `lictor migrate bridge finish`".to_owned(),
         Refusal::Secondary => "only the primary datacenter may write this; try again".to_owned(),

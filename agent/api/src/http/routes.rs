@@ -5,6 +5,7 @@
 mod acl;
 mod agent;
 mod catalog;
+mod enrolment;
 mod entries;
 mod events;
 mod find;
@@ -55,6 +56,7 @@ const GROUPS: &[&[Route]] = &[
     operator::REPLICATION,
     operator::BRIDGE,
     acl::ROUTES,
+    enrolment::ROUTES,
 ];
 
 const OPENAPI: Route = entries::get("/v1/openapi.json", Permission::Open, ServedBy::Agent, serve_openapi).says(

@@ -21,7 +21,7 @@ use super::roster::Roster;
 use super::tags::ServerTags;
 use super::trust::GossipTrust;
 use lictor_base::time::Instant;
-use lictor_catalog::model::{CheckId, NodeName, SERF_HEALTH, Weights, folded};
+use lictor_catalog::model::{CheckId, NodeName, SERF_HEALTH, SERVERS_SERVICE, Weights, folded};
 use lictor_catalog::{Check, Command, Deregister, Node, Register, Service, Status, Store, Txn, TxnOp, TxnPut};
 use lictor_gossip::{Member, MemberStatus};
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,7 +43,6 @@ const REMOVED_MAX: usize = 16_384;
 pub const VERSION_META: &str = "consul-version";
 /// In the metadata of each server's instance of `consul`.
 const RAFT_VERSION_META: &str = "raft_version";
-const SERVERS_SERVICE: &str = "consul";
 
 /// What this leader has noticed, and since when. Not replicated: a new leader begins anew.
 #[derive(Debug, Default)]

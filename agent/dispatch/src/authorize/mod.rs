@@ -26,7 +26,8 @@ use lictor_api::http::acl::{MISSING_RULE, denied, token_error};
 use lictor_api::http::answer;
 use lictor_api::http::route::Permission;
 use lictor_api::rpc::Told;
-use lictor_catalog::acl::{Access, Denied, Resource, Right};
+use lictor_catalog::acl::{Access, Denied, PolicyTemplate, Resource, Right};
+use lictor_catalog::model::{Grants, TemplatedPolicy};
 use lictor_catalog::{AclCommand, Authorizer as _, Index, Query, Scope, Store, query};
 use lictor_config::DownPolicy;
 use lictor_core::effect::Answer;
@@ -41,6 +42,12 @@ use std::time::Duration;
 pub const DNS_TOKEN: &str = "Auto Config DNS Token for Node";
 /// For how long after its start a client agent holds requests whose token it cannot resolve yet.
 const START_HOLD: Duration = Duration::from_secs(5);
+
+/// The grants of the DNS token that the leader creates.
+pub(crate) fn dns_grants() -> Grants {
+    let dns = TemplatedPolicy { template: PolicyTemplate::Dns, name: String::new(), datacenters: Vec::new() };
+    Grants { templates: vec![dns], ..Grants::default() }
+}
 
 /// Resolves a token from this server's own state.
 pub fn identify_locally<H: Host>(host: &H, view: &View, secret: &str) -> Result<Arc<Caller>, TokenError> {
@@ -348,6 +355,7 @@ pub(crate) fn act<H: Host>(host: &H, act: &AgentAction, caller: &Caller, permiss
         | AgentAction::JoinWan { .. }
         | AgentAction::ForceLeaveWan { .. }
         | AgentAction::Keys(_)
+        | AgentAction::AdoptKey(_)
         | AgentAction::TransferLeadership(_)
         | AgentAction::RemoveServer(_)
         | AgentAction::Recover(_)

@@ -9,7 +9,9 @@ use crate::host::{Attempt, Host};
 use crate::wan;
 use lictor_api::acl::{self, Caller};
 use lictor_api::call::{AgentAction, Call, Reply, WriteAnswer};
+use lictor_api::http::acl::invitations;
 use lictor_api::http::{self, answer, keyring};
+use lictor_catalog::enrolment::EnrolmentCommand;
 use lictor_catalog::mesh::IntentionChange;
 use lictor_catalog::{Command, MeshCommand, Outcome};
 use lictor_config::facts::Facts;
@@ -91,6 +93,12 @@ pub(super) async fn write<H: Host>(
         intention.id = host.secret().to_string();
     }
     let pretty = http::pretty(host.facts(), request.call);
+    let mut invitation_reply = None;
+    if let Command::Enrolment(EnrolmentCommand::Invite(invitation)) = &mut command {
+        let secret = acl::invitation::generate_secret(invitation, || host.secret());
+        let reply = invitations::created(invitation.id(), &secret, &host.facts().config, &host.view(), pretty);
+        invitation_reply = Some(Box::new(reply));
+    }
     // A config entry is needed again after the write, to warn about fields that are not supported.
     let entry =
         if let Command::Mesh(MeshCommand::Put { entry, .. }) = &command { Some(Arc::clone(entry)) } else { None };
@@ -98,6 +106,9 @@ pub(super) async fn write<H: Host>(
     // Boxed, so that it does not make every waiting query larger.
     let answer = match Box::pin(execute(host, command, caller, grant, Some(request.call), request.deadline)).await {
         Ok(outcome) => {
+            if let (Some(reply), Outcome::Done) = (invitation_reply, &*outcome) {
+                return Attempt::Done(*reply);
+            }
             return Attempt::Done(http::mesh::support::with_warnings(
                 entry.as_deref(),
                 write_response(host, &outcome, response_kind, pretty),

@@ -1,11 +1,14 @@
 //! The server's side of enrolment: certificates (`auto_encrypt`) and settings (`auto_config`) for new agents.
 
 mod signed;
+mod stored;
+mod tokens;
 
 use crate::authorize::authorize_node_write;
 use crate::host::Host;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use lictor_api::acl::invitation::InvitationKind;
 use lictor_api::acl::jwt::{Claims, JwtConfigError, JwtError, JwtValidator};
 use lictor_api::acl::{Issuers, LoginError, digest};
 use lictor_api::ca::authority::certify_agent;
@@ -13,18 +16,20 @@ use lictor_api::ca::identity::{AgentIdentity, TokenBinding};
 use lictor_api::ca::intermediate;
 use lictor_api::call::filter::Filter;
 use lictor_api::call::filter::shape::LOGIN;
+use lictor_api::http::acl::invitations::is_plain_name;
 use lictor_api::rpc::{AskedCertificate, AskedSettings};
 use lictor_base::time::format_duration;
 use lictor_catalog::Authorizer as _;
 use lictor_catalog::acl::{Access, Resource};
-use lictor_catalog::model::{Authority, NodeName, Token};
+use lictor_catalog::enrolment::MachineTokens;
+use lictor_catalog::model::{Authority, NodeName, Secret, Token};
 use lictor_config::{Authorization, DownPolicy};
 use lictor_core::unserved::Unserved;
 use lictor_gossip::{Key, MemberStatus};
 use serde_json::json;
-use std::sync::Arc;
-pub use signed::AGENT_TOKEN;
 use signed::Invitation;
+use std::sync::Arc;
+pub use tokens::AGENT_TOKEN;
 use uuid::Uuid;
 
 /// Why an agent gets no certificate or settings.
@@ -59,6 +64,18 @@ pub enum EnrolmentError {
     InvitationUsed(NodeName),
     #[error("Failed JWT authorization: {0}")]
     Issuer(String),
+    #[error("this agent's release cannot use a stored invitation: upgrade it")]
+    NoMachineId,
+    #[error("the invitation is for node {0:?}: set node_name to that")]
+    OtherNode(NodeName),
+}
+
+/// What an introduction yields.
+struct Credentials {
+    tokens: MachineTokens<Secret>,
+    /// The node name, if the servers choose it.
+    name: Option<NodeName>,
+    has_gossip_key: bool,
 }
 
 /// A certificate for a client agent in DER, signed by the cluster's own CA.
@@ -107,12 +124,15 @@ pub fn issuer<H: Host>(
         return Err(EnrolmentError::NoCredential(request.node.clone()));
     }
     // Operators rotate the tokens that they made, which must not cut agents off.
-    let token = token.filter(|token| signed::is_from_enrolment(token)).map(|token| TokenBinding::new(token));
+    let is_from_enrolment = |token: &&Arc<Token>| {
+        token.description.starts_with(AGENT_TOKEN) || view.store.enrolments().is_agent_token(token.accessor)
+    };
+    let token = token.filter(is_from_enrolment).map(|token| TokenBinding::new(token));
     Ok((Arc::clone(authority), AgentIdentity { node: request.node.to_string(), token }))
 }
 
 /// The settings for an agent with a valid introduction token, as a configuration in JSON. Only the leader serves them.
-/// `key` is the primary gossip key. An invitation admits only the `machine` that used it first.
+/// `key` is the primary gossip key. `machine` is the secret ID by which a retry is recognized.
 pub async fn settings_for<H: Host>(
     host: &H,
     request: &AskedSettings,
@@ -124,15 +144,11 @@ pub async fn settings_for<H: Host>(
     if request.datacenter != config.datacenter {
         return Err(EnrolmentError::Elsewhere);
     }
-    let claims = claims(authorization, host.state().issuers.as_ref(), &request.token, host.unix_ms() / 1000).await?;
-    check_assertions(authorization, &claims, &request.node)?;
-    if !host.view().leading {
-        return Err(Unserved::NoLeader.into());
-    }
-    let secrets = match Invitation::of(&request.token, authorization) {
-        Some(invitation) => invitation.redeem(host, &request.node, machine).await?,
-        None => signed::create(host, &request.node).await?,
+    let Credentials { tokens, name, has_gossip_key } = match InvitationKind::of(&request.token) {
+        Some(kind) if kind.is_stored() => stored::redeem(host, request, machine).await?,
+        _ => redeem_jwt(host, authorization, request, machine).await?,
     };
+    let key = if has_gossip_key { key } else { None };
     let down_policy = match config.acl.down {
         DownPolicy::ExtendCache => "extend-cache",
         DownPolicy::Deny => "deny",
@@ -140,7 +156,7 @@ pub async fn settings_for<H: Host>(
     };
     let local = host.local();
     let members = local.members.iter().filter(|member| member.status == MemberStatus::Alive && member.is_server());
-    let settings = json!({
+    let mut settings = json!({
         "primary_datacenter": config.primary_datacenter,
         "encrypt": key.map(|key| STANDARD.encode(key.reveal())).unwrap_or_default(),
         "retry_join": members.map(|member| member.address.to_string()).collect::<Vec<_>>(),
@@ -155,10 +171,33 @@ pub async fn settings_for<H: Host>(
             "role_ttl": format_duration(config.acl.role_ttl),
             "enable_key_list_policy": config.acl.list_keys,
             "enable_token_persistence": config.acl.persist,
-            "tokens": {"agent": secrets.agent.reveal(), "dns": secrets.dns.reveal()},
+            "tokens": {"agent": tokens.agent().reveal(), "dns": tokens.dns().map_or("", Secret::reveal)},
         },
     });
+    if let Some(token) = tokens.service() {
+        settings["acl"]["tokens"]["config_file_service_registration"] = token.reveal().into();
+    }
+    if let Some(name) = name {
+        settings["node_name"] = name.as_str().into();
+    }
     Ok(settings.to_string())
+}
+
+async fn redeem_jwt<H: Host>(
+    host: &H,
+    authorization: &Authorization,
+    request: &AskedSettings,
+    machine: Option<Uuid>,
+) -> Result<Credentials, EnrolmentError> {
+    let claims = claims(authorization, host.state().issuers.as_ref(), &request.token, host.unix_ms() / 1000).await?;
+    check_assertions(authorization, &claims, &request.node)?;
+    if !host.view().leading {
+        return Err(Unserved::NoLeader.into());
+    }
+    match Invitation::of(&request.token, authorization) {
+        Some(invitation) => invitation.redeem(host, &request.node, machine).await,
+        None => signed::create(host, &request.node).await,
+    }
 }
 
 /// The claims of a valid introduction.
@@ -178,11 +217,9 @@ async fn claims(
 
 /// Checks the claims of an introduction token against the configured assertions for this node name.
 fn check_assertions(authorization: &Authorization, claims: &Claims, node: &str) -> Result<(), EnrolmentError> {
-    // The name is substituted into a filter expression, so other characters could inject into it.
-    let is_plain = node.chars().all(|c| c.is_alphanumeric() || matches!(c, '-' | '_' | '.'));
     let holds = |assertion: &&String| {
         let condition = assertion.replace("${node}", node);
-        is_plain && Filter::compile(&condition, LOGIN).is_ok_and(|filter| filter.keeps(claims))
+        is_plain_name(node) && Filter::compile(&condition, LOGIN).is_ok_and(|filter| filter.keeps(claims))
     };
     match authorization.assertions.iter().find(|assertion| !holds(assertion)) {
         Some(assertion) => Err(EnrolmentError::Assertion(assertion.clone())),

@@ -1,14 +1,16 @@
-//! The leader's work for ACLs: creates the built-in rows and the configured tokens, and deletes expired tokens. A
+//! The leader's work for ACLs: creates the built-in rows and the configured tokens, and removes what has expired. A
 //! secondary datacenter leaves global tokens to its primary.
 
+use super::machines::Absences;
 use super::{LOG, date, leader};
+use crate::authorize::dns_grants;
 use crate::forward::CALL_TIMEOUT;
 use crate::host::{Host, sleep};
 use crate::wan;
 use futures_util::future::{join, join_all};
 use lictor_api::acl::{TokenResolver, digest, generate_ids, rules};
-use lictor_catalog::acl::PolicyTemplate;
-use lictor_catalog::model::{AclPolicy, Grants, Secret, TemplatedPolicy, Token};
+use lictor_catalog::enrolment::{EnrolmentCommand, Invitation};
+use lictor_catalog::model::{AclPolicy, Grants, Secret, Token};
 use lictor_catalog::store::Acl;
 use lictor_catalog::{AclCommand, AclKey, AclRow, Command};
 use std::sync::Arc;
@@ -45,37 +47,60 @@ impl ConfiguredToken {
 }
 
 pub async fn run<H: Host>(host: &H) {
-    join(create_configured(host), delete_expired(host)).await;
+    let clean_up = async {
+        let mut absences = Absences::default();
+        loop {
+            delete_expired(host).await;
+            absences.forget_overdue(host).await;
+            sleep(host, host.now().until_tick(EXPIRY_INTERVAL)).await;
+        }
+    };
+    join(create_configured(host), clean_up).await;
 }
 
-/// Expired tokens are refused anyway, so their deletion can wait until the date is certain.
+/// Expired tokens and invitations are refused anyway, so their deletion can wait until the date is certain.
 async fn delete_expired<H: Host>(host: &H) {
-    loop {
-        let steady_ms = u64::try_from(date::steady_for(host).as_millis()).unwrap_or(u64::MAX);
-        let steady_since_ms = host.unix_ms().saturating_sub(steady_ms);
-        let expired = expired(host);
-        let confirmed_ms = if expired.is_empty() { None } else { date::confirmed_ms(host).await };
-        let is_alone = host.view().servers.len() == 1;
-        // A single server has measured the whole life of a recent token on its boot clock.
-        let is_due = |token: &&Arc<Token>| {
-            confirmed_ms
-                .map_or_else(|| is_alone && token.created_ms >= steady_since_ms, |now_ms| token.has_expired(now_ms))
-        };
-        for batch in expired.chunks(DELETIONS_MAX) {
-            // The token may have been replaced meanwhile by another with the same accessor.
-            let is_stored = |token: &&Arc<Token>| host.view().store.acl().token(token.accessor) == Some(token);
-            let delete = |token: &Arc<Token>| {
-                host.write(Command::Acl(AclCommand::Delete(AclKey::Token(token.accessor))), host.now() + CALL_TIMEOUT)
-            };
-            let writes: Vec<_> = batch.iter().filter(is_due).filter(is_stored).map(delete).collect();
-            join_all(writes).await;
+    let steady_ms = u64::try_from(date::steady_for(host).as_millis()).unwrap_or(u64::MAX);
+    let steady_since_ms = host.unix_ms().saturating_sub(steady_ms);
+    let tokens = expired_tokens(host);
+    let invitations = expired_invitations(host);
+    if tokens.is_empty() && invitations.is_empty() {
+        return;
+    }
+    let confirmed_ms = date::confirmed_ms(host).await;
+    let is_alone = host.view().servers.len() == 1;
+    let is_due = |created_ms: u64, expires_ms: Option<u64>| match confirmed_ms {
+        Some(now_ms) => expires_ms.is_some_and(|expiry| expiry <= now_ms),
+        // A single server has measured the whole life of a recent row on its boot clock.
+        None => is_alone && created_ms >= steady_since_ms,
+    };
+    let write = |command| host.write(command, host.now() + CALL_TIMEOUT);
+    for batch in tokens.chunks(DELETIONS_MAX) {
+        // The token may have been replaced meanwhile by another with the same accessor.
+        let is_stored = |token: &&Arc<Token>| host.view().store.acl().token(token.accessor) == Some(token);
+        let delete = |token: &Arc<Token>| write(Command::Acl(AclCommand::Delete(AclKey::Token(token.accessor))));
+        let due = batch.iter().filter(|token| is_due(token.created_ms, token.expires_ms));
+        let writes: Vec<_> = due.filter(is_stored).map(delete).collect();
+        join_all(writes).await;
+    }
+    for invitation in invitations {
+        if is_due(invitation.created_ms(), invitation.expires_ms()) {
+            write(Command::Enrolment(EnrolmentCommand::Expire(invitation.id()))).await;
         }
-        sleep(host, host.now().until_tick(EXPIRY_INTERVAL)).await;
     }
 }
 
+fn expired_invitations<H: Host>(host: &H) -> Vec<Arc<Invitation>> {
+    let view = host.view();
+    if !view.leading {
+        return Vec::new();
+    }
+    let now_ms = host.unix_ms();
+    view.store.enrolments().invitations().filter(|invitation| invitation.is_overdue(now_ms)).cloned().collect()
+}
+
 /// The tokens that this server would delete by its own date.
-fn expired<H: Host>(host: &H) -> Vec<Arc<Token>> {
+fn expired_tokens<H: Host>(host: &H) -> Vec<Arc<Token>> {
     let view = host.view();
     let acl = view.store.acl();
     let is_secondary = wan::is_secondary(host, &view.store);
@@ -170,8 +195,7 @@ fn missing_row(resolver: &TokenResolver, acl: &Acl, now_ms: u64) -> Option<AclCo
         }))));
     };
     let tokens = resolver.tokens();
-    let dns = TemplatedPolicy { template: PolicyTemplate::Dns, name: String::new(), datacenters: Vec::new() };
     missing(&tokens.agent, ConfiguredToken::AGENT, policy(servers.id))
-        .or_else(|| missing(&tokens.dns, ConfiguredToken::DNS, Grants { templates: vec![dns], ..Grants::default() }))
+        .or_else(|| missing(&tokens.dns, ConfiguredToken::DNS, dns_grants()))
         .map(|token| AclCommand::Create(AclRow::Token(token)))
 }

@@ -1,9 +1,11 @@
 //! When a client agent requests its settings and its certificate from the servers, and how it retries.
 
 use super::LOG;
+use super::reenrol::{AgentInvitation, Reenrolment};
 use crate::host::{Host, sleep, unless};
 use crate::state::leaves::RENEWAL_BACKOFF;
 use crate::{forward, servers};
+use lictor_api::acl::TokenError;
 use lictor_api::rpc::{AskedCertificate, Failed};
 use lictor_base::backoff::Backoff;
 use lictor_base::rng::Rng;
@@ -11,6 +13,7 @@ use lictor_catalog::model::Secret;
 use lictor_config::facts::Facts;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_millis(1500));
@@ -77,13 +80,23 @@ pub async fn first_response<T, F: Future<Output = Result<T, Failed>>>(
     Err(refusal.unwrap_or(failure))
 }
 
+/// Why no server has issued a certificate.
+#[derive(Debug, thiserror::Error)]
+pub enum CertificateError {
+    /// At least one server does not know the agent's token.
+    #[error("{0}")]
+    UnknownToken(String),
+    #[error("{0}")]
+    Other(String),
+}
+
 /// Requests a new certificate from one of these servers.
 pub async fn obtain(
     certificate: &impl AgentCertificate,
     facts: &Facts,
     servers: Vec<SocketAddr>,
     token: &Secret,
-) -> Result<(), String> {
+) -> Result<(), CertificateError> {
     let config = &facts.config.tls.auto_encrypt;
     let request = AskedCertificate {
         datacenter: facts.config.datacenter.clone(),
@@ -93,11 +106,19 @@ pub async fn obtain(
         addresses: config.addresses.clone(),
         token: token.reveal().to_owned(),
     };
-    first_response(servers, |server| certificate.request(server, request.clone())).await
+    let is_unknown = AtomicBool::new(false);
+    let send = async |server| {
+        let result = certificate.request(server, request.clone()).await;
+        // The refusals of all releases have only this text.
+        is_unknown.fetch_or(result == Err(Failed::Refused(TokenError::Unknown.to_string())), Ordering::Relaxed);
+        result
+    };
+    let result = first_response(servers, send).await;
+    result.map_err(if is_unknown.into_inner() { CertificateError::UnknownToken } else { CertificateError::Other })
 }
 
 /// Replaces the certificate after two thirds of its life, and when a server rejects it: a restore can replace the CA.
-pub async fn renew<H: Host>(host: &H, certificate: &impl AgentCertificate) {
+pub async fn renew<H: Host>(host: &H, certificate: &impl AgentCertificate, invitation: &impl AgentInvitation) {
     let mut backoff = RENEWAL_BACKOFF;
     // The first attempt is immediate.
     let mut delay = Duration::ZERO;
@@ -112,13 +133,33 @@ pub async fn renew<H: Host>(host: &H, certificate: &impl AgentCertificate) {
             delay = Duration::ZERO;
             unless(certificate.rejected(), until_due(host, certificate, life)).await;
         }
-        let mut retry = Retry::new("the agent's certificate is not renewed", host.rng());
-        while let Err(problem) =
-            obtain(certificate, host.facts(), servers::addresses(host), host.resolver().tokens().for_agent()).await
-        {
-            host.pause(forward::retry_delay(host, retry.failed(&problem)), host.leadership()).await;
-        }
+        renew_now(host, certificate, invitation).await;
         sleep(host, RENEWAL_INTERVAL).await;
+    }
+}
+
+/// Returns when a server has issued a certificate.
+async fn renew_now<H: Host>(host: &H, certificate: &impl AgentCertificate, invitation: &impl AgentInvitation) {
+    let mut retry = Retry::new("the agent's certificate is not renewed", host.rng());
+    let mut reenrolment = Reenrolment::new(host.now());
+    let mut configured = Vec::new();
+    loop {
+        let mut servers = servers::addresses(host);
+        configured.retain(|server| !servers.contains(server));
+        servers.extend(&configured);
+        let tokens = host.resolver().tokens();
+        let Err(error) = obtain(certificate, host.facts(), servers.clone(), tokens.for_agent()).await else {
+            return reenrolment.finish(host).await;
+        };
+        if invitation.is_usable() {
+            if matches!(error, CertificateError::UnknownToken(_))
+                && reenrolment.attempt(host, invitation, servers).await
+            {
+                continue;
+            }
+            configured = invitation.servers().await;
+        }
+        host.pause(forward::retry_delay(host, retry.failed(&error.to_string())), host.leadership()).await;
     }
 }
 

@@ -14,7 +14,9 @@ pub mod dependencies;
 pub mod enrol;
 pub mod join;
 mod leader;
+mod machines;
 pub mod mesh;
+pub mod reenrol;
 pub mod starvation;
 pub(crate) mod vault;
 
@@ -39,11 +41,11 @@ pub enum Task {
     Connections,
     /// Trusts the current roots on the server port.
     Trust,
-    /// Renews the agent's own certificate.
+    /// Renews the agent's own certificate, and enrols again if that needs a new token.
     AgentCertificate,
     /// Saves the addresses of the servers for an invited agent.
     ServerAddresses,
-    /// Creates the built-in and configured tokens, and deletes expired ones.
+    /// Creates the built-in and configured tokens, and removes expired tokens, invitations and machines.
     Acl,
     /// Creates the root certificate.
     Ca,

@@ -7,14 +7,12 @@ use super::remote::{RemoteState, same_service};
 use crate::credential::Credential;
 use crate::state::{Key, Local, LocalCheck};
 use lictor_catalog::command::{Command, Deregister, Register};
-use lictor_catalog::model::{SERF_HEALTH, folded};
+use lictor_catalog::model::{SERF_HEALTH, SERVERS_SERVICE, folded};
 use lictor_catalog::{Check, Index, Service, Status};
 use std::sync::Arc;
 
 /// Maximum number of checks in a write that does not include their service.
 const CHECKS_MAX: usize = 64;
-/// On the agent's node, this service belongs to the servers, not to the agent; so does the check [`SERF_HEALTH`].
-const SERVERS_SERVICE: &str = "consul";
 
 type Write = (Command, Credential);
 

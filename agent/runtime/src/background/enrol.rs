@@ -1,32 +1,36 @@
 //! Enrols a new client agent: servers send it its settings with `auto_config`, and a certificate with
 //! `auto_encrypt`. The agent cannot start without them, so it waits for the servers as long as it takes.
 
+mod invitation;
+
+use self::invitation::ConfiguredInvitation;
 use super::conditions;
 use crate::driver::dispatch::Dispatcher;
 use crate::net::join::{ResolveError, resolve, resolve_configured};
 use crate::net::mdns::MdnsDiscovery;
-use crate::os::clock;
+use crate::os::{clock, machine};
 use crate::rpc::client::Client;
 use crate::storage::datadir::{random_uuid, replace};
-use crate::storage::deferred;
+use crate::storage::{deferred, keyring};
 use crate::tls::{Tls, TlsError};
 use lictor_api::ca::{authority, pem};
 use lictor_api::rpc::{AskedCertificate, AskedSettings, Failed, Hello, VERSION};
 use lictor_base::rng::Rng;
+use lictor_base::sync::lock;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_config::dial::split;
-use lictor_config::encoding::read_text;
 use lictor_config::facts::Facts;
 use lictor_config::{AgentTokens, Introduction, Resolved};
 use lictor_dispatch::tasks;
-use lictor_dispatch::tasks::enrol::{AgentCertificate, Retry, first_response, obtain};
+use lictor_dispatch::tasks::enrol::{AgentCertificate, CertificateError, Retry, first_response, obtain};
+use lictor_dispatch::tasks::reenrol::AgentInvitation as _;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateSec1KeyDer};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -36,6 +40,8 @@ const FILE: &str = "auto-config.json";
 const CERTIFICATE: &str = "auto-encrypt.pem";
 /// The random id by which servers recognize this machine when it repeats its enrolment.
 const MACHINE: &str = "auto-config-id";
+/// The node meta with the host name of a machine that the servers have named.
+const HOST_NAME_META: &str = "lictor-hostname";
 
 /// How long the start waits for a new certificate if the last one is valid.
 const FIRST_CERTIFICATE_TIMEOUT: Duration = Duration::from_millis(300);
@@ -86,44 +92,73 @@ pub(crate) async fn settings(config: &Resolved, introduction: &Introduction) -> 
     let file = config.data_dir.as_ref().map(|dir| dir.join(FILE));
     if let Some(file) = &file
         && let Some(saved) = read_settings(file)?
+        && !is_superseded(&saved, config, introduction)
     {
-        return Ok(with_server_addresses(saved, introduction));
+        return Ok(with_local_settings(saved, introduction));
     }
     let received = request_settings(config, introduction).await?;
     if let Some(file) = &file {
-        write(file, &received)?;
+        // The keys of an earlier enrolment would take precedence over the new one.
+        keyring::discard_outdated(config, received["encrypt"].as_str().unwrap_or_default());
+        write(file, &received.to_string())?;
     }
-    Ok(with_server_addresses(received, introduction))
+    Ok(with_local_settings(received, introduction))
 }
 
-fn read_settings(path: &Path) -> Result<Option<String>, AutoConfigError> {
+fn is_superseded(saved: &Value, config: &Resolved, introduction: &Introduction) -> bool {
+    invitation::request(config, introduction).is_ok_and(|request| invitation::renames(saved, &request))
+}
+
+fn read_settings(path: &Path) -> Result<Option<Value>, AutoConfigError> {
     match std::fs::read_to_string(path) {
-        Ok(saved) if is_complete(&saved) => Ok(Some(saved)),
-        Ok(_) => Err(AutoConfigError::Damaged { path: path.to_owned() }),
+        Ok(saved) => parse_settings(&saved).map(Some).ok_or_else(|| AutoConfigError::Damaged { path: path.to_owned() }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(cause) => Err(AutoConfigError::Read { path: path.to_owned(), cause }),
     }
 }
 
-async fn request_settings(config: &Resolved, introduction: &Introduction) -> Result<String, AutoConfigError> {
-    let token = match &introduction.token_file {
-        Some(path) if introduction.token.reveal().is_empty() => {
-            let text = read_text(path).map_err(|cause| AutoConfigError::Read { path: path.clone(), cause })?;
-            text.trim().to_owned()
+/// Changes the saved settings of a running agent. A failure is logged.
+fn edit_settings(config: &Resolved, edit: impl FnOnce(&mut Value)) {
+    // Two tasks edit them.
+    static EDITING: Mutex<()> = Mutex::new(());
+    let Some(path) = config.data_dir.as_ref().map(|dir| dir.join(FILE)) else { return };
+    let _editing = lock(&EDITING);
+    let saved = read_settings(&path).and_then(|old| {
+        let Some(mut new) = old.clone() else { return Ok(()) };
+        edit(&mut new);
+        if old.as_ref() == Some(&new) {
+            return Ok(());
         }
-        _ => introduction.token.reveal().to_owned(),
-    };
+        deferred::replace(&path, new.to_string().as_bytes()).map_err(|cause| AutoConfigError::Write { path, cause })
+    });
+    if let Err(error) = saved {
+        tracing::warn!("the settings from the servers are not saved for the next start: {error}");
+    }
+}
+
+async fn request_settings(config: &Resolved, introduction: &Introduction) -> Result<Value, AutoConfigError> {
+    let request = invitation::request(config, introduction)?;
     let tls = Arc::new(Tls::new(&config.tls)?);
     let client = Client::new(hello(config, Uuid::nil()), tls).bound_to(config.addresses.bind);
-    let datacenter = config.datacenter.clone();
-    let node = config.node_name.as_str().into();
-    let request = AskedSettings { datacenter, node, token, passed: false };
-    let machine = Some(machine_id(config.data_dir.as_deref())?);
+    let machine = machine_id(config.data_dir.as_deref())?;
     let attempt = async || {
         let servers = resolve(&introduction.servers, config.ports.server).await.map_err(|error| error.to_string())?;
-        first_response(servers, |server| client.settings_for(server, &request, machine)).await
+        first_response(servers, |server| request_from(&client, server, &request, machine)).await
     };
     Ok(retry_until_success("waiting for settings from the servers", config, attempt).await)
+}
+
+/// The settings from one server, as they are saved.
+async fn request_from(
+    client: &Client,
+    server: SocketAddr,
+    request: &AskedSettings,
+    machine: Uuid,
+) -> Result<Value, Failed> {
+    let mut settings =
+        parse_settings(&client.settings_for(server, request, Some(machine)).await?).ok_or(Failed::Lost)?;
+    invitation::record_use(&mut settings, request);
+    Ok(settings)
 }
 
 fn write(path: &Path, text: &str) -> Result<(), AutoConfigError> {
@@ -131,15 +166,15 @@ fn write(path: &Path, text: &str) -> Result<(), AutoConfigError> {
 }
 
 /// An empty file is a valid configuration, which would switch ACLs off.
-fn is_complete(settings: &str) -> bool {
-    serde_json::from_str::<Value>(settings).is_ok_and(|settings| settings["acl"]["enabled"].is_boolean())
+fn parse_settings(text: &str) -> Option<Value> {
+    serde_json::from_str::<Value>(text).ok().filter(|settings| settings["acl"]["enabled"].is_boolean())
 }
 
 /// The settings that servers gave to this agent at an earlier start, if they can be read.
 pub fn saved_settings(config: &Resolved) -> Option<String> {
     let introduction = config.auto_config.introduction.as_ref()?;
-    let saved = std::fs::read_to_string(config.data_dir.as_ref()?.join(FILE)).ok()?;
-    Some(with_server_addresses(saved, introduction))
+    let saved = read_settings(&config.data_dir.as_ref()?.join(FILE)).ok()??;
+    (!is_superseded(&saved, config, introduction)).then(|| with_local_settings(saved, introduction))
 }
 
 /// Saved before the first request, whose response may be lost.
@@ -155,17 +190,16 @@ fn machine_id(data_dir: Option<&Path>) -> Result<Uuid, AutoConfigError> {
     Ok(id)
 }
 
-/// Edits `retry_join` in saved settings; `None` if they are damaged.
-fn with_retry_join(settings: &str, edit: impl FnOnce(&mut Vec<Value>)) -> Option<String> {
-    let mut settings: Value = serde_json::from_str(settings).ok()?;
-    edit(settings.get_mut("retry_join")?.as_array_mut()?);
-    Some(settings.to_string())
-}
-
-/// Also joins gossip at the hosts of `server_addresses`, in case all saved servers have moved.
-fn with_server_addresses(settings: String, introduction: &Introduction) -> String {
-    let hosts = introduction.servers.iter().map(|server| Value::from(host_of(server)));
-    with_retry_join(&settings, |members| members.extend(hosts)).unwrap_or(settings)
+/// The settings from the servers as a configuration, with what this machine adds to them.
+fn with_local_settings(mut settings: Value, introduction: &Introduction) -> String {
+    // All saved servers may have moved.
+    if let Some(members) = settings.get_mut("retry_join").and_then(Value::as_array_mut) {
+        members.extend(introduction.servers.iter().map(|server| Value::from(host_of(server))));
+    }
+    if settings["node_name"].is_string() {
+        settings["node_meta"] = json!({HOST_NAME_META: machine::host_name()});
+    }
+    settings.to_string()
 }
 
 /// An address without its port and brackets.
@@ -175,19 +209,9 @@ fn host_of(server: &str) -> &str {
 
 /// Keeps the servers' addresses in the saved settings current. Runs for ever.
 pub(crate) async fn follow_servers(dispatcher: Arc<Dispatcher>) {
-    let file = dispatcher.handle.facts.config.data_dir.as_ref().map(|dir| dir.join(FILE));
+    let config = &dispatcher.handle.facts.config;
     tasks::enrol::follow_servers(&*dispatcher, |servers| {
-        let Some(file) = &file else { return };
-        let save = || {
-            let old = std::fs::read_to_string(file)?;
-            let new = with_retry_join(&old, |members| {
-                *members = servers.iter().map(|server| server.to_string().into()).collect()
-            });
-            new.filter(|new| *new != old).map_or(Ok(()), |new| deferred::replace(file, new.as_bytes()))
-        };
-        if let Err(error) = tokio::task::block_in_place(save) {
-            tracing::warn!("the servers' addresses are not saved for the next start: {}: {error}", file.display());
-        }
+        tokio::task::block_in_place(|| edit_settings(config, |settings| settings["retry_join"] = json!(servers)));
     })
     .await;
 }
@@ -200,17 +224,19 @@ pub fn hello(config: &Resolved, node: Uuid) -> Hello {
 }
 
 /// Gets the agent's first certificate. If no server issues one at once, the agent starts with that of its last run while
-/// that is valid, and [`renew`] goes on trying.
+/// that is valid, and [`renew`] goes on trying. It also starts if it has to enrol again, which [`renew`] does.
 pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens: &AgentTokens) {
     let config = &facts.config;
     let mdns = MdnsDiscovery::default();
-    let certificate = Certificate { client, tls, config };
+    let certificate = Certificate::new(client, tls, config);
     let request = async || {
         let found = find_servers(facts, &mdns).await.map_err(|error| error.to_string())?;
         let hint =
             if found.is_port_uncertain { "; if the servers have another ports.server, set it here too" } else { "" };
-        let obtained = obtain(&certificate, facts, found.addresses, tokens.for_agent()).await;
-        obtained.map_err(|problem| format!("{problem}{hint}"))
+        match obtain(&certificate, facts, found.addresses, tokens.for_agent()).await {
+            Err(CertificateError::UnknownToken(_)) if certificate.invitation.is_usable() => Ok(()),
+            obtained => obtained.map_err(|problem| format!("{problem}{hint}")),
+        }
     };
     let stored = async {
         tokio::time::sleep(FIRST_CERTIFICATE_TIMEOUT).await;
@@ -274,8 +300,8 @@ fn use_stored_certificate(tls: &Tls, config: &Resolved) -> bool {
 /// Replaces the certificate when two thirds of its life have passed, and when a server rejects the agent: after a restored
 /// backup the cluster may have another CA. Runs for ever.
 pub async fn renew(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
-    let certificate = Certificate { client: &dispatcher.client, tls: &tls, config: &dispatcher.handle.facts.config };
-    tasks::enrol::renew(&*dispatcher, &certificate).await;
+    let certificate = Certificate::new(&dispatcher.client, &tls, &dispatcher.handle.facts.config);
+    tasks::enrol::renew(&*dispatcher, &certificate, &certificate.invitation).await;
 }
 
 /// The agent's certificate in its TLS configuration and its data directory.
@@ -283,6 +309,13 @@ struct Certificate<'a> {
     client: &'a Client,
     tls: &'a Tls,
     config: &'a Resolved,
+    invitation: ConfiguredInvitation<'a>,
+}
+
+impl<'a> Certificate<'a> {
+    fn new(client: &'a Client, tls: &'a Tls, config: &'a Resolved) -> Self {
+        Self { client, tls, config, invitation: ConfiguredInvitation::new(client, config) }
+    }
 }
 
 impl AgentCertificate for Certificate<'_> {
@@ -296,6 +329,7 @@ impl AgentCertificate for Certificate<'_> {
                 tracing::warn!("the certificate is not kept for the next start: {}: {error}", dir.display());
             }
         }
+        self.invitation.mark_used();
         Ok(())
     }
 

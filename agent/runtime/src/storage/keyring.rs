@@ -37,6 +37,19 @@ fn file(data_dir: &Path) -> PathBuf {
     data_dir.join("serf/local.keyring")
 }
 
+/// Removes the changed keys if they lack the cluster's primary key, which is given in base64.
+pub(crate) fn discard_outdated(config: &Resolved, primary: &str) {
+    let Some(dir) = &config.data_dir else { return };
+    let is_outdated =
+        |keys: Vec<Key>| !keys.is_empty() && keys.iter().all(|key| STANDARD.encode(key.reveal()) != primary);
+    if !primary.is_empty()
+        && read(dir).is_ok_and(is_outdated)
+        && let Err(error) = std::fs::remove_file(file(dir))
+    {
+        tracing::warn!("the outdated gossip keys in {} cannot be removed: {error}", file(dir).display());
+    }
+}
+
 /// The keys that an agent starts with.
 pub(crate) fn load(config: &Resolved) -> Result<Vec<Key>, KeyringFileError> {
     let configured: Vec<Key> = config.encrypt.iter().cloned().collect();

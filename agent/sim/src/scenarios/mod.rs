@@ -2,6 +2,7 @@
 
 mod ageing;
 pub(crate) mod bridge;
+mod enrolment;
 mod health;
 mod home;
 mod link;

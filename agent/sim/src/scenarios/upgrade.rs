@@ -7,7 +7,7 @@ use lictor_catalog::command::FEATURE_LEVEL;
 use lictor_consensus::Algorithm;
 use serde_json::{Value, json};
 
-const PREVIOUS: u32 = 13;
+const PREVIOUS: u32 = 14;
 const HOUR: u64 = 3600 * SECOND;
 const SERVERS: [usize; 3] = [0, 1, 2];
 const CLIENT: usize = 3;
@@ -59,7 +59,7 @@ fn a_new_cluster_starts_at_the_highest_level() {
     each_seed(3, |algorithm, seed| {
         let status = request(&mut cluster(algorithm, seed, None), Method::Put, "/hold").unwrap();
         assert_eq!(status["FeatureLevel"], FEATURE_LEVEL);
-        assert_eq!([&status["Held"], &status["EarlierReleases"]], [&json!(false), &json!(["aa29353"])]);
+        assert_eq!([&status["Held"], &status["EarlierReleases"]], [&json!(false), &json!([])]);
     });
 }
 
@@ -74,7 +74,7 @@ fn the_level_rises_a_day_after_the_last_upgrade() {
         let status = request(&mut world, Method::Get, "").unwrap();
         assert_eq!(
             [&status["FeatureLevel"], &status["EarlierReleases"]],
-            [&json!(PREVIOUS), &json!(["985e917", "aa29353"])]
+            [&json!(PREVIOUS), &json!(["aa29353", "9b0f703"])]
         );
         assert!((3000..3600).contains(&status["RisesInSeconds"].as_u64().unwrap()), "{status}");
         wait(&mut world, HOUR);

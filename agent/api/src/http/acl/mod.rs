@@ -4,6 +4,7 @@
 
 pub mod agent;
 mod grants;
+pub mod invitations;
 pub mod login;
 pub mod methods;
 pub mod policies;

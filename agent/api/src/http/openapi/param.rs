@@ -414,6 +414,7 @@ pub const ROLES: &[Param] = &[Param::new("policy", Text, "Only roles with the po
 /// Filters the list of binding rules.
 pub const RULES: &[Param] = &[Param::new("authmethod", Text, "Only rules of this auth method.")];
 pub const EXPANDED: &[Param] = &[Param::new("expanded", Flag, "Includes the token's effective policies and roles.")];
+pub const MACHINES: &[Param] = &[Param::new("machines", Switch, "Also deletes the tokens and nodes of its machines.")];
 /// The access whose decision is to be explained.
 pub const WHY: &[Param] = &[
     Param::new("resource", Text, "The resource type as written in rules, such as `key`.")

@@ -29,6 +29,7 @@ mod check;
 mod connect;
 mod coordinate;
 mod date;
+pub mod enrolment;
 mod event;
 mod fragment;
 mod go;

@@ -2,6 +2,7 @@
 
 use super::check::{WireCheck, WireTransition};
 use super::coordinate::WirePlace;
+use super::enrolment::{WireInvitation, WireMachine};
 use super::kv::{WireKv, WireSequencer};
 use super::node::WireNode;
 use super::prepared::{WireExecuted, WireExplained, WireQuery};
@@ -107,6 +108,10 @@ pub(super) fn plain(query: &Query, rows: &Rows, encoding: &Encoding, datacenter:
         }
         Rows::PreparedQueries(queries) => return prepared(query, queries, pretty),
         Rows::Acl(found) => return acl::rows(query, found, pretty),
+        Rows::Invitations(rows) => go::to_vec(&Each(rows.iter().map(WireInvitation::from)), pretty, rows.len() * ROW),
+        Rows::Machines(rows) => {
+            go::to_vec(&Each(rows.iter().map(|row| WireMachine::from(&**row))), pretty, rows.len() * ROW)
+        }
         Rows::Executed(None) => return Encoded::no(QUERY),
         Rows::Executed(Some(found)) => {
             let capacity = found.instances.iter().map(|instance| (2 + instance.checks.len()) * ROW).sum::<usize>();
@@ -191,6 +196,8 @@ fn filtered(query: &Query, mut rows: Rows, filter: &Filter, datacenter: &str) ->
         | Rows::Txn(_)
         | Rows::PreparedQueries(_)
         | Rows::Acl(_)
+        | Rows::Invitations(_)
+        | Rows::Machines(_)
         | Rows::Executed(_) => {}
     }
     rows

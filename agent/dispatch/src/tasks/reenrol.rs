@@ -1,0 +1,118 @@
+//! A running agent whose token the servers no longer know presents its invitation, and switches to the new credentials.
+
+use super::LOG;
+use super::enrol::first_response;
+use crate::forward::CALL_TIMEOUT;
+use crate::host::Host;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use lictor_api::call::AgentAction;
+use lictor_api::rpc::Failed;
+use lictor_base::backoff::Backoff;
+use lictor_base::time::Instant;
+use lictor_config::AgentToken;
+use serde_json::Value;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
+
+/// The invitation in an agent's configuration.
+pub trait AgentInvitation: Sync {
+    /// Whether it may be presented: a group's always, another until the agent has got a certificate while configured with
+    /// it. Otherwise agents would undo revocations, and enrol in a rebuilt cluster before its restore.
+    fn is_usable(&self) -> bool;
+
+    /// The servers that the configuration names. Gossip may know none, as after a change of its key.
+    fn servers(&self) -> impl Future<Output = Vec<SocketAddr>> + Send;
+
+    /// Requests new settings from `server`, and saves them.
+    fn present(&self, server: SocketAddr) -> impl Future<Output = Result<SettingsChange, Failed>> + Send;
+}
+
+/// Two versions of the settings from the servers.
+pub struct SettingsChange {
+    old: Value,
+    new: Value,
+}
+
+impl SettingsChange {
+    pub const fn new(old: Value, new: Value) -> Self {
+        Self { old, new }
+    }
+
+    /// A token that the operator has set takes precedence, except the one that was refused.
+    fn switch_tokens<H: Host>(&self, host: &H) {
+        host.resolver().set_tokens(|tokens| {
+            for (kind, name) in AgentToken::ALL {
+                let [old, new] =
+                    [&self.old, &self.new].map(|settings| settings["acl"]["tokens"][name].as_str().unwrap_or_default());
+                if kind == AgentToken::Agent || kind.of(tokens).reveal() == old {
+                    *kind.of(tokens) = new.to_owned().into();
+                }
+            }
+        });
+        host.state().cache().want(|entries| entries.heed(&host.resolver().secret_for_dns()));
+    }
+
+    /// The agent may have missed a change of the gossip key, or have been invited to another cluster.
+    async fn rejoin<H: Host>(&self, host: &H) {
+        let deadline = host.now() + CALL_TIMEOUT;
+        if let Some(Ok(key)) = self.new["encrypt"].as_str().map(|key| STANDARD.decode(key)) {
+            host.act(AgentAction::AdoptKey(key.into()), deadline).await;
+        }
+        let servers: Vec<SocketAddr> = serde_json::from_value(self.new["retry_join"].clone()).unwrap_or_default();
+        if !host.local().members.iter().any(|member| member.is_live() && servers.contains(&member.address)) {
+            host.act(AgentAction::Join(servers.iter().map(ToString::to_string).collect()), deadline).await;
+        }
+    }
+}
+
+/// The attempts during one renewal of the certificate.
+pub(super) struct Reenrolment {
+    backoff: Backoff,
+    next_attempt: Instant,
+    last_problem: String,
+    has_succeeded: bool,
+}
+
+impl Reenrolment {
+    pub(super) const fn new(now: Instant) -> Self {
+        Self { backoff: BACKOFF, next_attempt: now, last_problem: String::new(), has_succeeded: false }
+    }
+
+    /// Presents the invitation if an attempt is due, and returns whether a server has accepted it.
+    pub(super) async fn attempt<H: Host>(
+        &mut self,
+        host: &H,
+        invitation: &impl AgentInvitation,
+        servers: Vec<SocketAddr>,
+    ) -> bool {
+        if host.now() < self.next_attempt {
+            return false;
+        }
+        let result = first_response(servers, |server| invitation.present(server)).await;
+        self.next_attempt = host.now() + self.backoff.delay(&mut host.rng());
+        match &result {
+            Ok(change) => {
+                tracing::info!(target: LOG, "enrolled again, since the servers did not know the agent's token");
+                change.switch_tokens(host);
+                change.rejoin(host).await;
+                self.has_succeeded = true;
+            }
+            Err(problem) if *problem != self.last_problem => {
+                tracing::warn!(target: LOG, "the agent cannot enrol again: {problem}");
+                self.last_problem.clone_from(problem);
+            }
+            Err(_) => {}
+        }
+        result.is_ok()
+    }
+
+    /// With its new certificate, the agent can register what the servers have refused meanwhile.
+    pub(super) async fn finish<H: Host>(self, host: &H) {
+        if self.has_succeeded {
+            host.act(AgentAction::Resync, host.now() + CALL_TIMEOUT).await;
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! The agent's invitation, and the record in its saved settings of which one it has used.
+
+use super::{AutoConfigError, FILE, edit_settings, machine_id, read_settings};
+use crate::net::join::resolve;
+use crate::rpc::client::Client;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use lictor_api::acl::digest;
+use lictor_api::acl::invitation::InvitationKind;
+use lictor_api::rpc::{AskedSettings, Failed};
+use lictor_catalog::enrolment::Invitee;
+use lictor_config::encoding::read_text;
+use lictor_config::{Introduction, Resolved};
+use lictor_dispatch::tasks::reenrol::{AgentInvitation, SettingsChange};
+use serde_json::{Value, json};
+use std::net::SocketAddr;
+
+/// The key of the record. It is no setting, so all releases ignore it in a configuration.
+const RECORD: &str = "enrolment";
+
+/// The request that presents an introduction.
+pub(super) fn request(config: &Resolved, introduction: &Introduction) -> Result<AskedSettings, AutoConfigError> {
+    let token = match &introduction.token_file {
+        Some(path) if introduction.token.reveal().is_empty() => {
+            let text = read_text(path).map_err(|cause| AutoConfigError::Read { path: path.clone(), cause })?;
+            text.trim().to_owned()
+        }
+        _ => introduction.token.reveal().to_owned(),
+    };
+    Ok(AskedSettings {
+        datacenter: config.datacenter.clone(),
+        node: config.node_name.as_str().into(),
+        token,
+        passed: false,
+    })
+}
+
+fn fingerprint(request: &AskedSettings) -> String {
+    STANDARD.encode(digest(&request.token))
+}
+
+pub(super) fn record_use(settings: &mut Value, request: &AskedSettings) {
+    let node = settings["node_name"].as_str().unwrap_or(&request.node);
+    settings[RECORD] = json!({"invitation": fingerprint(request), "node": node});
+}
+
+fn is_used(settings: &Value, request: &AskedSettings) -> bool {
+    settings[RECORD]["invitation"] == fingerprint(request)
+}
+
+/// Whether an unused invitation gives the agent another name, so that the saved settings do not apply.
+pub(super) fn renames(settings: &Value, request: &AskedSettings) -> bool {
+    let is_other_name = match (InvitationKind::of(&request.token), settings["node_name"].as_str()) {
+        (None, _) => false,
+        (Some(InvitationKind::Group(group)), name) => {
+            name.is_none_or(|name| !Invitee::Group(group.to_owned()).includes(name))
+        }
+        (Some(_), _) => settings[RECORD]["node"].as_str().is_some_and(|name| name != &*request.node),
+    };
+    is_other_name && !is_used(settings, request)
+}
+
+pub(super) struct ConfiguredInvitation<'a> {
+    client: &'a Client,
+    config: &'a Resolved,
+    /// `None` if the agent has no introduction, or one that is no invitation.
+    request: Option<AskedSettings>,
+}
+
+impl<'a> ConfiguredInvitation<'a> {
+    pub(super) fn new(client: &'a Client, config: &'a Resolved) -> Self {
+        // The token's file may be removed after the enrolment.
+        let request =
+            config.auto_config.introduction.as_ref().and_then(|introduction| request(config, introduction).ok());
+        Self { client, config, request: request.filter(|request| InvitationKind::of(&request.token).is_some()) }
+    }
+
+    fn saved_settings(&self) -> Option<Value> {
+        read_settings(&self.config.data_dir.as_ref()?.join(FILE)).ok()?
+    }
+
+    /// Called when the agent's token has worked, so that a spare invitation cannot undo a later revocation.
+    pub(super) fn mark_used(&self) {
+        if let Some(request) = &self.request {
+            edit_settings(self.config, |settings| record_use(settings, request));
+        }
+    }
+}
+
+impl AgentInvitation for ConfiguredInvitation<'_> {
+    fn is_usable(&self) -> bool {
+        self.request.as_ref().is_some_and(|request| {
+            matches!(InvitationKind::of(&request.token), Some(InvitationKind::Group(_)))
+                || self.saved_settings().is_some_and(|settings| !is_used(&settings, request))
+        })
+    }
+
+    async fn servers(&self) -> Vec<SocketAddr> {
+        let Some(introduction) = &self.config.auto_config.introduction else { return Vec::new() };
+        // The task that joins gossip looks up the same names, and logs a failure.
+        resolve(&introduction.servers, self.config.ports.server).await.unwrap_or_default()
+    }
+
+    async fn present(&self, server: SocketAddr) -> Result<SettingsChange, Failed> {
+        let request = self.request.as_ref().ok_or(Failed::NotSent)?;
+        let machine =
+            machine_id(self.config.data_dir.as_deref()).map_err(|error| Failed::Refused(error.to_string()))?;
+        let new = super::request_from(self.client, server, request, machine).await?;
+        let old = self.saved_settings().unwrap_or_default();
+        edit_settings(self.config, |settings| settings.clone_from(&new));
+        match new["node_name"].as_str() {
+            Some(name) if name != self.config.node_name => Err(Failed::Refused(format!(
+                "the machine's ID has changed, so its name is now {name}: restart the agent"
+            ))),
+            _ => Ok(SettingsChange::new(old, new)),
+        }
+    }
+}

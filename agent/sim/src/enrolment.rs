@@ -1,0 +1,47 @@
+//! Machines of a group. They save no settings, so each start presents the invitation as if the last response had been lost.
+
+use super::host::SimHost;
+use super::rpc::{CONNECT_TIMEOUT, Request};
+use lictor_api::rpc::{AskedSettings, Failed};
+use lictor_catalog::model::Secret;
+use lictor_config::{AgentTokens, Introduction, Resolved};
+use lictor_dispatch::host::Host as _;
+use lictor_dispatch::tasks::reenrol::{AgentInvitation, SettingsChange};
+use serde_json::json;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// Leaves the agent with no credential but this invitation.
+pub(super) fn configure(config: &mut Resolved, invitation: &Secret) {
+    config.auto_config.introduction =
+        Some(Introduction { token: invitation.clone(), token_file: None, servers: Vec::new() });
+    config.acl.tokens = AgentTokens { agent: "unknown".to_owned().into(), ..AgentTokens::default() };
+    config.services.clear();
+}
+
+impl AgentInvitation for SimHost {
+    fn is_usable(&self) -> bool {
+        self.facts().config.auto_config.introduction.is_some()
+    }
+
+    /// Simulated gossip needs no key, and so knows the servers.
+    async fn servers(&self) -> Vec<SocketAddr> {
+        Vec::new()
+    }
+
+    async fn present(&self, server: SocketAddr) -> Result<SettingsChange, Failed> {
+        let facts = self.facts();
+        let token = facts.config.auto_config.introduction.as_ref().ok_or(Failed::NotSent)?.token.reveal().to_owned();
+        let request = AskedSettings {
+            datacenter: facts.config.datacenter.clone(),
+            node: facts.node_name.clone(),
+            token,
+            passed: false,
+        };
+        let request = Request::Settings { request, machine: facts.node_id };
+        let response = self.send(server, request, Duration::from_nanos(CONNECT_TIMEOUT)).await?;
+        let AgentTokens { dns, files, .. } = self.resolver().tokens();
+        let old = json!({"acl": {"tokens": {"dns": dns, "config_file_service_registration": files}}});
+        Ok(SettingsChange::new(old, serde_json::from_slice(&response.body?).or(Err(Failed::Lost))?))
+    }
+}

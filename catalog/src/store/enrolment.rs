@@ -1,0 +1,288 @@
+//! The tables of invitations and machines. A machine and its tokens are created and removed in one entry, so no
+//! enrolment can race with a revocation.
+
+use super::apply::Change;
+use super::{Outcome, Refusal, Store};
+use crate::command::{AclKey, AclRow};
+use crate::enrolment::{
+    Digest, EnrolmentCommand, EnrolmentRefusal, Invitation, InvitationStatus, InvitationSummary, Invitee, MACHINES_MAX,
+    Machine, MachineTokens,
+};
+use crate::model::{Index, NodeName, SERF_HEALTH, SERVERS_SERVICE, Status, Token, folded};
+use imbl::OrdMap;
+use std::sync::Arc;
+use uuid::Uuid;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Enrolments {
+    pub(super) invitations: OrdMap<Uuid, Arc<Invitation>>,
+    digests: OrdMap<Digest, Uuid>,
+    /// By folded name.
+    pub(crate) machines: OrdMap<Arc<str>, Arc<Machine>>,
+    /// Those that are not revoked: by their agent token's accessor, and by invitation in the order of their enrolment.
+    by_accessor: OrdMap<Uuid, Arc<Machine>>,
+    by_invitation: OrdMap<Uuid, OrdMap<Index, Arc<Machine>>>,
+    /// The index of the last change, or 0 without rows, so that a backup's header shows whether it has any.
+    pub(super) index: Index,
+}
+
+impl Enrolments {
+    pub fn invitations(&self) -> impl Iterator<Item = &Arc<Invitation>> {
+        self.invitations.values()
+    }
+
+    /// The invitation whose secret has this digest, ended or not.
+    pub fn invitation_by(&self, digest: &Digest) -> Option<&Arc<Invitation>> {
+        self.invitations.get(self.digests.get(digest)?)
+    }
+
+    pub fn machine(&self, name: &str) -> Option<&Arc<Machine>> {
+        self.machines.get(&*folded(name))
+    }
+
+    pub fn is_agent_token(&self, accessor: Uuid) -> bool {
+        self.by_accessor.contains_key(&accessor)
+    }
+
+    /// The machines of an invitation that are not revoked, the oldest first.
+    pub fn machines_of(&self, invitation: Uuid) -> impl Iterator<Item = &Arc<Machine>> {
+        self.by_invitation.get(&invitation).into_iter().flat_map(OrdMap::values)
+    }
+
+    fn count_of(&self, invitation: Uuid) -> usize {
+        self.by_invitation.get(&invitation).map_or(0, OrdMap::len)
+    }
+
+    /// All invitations, the oldest first.
+    pub(crate) fn summaries(&self, now_ms: u64) -> Vec<InvitationSummary> {
+        let summary = |invitation: &Arc<Invitation>| InvitationSummary {
+            invitation: Arc::clone(invitation),
+            status: invitation.status(now_ms),
+            machines: self.count_of(invitation.id),
+        };
+        let mut summaries: Vec<_> = self.invitations().map(summary).collect();
+        summaries.sort_by_key(|summary| summary.invitation.create_index);
+        summaries
+    }
+
+    pub(super) fn insert_invitation(&mut self, invitation: Invitation) {
+        self.digests.insert(invitation.digest, invitation.id);
+        self.invitations.insert(invitation.id, Arc::new(invitation));
+    }
+
+    pub(super) fn insert_machine(&mut self, machine: Machine) {
+        let machine = Arc::new(machine);
+        if let Some(accessors) = &machine.accessors {
+            self.by_accessor.insert(accessors.agent, Arc::clone(&machine));
+            self.by_invitation.entry(machine.invitation).or_default().insert(machine.index, Arc::clone(&machine));
+        }
+        self.machines.insert(machine.name.folded(), machine);
+    }
+
+    fn remove_machine(&mut self, machine: &Machine) {
+        self.machines.remove(&machine.name.folded());
+        if let Some(accessors) = &machine.accessors
+            && let Some(siblings) = self.by_invitation.get_mut(&machine.invitation)
+        {
+            self.by_accessor.remove(&accessors.agent);
+            siblings.remove(&machine.index);
+            if siblings.is_empty() {
+                self.by_invitation.remove(&machine.invitation);
+            }
+        }
+        self.remove_if_unused(machine.invitation);
+    }
+
+    /// Also removes the revoked machines that no other invitation could bring back.
+    fn end(&mut self, id: Uuid, status: InvitationStatus) {
+        let Some(invitation) = self.invitations.get_mut(&id) else { return };
+        Arc::make_mut(invitation).status = status;
+        let invitee = invitation.invitee.clone();
+        let revoked = self.machines.values().filter(|machine| machine.accessors.is_none());
+        let obsolete =
+            revoked.filter(|machine| invitee.includes(&machine.name) && !self.has_earlier_invitation(machine));
+        for name in obsolete.map(|machine| machine.name.folded()).collect::<Vec<_>>() {
+            self.machines.remove(&name);
+        }
+        self.remove_if_unused(id);
+    }
+
+    fn has_earlier_invitation(&self, machine: &Machine) -> bool {
+        let mut valid = self.invitations().filter(|invitation| invitation.status == InvitationStatus::Valid);
+        valid.any(|invitation| invitation.create_index < machine.index && invitation.invitee.includes(&machine.name))
+    }
+
+    fn remove_if_unused(&mut self, id: Uuid) {
+        if let Some(invitation) = self.invitations.get(&id)
+            && invitation.status != InvitationStatus::Valid
+            && self.count_of(id) == 0
+        {
+            self.digests.remove(&invitation.digest);
+            self.invitations.remove(&id);
+        }
+    }
+}
+
+impl Store {
+    #[doc(hidden)]
+    pub const fn enrolments(&self) -> &Enrolments {
+        &self.acl.enrolments
+    }
+
+    pub(super) fn apply_enrolment(&mut self, command: &EnrolmentCommand, change: &mut Change) -> Outcome {
+        let result = match command {
+            EnrolmentCommand::Invite(invitation) => self.invite(invitation, change),
+            EnrolmentCommand::Revoke { invitation, machines } => self.revoke_invitation(*invitation, *machines, change),
+            EnrolmentCommand::Expire(invitation) => {
+                self.acl.enrolments.end(*invitation, InvitationStatus::Expired);
+                self.enrolments_changed(change);
+                Ok(())
+            }
+            EnrolmentCommand::Enrol { invitation, machine, tokens, now_ms } => {
+                self.enrol(*invitation, *machine, tokens, *now_ms, change)
+            }
+            EnrolmentCommand::Forget(accessors) => {
+                self.forget_machines(accessors, change);
+                Ok(())
+            }
+        };
+        result.map_err(Refusal::Enrolment).into()
+    }
+
+    fn invite(&mut self, invitation: &Invitation, change: &mut Change) -> Result<(), EnrolmentRefusal> {
+        if let Invitee::Node(node) = &invitation.invitee {
+            self.refuse_server(node)?;
+        }
+        let mut invitation = invitation.clone();
+        invitation.create_index = change.index;
+        self.acl.enrolments.insert_invitation(invitation);
+        self.enrolments_changed(change);
+        Ok(())
+    }
+
+    /// Its machines are removed rather than revoked, so that those which have its replacement can return.
+    fn revoke_invitation(
+        &mut self,
+        id: Uuid,
+        with_machines: bool,
+        change: &mut Change,
+    ) -> Result<(), EnrolmentRefusal> {
+        if !self.enrolments().invitations.contains_key(&id) {
+            return Err(EnrolmentRefusal::Unknown);
+        }
+        self.acl.enrolments.end(id, InvitationStatus::Revoked);
+        if with_machines {
+            for machine in self.enrolments().machines_of(id).cloned().collect::<Vec<_>>() {
+                self.remove_machine(&machine);
+                self.remove_node(&machine.name.folded(), change);
+            }
+        }
+        self.enrolments_changed(change);
+        Ok(())
+    }
+
+    fn enrol(
+        &mut self,
+        id: Uuid,
+        digest: Digest,
+        tokens: &MachineTokens<Arc<Token>>,
+        now_ms: u64,
+        change: &mut Change,
+    ) -> Result<(), EnrolmentRefusal> {
+        let invitation = Arc::clone(self.enrolments().invitations.get(&id).ok_or(EnrolmentRefusal::Unknown)?);
+        let name = invitation.invitee.name_of(&digest);
+        let is_for_group = matches!(invitation.invitee, Invitee::Group(_));
+        let former = self.enrolments().machine(&name).cloned();
+        let is_retry =
+            |former: &Machine| former.accessors.is_some() && former.invitation == id && former.digest == digest;
+        if former.as_deref().is_some_and(is_retry) {
+            return Ok(());
+        }
+        match invitation.status(now_ms) {
+            InvitationStatus::Valid => self.refuse_server(&name)?,
+            ended => return Err(EnrolmentRefusal::Ended(ended)),
+        }
+        if let Some(former) = &former {
+            let is_earlier = invitation.create_index < former.index;
+            if former.accessors.is_none() && is_earlier {
+                return Err(EnrolmentRefusal::Revoked(name));
+            }
+            if former.accessors.is_some() && former.digest != digest && (is_earlier || is_for_group) {
+                return Err(EnrolmentRefusal::NameTaken(name));
+            }
+        }
+        let evicted = self.machine_to_evict(id)?;
+
+        for machine in former.iter().chain(&evicted) {
+            self.remove_machine(machine);
+        }
+        // Without its machine, the node would escape the revocation of the invitation.
+        if let Some(evicted) = evicted {
+            self.remove_node(&evicted.name.folded(), change);
+        }
+        for token in tokens.all() {
+            self.acl.insert(AclRow::Token(Arc::clone(token)).at(change.index, change.index));
+        }
+        let accessors = Some(tokens.map(|token| token.accessor));
+        self.acl.enrolments.insert_machine(Machine { name, digest, invitation: id, accessors, index: change.index });
+        if !is_for_group {
+            self.acl.enrolments.end(id, InvitationStatus::Used);
+        }
+        self.enrolments_changed(change);
+        Ok(())
+    }
+
+    fn refuse_server(&self, node: &NodeName) -> Result<(), EnrolmentRefusal> {
+        match self.service(node, SERVERS_SERVICE) {
+            Some(service) if service.name.as_str() == SERVERS_SERVICE => Err(EnrolmentRefusal::Server(node.clone())),
+            _ => Ok(()),
+        }
+    }
+
+    /// If the invitation is full: its oldest absent machine, or else its oldest failed one.
+    fn machine_to_evict(&self, invitation: Uuid) -> Result<Option<Arc<Machine>>, EnrolmentRefusal> {
+        if self.enrolments().count_of(invitation) < MACHINES_MAX {
+            return Ok(None);
+        }
+        let machines = || self.enrolments().machines_of(invitation);
+        let has_failed = |name| self.check(name, SERF_HEALTH).is_some_and(|check| check.status == Status::Critical);
+        let absent = machines().find(|machine| self.node(&machine.name).is_none());
+        let evicted = absent.or_else(|| machines().find(|machine| has_failed(&machine.name)));
+        evicted.cloned().map(Some).ok_or(EnrolmentRefusal::Full)
+    }
+
+    fn forget_machines(&mut self, accessors: &[Uuid], change: &mut Change) {
+        for accessor in accessors {
+            if let Some(machine) = self.enrolments().by_accessor.get(accessor).cloned()
+                && self.node(&machine.name).is_none()
+            {
+                self.remove_machine(&machine);
+                self.enrolments_changed(change);
+            }
+        }
+    }
+
+    /// Revokes the machine, if any, whose agent token was just deleted.
+    pub(super) fn revoke_machine(&mut self, accessor: Uuid, change: &mut Change) {
+        let Some(machine) = self.enrolments().by_accessor.get(&accessor).cloned() else { return };
+        self.remove_machine(&machine);
+        let revoked = Machine { accessors: None, index: change.index, ..Arc::unwrap_or_clone(machine) };
+        if self.enrolments().has_earlier_invitation(&revoked) {
+            self.acl.enrolments.insert_machine(revoked);
+        }
+        self.enrolments_changed(change);
+    }
+
+    fn remove_machine(&mut self, machine: &Machine) {
+        self.acl.enrolments.remove_machine(machine);
+        for accessor in machine.accessors.iter().flat_map(MachineTokens::all) {
+            self.acl.remove(&AclKey::Token(*accessor));
+        }
+    }
+
+    fn enrolments_changed(&mut self, change: &mut Change) {
+        // Every machine depends on an invitation.
+        self.acl.enrolments.index = if self.enrolments().invitations.is_empty() { Index(0) } else { change.index };
+        self.acl_changed(change);
+    }
+}
