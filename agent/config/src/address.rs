@@ -125,6 +125,11 @@ impl Host {
         found
     }
 
+    /// The addresses that may be advertised without a setting.
+    pub(crate) fn advertisable(&self, wildcard: IpAddr) -> Vec<IpAddr> {
+        if wildcard.is_ipv4() { self.private_v4() } else { self.global_v6() }
+    }
+
     /// The address to advertise when gossip listens on every interface: the only private IPv4 address (or, for `::`,
     /// the only global IPv6 address). If there are only loopback addresses, one of them with a warning.
     pub(crate) fn advertise(
@@ -133,7 +138,7 @@ impl Host {
         key: &'static str,
         warnings: &mut Vec<String>,
     ) -> Result<IpAddr, ConfigError> {
-        let usable = if wildcard.is_ipv4() { self.private_v4() } else { self.global_v6() };
+        let usable = self.advertisable(wildcard);
         if let [only] = usable.as_slice() {
             return Ok(*only);
         }

@@ -33,6 +33,14 @@ impl AgentArgs {
         self.settings.set(path, text.into(), source);
         self
     }
+
+    /// Chooses among several private addresses, unless a setting does.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn prefer_address(mut self, address: std::net::IpAddr) -> Self {
+        self.settings.preferred_address = Some(address);
+        self
+    }
 }
 
 /// Each flag with the key that it sets, whose description is its help text.

@@ -9,6 +9,7 @@ use lictor_base::time::{NOTATION, parse_duration};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// A setting and its origin: a file, a flag, or `-dev`.
@@ -36,6 +37,8 @@ pub struct Raw {
     leaves: BTreeMap<String, Leaf>,
     /// Warnings about values that may not mean what was intended.
     pub(crate) warnings: Vec<String>,
+    /// The address to advertise if the machine has it among several, and no setting names one.
+    pub(crate) preferred_address: Option<IpAddr>,
 }
 
 /// Settings serialized as JSON, which takes a fraction of their memory.
@@ -47,7 +50,7 @@ impl Packed {
         let (leaves, warnings): (Vec<(String, Value, Arc<str>)>, _) =
             serde_json::from_str(&self.0).expect("a text that was written here");
         let leaves = leaves.into_iter().map(|(path, value, source)| (path, Leaf { value, source }));
-        Raw { leaves: leaves.collect(), warnings }
+        Raw { leaves: leaves.collect(), warnings, preferred_address: None }
     }
 }
 
@@ -122,6 +125,7 @@ impl Raw {
     /// key.
     pub(crate) fn merge(&mut self, later: Self) {
         self.warnings.extend(later.warnings);
+        self.preferred_address = later.preferred_address.or(self.preferred_address);
         for (path, leaf) in later.leaves {
             self.add(path, leaf);
         }

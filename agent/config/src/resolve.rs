@@ -552,5 +552,9 @@ fn advertise(
             return Ok(address);
         }
     }
-    if bind.is_unspecified() { host.advertise(bind, "bind_addr", warnings) } else { Ok(bind) }
+    match settings.0.preferred_address {
+        _ if !bind.is_unspecified() => Ok(bind),
+        Some(preferred) if host.advertisable(bind).contains(&preferred) => Ok(preferred),
+        _ => host.advertise(bind, "bind_addr", warnings),
+    }
 }

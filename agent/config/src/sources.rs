@@ -51,6 +51,8 @@ impl Sources {
         let detects_address =
             !["bind_addr", "advertise_addr", "advertise_addr_ipv4", "advertise_addr_ipv6"].into_iter().any(is_given);
         let merged = merged.fingerprints();
+        // A reload must not fail because the machine has gained an address, such as that of Docker's bridge.
+        let args = args.prefer_address(config.addresses.advertise);
         Ok((Self { args, files: packed(files), started: merged.clone(), merged, options, detects_address }, config))
     }
 
@@ -60,12 +62,10 @@ impl Sources {
         self.detects_address
     }
 
-    /// Repeats [`Self::load`], before the agent has started.
+    /// The arguments with which [`Self::load`] can be repeated.
     #[doc(hidden)]
-    pub fn load_again(&mut self, host: &Host) -> Result<Resolved, ConfigError> {
-        let (sources, config) = Self::load(self.args.clone(), host)?;
-        *self = sources;
-        Ok(config)
+    pub const fn args(&self) -> &AgentArgs {
+        &self.args
     }
 
     /// The settings that [`Resolved`] has no field for, as they were last accepted.

@@ -6,10 +6,12 @@ use super::watches::{self, Watches};
 use clap::ArgMatches;
 use lictor_config::{AgentArgs, ConfigError, Host, Resolved, Sources, flags};
 use lictor_core::order::Reloaded;
+use lictor_runtime::assemble::address;
 use lictor_runtime::console;
 use lictor_runtime::os::{service_manager, signals};
 use lictor_runtime::reload::ConfigSource;
 use lictor_runtime::serve::http::local::LocalApi;
+use std::net::IpAddr;
 use std::process::ExitCode;
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
@@ -32,12 +34,17 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
             let code = refuse(error.into());
             // If the configuration would be valid on another machine, it may become valid once this one gets an
             // address.
-            service_manager::start_failed(|| {
-                !has_several_addresses && lictor_config::load(&args, &Host::any()).is_ok()
-            });
+            // With several, the names of its members may not resolve yet.
+            let may_recover = |config: Resolved| !has_several_addresses || names_members(&config);
+            service_manager::start_failed(|| lictor_config::load(&args, &Host::any()).is_ok_and(may_recover));
             code
         }
     }
+}
+
+/// Whether the route to its members can decide among several addresses.
+pub(super) fn names_members(config: &Resolved) -> bool {
+    !config.join.names().is_empty() || config.auto_config.introduction.is_some()
 }
 
 /// Reports why the agent does not start.
@@ -55,7 +62,20 @@ pub(crate) fn load(args: AgentArgs) -> Result<(Sources, Resolved), ConfigError> 
     if lictor_config::wants_json_log(&args) {
         console::use_json();
     }
-    Sources::load(args, &host::gather())
+    load_on(args, &host::gather())
+}
+
+/// Among several private addresses, chooses the one that leads to the agent's cluster.
+fn load_on(args: AgentArgs, host: &Host) -> Result<(Sources, Resolved), ConfigError> {
+    let loaded = Sources::load(args.clone(), host);
+    let Err(ConfigError::NoAddress { candidates, .. }) = &loaded else { return loaded };
+    let candidates: Vec<IpAddr> = candidates.iter().filter_map(|address| address.parse().ok()).collect();
+    let Some(&any) = candidates.first() else { return loaded };
+    let sources = address::towards_members(&lictor_config::load(&args.clone().prefer_address(any), host)?);
+    match Vec::from_iter(candidates.into_iter().filter(|address| sources.contains(address)))[..] {
+        [address] => Sources::load(args.prefer_address(address), host),
+        _ => loaded,
+    }
 }
 
 /// Validates the configured watches. They start with the agent, and end when the result is dropped.
@@ -94,9 +114,12 @@ impl ConfigSource for AgentSources {
     }
 
     fn detect_address(&mut self) -> Option<Result<Resolved, String>> {
-        self.sources
-            .detects_address()
-            .then(|| self.sources.load_again(&host::gather()).map_err(|error| error.to_string()))
+        self.sources.detects_address().then(|| {
+            let loaded = load_on(self.sources.args().clone(), &host::gather());
+            let (sources, config) = loaded.map_err(|error| error.to_string())?;
+            self.sources = sources;
+            Ok(config)
+        })
     }
 
     fn options(&self, _: &Resolved) -> lictor_config::Options {

@@ -112,6 +112,12 @@ fn invalid(cause: impl std::fmt::Display) -> CommandError {
 /// Whether files are valid does not depend on the machine. Settings that only fail on this machine are warnings.
 pub(super) fn warnings(args: &AgentArgs, here: &Host) -> Result<Vec<String>, CommandError> {
     let (resolved, local_error) = match (config::load(args, &Host::any()), config::load(args, here)) {
+        // Looking the members up could run programs, so that is left to the agent.
+        (Ok(resolved), Err(config::ConfigError::NoAddress { candidates, .. }))
+            if candidates.len() > 1 && agent::names_members(&resolved) =>
+        {
+            (resolved, None)
+        }
         (Ok(resolved), local_result) => (resolved, local_result.err()),
         // A template may fail for every address, and still work on this machine.
         (Err(_), Ok(resolved)) => (resolved, None),

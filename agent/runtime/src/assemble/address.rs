@@ -1,4 +1,4 @@
-//! Waits at the start until the machine has an address that other members can reach.
+//! Finds an address that other members can reach, or waits at the start until the machine has one.
 
 use super::StartError;
 use crate::net::mdns::MdnsDiscovery;
@@ -7,6 +7,8 @@ use crate::os::clock;
 use crate::reload::ConfigSource;
 use lictor_config::Resolved;
 use lictor_config::facts::Facts;
+use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
@@ -56,14 +58,7 @@ pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn ConfigSource) -
 /// Whether the members that this agent will join can reach its address. `None` if they cannot be looked up.
 async fn is_usable(config: &Resolved) -> Option<bool> {
     let address = config.addresses.advertise;
-    let mut names = config.join.names();
-    names.extend(config.auto_config.introduction.iter().flat_map(|introduction| introduction.servers.clone()));
-    let members = if names.is_empty() {
-        config.data_dir.as_deref().map(crate::storage::peers::addresses).unwrap_or_default()
-    } else {
-        let facts = Arc::new(Facts::new(Uuid::nil(), config.clone()));
-        join::resolve_configured(&names, &facts, &MdnsDiscovery::default()).await.ok()?
-    };
+    let members = members(config).await?;
     if address.is_loopback() {
         return Some(members.iter().all(|member| member.ip().is_loopback() || member.ip().is_unspecified()));
     }
@@ -73,4 +68,35 @@ async fn is_usable(config: &Resolved) -> Option<bool> {
             || members.is_empty()
             || members.iter().any(|member| member.is_ipv6() || dial::udp(*member).is_ok()),
     )
+}
+
+/// The members that this agent will join. `None` if they cannot be looked up.
+async fn members(config: &Resolved) -> Option<Vec<SocketAddr>> {
+    let mut names = config.join.names();
+    names.extend(config.auto_config.introduction.iter().flat_map(|introduction| introduction.servers.clone()));
+    if names.is_empty() {
+        return Some(remembered_members(config));
+    }
+    let facts = Arc::new(Facts::new(Uuid::nil(), config.clone()));
+    join::resolve_configured(&names, &facts, &MdnsDiscovery::default()).await.ok()
+}
+
+fn remembered_members(config: &Resolved) -> Vec<SocketAddr> {
+    config.data_dir.as_deref().map(crate::storage::peers::addresses).unwrap_or_default()
+}
+
+/// The addresses of this machine from which its routes lead to the members that it will join. Blocks while their names
+/// are looked up, and sends them nothing.
+pub fn towards_members(config: &Resolved) -> BTreeSet<IpAddr> {
+    lictor_pki::install_provider();
+    // On another thread, since the caller may be inside a runtime.
+    let look_up = || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+        let found = runtime.block_on(members(config));
+        runtime.shutdown_background();
+        found
+    };
+    let found = std::thread::scope(|scope| scope.spawn(look_up).join().ok().flatten());
+    let source = |member| Some(dial::udp(member).ok()?.local_addr().ok()?.ip());
+    found.unwrap_or_else(|| remembered_members(config)).into_iter().filter_map(source).collect()
 }

@@ -1,6 +1,6 @@
 //! Assembles an agent, in the order in which its parts need each other, and stops it.
 
-pub(crate) mod address;
+pub mod address;
 mod error;
 mod identity;
 mod listeners;
