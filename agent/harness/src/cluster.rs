@@ -247,6 +247,11 @@ impl Agent {
         name.clone_into(&mut self.name);
     }
 
+    /// Leaves the node's name to its configuration.
+    pub fn omit_name(&mut self) {
+        self.args.retain(|arg| !arg.starts_with("-node="));
+    }
+
     fn replace_argument(&mut self, old: &str, new: &str) {
         self.args.iter_mut().filter(|arg| *arg == old).for_each(|arg| new.clone_into(arg));
     }

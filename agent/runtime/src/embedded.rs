@@ -1,15 +1,18 @@
 //! An agent inside another command. It has its own threads, handles no signals, and prints nothing.
 
 use crate::assemble::{STOP_TIMEOUT, StartError};
+use crate::driver::dispatch::Dispatcher;
 use crate::lifecycle::{FLUSH_DELAY, ManagedAgent, Wakeup, new_runtime};
 use crate::os::{clock, service_manager};
 use crate::reload::ConfigSource;
 use crate::telemetry::log::LogHandle;
 use lictor_api::call::AgentAction;
+use lictor_catalog::model::Secret;
 use lictor_config::Resolved;
 use lictor_core::effect::{Answer, ExitReason};
 use std::io;
 use std::process::ExitCode;
+use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
@@ -17,10 +20,9 @@ use tokio::sync::{oneshot, watch};
 /// Shorter than an agent's own limit, since a container runtime allows little time for a stop.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(3);
 
-#[derive(Clone, Debug, PartialEq, Eq)]
 enum State {
     Starting,
-    Running,
+    Running(Weak<Dispatcher>),
     Stopped(String),
 }
 
@@ -59,7 +61,18 @@ impl EmbeddedAgent {
 
     /// Waits until the agent has opened its ports, and returns whether it still runs.
     pub async fn is_running(&self) -> bool {
-        self.state.clone().wait_for(|state| *state != State::Starting).await.is_ok_and(|state| *state == State::Running)
+        let mut receiver = self.state.clone();
+        let state = receiver.wait_for(|state| !matches!(state, State::Starting)).await;
+        matches!(state.as_deref(), Ok(State::Running(_)))
+    }
+
+    /// The token for the services of an invited agent without a default token. It changes when the agent enrols again.
+    pub fn service_token(&self) -> Option<Secret> {
+        let State::Running(dispatcher) = &*self.state.borrow() else { return None };
+        let dispatcher = dispatcher.upgrade()?;
+        let tokens = dispatcher.speakers.tokens();
+        let is_invited = dispatcher.handle.facts.config.auto_config.introduction.is_some();
+        (is_invited && tokens.default.reveal().is_empty()).then_some(tokens.files)
     }
 
     /// Waits until the agent stops by itself, and returns the reason.
@@ -90,7 +103,7 @@ async fn run(
         started = start => started?,
         _ = &mut stop_requested => return Ok(None),
     };
-    state_sender.send_replace(State::Running);
+    state_sender.send_replace(State::Running(Arc::downgrade(&agent.running.live.dispatcher)));
     let exit_reason = match agent.run_until(stop_requested).await {
         Wakeup::External(_) => {
             let answer =

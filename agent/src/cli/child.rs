@@ -47,6 +47,7 @@ impl Program {
         let mut command = self.command();
         if self.in_agent {
             process::hide_manager(&mut command);
+            lictor_runtime::os::hide_invitation(&mut command);
         }
         command.envs(variables.iter().copied());
         match input {

@@ -45,6 +45,7 @@ mod gossip_trust;
 mod health;
 mod host;
 mod inputs;
+mod invitations;
 mod json_log;
 mod kubernetes;
 mod large;

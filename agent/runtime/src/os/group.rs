@@ -14,6 +14,7 @@ pub(crate) struct Group {
 impl Group {
     pub(crate) fn spawn(mut command: Command) -> io::Result<Self> {
         hide_manager(&mut command);
+        super::hide_invitation(&mut command);
         command.kill_on_drop(true);
         Ok(Self { leader: Process::spawn(command, true)?, needs_kill: true })
     }

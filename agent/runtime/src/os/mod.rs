@@ -33,3 +33,11 @@ pub(crate) mod throttle;
 pub(crate) mod unix_socket;
 #[cfg(unix)]
 pub mod watchdog;
+
+/// The variable from which commands read an invitation.
+pub const INVITATION_VARIABLE: &str = "LICTOR_INVITATION";
+
+/// Keeps an invitation in this process's environment from a child, which could enrol further machines with it.
+pub fn hide_invitation(command: &mut tokio::process::Command) {
+    command.env_remove(INVITATION_VARIABLE).env_remove("LICTOR_SIDECAR_INVITATION");
+}

@@ -58,6 +58,7 @@ impl Program {
         let failed = |source| Error::Program { program: self.name.clone(), source };
         let command = exec::supervised(self.open_files, &self.name, &self.arguments).map_err(failed)?;
         let mut command = tokio::process::Command::from(command);
+        lictor_runtime::os::hide_invitation(&mut command);
         command.envs(variables.iter().cloned());
         #[cfg(target_os = "linux")]
         if let Some(relay) = &self.relay {

@@ -248,6 +248,10 @@ impl Client {
         ClientError::Decode { address: self.options.address(), cause: error.to_string() }
     }
 
+    pub(crate) fn ca_files(&self) -> &[std::path::PathBuf] {
+        self.options.ca_files()
+    }
+
     /// The agent's IP address, if it was given as one.
     pub(crate) fn ip(&self) -> Option<std::net::IpAddr> {
         reqwest::Url::parse(&self.options.base).ok()?.host_str()?.trim_matches(['[', ']']).parse().ok()

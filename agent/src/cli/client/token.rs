@@ -35,12 +35,30 @@ impl Token {
         self.secret.borrow().clone()
     }
 
+    /// Returns whether it has changed.
+    fn replace(&self, secret: &str) -> bool {
+        let has_changed = self.secret.replace(secret.to_owned()) != secret;
+        if has_changed {
+            self.version.update(|version| version + 1);
+            self.changed_at.set(Some(now()));
+            self.changed.notify_waiters();
+        }
+        has_changed
+    }
+
     pub(super) fn is_new(&self) -> bool {
         self.changed_at.get().is_some_and(|at| now().since(at) < 2 * INTERVAL)
     }
 }
 
 impl Client {
+    /// Uses this token from now on, unless the options name one.
+    pub(crate) fn set_default_token(&self, secret: &str) {
+        if self.options.lacks_token() && self.options.token_file.is_none() {
+            self.token.replace(secret);
+        }
+    }
+
     /// Blocking queries would not notice a new token by themselves.
     pub(super) async fn poll_token_file(&self) -> Infallible {
         while self.options.token_file.is_some() {
@@ -84,11 +102,8 @@ impl Client {
             return Err(ClientError::Option { option: "-token-file", problem });
         };
         // A concurrent request may have been faster.
-        if self.token.secret.replace(secret.clone()) != secret {
+        if self.token.replace(&secret) {
             tracing::info!("the token file has a new token");
-            self.token.version.update(|version| version + 1);
-            self.token.changed_at.set(Some(now()));
-            self.token.changed.notify_waiters();
         }
         Ok(())
     }

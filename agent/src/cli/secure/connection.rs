@@ -7,8 +7,10 @@ use crate::cli::args::flag_value;
 use crate::cli::client::{Client, Options};
 use crate::cli::verb::{CommandError, Environment};
 use clap::ArgMatches;
+use clap::parser::ValueSource;
 use lictor_client::{Agent as _, Request};
 use serde_json::Value;
+use std::path::Path;
 use std::time::Duration;
 use tokio::time::timeout;
 
@@ -64,6 +66,23 @@ fn flag(matches: &ArgMatches, name: &str) -> Option<String> {
 
 fn variable(environment: &Environment, name: &str) -> Option<String> {
     (environment.env)(name).filter(|value| !value.is_empty())
+}
+
+/// Whether `-folder` is given, or its default exists.
+pub(super) fn has_folder(matches: &ArgMatches) -> bool {
+    matches.value_source("folder") != Some(ValueSource::DefaultValue)
+        || flag_value(matches, "folder").is_some_and(|path| Path::new(&path).exists())
+}
+
+/// A client of an agent in the selected datacenter, with or without a folder, and the name of that datacenter.
+pub(super) fn open(matches: &ArgMatches, environment: &Environment) -> Result<(Client, String), CommandError> {
+    let client = if has_folder(matches) {
+        connect(matches, environment, &selected(matches, environment)?)?
+    } else {
+        environment.client(matches)?
+    };
+    let datacenter = datacenter(&client, flag_value(matches, "datacenter").as_deref())?;
+    Ok((client, datacenter))
 }
 
 /// A client of the first server in the folder that responds, unless flags or the environment name an agent.

@@ -2,13 +2,13 @@
 //!
 //! The names of a secondary datacenter's files begin with its own: `dc2-server1`, `operator/dc2-cluster.json`.
 
-use super::ISSUER;
 use super::address::Address;
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
 use crate::cli::args::{required, text};
 use crate::cli::tls::{authority_files, now, refused};
 use crate::cli::verb::CommandError;
 use clap::{Arg, ArgMatches};
+use lictor_api::acl::invitation::ISSUER;
 use lictor_api::ca::agents::{self, CertificateOptions, PemPair};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

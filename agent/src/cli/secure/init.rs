@@ -3,7 +3,7 @@
 use super::address::Address;
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
 use super::folder::{Cluster, Folder, INVITATION_KEY, MANAGEMENT_TOKEN, SERVER_DAYS};
-use super::{HTTPS_PORT, ISSUER, addresses, no_randomness, quoted, random, random_uuid, secret, server_steps};
+use super::{HTTPS_PORT, addresses, no_randomness, quoted, random, random_uuid, secret, server_steps};
 use crate::cli::args::{flag_value, required, text, texts};
 use crate::cli::os::{PACKAGE_DATA_DIR, server_path};
 use crate::cli::tls::{create, now, refused};
@@ -11,6 +11,7 @@ use crate::cli::verb::{CommandError, Environment, Output};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{ArgMatches, Command};
+use lictor_api::acl::invitation::ISSUER;
 use lictor_api::acl::jwt;
 use lictor_api::ca::agents::{self, CaOptions};
 use serde_json::{Value, json};

@@ -9,6 +9,9 @@ mod folder;
 pub(super) mod init;
 pub(super) mod install;
 pub(super) mod invitation;
+pub(super) mod invitations;
+pub(super) mod join;
+pub(super) mod join_token;
 mod primary;
 pub(super) mod renew;
 pub(super) mod revoke;
@@ -20,10 +23,10 @@ use super::verb::CommandError;
 use address::Address;
 use clap::{Arg, ArgMatches};
 use ring::rand::{SecureRandom as _, SystemRandom};
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
 use std::path::{Path, PathBuf};
 
-/// Issuer of invitations, and their audience in the primary datacenter.
-const ISSUER: &str = "lictor";
 const HTTPS_PORT: u16 = 8501;
 
 /// The values of `-server`.
@@ -74,6 +77,10 @@ fn config_dir_flag() -> Arg {
 
 fn config_dir(matches: &ArgMatches) -> Result<PathBuf, CommandError> {
     flag_value(matches, "folder").map_or_else(os::fs::new_config_dir, |path| files::absolute(&path))
+}
+
+fn certificates(pem: &str) -> Vec<CertificateDer<'static>> {
+    CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect()
 }
 
 fn random<const N: usize>() -> Result<[u8; N], CommandError> {

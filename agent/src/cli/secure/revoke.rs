@@ -1,12 +1,14 @@
-//! `secure revoke`: withdraws the access of an invited machine. Its certificate is bound to its agent token.
+//! `secure revoke`: withdraws the access of an invitation or an invited machine, whose certificate is bound to its agent token.
 
+use super::invitations::{self, Enrolments};
 use super::{connection, folder};
-use crate::cli::args::flag_value;
+use crate::cli::args::{flag_value, is_on, text};
 use crate::cli::client::{self, Client};
 use crate::cli::verb::{CommandError, Environment, Output};
-use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 use lictor_api::http::wire::read_rfc3339;
+use lictor_catalog::enrolment::InvitationStatus;
+use lictor_catalog::model::folded;
 use lictor_client::Request;
 use lictor_config::flags::switch;
 use lictor_dispatch::authorize::DNS_TOKEN;
@@ -15,7 +17,6 @@ use lictor_gossip::MemberStatus;
 use lictor_runtime::os::clock;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::Path;
 
 /// How long a machine may take from its enrolment to its join.
 const JOIN_TIME_MS: u64 = 60_000;
@@ -30,41 +31,91 @@ const SHARED_DNS_TOKEN: &str = "\
 
 pub(crate) fn arguments(command: Command) -> Command {
     let node = Arg::new("node").value_name("NODE").help("Name of the client agent");
-    let gone = switch("gone", "Instead of one node: all invited machines that neither the catalog nor gossip knows");
-    let dry_run = switch("dry-run", "With -gone: only list them");
-    client::options(command.args([node, gone, dry_run, folder::datacenter_flag(), folder::flag()])).after_help(
+    let command = command.args([
+        node,
+        switch("gone", "Instead of one node: all machines outside groups that neither the catalog nor gossip knows"),
+        switch("dry-run", "With -gone: only list them"),
+        text("invitation", "ID", "Instead of one node: let no further machine use this invitation"),
+        switch("machines", "With -invitation: also delete the tokens and nodes of its machines"),
+        folder::datacenter_flag(),
+        folder::flag(),
+    ]);
+    client::options(command).after_help(
         "Deletes the node's tokens, which invalidates its certificate, and removes it from the cluster. If the folder exists, \
          its servers, CA and management token are the defaults of the HTTP API options.",
     )
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    let gone = matches.get_one::<bool>("gone") == Some(&true);
-    let dry_run = matches.get_one::<bool>("dry-run") == Some(&true);
-    if gone && flag_value(matches, "node").is_none() {
-        let (client, datacenter) = connect(matches, environment)?;
-        return revoke_gone(&client, &datacenter, dry_run);
+    let [gone, dry_run, machines] = ["gone", "dry-run", "machines"].map(|name| is_on(matches, name));
+    // Only an agent in the node's datacenter can remove a member.
+    let connect = || connection::open(matches, environment);
+    match (flag_value(matches, "node"), flag_value(matches, "invitation"), gone) {
+        (Some(node), None, false) if !dry_run && !machines => {
+            let (client, datacenter) = connect()?;
+            revoke_node(&client, &datacenter, &node)
+        }
+        (None, Some(id), false) if !dry_run => revoke_invitation(&connect()?.0, &id, machines),
+        (None, None, true) if !machines => {
+            let (client, datacenter) = connect()?;
+            revoke_gone(&client, &datacenter, dry_run)
+        }
+        (None, None, false) if !dry_run && !machines => {
+            Err(CommandError::Usage("Name the node: lictor secure revoke NODE".to_owned()))
+        }
+        _ => Err(CommandError::Usage(
+            "Give either a node, or -gone with or without -dry-run, or -invitation with or without -machines"
+                .to_owned(),
+        )),
     }
-    if gone || dry_run {
-        return Err(CommandError::Usage("Give either a node, or -gone with or without -dry-run".to_owned()));
+}
+
+fn revoke_invitation(client: &Client, id: &str, machines: bool) -> Result<Output, CommandError> {
+    let found = invitations::list(client)?.into_iter().find(|invitation| id.parse() == Ok(invitation.id));
+    // Not quoted, since it may be the invitation itself.
+    let unknown = "-invitation names no stored invitation: give an ID from lictor secure invitations";
+    let invitation = found.ok_or_else(|| CommandError::Refused(unknown.to_owned()))?;
+    invitations::revoke(client, &invitation, machines)?;
+    let consequence = match invitation.machines {
+        0 => String::new(),
+        count if machines => format!(
+            "==> Deleted the tokens and nodes of its {count} machine(s). Those with another valid invitation enrol again\n\
+             ==> They still know the gossip key: cut them off the network, then replace the key with lictor keyring\n"
+        ),
+        count => format!("==> Its {count} machine(s) keep their access. To end that, repeat this with -machines\n"),
+    };
+    Ok(Output::text(format!("==> Revoked the invitation {id}\n{consequence}")))
+}
+
+fn revoke_node(client: &Client, datacenter: &str, node: &str) -> Result<Output, CommandError> {
+    let enrolments = Enrolments::read(client)?;
+    let mut report = String::new();
+    // Before the tokens are listed, so that no enrolment adds to them.
+    for invitation in &enrolments.invitations {
+        if invitation.status == InvitationStatus::Valid.name() && folded(&invitation.node) == folded(node) {
+            invitations::revoke(client, invitation, false)?;
+            report += &format!("==> Revoked its unused invitation {}\n", invitation.id);
+        }
     }
-    let node = flag_value(matches, "node")
-        .ok_or_else(|| CommandError::Usage("Name the node: lictor secure revoke NODE".to_owned()))?;
-    let (client, datacenter) = connect(matches, environment)?;
+    let machine = enrolments.machines.iter().find(|machine| folded(&machine.node) == folded(node));
     let mut tokens: Vec<Value> =
         client.get("/v1/acl/tokens", &[]).map_err(CommandError::context("Error listing tokens"))?;
-    tokens.retain(|token| !is_foreign(token, &datacenter));
-    let described = |kind: &str| -> Vec<&Value> {
-        let description = format!("{kind} {node:?}");
-        tokens.iter().filter(|token| is(&token["Description"], &description)).collect()
-    };
-    let agent_tokens = described(AGENT_TOKEN);
-    let dns_tokens = described(DNS_TOKEN);
-    let registration: Value = client.get(&format!("/v1/catalog/node/{}", client::escape(&node)), &[])?;
+    tokens.retain(|token| !is_foreign(token, datacenter));
+    let is_described = |token: &Value, kind: &str| is(&token["Description"], &format!("{kind} {node:?}"));
+    // An operator may have edited the description.
+    let stored = machine.and_then(|machine| machine.accessors.first()).map(ToString::to_string);
+    let is_stored = |token: &Value| stored.as_deref() == Some(accessor(token));
+    let agent_tokens: Vec<_> =
+        tokens.iter().filter(|token| is_described(token, AGENT_TOKEN) || is_stored(token)).collect();
+    let dns_tokens: Vec<_> = tokens.iter().filter(|token| is_described(token, DNS_TOKEN)).collect();
+    let registration: Value = client.get(&format!("/v1/catalog/node/{}", client::escape(node)), &[])?;
     let members: Vec<Value> = client.get("/v1/agent/members", &[])?;
-    let member = members.iter().find(|member| is(&member["Name"], &node));
+    let member = members.iter().find(|member| is(&member["Name"], node));
     if agent_tokens.is_empty() && dns_tokens.is_empty() {
         if registration.is_null() && member.is_none() {
+            if !report.is_empty() {
+                return Ok(Output::text(report));
+            }
             return Err(CommandError::Refused(format!(
                 "no node, member or token is named {node:?}: see lictor members"
             )));
@@ -77,22 +128,27 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
 
     // Tokens first, so that the agent cannot register again.
-    let mut report = String::new();
     for token in agent_tokens.iter().chain(&dns_tokens) {
-        delete(&client, token)?;
+        delete(client, token)?;
         report += &format!("==> Deleted token {}\n", accessor(token));
     }
-    if agent_tokens.is_empty() {
+    if agent_tokens.is_empty() && machine.is_none() {
         report += "==> It has no token from an invitation: if you gave it one by hand, delete that\n";
     }
-    report += &remove(&client, &node, member)?;
+    report += &remove(client, node, member)?;
     for token in tokens.iter().filter(|token| !agent_tokens.contains(token)) {
-        if token["NodeIdentities"].as_array().into_iter().flatten().any(|identity| is(&identity["NodeName"], &node)) {
+        if token["NodeIdentities"].as_array().into_iter().flatten().any(|identity| is(&identity["NodeName"], node)) {
             report += &format!("==> Token {} also has its node identity, and was not deleted\n", accessor(token));
         }
     }
     report += REMAINING;
-    if dns_tokens.len() < agent_tokens.len() {
+    if let Some(invitation) = machine.and_then(|machine| enrolments.group_of(machine)) {
+        report += &format!(
+            "==> It has the invitation of group {}. If it was stolen, give the group a new one, and run: lictor secure revoke -invitation={} -machines\n",
+            invitation.group, invitation.id
+        );
+    }
+    if machine.is_none() && dns_tokens.len() < agent_tokens.len() {
         report += SHARED_DNS_TOKEN;
     }
     Ok(Output::text(report))
@@ -100,13 +156,20 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 
 fn delete(client: &Client, token: &Value) -> Result<(), CommandError> {
     let path = format!("/v1/acl/token/{}", accessor(token));
-    client.send_ok(Request::delete(&path)).map(drop).map_err(CommandError::context("Error deleting a token"))
+    match client.send_ok(Request::delete(&path)) {
+        // The servers delete a stored machine's other tokens with its agent token.
+        Err(error) if !error.is_not_found() => Err(CommandError::context("Error deleting a token")(error)),
+        _ => Ok(()),
+    }
 }
 
 fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Output, CommandError> {
     let tokens: Vec<Value> =
         client.get("/v1/acl/tokens", &[]).map_err(CommandError::context("Error listing tokens"))?;
-    let mut present = BTreeSet::new();
+    // A group's machines are forgotten by the servers, and may return.
+    let enrolments = Enrolments::read(client)?;
+    let in_groups = enrolments.machines.iter().filter(|machine| enrolments.group_of(machine).is_some());
+    let mut present: BTreeSet<_> = in_groups.map(|machine| format!("{:?}", machine.node)).collect();
     for (path, field) in [("/v1/catalog/nodes", "Node"), ("/v1/agent/members", "Name")] {
         let response = client.send_ok(Request::get(path).query("consistent", ""))?;
         if response.is_filtered() {
@@ -183,18 +246,6 @@ fn is(value: &Value, text: &str) -> bool {
 
 fn accessor(token: &Value) -> &str {
     token["AccessorID"].as_str().unwrap_or_default()
-}
-
-/// A client in the node's datacenter, because only its agents can remove a member, and the name of that datacenter.
-fn connect(matches: &ArgMatches, environment: &Environment) -> Result<(Client, String), CommandError> {
-    let exists = flag_value(matches, "folder").is_some_and(|path| Path::new(&path).exists());
-    let client = if !exists && matches.value_source("folder") == Some(ValueSource::DefaultValue) {
-        environment.client(matches)?
-    } else {
-        connection::connect(matches, environment, &connection::selected(matches, environment)?)?
-    };
-    let datacenter = connection::datacenter(&client, flag_value(matches, "datacenter").as_deref())?;
-    Ok((client, datacenter))
 }
 
 /// Whether it is a global token for nodes of other datacenters only, which may have a node of the same name.

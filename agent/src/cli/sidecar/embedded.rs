@@ -12,6 +12,7 @@ use lictor_base::os;
 use lictor_config::{Resolved, Sources, flags};
 use lictor_runtime::banner::own_address;
 use lictor_runtime::embedded::EmbeddedAgent;
+use lictor_runtime::os::INVITATION_VARIABLE;
 use lictor_runtime::storage::datadir::random_uuid;
 use lictor_runtime::telemetry::log::LogHandle;
 use std::path::{Path, PathBuf};
@@ -27,7 +28,11 @@ fn agent_flags() -> Command {
 
 pub(super) fn arguments(command: Command) -> Command {
     let join = "Run a client agent in this process, and join this member (repeatable). All flags of lictor agent apply";
-    let invitation = text("invitation", "TEXT", "As -join, with an invitation from secure join-token; needs -data-dir");
+    let invitation = text(
+        "invitation",
+        "TEXT",
+        "As -join, with an invitation from secure join-token; one for a node needs -data-dir [env: LICTOR_INVITATION]",
+    );
     let mut command = command.next_help_heading("Embedded agent").arg(invitation);
     // The sidecar has these already.
     for flag in agent_flags()
@@ -47,8 +52,13 @@ pub(super) fn arguments(command: Command) -> Command {
 
 pub(super) fn is_requested(flags: &Flags<'_>) -> bool {
     let is_given = |flag| flags.matches.contains_id(flag);
-    ["join", "invitation"].into_iter().any(|flag| flags.one(flag).is_some())
+    flags.one("join").is_some()
+        || invitation(flags).is_some()
         || ["retry-join", "config-dir", "config-file"].into_iter().any(is_given)
+}
+
+fn invitation(flags: &Flags<'_>) -> Option<String> {
+    flags.one("invitation").or_else(|| (flags.env)(INVITATION_VARIABLE).filter(|text| !text.is_empty()))
 }
 
 pub(super) struct AgentConfig {
@@ -85,11 +95,12 @@ impl AgentConfig {
         if !members.is_empty() && !is_given("join") {
             args.fragments.push(format!("retry_join = {}", serde_json::Value::from(members)));
         }
-        if let Some(invitation) = flags.one("invitation") {
-            args.paths.insert(0, accept(&invitation, flags)?);
-        }
-        let data_dir = if args.paths.is_empty() && !is_given("data-dir") { Some(TemporaryDir::new()?) } else { None };
-        if let Some(TemporaryDir(path)) = &data_dir {
+        let invitation = invitation(flags).map(|text| Invitation::decode(&text)).transpose()?;
+        let is_temporary = !is_given("data-dir") && (args.paths.is_empty() || invitation.is_some());
+        let data_dir = is_temporary.then(TemporaryDir::new).transpose()?;
+        if let Some(invitation) = &invitation {
+            args.paths.insert(0, accept(invitation, flags, data_dir.as_ref())?);
+        } else if let Some(TemporaryDir(path)) = &data_dir {
             args.fragments.insert(0, format!("data_dir = {}", serde_json::Value::from(path.to_string_lossy())));
         }
         let (sources, resolved) = agent::load(args)?;
@@ -116,13 +127,21 @@ impl AgentConfig {
 }
 
 /// Writes the invited agent's configuration into its data directory, and returns where it is.
-fn accept(invitation: &str, flags: &Flags<'_>) -> Result<PathBuf, CommandError> {
-    let invitation = Invitation::decode(invitation)?;
-    let remedy = "-invitation needs -data-dir: an invitation works once, and the agent keeps its identity there";
-    let data_dir = flags.matches.get_one::<String>("data-dir").ok_or_else(|| CommandError::Usage(remedy.to_owned()))?;
-    let path = std::path::absolute(Path::new(data_dir).join("invitation"));
-    let path = path.map_err(|error| usage("data-dir", data_dir, cause(&error)))?;
-    invitation.write(&path)?;
+fn accept(
+    invitation: &Invitation,
+    flags: &Flags<'_>,
+    temporary: Option<&TemporaryDir>,
+) -> Result<PathBuf, CommandError> {
+    let remedy =
+        "-invitation needs -data-dir: an invitation for one node works once, and the agent keeps its identity there";
+    let data_dir = match (flags.matches.get_one::<String>("data-dir"), temporary) {
+        (Some(path), _) => Path::new(path),
+        (None, Some(TemporaryDir(path))) if invitation.is_for_group() => path,
+        (None, _) => return Err(CommandError::Usage(remedy.to_owned())),
+    };
+    let path = std::path::absolute(data_dir.join("invitation"));
+    let path = path.map_err(|error| usage("data-dir", &data_dir.to_string_lossy(), cause(&error)))?;
+    invitation.write(&path, data_dir)?;
     Ok(path)
 }
 

@@ -69,6 +69,9 @@ impl Agent for AgentClient<'_> {
         {
             return Err(ClientError::Unavailable("the embedded agent does not run".to_owned()));
         }
+        if let Some(token) = self.embedded.and_then(EmbeddedAgent::service_token) {
+            self.client.set_default_token(token.reveal());
+        }
         self.client.send(request).await
     }
 

@@ -1,0 +1,78 @@
+//! `secure invitations`, and the requests about stored invitations that other commands share.
+
+use super::{connection, folder};
+use crate::cli::client::{self, Client, ClientError};
+use crate::cli::format::{self, Format};
+use crate::cli::table;
+use crate::cli::verb::{CommandError, Environment, Output};
+use clap::{ArgMatches, Command};
+use lictor_api::http::wire::enrolment::{WireInvitation, WireMachine};
+use lictor_client::Request;
+
+pub(super) const PATH: &str = "/v1/acl/invitation";
+const LIST: &str = "/v1/acl/invitations";
+const LIST_FAILED: &str = "Error listing invitations";
+const EARLIER_RELEASE: &str = "The agent or its leader runs a release without stored invitations: upgrade it and all \
+                               servers, and then run `lictor operator upgrade finish`";
+
+pub(crate) fn arguments(command: Command) -> Command {
+    client::options(command.args([format::flag(), folder::datacenter_flag(), folder::flag()])).after_help(
+        "An invitation that has ended is listed as long as it has machines. Those that the folder has signed are not listed.",
+    )
+}
+
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let format = Format::read(matches)?;
+    let (client, _) = connection::open(matches, environment)?;
+    let invitations = list(&client)?;
+    Ok(match format {
+        Format::Json => format::json(&invitations),
+        Format::Pretty if invitations.is_empty() => Output::stderr_line("No invitations are stored", 0),
+        Format::Pretty => {
+            let heads = ["ID", "For", "Services", "Status", "Machines", "Created", "Expires"];
+            Output::table(table::render(&heads, &Vec::from_iter(invitations.into_iter().map(row)), environment.bold))
+        }
+    })
+}
+
+fn row(invitation: WireInvitation) -> Vec<String> {
+    let WireInvitation { id, group, node, services, status, machines, create_time, expiration_time } = invitation;
+    let invitee = if group.is_empty() { format!("node {node}") } else { format!("group {group}") };
+    let services = if services.is_empty() { "-".to_owned() } else { services.join(",") };
+    let expiry = expiration_time.unwrap_or_else(|| "never".to_owned());
+    vec![id.to_string(), invitee, services, status, machines.to_string(), create_time, expiry]
+}
+
+/// As [`CommandError::context`], for a route that earlier releases lack.
+pub(super) fn context(context: &'static str) -> impl FnOnce(ClientError) -> CommandError {
+    move |error| CommandError::context(if error.is_not_found() { EARLIER_RELEASE } else { context })(error)
+}
+
+pub(super) fn list(client: &Client) -> Result<Vec<WireInvitation>, CommandError> {
+    client.get(LIST, &[]).map_err(context(LIST_FAILED))
+}
+
+pub(super) fn revoke(client: &Client, invitation: &WireInvitation, machines: bool) -> Result<(), CommandError> {
+    let request = Request::delete(&format!("{PATH}/{}", invitation.id)).query("machines", machines.to_string());
+    client.send_ok(request).map(drop).map_err(CommandError::context("Error revoking an invitation"))
+}
+
+/// The stored invitations and their machines.
+pub(super) struct Enrolments {
+    pub(super) invitations: Vec<WireInvitation>,
+    pub(super) machines: Vec<WireMachine>,
+}
+
+impl Enrolments {
+    /// An earlier release has none.
+    pub(super) fn read(client: &Client) -> Result<Self, CommandError> {
+        let machines = client.find("/v1/acl/machines", &[]).map_err(CommandError::context(LIST_FAILED))?;
+        let invitations = client.find(LIST, &[]).map_err(CommandError::context(LIST_FAILED))?;
+        Ok(Self { invitations: invitations.unwrap_or_default(), machines: machines.unwrap_or_default() })
+    }
+
+    /// The machine's invitation, if that is for a group.
+    pub(super) fn group_of(&self, machine: &WireMachine) -> Option<&WireInvitation> {
+        self.invitations.iter().find(|invitation| invitation.id == machine.invitation && !invitation.group.is_empty())
+    }
+}

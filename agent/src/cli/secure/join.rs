@@ -1,0 +1,107 @@
+//! `secure join`: puts an invitation into the configuration of a client agent.
+
+use super::files::{self, CA, CONFIG, PRIVATE, PUBLIC};
+use super::init::merge;
+use super::invitation::Invitation;
+use super::{certificates, config_dir, config_dir_flag, start_command};
+use crate::cli::args::{flag_value, is_on, required, text};
+use crate::cli::os;
+use crate::cli::verb::{CommandError, Environment, Output};
+use clap::{ArgMatches, Command};
+use lictor_api::acl::invitation::InvitationKind;
+use lictor_config::flags::switch;
+use lictor_runtime::os::INVITATION_VARIABLE;
+use serde_json::{Value, json};
+use std::path::Path;
+
+const IMAGE_WARNING: &str =
+    "==> For an image, leave the agent's data directory empty: copies of one count as one machine\n";
+
+pub(crate) fn arguments(command: Command) -> Command {
+    let invitation = text("invitation", "TEXT", "Invitation printed by secure join-token [env: LICTOR_INVITATION]");
+    let replace = switch("replace", "Also replace an invitation for another node, group or cluster");
+    command.args([invitation, replace, config_dir_flag()]).after_help(
+        "Writes the configuration of a client agent, which gets its certificate, key and tokens at its first start. An \
+         agent that has enrolled uses a new invitation only if the servers refuse its token, or if its name changes.",
+    )
+}
+
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let text = flag_value(matches, "invitation").or_else(|| (environment.env)(INVITATION_VARIABLE));
+    let invitation = Invitation::decode(&text.map_or_else(|| required(matches, "invitation"), Ok)?)?;
+    let dir = config_dir(matches)?;
+    if dir.join(CONFIG).exists() {
+        return update(&invitation, &dir, is_on(matches, "replace"));
+    }
+    if dir.join(CA).exists() && !trusts(&dir, &invitation) && !is_on(matches, "replace") {
+        return Err(conflict(&dir.join(CA), "CA"));
+    }
+    invitation.write(&dir, &os::fs::data_dir())?;
+    let warning = if invitation.is_for_group() { IMAGE_WARNING } else { "" };
+    Ok(Output::text(format!("==> Start the agent: {}\n{warning}", start_command(&dir))))
+}
+
+/// Replaces an earlier invitation, and keeps all other settings.
+fn update(invitation: &Invitation, dir: &Path, may_differ: bool) -> Result<Output, CommandError> {
+    let path = dir.join(CONFIG);
+    let old: Value = serde_json::from_str(&files::read(&path)?).unwrap_or_default();
+    if !old["auto_config"]["intro_token"].is_string() {
+        return Err(CommandError::Refused(format!(
+            "{} already exists, and is not from an invitation. Use another -folder, or remove it if no agent needs it.",
+            path.display()
+        )));
+    }
+    let mut new = old.clone();
+    let report = match difference(invitation, &old, dir) {
+        None => {
+            let Invitation { token, cluster, .. } = invitation;
+            merge(&mut new, json!({"auto_config": {"intro_token": token, "server_addresses": cluster.servers}}));
+            if new == old {
+                return Ok(Output::line("==> Nothing has changed: the agent has this invitation already."));
+            }
+            "==> Replaced the invitation. After a restart, the agent uses it if it has no valid token."
+        }
+        Some(_) if may_differ => {
+            if let Some(settings) = new.as_object_mut() {
+                settings.remove("node_name");
+            }
+            merge(&mut new, invitation.settings(dir));
+            files::write(dir, CA, PUBLIC, &invitation.cluster.authority)?;
+            "==> Replaced the invitation. Restart the agent, which then enrols with it."
+        }
+        Some(subject) => return Err(conflict(&path, subject)),
+    };
+    files::write(dir, CONFIG, PRIVATE, &files::json(&new))?;
+    Ok(Output::line(report))
+}
+
+/// What the invitation would change about the agent's identity.
+fn difference(invitation: &Invitation, config: &Value, dir: &Path) -> Option<&'static str> {
+    let is_same_invitee = match &invitation.node {
+        Some(node) => config["node_name"] == *node,
+        None => {
+            config["auto_config"]["intro_token"].as_str().and_then(InvitationKind::of)
+                == InvitationKind::of(&invitation.token)
+        }
+    };
+    if !trusts(dir, invitation) {
+        Some("CA")
+    } else if config["datacenter"] != invitation.cluster.datacenter {
+        Some("datacenter")
+    } else {
+        (!is_same_invitee).then_some("node or group")
+    }
+}
+
+/// While a CA is being replaced, either side may list two.
+fn trusts(dir: &Path, invitation: &Invitation) -> bool {
+    let trusted = certificates(&files::read(&dir.join(CA)).unwrap_or_default());
+    certificates(&invitation.cluster.authority).iter().any(|certificate| trusted.contains(certificate))
+}
+
+fn conflict(path: &Path, subject: &str) -> CommandError {
+    CommandError::Refused(format!(
+        "{} already exists, and is for another {subject}. Use another -folder, or add -replace to change the agent's {subject}.",
+        path.display()
+    ))
+}

@@ -1,0 +1,138 @@
+//! `secure join-token`: signs an invitation with the folder's key, or has the servers store one.
+
+use super::address::Address;
+use super::folder::{self, Cluster, Folder, INVITATION_KEY};
+use super::invitation::Invitation;
+use super::{addresses, certificates, connection, files, invitations, no_randomness, random_uuid};
+use crate::cli::args::{flag_value, flag_values, text, texts};
+use crate::cli::client::{self, Client};
+use crate::cli::tls::now;
+use crate::cli::verb::{CommandError, Environment, Output};
+use clap::{ArgMatches, Command};
+use lictor_api::acl::invitation::ISSUER;
+use lictor_api::acl::jwt;
+use lictor_api::ca::pem;
+use lictor_api::http::acl::invitations::is_plain_name;
+use lictor_api::http::wire::enrolment::NewInvitation;
+use lictor_base::time::{format_duration, parse_duration};
+use lictor_client::Request;
+use serde_json::json;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// How long an invitation for one node is valid by default.
+const NODE_VALIDITY: Duration = Duration::from_secs(3600);
+const SERVER_PORT: u16 = 8300;
+/// An invitation is one argument of a command, and must fit into a cloud's user data.
+const AUTHORITY_MAX: usize = 8 << 10;
+const FIXED_ADDRESSES: &str = "Warning: the invitation has the addresses of the current servers, and fails once all of them \
+                               are replaced. Give a lasting DNS name with -server\n";
+
+pub(crate) fn arguments(command: Command) -> Command {
+    let command = command.args([
+        text("node", "NAME", "Invite one machine under this name"),
+        text("group", "NAME", "Invite any number of machines, which get names that begin with this"),
+        texts("service", "NAME", "A service that the machines may register; once for each"),
+        texts("server", "ADDRESS", "IP address or DNS name by which the machines reach the servers; once for each"),
+        text("valid", "DURATION", "How long the invitation is valid [default: 1h for a node, no limit for a group]"),
+        folder::datacenter_flag(),
+        folder::flag(),
+    ]);
+    client::options(command).after_help(
+        "Prints a command to run on each new machine. The servers store the invitation, which needs acl:write and their \
+         CA. If the folder exists, it provides the defaults of the HTTP API options, and signs an invitation for one node \
+         without -service by itself.",
+    )
+}
+
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let servers = addresses(matches)?;
+    let parse =
+        |valid: String| parse_duration(&valid).map_err(|bad| CommandError::Usage(format!("-valid={valid}: {bad}")));
+    let validity = flag_value(matches, "valid").map(parse).transpose()?;
+    let node = match (flag_value(matches, "node"), flag_value(matches, "group")) {
+        (None, Some(_)) => return store(matches, environment, validity, servers),
+        (Some(node), None) => node,
+        _ => return Err(CommandError::Usage("Give either -node for one machine, or -group for many".to_owned())),
+    };
+    let validity = validity.unwrap_or(NODE_VALIDITY);
+    if !connection::has_folder(matches) || !flag_values(matches, "service").is_empty() {
+        return store(matches, environment, Some(validity), servers);
+    }
+    let folder = connection::selected(matches, environment)?;
+    if folder.operator().join(INVITATION_KEY).exists() {
+        sign(folder, node, validity, servers)
+    } else {
+        store(matches, environment, Some(validity), servers)
+    }
+}
+
+fn sign(folder: Folder, node: String, validity: Duration, mut servers: Vec<Address>) -> Result<Output, CommandError> {
+    let key = folder.operator().join(INVITATION_KEY);
+    let signer = jwt::Signer::read(&files::read(&key)?).ok_or_else(|| files::damaged(&key))?;
+    let issued = now();
+    let claims = json!({
+        "iss": ISSUER, "aud": folder.audience(), "sub": node, "iat": issued, "exp": issued + validity.as_secs(), "jti": random_uuid()?,
+    });
+    let token = signer.sign(&claims).ok_or_else(no_randomness)?;
+    if servers.is_empty() {
+        servers = folder.servers().into_values().collect();
+    }
+    let mut stderr = String::new();
+    if !is_plain_name(&node) {
+        stderr = format!(
+            "Warning: the servers will refuse {node:?}: use letters, digits, dots, - and _. For many machines, use -group\n"
+        );
+    }
+    let invitation =
+        Invitation { node: Some(node), token, cluster: Cluster { servers, secret: None, ..folder.cluster } };
+    Ok(Output { stderr, ..Output::line(invitation.command()) })
+}
+
+fn store(
+    matches: &ArgMatches,
+    environment: &Environment,
+    validity: Option<Duration>,
+    mut servers: Vec<Address>,
+) -> Result<Output, CommandError> {
+    let (client, _) = connection::open(matches, environment)?;
+    let authority = authority(&client)?;
+    let node = flag_value(matches, "node");
+    let definition = json!({
+        "Group": flag_value(matches, "group").unwrap_or_default(), "Node": node.as_deref().unwrap_or_default(),
+        "Services": flag_values(matches, "service"), "ExpirationTTL": validity.map(format_duration).unwrap_or_default(),
+    });
+    let response = client.send_ok(Request::put(invitations::PATH).json(&definition));
+    let created: NewInvitation = response.map_err(invitations::context("Error storing the invitation"))?.json()?;
+    let mut stderr = format!("==> Stored the invitation {}\n", created.id);
+    if servers.is_empty() {
+        servers = created.servers.into_iter().map(without_default_port).collect();
+        if node.is_none() {
+            stderr += FIXED_ADDRESSES;
+        }
+    }
+    let cluster = Cluster { datacenter: created.datacenter, domain: created.domain, servers, authority, secret: None };
+    Ok(Output { stderr, ..Output::line(Invitation { node, token: created.secret, cluster }.command()) })
+}
+
+/// The CAs that the operator trusts. Only the certificates are copied, since their files may also hold a key.
+fn authority(client: &Client) -> Result<String, CommandError> {
+    let mut authority = String::new();
+    for path in client.ca_files() {
+        authority.extend(certificates(&files::read(path)?).iter().map(|certificate| pem::certificate(certificate)));
+    }
+    if authority.is_empty() || authority.len() > AUTHORITY_MAX {
+        return Err(CommandError::Usage(
+            "An invitation needs the servers' CA, and no others: name its file with -ca-file or CONSUL_CACERT"
+                .to_owned(),
+        ));
+    }
+    Ok(authority)
+}
+
+fn without_default_port(server: String) -> Address {
+    match server.parse::<SocketAddr>() {
+        Ok(address) if address.port() == SERVER_PORT => Address::Ip(address.ip()),
+        _ => Address::Name(server),
+    }
+}
