@@ -221,6 +221,8 @@ pub enum EnrolmentCommand {
     },
     /// Removes the machines with these agent tokens, by accessor, unless their nodes have returned.
     Forget(Vec<Uuid>),
+    /// Removes the nodes of former machines, unless these have enrolled again.
+    RemoveNodes(Vec<NodeName>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]

@@ -240,6 +240,7 @@ fn sample() -> Log {
     log.run(EnrolmentCommand::Expire(expired)).unwrap();
     log.revoke(revoked, false);
     log.register(name(2), Status::Passing, "web");
+    log.run(EnrolmentCommand::RemoveNodes(vec![name(2)])).unwrap();
     log.forget(&name(2));
     assert!(log.agent_token(&name(2)).is_some(), "its node is present");
     log

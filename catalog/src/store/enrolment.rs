@@ -145,6 +145,14 @@ impl Store {
                 self.forget_machines(accessors, change);
                 Ok(())
             }
+            EnrolmentCommand::RemoveNodes(nodes) => {
+                for node in nodes {
+                    if self.enrolments().machine(node).is_none() {
+                        self.remove_node(&node.folded(), change);
+                    }
+                }
+                Ok(())
+            }
         };
         result.map_err(Refusal::Enrolment).into()
     }

@@ -5,6 +5,7 @@ mod blocking;
 pub(crate) mod ca;
 pub(crate) mod client;
 mod composite;
+mod invitations;
 pub(crate) mod keys;
 pub mod leaves;
 mod read;

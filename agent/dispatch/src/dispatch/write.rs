@@ -3,15 +3,14 @@
 //! A `Command` has its times and IDs before the leader proposes it, so all servers apply it alike. Once a quorum has it
 //! on disk, it is applied and published in a new view. Only then does the client get its response.
 
+use super::invitations::FollowUp;
 use crate::authorize::{self, Filtered, Grant, execute};
 use crate::forward::{CALL_TIMEOUT, RequestContext, not_applied};
 use crate::host::{Attempt, Host};
 use crate::wan;
 use lictor_api::acl::{self, Caller};
 use lictor_api::call::{AgentAction, Call, Reply, WriteAnswer};
-use lictor_api::http::acl::invitations;
 use lictor_api::http::{self, answer, keyring};
-use lictor_catalog::enrolment::EnrolmentCommand;
 use lictor_catalog::mesh::IntentionChange;
 use lictor_catalog::{Command, MeshCommand, Outcome};
 use lictor_config::facts::Facts;
@@ -93,12 +92,7 @@ pub(super) async fn write<H: Host>(
         intention.id = host.secret().to_string();
     }
     let pretty = http::pretty(host.facts(), request.call);
-    let mut invitation_reply = None;
-    if let Command::Enrolment(EnrolmentCommand::Invite(invitation)) = &mut command {
-        let secret = acl::invitation::generate_secret(invitation, || host.secret());
-        let reply = invitations::created(invitation.id(), &secret, &host.facts().config, &host.view(), pretty);
-        invitation_reply = Some(Box::new(reply));
-    }
+    let follow_up = FollowUp::prepare(host, &mut command);
     // A config entry is needed again after the write, to warn about fields that are not supported.
     let entry =
         if let Command::Mesh(MeshCommand::Put { entry, .. }) = &command { Some(Arc::clone(entry)) } else { None };
@@ -106,13 +100,11 @@ pub(super) async fn write<H: Host>(
     // Boxed, so that it does not make every waiting query larger.
     let answer = match Box::pin(execute(host, command, caller, grant, Some(request.call), request.deadline)).await {
         Ok(outcome) => {
-            if let (Some(reply), Outcome::Done) = (invitation_reply, &*outcome) {
-                return Attempt::Done(*reply);
-            }
-            return Attempt::Done(http::mesh::support::with_warnings(
-                entry.as_deref(),
-                write_response(host, &outcome, response_kind, pretty),
-            ));
+            let reply = write_response(host, &outcome, response_kind, pretty);
+            return Attempt::Done(match follow_up {
+                Some(follow_up) if *outcome == Outcome::Done => Box::pin(follow_up.finish(host, reply, pretty)).await,
+                _ => http::mesh::support::with_warnings(entry.as_deref(), reply),
+            });
         }
         Err(answer) => answer,
     };
