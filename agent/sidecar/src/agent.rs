@@ -8,34 +8,53 @@ use std::time::Duration;
 
 pub(crate) const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
 
-/// Backoff for requests to the agent. An error is logged when it first appears.
-pub(crate) struct Retry {
+/// Logs the error of a repeated request when it first appears, and when it ends.
+pub(crate) struct FailureLog {
     task: String,
-    backoff: Backoff,
     problems: ProblemLog,
 }
 
-impl Retry {
+impl FailureLog {
     pub(crate) fn new(task: String) -> Self {
-        Self { task, backoff: BACKOFF, problems: ProblemLog::default() }
+        Self { task, problems: ProblemLog::default() }
     }
 
-    /// Returns the delay before the next attempt.
-    pub(crate) fn failed(&mut self, error: ClientError) -> Duration {
-        let message = explain(&error);
+    pub(crate) fn failed(&mut self, error: &ClientError) {
+        let message = explain(error);
         if self.problems.set(&message) {
             let note =
                 if error.is_denied() { " (an agent that reaches no server denies valid tokens too)" } else { "" };
             tracing::warn!("{} fails and is retried: {message}{note}", self.task);
         }
+    }
+
+    pub(crate) fn succeeded(&mut self) {
+        if self.problems.clear() {
+            tracing::info!("{} works again", self.task);
+        }
+    }
+}
+
+/// A [`FailureLog`] with a backoff.
+pub(crate) struct Retry {
+    log: FailureLog,
+    backoff: Backoff,
+}
+
+impl Retry {
+    pub(crate) fn new(task: String) -> Self {
+        Self { log: FailureLog::new(task), backoff: BACKOFF }
+    }
+
+    /// Returns the delay before the next attempt.
+    pub(crate) fn failed(&mut self, error: ClientError) -> Duration {
+        self.log.failed(&error);
         self.backoff.delay(&mut Rng::new(clock::now().0))
     }
 
     pub(crate) fn succeeded(&mut self) {
+        self.log.succeeded();
         self.backoff = BACKOFF;
-        if self.problems.clear() {
-            tracing::info!("{} works again", self.task);
-        }
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! `A.B` means the service of that name while it has instances, and otherwise those of `B` with the tag `A`.
 
-use crate::agent::{BACKOFF, Retry};
+use crate::agent::{BACKOFF, FailureLog};
 use crate::balancer::{Address, Instance};
 use crate::definition::SLOW_START_KEY;
 use crate::proxy::names::{Port, RegisteredPorts};
@@ -262,7 +262,7 @@ async fn existence_change(agent: &impl Agent, spec: &UpstreamSpec, did_exist: bo
 }
 
 async fn watch_instances(agent: &impl Agent, upstream: &Upstream, index: u64) {
-    let mut retry = Retry::new(format!("the lookup of {:?}", upstream.spec.to_string()));
+    let mut log = FailureLog::new(format!("the lookup of {:?}", upstream.spec.to_string()));
     let mut watch = Watch::new(agent, WAIT, BACKOFF);
     if index > 0 {
         watch.set_index(Some(index));
@@ -270,7 +270,7 @@ async fn watch_instances(agent: &impl Agent, upstream: &Upstream, index: u64) {
     loop {
         match watch.next(health_query(upstream, upstream.index() == 0), |response| listing(upstream, response)).await {
             Ok(listing) => {
-                retry.succeeded();
+                log.succeeded();
                 let is_emptied = (listing.instances.is_empty() && upstream.size() > 0)
                     || (listing.is_empty() && upstream.has_portless());
                 if !(is_emptied && watch.retry_if_recovering()) {
@@ -284,7 +284,7 @@ async fn watch_instances(agent: &impl Agent, upstream: &Upstream, index: u64) {
                 if error.is_denied() && upstream.name().is_some() && is_token_refused(agent, &upstream.spec).await {
                     upstream.hide();
                 }
-                retry.failed(error);
+                log.failed(&error);
             }
         }
         watch.postpone(QUERY_INTERVAL);

@@ -3,7 +3,7 @@
 #[cfg(test)]
 mod tests;
 
-use crate::agent::Retry;
+use crate::agent::FailureLog;
 use crate::balancer::{Address, Results};
 use crate::proxy::Registry;
 use crate::upstream::Upstream;
@@ -21,7 +21,7 @@ const SERVING_MAX: usize = 3;
 
 /// Never returns. In the mesh, the local service is no upstream.
 pub(crate) async fn send(agent: &impl Agent, registry: &Registry, is_mesh: bool) {
-    let mut retry = Retry::new("the report of failing instances".to_owned());
+    let mut log = FailureLog::new("the report of failing instances".to_owned());
     // By upstream: the tick of its last report, and the summary of that if it was accepted.
     let mut sent = HashMap::new();
     for tick in 1_u64.. {
@@ -41,8 +41,8 @@ pub(crate) async fn send(agent: &impl Agent, registry: &Registry, is_mesh: bool)
             let result = report(agent, upstream, &results).await;
             sent.insert(upstream.spec.clone(), (tick, result.is_ok().then_some(summary)));
             match result {
-                Ok(()) => retry.succeeded(),
-                Err(error) => _ = retry.failed(error),
+                Ok(()) => log.succeeded(),
+                Err(error) => log.failed(&error),
             }
         }
     }

@@ -25,7 +25,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         return Err(CommandError::Usage("At least one address to join must be specified.".to_owned()));
     }
     let wan = matches.get_one::<bool>("wan") == Some(&true);
-    let query: &[(&'static str, String)] = if wan { &[("wan", "1".to_owned())] } else { &[] };
+    let query: &client::Query = if wan { &[("wan", "1".to_owned())] } else { &[] };
     let client = environment.client(matches)?;
     let mut joined = 0;
     let mut output = Output::default();

@@ -87,7 +87,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 pub(super) fn get_from_all<T: DeserializeOwned>(
     client: &Client,
     path: &str,
-    query: &[(&'static str, String)],
+    query: &client::Query,
 ) -> Result<(T, String), ClientError> {
     let response = client.send_ok(Request::get(path).queries(query.to_vec()))?;
     let missing = response.header(MISSING);

@@ -48,7 +48,7 @@ pub(super) fn list<T: Printable + DeserializeOwned>(
     matches: &ArgMatches,
     environment: &Environment,
     path: &str,
-    query: &[(&'static str, String)],
+    query: &client::Query,
     what: &str,
 ) -> Result<Output, CommandError> {
     let show = Printer::read(matches)?;

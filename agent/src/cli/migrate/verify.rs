@@ -350,7 +350,7 @@ fn keys(client: &Client, prefix: &str) -> Result<Vec<Value>, ClientError> {
     Ok(rows)
 }
 
-fn list(client: &Client, path: &str, query: &[(&'static str, String)]) -> Result<Vec<Value>, ClientError> {
+fn list(client: &Client, path: &str, query: &client::Query) -> Result<Vec<Value>, ClientError> {
     Ok(get::<Option<Vec<Value>>>(client, path, query)?.flatten().unwrap_or_default())
 }
 
@@ -358,7 +358,7 @@ fn list(client: &Client, path: &str, query: &[(&'static str, String)]) -> Result
 fn get<T: serde::de::DeserializeOwned>(
     client: &Client,
     path: &str,
-    query: &[(&'static str, String)],
+    query: &client::Query,
 ) -> Result<Option<T>, ClientError> {
     let response = client.send_blocking(Request::get(path).queries(query.to_vec()))?;
     match response.status {
