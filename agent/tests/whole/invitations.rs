@@ -82,15 +82,6 @@ impl Operator {
     async fn status(&self, token: &str, method: &str, path: &str, body: Value) -> u16 {
         self.secure.send_request(&self.secure.servers[0], token, method, path, body).await.0
     }
-
-    fn rotate_gossip_key(&self) {
-        let keys = self.manage("keyring -list");
-        let old = keys.split_whitespace().find(|word| word.ends_with('=')).unwrap();
-        let new = lictor(None, &["keygen"]).1;
-        for (step, key) in [("install", new.trim()), ("use", new.trim()), ("remove", old)] {
-            self.manage(&format!("keyring -{step}={key}"));
-        }
-    }
 }
 
 fn tokens(agent: &Agent) -> Vec<String> {
@@ -158,7 +149,7 @@ async fn a_revoked_machine_returns_only_with_a_later_invitation_also_after_a_new
     let secure = &operator.secure;
     let mut agent = operator.machine(8, &operator.invite("-group=web -service=web").0);
     let name = operator.name_of(&agent).await;
-    operator.rotate_gossip_key();
+    secure.rotate_gossip_key();
     // Neither the certificate nor the command may rely on the description.
     let accessor = operator.get("/v1/acl/machines").await[0]["AccessorIDs"][0].clone();
     let edited =
@@ -174,7 +165,7 @@ async fn a_revoked_machine_returns_only_with_a_later_invitation_also_after_a_new
     assert!(operator.manage(&format!("secure revoke {name}")).contains("-machines"));
     logged(&agent, "was revoked after this invitation").await;
     agent.stop().await;
-    operator.rotate_gossip_key();
+    secure.rotate_gossip_key();
     let (later, id) = operator.invite("-group=web -service=web");
     operator.invite_again(&mut agent, &[&later]);
     assert_eq!(operator.name_of(&agent).await, name);

@@ -3,7 +3,7 @@
 //! Start with [`Secure::new`], add client agents with [`Secure::client`], and give each service its own
 //! [`Secure::service_token`].
 
-use crate::cluster::{Agent, Cluster, LICTOR, send_request, until, write};
+use crate::cluster::{Agent, Cluster, LICTOR, lictor, send_request, until, write};
 use lictor_harness::production::{self, Folder};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -123,6 +123,20 @@ impl Secure {
         self.admin_request("PUT", "/v1/acl/policy", json!({"Name": name, "Rules": rules})).await;
         let token = self.admin_request("PUT", "/v1/acl/token", json!({"Policies": [{"Name": name}]})).await;
         serde_json::from_str::<Value>(&token).unwrap()["SecretID"].as_str().unwrap().to_owned()
+    }
+
+    pub fn rotate_gossip_key(&self) {
+        let keyring = |flag: &str| {
+            let (code, out, err) = lictor(Some(&self.servers[0]), &["keyring", "-token", &self.root, flag]);
+            assert_eq!(code, 0, "{err}");
+            out
+        };
+        let keys = keyring("-list");
+        let old = keys.split_whitespace().find(|word| word.ends_with('=')).unwrap();
+        let new = lictor(None, &["keygen"]).1;
+        for (step, key) in [("install", new.trim()), ("use", new.trim()), ("remove", old)] {
+            keyring(&format!("-{step}={key}"));
+        }
     }
 
     /// A client over TLS that shows this certificate.

@@ -72,6 +72,7 @@ fn the_files_are_valid_and_fit_the_package() {
 #[tokio::test]
 async fn an_added_server_votes_and_reloads_a_renewed_certificate() {
     let mut secure = Secure::new(1).await;
+    secure.rotate_gossip_key();
     succeed(&secure.folder, &["add-server", &format!("-server={}", secure.cluster.ip(2))]);
     let server = secure.agent(2, "server2", &secure.folder.join("server2"), &[]);
     secure.servers.push(server);

@@ -3,7 +3,7 @@
 use super::files::{self, CONFIG, PRIVATE};
 use super::folder::{self, SERVER_DAYS};
 use super::init::machine_settings;
-use super::{addresses, connection, server_steps};
+use super::{addresses, connection, primary, server_steps};
 use crate::cli::args::{flag_value, flag_values, text};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
@@ -33,7 +33,7 @@ pub(crate) fn arguments(command: Command) -> Command {
             folder::flag(),
             text("installed", "PATH", "Where the server will have its files; by default as the other servers"),
         ])
-        .after_help("Copies the gossip key, the agent's tokens and other settings from the first server's agent.json in the folder.")
+        .after_help("Copies the settings of the first server's agent.json in the folder, with the gossip key of a running server if one responds.")
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
@@ -63,6 +63,14 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
     let dir = folder.server_dir(number);
     let mut config = template(&model)?;
+    let rings = connection::probe_any(matches, environment, &folder, &primary::keyring_request());
+    let unconfirmed = match rings.map(|rings| primary::gossip_key(&rings)) {
+        Some(Ok(key)) => {
+            config["encrypt"] = key.into();
+            "the servers' tokens"
+        }
+        _ => "the gossip key or the servers' tokens",
+    };
     let installed = flag_value(matches, "installed").map(PathBuf::from).or_else(|| install_dir(&config, &model));
     let installed = installed.unwrap_or_else(|| dir.clone());
     servers.insert(number, address.clone());
@@ -76,7 +84,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     files::write(&dir, CONFIG, PRIVATE, &files::json(&config))?;
     folder.save()?;
     Ok(Output::text(format!(
-        "==> If the gossip key or the servers' tokens have changed since secure init, update them in {}\n{}",
+        "==> If {unconfirmed} have changed since secure init, update them in {}\n{}",
         dir.join(CONFIG).display(),
         server_steps(address, &dir, &installed)
     )))

@@ -14,9 +14,9 @@ use std::path::Path;
 use std::time::Duration;
 use tokio::time::timeout;
 
-/// How many servers are asked for the primary before the files decide, and how long each may take.
+/// How many servers are asked before the files decide, and how long each may take.
 const SERVERS_MAX: usize = 4;
-const PRIMARY_TIMEOUT: Duration = Duration::from_secs(2);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The datacenter that `-datacenter` names, or else the primary.
 pub(super) fn selected(matches: &ArgMatches, environment: &Environment) -> Result<Folder, CommandError> {
@@ -29,16 +29,7 @@ pub(super) fn primary(matches: &ArgMatches, environment: &Environment) -> Result
     let mut added = Folder::all(matches)?;
     let first = added.remove(0);
     let primary_known_to = |folder: &Folder, server: Address| {
-        // The environment may name an agent of another cluster, which must not get this folder's token.
-        let given =
-            |name: &str| flag(matches, name).filter(|_| name.starts_with("client-") || name.starts_with("token"));
-        let is_credential = |name: &str| name.contains("_CLIENT_") || name.contains("_TOKEN");
-        let env = |name: &str| {
-            variable(environment, name).filter(|_| is_credential(name)).or_else(|| default(folder, &server, name))
-        };
-        let client = Client::new(Options::resolve(&given, false, &env).ok()?).ok()?;
-        let request = async { timeout(PRIMARY_TIMEOUT, client.send(Request::get("/v1/agent/self"))).await };
-        let agent: Value = client.block_on(request).ok()?.ok()?.json().ok()?;
+        let agent = probe(matches, environment, folder, &server, Request::get("/v1/agent/self"))?;
         agent["Config"]["PrimaryDatacenter"].as_str().filter(|_| agent["Config"]["Server"] == true).map(str::to_owned)
     };
     let servers = added.iter().flat_map(|folder| folder.servers().into_values().map(move |server| (folder, server)));
@@ -47,6 +38,38 @@ pub(super) fn primary(matches: &ArgMatches, environment: &Environment) -> Result
         running.clone().or_else(|| folder.setting("/primary_datacenter")).is_some_and(|name| folder.is_of(&name))
     };
     Ok(added.into_iter().find(is_primary).unwrap_or(first))
+}
+
+/// The response of the first of the folder's servers that gives one in time.
+pub(super) fn probe_any(
+    matches: &ArgMatches,
+    environment: &Environment,
+    folder: &Folder,
+    request: &Request,
+) -> Option<Value> {
+    folder
+        .servers()
+        .values()
+        .take(SERVERS_MAX)
+        .find_map(|server| probe(matches, environment, folder, server, request.clone()))
+}
+
+/// A read for a command that also works without a running cluster.
+fn probe(
+    matches: &ArgMatches,
+    environment: &Environment,
+    folder: &Folder,
+    server: &Address,
+    request: Request,
+) -> Option<Value> {
+    // The environment may name an agent of another cluster, which must not get this folder's token.
+    let given = |name: &str| flag(matches, name).filter(|_| name.starts_with("client-") || name.starts_with("token"));
+    let is_credential = |name: &str| name.contains("_CLIENT_") || name.contains("_TOKEN");
+    let env = |name: &str| {
+        variable(environment, name).filter(|_| is_credential(name)).or_else(|| default(folder, server, name))
+    };
+    let client = Client::new(Options::resolve(&given, false, &env).ok()?).ok()?;
+    client.block_on(async { timeout(PROBE_TIMEOUT, client.send(request)).await }).ok()?.ok()?.json().ok()
 }
 
 fn client(

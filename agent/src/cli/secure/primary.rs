@@ -34,7 +34,8 @@ pub(super) fn grant_access(client: &Client, primary: &str, secondary: &str) -> R
         Some(_) => {}
     }
     let join = wan_addresses(client, primary, secondary)?;
-    let gossip_key = gossip_key(client)?;
+    let rings = client.send_ok(keyring_request()).map_err(CommandError::context("Error reading the gossip key"))?;
+    let gossip_key = gossip_key(&rings.json()?)?;
     let replication_token = replication_token(client, &replication_policy(client)?, secondary)?;
     Ok(Access { join, gossip_key, replication_token })
 }
@@ -97,11 +98,18 @@ fn wan_addresses(client: &Client, primary: &str, secondary: &str) -> Result<Vec<
     Ok(addresses)
 }
 
+pub(super) fn keyring_request() -> Request {
+    Request::get("/v1/operator/keyring").query("local-only", "true")
+}
+
 /// The key in use, which differs from that in the folder after a rotation.
-fn gossip_key(client: &Client) -> Result<String, CommandError> {
-    let rings = client.get::<Vec<Value>>("/v1/operator/keyring", &[("local-only", "true".to_owned())]);
-    let rings = rings.map_err(CommandError::context("Error reading the gossip key"))?;
-    let lan = rings.iter().filter(|ring| ring["WAN"] == false).filter_map(|ring| ring["PrimaryKeys"].as_object());
+pub(super) fn gossip_key(rings: &Value) -> Result<String, CommandError> {
+    let lan = rings
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter(|ring| ring["WAN"] == false)
+        .filter_map(|ring| ring["PrimaryKeys"].as_object());
     match lan.flat_map(|keys| keys.keys()).collect::<Vec<_>>()[..] {
         [key] => Ok(key.clone()),
         _ => Err(CommandError::Refused(
