@@ -98,7 +98,7 @@ async fn each_machine_of_a_group_gets_its_own_name_and_nothing_else() {
     let operator = Operator::new(3).await;
     let secure = &operator.secure;
     let (invitation, id) = operator.invite("-group=web -service=web");
-    let [first, second] = [8, 9].map(|host| operator.machine(host, &invitation));
+    let [first, mut second] = [8, 9].map(|host| operator.machine(host, &invitation));
     let node = operator.serving(&first).await;
     let other = operator.name_of(&second).await;
     assert!(
@@ -140,6 +140,19 @@ async fn each_machine_of_a_group_gets_its_own_name_and_nothing_else() {
             secure.post_to_server_port(None, "/settings", lictor_agent::rpc::encode(&request).to_vec()).await;
         assert!(status == 403 && (text.contains("JWT") || text.contains("is unknown")), "{text}");
     }
+    assert_eq!(
+        operator
+            .status(&operator.token, "PUT", "/v1/acl/invitation", json!({"Group": "a", "Services": ["consul"]}))
+            .await,
+        400
+    );
+
+    // A service token can put an instance on another node, whose agent removes it, also under the ID of a server's.
+    let planted = json!({"Node": other, "SkipNodeUpdate": true, "Service": {"ID": "consul", "Service": "web"}});
+    secure.admin_request("PUT", "/v1/catalog/register", planted).await;
+    second.kill();
+    second.start();
+    until("its removal", async || (operator.get("/v1/catalog/service/web").await.len() == 2).then_some(())).await;
     logged(&secure.agent(10, "named", &config, &[]), "must be left out").await;
 }
 

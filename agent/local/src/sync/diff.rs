@@ -97,7 +97,11 @@ impl ServiceDiff<'_> {
 
     /// Uses the agent's token, as Consul does: a service's token is often deleted with the service.
     fn remove_service(&self) -> Option<Write> {
-        let service = self.remote.services.get(self.key).filter(|_| **self.key != *SERVERS_SERVICE)?;
+        let service = self.remote.services.get(self.key)?;
+        // The leader's instance. Any service's token could register another one with its ID.
+        if **self.key == *SERVERS_SERVICE && *service.name == *SERVERS_SERVICE {
+            return None;
+        }
         let removal = Deregister::Service(self.local.node().name.clone(), service.id.clone());
         Some((Command::Deregister(removal), self.usable([Credential::Agent])?))
     }

@@ -9,7 +9,7 @@ use lictor_base::json::Object;
 use lictor_base::time::parse_duration;
 use lictor_catalog::acl::is_identity_name;
 use lictor_catalog::enrolment::{EnrolmentCommand, Invitation, Invitee};
-use lictor_catalog::model::Secret;
+use lictor_catalog::model::{SERVERS_SERVICE, Secret};
 use lictor_catalog::{Command, Query};
 use lictor_config::Resolved;
 use lictor_core::view::View;
@@ -54,6 +54,8 @@ enum DefinitionError {
     Service(String),
     #[error("An invitation has at most {SERVICES_MAX} services")]
     Services,
+    #[error("The service {SERVERS_SERVICE:?} belongs to the servers: leave it out")]
+    Reserved,
     #[error("Invalid ExpirationTTL {0:?}: give a positive duration of at most 100 years, such as 24h")]
     Ttl(String),
 }
@@ -80,6 +82,9 @@ impl InvitationDefinition {
         }
         if let Some(service) = services.iter().find(|service| !is_identity_name(service)) {
             return Err(DefinitionError::Service(service.clone()));
+        }
+        if services.iter().any(|service| service == SERVERS_SERVICE) {
+            return Err(DefinitionError::Reserved);
         }
         let expires_ms = match parse_duration(&ttl) {
             _ if ttl.is_empty() => None,
