@@ -54,11 +54,11 @@ pub(super) struct Rekeying {
 }
 
 impl Gossip {
-    /// Replaces this member's keys by the cluster's primary key, unless it has that one.
+    /// Replaces this member's keys by the cluster's primary key, unless it uses that one.
     #[doc(hidden)]
     pub fn adopt_key(&mut self, key: Key) {
         let keyring = self.seal.keyring();
-        if !keyring.keys().contains(&key)
+        if keyring.keys().first() != Some(&key)
             && let Ok(adopted) = Keyring::new(&[key])
         {
             self.out.push(Output::Rekeyed(adopted.keys()));

@@ -178,7 +178,9 @@ async fn a_revoked_machine_returns_only_with_a_later_invitation_also_after_a_new
     assert!(operator.manage(&format!("secure revoke {name}")).contains("-machines"));
     logged(&agent, "was revoked after this invitation").await;
     agent.stop().await;
-    secure.rotate_gossip_key();
+    // As if it had stopped after the first step of the rotation.
+    let keyring = agent.dir.join("serf/local.keyring");
+    write(&keyring, &json!(secure.rotate_gossip_key()).to_string());
     let (later, id) = operator.invite("-group=web -service=web");
     operator.invite_again(&mut agent, &[&later]);
     assert_eq!(operator.name_of(&agent).await, name);
@@ -248,6 +250,13 @@ async fn an_invitation_for_a_node_works_once_and_a_new_one_always() {
     assert_eq!(tokens(&agent), first_tokens);
     operator.invite_again(&mut agent, &[&signed()]);
     logged(&agent, "enrolled again").await;
+
+    // Earlier releases did not record the name in the settings.
+    agent.stop().await;
+    let settings = agent.dir.join("auto-config.json");
+    write(&settings, &fs::read_to_string(&settings).unwrap().replace("enrolment", "unknown"));
+    operator.invite_again(&mut agent, &[&operator.invite("-node=web2 -service=web").0, "-replace"]);
+    assert_eq!(operator.name_of(&agent).await, "web2");
 
     let (group, _) = operator.invite("-group=web -service=web");
     refuse(&operator.secure.config_dir(&agent.name), &["join", &group], "another node or group");

@@ -125,7 +125,8 @@ impl Secure {
         serde_json::from_str::<Value>(&token).unwrap()["SecretID"].as_str().unwrap().to_owned()
     }
 
-    pub fn rotate_gossip_key(&self) {
+    /// Returns the old and the new key.
+    pub fn rotate_gossip_key(&self) -> [String; 2] {
         let keyring = |flag: &str| {
             let (code, out, err) = lictor(Some(&self.servers[0]), &["keyring", "-token", &self.root, flag]);
             assert_eq!(code, 0, "{err}");
@@ -137,6 +138,7 @@ impl Secure {
         for (step, key) in [("install", new.trim()), ("use", new.trim()), ("remove", old)] {
             keyring(&format!("-{step}={key}"));
         }
+        [old, new.trim()].map(str::to_owned)
     }
 
     /// A client over TLS that shows this certificate.

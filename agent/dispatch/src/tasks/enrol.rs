@@ -83,11 +83,16 @@ pub async fn first_response<T, F: Future<Output = Result<T, Failed>>>(
 /// Why no server has issued a certificate.
 #[derive(Debug, thiserror::Error)]
 pub enum CertificateError {
-    /// At least one server does not know the agent's token.
+    /// At least one server has refused the agent's token.
     #[error("{0}")]
-    UnknownToken(String),
+    Token(String),
     #[error("{0}")]
     Other(String),
+}
+
+/// Whether the token is unknown, or is for another node. The refusals of all releases have only their text.
+fn refuses_token(reason: &str) -> bool {
+    reason == TokenError::Unknown.to_string() || reason.starts_with("Permission denied")
 }
 
 /// Requests a new certificate from one of these servers.
@@ -106,15 +111,15 @@ pub async fn obtain(
         addresses: config.addresses.clone(),
         token: token.reveal().to_owned(),
     };
-    let is_unknown = AtomicBool::new(false);
+    let is_token_refused = AtomicBool::new(false);
     let send = async |server| {
         let result = certificate.request(server, request.clone()).await;
-        // The refusals of all releases have only this text.
-        is_unknown.fetch_or(result == Err(Failed::Refused(TokenError::Unknown.to_string())), Ordering::Relaxed);
+        is_token_refused
+            .fetch_or(matches!(&result, Err(Failed::Refused(reason)) if refuses_token(reason)), Ordering::Relaxed);
         result
     };
     let result = first_response(servers, send).await;
-    result.map_err(if is_unknown.into_inner() { CertificateError::UnknownToken } else { CertificateError::Other })
+    result.map_err(if is_token_refused.into_inner() { CertificateError::Token } else { CertificateError::Other })
 }
 
 /// Replaces the certificate after two thirds of its life, and when a server rejects it: a restore can replace the CA.
@@ -152,9 +157,7 @@ async fn renew_now<H: Host>(host: &H, certificate: &impl AgentCertificate, invit
             return reenrolment.finish(host).await;
         };
         if invitation.is_usable() {
-            if matches!(error, CertificateError::UnknownToken(_))
-                && reenrolment.attempt(host, invitation, servers).await
-            {
+            if matches!(error, CertificateError::Token(_)) && reenrolment.attempt(host, invitation, servers).await {
                 continue;
             }
             configured = invitation.servers().await;

@@ -1,4 +1,4 @@
-//! A running agent whose token the servers no longer know presents its invitation, and switches to the new credentials.
+//! A running agent whose token the servers refuse presents its invitation, and switches to the new credentials.
 
 use super::LOG;
 use super::enrol::first_response;
@@ -95,7 +95,7 @@ impl Reenrolment {
         self.next_attempt = host.now() + self.backoff.delay(&mut host.rng());
         match &result {
             Ok(change) => {
-                tracing::info!(target: LOG, "enrolled again, since the servers did not know the agent's token");
+                tracing::info!(target: LOG, "enrolled again, since the servers refused the agent's token");
                 change.switch_tokens(host);
                 change.rejoin(host).await;
                 self.has_succeeded = true;

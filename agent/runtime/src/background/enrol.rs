@@ -110,7 +110,7 @@ fn is_superseded(saved: &Value, config: &Resolved, introduction: &Introduction) 
 }
 
 fn read_settings(path: &Path) -> Result<Option<Value>, AutoConfigError> {
-    match std::fs::read_to_string(path) {
+    match deferred::read(path) {
         Ok(saved) => parse_settings(&saved).map(Some).ok_or_else(|| AutoConfigError::Damaged { path: path.to_owned() }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(cause) => Err(AutoConfigError::Read { path: path.to_owned(), cause }),
@@ -156,7 +156,7 @@ async fn request_from(
     machine: Uuid,
 ) -> Result<Value, Failed> {
     let mut settings =
-        parse_settings(&client.settings_for(server, request, Some(machine)).await?).ok_or(Failed::Lost)?;
+        parse_settings(client.settings_for(server, request, Some(machine)).await?.as_bytes()).ok_or(Failed::Lost)?;
     invitation::record_use(&mut settings, request);
     Ok(settings)
 }
@@ -166,8 +166,8 @@ fn write(path: &Path, text: &str) -> Result<(), AutoConfigError> {
 }
 
 /// An empty file is a valid configuration, which would switch ACLs off.
-fn parse_settings(text: &str) -> Option<Value> {
-    serde_json::from_str::<Value>(text).ok().filter(|settings| settings["acl"]["enabled"].is_boolean())
+fn parse_settings(text: &[u8]) -> Option<Value> {
+    serde_json::from_slice::<Value>(text).ok().filter(|settings| settings["acl"]["enabled"].is_boolean())
 }
 
 /// The settings that servers gave to this agent at an earlier start, if they can be read.
@@ -234,7 +234,7 @@ pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens:
         let hint =
             if found.is_port_uncertain { "; if the servers have another ports.server, set it here too" } else { "" };
         match obtain(&certificate, facts, found.addresses, tokens.for_agent()).await {
-            Err(CertificateError::UnknownToken(_)) if certificate.invitation.is_usable() => Ok(()),
+            Err(CertificateError::Token(_)) if certificate.invitation.is_usable() => Ok(()),
             obtained => obtained.map_err(|problem| format!("{problem}{hint}")),
         }
     };

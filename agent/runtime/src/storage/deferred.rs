@@ -23,6 +23,12 @@ pub(crate) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     written
 }
 
+/// The newest content, whether it is written or waits.
+pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
+    let waiting = lock(&WAITING).get(path).cloned();
+    waiting.map_or_else(|| fs::read(path), Ok)
+}
+
 pub(super) fn remove(path: &Path) -> io::Result<()> {
     cancel(path);
     fs::remove_file(path)

@@ -37,11 +37,10 @@ fn file(data_dir: &Path) -> PathBuf {
     data_dir.join("serf/local.keyring")
 }
 
-/// Removes the changed keys if they lack the cluster's primary key, which is given in base64.
+/// Removes the changed keys unless they begin with the cluster's primary key, which is given in base64.
 pub(crate) fn discard_outdated(config: &Resolved, primary: &str) {
     let Some(dir) = &config.data_dir else { return };
-    let is_outdated =
-        |keys: Vec<Key>| !keys.is_empty() && keys.iter().all(|key| STANDARD.encode(key.reveal()) != primary);
+    let is_outdated = |keys: Vec<Key>| keys.first().is_some_and(|key| STANDARD.encode(key.reveal()) != primary);
     if !primary.is_empty()
         && read(dir).is_ok_and(is_outdated)
         && let Err(error) = std::fs::remove_file(file(dir))
