@@ -69,7 +69,8 @@ pub const SUCCESSOR_LEVEL: u32 = 14;
 #[doc(hidden)]
 pub const LIVENESS_LEVEL: u32 = 14;
 /// The feature level of [`Command::Enrolment`].
-pub(crate) const ENROLMENT_LEVEL: u32 = 15;
+#[doc(hidden)]
+pub const ENROLMENT_LEVEL: u32 = 15;
 
 /// First byte of every encoded entry.
 const FORMAT: u8 = 1;

@@ -236,7 +236,9 @@ pub enum EnrolmentRefusal {
     Ended(InvitationStatus),
     #[error("node {0:?} was revoked after this invitation was made: make a new one with `lictor secure join-token`")]
     Revoked(NodeName),
-    #[error("another machine has enrolled as {0:?}: to replace it, run `lictor secure join-token -node={0}`")]
+    #[error(
+        "another machine has enrolled as {0:?}: to replace it, run `lictor secure revoke {0}`, and invite it again"
+    )]
     NameTaken(NodeName),
     #[error("{0:?} is the name of a server: invite the machine under another name")]
     Server(NodeName),

@@ -175,7 +175,11 @@ async fn a_revoked_machine_returns_only_with_a_later_invitation_also_after_a_new
     assert_eq!(tokens(&agent), old_tokens);
     let old_certificate = certificate_of(&agent);
 
-    assert!(operator.manage(&format!("secure revoke {name}")).contains("-machines"));
+    assert_eq!(
+        operator.manage(&format!("secure revoke {name}")).matches("-machines").count(),
+        2,
+        "it had both invitations"
+    );
     logged(&agent, "was revoked after this invitation").await;
     agent.stop().await;
     // As if it had stopped after the first step of the rotation.

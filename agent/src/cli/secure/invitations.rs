@@ -7,7 +7,12 @@ use crate::cli::table;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_api::http::wire::enrolment::{WireInvitation, WireMachine};
+use lictor_catalog::command::ENROLMENT_LEVEL;
+use lictor_catalog::enrolment::Invitee;
+use lictor_catalog::model::folded;
 use lictor_client::Request;
+use lictor_gossip::MemberStatus;
+use serde_json::Value;
 
 pub(super) const PATH: &str = "/v1/acl/invitation";
 const LIST: &str = "/v1/acl/invitations";
@@ -58,21 +63,27 @@ pub(super) fn revoke(client: &Client, invitation: &WireInvitation, machines: boo
 }
 
 /// The stored invitations and their machines.
-pub(super) struct Enrolments {
+#[derive(Default)]
+pub(super) struct Inventory {
     pub(super) invitations: Vec<WireInvitation>,
     pub(super) machines: Vec<WireMachine>,
 }
 
-impl Enrolments {
-    /// An earlier release has none.
-    pub(super) fn read(client: &Client) -> Result<Self, CommandError> {
-        let machines = client.find("/v1/acl/machines", &[]).map_err(CommandError::context(LIST_FAILED))?;
-        let invitations = client.find(LIST, &[]).map_err(CommandError::context(LIST_FAILED))?;
-        Ok(Self { invitations: invitations.unwrap_or_default(), machines: machines.unwrap_or_default() })
+impl Inventory {
+    /// `None` if the servers may have some, and the agent's release cannot ask for them.
+    pub(super) fn read(client: &Client) -> Result<Option<Self>, CommandError> {
+        if let Some(machines) = client.find("/v1/acl/machines", &[]).map_err(CommandError::context(LIST_FAILED))? {
+            return Ok(Some(Self { invitations: list(client)?, machines }));
+        }
+        let members: Vec<Value> = client.get("/v1/agent/members", &[])?;
+        let live = members.iter().filter(|member| member["Status"] == MemberStatus::Alive.code());
+        let mut levels = live.filter_map(|member| member["Tags"]["level"].as_str()?.parse::<u32>().ok());
+        Ok(levels.any(|level| level < ENROLMENT_LEVEL).then(Self::default))
     }
 
-    /// The machine's invitation, if that is for a group.
-    pub(super) fn group_of(&self, machine: &WireMachine) -> Option<&WireInvitation> {
-        self.invitations.iter().find(|invitation| invitation.id == machine.invitation && !invitation.group.is_empty())
+    /// The invitations of the node's group. It may have any of them, not only the one with which it has enrolled.
+    pub(super) fn of_group(&self, node: &str) -> impl Iterator<Item = &WireInvitation> {
+        let groups = self.invitations.iter().filter(|invitation| !invitation.group.is_empty());
+        groups.filter(move |invitation| Invitee::Group(invitation.group.clone()).includes(&folded(node)))
     }
 }

@@ -67,7 +67,8 @@ fn update(invitation: &Invitation, dir: &Path, may_differ: bool) -> Result<Outpu
             }
             merge(&mut new, invitation.settings(dir));
             files::write(dir, CA, PUBLIC, &invitation.cluster.authority)?;
-            "==> Replaced the invitation. Restart the agent, which then enrols with it."
+            "==> Replaced the invitation. Restart the agent, which then enrols with it.\n\
+             ==> Its former tokens stay valid until you run: lictor secure revoke FORMER_NAME"
         }
         Some(subject) => return Err(conflict(&path, subject)),
     };

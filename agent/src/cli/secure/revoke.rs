@@ -1,6 +1,6 @@
 //! `secure revoke`: withdraws the access of an invitation or an invited machine, whose certificate is bound to its agent token.
 
-use super::invitations::{self, Enrolments};
+use super::invitations::{self, Inventory};
 use super::{connection, folder};
 use crate::cli::args::{flag_value, is_on, text};
 use crate::cli::client::{self, Client};
@@ -22,8 +22,14 @@ use std::collections::{BTreeMap, BTreeSet};
 const JOIN_TIME_MS: u64 = 60_000;
 const REMAINING: &str = "\
 ==> The machine still knows the gossip key: cut it off the network, then replace the key with lictor keyring
-==> It still knows the tokens of its services: replace them, and remove them with lictor acl token delete
+==> If you gave it tokens for its services, replace them, and remove them with lictor acl token delete
 ";
+const REMAINING_OF_GROUP: &str = "\
+==> Those that were restarted with another valid invitation enrol again
+==> The others still know the gossip key: cut them off the network, then replace the key with lictor keyring
+==> Check the remaining instances and the config entries of their services, which they could change
+";
+const EARLIER_AGENT: &str = "This agent's release cannot list stored invitations: name a server with -http-addr";
 const SHARED_DNS_TOKEN: &str = "\
 ==> It had no DNS token of its own, so it may know the servers': replace acl.tokens.dns. If an earlier release issued its
     certificate, that is accepted until it expires
@@ -78,26 +84,50 @@ fn revoke_invitation(client: &Client, id: &str, machines: bool) -> Result<Output
     invitations::revoke(client, &invitation, machines)?;
     let consequence = match invitation.machines {
         0 => String::new(),
-        count if machines => format!(
-            "==> Deleted the tokens and nodes of its {count} machine(s). Those with another valid invitation enrol again\n\
-             ==> They still know the gossip key: cut them off the network, then replace the key with lictor keyring\n"
-        ),
+        count if machines => {
+            format!("==> Deleted the tokens and nodes of its {count} machine(s)\n{REMAINING_OF_GROUP}")
+        }
         count => format!("==> Its {count} machine(s) keep their access. To end that, repeat this with -machines\n"),
     };
     Ok(Output::text(format!("==> Revoked the invitation {id}\n{consequence}")))
 }
 
-fn revoke_node(client: &Client, datacenter: &str, node: &str) -> Result<Output, CommandError> {
-    let enrolments = Enrolments::read(client)?;
+/// Revokes the node's unused invitations. Returns the report.
+fn revoke_unused(client: &Client, inventory: &Inventory, node: &str) -> Result<String, CommandError> {
     let mut report = String::new();
-    // Before the tokens are listed, so that no enrolment adds to them.
-    for invitation in &enrolments.invitations {
+    for invitation in &inventory.invitations {
         if invitation.status == InvitationStatus::Valid.name() && folded(&invitation.node) == folded(node) {
             invitations::revoke(client, invitation, false)?;
             report += &format!("==> Revoked its unused invitation {}\n", invitation.id);
         }
     }
-    let machine = enrolments.machines.iter().find(|machine| folded(&machine.node) == folded(node));
+    Ok(report)
+}
+
+/// Empty unless the node is of a group.
+fn group_warning(inventory: &Inventory, node: &str) -> String {
+    let commands = inventory
+        .of_group(node)
+        .map(|invitation| format!("    lictor secure revoke -invitation={} -machines\n", invitation.id));
+    let commands: String = commands.collect();
+    if commands.is_empty() {
+        return commands;
+    }
+    format!(
+        "==> It may have any invitation of its group. If it was stolen, give the group a new one, and run:\n{commands}"
+    )
+}
+
+fn revoke_node(client: &Client, datacenter: &str, node: &str) -> Result<Output, CommandError> {
+    let inventory = Inventory::read(client)?;
+    let warning = match &inventory {
+        Some(inventory) => group_warning(inventory, node),
+        None => format!("==> It may still have a valid invitation. {EARLIER_AGENT}\n"),
+    };
+    let inventory = inventory.unwrap_or_default();
+    // Before the tokens are listed, so that no enrolment adds to them.
+    let mut report = revoke_unused(client, &inventory, node)?;
+    let machine = inventory.machines.iter().find(|machine| folded(&machine.node) == folded(node));
     let mut tokens: Vec<Value> =
         client.get("/v1/acl/tokens", &[]).map_err(CommandError::context("Error listing tokens"))?;
     tokens.retain(|token| !is_foreign(token, datacenter));
@@ -116,9 +146,8 @@ fn revoke_node(client: &Client, datacenter: &str, node: &str) -> Result<Output, 
             if !report.is_empty() {
                 return Ok(Output::text(report));
             }
-            return Err(CommandError::Refused(format!(
-                "no node, member or token is named {node:?}: see lictor members"
-            )));
+            let problem = format!("no node, member or token is named {node:?}: see lictor members\n{warning}");
+            return Err(CommandError::Refused(problem.trim_end().to_owned()));
         }
         if !registration["Services"]["consul"].is_null() {
             return Err(CommandError::Refused(format!(
@@ -142,12 +171,7 @@ fn revoke_node(client: &Client, datacenter: &str, node: &str) -> Result<Output, 
         }
     }
     report += REMAINING;
-    if let Some(invitation) = machine.and_then(|machine| enrolments.group_of(machine)) {
-        report += &format!(
-            "==> It has the invitation of group {}. If it was stolen, give the group a new one, and run: lictor secure revoke -invitation={} -machines\n",
-            invitation.group, invitation.id
-        );
-    }
+    report += &warning;
     if machine.is_none() && dns_tokens.len() < agent_tokens.len() {
         report += SHARED_DNS_TOKEN;
     }
@@ -167,8 +191,8 @@ fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Outpu
     let tokens: Vec<Value> =
         client.get("/v1/acl/tokens", &[]).map_err(CommandError::context("Error listing tokens"))?;
     // A group's machines are forgotten by the servers, and may return.
-    let enrolments = Enrolments::read(client)?;
-    let in_groups = enrolments.machines.iter().filter(|machine| enrolments.group_of(machine).is_some());
+    let inventory = Inventory::read(client)?.ok_or_else(|| CommandError::Refused(EARLIER_AGENT.to_owned()))?;
+    let in_groups = inventory.machines.iter().filter(|machine| inventory.of_group(&machine.node).next().is_some());
     let mut present: BTreeSet<_> = in_groups.map(|machine| format!("{:?}", machine.node)).collect();
     for (path, field) in [("/v1/catalog/nodes", "Node"), ("/v1/agent/members", "Name")] {
         let response = client.send_ok(Request::get(path).query("consistent", ""))?;
