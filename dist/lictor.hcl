@@ -11,7 +11,8 @@ default_data_dir = "/var/lib/lictor"
 #server           = true
 #bootstrap_expect = 3
 
-# Address for the other members. Needed if the machine has several private ones; a template finds it by its network.
+# Address for the other members. Among several private ones, the default is the one that leads to retry_join.
+# A template finds another by its network.
 #bind_addr = "{{ GetPrivateInterfaces | include \"network\" \"10.0.0.0/8\" | attr \"address\" }}"
 
 # Address for HTTP and DNS. Without access control, open it only to networks that you trust.
