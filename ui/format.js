@@ -1,6 +1,6 @@
 // Formats values as text.
 
-/** @import { InstanceAddress, Server } from './api/types.js' */
+/** @import { CatalogNode, InstanceAddress, Server } from './api/types.js' */
 
 const MAX_EXCERPT_LENGTH = 120;
 /** The stream truncates an output at the last character that fits into 200 bytes. */
@@ -48,6 +48,14 @@ export function formatAddress({ Address: host, Port: port }) {
     return host;
   }
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
+}
+
+/**
+ * Only a group's machine has one, since the servers choose its node name.
+ * @param {CatalogNode} node
+ */
+export function hostNameOf(node) {
+  return node.Meta?.['lictor-hostname'];
 }
 
 /** @param {number} seconds */

@@ -1,11 +1,11 @@
-// Reads and writes tokens, policies and roles.
+// Reads and writes tokens, policies and roles, and reads invitations.
 
 import { request } from './client.js';
-import { cachedQuery } from './queries.js';
+import { cachedQuery, cachedResponse } from './queries.js';
 
 /** @import { ApiResponse } from './client.js' */
 /** @import { Cached } from './queries.js' */
-/** @import { AclObject } from './types.js' */
+/** @import { AclObject, Invitation } from './types.js' */
 
 /** @typedef {'token' | 'policy' | 'role'} AclKind */
 
@@ -59,6 +59,11 @@ export function queryAclObjects(kind) {
  */
 export function queryAclObject(kind, id) {
   return cachedQuery(endpoint(kind, id));
+}
+
+/** @returns {ApiResponse<Invitation[]> | undefined} An earlier release responds with 404. */
+export function queryInvitations() {
+  return cachedResponse('/v1/acl/invitations');
 }
 
 export function queryTemplateNames() {

@@ -85,6 +85,19 @@
  */
 
 /**
+ * An invitation that the servers store.
+ * @typedef {object} Invitation
+ * @property {string} ID
+ * @property {string} Group Empty if it is for one node.
+ * @property {string} Node Empty if it is for a group.
+ * @property {string[]} Services
+ * @property {string} Status `valid`, `used`, `expired` or `revoked`.
+ * @property {number} Machines The number of its machines that have tokens.
+ * @property {string} CreateTime
+ * @property {string | null} ExpirationTime
+ */
+
+/**
  * One cause of failures, with everything that it affects.
  * @typedef {object} Trouble
  * @property {string} Kind `node`, `service`, `server`, `agent`, `cluster`, `visibility`, or one of a later release.

@@ -1,34 +1,62 @@
-// Access control: this tab's token, and the lists of tokens, policies and roles.
+// Access control: this tab's token, and the lists of tokens, policies, roles and invitations.
 
-import { ACL_KINDS, PLURALS, idOf, nameOf, queryAclObjects, queryOwnToken } from '../api/acl.js';
+import { ACL_KINDS, PLURALS, idOf, nameOf, queryAclObjects, queryInvitations, queryOwnToken } from '../api/acl.js';
 import { isAllowed, writePermission } from '../api/permissions.js';
 import { aclToken } from '../api/token.js';
-import { disabledReason, searchField, searchIn, writeButton } from '../components/controls.js';
+import { copyButton, disabledReason, searchField, searchIn, writeButton } from '../components/controls.js';
 import { loadingPlaceholder, mutedParagraph, mutedText, noMatches, rowLink } from '../components/elements.js';
 import { grantTags, grantsOf } from '../components/grants.js';
 import { tokenForm } from '../components/sign-in.js';
 import { byText, dataTable } from '../components/table.js';
 import { html } from '../dom.js';
-import { capitalize, formatClockTime } from '../format.js';
-import { navigate, pageUrl, queryParameter, urlWithParameter } from '../router.js';
+import { capitalize, formatClockTime, pluralize } from '../format.js';
+import { navigate, pageUrl, queryParameter, urlWithParameter, withQuery } from '../router.js';
 import { currentRefusal, store } from '../store.js';
 
 /** @import { AclKind } from '../api/acl.js' */
-/** @import { AclObject } from '../api/types.js' */
+/** @import { AclObject, Invitation } from '../api/types.js' */
 /** @import { Column } from '../components/table.js' */
+
+const INVITATIONS = 'invitations';
+
+/** @type {Column<Invitation>[]} */
+const INVITATION_COLUMNS = [
+  { heading: 'For', style: 'subject', compare: byText(inviteeOf), cell: inviteeLink },
+  { heading: 'ID', cell: (invitation) => copyButton(invitation.ID) },
+  {
+    heading: 'Services',
+    cell: (invitation) =>
+      invitation.Services.map((name) => [html('a.tag', { href: pageUrl('services', name) }, name), ' ']),
+  },
+  {
+    heading: 'Status',
+    style: 'whole',
+    compare: byText((invitation) => invitation.Status),
+    cell: (invitation) => invitation.Status,
+  },
+  {
+    heading: 'Enrolled',
+    style: 'whole',
+    compare: (left, right) => left.Machines - right.Machines,
+    cell: (invitation) => pluralize(invitation.Machines, 'machine'),
+  },
+  timeColumn('Created', 'CreateTime'),
+  timeColumn('Expires', 'ExpirationTime'),
+];
 
 /** @param {string | undefined} plural The list to show. */
 export function accessView(plural) {
   const kind = ACL_KINDS.find((candidate) => PLURALS[candidate] === plural) ?? 'token';
-  const tabs = ACL_KINDS.map((tab) =>
-    html('a', { href: pageUrl('access', PLURALS[tab]), current: tab === kind }, capitalize(PLURALS[tab])),
+  const selected = plural === INVITATIONS ? plural : PLURALS[kind];
+  const tabs = [...Object.values(PLURALS), INVITATIONS].map((tab) =>
+    html('a', { href: pageUrl('access', tab), current: tab === selected }, capitalize(tab)),
   );
   return [
     html('h1', 'Access control'),
     mutedParagraph(identity()),
     tokenForm(),
     html('div.tabs', tabs),
-    objectList(kind),
+    selected === INVITATIONS ? invitationList() : objectList(kind),
   ];
 }
 
@@ -110,18 +138,69 @@ function columnsOf(kind) {
   return kind === 'role' ? [name, description, permissions] : [name, description];
 }
 
+function invitationList() {
+  const mayRead = isAllowed('read', 'acl');
+  if (mayRead === false) {
+    return html('p.empty', 'Listing invitations needs a token with acl:read.');
+  }
+  const response = mayRead && queryInvitations();
+  if (!response) {
+    return loadingPlaceholder();
+  }
+  if (response.status === 404) {
+    return html('p.empty', 'A server runs a release without stored invitations. Upgrade all servers.');
+  }
+  if (!response.ok) {
+    return html('p.empty', `The agent refused to list the invitations: ${response.text}`);
+  }
+  if (!response.json?.length) {
+    return html(
+      'p.empty',
+      'No invitations are stored. To invite a group, run ',
+      html('code', 'lictor secure join-token -group=NAME'),
+    );
+  }
+  const matches = searchIn(response.json, (invitation) => [
+    inviteeOf(invitation),
+    invitation.ID,
+    invitation.Status,
+    ...invitation.Services,
+  ]);
+  return [
+    html('div.bar', searchField('Group, node, ID, service or status')),
+    matches.length ? dataTable(matches, INVITATION_COLUMNS) : noMatches(INVITATIONS),
+    mutedParagraph(
+      'Signed invitations are not listed. To revoke a stored one, run ',
+      html('code', 'lictor secure revoke -invitation=ID'),
+    ),
+  ];
+}
+
+/** @param {Invitation} invitation */
+function inviteeOf(invitation) {
+  return invitation.Group ? `group ${invitation.Group}` : `node ${invitation.Node}`;
+}
+
+/** @param {Invitation} invitation */
+function inviteeLink(invitation) {
+  const href = invitation.Group
+    ? withQuery(pageUrl('nodes'), new URLSearchParams({ q: `${invitation.Group}-` }))
+    : pageUrl('nodes', invitation.Node);
+  return rowLink(href, inviteeOf(invitation));
+}
+
 /**
  * @param {string} heading
  * @param {'CreateTime' | 'ExpirationTime'} field
- * @returns {Column<AclObject>}
+ * @returns {Column<AclObject | Invitation>}
  */
 function timeColumn(heading, field) {
-  /** @param {AclObject} token */
-  const timeOf = (token) => Date.parse(token[field] ?? '') || Number.MAX_SAFE_INTEGER;
+  /** @param {AclObject | Invitation} row */
+  const timeOf = (row) => Date.parse(row[field] ?? '') || Number.MAX_SAFE_INTEGER;
   return {
     heading,
     style: 'whole',
     compare: (left, right) => timeOf(left) - timeOf(right),
-    cell: (token) => token[field] && mutedText(html('span.narrow', `${heading} `), formatClockTime(token[field])),
+    cell: (row) => row[field] && mutedText(html('span.narrow', `${heading} `), formatClockTime(row[field])),
   };
 }

@@ -6,7 +6,7 @@ import { copyToClipboard, inputField } from '../components/controls.js';
 import { mutedParagraph, mutedText } from '../components/elements.js';
 import { statusIcon, worstStatus } from '../components/status.js';
 import { byId, html, patch } from '../dom.js';
-import { formatAddress } from '../format.js';
+import { formatAddress, hostNameOf } from '../format.js';
 import { RENDER_EVENT, instanceUrl, keyUrl, navigate, pageUrl, withQuery } from '../router.js';
 import { allInstances, dnsSuffix, store } from '../store.js';
 
@@ -175,7 +175,7 @@ function searchItems(folder) {
     })),
     ...Array.from(store.nodes.values(), (node) => ({
       kind: 'node',
-      name: node.Node,
+      name: hostNameOf(node) ? `${node.Node} (${hostNameOf(node)})` : node.Node,
       href: pageUrl('nodes', node.Node),
       address: node.Address,
     })),

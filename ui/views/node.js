@@ -13,6 +13,7 @@ import { nodeStatuses, statusBadge } from '../components/status.js';
 import { troubleCard } from '../components/trouble.js';
 import { voteSection } from '../components/votes.js';
 import { html } from '../dom.js';
+import { hostNameOf } from '../format.js';
 import { pageUrl } from '../router.js';
 import { dnsSuffix, instancesOn, store } from '../store.js';
 
@@ -36,6 +37,7 @@ export function nodeView(name) {
     checks: details?.Checks?.filter((check) => check.ServiceID === instance.ID),
   }));
   const sessions = queryNodeSessions(name) ?? [];
+  const hostName = hostNameOf(node);
   return [
     trail,
     html('h1', `${name} `, statusBadge(nodeStatuses()(name))),
@@ -43,6 +45,7 @@ export function nodeView(name) {
       'p.names',
       copyButton(node.Address),
       copyButton(`${name}.node.${dnsSuffix}`),
+      hostName && html('span', mutedText('host name '), copyButton(hostName)),
       details && !hasAgent(checks) && mutedText('external node, without an agent'),
     ),
     troubleList,

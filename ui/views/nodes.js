@@ -7,7 +7,7 @@ import { latencyMap, roundTripMs } from '../components/latency-map.js';
 import { compareStatus, instanceCells, nodeStatuses, statusFilter, statusIcon } from '../components/status.js';
 import { byText, dataTable } from '../components/table.js';
 import { html } from '../dom.js';
-import { compareNames } from '../format.js';
+import { compareNames, hostNameOf } from '../format.js';
 import { pageUrl, queryParameter } from '../router.js';
 import { allInstances, store } from '../store.js';
 
@@ -89,10 +89,16 @@ function nodeRows(origin, coordinates) {
 }
 
 /** @param {NodeRow} node */
-function nameCell({ Node: name }) {
+function nameCell(node) {
+  const name = node.Node;
+  const hostName = hostNameOf(node);
   const server = store.cluster.Servers?.find((candidate) => candidate.Node === name);
   const role = name === store.cluster.Leader ? 'leader' : 'server';
-  return [rowLink(pageUrl('nodes', name), name), server && [' ', html('span.tag', role)]];
+  return [
+    rowLink(pageUrl('nodes', name), name),
+    server && [' ', html('span.tag', role)],
+    hostName && html('div', mutedText(hostName)),
+  ];
 }
 
 /**

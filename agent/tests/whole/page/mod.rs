@@ -5,6 +5,7 @@ mod browse;
 mod callers;
 mod datacenters;
 mod folders;
+mod invitations;
 mod keys;
 mod lists;
 mod mesh;
