@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # engine.sh COMMAND...: prepares new namespaces for a container engine, and runs the command in them. Nothing that the engine writes
-# reaches the machine's own directories. The node's address is 10.99.0.1. Only for .ci/docker, which has left the machine's network.
+# reaches the machine's own directories. The node's address is 10.99.0.1. Only for scripts that have left the machine's network.
 set -euo pipefail
 if [[ -z ${TEST_CGROUP-} ]]; then
   TEST_CGROUP=/lictor-test-$RANDOM$RANDOM exec unshare --net --mount --pid --ipc --uts --cgroup --fork --kill-child --mount-proc \
