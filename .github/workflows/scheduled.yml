@@ -20,6 +20,10 @@ jobs:
           - script: windows
             packages: gcc-mingw-w64-x86-64-win32 wine wine64
             prepare: rustup target add x86_64-pc-windows-gnu
+          - script: autoscaling
+            binary: true
+            packages: buildah busybox-static containerd debootstrap docker.io iptables runc tini
+            prepare: cargo build --release --locked --package lictor-dist
           - script: bridge
             binary: true
           - script: by-name
