@@ -4,15 +4,19 @@ use super::os::host;
 use super::verb::{CommandError, Output};
 use super::watches::{self, Watches};
 use clap::ArgMatches;
-use lictor_config::{AgentArgs, ConfigError, Host, Resolved, Sources, flags};
+use lictor_client::ProblemLog;
+use lictor_config::{AgentArgs, ConfigError, Host, LogLevel, Resolved, Sources, flags};
 use lictor_core::order::Reloaded;
-use lictor_runtime::assemble::address;
+use lictor_runtime::assemble::address::{self, RouteError};
 use lictor_runtime::console;
 use lictor_runtime::os::{service_manager, signals};
 use lictor_runtime::reload::ConfigSource;
 use lictor_runtime::serve::http::local::LocalApi;
 use std::net::IpAddr;
 use std::process::ExitCode;
+use std::time::Duration;
+
+const ROUTE_INTERVAL: Duration = Duration::from_secs(2);
 
 pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
     if let Err(error) = signals::survive_harmless() {
@@ -23,7 +27,7 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
         Ok(args) => args,
         Err(error) => return refuse(error.into()),
     };
-    match load(args.clone()) {
+    match load_for_start(&args) {
         Ok((sources, resolved)) => match with_watches(sources, &resolved) {
             Ok(sources) => lictor_runtime::run(resolved, sources),
             Err(problem) => refuse(problem),
@@ -34,17 +38,12 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
             let code = refuse(error.into());
             // If the configuration would be valid on another machine, it may become valid once this one gets an
             // address.
-            // With several, the names of its members may not resolve yet.
-            let may_recover = |config: Resolved| !has_several_addresses || names_members(&config);
-            service_manager::start_failed(|| lictor_config::load(&args, &Host::any()).is_ok_and(may_recover));
+            service_manager::start_failed(|| {
+                !has_several_addresses && lictor_config::load(&args, &Host::any()).is_ok()
+            });
             code
         }
     }
-}
-
-/// Whether the route to its members can decide among several addresses.
-pub(super) fn names_members(config: &Resolved) -> bool {
-    !config.join.names().is_empty() || config.auto_config.introduction.is_some()
 }
 
 /// Reports why the agent does not start.
@@ -53,8 +52,44 @@ pub(super) fn refuse(output: &Output) -> ExitCode {
     output.print()
 }
 
+#[derive(Debug, thiserror::Error)]
+enum LoadError {
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    #[error(
+        "this machine has several private addresses, and the one that leads to its cluster is not known yet: {0}; to start \
+         at once, set bind_addr or advertise_addr"
+    )]
+    Route(#[from] RouteError),
+}
+
 /// Reads the configuration that the arguments and the environment name.
 pub(crate) fn load(args: AgentArgs) -> Result<(Sources, Resolved), ConfigError> {
+    load_here(with_environment(args)).map_err(|error| match error {
+        LoadError::Config(error) => error,
+        LoadError::Route(_) => ConfigError::Conflict(error.to_string()),
+    })
+}
+
+/// As [`load`], but waits for the names that decide on its address: at boot, the name server may come later.
+pub(crate) fn load_for_start(args: &AgentArgs) -> Result<(Sources, Resolved), ConfigError> {
+    let args = with_environment(args.clone());
+    let mut problems = ProblemLog::default();
+    loop {
+        match load_here(args.clone()) {
+            Ok(loaded) => return Ok(loaded),
+            Err(LoadError::Config(error)) => return Err(error),
+            Err(error) if problems.set(&error.to_string()) => {
+                console::write(LogLevel::Warn, &format!("==> Waiting: {error}"))
+            }
+            Err(_) => {}
+        }
+        #[expect(clippy::disallowed_methods, reason = "nothing else runs yet")]
+        std::thread::sleep(ROUTE_INTERVAL);
+    }
+}
+
+fn with_environment(args: AgentArgs) -> AgentArgs {
     let args = match std::env::var("CONSUL_INTRO_TOKEN").ok().filter(|token| !token.is_empty()) {
         Some(token) => args.set("auto_config.intro_token", token, "CONSUL_INTRO_TOKEN"),
         None => args,
@@ -62,20 +97,23 @@ pub(crate) fn load(args: AgentArgs) -> Result<(Sources, Resolved), ConfigError> 
     if lictor_config::wants_json_log(&args) {
         console::use_json();
     }
-    load_on(args, &host::gather())
+    args
 }
 
 /// Among several private addresses, chooses the one that leads to the agent's cluster.
-fn load_on(args: AgentArgs, host: &Host) -> Result<(Sources, Resolved), ConfigError> {
+fn load_here(args: AgentArgs) -> Result<(Sources, Resolved), LoadError> {
+    let host = &host::gather();
     let loaded = Sources::load(args.clone(), host);
-    let Err(ConfigError::NoAddress { candidates, .. }) = &loaded else { return loaded };
-    let candidates: Vec<IpAddr> = candidates.iter().filter_map(|address| address.parse().ok()).collect();
-    let Some(&any) = candidates.first() else { return loaded };
-    let sources = address::towards_members(&lictor_config::load(&args.clone().prefer_address(any), host)?);
-    match Vec::from_iter(candidates.into_iter().filter(|address| sources.contains(address)))[..] {
-        [address] => Sources::load(args.prefer_address(address), host),
-        _ => loaded,
+    if let Err(ConfigError::NoAddress { candidates, .. }) = &loaded
+        && let candidates = Vec::from_iter(candidates.iter().filter_map(|address| address.parse::<IpAddr>().ok()))
+        && let Some(&any) = candidates.first()
+    {
+        let sources = address::towards_members(&lictor_config::load(&args.clone().prefer_address(any), host)?)?;
+        if let [address] = Vec::from_iter(candidates.into_iter().filter(|address| sources.contains(address)))[..] {
+            return Ok(Sources::load(args.prefer_address(address), host)?);
+        }
     }
+    Ok(loaded?)
 }
 
 /// Validates the configured watches. They start with the agent, and end when the result is dropped.
@@ -115,7 +153,7 @@ impl ConfigSource for AgentSources {
 
     fn detect_address(&mut self) -> Option<Result<Resolved, String>> {
         self.sources.detects_address().then(|| {
-            let loaded = load_on(self.sources.args().clone(), &host::gather());
+            let loaded = load_here(self.sources.args().clone());
             let (sources, config) = loaded.map_err(|error| error.to_string())?;
             self.sources = sources;
             Ok(config)

@@ -101,6 +101,11 @@ fn check(args: &AgentArgs, here: &Host, quiet: bool) -> Result<Output, CommandEr
     Ok(Output { stderr, ..valid(quiet) })
 }
 
+/// Whether the route to its members can decide among several addresses.
+fn names_members(config: &config::Resolved) -> bool {
+    !config.join.names().is_empty() || config.auto_config.introduction.is_some()
+}
+
 fn valid(quiet: bool) -> Output {
     if quiet { Output::default() } else { Output::line("Configuration is valid!") }
 }
@@ -114,7 +119,7 @@ pub(super) fn warnings(args: &AgentArgs, here: &Host) -> Result<Vec<String>, Com
     let (resolved, local_error) = match (config::load(args, &Host::any()), config::load(args, here)) {
         // Looking the members up could run programs, so that is left to the agent.
         (Ok(resolved), Err(config::ConfigError::NoAddress { candidates, .. }))
-            if candidates.len() > 1 && agent::names_members(&resolved) =>
+            if candidates.len() > 1 && names_members(&resolved) =>
         {
             (resolved, None)
         }

@@ -1,6 +1,7 @@
 //! Finds an address that other members can reach, or waits at the start until the machine has one.
 
 use super::StartError;
+use crate::net::join::ResolveError;
 use crate::net::mdns::MdnsDiscovery;
 use crate::net::{dial, join};
 use crate::os::clock;
@@ -8,6 +9,7 @@ use crate::reload::ConfigSource;
 use lictor_config::Resolved;
 use lictor_config::facts::Facts;
 use std::collections::BTreeSet;
+use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,7 +60,7 @@ pub(crate) async fn wait(mut config: Resolved, sources: &mut dyn ConfigSource) -
 /// Whether the members that this agent will join can reach its address. `None` if they cannot be looked up.
 async fn is_usable(config: &Resolved) -> Option<bool> {
     let address = config.addresses.advertise;
-    let members = members(config).await?;
+    let members = members(config).await.ok()?;
     if address.is_loopback() {
         return Some(members.iter().all(|member| member.ip().is_loopback() || member.ip().is_unspecified()));
     }
@@ -70,33 +72,42 @@ async fn is_usable(config: &Resolved) -> Option<bool> {
     )
 }
 
-/// The members that this agent will join. `None` if they cannot be looked up.
-async fn members(config: &Resolved) -> Option<Vec<SocketAddr>> {
+/// The members that this agent will join.
+async fn members(config: &Resolved) -> Result<Vec<SocketAddr>, ResolveError> {
     let mut names = config.join.names();
     names.extend(config.auto_config.introduction.iter().flat_map(|introduction| introduction.servers.clone()));
     if names.is_empty() {
-        return Some(remembered_members(config));
+        return Ok(remembered_members(config));
     }
     let facts = Arc::new(Facts::new(Uuid::nil(), config.clone()));
-    join::resolve_configured(&names, &facts, &MdnsDiscovery::default()).await.ok()
+    join::resolve_configured(&names, &facts, &MdnsDiscovery::default()).await
 }
 
 fn remembered_members(config: &Resolved) -> Vec<SocketAddr> {
     config.data_dir.as_deref().map(crate::storage::peers::addresses).unwrap_or_default()
 }
 
+/// Why the routes to an agent's members are not known.
+#[derive(Debug, thiserror::Error)]
+pub enum RouteError {
+    #[error(transparent)]
+    Lookup(#[from] ResolveError),
+    #[error(transparent)]
+    Runtime(#[from] io::Error),
+}
+
 /// The addresses of this machine from which its routes lead to the members that it will join. Blocks while their names
 /// are looked up, and sends them nothing.
-pub fn towards_members(config: &Resolved) -> BTreeSet<IpAddr> {
+pub fn towards_members(config: &Resolved) -> Result<BTreeSet<IpAddr>, RouteError> {
     lictor_pki::install_provider();
-    // On another thread, since the caller may be inside a runtime.
-    let look_up = || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+    // The caller may be inside a runtime.
+    let found = tokio::task::block_in_place(|| {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         let found = runtime.block_on(members(config));
         runtime.shutdown_background();
-        found
-    };
-    let found = std::thread::scope(|scope| scope.spawn(look_up).join().ok().flatten());
-    let source = |member| Some(dial::udp(member).ok()?.local_addr().ok()?.ip());
-    found.unwrap_or_else(|| remembered_members(config)).into_iter().filter_map(source).collect()
+        io::Result::Ok(found)
+    })?;
+    let members =
+        found.or_else(|error| Some(remembered_members(config)).filter(|members| !members.is_empty()).ok_or(error))?;
+    Ok(members.into_iter().filter_map(|member| Some(dial::udp(member).ok()?.local_addr().ok()?.ip())).collect())
 }

@@ -103,7 +103,7 @@ impl AgentConfig {
         } else if let Some(TemporaryDir(path)) = &data_dir {
             args.fragments.insert(0, format!("data_dir = {}", serde_json::Value::from(path.to_string_lossy())));
         }
-        let (sources, resolved) = agent::load(args)?;
+        let (sources, resolved) = agent::load_for_start(&args)?;
         if resolved.server {
             return Err(CommandError::Usage(
                 "the embedded agent cannot be a server: run lictor agent for that".to_owned(),
