@@ -151,6 +151,7 @@ async fn each_machine_of_a_group_gets_its_own_name_and_nothing_else() {
     let planted = json!({"Node": other, "SkipNodeUpdate": true, "Service": {"ID": "consul", "Service": "web"}});
     secure.admin_request("PUT", "/v1/catalog/register", planted).await;
     second.kill();
+    write(&second.dir.join("auto-config.json"), "damaged");
     second.start();
     until("its removal", async || (operator.get("/v1/catalog/service/web").await.len() == 2).then_some(())).await;
     logged(&secure.agent(10, "named", &config, &[]), "must be left out").await;

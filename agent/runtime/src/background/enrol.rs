@@ -13,6 +13,7 @@ use crate::rpc::client::Client;
 use crate::storage::datadir::{random_uuid, replace};
 use crate::storage::{deferred, keyring};
 use crate::tls::{Tls, TlsError};
+use lictor_api::acl::invitation::InvitationKind;
 use lictor_api::ca::{authority, pem};
 use lictor_api::rpc::{AskedCertificate, AskedSettings, Failed, Hello, VERSION};
 use lictor_base::rng::Rng;
@@ -90,11 +91,18 @@ async fn retry_until_success<T>(
 /// The settings that servers gave to this agent, now or at an earlier start, as a configuration in JSON.
 pub(crate) async fn settings(config: &Resolved, introduction: &Introduction) -> Result<String, AutoConfigError> {
     let file = config.data_dir.as_ref().map(|dir| dir.join(FILE));
-    if let Some(file) = &file
-        && let Some(saved) = read_settings(file)?
-        && !is_superseded(&saved, config, introduction)
-    {
-        return Ok(with_local_settings(saved, introduction));
+    match file.as_deref().map_or(Ok(None), read_settings) {
+        Ok(Some(saved)) if !is_superseded(&saved, config, introduction) => {
+            return Ok(with_local_settings(saved, introduction));
+        }
+        // The servers know whether a stored invitation may give this machine its settings again.
+        Err(AutoConfigError::Damaged { path })
+            if InvitationKind::of(introduction.token.reveal()).is_some_and(InvitationKind::is_stored) =>
+        {
+            tracing::warn!("{} is damaged, so the agent requests its settings again", path.display());
+        }
+        Err(error) => return Err(error),
+        Ok(_) => {}
     }
     let received = request_settings(config, introduction).await?;
     if let Some(file) = &file {
@@ -234,7 +242,12 @@ pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens:
         let hint =
             if found.is_port_uncertain { "; if the servers have another ports.server, set it here too" } else { "" };
         match obtain(&certificate, facts, found.addresses, tokens.for_agent()).await {
-            Err(CertificateError::Token(_)) if certificate.invitation.is_usable() => Ok(()),
+            Err(CertificateError::Token(_)) if certificate.invitation.is_usable() => {
+                // Servers then refuse the agent as revoked, and not as a stranger.
+                use_stored_certificate(tls, config);
+                client.hello_failed.notify_one();
+                Ok(())
+            }
             obtained => obtained.map_err(|problem| format!("{problem}{hint}")),
         }
     };
