@@ -248,6 +248,12 @@ impl Client {
         ClientError::Decode { address: self.options.address(), cause: error.to_string() }
     }
 
+    /// As if it had been given by `-datacenter`.
+    pub(crate) fn with_datacenter(mut self, name: Option<String>) -> Self {
+        self.options.query.extend(name.map(|name| ("dc", name.to_lowercase())));
+        self
+    }
+
     pub(crate) fn ca_files(&self) -> &[std::path::PathBuf] {
         self.options.ca_files()
     }

@@ -97,15 +97,14 @@ pub(super) fn has_folder(matches: &ArgMatches) -> bool {
         || flag_value(matches, "folder").is_some_and(|path| Path::new(&path).exists())
 }
 
-/// A client of an agent in the selected datacenter, with or without a folder, and the name of that datacenter.
-pub(super) fn open(matches: &ArgMatches, environment: &Environment) -> Result<(Client, String), CommandError> {
-    let client = if has_folder(matches) {
-        connect(matches, environment, &selected(matches, environment)?)?
-    } else {
-        environment.client(matches)?
-    };
-    let datacenter = datacenter(&client, flag_value(matches, "datacenter").as_deref())?;
-    Ok((client, datacenter))
+/// A client whose requests go to the selected datacenter, with or without a folder.
+pub(super) fn open(matches: &ArgMatches, environment: &Environment) -> Result<Client, CommandError> {
+    if !has_folder(matches) {
+        return environment.client(matches);
+    }
+    // The environment may name an agent of another datacenter.
+    Ok(connect(matches, environment, &selected(matches, environment)?)?
+        .with_datacenter(flag_value(matches, "datacenter")))
 }
 
 /// A client of the first server in the folder that responds, unless flags or the environment name an agent.

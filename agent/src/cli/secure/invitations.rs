@@ -28,7 +28,7 @@ pub(crate) fn arguments(command: Command) -> Command {
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let format = Format::read(matches)?;
-    let (client, _) = connection::open(matches, environment)?;
+    let client = connection::open(matches, environment)?;
     let invitations = list(&client)?;
     Ok(match format {
         Format::Json => format::json(&invitations),

@@ -14,7 +14,7 @@ use lictor_api::acl::jwt;
 use lictor_api::ca::pem;
 use lictor_api::http::acl::invitations::is_plain_name;
 use lictor_api::http::wire::enrolment::NewInvitation;
-use lictor_base::time::{format_duration, parse_duration};
+use lictor_base::time::{NOTATION, format_duration, parse_duration};
 use lictor_client::Request;
 use serde_json::json;
 use std::net::SocketAddr;
@@ -47,8 +47,9 @@ pub(crate) fn arguments(command: Command) -> Command {
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let servers = addresses(matches)?;
-    let parse =
-        |valid: String| parse_duration(&valid).map_err(|bad| CommandError::Usage(format!("-valid={valid}: {bad}")));
+    let parse = |valid: String| {
+        parse_duration(&valid).map_err(|bad| CommandError::Usage(format!("-valid={valid}: {bad}; {NOTATION}")))
+    };
     let validity = flag_value(matches, "valid").map(parse).transpose()?;
     let node = match (flag_value(matches, "node"), flag_value(matches, "group")) {
         (None, Some(_)) => return store(matches, environment, validity, servers),
@@ -95,7 +96,7 @@ fn store(
     validity: Option<Duration>,
     mut servers: Vec<Address>,
 ) -> Result<Output, CommandError> {
-    let (client, _) = connection::open(matches, environment)?;
+    let client = connection::open(matches, environment)?;
     let authority = authority(&client)?;
     let node = flag_value(matches, "node");
     let definition = json!({

@@ -28,6 +28,7 @@ const REMAINING_OF_GROUP: &str = "\
 ==> Those that were restarted with another valid invitation enrol again
 ==> The others still know the gossip key: cut them off the network, then replace the key with lictor keyring
 ==> Check the remaining instances and the config entries of their services, which they could change
+==> Their certificates for the mesh are valid until they expire, by default after three days
 ";
 const EARLIER_AGENT: &str = "This agent's release cannot list stored invitations: name a server with -http-addr";
 const SHARED_DNS_TOKEN: &str = "\
@@ -55,13 +56,18 @@ pub(crate) fn arguments(command: Command) -> Command {
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let [gone, dry_run, machines] = ["gone", "dry-run", "machines"].map(|name| is_on(matches, name));
     // Only an agent in the node's datacenter can remove a member.
-    let connect = || connection::open(matches, environment);
+    let connect = || {
+        let client = connection::open(matches, environment)?;
+        connection::datacenter(&client, flag_value(matches, "datacenter").as_deref()).map(|name| (client, name))
+    };
     match (flag_value(matches, "node"), flag_value(matches, "invitation"), gone) {
         (Some(node), None, false) if !dry_run && !machines => {
             let (client, datacenter) = connect()?;
             revoke_node(&client, &datacenter, &node)
         }
-        (None, Some(id), false) if !dry_run => revoke_invitation(&connect()?.0, &id, machines),
+        (None, Some(id), false) if !dry_run => {
+            revoke_invitation(&connection::open(matches, environment)?, &id, machines)
+        }
         (None, None, true) if !machines => {
             let (client, datacenter) = connect()?;
             revoke_gone(&client, &datacenter, dry_run)
