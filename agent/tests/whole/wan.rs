@@ -303,6 +303,32 @@ async fn a_primary_that_is_rebuilt_from_an_old_backup_is_copied_and_returned_tok
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rebuilt_secondary_reports_only_the_tokens_that_it_has_deleted() {
+    let cluster = Cluster::new();
+    let _primary = server(&cluster, 1, &acl(&format!(r#"initial_management = "{ROOT}""#)));
+    let mut secondary = server(&cluster, 11, &(acl(&format!(r#"replication = "{ROOT}""#)) + &joins(&cluster)));
+    await_response(&cluster, &secondary, ROOT, "/v1/acl/token/self", 200, ROOT).await;
+    let file = cluster.dir.join("dc2.snap").display().to_string();
+    let snapshot = |agent: &Agent, verb| lictor(Some(agent), &["snapshot", verb, &format!("-token={ROOT}"), &file]);
+    let local = put(&cluster, &secondary, "/v1/acl/token", json!({"Local": true})).await;
+    let accessor = local["AccessorID"].as_str().unwrap();
+    assert_eq!(snapshot(&secondary, "save").0, 0);
+
+    secondary.kill();
+    std::fs::remove_dir_all(&secondary.dir).unwrap();
+    secondary.start();
+    await_response(&cluster, &secondary, ROOT, "/v1/acl/token/self", 200, ROOT).await;
+    let (code, _, warning) = snapshot(&secondary, "restore");
+    assert!(code == 0 && !warning.contains(accessor), "{warning}");
+
+    let path = format!("/v1/acl/token/{accessor}");
+    assert_eq!(send_request(&cluster, &secondary, ROOT, "DELETE", &path, &Value::Null).await.0, 200);
+    await_response(&cluster, &secondary, ROOT, "/v1/agent/members", 200, "predecessors").await;
+    let (_, _, warning) = snapshot(&secondary, "restore");
+    assert!(warning.ends_with(&format!("have returned: {accessor}\n")), "{warning}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_clusters_of_one_name_report_each_other() {
     let cluster = Cluster::new();
     let servers = [server(&cluster, 1, ""), server(&cluster, 2, &joins(&cluster))];

@@ -7,14 +7,14 @@ use crate::wan::shared::FOREIGN_ID;
 use crate::{authorize, dispatch};
 use lictor_api::call::{Call, Method, Params, Reply};
 use lictor_api::conditions::accessors;
-use lictor_api::http::refusal;
+use lictor_api::http::{refusal, wan};
 use lictor_catalog::command::SUCCESSOR_LEVEL;
 use lictor_catalog::model::Token;
 use lictor_catalog::{Command, Outcome, Refusal, RestoreCommand, Store};
 use lictor_core::archive::{Meta, Source};
 use lictor_core::server::offered_level;
 use lictor_core::unserved::Unserved;
-use lictor_gossip::Lineage;
+use lictor_gossip::{Lineage, PREDECESSORS_TAG};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -29,28 +29,27 @@ const TOKENS_POLL: Duration = Duration::from_millis(20);
 const NO_SUCCESSOR: &str = "the snapshot is of another cluster, whose client agents may not follow by themselves: to let \
                             them, upgrade all servers, run `lictor operator upgrade finish`, and restore again";
 
-/// What an operator should know about a restore of `store`, which was saved in the datacenter `origin`. Call it
-/// beforehand.
-async fn warnings<H: Host>(host: &H, store: &Store, origin: Option<&str>, token: &str) -> Vec<String> {
+/// What an operator should know about a restore of `store`. Call it beforehand.
+async fn warnings<H: Host>(host: &H, store: &Store, origin: &Origin, token: &str) -> Vec<String> {
     let own = &host.facts().config.datacenter;
-    let origin = origin.filter(|origin| origin != own).map(|origin| {
+    let datacenter = origin.source.datacenter.as_ref().filter(|name| *name != own).map(|name| {
         format!(
             "the snapshot is of datacenter {:.100}, and has replaced the data of {own}",
-            origin.escape_default().to_string()
+            name.escape_default().to_string()
         )
     });
-    let tokens = match returning_tokens(host, store, token).await {
+    let tokens = match returning_tokens(host, store, origin, token).await {
         Some(tokens) if tokens.is_empty() => None,
         Some(tokens) => {
             Some(format!("tokens that were deleted since the snapshot have returned: {}", accessors(tokens.iter())))
         }
         None => Some("the former tokens could not be listed, so deleted ones may have returned".to_owned()),
     };
-    origin.into_iter().chain(tokens).collect()
+    datacenter.into_iter().chain(tokens).collect()
 }
 
 /// `None` if the present tokens cannot be read.
-async fn returning_tokens<H: Host>(host: &H, store: &Store, token: &str) -> Option<Vec<Uuid>> {
+async fn returning_tokens<H: Host>(host: &H, store: &Store, origin: &Origin, token: &str) -> Option<Vec<Uuid>> {
     #[derive(Deserialize)]
     struct Row {
         #[serde(rename = "AccessorID")]
@@ -64,10 +63,11 @@ async fn returning_tokens<H: Host>(host: &H, store: &Store, token: &str) -> Opti
     let present: BTreeSet<_> = present.into_iter().map(|row| row.accessor).collect();
     let saved =
         store.acl().tokens().filter(|token| token.accessor != Token::ANONYMOUS && !token.has_expired(host.unix_ms()));
-    let (common, returning): (Vec<_>, _) =
-        saved.map(|token| token.accessor).partition(|accessor| present.contains(accessor));
-    // Without any token in common this is a new cluster, which has deleted none of them.
-    Some(if common.is_empty() { Vec::new() } else { returning })
+    let (common, returning): (Vec<_>, _) = saved.partition(|token| present.contains(&token.accessor));
+    // Older backups and clusters lack identities, so a common token is evidence too, unless it is the primary's.
+    let copies_tokens = wan::primary(&host.facts().config, store) != host.facts().config.datacenter;
+    let has_had_them = origin.is_known(host) || common.iter().any(|token| token.local || !copies_tokens);
+    Some(if has_had_them { returning.iter().map(|token| token.accessor).collect() } else { Vec::new() })
 }
 
 /// Where a backup comes from.
@@ -82,6 +82,16 @@ impl Origin {
     pub fn new(source: Source, meta: &Meta) -> Self {
         let servers = meta.configuration.servers.iter().map(|server| server.id).filter(|id| !id.is_nil());
         Self { source, servers: servers.collect() }
+    }
+
+    /// Whether this cluster has saved the backup, or was restored from the one that has.
+    fn is_known<H: Host>(&self, host: &H) -> bool {
+        let local = host.local();
+        let servers = local.members.iter().filter(|member| member.is_server() && member.is_live());
+        let predecessors = servers.filter_map(|server| server.tags.get(PREDECESSORS_TAG));
+        let own = host.state().servers().lock().lineage();
+        let mut known = predecessors.flat_map(|list| list.split(',')).filter_map(Lineage::parse).chain(own);
+        known.any(|lineage| self.source.cluster.iter().chain(&self.servers).any(|id| Lineage::of(*id) == lineage))
     }
 
     /// The ids that identify the cluster which saved the backup; empty if that is this one.
@@ -100,7 +110,7 @@ impl Origin {
 pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &str) -> Result<Vec<String>, Reply> {
     let own = &host.facts().config.datacenter;
     let datacenter = origin.source.datacenter.as_deref();
-    let mut warnings = Box::pin(warnings(host, store, datacenter, token)).await;
+    let mut warnings = Box::pin(warnings(host, store, origin, token)).await;
     // An older snapshot names no datacenter, but that of a secondary names its primary.
     let is_foreign =
         datacenter.is_some_and(|origin| origin != own) || store.replication().is_some_and(|copy| copy.source == *own);
