@@ -9,7 +9,7 @@ use lictor_catalog::model::{RetiredRoot, Rotation, Secret, Signing};
 use lictor_catalog::store::ImportRow;
 use lictor_catalog::{Authority, Index};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use uuid::Uuid;
 
 const ACTIVE_ROOT: Reason =
@@ -20,6 +20,12 @@ const VAULT_ROOT: Reason = Reason::skipped(
     "a root in Vault stays in use if the servers have Vault's settings and this trust domain",
 );
 
+const PRIMARY_ROOT: Reason = Reason::changed(
+    "CA roots of a secondary datacenter",
+    "the root comes from the primary once replication has started; without a primary, lictor generates another, and \
+     all certificates must be replaced",
+);
+
 /// The CA's records, until all were read.
 #[derive(Debug, Default)]
 pub(super) struct Authorities {
@@ -27,6 +33,8 @@ pub(super) struct Authorities {
     inactive: Vec<Root>,
     /// Private keys by the certificate of their root. The IDs of these records differ between releases.
     keys: BTreeMap<String, Secret>,
+    /// The roots that have signed an intermediate for this datacenter, which only a secondary has.
+    primary_roots: BTreeSet<String>,
     config: Option<Config>,
 }
 
@@ -81,6 +89,9 @@ impl Authorities {
     pub(super) fn provider_state(state: &mut State, record: &Value) -> Result<(), RowError> {
         let row = Object::of(record)?;
         state.authorities.keys.insert(certificate(&row)?, row.string("PrivateKey")?.into());
+        if !row.string("IntermediateCert")?.is_empty() {
+            state.authorities.primary_roots.insert(certificate(&row)?);
+        }
         Ok(())
     }
 
@@ -104,11 +115,14 @@ impl Authorities {
 
     /// Imports the roots, once all records were read.
     pub(super) fn finish(state: &mut State) {
-        let Self { active: Some(root), mut inactive, keys, config } = std::mem::take(&mut state.authorities) else {
+        let Self { active: Some(root), mut inactive, keys, primary_roots, config } =
+            std::mem::take(&mut state.authorities)
+        else {
             return;
         };
         let authority = match assemble(&root, &keys, config) {
             Ok(authority) => authority,
+            Err(_) if primary_roots.contains(&root.certificate) => return state.report.add(PRIMARY_ROOT, ""),
             Err(cause @ UnusableRootError::Vault(_)) => return state.report.add(VAULT_ROOT, cause),
             Err(cause) => return state.report.add(ACTIVE_ROOT, cause),
         };

@@ -179,6 +179,17 @@ fn a_root_whose_key_is_elsewhere_is_skipped() {
 }
 
 #[test]
+fn a_secondary_needs_no_key_for_its_root() {
+    for (intermediate, subject) in [("pem", "CA roots of a secondary datacenter"), ("", "active CA roots")] {
+        let root = json!({"Active": true, "RootCert": "root"});
+        let key = json!({"RootCert": "root", "IntermediateCert": intermediate, "PrivateKey": "another"});
+        let config = json!({"Provider": "consul", "ClusterID": id(1), "Config": {}});
+        let (_, report) = read(&encode(&[(13, root), (14, key), (15, config)])).unwrap();
+        assert_eq!(notes(&report), [(subject, 1)]);
+    }
+}
+
+#[test]
 fn what_could_mix_or_lose_permissions_is_refused() {
     let refused = |record| read(&encode(&[record])).unwrap_err().to_string();
     assert!(refused((64, json!({}))).contains("unknown type 64"));
