@@ -173,3 +173,14 @@ async fn a_move_is_checked_before_and_verified_afterwards() {
     let (code, _, err) = verify(&format!("-token={OLD_SHOP}"));
     assert!(code == 1 && err.contains("Error reading the keys of Consul"), "a narrow token verifies nothing: {err}");
 }
+
+#[test]
+fn the_check_passes_files_that_flags_complete() {
+    let cluster = Cluster::new();
+    let config = cluster.dir.join("consul.hcl");
+    write(&config, "bind_addr = \"127.0.0.1\"\nbootstrap_expect = 3");
+    let check = |setting| lictor(None, &["migrate", "check", setting, config.to_str().unwrap()]);
+    let (code, out, err) = check("-hcl=server=true");
+    assert!(code != 1 && !out.contains("data_dir"), "{out}{err}");
+    assert_eq!(check("-hcl=server=false").0, 1);
+}

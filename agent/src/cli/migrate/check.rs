@@ -1,6 +1,7 @@
 //! `migrate check`: a dry run. It reads a snapshot of the running cluster as a restore would, and the configuration as an
 //! agent would.
 
+use crate::cli::args::{flag_values, texts};
 use crate::cli::client::{self, Client, ClientError};
 use crate::cli::format::{self, Format};
 use crate::cli::os::host;
@@ -20,15 +21,19 @@ use std::fmt;
 use std::io::Write as _;
 use std::path::PathBuf;
 
+/// Consul often gets its data directory as a flag. An agent that really lacks one says so when it starts.
+const ANY_DATA_DIR: &str = r#"default_data_dir = ".""#;
+
 pub(super) fn arguments(command: Command) -> Command {
     let paths = Arg::new("paths")
         .value_name("PATH")
         .help("The configuration files or directories of one Consul agent")
         .action(ArgAction::Append)
         .value_parser(value_parser!(PathBuf));
+    let settings = texts("hcl", "TEXT", "A setting that the agent gets as a flag, such as server=true (repeatable)");
     let help = "Reads a snapshot of Consul into memory, which needs a management token. Exits with 0 if everything moves, \
                 2 if something does not, and 1 if the move would fail or could not be checked.";
-    client::options(command.after_help(help).args([super::from_flag(), paths, format::flag()]))
+    client::options(command.after_help(help).args([super::from_flag(), paths, settings, format::flag()]))
         .mut_arg("http-addr", |flag| flag.hide(true))
 }
 
@@ -61,7 +66,9 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         return Err(CommandError::Usage("Give -from ADDRESS, Consul's configuration files, or both".to_owned()));
     }
     let mut findings = Findings::default();
-    let args = (!paths.is_empty()).then(|| AgentArgs { paths, ..AgentArgs::default() });
+    let mut fragments = flag_values(matches, "hcl");
+    fragments.push(ANY_DATA_DIR.to_owned());
+    let args = (!paths.is_empty()).then(|| AgentArgs { paths, fragments, ..AgentArgs::default() });
     let datacenter = args.and_then(|args| findings.configuration(&args));
     if let Some(consul) = consul {
         findings.cluster(&consul, Target { datacenter: datacenter.as_deref(), ..Target::default() })?;
