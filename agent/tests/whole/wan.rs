@@ -59,6 +59,8 @@ async fn a_frozen_datacenter_is_refused_and_a_client_agent_keeps_its_names() {
     until("no trouble", async || (lictor(Some(&client), &["troubles", "-datacenter=dc2"]).0 == 0).then_some(())).await;
     assert!(lictor(Some(&client), &["doctor", "web.service.dc2.consul"]).1.contains("The service in dc2"));
     assert!(lictor(Some(&client), &["force-leave", "-wan", "server11.dc2"]).2.contains("only servers"));
+    let (_, advice, _) = lictor(None, &["migrate", "check", &format!("-from={}:8500", home.ip)]);
+    assert!(advice.contains("Keep the servers of Consul's primary running"), "{advice}");
 
     away.signal(Signal::SIGSTOP);
     let (read, write) = tokio::join!(

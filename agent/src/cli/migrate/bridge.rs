@@ -1,6 +1,6 @@
 //! `migrate bridge`: starts, shows and ends the bridge that lictor's leader runs.
 
-use super::Verb;
+use super::{KEEP_PRIMARY, Verb};
 use crate::cli::args::{flag_value, flag_values, is_on, text, texts};
 use crate::cli::client::{self, Client, ClientError};
 use crate::cli::format::{self, Format};
@@ -102,7 +102,10 @@ fn finish(matches: &ArgMatches, environment: &Environment) -> Result<Output, Com
         let cause = last_error.unwrap_or_else(|| "the leader has changed; try again".to_owned());
         return Err(CommandError::Refused(format!("The move has not finished, and the bridge is {phase}: {cause}")));
     }
-    Ok(Output::line("The move has finished. Stop Consul's servers, and then run: lictor migrate bridge stop"))
+    Ok(Output::line(format!(
+        "The move has finished. {KEEP_PRIMARY}.\n\
+         Stop Consul's servers unless a secondary needs them, and then run: lictor migrate bridge stop"
+    )))
 }
 
 fn stop_arguments(command: Command) -> Command {

@@ -1,6 +1,7 @@
 //! `migrate check`: a dry run. It reads a snapshot of the running cluster as a restore would, and the configuration as an
 //! agent would.
 
+use super::KEEP_PRIMARY;
 use crate::cli::args::{flag_values, texts};
 use crate::cli::client::{self, Client, ClientError};
 use crate::cli::format::{self, Format};
@@ -93,7 +94,7 @@ impl Findings {
             let others = others.join(", ");
             self.warnings.push(format!(
                 "lictor does not federate with Consul: this datacenter reaches {others} only once they have moved too. \
-                 Move the primary datacenter first"
+                 Move the primary datacenter first. {KEEP_PRIMARY}"
             ));
         }
         match download(consul, target) {

@@ -10,6 +10,9 @@ use super::client::{Client, ClientError};
 use super::verb::{CommandError, Environment};
 use clap::{Arg, ArgMatches};
 
+const KEEP_PRIMARY: &str = "Keep the servers of Consul's primary running until all its secondary datacenters have moved, \
+                            because those resolve tokens there";
+
 pub(super) const VERBS: &[Verb] = &[
     Verb::Group("bridge", "Connects this cluster with Consul while machines move", bridge::VERBS),
     Verb::Leaf("check", "Reports what will move from Consul, and what will not", check::arguments, check::run),
