@@ -132,6 +132,8 @@ pub struct Instance {
     pub health: Health,
     /// Whether it is used although it fails, because its service is below its minimum.
     pub is_retained: bool,
+    /// Whether its health is only the last known one, because its datacenter's servers do not respond.
+    pub is_outdated: bool,
     /// The weight for its health.
     pub weight: u16,
     pub zone: String,
@@ -174,6 +176,7 @@ impl Instance {
             named_ports: service.ports.into_iter().map(|port| (port.name, port.port)).collect(),
             health,
             is_retained: retained.is_some(),
+            is_outdated: false,
             weight: service.weights.map_or(1, weight),
             zone: service.locality.unwrap_or_default().zone,
             meta: service.meta,

@@ -278,10 +278,12 @@ fn a_silent_datacenter_is_reported_once_and_a_lost_one_keeps_its_instances() {
             datacenter,
         };
         let values = ready(&mut pin!(watch(&script, resource)));
-        values.iter().map(|data| matches!(data, Data::Instances(_))).collect::<Vec<_>>()
+        let is_outdated =
+            |data| if let Data::Instances(instances, ..) = data { Some(instances[0].is_outdated) } else { None };
+        values.into_iter().map(is_outdated).collect::<Vec<_>>()
     };
-    assert_eq!(values(&[]), [false]);
-    assert_eq!(values(&[500, 500, 200, 500, 0]), [false, true]);
+    assert_eq!(values(&[]), [None]);
+    assert_eq!(values(&[500, 500, 200, 500, 0, 200]), [None, Some(false), Some(true), Some(false)]);
 }
 
 /// One instance with a LAN port, and a WAN port that is one higher.

@@ -1,7 +1,7 @@
 //! Watches one resource with blocking queries.
 
 use crate::buckets::Buckets;
-use crate::data::Data;
+use crate::data::{Data, Instance};
 use crate::resource::Resource;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, Stream};
@@ -150,6 +150,12 @@ impl State {
         }
         // The agent may return with other settings, such as `translate_wan_addrs`.
         self.buckets = Buckets::default();
-        self.is_waiting_for_wan().then(|| Data::Unknown(reason.into()))
+        match &self.last {
+            Some(Data::Instances(instances)) if self.resource.depends_on_wan() => {
+                let outdated = instances.iter().map(|instance| Instance { is_outdated: true, ..instance.clone() });
+                Some(Data::Instances(outdated.collect()))
+            }
+            _ => self.is_waiting_for_wan().then(|| Data::Unknown(reason.into())),
+        }
     }
 }

@@ -4,8 +4,8 @@ use crate::generator::{Generator, is_http2, non_default};
 use crate::proto::Named;
 use crate::proto::cluster::{
     AggregateCluster, CircuitBreakers, Cluster, ClusterLoadAssignment, CommonLbConfig, CustomClusterType,
-    EdsClusterConfig, Endpoint, HttpVersions, LbEndpoint, LeastRequestLbConfig, LocalityLbEndpoints, OutlierDetection,
-    RingHashLbConfig, Thresholds, UpstreamHttpOptions,
+    EdsClusterConfig, Endpoint, HealthCheck, HttpVersions, LbEndpoint, LeastRequestLbConfig, LocalityLbEndpoints,
+    OutlierDetection, RingHashLbConfig, Thresholds, UpstreamHttpOptions,
 };
 use crate::proto::core::{Address, ConfigSource, Percent};
 use crate::resources::{EncodedResource, Kind};
@@ -24,6 +24,7 @@ pub(crate) const HEALTHY: i32 = 1;
 const UNHEALTHY: i32 = 2;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The circuit breakers and the outlier detection of an upstream.
 #[derive(Default)]
@@ -80,12 +81,12 @@ impl Generator<'_> {
     ) {
         let mut targets = ids.iter().map(|id| outbound.chain.targets.get(*id).zip(outbound.instances.get(*id)));
         let Some((target, instances)) = targets.next().flatten() else { return };
-        let mut healthy = targets
+        let healthy: Vec<_> = targets
             .flatten()
             .filter(|(other, instances)| instances.iter().any(|one| one.is_healthy(other.subset.only_passing)))
-            .peekable();
-        let can_fail_over = healthy.peek().is_some();
-        let can_leave_datacenter = healthy.any(|(other, _)| other.datacenter != target.datacenter);
+            .collect();
+        let can_fail_over = !healthy.is_empty();
+        let can_leave_datacenter = healthy.iter().any(|(other, _)| other.datacenter != target.datacenter);
         self.origin = format!("the service-resolver {:?} or this proxy's limits for it", target.service);
         let mut cluster = Cluster::new(name.clone(), target.connect_timeout.get());
         cluster.transport_socket = Some(self.outbound_tls(leaf, target));
@@ -95,7 +96,13 @@ impl Generator<'_> {
             && protection.passive_check == PassiveHealthCheck::default()
             && protection.failures == FailureCounts::default()
         {
-            cluster.eject_all_unreachable();
+            // Local instances have checks that see what this proxy sees, and an outdated failover may be down too.
+            let is_brief =
+                target.datacenter == leaf.datacenter() || healthy.iter().all(|(_, others)| is_outdated(others));
+            cluster.eject_all_unreachable(is_brief);
+        }
+        if can_fail_over && is_outdated(instances) {
+            cluster.check_handshakes();
         }
         cluster.set_protocol(&outbound.chain.protocol);
         let only_passing = target.subset.only_passing;
@@ -218,16 +225,30 @@ impl Cluster {
     }
 
     /// By default Envoy never ejects the last instance, and so would fail over only once a health check has failed.
-    /// Only failed connections and 502 to 504 count, so that an application's own errors move no traffic. The first
-    /// ejection is short, because the other datacenter may be down too.
-    fn eject_all_unreachable(&mut self) {
+    /// Only failed connections and 502 to 504 count, so that an application's own errors move no traffic. Each return
+    /// of an instance costs requests, so an ejection that is not brief has Envoy's default: 30 s, and then longer.
+    fn eject_all_unreachable(&mut self, is_brief: bool) {
         self.outlier_detection = Some(OutlierDetection {
             max_ejection_percent: Some(100),
-            base_ejection_time: Some(Duration::from_secs(2).into()),
-            interval: Some(Duration::from_secs(1).into()),
+            base_ejection_time: is_brief.then(|| Duration::from_secs(2).into()),
+            interval: is_brief.then(|| Duration::from_secs(1).into()),
             enforcing_consecutive_5xx: Some(0),
             enforcing_consecutive_gateway_failure: Some(100),
             ..OutlierDetection::default()
+        });
+    }
+
+    /// Lets Envoy tell a lost datacenter from one that has only lost its servers. The check is a TLS handshake, so it
+    /// passes through mesh gateways.
+    fn check_handshakes(&mut self) {
+        self.ignore_health_on_host_removal = true;
+        self.health_checks.push(HealthCheck {
+            timeout: Some(CONNECT_TIMEOUT.into()),
+            interval: Some(CHECK_INTERVAL.into()),
+            no_traffic_interval: Some(CHECK_INTERVAL.into()),
+            unhealthy_threshold: Some(2),
+            healthy_threshold: Some(1),
+            tcp: Some(()),
         });
     }
 
@@ -250,6 +271,10 @@ pub(crate) fn cluster_name(chain: &Chain, resolver: &ChainResolver) -> String {
     let name = chain.targets.get(&resolver.target).map(|target| &target.name).filter(|name| !name.is_empty());
     let name = name.unwrap_or(&resolver.target);
     if chain.customization_hash.is_empty() { name.clone() } else { format!("{}~{name}", chain.customization_hash) }
+}
+
+fn is_outdated(instances: &[Instance]) -> bool {
+    instances.iter().any(|instance| instance.is_outdated)
 }
 
 pub(crate) fn is_ip(host: &str) -> bool {

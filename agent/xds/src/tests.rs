@@ -135,7 +135,7 @@ fn snapshot_failing_over_to(datacenter: &str, config: &Value, upstream: Value, i
         parse::<UpstreamConfig>(upstream),
         Outbound { chain: parse(chain), instances, unknown: [].into() },
     );
-    let leaf = parse(json!({"CertPEM": "c", "PrivateKeyPEM": "k", "ServiceURI": ""}));
+    let leaf = parse(json!({"CertPEM": "c", "PrivateKeyPEM": "k", "ServiceURI": roots().spiffe_id("dc1", "web")}));
     let inbound = Inbound { leaf, intentions: Arc::new(Intentions::new(Vec::new(), true)) };
     Snapshot {
         registration: parse(json!({"Kind": "connect-proxy", "Port": 21000, "Proxy": {"Config": config}})),
@@ -182,6 +182,7 @@ fn instance(host: &str, health: Health, weight: u16) -> Instance {
         health,
         named_ports: Default::default(),
         is_retained: false,
+        is_outdated: false,
         weight,
         zone: String::new(),
         meta: [].into(),
@@ -201,6 +202,24 @@ fn the_last_instance_is_ejected_briefly_and_only_while_another_datacenter_can_se
     assert_eq!(ejection("dc1", Health::Passing, json!({})), (None, None));
     let own_rule = json!({"PassiveHealthCheck": {"MaxEjectionPercent": 30}});
     assert_eq!(ejection("dc2", Health::Passing, own_rule), (Some(30), None));
+}
+
+#[test]
+fn a_remote_target_is_ejected_for_long_and_checked_while_its_servers_are_silent() {
+    let protection = |outdated: &[&str]| {
+        let mut snapshot = snapshot(&json!({}), json!({}), &[instance("10.0.0.1", Health::Passing, 1)]);
+        let Role::Sidecar(sidecar) = &mut snapshot.role else { panic!("no sidecar") };
+        let outbound = &mut Arc::make_mut(&mut sidecar.upstreams)[0].2;
+        "dc2".clone_into(&mut Arc::make_mut(&mut outbound.chain).targets.get_mut("v1").unwrap().datacenter);
+        for target in outdated {
+            Arc::make_mut(outbound.instances.get_mut(*target).unwrap())[0].is_outdated = true;
+        }
+        let cluster = Resources::of(&snapshot).decode::<Cluster>(Kind::Cluster, "failover-target~0~h~v1");
+        (cluster.outlier_detection.unwrap().base_ejection_time.map(|time| time.seconds), cluster.health_checks.len())
+    };
+    assert_eq!(protection(&[]), (None, 0));
+    assert_eq!(protection(&["v1"]), (None, 1));
+    assert_eq!(protection(&["v2"]), (Some(2), 0));
 }
 
 #[test]
@@ -277,6 +296,6 @@ fn a_terminating_gateway_matches_each_sni_once() {
     let resources = terminating("tcp", [("db", &["", "v1"]), ("V1.db", &[""])]);
     let chains = resources.decode::<Listener>(Kind::Listener, "default:0.0.0.0:21000").filter_chains;
     let names = chains.into_iter().filter_map(|chain| chain.filter_chain_match).flat_map(|one| one.server_names);
-    assert_eq!(names.collect::<Vec<_>>(), ["db.default..internal.t.consul", "v1.db.default..internal.t.consul"]);
+    assert_eq!(names.collect::<Vec<_>>(), ["db.default.dc1.internal.t.consul", "v1.db.default.dc1.internal.t.consul"]);
     assert!(resources.warnings().first().unwrap().contains("names both a service and a subset"));
 }

@@ -96,6 +96,7 @@ impl Assembly<'_> {
 pub(super) fn with_target_health(gateways: &[Instance], target: &[Instance], only_passing: bool) -> Instances {
     let is_served = target.iter().any(|instance| instance.is_healthy(only_passing));
     let is_usable = target.iter().any(|instance| instance.is_usable(only_passing));
+    let is_outdated = target.iter().any(|instance| instance.is_outdated);
     let health = |gateway: &Instance| match gateway.health {
         _ if !is_served => Health::Critical,
         // A subset's `OnlyPassing` is about its own instances.
@@ -107,6 +108,7 @@ pub(super) fn with_target_health(gateways: &[Instance], target: &[Instance], onl
         .map(|gateway| Instance {
             health: health(gateway),
             is_retained: is_usable && gateway.is_usable(false) && health(gateway) != Health::Passing,
+            is_outdated,
             ..gateway.clone()
         })
         .collect()

@@ -19,6 +19,8 @@ pub(crate) struct Cluster {
     pub(crate) connect_timeout: Option<Duration>,
     #[prost(int32, tag = "6")]
     pub(crate) lb_policy: i32,
+    #[prost(message, repeated, tag = "8")]
+    pub(crate) health_checks: Vec<HealthCheck>,
     #[prost(message, optional, tag = "10")]
     pub(crate) circuit_breakers: Option<CircuitBreakers>,
     #[prost(int32, tag = "17")]
@@ -33,6 +35,8 @@ pub(crate) struct Cluster {
     pub(crate) common_lb_config: Option<CommonLbConfig>,
     #[prost(string, tag = "28")]
     pub(crate) alt_stat_name: String,
+    #[prost(bool, tag = "32")]
+    pub(crate) ignore_health_on_host_removal: bool,
     #[prost(message, optional, tag = "33")]
     pub(crate) load_assignment: Option<ClusterLoadAssignment>,
     #[prost(btree_map = "string, message", tag = "36")]
@@ -102,6 +106,23 @@ pub(crate) struct Thresholds {
     pub(crate) max_pending_requests: Option<u32>,
     #[prost(message, optional, tag = "4")]
     pub(crate) max_requests: Option<u32>,
+}
+
+/// `envoy.config.core.v3.HealthCheck`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct HealthCheck {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) timeout: Option<Duration>,
+    #[prost(message, optional, tag = "2")]
+    pub(crate) interval: Option<Duration>,
+    #[prost(message, optional, tag = "4")]
+    pub(crate) unhealthy_threshold: Option<u32>,
+    #[prost(message, optional, tag = "5")]
+    pub(crate) healthy_threshold: Option<u32>,
+    #[prost(message, optional, tag = "9")]
+    pub(crate) tcp: Option<()>,
+    #[prost(message, optional, tag = "12")]
+    pub(crate) no_traffic_interval: Option<Duration>,
 }
 
 /// `envoy.config.cluster.v3.OutlierDetection`
