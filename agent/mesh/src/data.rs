@@ -26,7 +26,7 @@ pub enum Data {
     Leaf(Arc<Leaf>),
     Intentions(Arc<Intentions>),
     Chain(Arc<Chain>),
-    Instances(Instances),
+    Instances(Instances, Extent),
     Rows(Arc<[query::Instance]>),
     Query {
         service: String,
@@ -34,13 +34,20 @@ pub enum Data {
         datacenter: String,
         instances: Instances,
     },
-    Names(Arc<BTreeSet<String>>),
+    Names(Arc<BTreeSet<String>>, Extent),
     ResolverEntries(Arc<[ServiceResolver]>),
     MeshEntry(Arc<MeshSettings>),
     IngressEntry(Arc<IngressGateway>),
     ResolverEntry(Arc<ServiceResolver>),
     GatewayServices(Arc<[GatewayService]>),
     CentralDefaults(Arc<CentralDefaults>),
+}
+
+/// Whether a list may lack rows that the token may not read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Extent {
+    Whole,
+    Partial,
 }
 
 /// A proxy or a gateway as its agent shows it, with the central defaults merged in.

@@ -1,7 +1,7 @@
 //! The resources of the HTTP API that proxies read: their requests, and how their responses are decoded.
 
 use crate::buckets::Buckets;
-use crate::data::{Data, Instance, Instances, Leaf, Registration, Roots, catalog_row};
+use crate::data::{Data, Extent, Instance, Instances, Leaf, Registration, Roots, catalog_row};
 use crate::intentions::Intentions;
 use http::Method;
 use lictor_catalog::mesh::{Chain, ChainOverrides, ConfigEntry, Intention};
@@ -11,12 +11,13 @@ use lictor_client::{ClientError, Request, Response, escape_segment};
 use lictor_notation::weak;
 use serde::Deserialize;
 use serde::de::{DeserializeOwned, IgnoredAny};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 
 /// On responses of `connect/intentions/match`: `allow` or `deny`, for what no intention matches.
 const DEFAULT_POLICY_HEADER: &str = "x-lictor-default-intention-policy";
+const SERVERS_SERVICE: &str = "consul";
 
 /// Another datacenter, or `None` for the agent's own.
 pub type Remote = Option<String>;
@@ -111,9 +112,8 @@ impl Resource {
                 get(&format!("/v1/query/{}/execute", escape_segment(name)), "").query("connect", true)
             }
             Self::Services => get("/v1/catalog/services", ""),
-            Self::MeshGateways(_) => {
-                get("/v1/catalog/services", "").query("filter", r#"ServiceKind == "mesh-gateway""#)
-            }
+            Self::MeshGateways(_) => get("/v1/catalog/services", "")
+                .query("filter", format!(r#"ServiceKind == "mesh-gateway" or ServiceName == "{SERVERS_SERVICE}""#)),
             Self::Datacenters => get("/v1/catalog/datacenters", ""),
             Self::ResolverEntries => get("/v1/config/service-resolver", ""),
             Self::MeshEntry => get("/v1/config/mesh/mesh", ""),
@@ -126,6 +126,7 @@ impl Resource {
 
     /// Decodes a response with the status 200.
     pub(crate) fn decode(&self, response: &Response, buckets: &mut Buckets) -> Result<Data, ClientError> {
+        let extent = if response.is_filtered() { Extent::Partial } else { Extent::Whole };
         Ok(match self {
             Self::Registration(_) => {
                 let is_node_ipv6 = response.header("x-lictor-node-family") == Some("ipv6");
@@ -158,7 +159,9 @@ impl Resource {
                 }
                 Data::Chain(Arc::new(decode_lenient::<Envelope>(response)?.chain))
             }
-            Self::Instances { .. } => Data::Instances(instances(buckets.apply(response, self.remote().is_some())?)),
+            Self::Instances { .. } => {
+                Data::Instances(instances(buckets.apply(response, self.remote().is_some())?), extent)
+            }
             Self::Rows(..) => Data::Rows(response.json::<Vec<_>>()?.into_iter().filter_map(catalog_row).collect()),
             Self::Query(..) => {
                 #[derive(Deserialize)]
@@ -175,10 +178,9 @@ impl Resource {
                     instances(nodes.into_iter().flatten().map(|entry| Instance::new(entry, is_remote)).collect());
                 Data::Query { service, datacenter, instances }
             }
-            Self::Services | Self::MeshGateways(_) => {
-                Data::Names(Arc::new(response.json::<BTreeMap<String, IgnoredAny>>()?.into_keys().collect()))
-            }
-            Self::Datacenters => Data::Names(Arc::new(response.json()?)),
+            Self::Services => Data::Names(Arc::new(service_names(response)?), extent),
+            Self::MeshGateways(_) => gateway_names(service_names(response)?, extent),
+            Self::Datacenters => Data::Names(Arc::new(response.json()?), extent),
             Self::ResolverEntries => Data::ResolverEntries(decode_lenient::<Vec<_>>(response)?.into()),
             Self::MeshEntry => Data::MeshEntry(Arc::new(decode_lenient(response)?)),
             Self::IngressEntry(_) => match response.json()? {
@@ -193,6 +195,18 @@ impl Resource {
             }
         })
     }
+}
+
+fn service_names(response: &Response) -> Result<BTreeSet<String>, ClientError> {
+    Ok(response.json::<BTreeMap<String, IgnoredAny>>()?.into_keys().collect())
+}
+
+/// An anonymous caller is not told that rows are hidden, so the request also selects a service that always exists. The
+/// gateways of a datacenter share one name, so a list with any is whole.
+fn gateway_names(mut names: BTreeSet<String>, extent: Extent) -> Data {
+    let shows_all = names.remove(SERVERS_SERVICE) && extent == Extent::Whole;
+    let extent = if shows_all || !names.is_empty() { Extent::Whole } else { Extent::Partial };
+    Data::Names(Arc::new(names), extent)
 }
 
 /// Sorted, since prepared queries shuffle their results.

@@ -62,7 +62,7 @@ fn watched(responses: &[(u16, u64, &[u16])]) -> (Vec<Option<usize>>, Vec<Option<
         datacenter: None,
     };
     let values = ready(&mut pin!(watch(&script, resource)));
-    let size = |data| if let Data::Instances(instances) = data { Some(instances.len()) } else { None };
+    let size = |data| if let Data::Instances(instances, _) = data { Some(instances.len()) } else { None };
     (values.into_iter().map(size).collect(), script.indexes.take())
 }
 
@@ -127,6 +127,9 @@ fn the_highest_precedence_decides_and_a_jwt_denies() {
     assert!(intentions.requires_jwt && Intentions::new(Vec::new(), true).allows_connection("web"));
 }
 
+/// Stands for the status 200 with rows that ACLs have hidden.
+const FILTERED: u16 = 206;
+
 /// Responses by path. A path without one blocks.
 #[derive(Default)]
 struct Api(RefCell<BTreeMap<String, (u16, Value)>>);
@@ -178,14 +181,15 @@ impl Api {
                 if std::mem::replace(&mut last, current.clone()) == current {
                     return Poll::Pending;
                 }
-                Poll::Ready(current.map(|(status, body)| {
-                    match status {
-                        200 => resource
-                            .decode(&Response::new(200, HeaderMap::new(), body.to_string()), &mut Buckets::default())
-                            .unwrap(),
-                        404 => Data::Missing,
-                        _ => Data::Refused("denied".into()),
+                Poll::Ready(current.map(|(status, body)| match status {
+                    200 | FILTERED => {
+                        let response = Response::new(200, HeaderMap::new(), body.to_string())
+                            .with_header("x-consul-results-filtered-by-acls", &(status == FILTERED).to_string());
+                        resource.decode(&response, &mut Buckets::default()).unwrap()
                     }
+                    500 => Data::Unknown("silent".into()),
+                    404 => Data::Missing,
+                    _ => Data::Refused("denied".into()),
                 }))
             })
         })
@@ -279,7 +283,7 @@ fn a_silent_datacenter_is_reported_once_and_a_lost_one_keeps_its_instances() {
         };
         let values = ready(&mut pin!(watch(&script, resource)));
         let is_outdated =
-            |data| if let Data::Instances(instances, ..) = data { Some(instances[0].is_outdated) } else { None };
+            |data| if let Data::Instances(instances, _) = data { Some(instances[0].is_outdated) } else { None };
         values.into_iter().map(is_outdated).collect::<Vec<_>>()
     };
     assert_eq!(values(&[]), [None]);
@@ -310,6 +314,35 @@ fn the_mode_selects_the_instances_or_the_gateways_of_either_side() {
     assert_eq!(["", "none", "local", "remote", "typo"].map(usable), [Some(11), Some(11), Some(20), Some(31), None]);
     api.set("health/connect/api?dc=dc2", with_wan(10, "critical"));
     assert_eq!(["local", "remote"].map(usable), [None, None]);
+}
+
+#[test]
+fn the_mode_local_needs_a_remote_gateway_unless_those_are_unknown() {
+    let named = || json!({"border": []});
+    for (names, gateways, is_usable) in [
+        ((200, named()), (200, with_wan(30, "passing")), true),
+        ((200, named()), (200, with_wan(30, "critical")), false),
+        ((FILTERED, named()), (200, with_wan(30, "critical")), false),
+        ((200, json!({"consul": []})), (200, json!([])), false),
+        ((200, named()), (FILTERED, with_wan(30, "critical")), true),
+        ((FILTERED, json!({"consul": []})), (200, json!([])), true),
+        ((200, json!({})), (200, json!([])), true),
+        ((500, Value::Null), (200, json!([])), true),
+        ((200, named()), (403, Value::Null), true),
+    ] {
+        let case = format!("{names:?} {gateways:?}");
+        let api = Api::new();
+        api.resolve_in_dc2("local");
+        api.set("health/connect/api?dc=dc2", health(&[10]));
+        api.set("catalog/services", named());
+        api.set("health/service/border", health(&[20]));
+        api.0.borrow_mut().insert("/v1/catalog/services?dc=dc2".to_owned(), names);
+        api.0.borrow_mut().insert("/v1/health/service/border?dc=dc2".to_owned(), gateways);
+        let snapshot = ready(&mut pin!(api.follow())).remove(0).unwrap();
+        let Role::Sidecar(sidecar) = snapshot.role else { panic!("no sidecar") };
+        assert_eq!(sidecar.upstreams[0].2.instances["t"][0].is_usable(false), is_usable, "{case}");
+        assert!(!is_usable || snapshot.warnings.is_empty(), "{case}");
+    }
 }
 
 #[test]

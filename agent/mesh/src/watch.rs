@@ -121,9 +121,9 @@ impl State {
             watch.set_index(None);
         }
         let is_emptied = match (&data, &self.last) {
-            (Data::Instances(new), Some(Data::Instances(old))) => new.is_empty() && !old.is_empty(),
+            (Data::Instances(new, _), Some(Data::Instances(old, _))) => new.is_empty() && !old.is_empty(),
             (Data::Rows(new), Some(Data::Rows(old))) => new.is_empty() && !old.is_empty(),
-            (Data::Names(new), Some(Data::Names(old))) => new.is_empty() && !old.is_empty(),
+            (Data::Names(new, _), Some(Data::Names(old, _))) => new.is_empty() && !old.is_empty(),
             _ => false,
         };
         if is_emptied && watch.retry_if_recovering() {
@@ -131,7 +131,7 @@ impl State {
         }
         watch.end_recovery();
         watch.postpone(match (&self.resource, &data) {
-            (Resource::MeshGateways(_), Data::Names(names)) if !names.is_empty() => GATEWAY_NAMES_INTERVAL,
+            (Resource::MeshGateways(_), Data::Names(names, _)) if !names.is_empty() => GATEWAY_NAMES_INTERVAL,
             (Resource::Query(..) | Resource::Datacenters | Resource::MeshGateways(_), _) => SLOW_POLL_INTERVAL,
             _ => Duration::ZERO,
         });
@@ -151,9 +151,9 @@ impl State {
         // The agent may return with other settings, such as `translate_wan_addrs`.
         self.buckets = Buckets::default();
         match &self.last {
-            Some(Data::Instances(instances)) if self.resource.depends_on_wan() => {
+            Some(Data::Instances(instances, extent)) if self.resource.depends_on_wan() => {
                 let outdated = instances.iter().map(|instance| Instance { is_outdated: true, ..instance.clone() });
-                Some(Data::Instances(outdated.collect()))
+                Some(Data::Instances(outdated.collect(), *extent))
             }
             _ => self.is_waiting_for_wan().then(|| Data::Unknown(reason.into())),
         }

@@ -1,7 +1,7 @@
 //! Mesh gateways: those that a proxy connects to, and what one of them needs itself.
 
 use super::{Assembly, AssemblyError, all};
-use crate::data::{Data, Health, Instance, Instances};
+use crate::data::{Data, Extent, Health, Instance, Instances};
 use crate::resource::Resource;
 use crate::snapshot::{LocalTarget, MeshGateway, Role};
 use lictor_catalog::mesh::{ServiceResolver, Subset};
@@ -23,6 +23,18 @@ impl Assembly<'_> {
         // Gateways behind one load balancer share their address. The healthiest stays.
         gateways.dedup_by(|a, b| (&a.host, a.port) == (&b.host, b.port));
         Ok(gateways.into())
+    }
+
+    /// As [`Self::gateways`], or `None` if some may be unknown or hidden. That causes no warning.
+    pub(super) fn known_gateways(&mut self, datacenter: &str) -> Result<Option<Instances>, AssemblyError> {
+        let mut attempt = Assembly::new(self.data);
+        let gateways = attempt.gateways(Some(datacenter));
+        let is_known = attempt.needs.iter().all(|resource| {
+            matches!(self.data.get(resource), Some(Data::Names(_, Extent::Whole) | Data::Instances(_, Extent::Whole)))
+        });
+        self.is_waiting |= attempt.is_waiting;
+        self.needs.extend(attempt.needs);
+        Ok(is_known.then_some(gateways?))
     }
 
     fn names(&mut self, resource: Resource) -> Result<Arc<BTreeSet<String>>, AssemblyError> {

@@ -44,7 +44,7 @@ pub(crate) type AssemblyError = Option<SnapshotError>;
 macro_rules! read {
     ($assembly:expr, $resource:expr, $variant:ident) => {
         $assembly.read($resource, |data| match data {
-            Data::$variant(value) => Some(Arc::clone(value)),
+            Data::$variant(value, ..) => Some(Arc::clone(value)),
             _ => None,
         })
     };
@@ -270,25 +270,30 @@ impl<'a> Assembly<'a> {
     /// What a proxy connects to for this target.
     fn target(&mut self, target: &ChainTarget, context: &UpstreamContext<'_>) -> Result<Instances, AssemblyError> {
         let remote = context.remote(&target.datacenter);
-        let gateways = match &*target.mesh_gateway.mode {
+        // The gateways on the way, from the last to the first.
+        let hops = match &*target.mesh_gateway.mode {
             _ if context.is_denied => return Ok(Instances::default()),
             _ if !target.peer.is_empty() => return Ok(self.warn_unreachable(target, "peering is not supported")),
-            _ if remote.is_none() => None,
-            "" | "none" => None,
-            "local" => Some(self.gateways(None)),
-            "remote" => Some(self.gateways(remote.as_deref())),
+            _ if remote.is_none() => Vec::new(),
+            "" | "none" => Vec::new(),
+            "local" => {
+                vec![("remote", self.known_gateways(&target.datacenter)), ("local", self.gateways(None).map(Some))]
+            }
+            "remote" => vec![("remote", self.gateways(remote.as_deref()).map(Some))],
             _ => return Ok(self.warn_unreachable(target, "set MeshGateway.Mode to local, remote or none")),
         };
-        let instances = self.instances(&target.service, &target.subset.filter, true, remote)?;
-        let Some(gateways) = gateways.transpose()? else { return Ok(instances) };
-        if gateways.is_empty() {
-            let mode = &target.mesh_gateway.mode;
-            return Ok(self.warn_unreachable(
-                target,
-                &format!("no {mode} mesh gateway is registered, or the token may not read it"),
-            ));
+        let mut instances = self.instances(&target.service, &target.subset.filter, true, remote)?;
+        for (side, gateways) in hops {
+            let Some(gateways) = gateways? else { continue };
+            if gateways.is_empty() {
+                self.warn_unreachable(
+                    target,
+                    &format!("no {side} mesh gateway is registered, or the token may not read it"),
+                );
+            }
+            instances = gateways::with_target_health(&gateways, &instances, target.subset.only_passing);
         }
-        Ok(gateways::with_target_health(&gateways, &instances, target.subset.only_passing))
+        Ok(instances)
     }
 
     fn warn_unreachable(&mut self, target: &ChainTarget, reason: &str) -> Instances {
