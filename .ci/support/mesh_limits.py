@@ -29,6 +29,7 @@ READS = [
     "health/ingress/web",
     "agent/service/proxy",
     "internal/central-defaults/web",
+    "internal/implicit-upstreams/web?default-allow",
     "internal/ui/services",
     "internal/ui/service-topology/web?kind=",
     "internal/ui/gateway-services-nodes/gateway",

@@ -213,6 +213,13 @@ impl ConfigEntries {
         sorted(self.matching_refs(Side::Destination, destination).filter(|one| one.matches_source(source))).next()
     }
 
+    /// Whether the entry with exactly this destination may allow any request of the source; `None` if it does not decide.
+    pub(crate) fn may_call(&self, source: &str, destination: &str) -> Option<bool> {
+        let row = self.get(Kind::ServiceIntentions, destination)?;
+        let matching = intentions_of(row).filter(|intention| intention.matches_source(source));
+        matching.min_by_key(IntentionRef::rank).map(|intention| intention.source.action != "deny")
+    }
+
     /// The intention with exactly these names.
     pub fn intention(&self, source: &str, destination: &str) -> Option<Intention> {
         let row = self.get(Kind::ServiceIntentions, destination)?;

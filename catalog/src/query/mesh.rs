@@ -13,6 +13,7 @@ use crate::model::{Authority, Index, Rotation, Service, folded};
 use crate::store::{Store, Watch};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 /// A read of the service mesh.
@@ -48,6 +49,13 @@ pub enum MeshQuery {
     Merged(Box<Query>),
     /// The CA with its earlier roots.
     Roots,
+    /// The services with a virtual address that a service may call.
+    ImplicitUpstreams {
+        /// The caller.
+        service: String,
+        /// The decision where no intention matches.
+        allows_by_default: bool,
+    },
 }
 
 /// What a [`MeshQuery`] found, unless that is instances.
@@ -71,6 +79,8 @@ pub enum MeshRows {
     Roots(Option<Arc<Authority>>, Option<Arc<Rotation>>, Vec<Bytes>),
     /// The result would take more memory than one read may.
     TooLarge,
+    /// Virtual addresses, by service.
+    VirtualAddresses(BTreeMap<String, Ipv4Addr>),
 }
 
 /// A name may follow a namespace and a partition, which are ignored: there are only the default ones.
@@ -160,6 +170,14 @@ impl MeshQuery {
                 return Ok((index.max(entries.index), merged(rows, entries, budget)?));
             }
             Self::Roots => return Ok(with(roots(store), Rows::Mesh)),
+            Self::ImplicitUpstreams { service, allows_by_default } => {
+                // The wildcard's intentions have the lowest precedence, and are searched only once.
+                let otherwise = entries.may_call(service, WILDCARD).unwrap_or(*allows_by_default);
+                let callable = store.virtual_addresses().filter(|(name, _)| {
+                    entries.may_call(service, name).unwrap_or(otherwise) && permissions.service_read(name)
+                });
+                MeshRows::VirtualAddresses(callable.collect())
+            }
         };
         Ok((entries.index, Rows::Mesh(rows)))
     }
@@ -173,7 +191,8 @@ impl MeshQuery {
             | Self::IntentionById(_)
             | Self::Matches(..)
             | Self::Decision(..)
-            | Self::Defaults(..) => vec![Watch::ConfigEntries],
+            | Self::Defaults(..)
+            | Self::ImplicitUpstreams { .. } => vec![Watch::ConfigEntries],
             Self::Chain(_) => vec![Watch::ConfigEntries, Watch::Authority],
             Self::Endpoints(query) => endpoints::watches(&query.service),
             Self::GatewayServices(_) | Self::GatewayIntentions(_) => vec![Watch::ConfigEntries, Watch::Services],
@@ -201,6 +220,7 @@ impl MeshQuery {
             }
             Self::IntentionById(id) => entries.intention_by_id(id).as_ref().map_or(Ok(()), either_side),
             Self::Matches(_, names) => names.iter().try_for_each(|name| read(Resource::Intention, bare_name(name))),
+            Self::ImplicitUpstreams { service, .. } => read(Resource::Intention, service),
             Self::Chain(request) => read(Resource::Service, &request.service),
             Self::Decision(_, service)
             | Self::Defaults(service, _)

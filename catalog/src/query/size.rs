@@ -139,6 +139,7 @@ fn mesh(store: &Store, query: &MeshQuery) -> usize {
             let service = if let Query::Mesh(MeshQuery::Endpoints(query)) = &**query { &*query.service } else { "" };
             plain + (plain / ROW).saturating_mul(entries.defaults_weight(service)).min(READ_MAX)
         }
+        MeshQuery::ImplicitUpstreams { .. } => intentions + store.virtual_address_count() * ROW,
         MeshQuery::Intention(..) | MeshQuery::IntentionById(_) | MeshQuery::Decision(..) | MeshQuery::Roots => ROW,
     }
 }

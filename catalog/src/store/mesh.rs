@@ -74,6 +74,20 @@ impl Store {
         self.mesh.addresses.get(&*folded(service)).map(|offset| Ipv4Addr::from_bits(NETWORK.to_bits() | offset))
     }
 
+    /// Every virtual address with its service. The name is spelled as its instances have it, or else its entries,
+    /// because rules and certificates distinguish case.
+    pub(crate) fn virtual_addresses(&self) -> impl Iterator<Item = (String, Ipv4Addr)> {
+        self.mesh.addresses.keys().filter_map(|key| {
+            let name = match self.services.in_mesh(key).next() {
+                Some(instance) => Proxy::destination_of(instance).unwrap_or_else(|| instance.name.to_string()),
+                None => {
+                    ADDRESSED_KINDS.iter().find_map(|kind| self.mesh.entries.get(*kind, key))?.entry.name().to_owned()
+                }
+            };
+            Some((name, self.virtual_address(key)?))
+        })
+    }
+
     /// The number of services that have a virtual address.
     pub fn virtual_address_count(&self) -> usize {
         self.mesh.addresses.len()

@@ -182,6 +182,37 @@ fn an_exact_destination_outranks_an_exact_source() {
 }
 
 #[test]
+fn implicit_upstreams_are_what_a_service_may_call_and_read() {
+    struct AllButHidden;
+    impl Authorizer for AllButHidden {
+        fn allows(&self, _: Access, _: Resource, name: &str) -> bool {
+            name != "Hidden"
+        }
+    }
+    let query = |service: &str, allows_by_default| {
+        Query::Mesh(MeshQuery::ImplicitUpstreams { service: service.to_owned(), allows_by_default })
+    };
+    let names = |mesh: &Mesh, allows_by_default| {
+        let (_, rows) = query("web", allows_by_default).run(&mesh.0, &AllButHidden);
+        let Rows::Mesh(MeshRows::VirtualAddresses(addresses)) = rows else { panic!() };
+        assert!(addresses.iter().all(|(name, address)| mesh.0.virtual_address(name) == Some(*address)));
+        Vec::from_iter(addresses.into_keys())
+    };
+    let intentions = |name, source| json!({"Kind": "service-intentions", "Name": name, "Sources": [source]});
+    let mut mesh = Mesh::new();
+    mesh.put(&http()).unwrap();
+    mesh.sidecar("Api");
+    mesh.sidecar("Hidden");
+    mesh.put(&intentions("db", json!({"Name": "*", "Action": "deny"}))).unwrap();
+    let permission = json!({"Action": "allow", "HTTP": {"PathPrefix": "/a"}});
+    mesh.put(&intentions("Paths", json!({"Name": "web", "Permissions": [permission]}))).unwrap();
+    assert_eq!(names(&mesh, false), ["Paths"]);
+    assert_eq!(names(&mesh, true), ["Api", "Paths"]);
+    mesh.put(&intentions("*", json!({"Name": "web", "Action": "allow"}))).unwrap();
+    assert_eq!(names(&mesh, false), ["Api", "Paths"]);
+}
+
+#[test]
 fn a_reader_sees_only_the_entries_and_intentions_of_its_services() {
     struct OnlyWeb;
     impl Authorizer for OnlyWeb {

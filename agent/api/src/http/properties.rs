@@ -163,6 +163,7 @@ pub(super) const TABLE: &[(&str, &[Property])] = &[
     ("/v1/internal/acl/authorize", &[]),
     ("/v1/internal/central-defaults/{service}", &[]),
     ("/v1/internal/connect/sign", &[]),
+    ("/v1/internal/implicit-upstreams/{service}", &[]),
     ("/v1/internal/ui/catalog-overview", &[]),
     ("/v1/internal/ui/exported-services", &[]),
     ("/v1/internal/ui/gateway-intentions/{service}", &[]),

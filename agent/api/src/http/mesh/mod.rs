@@ -66,6 +66,12 @@ pub fn defaults(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, 
     read(context, call, MeshQuery::Defaults(require_name(name, "Missing service name")?, upstreams))
 }
 
+/// The caller names the default policy, because that of its own agent applies, which a server does not know.
+pub(super) fn implicit_upstreams(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+    let service = require_name(name, "Missing service name")?;
+    read(context, call, MeshQuery::ImplicitUpstreams { service, allows_by_default: call.params.has("default-allow") })
+}
+
 fn read(context: &Context<'_>, call: &Call, query: MeshQuery) -> Result<Plan, Reply> {
     options::read(context, call, Query::Mesh(query))
 }

@@ -349,6 +349,8 @@ pub(in crate::http) const ENTRY_CAS: &[Param] =
         .invalid_status(500)];
 pub(in crate::http) const UPSTREAMS: &[Param] =
     &[Param::new("upstream", Text, "An upstream of the proxy.").repeatable()];
+pub(in crate::http) const DEFAULT_ALLOW: &[Param] =
+    &[Param::new("default-allow", Flag, "Also the services for which no intention decides.")];
 /// Selects intentions.
 pub const MATCH: &[Param] = &[
     Param::new("by", Word(&["source", "destination"]), "Whether the names are sources or destinations.")

@@ -83,6 +83,11 @@ pub(super) const CONFIG: &[Route] = &[
         &[param::READ, param::UPSTREAMS],
         one::<Document>(),
     ),
+    get("/v1/internal/implicit-upstreams/{service}", Filtered, Catalog, mesh::implicit_upstreams).says(
+        "The services that a transparent proxy may call, with their virtual addresses",
+        &[param::READ, param::DEFAULT_ALLOW],
+        one::<BTreeMap<String, String>>(),
+    ),
     get("/v1/peerings", Read(Resource::Peering), Catalog, mesh::none).says(
         "The cluster peerings; always empty",
         &[param::READ],

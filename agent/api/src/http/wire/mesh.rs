@@ -57,6 +57,7 @@ pub(super) fn encode(query: &Query, rows: &MeshRows, encoding: &Encoding, datace
             (_, None) => return Encoded::no("Intention not found"),
         },
         (MeshRows::Matches(matches), _) => text(matches),
+        (MeshRows::VirtualAddresses(addresses), _) => text(addresses),
         (MeshRows::Defaults(defaults), _) => text(defaults),
         (MeshRows::GatewayServices(services), _) => text(services),
         (MeshRows::Summary(summary), query) => {
