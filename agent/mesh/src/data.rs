@@ -2,7 +2,7 @@
 
 use crate::intentions::Intentions;
 use lictor_catalog::mesh::{
-    CentralDefaults, Chain, GatewayService, IngressGateway, MeshSettings, Proxy, ServiceResolver,
+    CentralDefaults, Chain, GatewayService, IngressGateway, Invalid, MeshSettings, Proxy, ServiceResolver, Upstream,
 };
 use lictor_catalog::model::{self, Secret, ServiceKind, Status};
 use lictor_catalog::query;
@@ -78,6 +78,26 @@ impl Registration {
     /// The service that it acts as: a proxy's destination, or a gateway's own name.
     pub fn identity(&self) -> &str {
         self.proxy.subject(&self.service)
+    }
+
+    /// Further upstreams as the agent would show them if they were registered.
+    pub fn merge_upstreams(
+        &self,
+        upstreams: Vec<Upstream>,
+        defaults: &CentralDefaults,
+    ) -> Result<Vec<Upstream>, Invalid> {
+        let mut defaults = defaults.clone();
+        // The global protocol would override the upstream's own. The chain has the one that applies.
+        defaults.proxy.config.clear();
+        let mut inherited = Proxy::default();
+        inherited.merge(&defaults);
+        let mut proxy = Proxy { upstreams, ..Proxy::default() };
+        // Then the mode was registered, which gives it a higher precedence.
+        if inherited.mesh_gateway != self.proxy.mesh_gateway {
+            proxy.mesh_gateway.clone_from(&self.proxy.mesh_gateway);
+        }
+        proxy.try_merge(&defaults)?;
+        Ok(proxy.upstreams)
     }
 }
 

@@ -14,7 +14,7 @@ use crate::{discovery, lookup};
 use futures_util::future::{FutureExt as _, join};
 use futures_util::stream::{self, LocalBoxStream, StreamExt as _};
 use http::StatusCode;
-use lictor_catalog::mesh::{CentralDefaults, ChainTarget, MeshGateway, Proxy, Upstream};
+use lictor_catalog::mesh::{CentralDefaults, ChainTarget, Proxy, Upstream};
 use lictor_client::{Agent, ClientError};
 use lictor_mesh::{Data, Leaf, Registration, Resource, Role, Roots, Snapshot, Source};
 use std::sync::Arc;
@@ -40,23 +40,12 @@ impl Template {
     /// The registration as the agent would show it with only this upstream.
     fn registration(&self, spec: &UpstreamSpec) -> Registration {
         let own = &self.registration.proxy;
-        let mut defaults = CentralDefaults::clone(&self.defaults);
-        // The global protocol would override the upstream's own. The chain has the one that applies.
-        defaults.proxy.config.clear();
         let datacenter = spec.datacenter.clone().unwrap_or_default();
         let upstream = Upstream { destination_name: spec.service.clone(), datacenter, ..Upstream::default() };
-        let merged = |mesh_gateway| {
-            let mut proxy = Proxy { upstreams: vec![upstream.clone()], mesh_gateway, ..Proxy::default() };
-            proxy.merge(&defaults);
-            proxy
-        };
-        let mut proxy = merged(MeshGateway::default());
-        // Then the mode was registered, which gives it a higher precedence.
-        if proxy.mesh_gateway != own.mesh_gateway {
-            proxy = merged(own.mesh_gateway.clone());
-        }
+        // One upstream cannot exceed the limit, which is above that of an entry.
+        let upstreams = self.registration.merge_upstreams(vec![upstream], &self.defaults).unwrap_or_default();
         let envoy_extensions = own.envoy_extensions.iter().filter(|one| one.may_restrict()).cloned().collect();
-        let proxy = Proxy { upstreams: proxy.upstreams, envoy_extensions, ..Proxy::default() };
+        let proxy = Proxy { upstreams, envoy_extensions, ..Proxy::default() };
         Registration { proxy, ..Registration::clone(&self.registration) }
     }
 }
