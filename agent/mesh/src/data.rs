@@ -19,7 +19,7 @@ pub enum Data {
     Missing,
     /// The agent has refused every request so far (for intentions: lately), for this reason.
     Refused(Arc<str>),
-    /// Another datacenter has not responded to any request so far, for this reason.
+    /// Every request so far has failed for this reason, usually at another datacenter.
     Unknown(Arc<str>),
     Registration(Arc<Registration>),
     Roots(Arc<Roots>),

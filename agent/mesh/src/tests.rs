@@ -2,6 +2,7 @@ use super::*;
 use futures_util::{FutureExt as _, Stream, StreamExt as _, stream};
 use http::HeaderMap;
 use lictor_base::time::Instant;
+use lictor_catalog::mesh::ChainOverrides;
 use lictor_client::{Agent, ClientError, Request, Response};
 use serde_json::{Value, json};
 use std::cell::{Cell, RefCell};
@@ -99,6 +100,20 @@ fn intentions_are_kept_through_refusals_only_without_a_leader() {
     assert_eq!(ready(&mut snapshots), [(true, vec![1])]);
     api.0.borrow_mut().insert("/v1/connect/intentions/match".to_owned(), (403, Value::Null));
     assert_eq!(ready(&mut snapshots), [(false, vec![1])]);
+}
+
+#[test]
+fn a_chain_that_fails_despite_a_leader_is_not_awaited() {
+    for (leader, values) in [("", 0), ("10.0.0.1:8300", 1)] {
+        let script = Script::default();
+        script
+            .responses
+            .borrow_mut()
+            .extend([(500, 0, Value::Null), (200, 0, leader.into())].into_iter().cycle().take(10));
+        let chain =
+            Resource::Chain { service: "api".to_owned(), overrides: ChainOverrides::default(), datacenter: None };
+        assert_eq!(ready(&mut pin!(watch(&script, chain))).len(), values);
+    }
 }
 
 fn intention(source: &str, precedence: i64, rest: Value) -> Value {

@@ -20,6 +20,8 @@ const WAN_TIMEOUT: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// Refusals in a row after which intentions are no longer kept. They take about 10 s.
 const REFUSALS_MAX: u32 = 11;
+/// Refusals in a row after which a proxy starts without an upstream. They take about a second.
+const START_REFUSALS_MAX: u32 = 4;
 
 /// The values of a resource, each different from the one before. Errors are logged and retried; the stream never ends.
 pub fn watch<A: Agent>(agent: A, resource: Resource) -> impl Stream<Item = Data> {
@@ -42,8 +44,7 @@ impl State {
     async fn next(&mut self, watch: &mut Watch<impl Agent>) -> Data {
         loop {
             let result = self.read(watch).await;
-            let is_refused =
-                matches!(self.resource, Resource::Intentions(_)) && result.as_ref().is_err_and(ClientError::is_denied);
+            let is_refused = result.as_ref().is_err_and(|error| self.is_refusal(error));
             // An agent that reaches no leader refuses valid tokens too.
             self.refusals =
                 if is_refused && knows_leader(watch.agent()).await { self.refusals.saturating_add(1) } else { 0 };
@@ -54,6 +55,17 @@ impl State {
             if let Some(data) = data.filter(|data| self.last.as_ref() != Some(data)) {
                 return self.last.insert(data).clone();
             }
+        }
+    }
+
+    /// Whether an error concerns this resource alone, provided that there is a leader.
+    fn is_refusal(&self, error: &ClientError) -> bool {
+        match self.resource {
+            Resource::Intentions(_) => error.is_denied(),
+            Resource::Chain { .. } | Resource::Instances { datacenter: None, .. } => {
+                self.last.is_none() && matches!(error, ClientError::Status { status: 500, .. })
+            }
+            _ => false,
         }
     }
 
@@ -155,7 +167,10 @@ impl State {
                 let outdated = instances.iter().map(|instance| Instance { is_outdated: true, ..instance.clone() });
                 Some(Data::Instances(outdated.collect(), *extent))
             }
-            _ => self.is_waiting_for_wan().then(|| Data::Unknown(reason.into())),
+            None if self.resource.depends_on_wan() || self.refusals >= START_REFUSALS_MAX => {
+                Some(Data::Unknown(reason.into()))
+            }
+            _ => None,
         }
     }
 }

@@ -191,13 +191,15 @@ impl<'a> Assembly<'a> {
             self.warnings.push("transparent proxying is not supported; list the upstreams of the proxy".to_owned());
         }
         let context = UpstreamContext { roots: &roots, datacenter: inbound.leaf.datacenter(), is_denied };
-        let upstreams: Vec<_> = own.proxy.upstreams.iter().map(|upstream| self.upstream(upstream, &context)).collect();
-        let upstreams = match (upstreams.into_iter().collect(), previous) {
-            (Ok(upstreams), _) => upstreams,
-            // New intentions and certificates must not wait for an upstream.
-            (Err(_), Some(Role::Sidecar(previous))) => Arc::clone(&previous.upstreams),
-            (Err(failure), _) => return Err(failure),
-        };
+        let upstreams =
+            own.proxy.upstreams.iter().filter_map(|upstream| match (self.upstream(upstream, &context), previous) {
+                // Intentions, certificates and the other upstreams must not wait for this one.
+                (Err(_), Some(Role::Sidecar(previous))) => {
+                    previous.upstreams.iter().find(|(known, ..)| has_same_listener(known, upstream)).cloned().map(Ok)
+                }
+                (result, _) => Some(result),
+            });
+        let upstreams = all(upstreams)?;
         let exposed = if is_denied { Arc::default() } else { exposed_paths(&own.proxy) };
         Ok(Sidecar { inbound, upstreams, exposed })
     }
@@ -385,6 +387,14 @@ impl<'a> Assembly<'a> {
             instances,
         })
     }
+}
+
+fn has_same_listener(a: &Upstream, b: &Upstream) -> bool {
+    let is_bound = a.local_bind_port != 0 || !a.local_bind_socket_path.is_empty();
+    (is_bound || a.destination_name == b.destination_name)
+        && a.local_bind_port == b.local_bind_port
+        && a.local_bind_address == b.local_bind_address
+        && a.local_bind_socket_path == b.local_bind_socket_path
 }
 
 /// The paths of `Expose.Paths`, then those of exposed checks.
