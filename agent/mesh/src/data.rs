@@ -10,6 +10,7 @@ use lictor_client::escape_segment;
 use lictor_client::rows::{Check, HealthEntry, Locality, Port, TaggedAddress, Weights};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 /// The value of a [`Resource`](crate::Resource). It is cheap to clone.
@@ -41,6 +42,7 @@ pub enum Data {
     ResolverEntry(Arc<ServiceResolver>),
     GatewayServices(Arc<[GatewayService]>),
     CentralDefaults(Arc<CentralDefaults>),
+    VirtualAddresses(Arc<BTreeMap<String, Ipv4Addr>>),
 }
 
 /// Whether a list may lack rows that the token may not read.
@@ -78,6 +80,18 @@ impl Registration {
     /// The service that it acts as: a proxy's destination, or a gateway's own name.
     pub fn identity(&self) -> &str {
         self.proxy.subject(&self.service)
+    }
+
+    pub fn is_transparent(&self) -> bool {
+        self.proxy.mode == "transparent"
+    }
+
+    /// Where a transparent proxy accepts redirected connections.
+    pub const fn outbound_port(&self) -> u16 {
+        match self.proxy.transparent_proxy.outbound_listener_port {
+            0 => 15001,
+            port => port,
+        }
     }
 
     /// Further upstreams as the agent would show them if they were registered.

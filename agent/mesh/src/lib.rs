@@ -29,6 +29,7 @@ pub use intentions::Intentions;
 pub use lictor_client::rows::TaggedAddress;
 pub use resource::{Remote, Resource};
 pub use snapshot::{
-    ExposedPath, Inbound, Ingress, LinkedService, LocalTarget, MeshGateway, Network, Outbound, Role, Sidecar, Snapshot,
+    ExposedPath, Inbound, Ingress, LinkedService, LocalTarget, MeshGateway, Network, Outbound, Redirection, Role,
+    Sidecar, Snapshot,
 };
 pub use watch::watch;

@@ -61,6 +61,11 @@ pub enum Resource {
     GatewayServices(String),
     /// The config entries that are merged into the proxies of this service.
     CentralDefaults(String),
+    /// The services that this one may call, with their virtual addresses.
+    ImplicitUpstreams {
+        service: String,
+        allows_by_default: bool,
+    },
 }
 
 impl Resource {
@@ -121,6 +126,8 @@ impl Resource {
             Self::ResolverEntry(service) => get("/v1/config/service-resolver/", service),
             Self::GatewayServices(gateway) => get("/v1/catalog/gateway-services/", gateway),
             Self::CentralDefaults(service) => get("/v1/internal/central-defaults/", service),
+            Self::ImplicitUpstreams { service, allows_by_default } => get("/v1/internal/implicit-upstreams/", service)
+                .queries(allows_by_default.then(|| ("default-allow", String::new()))),
         }
     }
 
@@ -189,6 +196,7 @@ impl Resource {
             },
             Self::ResolverEntry(_) => Data::ResolverEntry(Arc::new(decode_lenient(response)?)),
             Self::CentralDefaults(_) => Data::CentralDefaults(Arc::new(response.json()?)),
+            Self::ImplicitUpstreams { .. } => Data::VirtualAddresses(Arc::new(response.json()?)),
             Self::GatewayServices(_) => {
                 let services: Option<Vec<serde_json::Value>> = response.json()?;
                 Data::GatewayServices(decode::<Vec<_>>(&services.unwrap_or_default().into())?.into())
@@ -246,6 +254,7 @@ impl fmt::Display for Resource {
             Self::ResolverEntry(service) => write!(f, "the service-resolver entry {service:?}"),
             Self::GatewayServices(gateway) => write!(f, "the services of the gateway {gateway:?}"),
             Self::CentralDefaults(service) => write!(f, "the central defaults of {service:?}"),
+            Self::ImplicitUpstreams { service, .. } => write!(f, "the list of services that {service:?} may call"),
         }?;
         self.remote().map_or(Ok(()), |name| write!(f, " in {name}"))
     }

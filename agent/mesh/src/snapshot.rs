@@ -6,7 +6,7 @@ use lictor_catalog::mesh::{
     Chain, ExposePath, GatewayService, IngressGateway, MeshSettings, ServiceResolver, Upstream, UpstreamConfig,
 };
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -36,10 +36,29 @@ pub enum Role {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sidecar {
     pub inbound: Inbound,
-    /// In the order of the registration. After a change, the previous ones stay until the new ones are complete.
+    /// Those of the registration, then the implicit ones. After a change, each stays as it was until it is complete.
     pub upstreams: Arc<[(Upstream, UpstreamConfig, Outbound)]>,
     /// The paths that are served without TLS and intentions.
     pub exposed: Arc<[ExposedPath]>,
+    /// Only for Envoy in the mode `transparent`.
+    pub redirection: Option<Redirection>,
+}
+
+/// What a transparent proxy does with the connections that the kernel redirects to it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Redirection {
+    /// The virtual addresses of the services that it may call.
+    pub addresses: Arc<BTreeMap<String, Ipv4Addr>>,
+    /// Whether it connects to addresses outside the mesh.
+    pub passes_through: bool,
+}
+
+impl Redirection {
+    /// The virtual address that leads to this upstream.
+    pub fn address_of(&self, upstream: &Upstream) -> Option<Ipv4Addr> {
+        let is_local = upstream.is_service() && upstream.datacenter.is_empty() && upstream.destination_peer.is_empty();
+        if is_local { self.addresses.get(&upstream.destination_name).copied() } else { None }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq)]

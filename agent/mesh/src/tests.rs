@@ -185,7 +185,7 @@ impl Api {
     }
 
     fn follow(&self) -> impl Stream<Item = Result<Snapshot, SnapshotError>> {
-        follow(Source::Id("p".to_owned()), move |resource| {
+        follow_for_envoy(Source::Id("p".to_owned()), move |resource| {
             let resource = resource.clone();
             let mut last = None;
             stream::poll_fn(move |_| {
@@ -395,4 +395,75 @@ fn rows_keep_retention_and_leave_out_proxies() {
     assert_eq!(row("", "critical", json!([])), Some(("critical", true)));
     assert_eq!(row("", "new", Value::Null), Some(("critical", false)));
     assert_eq!(row("connect-proxy", "passing", Value::Null), None);
+}
+
+/// A transparent proxy that may call its registered upstream `api`, and `db`.
+fn transparent() -> Api {
+    let api = Api::new();
+    api.register(json!({"Mode": "transparent", "Upstreams": [{"DestinationName": "api", "LocalBindPort": 1}]}));
+    api.set("internal/implicit-upstreams/web", json!({"api": "240.0.0.1", "db": "240.0.0.2"}));
+    let own = json!({"UpstreamConfig": {"Defaults": {"ConnectTimeoutMs": 7}}});
+    let global = json!({"Config": {"protocol": "http"}});
+    api.set("internal/central-defaults/web", json!({"ProxyDefaults": global, "ServiceDefaults": own}));
+    api.set("discovery-chain/db", json!({"Chain": {"Targets": {"t": {"Service": "db", "Datacenter": "dc1"}}}}));
+    api.set("health/connect/api", health(&[1]));
+    api.set("health/connect/db", health(&[2]));
+    api
+}
+
+/// Each upstream with the ports of its instances, and `*` if other addresses pass through.
+fn destinations(snapshot: Result<Snapshot, SnapshotError>) -> String {
+    let Ok(Snapshot { role: Role::Sidecar(sidecar), .. }) = snapshot else { return "no snapshot".to_owned() };
+    let upstreams = sidecar.upstreams.iter().map(|(upstream, _, outbound)| {
+        let ports = Vec::from_iter(outbound.instances["t"].iter().map(|instance| instance.port));
+        format!("{}{ports:?}", upstream.destination_name)
+    });
+    let others = sidecar.redirection.unwrap().passes_through.then(|| "*".to_owned());
+    Vec::from_iter(upstreams.chain(others)).join(" ")
+}
+
+#[test]
+fn a_pending_implicit_upstream_delays_no_other() {
+    let api = transparent();
+    let mut snapshots = pin!(api.follow().map(destinations));
+    assert_eq!(ready(&mut snapshots), ["api[1] db[2] *"]);
+    api.set("internal/implicit-upstreams/web", json!({"db": "240.0.0.2", "new": "240.0.0.3"}));
+    api.resolve("pending");
+    api.set("health/connect/db", health(&[3]));
+    assert_eq!(ready(&mut snapshots), ["api[1] db[3] *"]);
+    api.set("internal/implicit-upstreams/web", json!({"new": "240.0.0.3"}));
+    assert_eq!(ready(&mut snapshots), ["api[1] *"]);
+}
+
+#[test]
+fn an_implicit_upstream_inherits_all_defaults_but_the_global_protocol() {
+    let snapshot = ready(&mut pin!(transparent().follow())).remove(0).unwrap();
+    let Role::Sidecar(sidecar) = snapshot.role else { panic!("no sidecar") };
+    let settings = &sidecar.upstreams[1].1;
+    assert_eq!((settings.connect_timeout_ms, &*settings.protocol), (7, ""));
+}
+
+#[test]
+fn nothing_passes_through_if_it_may_be_forbidden() {
+    let api = transparent();
+    let current = || ready(&mut pin!(api.follow().map(destinations)));
+    api.set("config/mesh/mesh", json!({"TransparentProxy": {"MeshDestinationsOnly": true}}));
+    assert_eq!(current(), ["api[1] db[2]"]);
+    api.0.borrow_mut().insert("/v1/config/mesh/mesh".to_owned(), (403, Value::Null));
+    assert_eq!(current(), ["no snapshot"]);
+    api.set("config/mesh/mesh", json!({}));
+    api.register(json!({"Mode": "transparent", "EnvoyExtensions": [{"Name": "builtin/lua"}]}));
+    assert_eq!(current(), [""]);
+}
+
+#[test]
+fn an_older_server_takes_no_upstream_away() {
+    let api = transparent();
+    api.0.borrow_mut().insert("/v1/internal/implicit-upstreams/web".to_owned(), (404, Value::Null));
+    assert_eq!(ready(&mut pin!(api.follow().map(destinations))), ["api[1] *"]);
+
+    let script = Script::default();
+    script.responses.borrow_mut().extend([404, 200, 404].map(|status| (status, 1, json!({"db": "240.0.0.2"}))));
+    let resource = Resource::ImplicitUpstreams { service: "web".to_owned(), allows_by_default: false };
+    assert!(matches!(ready(&mut pin!(watch(&script, resource)))[..], [Data::Missing, Data::VirtualAddresses(_)]));
 }

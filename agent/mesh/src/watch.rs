@@ -104,8 +104,9 @@ impl State {
     }
 
     fn decode(&mut self, response: Response) -> Result<Data, ClientError> {
-        // A proxy that has been deregistered still has its listeners, so it must still get its intentions.
-        let must_exist = self.has_value() && matches!(self.resource, Resource::Registration(_));
+        // A proxy that has been deregistered still has its listeners, so it must still get its intentions. A server of an
+        // earlier release lacks the route for virtual addresses.
+        let must_exist = matches!(self.last, Some(Data::Registration(_) | Data::VirtualAddresses(_)));
         if response.status == 404 && !must_exist {
             return Ok(Data::Missing);
         }
@@ -136,6 +137,7 @@ impl State {
             (Data::Instances(new, _), Some(Data::Instances(old, _))) => new.is_empty() && !old.is_empty(),
             (Data::Rows(new), Some(Data::Rows(old))) => new.is_empty() && !old.is_empty(),
             (Data::Names(new, _), Some(Data::Names(old, _))) => new.is_empty() && !old.is_empty(),
+            (Data::VirtualAddresses(new), Some(Data::VirtualAddresses(old))) => new.is_empty() && !old.is_empty(),
             _ => false,
         };
         if is_emptied && watch.retry_if_recovering() {

@@ -26,10 +26,7 @@ async fn a_production_cluster_takes_a_snapshot_of_consul() {
     let before = secure.client(4, "before").await;
     let (code, out, err) =
         lictor(Some(&before), &["snapshot", "restore", &format!("-token={}", secure.root), SNAPSHOT]);
-    assert!(
-        code == 0 && out.matches("config entries").count() == 1 && out.contains("MeshDestinationsOnly"),
-        "{out}{err}"
-    );
+    assert!(code == 0 && !out.contains("config entries"), "{out}{err}");
 
     // An agent gets a certificate of the imported root, and so does a service with its old token.
     secure.healthy().await;

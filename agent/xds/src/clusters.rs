@@ -18,8 +18,9 @@ pub(crate) const STATIC: i32 = 0;
 pub(crate) const STRICT_DNS: i32 = 1;
 const LOGICAL_DNS: i32 = 2;
 pub(crate) const EDS: i32 = 3;
+pub(crate) const ORIGINAL_DST: i32 = 4;
 const DNS_V4_PREFERRED: i32 = 3;
-const CLUSTER_PROVIDED: i32 = 6;
+pub(crate) const CLUSTER_PROVIDED: i32 = 6;
 pub(crate) const HEALTHY: i32 = 1;
 const UNHEALTHY: i32 = 2;
 

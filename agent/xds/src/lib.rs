@@ -30,6 +30,7 @@ mod terminating;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod transparent;
 
 pub use request::{Decoder, Request, RequestError, frame};
 pub use resources::Resources;

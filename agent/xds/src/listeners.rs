@@ -31,6 +31,14 @@ const ESCAPED_SLASHES: [&str; 5] = [
 ];
 const UNDERSCORES: [&str; 3] = ["ALLOW", "REJECT_REQUEST", "DROP_HEADER"];
 
+/// What passes a connection on to an upstream, at any listener.
+pub(crate) struct UpstreamFilters {
+    pub(crate) name: String,
+    pub(crate) filters: Vec<Filter>,
+    /// The names that they request by RDS.
+    pub(crate) routes: Vec<String>,
+}
+
 impl Filter {
     pub(crate) fn new(name: &str, config: Any) -> Self {
         Self { name: format!("envoy.filters.{name}"), typed_config: Some(config), config_discovery: None }

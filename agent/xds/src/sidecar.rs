@@ -3,7 +3,7 @@
 use crate::clusters::{Protection, STATIC, STRICT_DNS, is_ip};
 use crate::ext_authz::Stage;
 use crate::generator::{Generator, OWN_SETTINGS, is_http2, non_default};
-use crate::listeners::{INBOUND, OUTBOUND, upstream_stats};
+use crate::listeners::{INBOUND, OUTBOUND, UpstreamFilters, upstream_stats};
 use crate::overrides::OverrideError;
 use crate::proto::Named as _;
 use crate::proto::cluster::{
@@ -15,23 +15,37 @@ use crate::proto::route::{Route, RouteAction, RouteMatch, VirtualHost};
 use crate::routes::{chain_routes, only_cluster};
 use lictor_catalog::mesh::{ExposePath, Upstream, UpstreamConfig, is_http, or};
 use lictor_mesh::{EXT_AUTHZ, ExposedPath, Inbound, Leaf, Network, Outbound, Sidecar};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 const LOCAL_APP: &str = "local_app";
 const PUBLIC_LISTENER: &str = "public_listener";
 
 impl<'a> Generator<'a> {
-    pub(crate) fn sidecar(&mut self, Sidecar { inbound, upstreams, exposed }: &Sidecar) {
+    pub(crate) fn sidecar(&mut self, Sidecar { inbound, upstreams, exposed, redirection }: &Sidecar) {
         if let Err(error) = self.inbound(inbound) {
             self.resources.deny(format!("all clients are denied, as envoy_public_listener_json or envoy_local_cluster_json cannot be applied: {error}"));
         }
         self.fill_authorization_slots();
         exposed.iter().for_each(|path| self.expose(path));
-        for (upstream, config, outbound) in upstreams.iter() {
-            if let Err(error) = self.upstream(upstream, config, outbound, &inbound.leaf) {
-                let name = upstream_name(upstream);
-                self.resources.deny(format!("the upstream {name:?} has no listener, as envoy_listener_json or envoy_cluster_json cannot be applied: {error}"));
+        let mut ordered = Vec::from_iter(upstreams.iter());
+        // The first upstream that needs a cluster sets its limits. An implicit one must not do so for another service.
+        ordered.sort_by_key(|(upstream, _, Outbound { chain, .. })| {
+            !is_bound(upstream) && chain.targets.values().any(|target| target.service != upstream.destination_name)
+        });
+        let mut chains = BTreeMap::new();
+        for (upstream, config, outbound) in ordered {
+            let address = redirection.as_ref().and_then(|redirection| redirection.address_of(upstream));
+            match self.upstream(upstream, config, outbound, &inbound.leaf, address.is_some()) {
+                Ok(chain) => chains.extend(address.zip(chain)),
+                Err(error) => {
+                    let name = upstream_name(upstream);
+                    self.resources.deny(format!("the upstream {name:?} has no listener, as envoy_listener_json or envoy_cluster_json cannot be applied: {error}"));
+                }
             }
+        }
+        if let Some(redirection) = redirection {
+            self.outbound_listener(&chains, redirection.passes_through);
         }
     }
 
@@ -101,13 +115,15 @@ impl<'a> Generator<'a> {
         self.add_listener(&listener, Vec::new()).mark_intentions();
     }
 
+    /// Returns its filters, unless it gets no traffic or has a custom listener.
     fn upstream(
         &mut self,
         upstream: &Upstream,
         config: &UpstreamConfig,
         outbound: &Outbound,
         leaf: &Leaf,
-    ) -> Result<(), OverrideError> {
+        has_virtual_address: bool,
+    ) -> Result<Option<UpstreamFilters>, OverrideError> {
         let name = upstream_name(upstream);
         let chain = &outbound.chain;
         let listener = non_default(&*config.envoy_listener_json);
@@ -118,9 +134,9 @@ impl<'a> Generator<'a> {
         if cluster.take_if(|_| listener.is_none() && upstream.is_service() && !chain.default).is_some() {
             self.warn(format!("envoy_cluster_json of the upstream {name:?} is ignored: {}", OverrideError::Chain));
         }
-        if listener.is_none() && upstream.local_bind_port == 0 && upstream.local_bind_socket_path.is_empty() {
+        if listener.is_none() && !is_bound(upstream) && !has_virtual_address {
             self.warn(format!("the upstream {name:?} has no listener: set its LocalBindPort"));
-            return Ok(());
+            return Ok(None);
         }
         if let Some(text) = cluster {
             self.custom_cluster(text, only_cluster(chain).filter(|_| listener.is_none()), Some((outbound, leaf)))?;
@@ -135,16 +151,18 @@ impl<'a> Generator<'a> {
             self.origin = format!("the service-router or service-splitter {:?}", chain.service_name);
             self.add_routes(&name, vec![VirtualHost::for_any_domain(&name, chain_routes(chain))], &[]);
         }
-        match listener {
-            Some(text) => {
-                self.custom_listener(text, None)?;
-            }
-            None => self.upstream_listener(upstream, config, outbound),
+        if let Some(text) = listener {
+            self.custom_listener(text, None)?;
+            return Ok(None);
         }
-        Ok(())
+        let Some(filters) = self.upstream_filters(upstream, outbound) else { return Ok(None) };
+        if is_bound(upstream) {
+            self.upstream_listener(upstream, config, &filters);
+        }
+        Ok(Some(filters))
     }
 
-    fn upstream_listener(&mut self, upstream: &Upstream, config: &UpstreamConfig, outbound: &Outbound) {
+    fn upstream_filters(&mut self, upstream: &Upstream, outbound: &Outbound) -> Option<UpstreamFilters> {
         let name = upstream_name(upstream);
         let chain = &outbound.chain;
         let stats = upstream_stats(&upstream.destination_name, &chain.datacenter);
@@ -156,18 +174,22 @@ impl<'a> Generator<'a> {
                 vec![name.clone()],
             )
         } else {
-            let Some(cluster) = only_cluster(chain) else { return };
+            let cluster = only_cluster(chain)?;
             let mut filters = vec![self.tcp_proxy(&stats, RouteAction::to(cluster))];
             (self.add_authorization(&mut filters, Stage::Outbound, false), filters, Vec::new())
         };
         if let Err(error) = authorized {
-            return self
-                .resources
-                .deny(format!("the upstream {name:?} has no listener, as {EXT_AUTHZ} is invalid: {error}"));
+            self.resources.deny(format!("the upstream {name:?} has no listener, as {EXT_AUTHZ} is invalid: {error}"));
+            return None;
         }
+        Some(UpstreamFilters { name, filters, routes })
+    }
+
+    fn upstream_listener(&mut self, upstream: &Upstream, config: &UpstreamConfig, filters: &UpstreamFilters) {
+        let UpstreamFilters { name, filters, routes } = filters;
         OWN_SETTINGS.clone_into(&mut self.origin);
         let host = or(&upstream.local_bind_address, "127.0.0.1");
-        let mut listener = self.listener(&name, host, upstream.local_bind_port, OUTBOUND);
+        let mut listener = self.listener(name, host, upstream.local_bind_port, OUTBOUND);
         if upstream.local_bind_port == 0 {
             let path = &upstream.local_bind_socket_path;
             let mode = or(&upstream.local_bind_socket_mode, "0");
@@ -178,9 +200,9 @@ impl<'a> Generator<'a> {
             listener.name = format!("{name}:{path}");
             listener.address = Some(Address::pipe(path, mode));
         }
-        listener.filter_chains.push(FilterChain { filters, ..FilterChain::default() });
+        listener.filter_chains.push(FilterChain { filters: filters.clone(), ..FilterChain::default() });
         listener.balance(&config.balance_outbound_connections);
-        self.add_listener(&listener, routes);
+        self.add_listener(&listener, routes.clone());
     }
 
     /// Serves exactly one path, without TLS and intentions.
@@ -205,6 +227,10 @@ impl<'a> Generator<'a> {
         listener.filter_chains.push(FilterChain { filter_chain_match: non_default(sources), ..chain });
         self.add_listener(&listener, Vec::new());
     }
+}
+
+fn is_bound(upstream: &Upstream) -> bool {
+    upstream.local_bind_port != 0 || !upstream.local_bind_socket_path.is_empty()
 }
 
 /// Names its listener and its routes.

@@ -8,7 +8,9 @@ use crate::proto::route::RouteConfiguration;
 use crate::rbac;
 use crate::resources::{Kind, Resources};
 use lictor_catalog::mesh::{Intention, Upstream, UpstreamConfig};
-use lictor_mesh::{Health, Inbound, Instance, Intentions, LinkedService, Outbound, Role, Roots, Sidecar, Snapshot};
+use lictor_mesh::{
+    Health, Inbound, Instance, Intentions, LinkedService, Outbound, Redirection, Role, Roots, Sidecar, Snapshot,
+};
 use prost::Message;
 use regex_lite::Regex;
 use serde::de::DeserializeOwned;
@@ -141,7 +143,12 @@ fn snapshot_failing_over_to(datacenter: &str, config: &Value, upstream: Value, i
         registration: parse(json!({"Kind": "connect-proxy", "Port": 21000, "Proxy": {"Config": config}})),
         roots: Arc::new(roots()),
         mesh: Arc::default(),
-        role: Role::Sidecar(Sidecar { inbound, upstreams: [upstream].into(), exposed: Arc::default() }),
+        role: Role::Sidecar(Sidecar {
+            inbound,
+            upstreams: [upstream].into(),
+            exposed: Arc::default(),
+            redirection: None,
+        }),
         warnings: Arc::default(),
     }
 }
@@ -270,6 +277,55 @@ fn an_upstream_without_a_port_gets_no_listener() {
     let resources = Resources::of(&snapshot);
     assert_eq!(resources.names(Kind::Listener), ["public_listener:0.0.0.0:21000"]);
     assert!(resources.warnings().first().unwrap().contains("set its LocalBindPort"));
+}
+
+const OUTBOUND_LISTENER: &str = "outbound_listener:127.0.0.1:15001";
+
+fn transparent(port: u16, health: Health, passes_through: bool) -> Snapshot {
+    let mut snapshot = snapshot(&json!({}), json!({}), &[instance("10.0.0.1", health, 1)]);
+    let Role::Sidecar(sidecar) = &mut snapshot.role else { panic!("no sidecar") };
+    Arc::make_mut(&mut sidecar.upstreams)[0].0.local_bind_port = port;
+    let addresses = parse(json!({"api": "240.0.0.1", "pending": "240.0.0.2"}));
+    sidecar.redirection = Some(Redirection { addresses, passes_through });
+    snapshot
+}
+
+#[test]
+fn a_transparent_proxy_closes_unknown_virtual_addresses_and_its_own() {
+    for (port, listeners) in [(0, 2), (5000, 3)] {
+        let resources = Resources::of(&transparent(port, Health::Passing, true));
+        let chains = resources.decode::<Listener>(Kind::Listener, OUTBOUND_LISTENER).filter_chains;
+        let chains = chains.into_iter().map(|chain| {
+            let range = &chain.filter_chain_match.unwrap().prefix_ranges[0];
+            format!("{}/{}: {}", range.address_prefix, range.prefix_len.unwrap(), chain.filters.len())
+        });
+        assert_eq!(Vec::from_iter(chains), ["240.0.0.0/4: 0", "127.0.0.1/32: 0", "240.0.0.1/32: 1"]);
+        assert_eq!((resources.names(Kind::Listener).len(), resources.warnings().len()), (listeners, 0));
+    }
+}
+
+#[test]
+fn what_passes_through_is_authorized_or_closed() {
+    let filters = |passes_through, server: Option<&str>| {
+        let mut snapshot = transparent(0, Health::Passing, passes_through);
+        Arc::make_mut(&mut snapshot.registration).proxy.envoy_extensions = Vec::from_iter(server.map(|server| {
+            let config = json!({server: {"Target": {"URI": "127.0.0.1:1"}}});
+            parse(json!({"Name": "builtin/ext-authz", "Arguments": {"ListenerType": "outbound", "Config": config}}))
+        }));
+        let listener = Resources::of(&snapshot).decode::<Listener>(Kind::Listener, OUTBOUND_LISTENER);
+        listener.default_filter_chain.map(|chain| chain.filters.len())
+    };
+    assert_eq!((filters(true, None), filters(false, None)), (Some(1), None));
+    assert_eq!((filters(true, Some("GrpcService")), filters(true, Some("HttpService"))), (Some(2), None));
+}
+
+#[test]
+fn health_changes_only_endpoints() {
+    let [before, after] =
+        [Health::Passing, Health::Critical].map(|health| Resources::of(&transparent(0, health, true)));
+    let has_changed =
+        |kind: &Kind| before.all(*kind).iter().any(|(name, old)| after.all(*kind)[name].version != old.version);
+    assert_eq!(Vec::from_iter(Kind::ALL.into_iter().filter(has_changed)), [Kind::Endpoints]);
 }
 
 /// A terminating gateway for these services and subsets.

@@ -51,6 +51,7 @@ macro_rules! read {
 }
 
 mod gateways;
+mod transparent;
 
 /// One attempt to build a snapshot. It reads all that it can before it fails, so that watches start together.
 pub(crate) struct Assembly<'a> {
@@ -141,7 +142,9 @@ impl<'a> Assembly<'a> {
         let is_denied = self.is_denied_by(registration.proxy.envoy_extensions.iter().filter(is_missing));
         let previous = previous.map(|snapshot| &snapshot.role);
         let role = match ServiceKind::parse(&registration.kind) {
-            Some(ServiceKind::ConnectProxy) => Role::Sidecar(self.sidecar(&registration, is_denied, previous)?),
+            Some(ServiceKind::ConnectProxy) => {
+                Role::Sidecar(self.sidecar(&registration, is_envoy, is_denied, previous)?)
+            }
             Some(ServiceKind::IngressGateway) => Role::Ingress(self.ingress(&registration.service, is_denied)?),
             Some(ServiceKind::TerminatingGateway) => {
                 Role::Terminating(self.terminating(&registration, is_denied, previous)?)
@@ -182,26 +185,35 @@ impl<'a> Assembly<'a> {
     fn sidecar(
         &mut self,
         own: &Registration,
+        is_envoy: bool,
         is_denied: bool,
         previous: Option<&Role>,
     ) -> Result<Sidecar, AssemblyError> {
+        let previous = if let Some(Role::Sidecar(previous)) = previous { Some(previous) } else { None };
         let inbound = self.inbound(own.identity(), is_denied, previous.is_some())?;
         let roots = read!(self, Resource::Roots, Roots)?;
-        if own.proxy.mode == "transparent" {
-            self.warnings.push("transparent proxying is not supported; list the upstreams of the proxy".to_owned());
+        let mut redirection = None;
+        let mut implicit = Vec::new();
+        if own.is_transparent() && is_envoy {
+            let found = self.redirection(own, &inbound, is_denied, previous)?;
+            implicit = self.implicit_upstreams(own, &found, previous.is_some())?;
+            redirection = Some(found);
+        } else if own.is_transparent() {
+            self.warnings.push("transparent proxying needs Envoy; list the upstreams of this proxy".to_owned());
         }
         let context = UpstreamContext { roots: &roots, datacenter: inbound.leaf.datacenter(), is_denied };
-        let upstreams =
-            own.proxy.upstreams.iter().filter_map(|upstream| match (self.upstream(upstream, &context), previous) {
+        let upstreams = own.proxy.upstreams.iter().chain(&implicit).filter_map(|upstream| {
+            match (self.upstream(upstream, &context), previous) {
                 // Intentions, certificates and the other upstreams must not wait for this one.
-                (Err(_), Some(Role::Sidecar(previous))) => {
+                (Err(_), Some(previous)) => {
                     previous.upstreams.iter().find(|(known, ..)| has_same_listener(known, upstream)).cloned().map(Ok)
                 }
                 (result, _) => Some(result),
-            });
+            }
+        });
         let upstreams = all(upstreams)?;
         let exposed = if is_denied { Arc::default() } else { exposed_paths(&own.proxy) };
-        Ok(Sidecar { inbound, upstreams, exposed })
+        Ok(Sidecar { inbound, upstreams, exposed, redirection })
     }
 
     fn upstream(

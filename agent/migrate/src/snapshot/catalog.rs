@@ -17,7 +17,10 @@ const OF_PEERS: Reason = Reason::skipped("registrations of peers", "they belong 
 const PEER_QUERIES: Reason = Reason::skipped("prepared queries of peers", "lictor has no cluster peering");
 const BINARY_KEYS: Reason = Reason::skipped("keys that are not UTF-8", "write their values under other keys");
 const API_GATEWAYS: Reason = Reason::changed("API gateways", "they stay registered, but get no configuration");
-const TRANSPARENT_PROXIES: Reason = Reason::changed("transparent proxies", "they get only their explicit upstreams");
+const TRANSPARENT_PROXIES: Reason = Reason::changed(
+    "transparent proxies",
+    "they reach the mesh only at virtual addresses; restart their programs when the machine moves",
+);
 const PEER_UPSTREAMS: Reason = Reason::changed("proxies with upstreams in peers", "lictor has no cluster peering");
 const PEER_FAILOVERS: Reason =
     Reason::changed("prepared queries that fail over to peers", "lictor has no cluster peering");

@@ -26,6 +26,8 @@ pub(crate) struct Listener {
     pub(crate) connection_balance_config: Option<ConnectionBalanceConfig>,
     #[prost(message, repeated, tag = "22")]
     pub(crate) access_log: Vec<AccessLog>,
+    #[prost(message, optional, tag = "25")]
+    pub(crate) default_filter_chain: Option<FilterChain>,
 }
 
 impl Named for Listener {
@@ -69,6 +71,8 @@ pub(crate) struct FilterChain {
 /// `envoy.config.listener.v3.FilterChainMatch`
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct FilterChainMatch {
+    #[prost(message, repeated, tag = "3")]
+    pub(crate) prefix_ranges: Vec<CidrRange>,
     #[prost(message, repeated, tag = "6")]
     pub(crate) source_prefix_ranges: Vec<CidrRange>,
     #[prost(string, repeated, tag = "11")]

@@ -223,12 +223,9 @@ pub fn warnings(entry: &ConfigEntry) -> Vec<String> {
     let mut visit = |key: &str, value: &Value| {
         warnings.push(match (key, value.as_str()) {
             _ if value == false || value == "" => return,
-            ("Mode", Some("transparent")) | ("MutualTLSMode", Some("permissive")) => {
-                warning(&format!("{key} = {value}"), false)
-            }
+            ("MutualTLSMode", Some("permissive")) => warning(&format!("{key} = {value}"), false),
             ("Addresses", _) => warning("Destination", false),
-            ("OutboundListenerPort" | "DialedDirectly" | "MeshDestinationsOnly" | "PeerThroughMeshGateways", _)
-            | ("envoy_bootstrap_json_tpl", _) => warning(key, false),
+            ("DialedDirectly" | "PeerThroughMeshGateways" | "envoy_bootstrap_json_tpl", _) => warning(key, false),
             ("Providers", _) => warning("JWT", true),
             (_, Some(text))
                 if is_envoy_override(key)

@@ -1,0 +1,69 @@
+//! Transparent proxies: the services that they reach without a registered upstream.
+
+use super::{Assembly, AssemblyError, SnapshotError, or_default};
+use crate::data::{Data, Registration};
+use crate::resource::Resource;
+use crate::snapshot::{Inbound, Redirection, Sidecar};
+use lictor_catalog::mesh::Upstream;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Each costs two blocking queries, and at least one of the 4,096 clusters of an xDS stream.
+const IMPLICIT_MAX: usize = 1000;
+
+impl Assembly<'_> {
+    pub(super) fn redirection(
+        &mut self,
+        own: &Registration,
+        inbound: &Inbound,
+        is_denied: bool,
+        previous: Option<&Sidecar>,
+    ) -> Result<Redirection, AssemblyError> {
+        if is_denied {
+            return Ok(Redirection::default());
+        }
+        let service = own.identity().to_owned();
+        let allows_by_default = inbound.intentions.allows_by_default;
+        let addresses = read!(self, Resource::ImplicitUpstreams { service, allows_by_default }, VirtualAddresses);
+        let addresses = match (addresses, previous) {
+            (Err(None), Some(previous)) => previous.redirection.clone().unwrap_or_default().addresses,
+            (Err(Some(SnapshotError::Missing(_))), _) => {
+                self.warnings.push("virtual addresses get no traffic until the servers are upgraded".to_owned());
+                Arc::default()
+            }
+            (addresses, _) => self.optional(addresses)?.unwrap_or_default(),
+        };
+        let mesh = or_default(read!(self, Resource::MeshEntry, MeshEntry))?;
+        Ok(Redirection { addresses, passes_through: !mesh.transparent_proxy.mesh_destinations_only })
+    }
+
+    /// An upstream without a port for each virtual address that no registered upstream serves.
+    pub(super) fn implicit_upstreams(
+        &mut self,
+        own: &Registration,
+        redirection: &Redirection,
+        is_running: bool,
+    ) -> Result<Vec<Upstream>, AssemblyError> {
+        let defaults = match read!(self, Resource::CentralDefaults(own.identity().to_owned()), CentralDefaults) {
+            Err(None) if is_running => None,
+            defaults => self.optional(defaults)?,
+        };
+        let Some(defaults) = defaults else { return Ok(Vec::new()) };
+        // Addresses are assigned in rising order, so a new service displaces none at the limit.
+        let mut names: BTreeMap<_, _> = redirection.addresses.iter().map(|(name, address)| (*address, name)).collect();
+        for address in own.proxy.upstreams.iter().filter_map(|upstream| redirection.address_of(upstream)) {
+            names.remove(&address);
+        }
+        if names.len() > IMPLICIT_MAX {
+            self.warnings.push(format!(
+                "only the first {IMPLICIT_MAX} virtual addresses get traffic; deny the unused services by intentions"
+            ));
+        }
+        let upstream = |name: &String| Upstream { destination_name: name.clone(), ..Upstream::default() };
+        let upstreams = names.into_values().take(IMPLICIT_MAX).map(upstream).collect();
+        Ok(own.merge_upstreams(upstreams, &defaults).unwrap_or_else(|invalid| {
+            self.warnings.push(format!("only the registered upstreams get traffic: {invalid}"));
+            Vec::new()
+        }))
+    }
+}

@@ -1,0 +1,66 @@
+//! The outbound listener of a transparent proxy. The original destination of a connection selects its upstream.
+
+use crate::clusters::{CLUSTER_PROVIDED, ORIGINAL_DST};
+use crate::ext_authz::Stage;
+use crate::generator::{Generator, OWN_SETTINGS};
+use crate::listeners::{OUTBOUND, UpstreamFilters};
+use crate::proto::cluster::Cluster;
+use crate::proto::core::Any;
+use crate::proto::listener::{CidrRange, Filter, FilterChain, FilterChainMatch, ListenerFilter};
+use crate::proto::route::RouteAction;
+use lictor_mesh::EXT_AUTHZ;
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+
+const ORIGINAL_DESTINATION: &str = "original-destination";
+/// What never passes through: virtual addresses, and the listener's own, to which it would connect without end.
+const CLOSED_NETWORKS: [(Ipv4Addr, u32); 2] = [(Ipv4Addr::new(240, 0, 0, 0), 4), (Ipv4Addr::LOCALHOST, 32)];
+
+impl Generator<'_> {
+    pub(crate) fn outbound_listener(&mut self, upstreams: &BTreeMap<Ipv4Addr, UpstreamFilters>, passes_through: bool) {
+        OWN_SETTINGS.clone_into(&mut self.origin);
+        let port = self.snapshot.registration.outbound_port();
+        let mut listener = self.listener("outbound_listener", "127.0.0.1", port, OUTBOUND);
+        listener.listener_filters.push(ListenerFilter {
+            name: "envoy.filters.listener.original_dst".to_owned(),
+            typed_config: Some(Any::empty("envoy.extensions.filters.listener.original_dst.v3.OriginalDst")),
+        });
+        listener.filter_chains.extend(CLOSED_NETWORKS.map(|(address, bits)| network_chain(address, bits, Vec::new())));
+        if passes_through {
+            listener.default_filter_chain = self.passthrough_chain();
+        }
+        let chains: Vec<_> = upstreams
+            .iter()
+            .map(|(address, upstream)| (&*upstream.name, network_chain(*address, 32, upstream.filters.clone())))
+            .collect();
+        let routes = upstreams.values().flat_map(|upstream| upstream.routes.clone()).collect();
+        let encoded = self.add_shared_listener(&listener, &chains, routes);
+        // A proxy that loses its token cannot learn of `MeshDestinationsOnly`, so it must lose this listener too.
+        if passes_through {
+            encoded.mark_intentions();
+        }
+    }
+
+    fn passthrough_chain(&mut self) -> Option<FilterChain> {
+        let action = RouteAction::to(ORIGINAL_DESTINATION.to_owned());
+        let mut filters = vec![self.tcp_proxy(&format!("upstream.{ORIGINAL_DESTINATION}"), action)];
+        if let Err(error) = self.add_authorization(&mut filters, Stage::Outbound, false) {
+            self.resources
+                .deny(format!("addresses outside the mesh are denied, as {EXT_AUTHZ} cannot check them: {error}"));
+            return None;
+        }
+        self.add_cluster(&Cluster {
+            discovery_type: Some(ORIGINAL_DST),
+            lb_policy: CLUSTER_PROVIDED,
+            ..Cluster::new(ORIGINAL_DESTINATION.to_owned(), None)
+        });
+        Some(FilterChain { filters, ..FilterChain::default() })
+    }
+}
+
+/// The longest prefix wins. A chain without filters closes its connections.
+fn network_chain(address: Ipv4Addr, bits: u32, filters: Vec<Filter>) -> FilterChain {
+    let prefix_ranges = vec![CidrRange { address_prefix: address.to_string(), prefix_len: Some(bits) }];
+    let filter_chain_match = Some(FilterChainMatch { prefix_ranges, ..FilterChainMatch::default() });
+    FilterChain { filter_chain_match, filters, transport_socket: None }
+}
