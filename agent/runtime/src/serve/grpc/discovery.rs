@@ -195,7 +195,7 @@ impl DiscoveryStream {
 
     fn watch(&self, name: String, target: Target, granted: Permissions) -> Updates {
         let resource = Resource::Rows(target.service().to_owned(), target.datacenter().map(str::to_owned));
-        let values = self.watches.subscribe(&self.token, &resource, Some(granted.clone()));
+        let values = self.watches.subscribe(Some(&self.token), &resource, Some(granted.clone()));
         let settings = Arc::clone(&self.settings);
         let mut omitted = 0;
         let updates = values.map(move |data| {

@@ -1,10 +1,12 @@
 //! The gRPC ports, on which Envoy proxies and gRPC clients get their configuration.
 //!
 //! [`Listeners`] binds and serves the ports. Each xDS stream (`stream` in the mesh, `discovery` outside it) reads the HTTP
-//! API with its own token, through watches that streams with the same token share (`watches`).
+//! API with its own token, through watches that streams with the same token share (`watches`). Proxies that may read the
+//! whole catalog also share the watches of their upstreams (`pool`).
 
 mod connection;
 mod discovery;
+mod pool;
 mod quota;
 mod status;
 mod stream;

@@ -1,5 +1,6 @@
 //! One xDS stream: authorizes the proxy, follows its configuration, and drives its session.
 
+use super::pool::TokenPool;
 use super::status::{Code, Status};
 use super::watches::Watches;
 use crate::os::clock;
@@ -54,6 +55,8 @@ pub(super) struct XdsStream {
     denial: Option<String>,
     watches: Arc<Watches>,
     token: Secret,
+    /// The token as it was last resolved, if the pool accepts it.
+    pool_token: Option<Secret>,
     body: Incoming,
     decoder: Decoder,
     session: Session,
@@ -84,6 +87,7 @@ impl XdsStream {
             denial: None,
             watches,
             token,
+            pool_token: None,
             body,
             decoder: Decoder::default(),
             session: Session::default(),
@@ -153,6 +157,9 @@ impl XdsStream {
             (Ok(()), None) if self.denied_services != before => self.generate(),
             (Ok(()), None) => {}
         }
+        if self.refusal.is_none() && self.pool_token.is_some() != self.watches.pool.contains(self.id) {
+            self.subscribe_to_snapshots();
+        }
         // A stream that has had a snapshot follows the intentions without a registration.
         let lacks_intentions = self.lacks_intentions || (self.lacks_registration && self.snapshot.is_none());
         let is_refused = self.refusal.is_some() || (lacks_intentions && self.is_token_resolved);
@@ -174,7 +181,12 @@ impl XdsStream {
     fn subscribe_to_snapshots(&mut self) {
         let watches = Arc::clone(&self.watches);
         let token = self.token.clone();
-        let subscribe = move |resource: &_| watches.subscribe(&token, resource, None);
+        let is_pooled = self.pool_token.is_some();
+        watches.pool.set(self.id, self.pool_token.clone());
+        let subscribe = move |resource: &_| {
+            let token = if is_pooled && TokenPool::serves(resource) { None } else { Some(&token) };
+            watches.subscribe(token, resource, None)
+        };
         self.snapshots =
             lictor_mesh::follow_for_envoy(Source::Id(self.proxy.clone().unwrap_or_default()), subscribe).boxed();
     }
@@ -257,6 +269,9 @@ impl XdsStream {
         let caller = authorize::resolve(dispatcher, &dispatcher.view(), &secret).await;
         self.is_token_resolved = !matches!(caller, Ok(None));
         let caller = caller.map_err(|error| Status::new(Code::Unauthenticated, format!("unauthenticated: {error}")))?;
+        if let Some(caller) = &caller {
+            self.pool_token = TokenPool::accepts(caller).then(|| secret.clone().into());
+        }
         let caller = caller.unwrap_or_else(|| authorize::by_down_policy(dispatcher, &secret));
         self.lacks_registration |= registration
             .iter()
@@ -282,6 +297,7 @@ impl XdsStream {
 
 impl Drop for XdsStream {
     fn drop(&mut self) {
+        self.watches.pool.set(self.id, None);
         self.watches.dispatcher.state.conditions().set(conditions::Source::Proxy(self.id), None, clock::now());
         self.watches.dispatcher.handle.meter.xds_streams.fetch_sub(1, Relaxed);
     }

@@ -1,5 +1,6 @@
-//! Blocking queries against this agent's own API, shared by the streams that have the same token.
+//! Blocking queries against this agent's own API, shared by the streams that have the same token, or use the pool.
 
+use super::pool::TokenPool;
 use crate::driver::dispatch::Dispatcher;
 use crate::os::task;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
@@ -17,27 +18,36 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// The HTTP API with one token.
+/// The HTTP API with one token, or else with those of the pool.
 struct Api {
-    dispatcher: Arc<Dispatcher>,
-    token: String,
+    watches: Arc<Watches>,
+    token: Option<String>,
 }
 
-impl Agent for Api {
-    async fn send(&self, request: Request) -> Result<Response, ClientError> {
+impl Api {
+    async fn send_as(&self, token: String, request: &Request) -> Response {
         let mut params = Params::default();
         for (name, value) in &request.query {
             params.push(*name, value);
         }
-        let call = Call::new(Method::parse(request.method.as_str()), request.path, params);
-        let call = Call { token: self.token.clone(), body: request.body.into(), ..call };
-        let reply = self.dispatcher.serve(call).await;
+        let call = Call::new(Method::parse(request.method.as_str()), request.path.clone(), params);
+        let call = Call { token, body: request.body.clone().into(), ..call };
+        let reply = Box::pin(self.watches.dispatcher.serve(call)).await;
         let response = Response::new(reply.status, http::HeaderMap::new(), reply.body);
-        Ok(reply.headers.iter().fold(response, |response, (name, value)| response.with_header(name, value)))
+        reply.headers.iter().fold(response, |response, (name, value)| response.with_header(name, value))
+    }
+}
+
+impl Agent for Api {
+    async fn send(&self, request: Request) -> Result<Response, ClientError> {
+        match &self.token {
+            Some(token) => Ok(self.send_as(token.clone(), &request).await),
+            None => self.watches.pool.send(|token| self.send_as(token.reveal().to_owned(), &request)).await,
+        }
     }
 
     fn now(&self) -> Instant {
-        self.dispatcher.now()
+        self.watches.dispatcher.now()
     }
 
     async fn sleep(&self, span: Duration) {
@@ -45,18 +55,19 @@ impl Agent for Api {
     }
 }
 
-/// A token, what it reads, and its permissions if a change of them must cause a new read.
-type Key = (String, Resource, Option<Permissions>);
+/// A token (`None` for the pool), what it reads, and its permissions if a change of them must cause a new read.
+type Key = (Option<String>, Resource, Option<Permissions>);
 
 /// The running watches. Each ends with its last subscriber.
 pub(super) struct Watches {
     pub(super) dispatcher: Arc<Dispatcher>,
+    pub(super) pool: TokenPool,
     running: Mutex<HashMap<Key, watch::Sender<Option<Data>>>>,
 }
 
 impl Watches {
     pub(super) fn new(dispatcher: Arc<Dispatcher>) -> Self {
-        Self { dispatcher, running: Mutex::default() }
+        Self { dispatcher, pool: TokenPool::default(), running: Mutex::default() }
     }
 
     fn running(&self) -> MutexGuard<'_, HashMap<Key, watch::Sender<Option<Data>>>> {
@@ -66,13 +77,13 @@ impl Watches {
     /// The present value of a resource, and then its changes. A slow subscriber skips to the latest.
     pub(super) fn subscribe(
         self: &Arc<Self>,
-        token: &Secret,
+        token: Option<&Secret>,
         resource: &Resource,
         permissions: Option<Permissions>,
     ) -> BoxStream<'static, Data> {
         let mut receiver = self
             .running()
-            .entry((token.reveal().to_owned(), resource.clone(), permissions))
+            .entry((token.map(|token| token.reveal().to_owned()), resource.clone(), permissions))
             .or_insert_with_key(|key| {
                 let sender = watch::Sender::new(None);
                 task::spawn(Arc::clone(self).run(key.clone(), sender.clone()));
@@ -90,7 +101,7 @@ impl Watches {
 
     async fn run(self: Arc<Self>, key: Key, sender: watch::Sender<Option<Data>>) {
         let (token, resource, _) = &key;
-        let api = Api { dispatcher: Arc::clone(&self.dispatcher), token: token.clone() };
+        let api = Api { watches: Arc::clone(&self), token: token.clone() };
         let mut updates = pin!(lictor_mesh::watch(api, resource.clone()));
         loop {
             tokio::select! {
