@@ -68,6 +68,7 @@ mod page;
 mod port;
 mod prepared;
 mod production;
+mod redirect;
 mod registry;
 mod relay;
 mod released_data;

@@ -6,6 +6,7 @@ pub(super) mod host;
 #[cfg_attr(windows, path = "windows/interfaces.rs")]
 mod interfaces;
 pub(super) mod net;
+pub(super) mod netns;
 #[cfg_attr(windows, path = "windows/process.rs")]
 pub(super) mod process;
 

@@ -1,0 +1,201 @@
+//! `connect redirect-traffic`: has the kernel redirect the TCP connections of a network namespace to a transparent proxy.
+
+mod rules;
+
+use crate::cli::args::{flag_value, is_on, text, texts};
+use crate::cli::client::{self, Client};
+use crate::cli::os::netns::Namespace;
+use crate::cli::verb::{CommandError, Environment, Output};
+use clap::builder::NonEmptyStringValueParser;
+use clap::{ArgMatches, Command, value_parser};
+use ipnet::IpNet;
+use lictor_catalog::model::ServiceKind;
+use lictor_client::Request;
+use lictor_config::flags::switch;
+use lictor_mesh::Registration;
+use lictor_notation::weak;
+use rules::{Ports, REMOVAL, Rules};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use std::net::{IpAddr, Ipv4Addr};
+
+/// The first three texts are Consul's.
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error("-proxy-uid is required")]
+    NoUser,
+    #[error("either -proxy-id or -proxy-inbound-port are required")]
+    NoProxy,
+    #[error("-proxy-inbound-port or -proxy-outbound-port cannot be provided together with -proxy-id")]
+    PortsWithId,
+    #[error("No sidecar proxy with a port has the ID {0:?}; give the ID of the proxy, not that of its service")]
+    NotProxy(String),
+    #[error("The proxy's registration cannot be used: {0}; correct it")]
+    Registration(weak::Error),
+    #[error("The address {0:?} in the proxy's Config has no port; write it as HOST:PORT")]
+    Address(String),
+    #[error("give a port, or a range such as 8000:8100")]
+    Ports,
+    #[error("give an IP address, or a network such as 10.0.0.0/8")]
+    Network,
+}
+
+impl From<Error> for CommandError {
+    fn from(error: Error) -> Self {
+        Self::Usage(error.to_string())
+    }
+}
+
+/// The keys of `Proxy.Config` that name listeners.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Listeners {
+    bind_port: u16,
+    envoy_prometheus_bind_addr: String,
+    envoy_stats_bind_addr: String,
+}
+
+pub(super) fn arguments(command: Command) -> Command {
+    let port = |name, help| text(name, "PORT", help).value_parser(value_parser!(u16));
+    let ports = |name, help| texts(name, "PORT[:PORT]", help).value_parser(parse_ports);
+    let command = command.args([
+        text("proxy-uid", "UID", "The user that runs the proxy, and no other program").value_parser(value_parser!(u32)),
+        text("proxy-id", "ID", "The service ID of the proxy, whose registration has the ports"),
+        text("node-name", "NAME", "Read -proxy-id from this node in the catalog, instead of the agent"),
+        port("proxy-inbound-port", "The proxy's public port, without -proxy-id"),
+        port("proxy-outbound-port", "The proxy's outbound port, without -proxy-id [default: 15001]"),
+        text("consul-dns-ip", "IP", "Redirect DNS queries to this address").value_parser(value_parser!(Ipv4Addr)),
+        port("consul-dns-port", "Redirect only the queries for -consul-dns-ip, or 127.0.0.1, to this port"),
+        ports("exclude-inbound-port", "A local port that stays reachable without the proxy (repeatable)"),
+        ports("exclude-outbound-port", "A remote port that is reached without the proxy (repeatable)"),
+        texts("exclude-outbound-cidr", "CIDR", "A network that is reached without the proxy (repeatable)")
+            .value_parser(parse_network),
+        texts("exclude-uid", "UID", "A user that connects without the proxy (repeatable)")
+            .value_parser(value_parser!(u32)),
+        // An unset variable in a script must not select the machine's own network.
+        text("netns", "PATH", "The network namespace [default: that of this command]")
+            .value_parser(NonEmptyStringValueParser::new()),
+        switch("print", "Print the rules instead of applying them"),
+        switch("remove", "Remove the rules"),
+    ]);
+    client::options(command.after_help(
+        "Replaces the table `inet lictor` of nftables. On a machine's own network, exclude SSH and the agent, or they \
+         become unreachable. UDP and outbound IPv6 do not pass through the proxy.",
+    ))
+}
+
+fn parse_ports(text: &str) -> Result<Ports, Error> {
+    let (first, last) = text.split_once([':', '-']).unwrap_or((text, text));
+    match (first.parse(), last.parse()) {
+        (Ok(first), Ok(last)) if first <= last => Ok(first..=last),
+        _ => Err(Error::Ports),
+    }
+}
+
+fn parse_network(text: &str) -> Result<IpNet, Error> {
+    text.parse().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)).or(Err(Error::Network))
+}
+
+pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
+    let namespace = Namespace(flag_value(matches, "netns"));
+    let execute = |script: String, effect: &str| -> Result<Output, CommandError> {
+        if is_on(matches, "print") {
+            return Ok(Output::text(script));
+        }
+        namespace.apply(&script).map_err(CommandError::refused)?;
+        Ok(Output::line(format!("Successfully {effect} traffic redirection rules")))
+    };
+    if is_on(matches, "remove") {
+        return execute(REMOVAL.to_owned(), "removed");
+    }
+    let mut rules = read_flags(matches)?;
+    let mut stderr = String::new();
+    if let Some(id) = flag_value(matches, "proxy-id") {
+        let proxy = registration(&environment.client(matches)?, &id, flag_value(matches, "node-name"))?;
+        use_ports_of(&proxy, &mut rules)?;
+        if !proxy.is_transparent() {
+            stderr += "Warning: outbound connections fail until the proxy has the mode \"transparent\"\n";
+        }
+    }
+    stderr.extend(captured_ports(&namespace, &rules));
+    Ok(Output { stderr, ..execute(rules.to_string(), "applied")? })
+}
+
+fn read_flags(matches: &ArgMatches) -> Result<Rules, Error> {
+    fn values<T: Clone + Send + Sync + 'static>(matches: &ArgMatches, name: &str) -> Vec<T> {
+        matches.get_many(name).into_iter().flatten().cloned().collect()
+    }
+    let port = |name| matches.get_one::<u16>(name).copied().filter(|port| *port != 0);
+    let mut excluded_users = values(matches, "exclude-uid");
+    excluded_users.push(*matches.get_one("proxy-uid").ok_or(Error::NoUser)?);
+    let default_port = Registration::default().outbound_port();
+    let inbound_port = port("proxy-inbound-port").unwrap_or(0);
+    let outbound_port = port("proxy-outbound-port").unwrap_or(default_port);
+    match flag_value(matches, "proxy-id") {
+        None if inbound_port == 0 => Err(Error::NoProxy),
+        Some(_) if inbound_port != 0 || outbound_port != default_port => Err(Error::PortsWithId),
+        _ => Ok(Rules {
+            inbound_port,
+            outbound_port,
+            dns_ip: matches.get_one("consul-dns-ip").copied(),
+            dns_port: port("consul-dns-port"),
+            excluded_users,
+            excluded_inbound: values(matches, "exclude-inbound-port"),
+            excluded_outbound: values(matches, "exclude-outbound-port"),
+            excluded_networks: values(matches, "exclude-outbound-cidr"),
+        }),
+    }
+}
+
+fn registration(client: &Client, id: &str, node: Option<String>) -> Result<Registration, CommandError> {
+    let read = |path, name: &str| {
+        let response = client.send_ok(Request::get(path).name(name).query("merge-central-config", ""));
+        response
+            .and_then(|response| client.parse::<Value>(&response.body))
+            .map_err(CommandError::context("Error reading the proxy"))
+    };
+    let Some(node) = node else { return Ok(decode(&read("/v1/agent/service/", id)?)?) };
+    let listing = read("/v1/catalog/node-services/", &node)?;
+    let service = listing["Services"].as_array().into_iter().flatten().find(|service| service["ID"] == id);
+    Ok(decode(service.ok_or_else(|| Error::NotProxy(id.to_owned()))?)?)
+}
+
+fn decode<T: DeserializeOwned>(value: &Value) -> Result<T, Error> {
+    weak::decode(value).map(|(decoded, _)| decoded).map_err(Error::Registration)
+}
+
+/// Redirects to the proxy's ports, and excludes those that it serves without TLS.
+fn use_ports_of(registration: &Registration, rules: &mut Rules) -> Result<(), Error> {
+    let proxy = &registration.proxy;
+    let listeners: Listeners = decode(&proxy.config.clone().into_iter().collect())?;
+    rules.inbound_port = if listeners.bind_port == 0 { registration.port } else { listeners.bind_port };
+    rules.outbound_port = registration.outbound_port();
+    if registration.kind != ServiceKind::ConnectProxy.as_str() || rules.inbound_port == 0 {
+        return Err(Error::NotProxy(registration.id.clone()));
+    }
+    let paths = proxy.expose.paths.iter().chain(proxy.exposed_checks.iter().flat_map(|checks| &checks.paths));
+    rules.excluded_inbound.extend(paths.map(|path| path.listener_port..=path.listener_port));
+    for address in [listeners.envoy_prometheus_bind_addr, listeners.envoy_stats_bind_addr] {
+        if !address.is_empty() {
+            let port =
+                address.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).ok_or(Error::Address(address))?;
+            rules.excluded_inbound.push(port..=port);
+        }
+    }
+    Ok(())
+}
+
+/// A warning about the listeners that other machines no longer reach.
+fn captured_ports(namespace: &Namespace, rules: &Rules) -> Option<String> {
+    let Some(ports) = namespace.listening_ports() else {
+        return Some("Warning: the listening ports that these rules capture cannot be read\n".to_owned());
+    };
+    let ports = Vec::from_iter(ports.into_iter().filter(|port| rules.captures(*port)).map(|port| port.to_string()));
+    (!ports.is_empty()).then(|| {
+        format!(
+            "Warning: these rules capture the listening ports {}; -exclude-inbound-port keeps one reachable\n",
+            ports.join(", ")
+        )
+    })
+}

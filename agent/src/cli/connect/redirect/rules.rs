@@ -1,0 +1,87 @@
+//! The table of nftables that redirects traffic. It is rendered from numbers and addresses only, never from text.
+
+use ipnet::IpNet;
+use std::fmt;
+use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
+
+/// Deleting a table fails unless it exists, so it is declared first.
+pub(super) const REMOVAL: &str = "table inet lictor\ndelete table inet lictor\n";
+
+pub(super) type Ports = RangeInclusive<u16>;
+
+pub(super) struct Rules {
+    pub(super) inbound_port: u16,
+    pub(super) outbound_port: u16,
+    pub(super) dns_ip: Option<Ipv4Addr>,
+    pub(super) dns_port: Option<u16>,
+    /// Including the proxy's.
+    pub(super) excluded_users: Vec<u32>,
+    pub(super) excluded_inbound: Vec<Ports>,
+    pub(super) excluded_outbound: Vec<Ports>,
+    pub(super) excluded_networks: Vec<IpNet>,
+}
+
+impl Rules {
+    /// Whether other machines no longer reach the listener on this port.
+    pub(super) fn captures(&self, port: u16) -> bool {
+        port != self.inbound_port && !self.excluded_inbound.iter().any(|ports| ports.contains(&port))
+    }
+
+    fn outbound(&self) -> Vec<String> {
+        let mut rules = Vec::from_iter(self.dns());
+        rules.push("ip daddr 127.0.0.1 return".to_owned());
+        rules.extend(self.excluded_users.iter().map(|user| format!("meta skuid {user} return")));
+        rules.extend(self.excluded_outbound.iter().map(exclusion));
+        rules.extend(self.excluded_networks.iter().map(|network| match network.trunc() {
+            IpNet::V4(network) => format!("ip daddr {network} return"),
+            IpNet::V6(network) => format!("ip6 daddr {network} return"),
+        }));
+        rules.push(format!("ip protocol tcp redirect to :{}", self.outbound_port));
+        rules
+    }
+
+    fn dns(&self) -> Option<String> {
+        const QUERIES: &str = "ip protocol { tcp, udp } th dport 53";
+        let Some(port) = self.dns_port else { return Some(format!("{QUERIES} dnat ip to {}", self.dns_ip?)) };
+        let ip = self.dns_ip.unwrap_or(Ipv4Addr::LOCALHOST);
+        Some(format!("ip daddr {ip} {QUERIES} dnat ip to {ip}:{port}"))
+    }
+
+    fn inbound(&self) -> Vec<String> {
+        let mut rules = Vec::from_iter(self.excluded_inbound.iter().map(exclusion));
+        rules.push(format!("ip protocol tcp redirect to :{}", self.inbound_port));
+        rules
+    }
+
+    /// IPv6 is not redirected, so its connections would bypass the intentions.
+    fn inbound_ipv6(&self) -> Vec<String> {
+        let mut rules = vec!["iif lo return".to_owned(), format!("tcp dport {} return", self.inbound_port)];
+        rules.extend(self.excluded_inbound.iter().map(exclusion));
+        rules.push("meta nfproto ipv6 tcp flags & (syn | ack) == syn reject with tcp reset".to_owned());
+        rules
+    }
+}
+
+fn exclusion(ports: &Ports) -> String {
+    if ports.start() == ports.end() {
+        format!("tcp dport {} return", ports.start())
+    } else {
+        format!("tcp dport {}-{} return", ports.start(), ports.end())
+    }
+}
+
+/// A script that replaces the table.
+impl fmt::Display for Rules {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{REMOVAL}table inet lictor {{")?;
+        for (name, hook, rules) in [
+            ("outbound", "nat hook output priority -100", self.outbound()),
+            ("inbound", "nat hook prerouting priority -100", self.inbound()),
+            ("inbound_ipv6", "filter hook input priority 0", self.inbound_ipv6()),
+        ] {
+            writeln!(f, "  chain {name} {{\n    type {hook};\n    {}\n  }}", rules.join("\n    "))?;
+        }
+        writeln!(f, "}}")
+    }
+}
