@@ -41,6 +41,7 @@ pub(super) struct Bootstrap<'a> {
     pub(super) scrape_path: String,
     pub(super) prometheus_backend: Option<SocketAddr>,
     pub(super) deprecated_tags: bool,
+    pub(super) is_transparent: bool,
     pub(super) settings: Settings,
 }
 
@@ -82,6 +83,10 @@ impl Bootstrap<'_> {
                 let tags = stats::tags(&settings.envoy_stats_tags, self.service, self.datacenter, self.deprecated_tags);
                 json!({"stats_tags": tags, "use_all_default_tags": true})
             });
+        // Extracting the tags takes most of Envoy's time for a new cluster, and such a proxy uses few of its clusters.
+        if self.is_transparent {
+            document["deferred_stat_options"] = json!({"enable_deferred_creation_stats": true});
+        }
         let mut sinks = stats::sinks(&settings.envoy_statsd_url, &settings.envoy_dogstatsd_url, env)?;
         sinks.extend(objects("envoy_extra_stats_sinks_json", &settings.envoy_extra_stats_sinks_json)?);
         if !sinks.is_empty() {

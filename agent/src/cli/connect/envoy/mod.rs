@@ -210,6 +210,7 @@ fn configuration(
         scrape_path: flag_value(matches, "prometheus-scrape-path").unwrap_or_else(|| "/metrics".to_owned()),
         prometheus_backend: backend.transpose()?,
         deprecated_tags: !is_on(matches, "omit-deprecated-tags"),
+        is_transparent: registration.is_transparent(),
         settings,
     };
     let configuration = bootstrap.render(environment.env)?;
