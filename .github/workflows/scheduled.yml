@@ -51,6 +51,10 @@ jobs:
             binary: true
           - script: orchestrators
             binary: true
+            packages: containernetworking-plugins iptables
+          - script: transparent
+            binary: true
+            packages: redis-server
           # The gate skips it without root.
           - script: production
             binary: true

@@ -1,0 +1,224 @@
+"""What the program `web` sees behind a transparent proxy, in a network namespace of its own."""
+
+import http.server
+import socket
+import threading
+from pathlib import Path
+
+from cluster import AGENT, SERVERS, Cluster, counters, expect, run, until, wait
+
+WEB = "10.0.0.2"
+REDIRECT = f"-proxy-uid=101 -proxy-id=web-sidecar-proxy -token-file=web.token -consul-dns-ip={AGENT} -consul-dns-port=8600"
+
+
+def serve(name: str, host: str = "127.0.0.1") -> int:
+    """Starts an HTTP server that responds with this name, and returns its port."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.wfile.write(f"HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {len(name)}\r\n\r\n{name}".encode())
+
+    server = http.server.ThreadingHTTPServer((host, 0), Handler)
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    return server.server_port
+
+
+def address_of(service: str) -> str:
+    return run(f"dig +short -p 8600 @{AGENT} {service}.virtual.consul")
+
+
+def is_reachable(host: str) -> bool:
+    """Whether `web` responds to plain HTTP from outside."""
+    return bool(run(f"curl -gs -m 3 http://{host}:8080/", check=False))
+
+
+class Workload:
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        pid = cluster.start("namespace", "unshare --net sleep infinity")
+        wait("the namespace", lambda: Path(f"/proc/{pid}/comm").read_text() == "sleep\n")
+        self.namespace = f"/proc/{pid}/ns/net"
+        self.enter = f"nsenter --net={self.namespace}"
+        run(f"ip link add web type veth peer name eth0 netns {pid}")
+        run("ip link set web master lan up")
+        run("ip address add fd00::1/64 dev lan nodad")
+        self.inside(f"ip address add {WEB}/24 dev eth0")
+        self.inside("ip address add fd00::2/64 dev eth0 nodad")
+        self.inside("ip link set lo up")
+        self.inside("ip link set eth0 up")
+        self.inside(f"ip route add default via {AGENT}")
+        Path("resolv.conf").write_text(f"nameserver {AGENT}\n")
+        run("mount --bind resolv.conf /etc/resolv.conf")
+        Path("site").mkdir()
+        cluster.start("program", f"{self.enter} python3 -m http.server -b :: -d site 8080")
+        cluster.entry("proxy-defaults", "global", Config={"protocol": "http"})
+        cluster.entry("service-defaults", "web", Mode="transparent")
+        proxy = {"Upstreams": [{"DestinationName": "listed", "LocalBindPort": 9000}], "Expose": {"Checks": True}}
+        cluster.register("web", 8080, proxy, Address=WEB, Check={"HTTP": f"http://{WEB}:8080/", "Interval": "1s"})
+        cluster.start_envoy("web", 19000, prefix=f"{self.enter} setpriv --reuid=101 --regid=101 --clear-groups")
+        self.outside = f"{AGENT}:{serve('outside', AGENT)}"
+
+    def inside(self, command: str) -> str:
+        return run(f"{self.enter} {command}")
+
+    def fetch(self, target: str) -> str:
+        return run(f"{self.enter} curl -s -m 3 http://{target}", check=False)
+
+    def reaches(self, service: str, expected: str = "") -> bool:
+        return self.fetch(f"{service}.virtual.consul") == (expected or service)
+
+    def stats(self, pattern: str) -> dict[str, int]:
+        return counters(self.inside(f"curl -fs 127.0.0.1:19000/stats?filter={pattern}"))
+
+    def redirect(self, flags: str) -> str:
+        return run(f"lictor connect redirect-traffic -netns={self.namespace} {flags}")
+
+    def intention(self, destination: str, action: str = "allow") -> None:
+        self.cluster.entry("service-intentions", destination, Sources=[{"Name": "web", "Action": action}])
+
+    def start_service(self, name: str) -> None:
+        self.cluster.register(name, serve(name))
+        self.cluster.start(name, f"lictor connect proxy -sidecar-for={name} -token-file={name}.token")
+
+
+def rules(web: Workload) -> None:
+    until("without rules, the program is reachable", lambda: is_reachable(WEB) and is_reachable("[fd00::2]"))
+    web.inside("nft add table inet other")
+    before = web.inside("nft list ruleset")
+    web.redirect(f"{REDIRECT} -print")
+    expect("-print changes nothing", web.inside("nft list ruleset"), before)
+    expect("the captured port is named", "listening ports 8080;" in web.redirect(REDIRECT))
+    first = web.inside("nft list ruleset")
+    web.redirect(REDIRECT)
+    expect("a second run gives the same rules", web.inside("nft list ruleset"), first)
+    web.redirect(f"{REDIRECT} -exclude-inbound-port=8000:8080")
+    expect("an excluded port stays reachable", is_reachable(WEB) and is_reachable("[fd00::2]"))
+    for flag in [f"outbound-cidr={AGENT}/8 -exclude-outbound-cidr=fd00::1", "outbound-port=1024:65535", "uid=0"]:
+        # Nothing listens at this outbound port.
+        web.redirect(f"-proxy-uid=101 -proxy-inbound-port=1 -proxy-outbound-port=1 -consul-dns-ip={AGENT} -exclude-{flag}")
+        expect(f"-exclude-{flag} avoids the proxy", web.fetch(web.outside), "outside")
+    web.redirect("-remove")
+    web.redirect("-remove")
+    expect("-remove restores the earlier rules", web.inside("nft list ruleset"), before)
+    web.redirect(REDIRECT)
+
+
+def addresses(web: Workload) -> None:
+    cluster = web.cluster
+    cluster.register("api", serve("api"))
+    cluster.start_envoy("api", 19001)
+    web.intention("api")
+    until("api.virtual.consul reaches api", lambda: web.reaches("api"))
+    expect("at any port", {web.fetch(f"api.virtual.consul:{port}") for port in (443, 15001, 65535)}, {"api"})
+    for target in ["240.9.9.9", "127.0.0.1:15001"]:
+        expect(f"{target} is closed", (web.fetch(target), web.stats("original-destination.*cx_total")), ("", {}))
+    expect("another address passes through", web.fetch(web.outside), "outside")
+    expect("plain inbound IPv4 and IPv6 are closed", (is_reachable(WEB), is_reachable("[fd00::2]")), (False, False))
+    cluster.entry("service-defaults", "web", Mode="transparent", EnvoyExtensions=[{"Name": "builtin/lua"}])
+    until("a denying extension closes all addresses", lambda: not web.fetch(web.outside) and not web.reaches("api"))
+    cluster.entry("service-defaults", "web", Mode="transparent")
+    until("its removal opens them", lambda: web.fetch(web.outside) and web.reaches("api"))
+    web.start_service("listed")
+    web.intention("listed")
+    until("an upstream has its port and its address", lambda: web.reaches("listed") and web.fetch("127.0.0.1:9000") == "listed")
+
+
+def subscribe(web: Workload) -> None:
+    """Opens a connection to Redis that must outlast all further steps."""
+    web.cluster.start("redis", "redis-server --bind 127.0.0.1 --save ''")
+    web.cluster.entry("service-defaults", "cache", Protocol="tcp")
+    web.cluster.register("cache", 6379)
+    web.cluster.start_envoy("cache", 19002)
+    web.intention("cache")
+    client = f"{web.enter} redis-cli -h cache.virtual.consul"
+    until("Redis responds, although the global protocol is HTTP", lambda: run(f"{client} ping", check=False) == "PONG")
+    web.cluster.start("subscriber", f"{client} subscribe news")
+    wait("the subscription", lambda: run("redis-cli publish news first") == "1")
+
+
+def changes(web: Workload) -> None:
+    web.cluster.entry("mesh", "mesh", TransparentProxy={"MeshDestinationsOnly": True})
+    until("MeshDestinationsOnly closes other addresses", lambda: not web.fetch(web.outside) and web.reaches("api"))
+    web.cluster.entry("mesh", "mesh")
+    web.intention("api", "deny")
+    until("a denial removes the cluster", lambda: "api.default" not in web.inside("curl -fs 127.0.0.1:19000/clusters"))
+    expect("and closes the address", web.fetch("api.virtual.consul"), "")
+    web.intention("api")
+    until("a new intention works", lambda: web.reaches("api"))
+    web.intention("*")
+    web.start_service("next")
+    until("a new service works", lambda: web.reaches("next"))
+    until("the exposed check passes", lambda: web.cluster.get("agent/checks")["service:web"]["Status"] == "passing")
+
+
+def chains(web: Workload) -> None:
+    cluster = web.cluster
+    cluster.entry("service-splitter", "split", Splits=[{"Weight": 50, "Service": name} for name in ("api", "next")])
+    until("a split", lambda: {web.fetch("split.virtual.consul") for _ in range(10)} == {"api", "next"})
+    cluster.entry("service-resolver", "alias", Redirect={"Service": "api"})
+    until("a redirect without instances", lambda: web.reaches("alias", "api"))
+    cluster.entry("service-resolver", "next", Failover={"*": {"Service": "api"}})
+    cluster.put("agent/service/deregister/next")
+    cluster.stop("next")
+    until("a failover after the last instance", lambda: web.reaches("next", "api"))
+    # This must not delay the other upstreams, now or when the agent restarts.
+    cluster.entry("service-resolver", "far", Redirect={"Datacenter": "lost"})
+    billing = {"Service": "billing", "Port": serve("billing")}
+    cluster.put("catalog/register", {"Node": "external", "Address": "127.0.0.1", "Service": billing})
+    cluster.entry("terminating-gateway", "exit", Services=[{"Name": "billing"}])
+    gateway = {"Kind": "terminating-gateway", "Name": "exit", "Port": 8443}
+    cluster.put("agent/service/register", gateway, cluster.token("exit", "billing"))
+    cluster.start_envoy("exit", 19003, "-proxy-id=exit")
+    web.intention("billing")
+    until("a terminating gateway", lambda: web.reaches("billing"))
+
+
+def churn(web: Workload) -> None:
+    names = [f"brief{number}" for number in range(50)]
+    targets = []
+    delays = []
+    for number, name in enumerate(names):
+        web.start_service(name)
+        if number >= 3:
+            web.cluster.put(f"agent/service/deregister/{names[number - 3]}")
+            web.cluster.stop(names[number - 3])
+        delays.append(wait(name, lambda: web.reaches(name)))
+        targets.append(address_of(name))
+        bodies = run(f"{web.enter} curl -fs -m 3 -w , {' '.join(targets)}", check=False).split(",")
+        assert all(body in ("", owner) for body, owner in zip(bodies, names)), bodies
+        assert bodies[number] == name and web.reaches("api"), bodies
+    expect(f"50 services come and go, each at its own address (at most {max(delays):.1f} s)", len(set(targets)), 50)
+
+
+def outages(web: Workload) -> None:
+    cluster = web.cluster
+
+    def has_traffic() -> bool:
+        return all(web.fetch(api) == "api" and web.fetch(web.outside) == "outside" for _ in range(50))
+
+    api = address_of("api")
+    cluster.stop(*SERVERS)
+    wait("the outage", lambda: 'instances of "api" fails' in Path("client.log").read_text())
+    expect("traffic continues without servers", has_traffic() and web.reaches("api"))
+    cluster.stop("client")
+    expect("and without the agent", has_traffic())
+    cluster.start_agent()
+    wait("the agent", lambda: socket.create_connection((AGENT, 8502)))
+    expect("and with an agent that has no server", has_traffic())
+    cluster.start_servers()
+    wait("a leader", lambda: cluster.get("catalog/nodes"))
+    cluster.entry("service-resolver", "later", Redirect={"Service": "api"})
+    until("changes arrive again", lambda: web.reaches("later", "api"))
+
+
+def test(cluster: Cluster) -> None:
+    agents = set(cluster.processes)
+    web = Workload(cluster)
+    for step in [rules, addresses, subscribe, changes, chains, churn, outages]:
+        step(web)
+    expect("the connection to Redis has outlasted all that", run("redis-cli publish news last"), "1")
+    expect("Envoy has rejected nothing", web.stats("update_rejected"), {})
+    cluster.request("DELETE", cluster.token_path("web"))
+    until("without a token, nothing passes through", lambda: not web.fetch(web.outside))
+    cluster.stop(*set(cluster.processes) - agents)
+    cluster.request("DELETE", "config/service-resolver/far")

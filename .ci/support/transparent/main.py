@@ -1,0 +1,19 @@
+"""Runs the parts of .ci/transparent, which has made the namespaces."""
+
+import os
+import sys
+
+import acceptance
+import scale
+from cluster import Cluster
+
+PARTS = {"acceptance": [acceptance.test], "scale": [scale.measure], "all": [acceptance.test, scale.measure]}
+
+if not os.environ.get("ISOLATED") or sys.argv[-1] not in PARTS:
+    sys.exit("usage: .ci/transparent BINARY [acceptance | scale]")
+cluster = Cluster()
+try:
+    for part in PARTS[sys.argv[-1]]:
+        part(cluster)
+finally:
+    cluster.stop(*cluster.processes)
