@@ -62,7 +62,7 @@ impl Log {
         let id = Uuid::from_u64_pair(0, number);
         let mut invitation = Invitation::new(invitee, vec!["web".to_owned()], 1, Some(EXPIRY_MS));
         invitation.set_credential(id, digest(number));
-        self.run(EnrolmentCommand::Invite(Box::new(invitation))).unwrap();
+        self.run(EnrolmentCommand::Invite(Box::new(invitation))).expect("valid");
         id
     }
 
@@ -75,7 +75,7 @@ impl Log {
     }
 
     fn revoke(&mut self, invitation: Uuid, machines: bool) {
-        self.run(EnrolmentCommand::Revoke { invitation, machines }).unwrap();
+        self.run(EnrolmentCommand::Revoke { invitation, machines }).expect("valid");
     }
 
     fn agent_token(&self, name: &str) -> Option<Uuid> {
@@ -87,7 +87,7 @@ impl Log {
     }
 
     fn forget(&mut self, name: &str) {
-        self.run(EnrolmentCommand::Forget(self.agent_token(name).into_iter().collect())).unwrap();
+        self.run(EnrolmentCommand::Forget(self.agent_token(name).into_iter().collect())).expect("valid");
     }
 
     fn register(&mut self, name: NodeName, status: Status, service: &str) {
@@ -234,13 +234,13 @@ fn sample() -> Log {
     let mut log = Log::new();
     let [group, node, expired, revoked] = [web(), db1(), web(), web()].map(|invitee| log.invite(invitee));
     for (machine, invitation) in (0..).zip([group, node, expired, revoked]) {
-        log.enrol(invitation, machine).unwrap();
+        log.enrol(invitation, machine).expect("valid");
     }
     log.revoke_node(&name(0));
-    log.run(EnrolmentCommand::Expire(expired)).unwrap();
+    log.run(EnrolmentCommand::Expire(expired)).expect("valid");
     log.revoke(revoked, false);
     log.register(name(2), Status::Passing, "web");
-    log.run(EnrolmentCommand::RemoveNodes(vec![name(2)])).unwrap();
+    log.run(EnrolmentCommand::RemoveNodes(vec![name(2)])).expect("valid");
     log.forget(&name(2));
     assert!(log.agent_token(&name(2)).is_some(), "its node is present");
     log

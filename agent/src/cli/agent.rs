@@ -74,7 +74,7 @@ pub(crate) fn load(args: AgentArgs) -> Result<(Sources, Resolved), ConfigError> 
 /// As [`load`], but waits for the names that decide on its address: at boot, the name server may come later.
 pub(crate) fn load_for_start(args: &AgentArgs) -> Result<(Sources, Resolved), ConfigError> {
     let args = with_environment(args.clone());
-    let mut problems = ProblemLog::default();
+    let problems = ProblemLog::default();
     loop {
         match load_here(args.clone()) {
             Ok(loaded) => return Ok(loaded),
