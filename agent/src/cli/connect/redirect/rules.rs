@@ -7,6 +7,8 @@ use std::ops::RangeInclusive;
 
 /// Deleting a table fails unless it exists, so it is declared first.
 pub(super) const REMOVAL: &str = "table inet lictor\ndelete table inet lictor\n";
+/// Selects new connections. If nothing has tracked connections before, the kernel takes the open ones for new too.
+const OPENS: &str = "tcp flags & (syn | ack) == syn";
 
 pub(super) type Ports = RangeInclusive<u16>;
 
@@ -37,7 +39,7 @@ impl Rules {
             IpNet::V4(network) => format!("ip daddr {network} return"),
             IpNet::V6(network) => format!("ip6 daddr {network} return"),
         }));
-        rules.push(format!("ip protocol tcp redirect to :{}", self.outbound_port));
+        rules.push(format!("ip protocol tcp {OPENS} redirect to :{}", self.outbound_port));
         rules
     }
 
@@ -50,7 +52,7 @@ impl Rules {
 
     fn inbound(&self) -> Vec<String> {
         let mut rules = Vec::from_iter(self.excluded_inbound.iter().map(exclusion));
-        rules.push(format!("ip protocol tcp redirect to :{}", self.inbound_port));
+        rules.push(format!("ip protocol tcp {OPENS} redirect to :{}", self.inbound_port));
         rules
     }
 
@@ -58,7 +60,7 @@ impl Rules {
     fn inbound_ipv6(&self) -> Vec<String> {
         let mut rules = vec!["iif lo return".to_owned(), format!("tcp dport {} return", self.inbound_port)];
         rules.extend(self.excluded_inbound.iter().map(exclusion));
-        rules.push("meta nfproto ipv6 tcp flags & (syn | ack) == syn reject with tcp reset".to_owned());
+        rules.push(format!("meta nfproto ipv6 {OPENS} reject with tcp reset"));
         rules
     }
 }
