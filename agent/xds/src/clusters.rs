@@ -243,6 +243,8 @@ impl Cluster {
     /// passes through mesh gateways.
     fn check_handshakes(&mut self) {
         self.ignore_health_on_host_removal = true;
+        // A handshake shows only that the instance's proxy runs, so it must not end an ejection.
+        self.outlier_detection.get_or_insert_default().successful_active_health_check_uneject_host = Some(false);
         self.health_checks.push(HealthCheck {
             timeout: Some(CONNECT_TIMEOUT.into()),
             interval: Some(CHECK_INTERVAL.into()),

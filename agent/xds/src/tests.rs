@@ -222,7 +222,11 @@ fn a_remote_target_is_ejected_for_long_and_checked_while_its_servers_are_silent(
             Arc::make_mut(outbound.instances.get_mut(*target).unwrap())[0].is_outdated = true;
         }
         let cluster = Resources::of(&snapshot).decode::<Cluster>(Kind::Cluster, "failover-target~0~h~v1");
-        (cluster.outlier_detection.unwrap().base_ejection_time.map(|time| time.seconds), cluster.health_checks.len())
+        let detection = cluster.outlier_detection.unwrap();
+        assert!(
+            cluster.health_checks.is_empty() || detection.successful_active_health_check_uneject_host == Some(false)
+        );
+        (detection.base_ejection_time.map(|time| time.seconds), cluster.health_checks.len())
     };
     assert_eq!(protection(&[]), (None, 0));
     assert_eq!(protection(&["v1"]), (None, 1));

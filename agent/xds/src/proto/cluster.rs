@@ -150,6 +150,8 @@ pub(crate) struct OutlierDetection {
     pub(crate) failure_percentage_minimum_hosts: Option<u32>,
     #[prost(message, optional, tag = "20")]
     pub(crate) failure_percentage_request_volume: Option<u32>,
+    #[prost(message, optional, tag = "23")]
+    pub(crate) successful_active_health_check_uneject_host: Option<bool>,
 }
 
 /// `envoy.extensions.clusters.aggregate.v3.ClusterConfig`
