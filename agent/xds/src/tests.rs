@@ -298,8 +298,9 @@ fn transparent(port: u16, health: Health, passes_through: bool) -> Snapshot {
 fn a_transparent_proxy_closes_unknown_virtual_addresses_and_its_own() {
     for (port, listeners) in [(0, 2), (5000, 3)] {
         let resources = Resources::of(&transparent(port, Health::Passing, true));
-        let chains = resources.decode::<Listener>(Kind::Listener, OUTBOUND_LISTENER).filter_chains;
-        let chains = chains.into_iter().map(|chain| {
+        let listener = resources.decode::<Listener>(Kind::Listener, OUTBOUND_LISTENER);
+        assert_eq!(listener.enable_reuse_port, Some(false));
+        let chains = listener.filter_chains.into_iter().map(|chain| {
             let range = &chain.filter_chain_match.unwrap().prefix_ranges[0];
             format!("{}/{}: {}", range.address_prefix, range.prefix_len.unwrap(), chain.filters.len())
         });

@@ -21,6 +21,8 @@ impl Generator<'_> {
         OWN_SETTINGS.clone_into(&mut self.origin);
         let port = self.snapshot.registration.outbound_port();
         let mut listener = self.listener("outbound_listener", "127.0.0.1", port, OUTBOUND);
+        // A second proxy on this port would get some of the connections, and make them under its own identity.
+        listener.enable_reuse_port = Some(false);
         listener.listener_filters.push(ListenerFilter {
             name: "envoy.filters.listener.original_dst".to_owned(),
             typed_config: Some(Any::empty("envoy.extensions.filters.listener.original_dst.v3.OriginalDst")),

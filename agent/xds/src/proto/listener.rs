@@ -28,6 +28,8 @@ pub(crate) struct Listener {
     pub(crate) access_log: Vec<AccessLog>,
     #[prost(message, optional, tag = "25")]
     pub(crate) default_filter_chain: Option<FilterChain>,
+    #[prost(message, optional, tag = "29")]
+    pub(crate) enable_reuse_port: Option<bool>,
 }
 
 impl Named for Listener {
