@@ -30,8 +30,8 @@ impl TokenPool {
         matches!(resource, Resource::Chain { .. } | Resource::Instances { connect: true, datacenter: None, .. })
     }
 
-    pub(super) fn contains(&self, stream: u64) -> bool {
-        lock(&self.0).iter().any(|(id, _)| *id == stream)
+    pub(super) fn token_of(&self, stream: u64) -> Option<Secret> {
+        lock(&self.0).iter().find(|(id, _)| *id == stream).map(|(_, token)| token.clone())
     }
 
     pub(super) fn set(&self, stream: u64, token: Option<Secret>) {

@@ -157,7 +157,7 @@ impl XdsStream {
             (Ok(()), None) if self.denied_services != before => self.generate(),
             (Ok(()), None) => {}
         }
-        if self.refusal.is_none() && self.pool_token.is_some() != self.watches.pool.contains(self.id) {
+        if self.refusal.is_none() && self.pool_token != self.watches.pool.token_of(self.id) {
             self.subscribe_to_snapshots();
         }
         // A stream that has had a snapshot follows the intentions without a registration.
