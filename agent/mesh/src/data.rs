@@ -20,8 +20,10 @@ pub enum Data {
     Missing,
     /// The agent has refused every request so far (for intentions: lately), for this reason.
     Refused(Arc<str>),
-    /// Every request so far has failed for this reason, usually at another datacenter.
+    /// Another datacenter has not responded to any request so far, for this reason.
     Unknown(Arc<str>),
+    /// A discovery chain that the servers have failed to compile so far, although they have a leader.
+    Failing,
     Registration(Arc<Registration>),
     Roots(Arc<Roots>),
     Leaf(Arc<Leaf>),

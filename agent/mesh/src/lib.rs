@@ -30,6 +30,6 @@ pub use lictor_client::rows::TaggedAddress;
 pub use resource::{Remote, Resource};
 pub use snapshot::{
     ExposedPath, Inbound, Ingress, LinkedService, LocalTarget, MeshGateway, Network, Outbound, Redirection, Role,
-    Sidecar, Snapshot,
+    Sidecar, Snapshot, is_bound,
 };
 pub use watch::watch;

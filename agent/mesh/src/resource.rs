@@ -5,6 +5,7 @@ use crate::data::{Data, Extent, Instance, Instances, Leaf, Registration, Roots, 
 use crate::intentions::Intentions;
 use http::Method;
 use lictor_catalog::mesh::{Chain, ChainOverrides, ConfigEntry, Intention};
+use lictor_catalog::model::SERVERS_SERVICE;
 use lictor_catalog::query::qualified_name;
 use lictor_client::rows::HealthEntry;
 use lictor_client::{ClientError, Request, Response, escape_segment};
@@ -17,7 +18,6 @@ use std::sync::Arc;
 
 /// On responses of `connect/intentions/match`: `allow` or `deny`, for what no intention matches.
 const DEFAULT_POLICY_HEADER: &str = "x-lictor-default-intention-policy";
-const SERVERS_SERVICE: &str = "consul";
 
 /// Another datacenter, or `None` for the agent's own.
 pub type Remote = Option<String>;

@@ -44,6 +44,11 @@ pub struct Sidecar {
     pub redirection: Option<Redirection>,
 }
 
+/// Whether the upstream has a port or a socket of its own.
+pub const fn is_bound(upstream: &Upstream) -> bool {
+    upstream.local_bind_port != 0 || !upstream.local_bind_socket_path.is_empty()
+}
+
 /// What a transparent proxy does with the connections that the kernel redirects to it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Redirection {

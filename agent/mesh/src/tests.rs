@@ -202,6 +202,7 @@ impl Api {
                             .with_header("x-consul-results-filtered-by-acls", &(status == FILTERED).to_string());
                         resource.decode(&response, &mut Buckets::default()).unwrap()
                     }
+                    500 if matches!(resource, Resource::Chain { .. }) => Data::Failing,
                     500 => Data::Unknown("silent".into()),
                     404 => Data::Missing,
                     _ => Data::Refused("denied".into()),
@@ -466,4 +467,32 @@ fn an_older_server_takes_no_upstream_away() {
     script.responses.borrow_mut().extend([404, 200, 404].map(|status| (status, 1, json!({"db": "240.0.0.2"}))));
     let resource = Resource::ImplicitUpstreams { service: "web".to_owned(), allows_by_default: false };
     assert!(matches!(ready(&mut pin!(watch(&script, resource)))[..], [Data::Missing, Data::VirtualAddresses(_)]));
+}
+
+#[test]
+fn a_proxy_starts_without_a_failing_upstream_only_if_that_is_implicit() {
+    for (service, expected) in [("db", &["api[1] *"][..]), ("api", &[])] {
+        let api = transparent();
+        api.0.borrow_mut().insert(format!("/v1/discovery-chain/{service}"), (500, Value::Null));
+        assert_eq!(ready(&mut pin!(api.follow().map(destinations))), expected);
+    }
+}
+
+#[test]
+fn a_virtual_address_stays_while_its_upstream_gains_or_loses_a_port() {
+    let api = transparent();
+    let mut snapshots = pin!(api.follow().map(destinations));
+    assert_eq!(ready(&mut snapshots), ["api[1] db[2] *"]);
+    api.0.borrow_mut().insert("/v1/discovery-chain/db".to_owned(), (500, Value::Null));
+    api.resolve("pending");
+    api.register(json!({"Mode": "transparent", "Upstreams": [{"DestinationName": "db", "LocalBindPort": 2}]}));
+    assert_eq!(ready(&mut snapshots), ["db[2] api[1] *"]);
+}
+
+#[test]
+fn implicit_upstreams_stay_within_the_clusters_of_a_stream() {
+    let api = transparent();
+    let targets = BTreeMap::from_iter((0..4096).map(|id| (id, json!({"Service": "db", "Datacenter": "dc1"}))));
+    api.set("discovery-chain/db", json!({"Chain": {"Targets": targets}}));
+    assert_eq!(ready(&mut pin!(api.follow().map(destinations))), ["api[1] *"]);
 }

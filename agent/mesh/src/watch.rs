@@ -20,7 +20,7 @@ const WAN_TIMEOUT: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// Refusals in a row after which intentions are no longer kept. They take about 10 s.
 const REFUSALS_MAX: u32 = 11;
-/// Refusals in a row after which a proxy starts without an upstream. They take about a second.
+/// Refusals in a row after which a proxy starts without an implicit upstream. They take about a second.
 const START_REFUSALS_MAX: u32 = 4;
 
 /// The values of a resource, each different from the one before. Errors are logged and retried; the stream never ends.
@@ -62,9 +62,7 @@ impl State {
     fn is_refusal(&self, error: &ClientError) -> bool {
         match self.resource {
             Resource::Intentions(_) => error.is_denied(),
-            Resource::Chain { .. } | Resource::Instances { datacenter: None, .. } => {
-                self.last.is_none() && matches!(error, ClientError::Status { status: 500, .. })
-            }
+            Resource::Chain { .. } => self.last.is_none() && matches!(error, ClientError::Status { status: 500, .. }),
             _ => false,
         }
     }
@@ -96,7 +94,7 @@ impl State {
 
     const fn has_value(&self) -> bool {
         match self.last {
-            None | Some(Data::Refused(_) | Data::Unknown(_)) => false,
+            None | Some(Data::Refused(_) | Data::Unknown(_) | Data::Failing) => false,
             // The absence of an entry is a value too: without one, there is no snapshot that could deny.
             Some(Data::Missing) => !matches!(self.resource, Resource::Registration(_)),
             Some(_) => true,
@@ -169,9 +167,8 @@ impl State {
                 let outdated = instances.iter().map(|instance| Instance { is_outdated: true, ..instance.clone() });
                 Some(Data::Instances(outdated.collect(), *extent))
             }
-            None if self.resource.depends_on_wan() || self.refusals >= START_REFUSALS_MAX => {
-                Some(Data::Unknown(reason.into()))
-            }
+            None if self.resource.depends_on_wan() => Some(Data::Unknown(reason.into())),
+            None if self.refusals >= START_REFUSALS_MAX => Some(Data::Failing),
             _ => None,
         }
     }

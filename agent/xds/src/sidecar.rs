@@ -14,7 +14,7 @@ use crate::proto::listener::{CidrRange, ConnectionLimit, Filter, FilterChain, Fi
 use crate::proto::route::{Route, RouteAction, RouteMatch, VirtualHost};
 use crate::routes::{chain_routes, only_cluster};
 use lictor_catalog::mesh::{ExposePath, Upstream, UpstreamConfig, is_http, or};
-use lictor_mesh::{EXT_AUTHZ, ExposedPath, Inbound, Leaf, Network, Outbound, Sidecar};
+use lictor_mesh::{EXT_AUTHZ, ExposedPath, Inbound, Leaf, Network, Outbound, Sidecar, is_bound};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -227,10 +227,6 @@ impl<'a> Generator<'a> {
         listener.filter_chains.push(FilterChain { filter_chain_match: non_default(sources), ..chain });
         self.add_listener(&listener, Vec::new());
     }
-}
-
-fn is_bound(upstream: &Upstream) -> bool {
-    upstream.local_bind_port != 0 || !upstream.local_bind_socket_path.is_empty()
 }
 
 /// Names its listener and its routes.

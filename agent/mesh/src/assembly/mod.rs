@@ -3,7 +3,7 @@
 use crate::data::{Data, Instances, Leaf, Registration, Roots};
 use crate::resource::{Remote, Resource};
 use crate::snapshot::{
-    ExposedPath, Inbound, Ingress, LinkedService, MeshGateway, Network, Outbound, Role, Sidecar, Snapshot,
+    ExposedPath, Inbound, Ingress, LinkedService, MeshGateway, Network, Outbound, Role, Sidecar, Snapshot, is_bound,
 };
 use lictor_catalog::mesh::{
     CONNECT_TIMEOUT, Chain, ChainNode, ChainOverrides, ChainResolver, ChainTarget, DEFAULT, EnvoyExtension, ExposePath,
@@ -62,6 +62,8 @@ pub(crate) struct Assembly<'a> {
     warnings: Vec<String>,
     /// How often it has read [`Data::Unknown`].
     unknown_reads: usize,
+    /// How often it has read [`Data::Failing`].
+    failing_reads: usize,
 }
 
 /// What all upstreams of a proxy depend on.
@@ -79,12 +81,23 @@ impl UpstreamContext<'_> {
 
 impl<'a> Assembly<'a> {
     pub(crate) fn new(data: &'a HashMap<Resource, Data>) -> Self {
-        Self { data, needs: HashSet::new(), is_waiting: false, warnings: Vec::new(), unknown_reads: 0 }
+        Self {
+            data,
+            needs: HashSet::new(),
+            is_waiting: false,
+            warnings: Vec::new(),
+            unknown_reads: 0,
+            failing_reads: 0,
+        }
     }
 
     fn read<T>(&mut self, resource: Resource, value: impl FnOnce(&Data) -> Option<T>) -> Result<T, AssemblyError> {
         let result = match self.data.get(&resource) {
             None => Err(None),
+            Some(Data::Failing) => {
+                self.failing_reads += 1;
+                Err(None)
+            }
             Some(data @ (Data::Refused(reason) | Data::Unknown(reason))) => {
                 self.unknown_reads += usize::from(matches!(data, Data::Unknown(_)));
                 Err(Some(SnapshotError::Refused { resource: resource.clone(), reason: Arc::clone(reason) }))
@@ -203,17 +216,21 @@ impl<'a> Assembly<'a> {
         }
         let context = UpstreamContext { roots: &roots, datacenter: inbound.leaf.datacenter(), is_denied };
         let upstreams = own.proxy.upstreams.iter().chain(&implicit).filter_map(|upstream| {
+            let failing_reads = self.failing_reads;
             match (self.upstream(upstream, &context), previous) {
                 // Intentions, certificates and the other upstreams must not wait for this one.
                 (Err(_), Some(previous)) => {
                     previous.upstreams.iter().find(|(known, ..)| has_same_listener(known, upstream)).cloned().map(Ok)
                 }
+                // The program may never call it. A registered upstream is awaited, so that Envoy keeps its last state.
+                (Err(_), None) if self.failing_reads > failing_reads && !is_bound(upstream) => None,
                 (result, _) => Some(result),
             }
         });
-        let upstreams = all(upstreams)?;
+        let mut upstreams: Vec<_> = all(upstreams)?;
+        self.limit_clusters(&mut upstreams);
         let exposed = if is_denied { Arc::default() } else { exposed_paths(&own.proxy) };
-        Ok(Sidecar { inbound, upstreams, exposed, redirection })
+        Ok(Sidecar { inbound, upstreams: upstreams.into(), exposed, redirection })
     }
 
     fn upstream(
@@ -401,10 +418,12 @@ impl<'a> Assembly<'a> {
     }
 }
 
+/// Whether programs reach both at the same port, socket or virtual address.
 fn has_same_listener(a: &Upstream, b: &Upstream) -> bool {
-    let is_bound = a.local_bind_port != 0 || !a.local_bind_socket_path.is_empty();
-    (is_bound || a.destination_name == b.destination_name)
-        && a.local_bind_port == b.local_bind_port
+    if !is_bound(a) || !is_bound(b) {
+        return a.destination_name == b.destination_name && a.datacenter == b.datacenter;
+    }
+    a.local_bind_port == b.local_bind_port
         && a.local_bind_address == b.local_bind_address
         && a.local_bind_socket_path == b.local_bind_socket_path
 }

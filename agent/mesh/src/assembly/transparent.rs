@@ -3,13 +3,15 @@
 use super::{Assembly, AssemblyError, SnapshotError, or_default};
 use crate::data::{Data, Registration};
 use crate::resource::Resource;
-use crate::snapshot::{Inbound, Redirection, Sidecar};
-use lictor_catalog::mesh::Upstream;
+use crate::snapshot::{Inbound, Outbound, Redirection, Sidecar, is_bound};
+use lictor_catalog::mesh::{Upstream, UpstreamConfig};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Each costs two blocking queries, and at least one of the 4,096 clusters of an xDS stream.
+/// Each costs two blocking queries.
 const IMPLICIT_MAX: usize = 1000;
+/// Below the 4,096 names with which a proxy can reconnect.
+const CLUSTERS_MAX: usize = 4000;
 
 impl Assembly<'_> {
     pub(super) fn redirection(
@@ -35,6 +37,21 @@ impl Assembly<'_> {
         };
         let mesh = or_default(read!(self, Resource::MeshEntry, MeshEntry))?;
         Ok(Redirection { addresses, passes_through: !mesh.transparent_proxy.mesh_destinations_only })
+    }
+
+    /// Drops the newest implicit upstreams if there would be too many clusters.
+    pub(super) fn limit_clusters(&mut self, upstreams: &mut Vec<(Upstream, UpstreamConfig, Outbound)>) {
+        let before = upstreams.len();
+        let mut clusters = 0;
+        upstreams.retain(|(upstream, _, Outbound { chain, .. })| {
+            // A resolver with a failover has a cluster besides those of its targets.
+            clusters += chain.targets.len() + chain.nodes.len();
+            clusters <= CLUSTERS_MAX || is_bound(upstream)
+        });
+        if upstreams.len() < before {
+            self.warnings
+                .push("the newest virtual addresses get no traffic; deny the unused services by intentions".to_owned());
+        }
     }
 
     /// An upstream without a port for each virtual address that no registered upstream serves.
