@@ -14,7 +14,10 @@ fn only_numbers_and_networks_become_rules() {
     let with = |flag| print(None, &format!("-proxy-uid=101 -proxy-inbound-port=20000 {flag}"));
     for (flag, rule) in [
         ("-exclude-uid=7", "meta skuid 7 return\n    meta skuid 101 return"),
-        ("-exclude-outbound-port=80:90", "tcp dport 80-90 return\n    ip protocol tcp redirect to :15001"),
+        (
+            "-exclude-outbound-port=80:90",
+            "tcp dport 80-90 return\n    ip protocol tcp tcp flags & (syn | ack) == syn redirect to :15001",
+        ),
         ("-exclude-inbound-port=22", "tcp dport 22 return\n    meta nfproto ipv6"),
         ("-exclude-outbound-cidr=10.1.2.3/8", "ip daddr 10.0.0.0/8 return"),
         ("-consul-dns-ip=10.0.0.1", "  ip protocol { tcp, udp } th dport 53 dnat ip to 10.0.0.1\n"),

@@ -40,6 +40,7 @@ fn unregistered<'a>(agent: &'a impl Agent, given: &'a Registration) -> Snapshots
         while let Poll::Ready(Some(data)) = chains.poll_next_unpin(context) {
             let chain = match data {
                 Data::Chain(chain) => chain,
+                Data::Failing => continue,
                 Data::Refused(reason) => {
                     return Poll::Ready(Some(Err(SnapshotError::Refused { resource: resource.clone(), reason })));
                 }

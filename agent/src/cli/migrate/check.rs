@@ -119,7 +119,7 @@ impl Findings {
     fn configuration(&mut self, args: &AgentArgs) -> Option<String> {
         match validate::warnings(args, &host::gather()) {
             Ok(warnings) => self.warnings.extend(warnings),
-            Err(error) => self.errors.push(error.to_string()),
+            Err(error) => self.errors.push(format!("{error}. Pass what Consul gets as flags with -hcl")),
         }
         lictor_config::load(args, &Host::any()).ok().map(|config| config.datacenter)
     }

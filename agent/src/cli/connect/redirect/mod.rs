@@ -194,7 +194,7 @@ fn captured_ports(namespace: &Namespace, rules: &Rules) -> Option<String> {
     let ports = Vec::from_iter(ports.into_iter().filter(|port| rules.captures(*port)).map(|port| port.to_string()));
     (!ports.is_empty()).then(|| {
         format!(
-            "Warning: these rules capture the listening ports {}; -exclude-inbound-port keeps one reachable\n",
+            "Warning: these rules capture the listening ports {}; -exclude-inbound-port keeps one reachable, without intentions\n",
             ports.join(", ")
         )
     })
