@@ -637,8 +637,8 @@ fn released_functions_find_the_same_options_as_the_agent() {
 fn an_agent_keeps_its_address_when_the_machine_gains_another() {
     let [own, bridge, public] = ["10.0.0.5", "172.17.0.1", "192.0.2.1"].map(|ip| ip.parse().unwrap());
     let args = AgentArgs { fragments: vec![r#"data_dir = "/d""#.to_owned()], ..AgentArgs::default() };
-    let (sources, _) = crate::Sources::load(args.clone(), &Host::new("box", &[("eth0", own)])).unwrap();
+    let (sources, _) = Sources::load(args.clone(), &Host::new("box", &[("eth0", own)])).unwrap();
     let later = Host::new("box", &[("docker0", bridge), ("eth0", own), ("eth1", public)]);
     assert_eq!(sources.read_again(&later).unwrap().config.addresses.advertise, own);
-    assert!(crate::load(&args.prefer_address(public), &later).is_err(), "a public address needs a setting");
+    assert!(load(&args.prefer_address(public), &later).is_err(), "a public address needs a setting");
 }
