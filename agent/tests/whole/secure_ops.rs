@@ -41,14 +41,16 @@ fn the_files_are_valid_and_fit_the_package() {
     let folder = cluster.dir.join("secure");
     let client = cluster.dir.join("lictor.d");
     let steps = succeed(&folder, &["init", "-server=127.0.0.1", "-installed=/etc/lictor.d"]);
-    assert!(steps.contains("systemctl enable") && steps.contains("730 days"), "{steps}");
+    assert!(steps.contains("systemctl enable") && steps.contains("3650 days"), "{steps}");
     assert!(succeed(&folder, &["add-server", "-server=127.0.0.2"]).contains("server2 to /etc/lictor.d"));
     refuse(&folder, &["add-server", "-server=127.0.0.2"], "is a server already");
     refuse(&folder, &["renew", "-server=127.0.0.3"], "is not a server");
     fs::remove_dir_all(folder.join("server1")).unwrap();
     assert!(succeed(&folder, &["add-server", "-server=127.0.0.1"]).contains("server1 to /etc/lictor.d"));
     let key = fs::read(folder.join("server1/key.pem")).unwrap();
-    assert!(succeed(&folder, &["renew"]).contains("lictor secure install -certificates"));
+    let renewed = succeed(&folder, &["renew"]);
+    assert!(renewed.contains("lictor secure install -certificates") && renewed.contains("for 3650 days"), "{renewed}");
+    assert!(!renewed.contains("Warning") && !succeed(&folder, &["renew", "-days=730"]).contains("Safari"));
     assert!(succeed(&folder, &["renew", "-days=4000"]).contains("the CA expires before"));
     assert_eq!(fs::read(folder.join("operator/old1-server1-key.pem")).unwrap(), key);
 

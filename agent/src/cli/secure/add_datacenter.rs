@@ -3,7 +3,7 @@
 use super::add_server::{install_dir, template, wan_addresses};
 use super::address::Address;
 use super::files::{self, CONFIG, PRIVATE};
-use super::folder::{self, Folder, SERVER_DAYS};
+use super::folder::{self, Folder};
 use super::init::{bootstrap_settings, machine_settings, merge};
 use super::primary::{self, Access};
 use super::{addresses, connection, server_steps};
@@ -62,7 +62,8 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let mut config = template(&model)?;
     let installed = flag_value(matches, "installed").map(PathBuf::from).or_else(|| install_dir(&config, &model));
     let folder = primary.new_secondary(name, servers);
-    let certificates = (1..).zip(&folder.cluster.servers).map(|(number, ip)| folder.issue(number, ip, SERVER_DAYS));
+    let certificates =
+        (1..).zip(&folder.cluster.servers).map(|(number, ip)| folder.issue(number, ip, folder.server_days()));
     let certificates = certificates.collect::<Result<Vec<_>, _>>()?;
 
     let access = connect().and_then(|client| primary::grant_access(&client, &primary_name, &folder.cluster.datacenter));

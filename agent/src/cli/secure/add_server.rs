@@ -1,9 +1,8 @@
 //! `secure add-server`: the files of one more server, modelled on those of an existing one.
 
 use super::files::{self, CONFIG, PRIVATE};
-use super::folder::{self, SERVER_DAYS};
 use super::init::machine_settings;
-use super::{addresses, connection, primary, server_steps};
+use super::{addresses, connection, folder, primary, server_steps};
 use crate::cli::args::{flag_value, flag_values, text};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
@@ -80,7 +79,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         config["advertise_addr_wan"] = json!(address);
     }
 
-    folder.certify(number, address, SERVER_DAYS)?;
+    folder.certify(number, address, folder.server_days())?;
     files::write(&dir, CONFIG, PRIVATE, &files::json(&config))?;
     folder.save()?;
     Ok(Output::text(format!(

@@ -20,8 +20,10 @@ const OPERATOR: &str = "operator";
 const CLUSTER: &str = "cluster.json";
 pub(super) const INVITATION_KEY: &str = "introductions-key.pem";
 pub(super) const MANAGEMENT_TOKEN: &str = "management-token";
-/// Default lifetime of a server's certificate.
-pub(super) const SERVER_DAYS: u32 = 730;
+/// The least default lifetime of a server's certificate.
+const SERVER_DAYS_MIN: u32 = 730;
+/// The longest lifetime that Apple's verifier accepts.
+const APPLE_DAYS_MAX: u32 = 825;
 
 /// What a new agent has to know of the cluster.
 #[derive(Debug, Serialize, Deserialize)]
@@ -51,6 +53,17 @@ pub(super) fn flag() -> Arg {
 
 pub(super) fn datacenter_flag() -> Arg {
     text("datacenter", "NAME", "A datacenter of secure add-datacenter; by default the primary")
+}
+
+/// What an operator must know about certificates of this lifetime.
+pub(super) fn lifetime_note(days: u32) -> String {
+    if days <= APPLE_DAYS_MAX {
+        return String::new();
+    }
+    format!(
+        "==> Safari and other programs on macOS refuse certificates that last over {APPLE_DAYS_MAX} days. For those, run lictor \
+         secure renew -days={SERVER_DAYS_MIN}, or set another certificate in tls.https\n"
+    )
 }
 
 impl Folder {
@@ -173,6 +186,13 @@ impl Folder {
             .filter(|(_, address)| !configured.values().any(|known| known == address))
             .chain(configured.clone())
             .collect()
+    }
+
+    /// By default, a server's certificate lasts as long as the CA, so that it needs no renewal.
+    pub(super) fn server_days(&self) -> u32 {
+        // Rounded up to whole days, since the CA's remaining time shrinks while the servers are certified.
+        let days = agents::days_left(&self.cluster.authority, now() + 1) + 1;
+        u32::try_from(days).unwrap_or(u32::MAX).max(SERVER_DAYS_MIN)
     }
 
     /// Writes the CA, a new certificate and its key for a server. The names of its former certificate are kept.

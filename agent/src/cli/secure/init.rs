@@ -2,7 +2,7 @@
 
 use super::address::Address;
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
-use super::folder::{Cluster, Folder, INVITATION_KEY, MANAGEMENT_TOKEN, SERVER_DAYS};
+use super::folder::{Cluster, Folder, INVITATION_KEY, MANAGEMENT_TOKEN, lifetime_note};
 use super::{HTTPS_PORT, addresses, no_randomness, quoted, random, random_uuid, secret, server_steps};
 use crate::cli::args::{flag_value, required, text, texts};
 use crate::cli::os::{PACKAGE_DATA_DIR, server_path};
@@ -83,7 +83,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
         let dir = folder.server_dir(number);
         let installed = installed.as_ref().unwrap_or(&dir);
         machine_settings(&mut config, &folder.cluster, address, installed);
-        folder.certify(number, address, SERVER_DAYS)?;
+        folder.certify(number, address, folder.server_days())?;
         files::write(&dir, CONFIG, PRIVATE, &files::json(&config))?;
         report += &server_steps(address, &dir, installed);
     }
@@ -99,8 +99,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
         report += &operator_steps(&folder)?;
     }
     report += &format!("==> Keep {}: it lets new agents in, and holds the management token\n", operator.display());
-    report +=
-        &format!("==> The servers' certificates expire in {SERVER_DAYS} days. Before that, run: lictor secure renew\n");
+    report += &format!("==> The CA and the servers' certificates expire in {CA_DAYS} days\n{}", lifetime_note(CA_DAYS));
     Ok(Output::text(report))
 }
 

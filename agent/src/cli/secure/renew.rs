@@ -16,7 +16,7 @@ pub(crate) fn arguments(command: Command) -> Command {
         .args([
             texts("server", "ADDRESS", "Only this server; may be repeated"),
             text("datacenter", "NAME", "Only the servers of this datacenter"),
-            days("730"),
+            days("730").default_value(None).help("Validity period in days [default: as long as the CA]"),
             folder::flag(),
         ])
         .after_help(
@@ -27,12 +27,13 @@ pub(crate) fn arguments(command: Command) -> Command {
 
 pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {
     let selected = addresses(matches)?;
-    let days = valid_days(matches)?;
+    let days = matches.contains_id("days").then(|| valid_days(matches)).transpose()?;
     let folders = match flag_value(matches, "datacenter") {
         Some(name) => vec![Folder::named(matches, &name)?],
         None => Folder::all(matches)?,
     };
     let folder = &folders[0];
+    let days = days.unwrap_or_else(|| folder.server_days());
     let mut servers = Vec::new();
     for datacenter in &folders {
         servers.extend(datacenter.servers().into_iter().map(|(number, address)| (datacenter, number, address)));
@@ -55,8 +56,8 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
         });
     }
     steps.dedup();
-    let mut output = Output::text(report + &steps.concat());
-    if agents::days_left(&folder.cluster.authority, now()) < u64::from(days) {
+    let mut output = Output::text(report + &steps.concat() + &folder::lifetime_note(days));
+    if agents::days_left(&folder.cluster.authority, now()) + 1 < u64::from(days) {
         output.stderr += "Warning: the CA expires before these certificates: see \"Replace the CA\" in the manual\n";
     }
     Ok(output)
