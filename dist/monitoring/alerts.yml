@@ -32,6 +32,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: 'Services without a healthy instance: {{ $value }}. `lictor health` lists them, and `lictor troubles` the causes.'
+      - alert: LictorCertificateExpiring
+        expr: consul_lictor_tls_expiring > 0
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: 'A certificate or the CA of {{ $labels.instance }} expires within a week, or has expired. `lictor doctor` there names it.'
 
       - alert: LictorSeveralLeaders
         expr: lictor:cluster:leaders > 1
@@ -117,11 +123,11 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} is cut off from other members, or overloaded.'
       - alert: LictorAgentCondition
-        expr: consul_lictor_conditions_active > 0
+        expr: consul_lictor_condition > 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.instance }} has found a problem with itself. `lictor doctor` there names the cause.'
+          summary: '{{ $labels.instance }} has the condition {{ $labels.condition }}. `lictor doctor` there names the cause.'
       - alert: LictorCheckFlapping
         expr: consul_lictor_checks_flapping > 0
         for: 15m

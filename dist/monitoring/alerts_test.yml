@@ -217,11 +217,13 @@ tests:
     interval: 1m
     input_series:
       - { series: 'consul_memberlist_health_score{instance="well"}', values: 0x17 8x2 }
-      - { series: 'consul_lictor_conditions_active{instance="well"}', values: 0x17 1x2 }
+      - { series: 'consul_lictor_condition{instance="well", condition="certificate-expiring"}', values: 0x17 1x2 }
       - { series: 'consul_lictor_checks_flapping{instance="well"}', values: 0x17 1x2 }
       - { series: 'consul_memberlist_health_score{instance="web1"}', values: 8x20 }
-      - { series: 'consul_lictor_conditions_active{instance="web1"}', values: 1x20 }
+      - { series: 'consul_lictor_condition{instance="web1", condition="certificate-expiring"}', values: 1x20 }
       - { series: 'consul_lictor_checks_flapping{instance="web1"}', values: 1x20 }
+      - { series: 'consul_lictor_tls_expiring{instance="well"}', values: 0x20 }
+      - { series: 'consul_lictor_tls_expiring{instance="web1"}', values: 1x20 }
     alert_rule_test:
       - alertname: LictorAgentCutOff
         eval_time: 20m
@@ -231,8 +233,13 @@ tests:
       - alertname: LictorAgentCondition
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { severity: warning, instance: web1 }
-            exp_annotations: { summary: web1 has found a problem with itself. `lictor doctor` there names the cause. }
+          - exp_labels: { severity: warning, instance: web1, condition: certificate-expiring }
+            exp_annotations: { summary: web1 has the condition certificate-expiring. `lictor doctor` there names the cause. }
+      - alertname: LictorCertificateExpiring
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: critical, instance: web1 }
+            exp_annotations: { summary: 'A certificate or the CA of web1 expires within a week, or has expired. `lictor doctor` there names it.' }
       - alertname: LictorCheckFlapping
         eval_time: 20m
         exp_alerts:

@@ -1,7 +1,8 @@
 //! The metrics that the dashboard and the alerts in `dist/monitoring` rely on.
 
-use crate::cluster::{Agent, Cluster, until};
+use crate::cluster::{Agent, Cluster, until, write};
 use crate::production::Secure;
+use lictor_api::ca::agents::{self, CaOptions};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -16,12 +17,23 @@ fn named(text: &str) -> BTreeSet<&str> {
 async fn dashboard_and_alerts_show_metrics_that_there_are() {
     let telemetry = r#"-hcl=telemetry { prometheus_retention_time = "1m" disable_hostname = true }"#;
     let cluster = Cluster::new();
-    let agent = cluster.agent(1, "s1", &["-server", "-bootstrap-expect=1", telemetry]);
+    // A CA with two days left, since some metrics exist only during a condition.
+    let created = lictor_runtime::os::clock::unix_ms() / 1000 - 98 * 24 * 3600;
+    let ca = cluster.dir.join("ca.pem");
+    write(&ca, &agents::generate_ca(&CaOptions { days: 100, ..CaOptions::default() }, created).unwrap().certificate);
+    let agent = cluster.agent(
+        1,
+        "s1",
+        &["-server", "-bootstrap-expect=1", telemetry, &format!("-hcl=ca_file = {}", json!(ca))],
+    );
     cluster.leader(std::slice::from_ref(&agent)).await;
     // Some are those of a leader, which has to settle first.
     let shown = until("the leader's metrics", async || {
         let (_, shown) = cluster.get(&agent, "/v1/agent/metrics?format=prometheus").await.ok()?;
-        shown.contains("consul_autopilot_failure_tolerance").then_some(shown)
+        ["consul_autopilot_failure_tolerance", "certificate-expiring", "consul_lictor_tls_expiring 1"]
+            .iter()
+            .all(|text| shown.contains(text))
+            .then_some(shown)
     })
     .await;
     let shown = named(&shown);

@@ -150,14 +150,32 @@ impl TlsMaterial {
         expiring
     }
 
-    /// The expiry of the CA for agents, if it is near. During a rotation there are several CAs, and the latest expiry applies.
+    /// During a rotation there are several CAs for agents, and the latest expiry applies.
+    fn authority_validity(&self) -> Option<(u64, u64)> {
+        self.rpc.authorities.iter().filter_map(|authority| validity(authority)).max_by_key(|(_, end)| *end)
+    }
+
+    /// The expiry of the CA for agents, if it is near.
     pub(super) fn authority_expiry(&self, unix_s: u64) -> Option<TlsError> {
-        let valid = self.rpc.authorities.iter().filter_map(|one| validity(one)).max_by_key(|(_, end)| *end)?;
+        let valid = self.authority_validity()?;
         let at = rfc3339(valid.1.saturating_mul(1000));
         match unix_s >= valid.1 {
             true => Some(TlsError::AuthorityExpired { at }),
             false => expires_soon(valid, unix_s).then_some(TlsError::AuthorityExpiring { at }),
         }
+    }
+
+    /// How many of the certificates in files and the CA have expired, or are expiring and have less than `limit_s` left.
+    pub(super) fn count_expiring(&self, unix_s: u64, limit_s: u64) -> usize {
+        let files = [&self.https, &self.rpc].into_iter().filter_map(|files| files.own.as_ref());
+        let mut periods: Vec<_> = files.map(|own| (own.not_before, own.not_after)).collect();
+        // Both are often the same file.
+        periods.dedup();
+        periods.extend(self.authority_validity());
+        let is_due = |&(start, end): &(u64, u64)| {
+            end <= unix_s || (expires_soon((start, end), unix_s) && end - unix_s < limit_s)
+        };
+        periods.into_iter().filter(is_due).count()
     }
 
     /// Only the certificates that are not among the old ones.

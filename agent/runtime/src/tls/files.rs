@@ -55,7 +55,7 @@ pub(super) struct PortFiles {
 pub(super) struct OwnCertificate {
     path: PathBuf,
     pub(super) key: Arc<CertifiedKey>,
-    not_before: u64,
+    pub(super) not_before: u64,
     pub(super) not_after: u64,
 }
 

@@ -175,6 +175,11 @@ impl Tls {
             .map(|earliest_expiry| earliest_expiry.saturating_sub(clock::unix_ms() / 1000))
     }
 
+    /// How many certificates an operator must replace within a week.
+    pub(crate) fn count_expiring(&self) -> usize {
+        self.material().count_expiring(clock::unix_ms() / 1000, 7 * 24 * 3600)
+    }
+
     /// The certificates that are not valid now, or soon will not be.
     #[doc(hidden)]
     pub fn conditions(&self) -> Vec<Condition> {
