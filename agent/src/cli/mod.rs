@@ -327,6 +327,12 @@ const VERBS: &[Verb] = &[
                 secure::join_token::arguments,
                 secure::join_token::run,
             ),
+            Verb::Leaf(
+                "remove-server",
+                "Retires a server from the folder",
+                secure::remove_server::arguments,
+                secure::remove_server::run,
+            ),
             Verb::Leaf("renew", "Renews the certificates of the servers", secure::renew::arguments, secure::renew::run),
             Verb::Leaf(
                 "revoke",

@@ -166,3 +166,59 @@ async fn deleting_a_configured_token_warns_that_it_returns() {
         until("the server's warning", async || server.log().contains(&warning).then_some(())).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_operators_shell_outlives_its_first_server() {
+    let mut secure = Secure::new(3).await;
+    let folder = secure.folder.clone();
+    let shell = |command: &str| {
+        let script = format!(". operator/env && {LICTOR} {command} 2>&1");
+        let output = Command::new("sh").args(["-c", &script]).current_dir(&folder).output().unwrap();
+        (output.status.success(), String::from_utf8(output.stdout).unwrap())
+    };
+    assert!(
+        secure
+            .admin_request("GET", "/v1/agent/metrics?format=prometheus", Value::Null)
+            .await
+            .contains("consul_raft_peers")
+    );
+    secure.servers[0].kill();
+    secure.cluster.leader(&secure.servers).await;
+    until("a write", async || shell("kv put a 1").0.then_some(())).await;
+    for command in ["members", "snapshot save backup", "snapshot restore backup"] {
+        let (has_succeeded, output) = shell(command);
+        assert!(has_succeeded && output.matches("cannot be reached").count() == 1, "{command}: {output}");
+    }
+    for command in ["leave", "reload", "operator raft recover", "members -http-addr=$CONSUL_HTTP_ADDR"] {
+        let (has_succeeded, output) = shell(command);
+        assert!(!has_succeeded && output.contains("no agent answers"), "{command}: {output}");
+    }
+    succeed(&folder, &["remove-server", &format!("-server={}", secure.servers[0].ip)]);
+    assert_eq!(shell("kv get a"), (true, "1\n".to_owned()));
+}
+
+#[test]
+fn a_removed_server_is_listed_nowhere_and_the_others_keep_their_directories() {
+    let cluster = Cluster::new();
+    let folder = cluster.dir.join("secure");
+    let read = |file: &str| fs::read_to_string(folder.join(file)).unwrap();
+    succeed(&folder, &["init", "-server=127.0.0.91", "-server=localhost"]);
+    write(&folder.join("operator/env"), &(read("operator/env") + "export OWN=1\n"));
+    succeed(&folder, &["remove-server", "-server=127.0.0.91"]);
+    refuse(&folder, &["remove-server", "-server=localhost"], "the last server");
+    refuse(&folder, &["remove-server", "-server=127.0.0.93"], "which has localhost");
+    succeed(&folder, &["add-server", "-server=127.0.0.93"]);
+    let invitation = succeed(&folder, &["join-token", "-node=web1"]);
+    succeed(&folder.join("client"), &invitation.split_whitespace().skip(2).collect::<Vec<_>>());
+    let renewed = succeed(&folder, &["renew"]);
+    assert!(renewed.lines().any(|line| line.contains("localhost") && line.ends_with("server2")), "{renewed}");
+    for text in ["operator/env", "operator/prometheus.yml", "server3/agent.json", "client/agent.json"]
+        .map(read)
+        .into_iter()
+        .chain([renewed])
+    {
+        assert!(!text.contains("127.0.0.91") && text.contains("localhost") && text.contains("127.0.0.93"), "{text}");
+    }
+    assert!(succeed(&folder, &["add-server", "-server=127.0.0.91"]).contains("server1"));
+    assert!(read("operator/env").contains("127.0.0.91") && read("operator/env").contains("OWN=1"));
+}

@@ -1,6 +1,7 @@
 //! Requests to an agent.
 
 mod error;
+mod failover;
 mod file_body;
 mod options;
 mod token;
@@ -12,6 +13,7 @@ pub(crate) use options::{Options, leader_options, options, read_token, server_op
 use super::progress::Progress;
 use crate::cli::os;
 use error::failure;
+use failover::Failover;
 use file_body::FileBody;
 use lictor_api::http::acl::FILTERED;
 use lictor_base::cause::cause;
@@ -54,6 +56,7 @@ pub(crate) struct Client {
     options: Options,
     token: Token,
     http: reqwest::Client,
+    failover: Failover,
     /// Replaces the network inside an agent.
     local: Option<LocalApi>,
     runtime: tokio::runtime::Runtime,
@@ -87,6 +90,7 @@ impl Client {
             .map_err(|error| broken(format!("cannot start: {}", cause(&error))))?;
         Ok(Self {
             token: Token::new(&options.token),
+            failover: Failover::new(std::mem::take(&mut options.servers)),
             options,
             http,
             local: None,
@@ -113,12 +117,13 @@ impl Client {
     /// Returns when the headers of the response have arrived.
     async fn execute(&self, request: reqwest::RequestBuilder) -> Result<reqwest::Response, ClientError> {
         let failed = |error| failure(&self.options.address(), &error);
+        let request = request.build().map_err(failed)?;
         let response = match &self.local {
             Some(api) => api
-                .execute(request.build().map_err(failed)?)
+                .execute(request)
                 .await
                 .map_err(|error| ClientError::Broken { address: "this agent".to_owned(), cause: cause(&error) })?,
-            None => request.send().await.map_err(failed)?,
+            None => self.failover.send(&self.http, request).await.map_err(failed)?,
         };
         self.saw_filtered.fetch_or(response.headers().get(FILTERED).is_some_and(|value| value == "true"), Relaxed);
         Ok(response)
@@ -192,6 +197,10 @@ impl Client {
         size: u64,
         progress: Progress,
     ) -> Result<(reqwest::header::HeaderMap, Vec<u8>), ClientError> {
+        // The body can be sent only once, so another request finds a server first.
+        if self.failover.has_alternatives() {
+            self.send_blocking(Request::get("/v1/status/leader"))?;
+        }
         let body = reqwest::Body::wrap(FileBody { file, left: size, progress });
         let request = self.build(&self.token.secret(), Request::put(path)).timeout(FOREVER).body(body);
         self.runtime.block_on(async {

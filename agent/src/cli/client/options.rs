@@ -48,6 +48,8 @@ pub(crate) fn leader_options(command: Command) -> Command {
 pub(crate) struct Options {
     /// `http://host:port`, with an optional path prefix and no slash at the end.
     pub(super) base: String,
+    /// The servers that can take its place, beginning with itself.
+    pub(super) servers: Vec<reqwest::Url>,
     pub(super) unix: Option<PathBuf>,
     pub(super) token: String,
     pub(super) token_file: Option<PathBuf>,
@@ -133,6 +135,9 @@ impl Options {
                 }
             };
         options.tls_name = flag_or_variable("tls-server-name", "TLS_SERVER_NAME").map(without_port);
+        if !has_flag("http-addr") && options.tls_name.is_none() {
+            options.servers = super::failover::servers(&env("LICTOR_SERVERS").unwrap_or_default(), &options.base);
+        }
         options.query.extend(given("datacenter").filter(|dc| !dc.is_empty()).map(|dc| ("dc", dc)));
         if stale {
             options.query.push(("stale", String::new()));
@@ -172,6 +177,7 @@ impl Options {
     }
 
     pub(crate) fn set_address(&mut self, address: &str, tls: bool) -> Result<(), ClientError> {
+        self.servers.clear();
         if let Some(path) = address.strip_prefix("unix://") {
             self.unix = Some(PathBuf::from(path));
             self.base = "http://localhost".to_owned();

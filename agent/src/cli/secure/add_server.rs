@@ -2,7 +2,7 @@
 
 use super::files::{self, CONFIG, PRIVATE};
 use super::init::machine_settings;
-use super::{addresses, connection, folder, primary, server_steps};
+use super::{addresses, connection, folder, operator, primary, server_steps};
 use crate::cli::args::{flag_value, flag_values, text};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
@@ -46,10 +46,11 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             "these servers run on Kubernetes: raise server.replicas of the chart".to_owned(),
         ));
     }
-    let mut servers = folder.servers();
-    // A server whose folder was deleted is added again under its number.
+    let was_removed = folder.cluster.removed.remove(address);
+    let mut servers = folder.all_servers();
+    // A server that was removed, or whose folder was deleted, is added again under its number.
     let former = servers.iter().find(|(_, server)| *server == address).map(|(number, _)| *number);
-    if let Some(dir) = former.map(|number| folder.server_dir(number)).filter(|dir| dir.exists()) {
+    if let Some(dir) = former.map(|number| folder.server_dir(number)).filter(|dir| dir.exists() && !was_removed) {
         return Err(CommandError::Refused(format!(
             "{address} is a server already: use the files in {}",
             dir.display()
@@ -57,7 +58,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
     let model = folder.model_server()?;
     let mut number = former.unwrap_or_else(|| servers.keys().last().map_or(1, |last| last + 1));
-    while folder.server_dir(number).exists() {
+    while former.is_none() && folder.server_dir(number).exists() {
         number += 1;
     }
     let dir = folder.server_dir(number);
@@ -83,8 +84,9 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     files::write(&dir, CONFIG, PRIVATE, &files::json(&config))?;
     folder.save()?;
     Ok(Output::text(format!(
-        "==> If {unconfirmed} have changed since secure init, update them in {}\n{}",
+        "==> If {unconfirmed} have changed since secure init, update them in {}\n{}{}",
         dir.join(CONFIG).display(),
+        operator::list_servers(&folder)?,
         server_steps(address, &dir, &installed)
     )))
 }

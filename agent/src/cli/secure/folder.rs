@@ -32,11 +32,20 @@ pub(super) struct Cluster {
     pub(super) domain: String,
     /// In the order of their directories.
     pub(super) servers: Vec<Address>,
+    /// Those of `secure remove-server`. They stay in `servers`, so that the others keep their numbers.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) removed: BTreeSet<Address>,
     /// The trusted CA certificates in PEM.
     pub(super) authority: String,
     /// The name of a Kubernetes Secret. All servers then share one directory, and a certificate for all addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) secret: Option<String>,
+}
+
+impl Cluster {
+    pub(super) const fn new(datacenter: String, domain: String, servers: Vec<Address>, authority: String) -> Self {
+        Self { datacenter, domain, servers, removed: BTreeSet::new(), authority, secret: None }
+    }
 }
 
 /// The files of one datacenter.
@@ -76,11 +85,7 @@ impl Folder {
         let domain = self.cluster.domain.clone();
         let authority = self.cluster.authority.clone();
         let prefix = format!("{datacenter}-");
-        Self {
-            path: self.path.clone(),
-            cluster: Cluster { datacenter, domain, servers, authority, secret: None },
-            prefix,
-        }
+        Self { path: self.path.clone(), cluster: Cluster::new(datacenter, domain, servers, authority), prefix }
     }
 
     /// All datacenters: that of `secure init`, then the others by name.
@@ -98,6 +103,11 @@ impl Folder {
                 path.display()
             ))
         })
+    }
+
+    /// Whether it is the datacenter of `secure init`.
+    pub(super) const fn is_first(&self) -> bool {
+        self.prefix.is_empty()
     }
 
     pub(super) fn is_of(&self, datacenter: &str) -> bool {
@@ -155,7 +165,7 @@ impl Folder {
 
     /// The directory of the first server that still has its configuration.
     pub(super) fn model_server(&self) -> Result<PathBuf, CommandError> {
-        let mut dirs = self.servers().into_keys().map(|number| self.server_dir(number));
+        let mut dirs = self.all_servers().into_keys().map(|number| self.server_dir(number));
         dirs.find(|dir| dir.join(CONFIG).exists()).ok_or_else(|| {
             let dir = self.server_dir(1);
             CommandError::Refused(format!(
@@ -165,9 +175,15 @@ impl Folder {
         })
     }
 
-    /// The addresses of the servers by number. A server's own configuration takes precedence: it may have been moved or
-    /// added by hand.
+    /// The addresses of the servers by number.
     pub(super) fn servers(&self) -> BTreeMap<usize, Address> {
+        let mut servers = self.all_servers();
+        servers.retain(|_, address| !self.cluster.removed.contains(address));
+        servers
+    }
+
+    /// With the removed ones. A server's own configuration takes precedence: it may have been moved or added by hand.
+    pub(super) fn all_servers(&self) -> BTreeMap<usize, Address> {
         let listed = (1..).zip(self.cluster.servers.iter().cloned());
         if self.cluster.secret.is_some() {
             return listed.take(1).collect();

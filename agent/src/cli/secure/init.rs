@@ -3,6 +3,7 @@
 use super::address::Address;
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
 use super::folder::{Cluster, Folder, INVITATION_KEY, MANAGEMENT_TOKEN, lifetime_note};
+use super::operator::{self, PROMETHEUS, VARIABLES};
 use super::{HTTPS_PORT, addresses, no_randomness, quoted, random, random_uuid, secret, server_steps};
 use crate::cli::args::{flag_value, required, text, texts};
 use crate::cli::os::{PACKAGE_DATA_DIR, server_path};
@@ -19,7 +20,6 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 const CA_DAYS: u32 = 3650;
-const VARIABLES: &str = "env";
 
 pub(crate) fn arguments(command: Command) -> Command {
     command
@@ -67,7 +67,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
     let ca = agents::generate_ca(&new, now()).map_err(refused)?;
     let signer = jwt::Signer::new().ok_or_else(no_randomness)?;
     let management = random_uuid()?;
-    let folder = Folder::new(path, Cluster { datacenter, domain, servers, authority: ca.certificate, secret });
+    let folder = Folder::new(path, Cluster { secret, ..Cluster::new(datacenter, domain, servers, ca.certificate) });
     let mut config = cluster_settings(&folder.cluster, &management, &signer.public_pem())?;
 
     let operator = folder.operator();
@@ -103,24 +103,18 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
     Ok(Output::text(report))
 }
 
-/// Writes the variables of the operator's shell, and returns the next steps.
+/// Writes the operator's files, and returns the next steps.
 fn operator_steps(folder: &Folder) -> Result<String, CommandError> {
     let url = format!("https://{}", folder.cluster.servers[0].with_port(HTTPS_PORT));
-    let [ca, _] = folder.ca_files().map(|path| quoted(&path));
-    let token = quoted(&folder.operator().join(MANAGEMENT_TOKEN));
-    let variables = format!(
-        "export CONSUL_HTTP_ADDR='{url}'\n\
-         export CONSUL_CACERT={ca}\n\
-         export CONSUL_HTTP_TOKEN=\"$(cat {token})\"\n"
-    );
-    let file = folder.operator().join(VARIABLES);
-    create(&file, PRIVATE, &variables)?;
+    operator::create(folder)?;
     Ok(format!(
         "==> Use the cluster from this shell: . {}\n\
          ==> Invite each other machine: lictor secure join-token -folder={} -node=NAME\n\
-         ==> The web UI is at {url}/ui/\n",
-        quoted(&file),
-        quoted(&folder.path)
+         ==> The web UI is at {url}/ui/\n\
+         ==> A configuration for Prometheus is in {}\n",
+        quoted(&folder.operator().join(VARIABLES)),
+        quoted(&folder.path),
+        quoted(&folder.operator().join(PROMETHEUS))
     ))
 }
 
@@ -141,9 +135,10 @@ fn cluster_settings(cluster: &Cluster, management: &str, invitation_key: &str) -
             "claim_mappings": {"sub": "node_name"}, "claim_assertions": ["value.node_name == \"${node}\""],
         }}},
     });
-    // The Helm chart has its own setting.
+    // The Helm chart has its own settings.
     if cluster.secret.is_none() {
         config["ui_config"] = json!({"enabled": true});
+        config["telemetry"] = json!({"prometheus_retention_time": "60s", "disable_hostname": true});
     }
     bootstrap_settings(&mut config, cluster);
     Ok(config)
@@ -159,7 +154,8 @@ pub(super) fn bootstrap_settings(config: &mut Value, cluster: &Cluster) {
 
 /// Sets the addresses and paths of one server.
 pub(super) fn machine_settings(config: &mut Value, cluster: &Cluster, address: &Address, installed: &Path) {
-    let others: Vec<&Address> = cluster.servers.iter().filter(|server| *server != address).collect();
+    let others: Vec<&Address> =
+        cluster.servers.iter().filter(|server| *server != address && !cluster.removed.contains(server)).collect();
     let bind = if let Address::Ip(ip) = address { *ip } else { Ipv4Addr::UNSPECIFIED.into() };
     let settings = json!({
         "data_dir": config["data_dir"].as_str().unwrap_or(PACKAGE_DATA_DIR),

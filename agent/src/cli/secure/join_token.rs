@@ -85,8 +85,9 @@ fn sign(folder: Folder, node: String, validity: Duration, mut servers: Vec<Addre
             "Warning: the servers will refuse {node:?}: use letters, digits, dots, - and _. For many machines, use -group\n"
         );
     }
+    let Cluster { datacenter, domain, authority, .. } = folder.cluster;
     let invitation =
-        Invitation { node: Some(node), token, cluster: Cluster { servers, secret: None, ..folder.cluster } };
+        Invitation { node: Some(node), token, cluster: Cluster::new(datacenter, domain, servers, authority) };
     Ok(Output { stderr, ..Output::line(invitation.command()) })
 }
 
@@ -112,7 +113,7 @@ fn store(
             stderr += FIXED_ADDRESSES;
         }
     }
-    let cluster = Cluster { datacenter: created.datacenter, domain: created.domain, servers, authority, secret: None };
+    let cluster = Cluster::new(created.datacenter, created.domain, servers, authority);
     Ok(Output { stderr, ..Output::line(Invitation { node, token: created.secret, cluster }.command()) })
 }
 

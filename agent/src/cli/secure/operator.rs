@@ -1,0 +1,65 @@
+//! The files in `operator` that list the servers: the variables of a shell, and a configuration of Prometheus.
+
+use super::files::{self, PRIVATE};
+use super::folder::{Folder, MANAGEMENT_TOKEN};
+use super::{HTTPS_PORT, quoted};
+use crate::cli::verb::CommandError;
+use serde_json::json;
+
+pub(super) const VARIABLES: &str = "env";
+pub(super) const PROMETHEUS: &str = "prometheus.yml";
+const ADDRESS: &str = "export CONSUL_HTTP_ADDR=";
+const SERVERS: &str = "export LICTOR_SERVERS=";
+const TARGETS: &str = "      - targets: ";
+
+pub(super) fn create(folder: &Folder) -> Result<(), CommandError> {
+    let [ca, _] = folder.ca_files();
+    let token = quoted(&folder.operator().join(MANAGEMENT_TOKEN));
+    let variables =
+        format!("{ADDRESS}\nexport CONSUL_CACERT={}\nexport CONSUL_HTTP_TOKEN=\"$(cat {token})\"\n", quoted(&ca));
+    let ca = json!(ca.file_name().unwrap_or_default().to_string_lossy());
+    let cluster = json!(folder.cluster.datacenter);
+    let prometheus = format!(
+        "\
+rule_files: [alerts.yml]
+scrape_configs:
+  - job_name: lictor
+    scheme: https
+    metrics_path: /v1/agent/metrics
+    params: {{format: [prometheus]}}
+    authorization: {{credentials_file: lictor-token}}
+    tls_config: {{ca_file: {ca}}}
+    static_configs:
+{TARGETS}
+        labels: {{cluster: {cluster}}}
+"
+    );
+    files::write(&folder.operator(), VARIABLES, PRIVATE, &variables)?;
+    files::write(&folder.operator(), PROMETHEUS, files::PUBLIC, &prometheus)?;
+    list_servers(folder).map(drop)
+}
+
+/// Updates the lines that name the first datacenter's servers, and keeps the operator's other edits. Returns a report.
+pub(super) fn list_servers(folder: &Folder) -> Result<String, CommandError> {
+    let targets: Vec<_> = folder.servers().values().map(|server| server.with_port(HTTPS_PORT)).collect();
+    let urls: Vec<_> = targets.iter().map(|target| format!("https://{target}")).collect();
+    let (true, Some(first)) = (folder.is_first(), urls.first()) else { return Ok(String::new()) };
+    let variables = format!("{ADDRESS}'{first}'\n{SERVERS}'{}'", urls.join(","));
+    let mut report = String::new();
+    for (name, start, replacement) in
+        [(VARIABLES, ADDRESS, variables), (PROMETHEUS, TARGETS, format!("{TARGETS}{}", json!(targets)))]
+    {
+        let path = folder.operator().join(name);
+        if !path.exists() {
+            continue;
+        }
+        let text = files::read(&path)?;
+        let mut lines: Vec<_> = text.lines().filter(|line| !line.starts_with(SERVERS)).collect();
+        if let Some(line) = lines.iter_mut().find(|line| line.starts_with(start)) {
+            *line = &replacement;
+            files::write(&folder.operator(), name, PRIVATE, &(lines.join("\n") + "\n"))?;
+            report += &format!("==> Updated the servers in {}\n", path.display());
+        }
+    }
+    Ok(report)
+}
