@@ -219,6 +219,10 @@ fn a_removed_server_is_listed_nowhere_and_the_others_keep_their_directories() {
     {
         assert!(!text.contains("127.0.0.91") && text.contains("localhost") && text.contains("127.0.0.93"), "{text}");
     }
+    let key = lictor(None, &["keygen"]).1;
+    refuse(&folder, &["renew", "-gossip-key="], "lictor keygen");
+    succeed(&folder, &["renew", "-gossip-key", key.trim()]);
+    assert!((1..=3).all(|number| read(&format!("server{number}/agent.json")).contains(key.trim())));
     assert!(succeed(&folder, &["add-server", "-server=127.0.0.91"]).contains("server1"));
     assert!(read("operator/env").contains("127.0.0.91") && read("operator/env").contains("OWN=1"));
 }

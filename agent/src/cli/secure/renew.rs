@@ -1,12 +1,17 @@
-//! `secure renew`: new certificates for the servers.
+//! `secure renew`: new certificates for the servers, or a new gossip key in their files.
 
+use super::files::{self, CONFIG, PRIVATE};
 use super::folder::{self, Folder};
 use super::{addresses, secret};
 use crate::cli::args::{flag_value, text, texts};
 use crate::cli::tls::{days, now, valid_days};
 use crate::cli::verb::{CommandError, Environment, Output};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use clap::{ArgMatches, Command};
 use lictor_api::ca::agents;
+use lictor_gossip::Key;
+use serde_json::{Map, Value};
 
 const INSTALL: &str = "==> Copy each directory to its server, and run there: lictor secure install -certificates DIRECTORY\n\
                        ==> Then reload each server: systemctl reload lictor, or send it SIGHUP\n";
@@ -17,6 +22,12 @@ pub(crate) fn arguments(command: Command) -> Command {
             texts("server", "ADDRESS", "Only this server; may be repeated"),
             text("datacenter", "NAME", "Only the servers of this datacenter"),
             days("730").default_value(None).help("Validity period in days [default: as long as the CA]"),
+            text(
+                "gossip-key",
+                "KEY",
+                "Instead of the certificates, replace the gossip key in the files of all servers",
+            )
+            .conflicts_with_all(["server", "days"]),
             folder::flag(),
         ])
         .after_help(
@@ -32,6 +43,9 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
         Some(name) => vec![Folder::named(matches, &name)?],
         None => Folder::all(matches)?,
     };
+    if let Some(key) = matches.get_one::<String>("gossip-key") {
+        return set_gossip_key(&folders, key);
+    }
     let folder = &folders[0];
     let days = days.unwrap_or_else(|| folder.server_days());
     let mut servers = Vec::new();
@@ -61,4 +75,30 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
         output.stderr += "Warning: the CA expires before these certificates: see \"Replace the CA\" in the manual\n";
     }
     Ok(output)
+}
+
+/// Also in the files of removed servers, which new ones may be modelled on.
+fn set_gossip_key(folders: &[Folder], key: &str) -> Result<Output, CommandError> {
+    if !STANDARD.decode(key).is_ok_and(|bytes| Key::from(bytes).checked().is_ok()) {
+        return Err(CommandError::Usage(
+            "-gossip-key must have 16, 24 or 32 bytes in base64: lictor keygen makes one".to_owned(),
+        ));
+    }
+    let mut report = String::new();
+    for folder in folders {
+        let dirs = folder.all_servers().into_keys().map(|number| folder.server_dir(number));
+        for dir in dirs.filter(|dir| dir.join(CONFIG).exists()) {
+            let mut config: Map<String, Value> = files::read_json(&dir.join(CONFIG))?;
+            config.insert("encrypt".to_owned(), key.into());
+            files::write(&dir, CONFIG, PRIVATE, &files::json(&config))?;
+            report += &format!("==> Set the gossip key in {}\n", dir.join(CONFIG).display());
+        }
+        if let Some(name) = &folder.cluster.secret {
+            report += &secret::write(folder, name)?;
+        }
+    }
+    Ok(Output::text(
+        report
+            + "==> This is for servers that start with an empty data directory. For running agents, use lictor keyring\n",
+    ))
 }
