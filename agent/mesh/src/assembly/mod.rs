@@ -421,7 +421,10 @@ impl<'a> Assembly<'a> {
 /// Whether programs reach both at the same port, socket or virtual address.
 fn has_same_listener(a: &Upstream, b: &Upstream) -> bool {
     if !is_bound(a) || !is_bound(b) {
-        return a.destination_name == b.destination_name && a.datacenter == b.datacenter;
+        return a.destination_name == b.destination_name
+            && a.datacenter == b.datacenter
+            && a.destination_peer == b.destination_peer
+            && a.is_service() == b.is_service();
     }
     a.local_bind_port == b.local_bind_port
         && a.local_bind_address == b.local_bind_address
