@@ -189,7 +189,7 @@ async fn an_operators_shell_outlives_its_first_server() {
         let (has_succeeded, output) = shell(command);
         assert!(has_succeeded && output.matches("cannot be reached").count() == 1, "{command}: {output}");
     }
-    for command in ["leave", "reload", "operator raft recover", "members -http-addr=$CONSUL_HTTP_ADDR"] {
+    for command in ["leave", "reload", "info", "operator raft recover", "members -http-addr=$CONSUL_HTTP_ADDR"] {
         let (has_succeeded, output) = shell(command);
         assert!(!has_succeeded && output.contains("no agent answers"), "{command}: {output}");
     }

@@ -7,7 +7,7 @@ use reqwest::{Request, Response, Url};
 use std::cell::Cell;
 
 /// The routes of an agent that serve the same purpose at any server.
-const SHARED_AGENT_PATHS: [&str; 3] = ["/v1/agent/members", "/v1/agent/self", "/v1/agent/force-leave/"];
+const SHARED_AGENT_PATHS: [&str; 2] = ["/v1/agent/members", "/v1/agent/force-leave/"];
 
 /// The servers in a comma-separated list, beginning with `address`. Empty unless that is one of them.
 pub(super) fn servers(list: &str, address: &str) -> Vec<Url> {
@@ -47,6 +47,11 @@ impl Failover {
             }
         }
         http.execute(self.addressed(request)).await
+    }
+
+    /// The server at which a request has failed, if it may be another than the first.
+    pub(super) fn address_of(&self, error: &reqwest::Error) -> Option<String> {
+        self.has_alternatives().then_some(error.url()?.origin().ascii_serialization())
     }
 
     fn skip(&self, failed: usize) {

@@ -116,7 +116,8 @@ impl Client {
 
     /// Returns when the headers of the response have arrived.
     async fn execute(&self, request: reqwest::RequestBuilder) -> Result<reqwest::Response, ClientError> {
-        let failed = |error| failure(&self.options.address(), &error);
+        let failed =
+            |error| failure(&self.failover.address_of(&error).unwrap_or_else(|| self.options.address()), &error);
         let request = request.build().map_err(failed)?;
         let response = match &self.local {
             Some(api) => api
