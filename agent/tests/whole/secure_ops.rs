@@ -204,7 +204,11 @@ fn a_removed_server_is_listed_nowhere_and_the_others_keep_their_directories() {
     let read = |file: &str| fs::read_to_string(folder.join(file)).unwrap();
     succeed(&folder, &["init", "-server=127.0.0.91", "-server=localhost"]);
     write(&folder.join("operator/env"), &(read("operator/env") + "export OWN=1\n"));
-    succeed(&folder, &["remove-server", "-server=127.0.0.91"]);
+    let other_job = "      - targets: [other]\n";
+    write(&folder.join("operator/prometheus.yml"), &format!("{other_job}{}", read("operator/prometheus.yml")));
+    assert!(
+        succeed(&folder, &["remove-server", "-server=127.0.0.91"]).contains("leave -http-addr=https://127.0.0.91:8501")
+    );
     refuse(&folder, &["remove-server", "-server=localhost"], "the last server");
     refuse(&folder, &["remove-server", "-server=127.0.0.93"], "which has localhost");
     succeed(&folder, &["add-server", "-server=127.0.0.93"]);
@@ -223,6 +227,10 @@ fn a_removed_server_is_listed_nowhere_and_the_others_keep_their_directories() {
     refuse(&folder, &["renew", "-gossip-key="], "lictor keygen");
     succeed(&folder, &["renew", "-gossip-key", key.trim()]);
     assert!((1..=3).all(|number| read(&format!("server{number}/agent.json")).contains(key.trim())));
-    assert!(succeed(&folder, &["add-server", "-server=127.0.0.91"]).contains("server1"));
+    assert!(succeed(&folder, &["add-server", "-server=127.0.0.91"]).contains("server4"));
+    assert!(
+        read("server1/agent.json").contains("initial_management")
+            && read("operator/prometheus.yml").starts_with(other_job)
+    );
     assert!(read("operator/env").contains("127.0.0.91") && read("operator/env").contains("OWN=1"));
 }

@@ -88,6 +88,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
     // Last, so that the next attempt replaces the files of one that was interrupted.
     folder.save()?;
+    report += &folder::lifetime_note(folder.server_days());
     report += "==> Between the servers of all datacenters, open ports 8300 (TCP) and 8302 (TCP and UDP)\n";
     report += &format!(
         "==> Invite its client agents with: lictor secure join-token -datacenter={} -node=NAME\n",

@@ -41,16 +41,11 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     };
     let wan = wan_addresses(matches, 1)?;
     let mut folder = connection::selected(matches, environment)?;
-    if folder.cluster.secret.is_some() {
-        return Err(CommandError::Refused(
-            "these servers run on Kubernetes: raise server.replicas of the chart".to_owned(),
-        ));
-    }
-    let was_removed = folder.cluster.removed.remove(address);
+    folder.refuse_kubernetes()?;
     let mut servers = folder.all_servers();
-    // A server that was removed, or whose folder was deleted, is added again under its number.
-    let former = servers.iter().find(|(_, server)| *server == address).map(|(number, _)| *number);
-    if let Some(dir) = former.map(|number| folder.server_dir(number)).filter(|dir| dir.exists() && !was_removed) {
+    // A server whose folder was deleted is added again under its number. A removed one keeps its files.
+    let former = folder.servers().into_iter().find(|(_, server)| server == address).map(|(number, _)| number);
+    if let Some(dir) = former.map(|number| folder.server_dir(number)).filter(|dir| dir.exists()) {
         return Err(CommandError::Refused(format!(
             "{address} is a server already: use the files in {}",
             dir.display()
@@ -58,7 +53,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
     let model = folder.model_server()?;
     let mut number = former.unwrap_or_else(|| servers.keys().last().map_or(1, |last| last + 1));
-    while former.is_none() && folder.server_dir(number).exists() {
+    while folder.server_dir(number).exists() {
         number += 1;
     }
     let dir = folder.server_dir(number);
@@ -84,8 +79,9 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     files::write(&dir, CONFIG, PRIVATE, &files::json(&config))?;
     folder.save()?;
     Ok(Output::text(format!(
-        "==> If {unconfirmed} have changed since secure init, update them in {}\n{}{}",
+        "==> If {unconfirmed} have changed since secure init, update them in {}\n{}{}{}",
         dir.join(CONFIG).display(),
+        folder::lifetime_note(folder.server_days()),
         operator::list_servers(&folder)?,
         server_steps(address, &dir, &installed)
     )))

@@ -32,9 +32,9 @@ pub(super) struct Cluster {
     pub(super) domain: String,
     /// In the order of their directories.
     pub(super) servers: Vec<Address>,
-    /// Those of `secure remove-server`. They stay in `servers`, so that the others keep their numbers.
+    /// The numbers of removed servers. These stay in `servers`, so that the others keep theirs.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub(super) removed: BTreeSet<Address>,
+    pub(super) removed: BTreeSet<usize>,
     /// The trusted CA certificates in PEM.
     pub(super) authority: String,
     /// The name of a Kubernetes Secret. All servers then share one directory, and a certificate for all addresses.
@@ -105,6 +105,15 @@ impl Folder {
         })
     }
 
+    pub(super) fn refuse_kubernetes(&self) -> Result<(), CommandError> {
+        match self.cluster.secret {
+            Some(_) => Err(CommandError::Refused(
+                "these servers run on Kubernetes: change server.replicas of the chart".to_owned(),
+            )),
+            None => Ok(()),
+        }
+    }
+
     /// Whether it is the datacenter of `secure init`.
     pub(super) const fn is_first(&self) -> bool {
         self.prefix.is_empty()
@@ -165,7 +174,11 @@ impl Folder {
 
     /// The directory of the first server that still has its configuration.
     pub(super) fn model_server(&self) -> Result<PathBuf, CommandError> {
-        let mut dirs = self.all_servers().into_keys().map(|number| self.server_dir(number));
+        let mut dirs = self
+            .servers()
+            .into_keys()
+            .chain(self.cluster.removed.iter().copied())
+            .map(|number| self.server_dir(number));
         dirs.find(|dir| dir.join(CONFIG).exists()).ok_or_else(|| {
             let dir = self.server_dir(1);
             CommandError::Refused(format!(
@@ -178,7 +191,7 @@ impl Folder {
     /// The addresses of the servers by number.
     pub(super) fn servers(&self) -> BTreeMap<usize, Address> {
         let mut servers = self.all_servers();
-        servers.retain(|_, address| !self.cluster.removed.contains(address));
+        servers.retain(|number, _| !self.cluster.removed.contains(number));
         servers
     }
 
@@ -199,7 +212,9 @@ impl Folder {
         let is_named = |number| listed.clone().any(|server| matches!(server, (of, Address::Name(_)) if of == number));
         let configured: BTreeMap<usize, Address> = configured.filter(|(number, _)| !is_named(*number)).collect();
         listed
-            .filter(|(_, address)| !configured.values().any(|known| known == address))
+            .filter(|(number, address)| {
+                self.cluster.removed.contains(number) || !configured.values().any(|known| known == address)
+            })
             .chain(configured.clone())
             .collect()
     }

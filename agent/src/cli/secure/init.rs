@@ -154,8 +154,8 @@ pub(super) fn bootstrap_settings(config: &mut Value, cluster: &Cluster) {
 
 /// Sets the addresses and paths of one server.
 pub(super) fn machine_settings(config: &mut Value, cluster: &Cluster, address: &Address, installed: &Path) {
-    let others: Vec<&Address> =
-        cluster.servers.iter().filter(|server| *server != address && !cluster.removed.contains(server)).collect();
+    let current = (1..).zip(&cluster.servers).filter(|(number, _)| !cluster.removed.contains(number));
+    let others: Vec<&Address> = current.map(|(_, server)| server).filter(|server| *server != address).collect();
     let bind = if let Address::Ip(ip) = address { *ip } else { Ipv4Addr::UNSPECIFIED.into() };
     let settings = json!({
         "data_dir": config["data_dir"].as_str().unwrap_or(PACKAGE_DATA_DIR),

@@ -39,27 +39,31 @@ scrape_configs:
     list_servers(folder).map(drop)
 }
 
-/// Updates the lines that name the first datacenter's servers, and keeps the operator's other edits. Returns a report.
+/// Updates the lines that name the first datacenter's servers. Returns a report.
 pub(super) fn list_servers(folder: &Folder) -> Result<String, CommandError> {
     let targets: Vec<_> = folder.servers().values().map(|server| server.with_port(HTTPS_PORT)).collect();
     let urls: Vec<_> = targets.iter().map(|target| format!("https://{target}")).collect();
     let (true, Some(first)) = (folder.is_first(), urls.first()) else { return Ok(String::new()) };
-    let variables = format!("{ADDRESS}'{first}'\n{SERVERS}'{}'", urls.join(","));
-    let mut report = String::new();
-    for (name, start, replacement) in
-        [(VARIABLES, ADDRESS, variables), (PROMETHEUS, TARGETS, format!("{TARGETS}{}", json!(targets)))]
-    {
-        let path = folder.operator().join(name);
-        if !path.exists() {
-            continue;
-        }
-        let text = files::read(&path)?;
-        let mut lines: Vec<_> = text.lines().filter(|line| !line.starts_with(SERVERS)).collect();
-        if let Some(line) = lines.iter_mut().find(|line| line.starts_with(start)) {
-            *line = &replacement;
-            files::write(&folder.operator(), name, PRIVATE, &(lines.join("\n") + "\n"))?;
-            report += &format!("==> Updated the servers in {}\n", path.display());
-        }
+    let variables = replace_line(folder, VARIABLES, ADDRESS, &format!("'{first}'\n{SERVERS}'{}'", urls.join(",")))?;
+    Ok(variables + &replace_line(folder, PROMETHEUS, TARGETS, &json!(targets).to_string())?)
+}
+
+/// Replaces what follows `start`, if that is empty or names a server. Any other line is the operator's own.
+fn replace_line(folder: &Folder, file: &str, start: &str, value: &str) -> Result<String, CommandError> {
+    let path = folder.operator().join(file);
+    if !path.exists() {
+        return Ok(String::new());
     }
-    Ok(report)
+    let servers = folder.all_servers().into_values().chain(folder.cluster.servers.clone());
+    let targets: Vec<_> = servers.map(|server| server.with_port(HTTPS_PORT)).collect();
+    let is_generated = |value: &str| value.is_empty() || targets.iter().any(|target| value.contains(target));
+    let old = files::read(&path)?;
+    let mut lines: Vec<_> = old.lines().filter(|line| !line.starts_with(SERVERS)).map(str::to_owned).collect();
+    let Some(line) = lines.iter_mut().find(|line| line.strip_prefix(start).is_some_and(is_generated)) else {
+        return Ok(String::new());
+    };
+    *line = format!("{start}{value}");
+    let new = lines.join("\n") + "\n";
+    files::write(&folder.operator(), file, PRIVATE, &new)?;
+    Ok(if new == old { String::new() } else { format!("==> Updated the servers in {}\n", path.display()) })
 }

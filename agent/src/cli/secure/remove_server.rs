@@ -1,6 +1,6 @@
 //! `secure remove-server`: retires a server from the folder.
 
-use super::{addresses, connection, folder, operator};
+use super::{HTTPS_PORT, addresses, connection, folder, operator};
 use crate::cli::args::text;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
@@ -18,21 +18,27 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         return Err(CommandError::Usage("Give the address of the server: -server=IP".to_owned()));
     };
     let mut folder = connection::selected(matches, environment)?;
-    if !folder.all_servers().values().any(|server| server == address) {
+    folder.refuse_kubernetes()?;
+    let numbers = Vec::from_iter(
+        folder.all_servers().into_iter().filter(|(_, server)| server == address).map(|(number, _)| number),
+    );
+    if numbers.is_empty() {
         let known = Vec::from_iter(folder.servers().values().map(ToString::to_string)).join(", ");
         return Err(CommandError::Refused(format!(
             "{address} is not a server of {}, which has {known}",
             folder.cluster.datacenter
         )));
     }
-    folder.cluster.removed.insert(address.clone());
+    folder.cluster.removed.extend(numbers);
     if folder.servers().is_empty() {
         return Err(CommandError::Refused(format!("{address} is the last server: run lictor secure add-server first")));
     }
     folder.save()?;
     Ok(Output::text(format!(
-        "==> Removed {address} from {}\n{}==> If it is still a member, run lictor leave on it, or lictor force-leave NAME if it has failed\n",
+        "==> Removed {address} from {}\n{}==> If it still runs: lictor leave -http-addr=https://{}\n\
+         ==> If it has failed: lictor force-leave NAME\n",
         folder.path.display(),
-        operator::list_servers(&folder)?
+        operator::list_servers(&folder)?,
+        address.with_port(HTTPS_PORT)
     )))
 }

@@ -2,7 +2,7 @@
 
 use super::files::{self, CONFIG, PRIVATE};
 use super::folder::{self, Folder};
-use super::{addresses, secret};
+use super::{addresses, operator, secret};
 use crate::cli::args::{flag_value, text, texts};
 use crate::cli::tls::{days, now, valid_days};
 use crate::cli::verb::{CommandError, Environment, Output};
@@ -69,6 +69,8 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
             None => INSTALL.to_owned(),
         });
     }
+    // A server may have moved.
+    report += &operator::list_servers(folder)?;
     steps.dedup();
     let mut output = Output::text(report + &steps.concat() + &folder::lifetime_note(days));
     if agents::days_left(&folder.cluster.authority, now()) + 1 < u64::from(days) {
