@@ -16,4 +16,4 @@ pub mod report;
 pub mod snapshot;
 
 /// The service that servers register for themselves. It does not move.
-pub const SERVERS_SERVICE: &str = "consul";
+pub const SERVERS_SERVICE: &str = lictor_catalog::model::SERVERS_SERVICE;
