@@ -57,15 +57,13 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         _ => return Err(CommandError::Usage("Give either -node for one machine, or -group for many".to_owned())),
     };
     let validity = validity.unwrap_or(NODE_VALIDITY);
-    if !connection::has_folder(matches) || !flag_values(matches, "service").is_empty() {
-        return store(matches, environment, Some(validity), servers);
+    if connection::has_folder(matches) && flag_values(matches, "service").is_empty() {
+        let folder = connection::selected(matches, environment)?;
+        if folder.operator().join(INVITATION_KEY).exists() {
+            return sign(folder, node, validity, servers);
+        }
     }
-    let folder = connection::selected(matches, environment)?;
-    if folder.operator().join(INVITATION_KEY).exists() {
-        sign(folder, node, validity, servers)
-    } else {
-        store(matches, environment, Some(validity), servers)
-    }
+    store(matches, environment, Some(validity), servers)
 }
 
 fn sign(folder: Folder, node: String, validity: Duration, mut servers: Vec<Address>) -> Result<Output, CommandError> {

@@ -41,9 +41,12 @@ scrape_configs:
 
 /// Updates the lines that name the first datacenter's servers. Returns a report.
 pub(super) fn list_servers(folder: &Folder) -> Result<String, CommandError> {
+    if !folder.is_first() {
+        return Ok(String::new());
+    }
     let targets: Vec<_> = folder.servers().values().map(|server| server.with_port(HTTPS_PORT)).collect();
     let urls: Vec<_> = targets.iter().map(|target| format!("https://{target}")).collect();
-    let (true, Some(first)) = (folder.is_first(), urls.first()) else { return Ok(String::new()) };
+    let Some(first) = urls.first() else { return Ok(String::new()) };
     let variables = replace_line(folder, VARIABLES, ADDRESS, &format!("'{first}'\n{SERVERS}'{}'", urls.join(",")))?;
     Ok(variables + &replace_line(folder, PROMETHEUS, TARGETS, &json!(targets).to_string())?)
 }
