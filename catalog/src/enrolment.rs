@@ -26,6 +26,10 @@ impl Invitee {
     /// Maximum length of a group, so that a machine's name is one DNS label.
     pub const GROUP_MAX: usize = 63 - 1 - SUFFIX_LEN;
 
+    pub const fn is_group(&self) -> bool {
+        matches!(self, Self::Group(_))
+    }
+
     /// The node name of the machine whose secret ID has this digest.
     pub fn name_of(&self, machine: &Digest) -> NodeName {
         const ALPHABET: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";

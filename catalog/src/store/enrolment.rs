@@ -199,7 +199,7 @@ impl Store {
     ) -> Result<(), EnrolmentRefusal> {
         let invitation = Arc::clone(self.enrolments().invitations.get(&id).ok_or(EnrolmentRefusal::Unknown)?);
         let name = invitation.invitee.name_of(&digest);
-        let is_for_group = matches!(invitation.invitee, Invitee::Group(_));
+        let is_for_group = invitation.invitee.is_group();
         let former = self.enrolments().machine(&name).cloned();
         let is_retry =
             |former: &Machine| former.accessors.is_some() && former.invitation == id && former.digest == digest;

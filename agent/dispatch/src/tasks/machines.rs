@@ -3,7 +3,7 @@
 use crate::forward::CALL_TIMEOUT;
 use crate::host::Host;
 use lictor_base::time::Instant;
-use lictor_catalog::enrolment::{EnrolmentCommand, Invitee};
+use lictor_catalog::enrolment::EnrolmentCommand;
 use lictor_catalog::{Command, Store};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -44,7 +44,7 @@ impl Absences {
 
 fn absent_machines(store: &Store) -> impl Iterator<Item = Uuid> {
     let enrolments = store.enrolments();
-    let groups = enrolments.invitations().filter(|invitation| matches!(invitation.invitee(), Invitee::Group(_)));
+    let groups = enrolments.invitations().filter(|invitation| invitation.invitee().is_group());
     let machines = groups.flat_map(|invitation| enrolments.machines_of(invitation.id()));
     machines
         .filter(|machine| store.node(machine.name()).is_none())

@@ -10,7 +10,7 @@ use lictor_api::acl::digest;
 use lictor_api::call::Consistency;
 use lictor_api::http::refusal;
 use lictor_api::rpc::AskedSettings;
-use lictor_catalog::enrolment::{EnrolmentCommand, EnrolmentRefusal, Invitation, Invitee, MachineTokens};
+use lictor_catalog::enrolment::{EnrolmentCommand, EnrolmentRefusal, Invitation, MachineTokens};
 use lictor_catalog::model::{NodeName, Token};
 use lictor_catalog::{Command, Outcome, Store, Watch};
 use lictor_core::unserved::Unserved;
@@ -25,7 +25,7 @@ pub(super) async fn redeem<H: Host>(
     let invitation = find_at_leader(host, &request.token)?;
     let machine = digest(&machine.ok_or(EnrolmentError::NoMachineId)?.to_string());
     let name = invitation.invitee().name_of(&machine);
-    let is_for_group = matches!(invitation.invitee(), Invitee::Group(_));
+    let is_for_group = invitation.invitee().is_group();
     if !is_for_group && name != request.node {
         return Err(EnrolmentError::OtherNode(name));
     }
