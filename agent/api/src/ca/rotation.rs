@@ -113,12 +113,11 @@ fn describes(settings: &CaSettings, root: &Authority) -> Result<bool, RootError>
     })
 }
 
-/// Replaces an invalid root by one with the same settings. It is not cross-signed, since the old root cannot vouch for
-/// it.
+/// Replaces a root by one with the same settings. It is cross-signed if the old root is still valid.
 pub fn renewal(active: &Authority, unix_ms: u64) -> Result<Successor, RootError> {
     let signing = active.signing.clone();
     let key_kind = lictor_pki::key_kind(&active.certificate);
-    successor(active, &CaSettings { signing, key_kind, ..CaSettings::default() }, true, unix_ms)
+    successor(active, &CaSettings { signing, key_kind, ..CaSettings::default() }, !active.is_valid_at(unix_ms), unix_ms)
 }
 
 fn successor(active: &Authority, settings: &CaSettings, forced: bool, unix_ms: u64) -> Result<Successor, RootError> {

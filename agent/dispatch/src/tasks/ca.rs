@@ -51,7 +51,7 @@ pub async fn maintain<H: Host, E: Display>(
     join(join(create, expire), vault).await;
 }
 
-/// Drops retired roots whose time is over, and replaces a generated root that is not valid.
+/// Drops retired roots whose time is over, and replaces a generated root that is expiring or not valid.
 async fn expiry<H: Host>(host: &H, settings: Option<&CaSettings>) -> Option<MeshCommand> {
     let view = Some(host.view()).filter(|view| view.leading && !wan::is_secondary(host, &view.store))?;
     let root = view.store.authority()?;
@@ -68,16 +68,17 @@ async fn expiry<H: Host>(host: &H, settings: Option<&CaSettings>) -> Option<Mesh
         settings.filter(|settings| settings.vault.is_none()).map_or("", |settings| &settings.written)
     };
     let is_generated = authority::is_generated(root) && !config.contains("BEGIN CERTIFICATE");
-    let is_invalid = |now_ms: &u64| *now_ms >= EARLIEST_MS && !root.is_valid_at(*now_ms);
-    if !is_generated || view.store.feature_level() < MESH_LEVEL || !is_invalid(&host.unix_ms()) {
+    let is_due = |now_ms: &u64| *now_ms >= EARLIEST_MS && (!root.is_valid_at(*now_ms) || root.is_expiring_at(*now_ms));
+    if !is_generated || view.store.feature_level() < MESH_LEVEL || !is_due(&host.unix_ms()) {
         return None;
     }
     // A root that expired before 2020 was made with a wrong clock, so no other server needs to confirm the date.
     let certain_ms = (root.not_after < EARLIEST_MS / 1000).then(|| host.unix_ms());
-    let now_ms = date::confirmed_ms(host).await.or(certain_ms).filter(is_invalid)?;
-    // If this fails, the condition `mesh-root` keeps reporting the invalid root.
+    let now_ms = date::confirmed_ms(host).await.or(certain_ms).filter(is_due)?;
+    // If this fails, the condition `mesh-root` keeps reporting the root.
     let successor = rotation::renewal(root, now_ms).ok()?;
-    tracing::warn!(target: LOG, "replacing the root of the mesh, which is not valid at this date");
+    let state = if root.is_valid_at(now_ms) { "expires soon" } else { "is not valid at this date" };
+    tracing::warn!(target: LOG, "replacing the root of the mesh, which {state}");
     let update = CaUpdate {
         signing: root.signing.clone(),
         config: config.to_owned(),

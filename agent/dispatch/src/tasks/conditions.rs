@@ -130,7 +130,7 @@ fn denying_extensions(view: &View) -> Option<Condition> {
     (!detail.is_empty()).then(|| Condition::new(ConditionKind::MeshDenial, detail))
 }
 
-/// Warns of a CA that is about to expire. Nothing else would: a generated root is replaced only once it is invalid, an
+/// Warns of a CA that is about to expire. A generated root is replaced only once the date is confirmed, an
 /// imported one never, and an intermediate only while its primary is reachable.
 fn expiring_root(view: &View, unix_ms: u64) -> Option<Condition> {
     let cas = [("it", view.store.authority()), ("this datacenter's intermediate CA", view.store.signer())];
@@ -141,9 +141,8 @@ fn expiring_root(view: &View, unix_ms: u64) -> Option<Condition> {
             let detail = format!("{name} is valid only from {from} until {until}; check the leader's clock first");
             return Some(Condition { status: Status::Critical, ..Condition::new(ConditionKind::MeshRoot, detail) });
         }
-        let is_due = unix_ms / 1000 >= ca.not_after - (ca.not_after - ca.not_before) / 10;
         let detail = || format!("{name} is valid until {}", rfc3339(ca.not_after.saturating_mul(1000)));
-        is_due.then(|| Condition::new(ConditionKind::MeshRoot, detail()))
+        ca.is_expiring_at(unix_ms).then(|| Condition::new(ConditionKind::MeshRoot, detail()))
     })
 }
 
