@@ -156,12 +156,13 @@ async fn renew_now<H: Host>(host: &H, certificate: &impl AgentCertificate, invit
         let Err(error) = obtain(certificate, host.facts(), servers.clone(), tokens.for_agent()).await else {
             return reenrolment.finish(host).await;
         };
-        if invitation.is_usable() {
-            if matches!(error, CertificateError::Token(_)) && reenrolment.attempt(host, invitation, servers).await {
-                continue;
-            }
-            configured = invitation.servers().await;
+        if matches!(error, CertificateError::Token(_))
+            && invitation.is_usable()
+            && reenrolment.attempt(host, invitation, servers).await
+        {
+            continue;
         }
+        configured = invitation.servers().await;
         host.pause(forward::retry_delay(host, retry.failed(&error.to_string())), host.leadership()).await;
     }
 }

@@ -44,10 +44,8 @@ const MACHINE: &str = "auto-config-id";
 /// The node meta with the host name of a machine that the servers have named.
 const HOST_NAME_META: &str = "lictor-hostname";
 
-/// How long the start waits for a new certificate if the last one is valid.
+/// How long the start waits for a new certificate if the agent has an earlier one.
 const FIRST_CERTIFICATE_TIMEOUT: Duration = Duration::from_millis(300);
-/// How often the last certificate is examined again, since the machine's date may be corrected.
-const STORED_CERTIFICATE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Why this machine cannot ask for its settings, or cannot use them. Failures of servers are retried instead.
 #[derive(Debug, thiserror::Error)]
@@ -231,8 +229,8 @@ pub fn hello(config: &Resolved, node: Uuid) -> Hello {
     Hello { version: VERSION, datacenter, cluster: None, node, name }
 }
 
-/// Gets the agent's first certificate. If no server issues one at once, the agent starts with that of its last run while
-/// that is valid, and [`renew`] goes on trying. It also starts if it has to enrol again, which [`renew`] does.
+/// Gets the agent's first certificate. If no server issues one at once, the agent starts with that of its last run,
+/// and [`renew`] goes on trying. It also starts if it has to enrol again, which [`renew`] does.
 pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens: &AgentTokens) {
     let config = &facts.config;
     let mdns = MdnsDiscovery::default();
@@ -253,13 +251,11 @@ pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens:
     };
     let stored = async {
         tokio::time::sleep(FIRST_CERTIFICATE_TIMEOUT).await;
-        while !use_stored_certificate(tls, config) {
-            tokio::time::sleep(STORED_CERTIFICATE_INTERVAL).await;
-        }
+        use_stored_certificate(tls, config)
     };
     tokio::select! {
         () = retry_until_success("waiting for a certificate from the servers", config, request) => {}
-        () = stored => {
+        true = stored => {
             tracing::info!("the agent starts with its last certificate, since no server has issued a new one yet");
             // The configured names or the CA may have changed since.
             client.hello_failed.notify_one();
@@ -299,13 +295,11 @@ async fn find_servers(facts: &Arc<Facts>, mdns: &MdnsDiscovery) -> Result<Server
     Ok(ServerCandidates { addresses, is_port_uncertain })
 }
 
-/// Uses the certificate of the last run, if it is still valid.
+/// Uses the certificate of the last run. An expired one still lets the agent answer DNS from its cache.
 fn use_stored_certificate(tls: &Tls, config: &Resolved) -> bool {
     let stored = config.data_dir.as_ref().and_then(|dir| std::fs::read(dir.join(CERTIFICATE)).ok()).unwrap_or_default();
     match (CertificateDer::from_pem_slice(&stored), PrivateSec1KeyDer::from_pem_slice(&stored)) {
-        (Ok(certificate), Ok(key)) => {
-            tls.show(&certificate, key.secret_sec1_der()).is_ok() && !tls.given_for().is_zero()
-        }
+        (Ok(certificate), Ok(key)) => tls.show(&certificate, key.secret_sec1_der()).is_ok(),
         _ => false,
     }
 }
