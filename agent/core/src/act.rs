@@ -87,7 +87,10 @@ pub enum AgentAction {
     /// Returns the token with which a service was registered.
     #[doc(hidden)]
     ListServiceCredentials(lictor_catalog::model::ServiceId),
-    /// Takes the primary gossip key that a server has sent.
+    /// Returns this agent's gossip keys.
     #[doc(hidden)]
-    AdoptKey(Key),
+    ListOwnKeys,
+    /// Takes the gossip keys that a server has sent.
+    #[doc(hidden)]
+    AdoptKeys(Vec<Key>),
 }

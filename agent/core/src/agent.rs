@@ -291,8 +291,11 @@ impl Agent {
                 let answer = Answer::Prompt(self.role.as_ref().is_some_and(Role::is_prompt));
                 effects.push(Effect::Answer { ticket, answer });
             }
-            AgentAction::AdoptKey(key) => {
-                self.gossip.adopt_key(key);
+            AgentAction::ListOwnKeys => {
+                effects.push(Effect::Answer { ticket, answer: Answer::OwnKeys(self.gossip.own_keys()) });
+            }
+            AgentAction::AdoptKeys(keys) => {
+                self.gossip.adopt_keys(keys);
                 effects.push(done);
             }
             AgentAction::Resync => {

@@ -232,6 +232,8 @@ pub enum Answer {
     Prompt(bool),
     #[doc(hidden)]
     Credentials(Vec<Credential>),
+    #[doc(hidden)]
+    OwnKeys(Vec<Key>),
 }
 
 /// A member's response to a keyring operation.

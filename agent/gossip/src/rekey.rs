@@ -3,7 +3,7 @@
 
 use super::core::Gossip;
 use super::exchange::DialPurpose;
-use super::keyring::{Key, Keyring, KeyringError, KeyringOperation};
+use super::keyring::{Key, KeyringError, KeyringOperation};
 use super::output::{JoinError, Output};
 use super::wire::{Request, Response};
 use lictor_base::time::Instant;
@@ -54,15 +54,17 @@ pub(super) struct Rekeying {
 }
 
 impl Gossip {
-    /// Replaces this member's keys by the cluster's primary key, unless it uses that one.
+    /// This member's keys, the primary one first.
     #[doc(hidden)]
-    pub fn adopt_key(&mut self, key: Key) {
-        let keyring = self.seal.keyring();
-        if keyring.keys().first() != Some(&key)
-            && let Ok(adopted) = Keyring::new(&[key])
-        {
-            self.out.push(Output::Rekeyed(adopted.keys()));
-            *keyring = adopted;
+    pub fn own_keys(&mut self) -> Vec<Key> {
+        self.seal.keyring().keys()
+    }
+
+    /// Replaces this member's keys by the cluster's, unless one of those is invalid.
+    #[doc(hidden)]
+    pub fn adopt_keys(&mut self, keys: Vec<Key>) {
+        if self.set_keys(&keys).is_ok() {
+            self.out.push(Output::Rekeyed(keys));
         }
     }
 

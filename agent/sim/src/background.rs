@@ -100,6 +100,7 @@ async fn run(host: &SimHost, task: Task, peers: Vec<std::net::SocketAddr>, cache
             ca::trust_roots(host, trust).await;
         }
         Task::AgentCertificate => enrol::renew(host, host, host).await,
+        Task::Refresh => lictor_dispatch::tasks::refresh::run(host, host).await,
         Task::Acl => acl::run(host).await,
         Task::Ca => ca::maintain(host, None, || Ok::<_, Infallible>(tls::root(host.secret()))).await,
         Task::Monitor => {

@@ -105,7 +105,8 @@ impl World {
             // The outcome arrives anyway, as it may from a real prober; the agent knows that the run was cancelled.
             Effect::StopProbe { run: _ } => {}
             // Simulation runs use no gossip keys, and these effects change nothing that is simulated.
-            Effect::Told { after: _ } | Effect::KeepKeys(_) | Effect::MarkDuplicate(_) => {}
+            Effect::KeepKeys(keys) => self.nodes[node].gossip_keys = keys,
+            Effect::Told { after: _ } | Effect::MarkDuplicate(_) => {}
             Effect::Retire(store) => drop(store),
             Effect::Persist { ticket, writes } => self.persist(node, ticket, writes),
             Effect::Publish { view, touched } => self.publish(node, view, touched),

@@ -1,12 +1,14 @@
 //! Machines of a group. They save no settings, so each start presents the invitation as if the last response had been lost.
 
-use super::host::SimHost;
+use super::host::{SimHost, decoded};
 use super::rpc::{CONNECT_TIMEOUT, Request};
+use lictor_api::rpc::refresh::{RefreshRequest, RefreshResponse};
 use lictor_api::rpc::{AskedSettings, Failed};
 use lictor_catalog::model::Secret;
 use lictor_config::{AgentTokens, Introduction, Resolved};
 use lictor_dispatch::host::Host as _;
 use lictor_dispatch::tasks::reenrol::{AgentInvitation, SettingsChange};
+use lictor_dispatch::tasks::refresh::RefreshClient;
 use serde_json::json;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -24,7 +26,7 @@ impl AgentInvitation for SimHost {
         self.facts().config.auto_config.introduction.is_some()
     }
 
-    /// Simulated gossip needs no key, and so knows the servers.
+    /// Simulated machines start with the gossip key, and so know the servers.
     async fn servers(&self) -> Vec<SocketAddr> {
         Vec::new()
     }
@@ -44,4 +46,21 @@ impl AgentInvitation for SimHost {
         let old = json!({"acl": {"tokens": {"dns": dns, "config_file_service_registration": files}}});
         Ok(SettingsChange::new(old, serde_json::from_slice(&response.body?).or(Err(Failed::Lost))?))
     }
+}
+
+impl RefreshClient for SimHost {
+    async fn configured_servers(&self) -> Vec<SocketAddr> {
+        let config = &self.facts().config;
+        let members = config.join.retry_join.iter().filter_map(|name| name.parse::<SocketAddr>().ok());
+        members.map(|member| SocketAddr::new(member.ip(), config.ports.server)).collect()
+    }
+
+    async fn refresh(&self, server: SocketAddr, request: &RefreshRequest) -> Result<RefreshResponse, Failed> {
+        let response =
+            self.send(server, Request::Refresh(request.clone()), Duration::from_nanos(CONNECT_TIMEOUT)).await?;
+        Ok(decoded(&response.body?)?)
+    }
+
+    /// Simulated servers have no certificates.
+    fn trust(&self, _: Vec<Vec<u8>>) {}
 }

@@ -93,6 +93,8 @@ pub struct Node {
     pub(super) reconnect_timeout: Duration,
     /// That of its group, if it has no tokens of its own.
     pub(super) invitation: Option<lictor_catalog::model::Secret>,
+    /// Its keyring file. Empty without encryption.
+    pub(super) gossip_keys: Vec<lictor_gossip::Key>,
     /// The cluster of `peers`.
     pub(super) lineage: Option<Lineage>,
     /// Stored with `peers`.
@@ -188,6 +190,7 @@ impl Node {
         let tags = agent::own_tags(facts, role);
         let config = GossipConfig {
             reconnect_timeout: self.reconnect_timeout,
+            keys: self.gossip_keys.clone(),
             ..GossipConfig::lan(&facts.config.datacenter, seed)
         };
         let mut gossip =
@@ -307,6 +310,10 @@ impl Node {
         }
         if let Some(invitation) = &self.invitation {
             crate::enrolment::configure(&mut config, invitation);
+        }
+        if let Some(key) = self.gossip_keys.first() {
+            config.encrypt = Some(key.clone());
+            config.tls.server_name = Some("server.dc1.consul".to_owned());
         }
         config.reconnect_timeout = self.reconnect_timeout;
         config.services.extend(self.services.iter().cloned());

@@ -8,6 +8,7 @@ use super::task::{Awaited, Origin, TaskOutput};
 use super::world::{MS, SECOND, SimEvent, World};
 use super::{bug, tls};
 use bytes::Bytes;
+use lictor_api::rpc::refresh::RefreshRequest;
 use lictor_api::rpc::transport::{RpcError, RpcResponse};
 use lictor_api::rpc::views::{HOME_SUBSCRIBE, REGISTRATION};
 use lictor_api::rpc::{self, Answered, AskedCertificate, AskedSettings, Submitted, wan};
@@ -42,6 +43,7 @@ pub(super) enum Request {
         request: AskedSettings,
         machine: uuid::Uuid,
     },
+    Refresh(RefreshRequest),
     /// The first of two steps that open a connection.
     Handshake,
     Hello,
@@ -254,6 +256,15 @@ impl World {
                     Err(error) => TaskOutput::Refusal(RpcError::Denied(error.to_string())),
                 }
             }),
+            Request::Refresh(request) => {
+                let is_server = self.nodes[requester.node].server;
+                self.spawn(node, origin, async move |host| {
+                    match port::enrol::refresh::serve(&*host, &request, is_server, Vec::new()).await {
+                        Ok(response) => TaskOutput::Response(rpc::encode(&response)),
+                        Err(error) => TaskOutput::Refusal(RpcError::Denied(error.to_string())),
+                    }
+                });
+            }
             _ if !self.handshake(requester.node, node) => self.respond(node, requester, Err(RpcError::NotSent)),
             Request::Unary { path, .. } if fault.missing_paths.contains(&path) => {
                 self.respond(node, requester, Err(RpcError::Unsupported { server, path }))

@@ -627,6 +627,7 @@ pub(super) fn new_node(setup: &Setup, at: usize, server: bool, expect: usize, rn
         date_error_ms: drift % 200,
         reconnect_timeout: std::time::Duration::from_secs(72 * 3600),
         invitation: None,
+        gossip_keys: Vec::new(),
         retry_join: None,
         join_rounds: Vec::new(),
         bug: setup.bug,

@@ -40,8 +40,9 @@ impl Enrolments {
         self.machines.get(&*folded(name))
     }
 
-    pub fn is_agent_token(&self, accessor: Uuid) -> bool {
-        self.by_accessor.contains_key(&accessor)
+    /// The invitation of the machine that has this agent token.
+    pub fn invitation_of(&self, accessor: Uuid) -> Option<&Arc<Invitation>> {
+        self.invitations.get(&self.by_accessor.get(&accessor)?.invitation())
     }
 
     /// The machines of an invitation that are not revoked, the oldest first.

@@ -32,6 +32,7 @@
 //! | `/promptness` | nothing | whether this server could take over from a leader that lacks CPU time |
 //! | `/settings` | [`AskedSettings`], also without [`Hello`] | a configuration in JSON, or 403 or 503 with the reason as text |
 //! | `/certificate` | [`AskedCertificate`], also without [`Hello`] | the certificate in DER, or 403 or 503 with the reason as text |
+//! | `/refresh` | a `RefreshRequest`, also without [`Hello`] | a `RefreshResponse`, or 403 or 503 with the reason as text |
 //!
 //! The paths for other datacenters are in [`wan`]. `port` decides which caller may use which path.
 //!
@@ -44,6 +45,7 @@ mod answered;
 mod bounded;
 pub mod leader;
 pub mod monitor;
+pub mod refresh;
 pub mod status;
 pub mod transport;
 pub mod views;
@@ -180,7 +182,7 @@ impl Paths {
     /// The paths of this release.
     #[must_use]
     pub fn of_this_release() -> Self {
-        let others = [CALLS, REPLICA, ECHO, leader::CONTACTS, leader::PROMPTNESS];
+        let others = [CALLS, REPLICA, ECHO, leader::CONTACTS, leader::PROMPTNESS, refresh::REFRESH];
         let mut paths = [&PATHS[..], &views::PATHS, &wan::PATHS, &monitor::PATHS, &others].concat();
         paths.retain(|path| !RETIRED.contains(path));
         Self(paths.join("\n"))

@@ -355,7 +355,8 @@ pub(crate) fn act<H: Host>(host: &H, act: &AgentAction, caller: &Caller, permiss
         | AgentAction::JoinWan { .. }
         | AgentAction::ForceLeaveWan { .. }
         | AgentAction::Keys(_)
-        | AgentAction::AdoptKey(_)
+        | AgentAction::ListOwnKeys
+        | AgentAction::AdoptKeys(_)
         | AgentAction::TransferLeadership(_)
         | AgentAction::RemoveServer(_)
         | AgentAction::Recover(_)

@@ -1,5 +1,6 @@
 //! The server's side of enrolment: certificates (`auto_encrypt`) and settings (`auto_config`) for new agents.
 
+pub mod refresh;
 mod signed;
 mod stored;
 mod tokens;
@@ -68,6 +69,10 @@ pub enum EnrolmentError {
     NoMachineId,
     #[error("the invitation is for node {0:?}: set node_name to that")]
     OtherNode(NodeName),
+    #[error(
+        "Permission denied: this needs the token of an enrolled agent, or the certificate of a server of this cluster"
+    )]
+    NotMember,
 }
 
 /// What an introduction yields.
@@ -124,10 +129,8 @@ pub fn issuer<H: Host>(
         return Err(EnrolmentError::NoCredential(request.node.clone()));
     }
     // Operators rotate the tokens that they made, which must not cut agents off.
-    let is_from_enrolment = |token: &&Arc<Token>| {
-        token.description.starts_with(AGENT_TOKEN) || view.store.enrolments().is_agent_token(token.accessor)
-    };
-    let token = token.filter(is_from_enrolment).map(|token| TokenBinding::new(token));
+    let token =
+        token.filter(|token| tokens::is_from_enrolment(&view.store, token)).map(|token| TokenBinding::new(token));
     Ok((Arc::clone(authority), AgentIdentity { node: request.node.to_string(), token }))
 }
 

@@ -50,6 +50,7 @@ const QUORUM_TIMEOUT: Duration = Duration::from_millis(800);
 pub enum Endpoint {
     Certificate,
     Settings,
+    Refresh,
     Hello,
     Unary(Unary),
     /// Several of [`Unary::BatchedCall`].
@@ -119,6 +120,7 @@ impl Endpoint {
         Some(match path {
             "/certificate" => Self::Certificate,
             "/settings" => Self::Settings,
+            rpc::refresh::REFRESH => Self::Refresh,
             "/hello" => Self::Hello,
             "/call" => Self::Unary(Unary::Call),
             CALLS => Self::Calls,
@@ -254,7 +256,7 @@ pub fn admit<H: ClusterMember>(host: &H, connection: &PeerConnection, path: &str
     let endpoint = Endpoint::of(path).ok_or_else(|| PortError::Path(path.to_owned()))?;
     match endpoint {
         // These carry their own credential.
-        Endpoint::Certificate | Endpoint::Settings => {
+        Endpoint::Certificate | Endpoint::Settings | Endpoint::Refresh => {
             return if connection.encrypted { Ok(endpoint) } else { Err(PortError::PlainText) };
         }
         _ if connection.peer == Peer::Unverified => return Err(PortError::Unverified),

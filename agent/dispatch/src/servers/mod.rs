@@ -33,6 +33,7 @@
 
 mod client;
 pub mod connections;
+pub(crate) mod gossip;
 mod link;
 mod probe;
 pub mod request;

@@ -3,6 +3,7 @@
 use super::LOG;
 use super::reenrol::{AgentInvitation, Reenrolment};
 use crate::host::{Host, sleep, unless};
+use crate::servers::gossip;
 use crate::state::leaves::RENEWAL_BACKOFF;
 use crate::{forward, servers};
 use lictor_api::acl::TokenError;
@@ -12,7 +13,6 @@ use lictor_base::rng::Rng;
 use lictor_catalog::model::Secret;
 use lictor_config::facts::Facts;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -23,8 +23,6 @@ const LOG_EVERY: u32 = 30;
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(2);
 /// How often an enrolled agent looks for servers that have moved.
 const FOLLOW_INTERVAL: Duration = Duration::from_secs(5);
-/// Maximum number of server addresses that it saves.
-const SERVERS_MAX: usize = 16;
 
 /// The certificate that a client agent presents to servers.
 pub trait AgentCertificate: Sync {
@@ -180,9 +178,7 @@ pub async fn follow_servers<H: Host>(host: &H, save: impl Fn(&[SocketAddr])) {
     let mut saved = Vec::new();
     loop {
         host.pause(FOLLOW_INTERVAL, host.leadership()).await;
-        let members = Arc::clone(&host.local().members);
-        let servers = members.iter().filter(|member| member.is_live() && member.is_server());
-        let servers: Vec<_> = servers.map(|member| member.address).take(SERVERS_MAX).collect();
+        let servers = gossip::live_servers(host);
         if servers.iter().any(|server| !saved.contains(server)) {
             save(&servers);
             saved = servers;

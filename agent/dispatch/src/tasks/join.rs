@@ -80,7 +80,7 @@ async fn maintain<H: Host, P: Pool>(host: &H, mut pool: P, interval: Duration, r
 }
 
 /// Waits for a condition on the servers.
-async fn until<H: Host>(host: &H, interval: Duration, condition: impl Fn() -> bool) {
+pub(super) async fn until<H: Host>(host: &H, interval: Duration, condition: impl Fn() -> bool) {
     let mut seen = host.leadership();
     while !condition() {
         host.pause(host.now().until_tick((interval / 2).max(POLL_INTERVAL_MIN)), seen).await;

@@ -17,6 +17,7 @@ mod leader;
 mod machines;
 pub mod mesh;
 pub mod reenrol;
+pub mod refresh;
 pub mod starvation;
 pub(crate) mod vault;
 
@@ -73,6 +74,8 @@ pub enum Task {
     Contacts,
     /// Hands leadership over if this server lacks CPU time.
     Starvation,
+    /// Catches up on the gossip keys and the servers' CAs.
+    Refresh,
 }
 
 impl Task {
@@ -103,6 +106,7 @@ impl Task {
             (Self::Bridge, config.server),
             (Self::Contacts, config.server),
             (Self::Starvation, config.server),
+            (Self::Refresh, refresh::applies_to(config)),
         ];
         tasks.into_iter().filter_map(|(task, applies)| applies.then_some(task))
     }

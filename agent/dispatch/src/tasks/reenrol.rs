@@ -4,6 +4,7 @@ use super::LOG;
 use super::enrol::first_response;
 use crate::forward::CALL_TIMEOUT;
 use crate::host::Host;
+use crate::servers::gossip;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use lictor_api::call::AgentAction;
@@ -57,13 +58,13 @@ impl SettingsChange {
 
     /// The agent may have missed a change of the gossip key, or have been invited to another cluster.
     async fn rejoin<H: Host>(&self, host: &H) {
-        let deadline = host.now() + CALL_TIMEOUT;
         if let Some(Ok(key)) = self.new["encrypt"].as_str().map(|key| STANDARD.decode(key)) {
-            host.act(AgentAction::AdoptKey(key.into()), deadline).await;
+            gossip::adopt_keys(host, vec![key.into()]).await;
         }
         let servers: Vec<SocketAddr> = serde_json::from_value(self.new["retry_join"].clone()).unwrap_or_default();
         if !host.local().members.iter().any(|member| member.is_live() && servers.contains(&member.address)) {
-            host.act(AgentAction::Join(servers.iter().map(ToString::to_string).collect()), deadline).await;
+            host.act(AgentAction::Join(servers.iter().map(ToString::to_string).collect()), host.now() + CALL_TIMEOUT)
+                .await;
         }
     }
 }

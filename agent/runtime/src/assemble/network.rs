@@ -34,7 +34,7 @@ impl Network {
         let facts =
             Arc::new(Facts::new(identity.node_id, Resolved { encrypt, ..config.clone().without_definitions() }));
 
-        let tls = Arc::new(Tls::new(&config.tls)?);
+        let tls = Arc::new(Tls::of_agent(config)?);
         let hello = enrol::hello(config, identity.node_id);
         let client = Arc::new(Client::new(hello, Arc::clone(&tls)).bound_to(config.addresses.bind));
         if config.tls.auto_encrypt.take {

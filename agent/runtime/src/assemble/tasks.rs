@@ -65,6 +65,7 @@ pub(super) fn spawn(
             Task::Trust => tasks.spawn(enrol::trust(host, tls)),
             Task::AgentCertificate => tasks.spawn(enrol::renew(host, tls)),
             Task::ServerAddresses => tasks.spawn(enrol::follow_servers(host)),
+            Task::Refresh => tasks.spawn(enrol::refresh::run(host)),
             Task::Acl => tasks.spawn(acl::keep(host)),
             Task::Ca => {
                 let parameters =

@@ -2,6 +2,7 @@
 //! `auto_encrypt`. The agent cannot start without them, so it waits for the servers as long as it takes.
 
 mod invitation;
+pub(crate) mod refresh;
 
 use self::invitation::ConfiguredInvitation;
 use super::conditions;
@@ -144,7 +145,7 @@ fn edit_settings(config: &Resolved, edit: impl FnOnce(&mut Value)) {
 
 async fn request_settings(config: &Resolved, introduction: &Introduction) -> Result<Value, AutoConfigError> {
     let request = invitation::request(config, introduction)?;
-    let tls = Arc::new(Tls::new(&config.tls)?);
+    let tls = Arc::new(Tls::of_agent(config)?);
     let client = Client::new(hello(config, Uuid::nil()), tls).bound_to(config.addresses.bind);
     let machine = machine_id(config.data_dir.as_deref())?;
     let attempt = async || {

@@ -18,6 +18,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::SendRequest;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use lictor_api::rpc::refresh::{REFRESH, RefreshRequest, RefreshResponse};
 use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError};
 use lictor_api::rpc::wan::{self, Greeting};
 use lictor_api::rpc::{self, AskedCertificate, AskedSettings, Failed, Hello};
@@ -241,6 +242,19 @@ impl Client {
         let mut sender = self.open(ConnectionKind::Bulk, None, self.tls.connect_from(self.source, to, true)).await?;
         let response_body = first_request(&mut sender, request, ENROLMENT_TIMEOUT).await?;
         String::from_utf8(response_body.into()).or(Err(Failed::Lost))
+    }
+
+    /// Requests the gossip keys and the CAs. A client agent presents no certificate, since its own may have expired.
+    pub(crate) async fn refresh(&self, to: SocketAddr, message: &RefreshRequest) -> Result<RefreshResponse, Failed> {
+        let has_token = matches!(message, RefreshRequest::Agent { .. });
+        // A reload may have switched the verification off.
+        if !has_token && !self.tls.verifies_server_name() {
+            return Err(Failed::NotSent);
+        }
+        let mut sender =
+            self.open(ConnectionKind::Bulk, None, self.tls.connect_from(self.source, to, has_token)).await?;
+        let body = first_request(&mut sender, request(REFRESH, full(rpc::encode(message))), ENROLMENT_TIMEOUT).await?;
+        rpc::decode(&body).or(Err(Failed::Lost))
     }
 
     /// Begins HTTP/2 on a new connection.

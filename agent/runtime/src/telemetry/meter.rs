@@ -408,6 +408,8 @@ impl Meter {
         }));
         let expires_in = self.tls.get().and_then(|tls| tls.expires_in());
         gauges.extend(expires_in.map(|seconds| Row::new("agent.tls.cert.expiry", seconds as f64)));
+        let expires_in = self.tls.get().and_then(|tls| tls.authority_expires_in());
+        gauges.extend(expires_in.map(|seconds| Row::new("lictor.tls.ca.expiry", seconds as f64)));
         gauges.extend(self.tls.get().map(|tls| Row::new("lictor.tls.expiring", tls.count_expiring() as f64)));
         if let Some(memory) = machine::own_memory() {
             gauges.push(Row::new("runtime.alloc_bytes", memory.heap as f64));

@@ -2,6 +2,7 @@
 
 use super::cluster::ClusterTrust;
 use super::files::{OwnCertificate, PortFiles, TlsError, expires_soon};
+use super::server_cas::ServerCas;
 use lictor_api::ca::agents::validity;
 use lictor_api::ca::identity::Identity;
 use lictor_api::http::wire::rfc3339;
@@ -90,13 +91,14 @@ pub(super) struct ServerConnectors {
 pub(super) struct TlsMaterial {
     config: TlsConfig,
     https: PortFiles,
-    rpc: PortFiles,
+    pub(super) rpc: PortFiles,
     /// `None` until `tls.grpc` has been read.
     pub(super) grpc: Option<(ListenerTls, PortFiles)>,
     /// The roots of the cluster's own authority, where it signs for agents.
     pub(super) roots: Vec<CertificateDer<'static>>,
     /// The certificate that servers gave to this agent.
     pub(super) issued: Option<OwnCertificate>,
+    pub(super) server_cas: ServerCas,
 }
 
 impl TlsMaterial {
@@ -106,7 +108,15 @@ impl TlsMaterial {
         }
         let https = PortFiles::read(&config.https)?;
         let rpc = PortFiles::read(&config.rpc)?;
-        Ok(Self { config: config.clone(), https, rpc, grpc: None, roots: Vec::new(), issued: None })
+        Ok(Self {
+            config: config.clone(),
+            https,
+            rpc,
+            grpc: None,
+            roots: Vec::new(),
+            issued: None,
+            server_cas: ServerCas::default(),
+        })
     }
 
     /// The certificates that the agent presents.
@@ -122,7 +132,12 @@ impl TlsMaterial {
         files.own.as_ref().or(self.issued.as_ref())
     }
 
-    /// The CAs that verify servers, and the certificate that is presented to them.
+    /// The CAs that verify the server port of servers.
+    pub(super) fn server_authorities(&self) -> Vec<CertificateDer<'static>> {
+        self.server_cas.in_place_of(&self.rpc.authorities)
+    }
+
+    /// The configured CAs that verify servers, and the certificate that is presented to them.
     pub(super) fn as_client(&self) -> (Vec<CertificateDer<'static>>, Option<Arc<SingleCertAndKey>>) {
         let own = self.own(&self.rpc).map(|own| Arc::new(SingleCertAndKey::from(Arc::clone(&own.key))));
         (self.rpc.authorities.clone(), own)
@@ -151,8 +166,8 @@ impl TlsMaterial {
     }
 
     /// During a rotation there are several CAs for agents, and the latest expiry applies.
-    fn authority_validity(&self) -> Option<(u64, u64)> {
-        self.rpc.authorities.iter().filter_map(|authority| validity(authority)).max_by_key(|(_, end)| *end)
+    pub(super) fn authority_validity(&self) -> Option<(u64, u64)> {
+        self.server_authorities().iter().filter_map(|authority| validity(authority)).max_by_key(|(_, end)| *end)
     }
 
     /// The expiry of the CA for agents, if it is near.
@@ -243,8 +258,8 @@ impl TlsMaterial {
         let provider = Arc::new(provider(port_config));
         let client = |verified| {
             let verifier = Arc::new(match (verified, verify_name) {
-                (true, true) => ServerTrust::Named(TrustStore::new(&self.rpc.authorities)),
-                (true, false) => ServerTrust::AnyName(TrustStore::new(&self.rpc.authorities)),
+                (true, true) => ServerTrust::Named(TrustStore::new(&self.server_authorities())),
+                (true, false) => ServerTrust::AnyName(TrustStore::new(&self.server_authorities())),
                 (false, _) => ServerTrust::Anyone,
             });
             let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));

@@ -178,12 +178,17 @@ impl PortFiles {
         Ok(Self { authorities: authorities(port_config)?, own })
     }
 
+    /// Verifies the agent's chain as a server's, with these CAs. `None` without a certificate.
+    pub(super) fn verify_own(&self, unix_s: u64) -> Option<Result<(), rustls::Error>> {
+        let (certificate, intermediates) = self.own.as_ref()?.key.cert.split_first()?;
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(unix_s));
+        Some(TrustStore::new(&self.authorities).verify(certificate, intermediates, Usage::Server, now))
+    }
+
     /// A defect of the agent's chain for which every peer that trusts the same CAs will refuse it.
     pub(super) fn defect(&self, unix_s: u64) -> Option<TlsError> {
         let own = self.own.as_ref()?;
-        let (certificate, intermediates) = own.key.cert.split_first()?;
-        let now = UnixTime::since_unix_epoch(Duration::from_secs(unix_s));
-        match TrustStore::new(&self.authorities).verify(certificate, intermediates, Usage::Server, now) {
+        match self.verify_own(unix_s)? {
             Err(
                 source @ rustls::Error::InvalidCertificate(CertificateError::Other(_) | CertificateError::BadSignature),
             ) => Some(TlsError::Unusable { path: own.path.clone(), source }),

@@ -5,10 +5,13 @@
 mod cluster;
 mod contexts;
 mod files;
+mod server_cas;
 pub(super) mod session;
 
 pub use contexts::PeerTrust;
 pub use files::{TlsError, files_below, identity};
+#[doc(hidden)]
+pub use server_cas::ServerCas;
 
 pub(crate) use files::expires_soon;
 
@@ -97,6 +100,7 @@ impl Tls {
             read.roots = std::mem::take(&mut material.roots);
             read.issued = material.issued.take();
             read.grpc = material.grpc.take();
+            read.server_cas = std::mem::take(&mut material.server_cas);
             *material = read;
         })
     }
@@ -173,6 +177,15 @@ impl Tls {
             .load()
             .earliest_expiry
             .map(|earliest_expiry| earliest_expiry.saturating_sub(clock::unix_ms() / 1000))
+    }
+
+    /// In how many seconds the CA of the servers expires.
+    pub(crate) fn authority_expires_in(&self) -> Option<u64> {
+        Some(self.material().authority_validity()?.1.saturating_sub(clock::unix_ms() / 1000))
+    }
+
+    pub(crate) fn verifies_server_name(&self) -> bool {
+        self.contexts.load().server_name.is_some()
     }
 
     /// How many certificates an operator must replace within a week.

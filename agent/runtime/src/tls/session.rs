@@ -44,6 +44,11 @@ impl Session {
         self.contexts.peer(self.chain.first())
     }
 
+    /// Whether the client has a trusted certificate with the name of this datacenter's servers.
+    pub(crate) fn is_verified_server(&self) -> bool {
+        !self.chain.is_empty() && self.contexts.server_name.is_some() && self.peer() == Peer::Server
+    }
+
     /// Whether the client may be a server of this other datacenter.
     pub(crate) fn is_server_of(&self, datacenter: &str) -> bool {
         match (self.peer(), self.chain.first()) {

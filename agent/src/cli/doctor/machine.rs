@@ -89,7 +89,7 @@ pub(super) async fn examine(config: &Resolved, is_running: bool, report: &mut Re
 
 fn certificates(config: &Resolved, report: &mut Report) -> Option<Tls> {
     let unusable = |error| Finding::critical("tls-files", "TLS files unusable", error, "Correct the files in `tls`.");
-    let tls = Tls::new(&config.tls).map_err(|error| report.add(unusable(error))).ok()?;
+    let tls = Tls::of_agent(config).map_err(|error| report.add(unusable(error))).ok()?;
     let conditions = tls.conditions();
     // An expired certificate also has the defect that peers refuse it.
     if conditions.is_empty() {

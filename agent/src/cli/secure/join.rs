@@ -11,8 +11,9 @@ use clap::{ArgMatches, Command};
 use lictor_api::acl::invitation::InvitationKind;
 use lictor_config::flags::switch;
 use lictor_runtime::os::INVITATION_VARIABLE;
+use lictor_runtime::tls::ServerCas;
 use serde_json::{Value, json};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 const IMAGE_WARNING: &str =
     "==> For an image, leave the agent's data directory empty: copies of one count as one machine\n";
@@ -33,7 +34,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if dir.join(CONFIG).exists() {
         return update(&invitation, &dir, is_on(matches, "replace"));
     }
-    if dir.join(CA).exists() && !trusts(&dir, &invitation) && !is_on(matches, "replace") {
+    if dir.join(CA).exists() && !trusts(&dir, &os::fs::data_dir(), &invitation) && !is_on(matches, "replace") {
         return Err(conflict(&dir.join(CA), "CA"));
     }
     invitation.write(&dir, &os::fs::data_dir())?;
@@ -85,7 +86,8 @@ fn difference(invitation: &Invitation, config: &Value, dir: &Path) -> Option<&'s
                 == InvitationKind::of(&invitation.token)
         }
     };
-    if !trusts(dir, invitation) {
+    let data_dir = config["data_dir"].as_str().map_or_else(os::fs::data_dir, PathBuf::from);
+    if !trusts(dir, &data_dir, invitation) {
         Some("CA")
     } else if config["datacenter"] != invitation.cluster.datacenter {
         Some("datacenter")
@@ -95,8 +97,9 @@ fn difference(invitation: &Invitation, config: &Value, dir: &Path) -> Option<&'s
 }
 
 /// While a CA is being replaced, either side may list two.
-fn trusts(dir: &Path, invitation: &Invitation) -> bool {
-    let trusted = certificates(&files::read(&dir.join(CA)).unwrap_or_default());
+fn trusts(dir: &Path, data_dir: &Path, invitation: &Invitation) -> bool {
+    let mut trusted = certificates(&files::read(&dir.join(CA)).unwrap_or_default());
+    trusted.extend(ServerCas::load(data_dir).in_place_of(&trusted));
     certificates(&invitation.cluster.authority).iter().any(|certificate| trusted.contains(certificate))
 }
 

@@ -11,6 +11,7 @@ use lictor_agent::rpc::{
     encode,
 };
 use lictor_agent::runtime::rpc::frame;
+use lictor_api::rpc::refresh::RefreshRequest;
 use lictor_api::rpc::wan;
 use lictor_catalog::{Authorizer as _, Index, Outcome, Scope};
 use serde_json::Value;
@@ -23,7 +24,7 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 39] = [
+const TABLE: [(&str, &str); 40] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
     ("/calls", "--ooooY"),
@@ -58,6 +59,7 @@ const TABLE: [(&str, &str); 39] = [
     ("/promptness", "-----Y-"),
     ("/certificate", "------Y"),
     ("/settings", "-------"),
+    ("/refresh", "-----Y-"),
     ("/relay/part", "--ooooY"),
     ("/relay/part/2", "--ooooY"),
     // There is no other datacenter.
@@ -110,6 +112,8 @@ fn request(path: &str, token: &str) -> Bytes {
         "/monitor" => encode(&(token, [0_u8; 5])),
         "/monitor/2" => encode(&(token, [0_u8; 6])),
         "/settings" => encode(&AskedSettings { datacenter, node, token, passed: false }),
+        "/refresh" if token.is_empty() => encode(&RefreshRequest::Server { cluster: None }),
+        "/refresh" => encode(&RefreshRequest::Agent { token: token.into() }),
         _ => Bytes::new(),
     }
 }
@@ -138,7 +142,7 @@ async fn verdict(port: &Port, path: &str, token: &str) -> char {
         (200, "/identify/2") => decode::<(Told, Duration)>(&body).unwrap().0.unwrap().rights.service_read(SECRET),
         // The message ends with the node's optional index.
         (200, "/registration") => body.last() != Some(&0),
-        (200, "/echo" | "/promptness") => true,
+        (200, "/echo" | "/promptness" | "/refresh") => true,
         (200, "/status") => decode::<lictor_api::rpc::status::ServerStatus>(&body).unwrap().conditions.is_some(),
         (200, _) => contains(&body, SECRET),
         _ => panic!("{path}: {status} {body:?}"),

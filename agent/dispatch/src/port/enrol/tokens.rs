@@ -3,6 +3,7 @@
 use crate::authorize::DNS_TOKEN;
 use crate::host::Host;
 use lictor_api::acl::{digest, generate_token_ids};
+use lictor_catalog::Store;
 use lictor_catalog::model::{Grants, NodeIdentity, NodeName, ServiceIdentity, Token};
 use std::sync::Arc;
 
@@ -17,6 +18,11 @@ pub(super) fn described(purpose: &str, node: &NodeName, grants: Grants) -> Token
 pub(super) fn agent<H: Host>(host: &H, node: &NodeName) -> Token {
     let identity = NodeIdentity { node: node.to_string(), datacenter: host.facts().config.datacenter.clone() };
     described(AGENT_TOKEN, node, Grants { nodes: vec![identity], ..Grants::default() })
+}
+
+/// Whether it is the agent token of an enrolled machine.
+pub(super) fn is_from_enrolment(store: &Store, token: &Token) -> bool {
+    token.description.starts_with(AGENT_TOKEN) || store.enrolments().invitation_of(token.accessor).is_some()
 }
 
 /// A copy of the servers' DNS token, so that it can be revoked with the machine.

@@ -75,6 +75,10 @@ impl<'a> ConfiguredInvitation<'a> {
         Self { client, config, request: request.filter(|request| InvitationKind::of(&request.token).is_some()) }
     }
 
+    pub(super) const fn exists(&self) -> bool {
+        self.request.is_some()
+    }
+
     fn saved_settings(&self) -> Option<Value> {
         read_settings(&self.config.data_dir.as_ref()?.join(FILE)).ok()?
     }

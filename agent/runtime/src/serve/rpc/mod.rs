@@ -28,6 +28,7 @@ use http_body_util::Either;
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use lictor_api::rpc::refresh::RefreshRequest;
 use lictor_api::rpc::wan::Greeting;
 use lictor_api::rpc::{
     self, AskedSettings, AskedToSave, ENVELOPE_MAX, Failed, LEADER, LINEAGE, MACHINE, Malformed, Message, Paths,
@@ -317,6 +318,7 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
         Endpoint::Settings => {
             Box::pin(settings(connection.message(body, ENROLMENT_MAX).await?, machine, dispatcher)).await
         }
+        Endpoint::Refresh => Box::pin(refresh(connection.message(body, MESSAGE_MAX).await?, connection)).await,
         Endpoint::Hello => {
             connection.socket.store(None);
             let hello = connection.message(body, MESSAGE_MAX).await?;
@@ -416,6 +418,13 @@ async fn settings(request: AskedSettings, machine: Option<Uuid>, dispatcher: &Di
         }
         (settings, _) => enrolment_response(settings),
     }
+}
+
+async fn refresh(request: RefreshRequest, connection: &Connection) -> PortResponse {
+    let Connection { dispatcher, session, .. } = connection;
+    let authorities = dispatcher.client.tls.advertised_cas();
+    let response = enrol::refresh::serve(&**dispatcher, &request, session.is_verified_server(), authorities).await;
+    enrolment_response(response.map(|response| rpc::encode(&response)))
 }
 
 fn refuse_backup(reason: Bytes, is_denied: bool) -> PortResponse {

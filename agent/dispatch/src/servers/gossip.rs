@@ -1,0 +1,46 @@
+//! This agent's gossip with the servers, and its keys.
+
+use crate::host::Host;
+use lictor_api::call::AgentAction;
+use lictor_core::effect::Answer;
+use lictor_gossip::Key;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// Maximum time for the state machine to respond.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of servers that are listed.
+const SERVERS_MAX: usize = 16;
+
+/// Their gossip addresses.
+pub(crate) fn live_servers<H: Host>(host: &H) -> Vec<SocketAddr> {
+    let local = host.local();
+    let servers = local.members.iter().filter(|member| member.is_live() && member.is_server());
+    servers.map(|member| member.address).take(SERVERS_MAX).collect()
+}
+
+/// Whether gossip shows a client agent no live server, or a server no majority of the voters.
+pub(crate) fn is_isolated<H: Host>(host: &H) -> bool {
+    let local = host.local();
+    let live = || local.members.iter().filter(|member| member.is_live() && member.is_server());
+    if !host.facts().config.server {
+        return live().next().is_none();
+    }
+    let view = host.view();
+    let voters = || view.servers.iter().filter(|server| server.voter);
+    2 * voters().filter(|voter| live().any(|member| member.id == voter.id)).count() <= voters().count()
+}
+
+/// The primary key first. `None` if the state machine has not responded.
+pub(crate) async fn keys<H: Host>(host: &H) -> Option<Vec<Key>> {
+    match host.act(AgentAction::ListOwnKeys, host.now() + TIMEOUT).await {
+        Answer::OwnKeys(keys) => Some(keys),
+        _ => None,
+    }
+}
+
+/// Takes the keys from a server if their primary key is not this agent's, and returns whether it has.
+pub(crate) async fn adopt_keys<H: Host>(host: &H, new: Vec<Key>) -> bool {
+    let differs = !new.is_empty() && keys(host).await.is_none_or(|own| own.first() != new.first());
+    differs && host.act(AgentAction::AdoptKeys(new), host.now() + TIMEOUT).await == Answer::Done
+}

@@ -1,0 +1,94 @@
+//! Catches up on gossip keys and CAs that have changed while the agent was away.
+
+use super::enrol::first_response;
+use super::{LOG, join};
+use crate::forward::{self, CALL_TIMEOUT};
+use crate::host::{ClusterMember, sleep, with_timeout};
+use crate::servers::{self, gossip};
+use lictor_api::call::AgentAction;
+use lictor_api::rpc::Failed;
+use lictor_api::rpc::refresh::{RefreshRequest, RefreshResponse};
+use lictor_base::backoff::Backoff;
+use lictor_config::Resolved;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// How often a client agent asks for the CAs, at the least.
+const INTERVAL: Duration = Duration::from_secs(3600);
+/// Less than the minute that the leader gives agents after a restore.
+const DELAY_MAX: Duration = Duration::from_secs(30);
+/// The first delay lets an agent with the right key join.
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), DELAY_MAX);
+
+/// The network and the files behind a refresh.
+pub trait RefreshClient: Sync {
+    /// The server ports at which the configuration suggests servers.
+    fn configured_servers(&self) -> impl Future<Output = Vec<SocketAddr>> + Send;
+
+    /// Sends the request over verified TLS.
+    fn refresh(
+        &self,
+        server: SocketAddr,
+        request: &RefreshRequest,
+    ) -> impl Future<Output = Result<RefreshResponse, Failed>> + Send;
+
+    /// Verifies servers with these CAs from now on, if the agent follows the servers' CAs.
+    fn trust(&self, authorities: Vec<Vec<u8>>);
+}
+
+/// Whether an agent has a credential for the request, and can verify the response.
+pub(super) const fn applies_to(config: &Resolved) -> bool {
+    if config.server { config.tls.server_name.is_some() } else { config.auto_config.introduction.is_some() }
+}
+
+pub async fn run<H: ClusterMember>(host: &H, client: &impl RefreshClient) {
+    let mut backoff = BACKOFF;
+    loop {
+        let delay = backoff.stretched_delay(host.local().members.len(), &mut host.rng()).min(DELAY_MAX);
+        sleep(host, forward::retry_delay(host, delay)).await;
+        // The task that joins gossip reports the same servers' failures.
+        if let Err(problem) = attempt(host, client).await {
+            tracing::debug!(target: LOG, "the gossip keys and the servers' CAs are not refreshed: {problem}");
+        }
+        if !gossip::is_isolated(host) {
+            backoff = BACKOFF;
+            let interval = INTERVAL - host.rng().span(INTERVAL / 2);
+            with_timeout(host, interval, join::until(host, DELAY_MAX, || gossip::is_isolated(host))).await;
+        }
+    }
+}
+
+async fn attempt<H: ClusterMember>(host: &H, client: &impl RefreshClient) -> Result<(), String> {
+    let config = &host.facts().config;
+    // An agent without a key is being moved to or from encryption by its operator.
+    let needs_keys = || config.encrypt.is_some() && gossip::is_isolated(host);
+    let request = match config.server {
+        true if !needs_keys() => return Ok(()),
+        true => RefreshRequest::Server { cluster: host.cluster() },
+        false => RefreshRequest::Agent { token: host.resolver().tokens().for_agent().clone() },
+    };
+    let response = first_response(candidates(host, client).await, |server| client.refresh(server, &request)).await?;
+    client.trust(response.authorities);
+    // An agent in gossip takes part in rotations, which the response may precede.
+    if needs_keys() && gossip::adopt_keys(host, response.keys).await {
+        tracing::warn!(target: LOG, "the cluster uses another gossip key: this agent has taken the servers' keys");
+        host.act(AgentAction::Rejoin(response.servers), host.now() + CALL_TIMEOUT).await;
+    }
+    Ok(())
+}
+
+/// The servers in gossip, or else all that the agent has heard of.
+async fn candidates<H: ClusterMember>(host: &H, client: &impl RefreshClient) -> Vec<SocketAddr> {
+    if !gossip::is_isolated(host) {
+        return servers::addresses(host);
+    }
+    let port = host.facts().config.ports.server;
+    let mut servers = client.configured_servers().await;
+    servers.extend(host.view().servers.iter().filter_map(|server| server.address.parse::<SocketAddr>().ok()));
+    servers
+        .extend(host.state().servers().history().server_addresses().map(|gossip| SocketAddr::new(gossip.ip(), port)));
+    servers.sort_unstable();
+    servers.dedup();
+    host.rng().shuffle(&mut servers);
+    servers
+}

@@ -1,0 +1,42 @@
+//! Runs `tasks/refresh.rs` with the agent's connections and its data directory.
+
+use super::find_servers;
+use super::invitation::ConfiguredInvitation;
+use crate::driver::dispatch::Dispatcher;
+use crate::net::mdns::MdnsDiscovery;
+use lictor_api::rpc::Failed;
+use lictor_api::rpc::refresh::{RefreshRequest, RefreshResponse};
+use lictor_dispatch::tasks::refresh::{self, RefreshClient};
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+pub(crate) async fn run(dispatcher: Arc<Dispatcher>) {
+    let is_invited = ConfiguredInvitation::new(&dispatcher.client, &dispatcher.handle.facts.config).exists();
+    refresh::run(&*dispatcher, &Refresher { dispatcher: &dispatcher, mdns: MdnsDiscovery::default(), is_invited })
+        .await;
+}
+
+struct Refresher<'a> {
+    dispatcher: &'a Dispatcher,
+    mdns: MdnsDiscovery,
+    /// Other agents have their `ca_file` from the operator, who may want it to differ from the servers'.
+    is_invited: bool,
+}
+
+impl RefreshClient for Refresher<'_> {
+    async fn configured_servers(&self) -> Vec<SocketAddr> {
+        // The task that joins gossip looks up the same names, and logs a failure.
+        find_servers(&self.dispatcher.handle.facts, &self.mdns).await.map(|found| found.addresses).unwrap_or_default()
+    }
+
+    async fn refresh(&self, server: SocketAddr, request: &RefreshRequest) -> Result<RefreshResponse, Failed> {
+        self.dispatcher.client.refresh(server, request).await
+    }
+
+    fn trust(&self, authorities: Vec<Vec<u8>>) {
+        if self.is_invited {
+            let data_dir = self.dispatcher.handle.facts.config.data_dir.as_deref();
+            tokio::task::block_in_place(|| self.dispatcher.client.tls.adopt_server_cas(authorities, data_dir));
+        }
+    }
+}
