@@ -1,7 +1,7 @@
 //! The operator's CA for TLS between agents, and the certificates that it signs. The cluster's own CA, which signs for
 //! services and client agents, is separate (`authority.rs`).
 
-use super::authority::{PublicKey, date, generate, named, sec1, trust_domain};
+use super::authority::{PublicKey, date, der, generate, named, sec1, trust_domain};
 use super::pem;
 use lictor_pki::{IssueError, Issuer, PrivateKey, TrustStore, Usage};
 use rcgen::string::Ia5String;
@@ -114,6 +114,50 @@ fn valid_for(params: &mut CertificateParams, days: u32, unix_s: u64) {
 /// Generates a self-signed CA.
 pub fn generate_ca(options: &CaOptions, unix_s: u64) -> Result<PemPair, SigningError> {
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
+    let certificate = ca_params(options, unix_s)?.self_signed(&key)?;
+    let private = sec1(key.serialized_der(), key.public_key_raw()).ok_or(Error::CouldNotParseKeyPair)?;
+    Ok(PemPair { certificate: pem::certificate(certificate.der()), key: pem::key(&private) })
+}
+
+/// Generates a CA, and its certificate as signed by `old`. Whoever trusts `old` accepts a chain that includes the latter.
+#[doc(hidden)]
+pub fn generate_successor(old: &PemPair, days: u32, unix_s: u64) -> Result<(PemPair, String), SigningError> {
+    let options = CaOptions { days, ..CaOptions::default() };
+    let new = generate_ca(&options, unix_s)?;
+    let (root, issuer) = issuer_of(old)?;
+    let cross_signed = issuer.cross_sign(ca_params(&options, unix_s)?, &der(&new.certificate))?;
+    // A CA of the operator's may have a path length of 0.
+    let trial = certify(&CertificateOptions { days, ..CertificateOptions::default() }, &new, unix_s)?;
+    verify_chain(&root, &der(&trial.certificate).to_vec().into(), std::slice::from_ref(&cross_signed), unix_s)?;
+    Ok((new, pem::certificate(&cross_signed)))
+}
+
+/// Of several CA certificates, the one that belongs to the key, in PEM.
+#[doc(hidden)]
+pub fn signing_certificate(authority: &PemPair) -> Result<String, SigningError> {
+    issuer_of(authority).map(|(root, _)| pem::certificate(&root))
+}
+
+fn issuer_of(authority: &PemPair) -> Result<(CertificateDer<'static>, Issuer), SigningError> {
+    with_issuer(authority, |root, issuer| Ok((root.clone(), issuer)))
+}
+
+/// The first success with a CA certificate that belongs to the key.
+fn with_issuer<T>(
+    authority: &PemPair,
+    attempt: impl Fn(&CertificateDer<'static>, Issuer) -> Result<T, SigningError>,
+) -> Result<T, SigningError> {
+    let key = PrivateKey::from_pem(&authority.key).or(Err(SigningError::Key))?;
+    let roots = lictor_pki::certificates(authority.certificate.as_bytes());
+    let attempts = roots.iter().map(|root| match Issuer::new(root, &key) {
+        Ok(issuer) => attempt(root, issuer),
+        Err(IssueError::Certificate) => Err(SigningError::Certificate),
+        Err(IssueError::KeyMismatch) => Err(SigningError::NotCovered(InconsistentKeys::KeyMismatch.into())),
+    });
+    attempts.min_by_key(Result::is_err).unwrap_or(Err(SigningError::Certificate))
+}
+
+fn ca_params(options: &CaOptions, unix_s: u64) -> Result<CertificateParams, SigningError> {
     let serial = serial()?;
     let mut params = CertificateParams::default();
     valid_for(&mut params, options.days, unix_s);
@@ -131,9 +175,7 @@ pub fn generate_ca(options: &CaOptions, unix_s: u64) -> Result<PemPair, SigningE
         let permitted_subtrees = options.domains.iter().cloned().map(GeneralSubtree::DnsName).collect();
         params.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
     }
-    let certificate = params.self_signed(&key)?;
-    let private = sec1(key.serialized_der(), key.public_key_raw()).ok_or(Error::CouldNotParseKeyPair)?;
-    Ok(PemPair { certificate: pem::certificate(certificate.der()), key: pem::key(&private) })
+    Ok(params)
 }
 
 /// Makes a certificate and signs it as `authority`. Of several CA certificates, the one that belongs to the key is
@@ -142,22 +184,15 @@ pub fn generate_ca(options: &CaOptions, unix_s: u64) -> Result<PemPair, SigningE
 /// # Errors
 /// [`SigningError`], also when the CA may not sign for these names.
 pub fn certify(options: &CertificateOptions, authority: &PemPair, unix_s: u64) -> Result<PemPair, SigningError> {
-    let key = PrivateKey::from_pem(&authority.key).or(Err(SigningError::Key))?;
-    let roots = lictor_pki::certificates(authority.certificate.as_bytes());
-    let attempts = roots.iter().map(|root| sign(options, root, &key, unix_s));
-    attempts.min_by_key(Result::is_err).unwrap_or(Err(SigningError::Certificate))
+    with_issuer(authority, |root, issuer| sign(options, root, &issuer, unix_s))
 }
 
 fn sign(
     options: &CertificateOptions,
     root: &CertificateDer<'static>,
-    ca_key: &PrivateKey,
+    issuer: &Issuer,
     unix_s: u64,
 ) -> Result<PemPair, SigningError> {
-    let issuer = Issuer::new(root, ca_key).map_err(|error| match error {
-        IssueError::Certificate => SigningError::Certificate,
-        IssueError::KeyMismatch => SigningError::NotCovered(InconsistentKeys::KeyMismatch.into()),
-    })?;
     let mut params = CertificateParams::default();
     valid_for(&mut params, options.days, unix_s);
     params.serial_number = Some(SerialNumber::from_slice(&serial()?));
@@ -173,14 +208,19 @@ fn sign(
     }
     let key = generate()?;
     let certificate = issuer.sign(params, &PublicKey(&key.public))?;
-    verify_chain(root, &certificate, unix_s)?;
+    verify_chain(root, &certificate, &[], unix_s)?;
     Ok(PemPair { certificate: pem::certificate(&certificate), key: pem::key(&key.private) })
 }
 
 /// Verifies the certificate against the root, as a peer would.
-fn verify_chain(root: &CertificateDer<'static>, signed: &CertificateDer<'_>, unix_s: u64) -> Result<(), SigningError> {
+fn verify_chain(
+    root: &CertificateDer<'static>,
+    signed: &CertificateDer<'_>,
+    intermediates: &[CertificateDer<'_>],
+    unix_s: u64,
+) -> Result<(), SigningError> {
     let now = UnixTime::since_unix_epoch(Duration::from_secs(unix_s));
-    TrustStore::new([root]).verify(signed, &[], Usage::Client, now).map_err(SigningError::NotCovered)
+    TrustStore::new([root]).verify(signed, intermediates, Usage::Client, now).map_err(SigningError::NotCovered)
 }
 
 /// From when to when a certificate in DER is valid, in seconds since 1970; `None` if it cannot be read.

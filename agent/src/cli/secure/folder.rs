@@ -14,12 +14,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 const OPERATOR: &str = "operator";
 const CLUSTER: &str = "cluster.json";
 pub(super) const INVITATION_KEY: &str = "introductions-key.pem";
 pub(super) const MANAGEMENT_TOKEN: &str = "management-token";
+/// Each CA as signed by its predecessor, the newest first.
+pub(super) const CROSS_SIGNED: &str = "cross-signed.pem";
 /// The least default lifetime of a server's certificate.
 const SERVER_DAYS_MIN: u32 = 730;
 /// The longest lifetime that Apple's verifier accepts.
@@ -168,6 +170,27 @@ impl Folder {
         authority_files(&self.cluster.domain).map(|name| self.operator().join(name))
     }
 
+    pub(super) fn ca(&self) -> Result<PemPair, CommandError> {
+        let [_, key] = self.ca_files();
+        Ok(PemPair { certificate: self.cluster.authority.clone(), key: files::read(&key)? })
+    }
+
+    /// Servers present these certificates after their own, for those who trust an earlier CA.
+    pub(super) fn cross_signed(&self) -> Result<String, CommandError> {
+        let path = self.operator().join(CROSS_SIGNED);
+        if path.exists() { files::read(&path) } else { Ok(String::new()) }
+    }
+
+    /// Copies a file, if it exists, to `operator/oldN-NAME`.
+    pub(super) fn keep_copy(&self, file: &Path, name: &str) -> Result<(), CommandError> {
+        if !file.exists() {
+            return Ok(());
+        }
+        let mut copies = (1..=u32::MAX).map(|count| format!("old{count}-{name}"));
+        let copy = copies.find(|copy| !self.operator().join(copy).exists()).unwrap_or_default();
+        files::write(&self.operator(), &copy, PRIVATE, &files::read(file)?)
+    }
+
     pub(super) fn server_dir(&self, number: usize) -> PathBuf {
         self.path.join(format!("{}server{number}", self.prefix))
     }
@@ -233,10 +256,8 @@ impl Folder {
 
     /// The first half of [`Self::certify`], which writes nothing.
     pub(super) fn issue(&self, number: usize, address: &Address, days: u32) -> Result<PemPair, CommandError> {
-        let Cluster { datacenter, domain, authority, .. } = &self.cluster;
-        let [_, ca_key] = self.ca_files();
+        let Cluster { datacenter, domain, .. } = &self.cluster;
         let dir = self.server_dir(number);
-        let ca = PemPair { certificate: authority.clone(), key: files::read(&ca_key)? };
         let mut request = CertificateOptions {
             names: vec![format!("server.{datacenter}.{}", domain.trim_end_matches('.')), "localhost".to_owned()],
             addresses: Vec::new(),
@@ -253,17 +274,17 @@ impl Folder {
         }
         request.addresses.push([127, 0, 0, 1].into());
         request.add_names_of(&std::fs::read(dir.join(CERTIFICATE)).unwrap_or_default());
-        agents::certify(&request, &ca, now()).map_err(refused)
+        let mut issued = agents::certify(&request, &self.ca()?, now()).map_err(refused)?;
+        issued.certificate += &self.cross_signed()?;
+        Ok(issued)
     }
 
     pub(super) fn install(&self, number: usize, PemPair { certificate, key }: &PemPair) -> Result<(), CommandError> {
         let dir = self.server_dir(number);
         files::make_dir(&dir)?;
         // The operator may have installed these by hand.
-        for name in [CA, KEY, CERTIFICATE].into_iter().filter(|name| dir.join(name).exists()) {
-            let mut backups = (1..=u32::MAX).map(|count| format!("old{count}-{}server{number}-{name}", self.prefix));
-            let backup = backups.find(|backup| !self.operator().join(backup).exists()).unwrap_or_default();
-            files::write(&self.operator(), &backup, PRIVATE, &files::read(&dir.join(name))?)?;
+        for name in [CA, KEY, CERTIFICATE] {
+            self.keep_copy(&dir.join(name), &format!("{}server{number}-{name}", self.prefix))?;
         }
         files::write(&dir, CA, PUBLIC, &self.cluster.authority)?;
         files::write(&dir, KEY, PRIVATE, key)?;

@@ -1,6 +1,7 @@
 //! `secure init`: the files of a new cluster.
 
 use super::address::Address;
+use super::ca::CA_DAYS;
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
 use super::folder::{Cluster, Folder, INVITATION_KEY, MANAGEMENT_TOKEN, lifetime_note};
 use super::operator::{self, PROMETHEUS, VARIABLES};
@@ -18,8 +19,6 @@ use lictor_api::ca::agents::{self, CaOptions};
 use serde_json::{Value, json};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-
-const CA_DAYS: u32 = 3650;
 
 pub(crate) fn arguments(command: Command) -> Command {
     command

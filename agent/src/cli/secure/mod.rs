@@ -3,6 +3,7 @@
 pub(super) mod add_datacenter;
 pub(super) mod add_server;
 mod address;
+mod ca;
 mod connection;
 mod files;
 mod folder;

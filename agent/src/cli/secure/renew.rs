@@ -1,15 +1,16 @@
-//! `secure renew`: new certificates for the servers, or a new gossip key in their files.
+//! `secure renew`: new certificates for the servers, also of a new CA, or a new gossip key in their files.
 
 use super::files::{self, CONFIG, PRIVATE};
 use super::folder::{self, Folder};
-use super::{addresses, operator, secret};
-use crate::cli::args::{flag_value, text, texts};
+use super::{addresses, ca, operator, secret};
+use crate::cli::args::{flag_value, is_on, text, texts};
 use crate::cli::tls::{days, now, valid_days};
 use crate::cli::verb::{CommandError, Environment, Output};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{ArgMatches, Command};
 use lictor_api::ca::agents;
+use lictor_config::flags::switch;
 use lictor_gossip::Key;
 use serde_json::{Map, Value};
 
@@ -28,6 +29,13 @@ pub(crate) fn arguments(command: Command) -> Command {
                 "Instead of the certificates, replace the gossip key in the files of all servers",
             )
             .conflicts_with_all(["server", "days"]),
+            switch("new-ca", "Sign them with a new CA, and trust both the old and the new one").conflicts_with_all([
+                "server",
+                "datacenter",
+                "gossip-key",
+            ]),
+            switch("drop-old-ca", "Trust only the new CA, once every server has its files from -new-ca")
+                .conflicts_with_all(["server", "datacenter", "gossip-key", "new-ca"]),
             folder::flag(),
         ])
         .after_help(
@@ -39,6 +47,13 @@ pub(crate) fn arguments(command: Command) -> Command {
 pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {
     let selected = addresses(matches)?;
     let days = matches.contains_id("days").then(|| valid_days(matches)).transpose()?;
+    let ca_steps = if is_on(matches, "new-ca") {
+        ca::add(&Folder::all(matches)?[0])?
+    } else if is_on(matches, "drop-old-ca") {
+        ca::drop_old(&Folder::all(matches)?[0])?
+    } else {
+        String::new()
+    };
     let folders = match flag_value(matches, "datacenter") {
         Some(name) => vec![Folder::named(matches, &name)?],
         None => Folder::all(matches)?,
@@ -72,9 +87,10 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
     // A server may have moved.
     report += &operator::list_servers(folder)?;
     steps.dedup();
-    let mut output = Output::text(report + &steps.concat() + &folder::lifetime_note(days));
+    let mut output = Output::text(report + &steps.concat() + &ca_steps + &folder::lifetime_note(days));
     if agents::days_left(&folder.cluster.authority, now()) + 1 < u64::from(days) {
-        output.stderr += "Warning: the CA expires before these certificates: see \"Replace the CA\" in the manual\n";
+        output.stderr +=
+            "Warning: the CA expires before these certificates: replace it with lictor secure renew -new-ca\n";
     }
     Ok(output)
 }
@@ -100,7 +116,6 @@ fn set_gossip_key(folders: &[Folder], key: &str) -> Result<Output, CommandError>
         }
     }
     Ok(Output::text(
-        report
-            + "==> This is for servers that start with an empty data directory. For running agents, use lictor keyring\n",
+        report + "==> This is for servers that form a new cluster. For running agents, use lictor keyring\n",
     ))
 }
