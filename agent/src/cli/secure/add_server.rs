@@ -59,13 +59,10 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let dir = folder.server_dir(number);
     let mut config = template(&model)?;
     let rings = connection::probe_any(matches, environment, &folder, &primary::keyring_request());
-    let unconfirmed = match rings.map(|rings| primary::gossip_key(&rings)) {
-        Some(Ok(key)) => {
-            config["encrypt"] = key.into();
-            "the servers' tokens"
-        }
-        _ => "the gossip key or the servers' tokens",
-    };
+    // A server of an earlier release cannot get the key from the others.
+    if let Some(Ok(key)) = rings.map(|rings| primary::gossip_key(&rings)) {
+        config["encrypt"] = key.into();
+    }
     let installed = flag_value(matches, "installed").map(PathBuf::from).or_else(|| install_dir(&config, &model));
     let installed = installed.unwrap_or_else(|| dir.clone());
     servers.insert(number, address.clone());
@@ -79,7 +76,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     files::write(&dir, CONFIG, PRIVATE, &files::json(&config))?;
     folder.save()?;
     Ok(Output::text(format!(
-        "==> If {unconfirmed} have changed since secure init, update them in {}\n{}{}{}",
+        "==> If the servers' tokens have changed since secure init, update them in {}\n{}{}{}",
         dir.join(CONFIG).display(),
         folder::lifetime_note(folder.server_days()),
         operator::list_servers(&folder)?,
