@@ -5,12 +5,11 @@ use lictor_base::os::{self, TemporaryFile};
 use lictor_client::{ClientError, Download, Request, Response};
 use lictor_core::view::OUTDATED_AFTER;
 use lictor_migrate::snapshot::{self, Target};
+use lictor_runtime::storage::backups::unverified_path;
 use std::io::{self, BufReader, Seek as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// Appended to the name of a file while it is written.
-pub(super) const UNVERIFIED: &str = ".unverified";
 pub(crate) const OUTDATED: &str =
     "the snapshot is from a server that is not in contact with a leader, and may lack the latest writes";
 
@@ -27,13 +26,6 @@ pub(crate) enum SaveError {
     Write { path: PathBuf, source: io::Error },
     #[error("Error verifying snapshot file {}: {source}", path.display())]
     Verify { path: PathBuf, source: snapshot::Error },
-}
-
-/// The name of a backup until it is verified.
-pub(super) fn unverified_path(target: &Path) -> PathBuf {
-    let mut path = target.as_os_str().to_owned();
-    path.push(UNVERIFIED);
-    path.into()
 }
 
 /// If this is cancelled, it leaves no file.

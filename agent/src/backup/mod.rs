@@ -3,17 +3,16 @@
 //! [`saver`] contends for the lock and saves while it holds it. It keeps a [`status::Status`], which [`registration`]
 //! reports as health checks. The lock's value is the time of the last snapshot, so all savers share one schedule.
 
-mod directory;
 pub(crate) mod download;
 mod registration;
 mod saver;
 mod status;
 
-use directory::Directory;
 use lictor_client::Download;
 use lictor_config::LogConfig;
 use lictor_runtime::os::clock;
 use lictor_runtime::os::signals::Signals;
+use lictor_runtime::storage::backups::Directory;
 use registration::Registration;
 use saver::{AttemptError, Saver};
 use status::Status;

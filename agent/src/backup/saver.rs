@@ -2,7 +2,6 @@
 //! the work is retried.
 
 use super::Settings;
-use super::directory::{Directory, DirectoryError};
 use super::download::{self, SaveError};
 use super::status::{Status, grace};
 use lictor_api::conditions::BackupSchedule;
@@ -10,6 +9,7 @@ use lictor_client::Download;
 use lictor_client::lock::{Lock, LockError, Session, Slots};
 use lictor_runtime::os::clock::unix_ms;
 use lictor_runtime::os::signals::Signals;
+use lictor_runtime::storage::backups::{Directory, DirectoryError};
 use std::cell::Cell;
 use std::time::Duration;
 use tokio::sync::watch;

@@ -1,5 +1,7 @@
 //! The data directory, and the threads that write to it.
 
+#[doc(hidden)]
+pub mod backups;
 pub mod datadir;
 pub(crate) mod deferred;
 pub mod disk;

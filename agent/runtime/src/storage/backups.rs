@@ -1,12 +1,13 @@
 //! The directory of snapshots. A file is named `lictor-ID.snap`, where the ID is the Unix time in nanoseconds at which its
 //! save began. Files with other names are never touched.
 
-use super::download::{UNVERIFIED, unverified_path};
 use lictor_base::cause::cause;
 use lictor_base::os::{self, TemporaryFile};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+/// Appended to the name of a file while it is written.
+const UNVERIFIED: &str = ".unverified";
 const NANOS_PER_MS: u64 = 1_000_000;
 /// Number of digits of an ID, so that names sort by time.
 const DIGITS: usize = 19;
@@ -15,7 +16,7 @@ const PROBE_BYTES: usize = 64 << 10;
 
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {action} {}: {}; check its permissions and the free space", path.display(), cause(source))]
-pub(crate) struct DirectoryError {
+pub struct DirectoryError {
     action: &'static str,
     path: PathBuf,
     source: io::Error,
@@ -25,39 +26,46 @@ fn failed(action: &'static str, path: &Path) -> impl Fn(io::Error) -> DirectoryE
     move |source| DirectoryError { action, path: path.to_owned(), source }
 }
 
-pub(super) struct Directory<'a>(&'a Path);
+/// The name of a backup until it is verified.
+pub fn unverified_path(target: &Path) -> PathBuf {
+    let mut path = target.as_os_str().to_owned();
+    path.push(UNVERIFIED);
+    path.into()
+}
+
+pub struct Directory<'a>(&'a Path);
 
 impl<'a> Directory<'a> {
-    pub(super) const fn new(path: &'a Path) -> Self {
+    pub const fn new(path: &'a Path) -> Self {
         Self(path)
     }
 
     /// When the saves of the existing snapshots began, in Unix ms.
-    pub(super) fn times(&self) -> Result<impl Iterator<Item = u64>, DirectoryError> {
+    pub fn times(&self) -> Result<impl Iterator<Item = u64>, DirectoryError> {
         Ok(self.ids("")?.into_iter().map(|id| id / NANOS_PER_MS))
     }
 
     /// The path for a new snapshot. It sorts last even if the clock was set back, so retention removes it last.
-    pub(super) fn next_path(&self, now_ms: u64) -> Result<PathBuf, DirectoryError> {
+    pub fn next_path(&self, now_ms: u64) -> Result<PathBuf, DirectoryError> {
         os::create_private_dir_all(self.0).map_err(failed("create", self.0))?;
         let after_newest = self.ids("")?.last().map_or(0, |id| id + 1);
         Ok(self.path(after_newest.max(now_ms.saturating_mul(NANOS_PER_MS)), ""))
     }
 
     /// Tests whether a file can be written.
-    pub(super) fn probe(&self, now_ms: u64) -> Result<(), DirectoryError> {
+    pub fn probe(&self, now_ms: u64) -> Result<(), DirectoryError> {
         let written = TemporaryFile::write(unverified_path(&self.next_path(now_ms)?), &vec![0; PROBE_BYTES]);
         written.map(drop).map_err(failed("write to", self.0))
     }
 
     /// Removes all but the newest `count` snapshots.
-    pub(super) fn retain(&self, count: usize) -> Result<(), DirectoryError> {
+    pub fn retain(&self, count: usize) -> Result<(), DirectoryError> {
         let ids = self.ids("")?;
         self.remove(ids.into_iter().rev().skip(count), "")
     }
 
     /// Removes the partial files of saves that began before this time, which a killed saver has left.
-    pub(super) fn remove_partial(&self, before_ms: u64) -> Result<(), DirectoryError> {
+    pub fn remove_partial(&self, before_ms: u64) -> Result<(), DirectoryError> {
         self.remove(self.ids(UNVERIFIED)?.into_iter().filter(|id| id / NANOS_PER_MS < before_ms), UNVERIFIED)
     }
 
