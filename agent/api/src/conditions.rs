@@ -48,6 +48,8 @@ pub enum Source {
     /// The xDS stream with this number.
     Proxy(u64),
     XdsTokens,
+    /// The backups in a server's data directory.
+    AutomaticBackups,
 }
 
 /// An active condition.

@@ -10,6 +10,8 @@ use serde_json::Value;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+const BACKUPS_RETAINED: usize = 30;
+
 /// See the module documentation. [`Sources::options`](super::Sources::options) returns them.
 #[derive(Clone, Debug)]
 pub struct Options {
@@ -27,6 +29,8 @@ pub struct Options {
     mass_failure_brake: bool,
     has_connection_limit: bool,
     default_deregister_after: Option<Duration>,
+    backup_interval: Option<Duration>,
+    backups_retained: usize,
     monitor: MonitorConfig,
     wan: WanConfig,
     mesh: MeshBootstrap,
@@ -79,6 +83,12 @@ impl Options {
             has_connection_limit: value("limits.http_max_conns_per_client").is_some(),
             default_deregister_after: duration("default_deregister_critical_service_after")
                 .filter(|span| !span.is_zero()),
+            backup_interval: duration("backups.interval").filter(|span| !span.is_zero()),
+            backups_retained: match value("backups.retain").and_then(Value::as_i64).map(usize::try_from) {
+                None => BACKUPS_RETAINED,
+                Some(Ok(count @ 1..)) => count,
+                Some(_) => usize::MAX,
+            },
         }
     }
 
@@ -155,6 +165,18 @@ impl Options {
     /// `default_deregister_critical_service_after`
     pub const fn default_deregister_after(&self) -> Option<Duration> {
         self.default_deregister_after
+    }
+
+    /// `backups.interval`
+    #[doc(hidden)]
+    pub const fn backup_interval(&self) -> Option<Duration> {
+        self.backup_interval
+    }
+
+    /// `backups.retain`
+    #[doc(hidden)]
+    pub const fn backups_retained(&self) -> usize {
+        self.backups_retained
     }
 
     /// Zero if default reads go to the leader.

@@ -81,7 +81,7 @@ macro_rules! kinds {
 kinds! {
     GossipKey "gossip-key" Critical "Wrong gossip key"
         "A member has another gossip key (*local*)."
-        "Set `encrypt` to the cluster's key, remove `serf/local.keyring` from the data directory if it exists, and restart the agent.";
+        "In a secure cluster, agents get the key from the servers; if this one was revoked, invite it again. Otherwise set `encrypt` to the cluster's key, remove `serf/local.keyring` from the data directory if it exists, and restart the agent.";
     Datacenter "datacenter" Critical "Wrong datacenter"
         "A member is in another datacenter (*local*)."
         "Correct `datacenter` or `retry_join`, and restart the agent.";
@@ -129,7 +129,7 @@ kinds! {
          reload`.";
     CertificateExpiring "certificate-expiring" Warning "Certificate expires soon"
         "The last tenth of that lifetime has begun."
-        "Replace the certificate, for example with `lictor secure renew`, and run `lictor reload`.";
+        "Replace the certificate, for example with `lictor secure renew`, or the CA with `lictor secure renew -new-ca`. Then run `lictor reload`.";
     AgentToken "agent-token" Critical "No usable agent token"
         "The agent may not write its node."
         "Create a token with this node's identity (`lictor acl token create -node-identity`), and set it as `acl.tokens.agent`.";
@@ -151,8 +151,8 @@ kinds! {
         "Correct the file, check it with `lictor validate`, and run `lictor reload`. Until then, a restart of the \
          agent would fail.";
     BackupOverdue "backup-overdue" Critical "Backup overdue"
-        "The leader finds a [scheduled backup](../backup.md#scheduled-backups) overdue."
-        "Start `lictor snapshot agent`, or read its log. If backups are no longer wanted, run `lictor kv delete consul-snapshot/lock`.";
+        "A server cannot save its [automatic backup](../backup.md#automatic-backups), or the leader finds that of the [snapshot agent](../backup.md#scheduled-backups) overdue."
+        "For a server's own backups, free some space on its disk. Otherwise start `lictor snapshot agent`, or read its log. If that is no longer wanted, run `lictor kv delete consul-snapshot/lock`.";
     MeshRoot "mesh-root" Warning "Mesh CA certificate expires"
         "The leader finds the [root of the mesh](../mesh.md#replace-the-root-ca) in the last tenth of its lifetime, or expired. It is critical if it is not valid."
         "An intermediate CA is renewed once Vault, or the primary datacenter, responds again. Replace a root with `lictor connect ca set-config`. Proxies refuse all certificates of an expired CA.";

@@ -1,6 +1,6 @@
 //! Spawns the background tasks.
 
-use crate::background::{acl, ca, cache, conditions, dependencies, enrol, metrics, statsd};
+use crate::background::{acl, backups, ca, cache, conditions, dependencies, enrol, metrics, statsd};
 use crate::driver::dispatch::Dispatcher;
 use crate::os::service_manager;
 use crate::probe::Prober;
@@ -34,6 +34,7 @@ pub(super) fn spawn(
 ) {
     tasks.spawn(metrics::run(Arc::clone(&dispatcher.handle)));
     tasks.spawn(statsd::run(Arc::clone(&dispatcher.handle)));
+    tasks.spawn(backups::run(Arc::clone(dispatcher)));
     tasks.spawn(service_manager::ready_without_join());
     dispatcher.state.servers().history().clone_from(&peers.history);
     for task in Task::all(config) {

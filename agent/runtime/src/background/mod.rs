@@ -1,6 +1,7 @@
 //! Runs the tasks of [`lictor_dispatch::tasks`], with the files and keys that they need, and the loops that report on the agent.
 
 pub mod acl;
+pub(crate) mod backups;
 pub mod ca;
 pub mod cache;
 pub mod conditions;

@@ -206,6 +206,8 @@ pub struct Meter {
     cluster: cluster::Gauges,
     /// The agent's certificates, once they are read.
     pub tls: OnceLock<Arc<Tls>>,
+    /// When the newest automatic backup was last current, in Unix ms.
+    pub(crate) backup_ms: Mutex<Option<u64>>,
     pub(crate) state: OnceLock<Arc<lictor_dispatch::state::State>>,
 }
 
@@ -228,6 +230,7 @@ impl Default for Meter {
             }),
             cluster: cluster::Gauges::default(),
             tls: OnceLock::new(),
+            backup_ms: Mutex::default(),
             state: OnceLock::new(),
         }
     }
@@ -411,6 +414,8 @@ impl Meter {
         let expires_in = self.tls.get().and_then(|tls| tls.authority_expires_in());
         gauges.extend(expires_in.map(|seconds| Row::new("lictor.tls.ca.expiry", seconds as f64)));
         gauges.extend(self.tls.get().map(|tls| Row::new("lictor.tls.expiring", tls.count_expiring() as f64)));
+        let backup_age = lock(&self.backup_ms).map(|saved_ms| clock::unix_ms().saturating_sub(saved_ms) / 1000);
+        gauges.extend(backup_age.map(|seconds| Row::new("lictor.backup.age", seconds as f64)));
         if let Some(memory) = machine::own_memory() {
             gauges.push(Row::new("runtime.alloc_bytes", memory.heap as f64));
             gauges.push(Row::new("runtime.sys_bytes", memory.resident as f64));

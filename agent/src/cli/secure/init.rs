@@ -122,6 +122,7 @@ fn cluster_settings(cluster: &Cluster, management: &str, invitation_key: &str) -
     let mut config = json!({
         "server": true, "datacenter": cluster.datacenter, "domain": cluster.domain,
         "encrypt": STANDARD.encode(random::<32>()?),
+        "backups": {"interval": "1h", "retain": 30},
         // Without TLS only this machine is served.
         "client_addr": "127.0.0.1", "ports": {"https": HTTPS_PORT},
         "tls": {"internal_rpc": {"verify_incoming": true, "verify_server_hostname": true}},
