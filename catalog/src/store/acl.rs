@@ -184,6 +184,19 @@ impl Acl {
         Rights::new(open, policies.iter().flat_map(|policy| &policy.rules))
     }
 
+    /// Only the policies, the roles, and an anonymous token without permissions. Bootstrapping is closed.
+    pub(super) fn without_credentials(self) -> Self {
+        let anonymous =
+            self.token(Token::ANONYMOUS).map(|token| Token { grants: Grants::default(), ..Token::clone(token) });
+        let Self { policies, policy_names, roles, role_names, index, bootstrapped, .. } = self;
+        let bootstrapped = bootstrapped.max(Index(1));
+        let mut acl = Self { policies, policy_names, roles, role_names, index, bootstrapped, ..Self::default() };
+        if let Some(token) = anonymous {
+            acl.insert(AclRow::Token(Arc::new(token)));
+        }
+        acl
+    }
+
     pub(crate) fn insert(&mut self, row: AclRow) {
         match row {
             AclRow::Policy(policy) => {

@@ -11,6 +11,7 @@ mod cached;
 mod checks;
 mod conditions;
 mod coordinates;
+mod credentials;
 mod delays;
 mod delta;
 mod dependencies;

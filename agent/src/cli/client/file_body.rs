@@ -2,13 +2,13 @@
 
 use crate::cli::progress::Progress;
 use hyper::body::{Frame, SizeHint};
-use std::io::Read as _;
+use std::io::Read;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
 /// A file as a body.
 pub(super) struct FileBody {
-    pub(super) file: std::fs::File,
+    pub(super) file: Box<dyn Read + Send + Sync>,
     pub(super) left: u64,
     pub(super) progress: Progress,
 }

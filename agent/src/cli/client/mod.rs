@@ -194,7 +194,7 @@ impl Client {
     pub(crate) fn send_file(
         &self,
         path: &str,
-        file: std::fs::File,
+        file: Box<dyn std::io::Read + Send + Sync>,
         size: u64,
         progress: Progress,
     ) -> Result<(reqwest::header::HeaderMap, Vec<u8>), ClientError> {

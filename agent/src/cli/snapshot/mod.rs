@@ -7,18 +7,25 @@ use super::format::{self, Format};
 use super::progress::Progress;
 use super::verb::{CommandError, Environment, Output};
 use crate::backup::download;
-use crate::cli::args::text;
+use crate::cli::args::{is_on, text};
 use clap::{Arg, ArgMatches, Command};
 use lictor_base::cause::cause;
 use lictor_client::rows::AgentSelf;
 use lictor_config::flags::switch;
 use lictor_core::archive;
+use lictor_core::view::View;
 use lictor_migrate::report::Report;
 use lictor_migrate::snapshot::{self, Snapshot, Target};
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::BufReader;
+use std::io::{BufReader, Cursor, Read};
 use std::path::{Path, PathBuf};
+
+const RESTORED_WITHOUT_CREDENTIALS: &str = "\
+Restored snapshot without its credentials
+==> Only the tokens in the servers' configuration work. Invite all machines, and create the other tokens again
+==> Replace the secrets that are stored in keys and config entries
+";
 
 fn file_argument() -> Arg {
     Arg::new("file").value_name("FILE").help("The snapshot")
@@ -134,14 +141,42 @@ pub(crate) fn restore_arguments(command: Command) -> Command {
                 "Accepts snapshots of lictor and of Consul. All writes made after the snapshot are lost. A damaged \
                  file is refused, and an interrupted restore changes nothing.",
             )
+            .arg(switch(
+                "without-credentials",
+                "Leave out all tokens, auth methods, invitations, sessions and the built-in CA, as after a theft. The servers need acl.tokens.initial_management",
+            ))
             .arg(file_argument()),
     )
 }
 
 pub(crate) fn restore(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    let (file, size) = regular(&file(matches)?)?;
+    let path = file(matches)?;
+    let (file, size) = regular(&path)?;
+    let client = environment.client(matches)?;
+    if !is_on(matches, "without-credentials") {
+        return upload(&client, Box::new(file), size);
+    }
+    // Filtered here, since servers of earlier releases would ignore a parameter.
+    let backup = read(file, &path)?;
+    let archive = without_credentials(&backup).map_err(failed("filtering", &path))?;
+    let size = archive.len() as u64;
+    let restored = upload(&client, Box::new(Cursor::new(archive)), size)?;
+    let report = backup.report.unwrap_or_default();
+    Ok(Output { stderr: restored.stderr, ..Output::text(format!("{RESTORED_WITHOUT_CREDENTIALS}{report}")) })
+}
+
+/// The archive names neither the cluster nor its servers, so their agents do not follow the new one.
+fn without_credentials(backup: &Snapshot) -> std::io::Result<Vec<u8>> {
+    let store = backup.store.without_credentials();
+    let view = View { applied: store.index(), store, ..View::default() };
+    let mut archive = Vec::new();
+    archive::write(&view, archive::Source { cluster: None, ..backup.source.clone() }, &mut archive)?;
+    Ok(archive)
+}
+
+fn upload(client: &client::Client, file: Box<dyn Read + Send + Sync>, size: u64) -> Result<Output, CommandError> {
     let progress = Progress::of("restoring", size);
-    let restored = environment.client(matches)?.send_file("/v1/snapshot", file, size, progress.clone());
+    let restored = client.send_file("/v1/snapshot", file, size, progress.clone());
     progress.finish();
     let (headers, response) = restored.map_err(CommandError::context("Error restoring snapshot"))?;
     // There is a report only for a snapshot of Consul.
@@ -166,8 +201,7 @@ pub(crate) fn inspect_arguments(command: Command) -> Command {
 
 pub(crate) fn inspect(matches: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {
     let path = file(matches)?;
-    let backup = read(File::open(&path).map_err(failed("opening", &path))?)
-        .map_err(|error| CommandError::Refused(format!("Error reading snapshot file {}: {error}", path.display())))?;
+    let backup = read(File::open(&path).map_err(failed("opening", &path))?, &path)?;
     let kv = (matches.get_one::<bool>("kvdetails") == Some(&true)).then(|| {
         let depth = matches.get_one::<usize>("kvdepth").copied().unwrap_or(2).max(1);
         let filter = matches.get_one::<String>("kvfilter").map(String::as_str).unwrap_or_default();
@@ -179,11 +213,11 @@ pub(crate) fn inspect(matches: &ArgMatches, _: &Environment) -> Result<Output, C
     })
 }
 
-fn read(file: File) -> Result<Snapshot, snapshot::Error> {
+fn read(file: File, path: &Path) -> Result<Snapshot, CommandError> {
     let progress = Progress::of("reading", file.metadata().map_or(0, |metadata| metadata.len()));
     let snapshot = snapshot::unpack(BufReader::new(progress.reader(file)), Target::default());
     progress.finish();
-    snapshot
+    snapshot.map_err(|error| CommandError::Refused(format!("Error reading snapshot file {}: {error}", path.display())))
 }
 
 /// Number and total size of the keys under each prefix.

@@ -1,0 +1,64 @@
+//! Removes from a backup whatever would let a thief of its secrets into the cluster that restores it.
+
+use super::Store;
+use super::delays::Delays;
+use super::mesh::Mesh;
+use super::replication::Secondary;
+use crate::command::SessionCommand;
+use crate::model::{Index, PreparedQuery};
+use crate::{Command, Entry};
+use std::sync::Arc;
+
+impl Store {
+    /// A backup without tokens, logins, invitations, sessions and the CA.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_credentials(&self) -> Self {
+        let mut store = self.clone();
+        for session in self.sessions.iter() {
+            let command = Command::Session(SessionCommand::Destroy(session.id));
+            store.apply(Index(store.index.0 + 1), &Entry { time_ms: store.time_ms, id: 0, command });
+        }
+        for query in store.prepared.rows().clone().values() {
+            store.prepared.insert(Arc::new(PreparedQuery { token: String::new(), ..PreparedQuery::clone(query) }));
+        }
+        // Every field is named, so that a new table needs a decision.
+        Self {
+            acl: store.acl.without_credentials(),
+            authority: None,
+            mesh: Mesh {
+                rotation: None,
+                provider: None,
+                provider_index: Index(0),
+                entries: store.mesh.entries,
+                addresses: store.mesh.addresses,
+                assigned: store.mesh.assigned,
+            },
+            secondary: Secondary::default(),
+            bridge: None,
+            predecessors: Vec::new(),
+            staging: None,
+            delays: Delays::default(),
+            index: store.index,
+            time_ms: store.time_ms,
+            feature_level: store.feature_level,
+            lift: store.lift,
+            restored: store.restored,
+            restore_index: store.restore_index,
+            scope: store.scope,
+            nodes: store.nodes,
+            services: store.services,
+            checks: store.checks,
+            history: store.history,
+            journal: store.journal,
+            dependencies: store.dependencies,
+            conditions: store.conditions,
+            coordinates: store.coordinates,
+            kv: store.kv,
+            sessions: store.sessions,
+            prepared: store.prepared,
+            retention: store.retention,
+            autopilot: store.autopilot,
+        }
+    }
+}
