@@ -5,17 +5,22 @@ use crate::host::Host;
 use crate::sync::{Submitter, submit, submit_for_client};
 use crate::wan::shared::FOREIGN_ID;
 use crate::{authorize, dispatch};
+use lictor_api::acl::digest;
 use lictor_api::call::{Call, Method, Params, Reply};
 use lictor_api::conditions::accessors;
+use lictor_api::http::wire::enrolment::WireInvitation;
 use lictor_api::http::{refusal, wan};
+use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::command::SUCCESSOR_LEVEL;
+use lictor_catalog::enrolment::InvitationStatus;
 use lictor_catalog::model::Token;
-use lictor_catalog::{Command, Outcome, Refusal, RestoreCommand, Store};
+use lictor_catalog::{Authorizer as _, Command, Outcome, Refusal, RestoreCommand, Store};
 use lictor_core::archive::{Meta, Source};
 use lictor_core::server::offered_level;
 use lictor_core::unserved::Unserved;
 use lictor_gossip::{Lineage, PREDECESSORS_TAG};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use uuid::Uuid;
@@ -38,36 +43,67 @@ async fn warnings<H: Host>(host: &H, store: &Store, origin: &Origin, token: &str
             name.escape_default().to_string()
         )
     });
-    let tokens = match returning_tokens(host, store, origin, token).await {
-        Some(tokens) if tokens.is_empty() => None,
-        Some(tokens) => {
-            Some(format!("tokens that were deleted since the snapshot have returned: {}", accessors(tokens.iter())))
-        }
-        None => Some("the former tokens could not be listed, so deleted ones may have returned".to_owned()),
-    };
-    datacenter.into_iter().chain(tokens).collect()
+    let mut warnings = Vec::from_iter(datacenter);
+    if host.resolver().enabled() {
+        warnings.extend(added_tokens(host, store, origin, token).await);
+        warnings.extend(added_invitations(host, store, token).await);
+    }
+    warnings
 }
 
-/// `None` if the present tokens cannot be read.
-async fn returning_tokens<H: Host>(host: &H, store: &Store, origin: &Origin, token: &str) -> Option<Vec<Uuid>> {
+/// `None` if the rows cannot be read.
+async fn list<H: Host, T: DeserializeOwned>(host: &H, path: &str, token: &str) -> Option<Vec<T>> {
+    let call = Call { token: token.to_owned(), ..Call::new(Method::Get, path, Params::default()) };
+    serde_json::from_slice(&dispatch::serve(host, &call).await.0.body).ok()
+}
+
+/// Names the tokens that return to their cluster, or the management tokens that another cluster gets.
+async fn added_tokens<H: Host>(host: &H, store: &Store, origin: &Origin, token: &str) -> Option<String> {
     #[derive(Deserialize)]
     struct Row {
         #[serde(rename = "AccessorID")]
         accessor: Uuid,
+        #[serde(default, rename = "SecretID")]
+        secret: String,
     }
-    if !host.resolver().enabled() {
-        return Some(Vec::new());
-    }
-    let call = Call { token: token.to_owned(), ..Call::new(Method::Get, "/v1/acl/tokens", Params::default()) };
-    let present: Vec<Row> = serde_json::from_slice(&dispatch::serve(host, &call).await.0.body).ok()?;
-    let present: BTreeSet<_> = present.into_iter().map(|row| row.accessor).collect();
+    let Some(rows) = list::<_, Row>(host, "/v1/acl/tokens", token).await else {
+        return Some("the former tokens could not be listed, so deleted ones may have returned".to_owned());
+    };
+    let config = &host.facts().config;
+    let present: BTreeSet<_> = rows.iter().map(|row| row.accessor).collect();
     let saved =
         store.acl().tokens().filter(|token| token.accessor != Token::ANONYMOUS && !token.has_expired(host.unix_ms()));
-    let (common, returning): (Vec<_>, _) = saved.partition(|token| present.contains(&token.accessor));
+    let (common, mut added): (Vec<_>, _) = saved.partition(|token| present.contains(&token.accessor));
     // Older backups and clusters lack identities, so a common token is evidence too, unless it is the primary's.
-    let copies_tokens = wan::primary(&host.facts().config, store) != host.facts().config.datacenter;
-    let has_had_them = origin.is_known(host) || common.iter().any(|token| token.local || !copies_tokens);
-    Some(if has_had_them { returning.iter().map(|token| token.accessor).collect() } else { Vec::new() })
+    let copies_tokens = wan::primary(config, store) != config.datacenter;
+    let subject = if origin.is_known(host) || common.iter().any(|token| token.local || !copies_tokens) {
+        "tokens that were deleted since the snapshot have returned"
+    } else {
+        // Rebuilt servers have created their configured tokens under other accessors.
+        let secrets: BTreeSet<_> = rows.iter().map(|row| digest(&row.secret)).collect();
+        let manages = |token: &Token| {
+            store.acl().rights(&token.grants, &config.datacenter, false).allows(Access::Write, Resource::Acl, "")
+        };
+        added.retain(|token| !secrets.contains(&token.digest) && manages(token));
+        "the snapshot has added management tokens (after a theft, restore it with -without-credentials)"
+    };
+    (!added.is_empty()).then(|| format!("{subject}: {}", accessors(added.iter().map(|token| &token.accessor))))
+}
+
+async fn added_invitations<H: Host>(host: &H, store: &Store, token: &str) -> Option<String> {
+    let saved =
+        store.enrolments().invitations().filter(|saved| saved.status(host.unix_ms()) == InvitationStatus::Valid);
+    let mut added: BTreeSet<_> = saved.map(|invitation| invitation.id()).collect();
+    if added.is_empty() {
+        return None;
+    }
+    // If the present ones cannot be listed, all are named.
+    for present in list::<_, WireInvitation>(host, "/v1/acl/invitations", token).await.into_iter().flatten() {
+        if present.status == InvitationStatus::Valid.name() {
+            added.remove(&present.id);
+        }
+    }
+    (!added.is_empty()).then(|| format!("the snapshot has added valid invitations: {}", accessors(added.iter())))
 }
 
 /// Where a backup comes from.
