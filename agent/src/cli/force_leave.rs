@@ -1,5 +1,6 @@
 //! `force-leave`: declares that a failed member has left.
 
+use super::args::is_on;
 use super::client;
 use super::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgAction, ArgMatches, Command};
@@ -7,6 +8,7 @@ use client::{Client, ClientError};
 use lictor_base::nearest::nearest;
 use lictor_client::Request;
 use lictor_config::flags::switch;
+use serde_json::{Value, json};
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::options(command.args([
@@ -25,24 +27,39 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let query: Vec<(&str, String)> = flags.map(|name| (name, String::new())).collect();
     let client = environment.client(matches)?;
     let path = format!("/v1/agent/force-leave/{}", client::escape(node));
-    match client.send_ok(Request::put(&path).queries(query)) {
-        Ok(_) => Ok(Output::default()),
-        Err(error) => {
-            let refused = matches!(error, ClientError::Status { .. });
-            let hint =
-                if refused { nearest_member(&client, node, matches.get_one("wan") == Some(&true)) } else { None };
-            Err(CommandError::context("Error force leaving")(error).hint(hint))
+    let Err(error) = client.send_ok(Request::put(&path).queries(query)) else { return Ok(Output::default()) };
+    let wan = is_on(matches, "wan");
+    let mut hint = None;
+    if matches!(error, ClientError::Status { .. })
+        && let Some(members) = member_names(&client, wan)
+        && !members.iter().any(|name| name.eq_ignore_ascii_case(node))
+    {
+        if !wan && let Some(health) = agent_health(&client, node) {
+            return deregister(&client, node, &health);
         }
+        hint = nearest(node, members.iter().map(String::as_str)).map(str::to_owned);
     }
+    Err(CommandError::context("Error force leaving")(error).hint(hint))
 }
 
-/// The name of an existing member that may have been meant; `None` if the given one exists.
-fn nearest_member(client: &Client, node: &str, wan: bool) -> Option<String> {
-    let members: Vec<serde_json::Value> =
-        client.get("/v1/agent/members", wan.then(|| ("wan", "1".to_owned())).as_slice()).ok()?;
-    let names: Vec<&str> = members.iter().filter_map(|member| member["Name"].as_str()).collect();
-    if names.iter().any(|name| name.eq_ignore_ascii_case(node)) {
-        return None;
+/// The status of the node's agent in the catalog, if it has one.
+fn agent_health(client: &Client, node: &str) -> Option<Value> {
+    let checks: Vec<Value> = client.get(&format!("/v1/health/node/{}", client::escape(node)), &[]).ok()?;
+    checks.into_iter().find(|check| check["CheckID"] == "serfHealth").map(|check| check["Status"].clone())
+}
+
+/// Removes a failed node that only the catalog knows, such as a server from a backup.
+fn deregister(client: &Client, node: &str, health: &Value) -> Result<Output, CommandError> {
+    if health != "critical" {
+        return Err(CommandError::Refused(format!(
+            "{node} is no member, but has not failed in the catalog. If its agent is gone, repeat this in a minute"
+        )));
     }
-    nearest(node, names).map(str::to_owned)
+    let response = client.send_ok(Request::put("/v1/catalog/deregister").json(&json!({"Node": node})));
+    response.map(|_| Output::default()).map_err(CommandError::context("Error deregistering the node"))
+}
+
+fn member_names(client: &Client, wan: bool) -> Option<Vec<String>> {
+    let members: Vec<Value> = client.get("/v1/agent/members", wan.then(|| ("wan", "1".to_owned())).as_slice()).ok()?;
+    Some(members.iter().filter_map(|member| member["Name"].as_str()).map(str::to_owned).collect())
 }
