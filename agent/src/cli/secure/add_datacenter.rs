@@ -143,5 +143,5 @@ fn secondary_settings(config: &mut Value, folder: &Folder, primary: &str, access
         "auto_config": {"authorization": {"static": {"bound_audiences": [folder.audience()]}}},
     });
     merge(config, settings);
-    bootstrap_settings(config, &folder.cluster);
+    bootstrap_settings(config, folder.cluster.servers.len());
 }

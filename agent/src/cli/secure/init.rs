@@ -140,13 +140,13 @@ fn cluster_settings(cluster: &Cluster, management: &str, invitation_key: &str) -
         config["ui_config"] = json!({"enabled": true});
         config["telemetry"] = json!({"prometheus_retention_time": "60s", "disable_hostname": true});
     }
-    bootstrap_settings(&mut config, cluster);
+    bootstrap_settings(&mut config, cluster.servers.len());
     Ok(config)
 }
 
 /// Lets the first servers of a datacenter form a cluster.
-pub(super) fn bootstrap_settings(config: &mut Value, cluster: &Cluster) {
-    match cluster.servers.len() {
+pub(super) fn bootstrap_settings(config: &mut Value, servers: usize) {
+    match servers {
         1 => config["bootstrap"] = true.into(),
         count => config["bootstrap_expect"] = count.into(),
     }

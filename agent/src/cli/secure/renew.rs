@@ -1,7 +1,8 @@
 //! `secure renew`: new certificates for the servers, also of a new CA, or a new gossip key in their files.
 
 use super::files::{self, CONFIG, PRIVATE};
-use super::folder::{self, Folder};
+use super::folder::{self, Folder, MANAGEMENT_TOKEN};
+use super::init::{bootstrap_settings, merge};
 use super::{addresses, ca, operator, secret};
 use crate::cli::args::{flag_value, is_on, text, texts};
 use crate::cli::tls::{days, now, valid_days};
@@ -12,7 +13,7 @@ use clap::{ArgMatches, Command};
 use lictor_api::ca::agents;
 use lictor_config::flags::switch;
 use lictor_gossip::Key;
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 
 const INSTALL: &str = "==> Copy each directory to its server, and run there: lictor secure install -certificates DIRECTORY\n\
                        ==> Then reload each server: systemctl reload lictor, or send it SIGHUP\n";
@@ -29,6 +30,8 @@ pub(crate) fn arguments(command: Command) -> Command {
                 "Instead of the certificates, replace the gossip key in the files of all servers",
             )
             .conflicts_with_all(["server", "days"]),
+            switch("bootstrap", "With -gossip-key: also let the current servers form a new cluster, as for a rebuild")
+                .requires("gossip-key"),
             switch("new-ca", "Sign them with a new CA, and trust both the old and the new one").conflicts_with_all([
                 "server",
                 "datacenter",
@@ -59,7 +62,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
         None => Folder::all(matches)?,
     };
     if let Some(key) = matches.get_one::<String>("gossip-key") {
-        return set_gossip_key(&folders, key);
+        return set_gossip_key(&folders, key, is_on(matches, "bootstrap"));
     }
     let folder = &folders[0];
     let days = days.unwrap_or_else(|| folder.server_days());
@@ -96,7 +99,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
 }
 
 /// Also in the files of removed servers, which new ones may be modelled on.
-fn set_gossip_key(folders: &[Folder], key: &str) -> Result<Output, CommandError> {
+fn set_gossip_key(folders: &[Folder], key: &str, bootstraps: bool) -> Result<Output, CommandError> {
     if !STANDARD.decode(key).is_ok_and(|bytes| Key::from(bytes).checked().is_ok()) {
         return Err(CommandError::Usage(
             "-gossip-key must have 16, 24 or 32 bytes in base64: lictor keygen makes one".to_owned(),
@@ -104,10 +107,12 @@ fn set_gossip_key(folders: &[Folder], key: &str) -> Result<Output, CommandError>
     }
     let mut report = String::new();
     for folder in folders {
-        let dirs = folder.all_servers().into_keys().map(|number| folder.server_dir(number));
-        for dir in dirs.filter(|dir| dir.join(CONFIG).exists()) {
+        for number in folder.all_servers().into_keys().filter(|number| folder.server_dir(*number).join(CONFIG).exists())
+        {
+            let dir = folder.server_dir(number);
             let mut config: Map<String, Value> = files::read_json(&dir.join(CONFIG))?;
             config.insert("encrypt".to_owned(), key.into());
+            let config = if bootstraps { with_bootstrap(config, folder, number)? } else { config.into() };
             files::write(&dir, CONFIG, PRIVATE, &files::json(&config))?;
             report += &format!("==> Set the gossip key in {}\n", dir.join(CONFIG).display());
         }
@@ -118,4 +123,24 @@ fn set_gossip_key(folders: &[Folder], key: &str) -> Result<Output, CommandError>
     Ok(Output::text(
         report + "==> This is for servers that form a new cluster. For running agents, use lictor keyring\n",
     ))
+}
+
+/// Adds what only the first servers of a datacenter get, unless this server was removed.
+fn with_bootstrap(mut config: Map<String, Value>, folder: &Folder, number: usize) -> Result<Value, CommandError> {
+    let mut others = folder.servers();
+    if others.remove(&number).is_none() {
+        return Ok(config.into());
+    }
+    config.retain(|key, _| !key.starts_with("bootstrap"));
+    let mut config = Value::Object(config);
+    bootstrap_settings(&mut config, others.len() + 1);
+    // The operator's own entries stay, such as a cloud provider.
+    let known: Vec<_> = folder.all_servers().into_values().map(|server| json!(server)).collect();
+    let own = config["retry_join"].as_array().into_iter().flatten().filter(|entry| !known.contains(entry)).cloned();
+    config["retry_join"] = others.into_values().map(|server| json!(server)).chain(own).collect();
+    if config["primary_datacenter"].as_str().is_none_or(|primary| folder.is_of(primary)) {
+        let token = files::read(&folder.operator().join(MANAGEMENT_TOKEN))?;
+        merge(&mut config, json!({"acl": {"tokens": {"initial_management": token.trim()}}}));
+    }
+    Ok(config)
 }
