@@ -87,5 +87,6 @@ mod tls;
 mod troubles;
 mod txn;
 mod ui;
+mod upkeep;
 mod wan;
 mod watch;

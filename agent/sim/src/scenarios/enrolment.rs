@@ -5,13 +5,15 @@ use crate::scenarios::network::each_seed;
 use crate::world::new_node;
 use crate::{MS, SECOND, Setup, World};
 use lictor_api::acl::digest;
-use lictor_api::call::Method;
+use lictor_api::call::{AgentAction, Method};
 use lictor_api::http::wire::enrolment::NewInvitation;
 use lictor_api::rpc::AskedSettings;
 use lictor_catalog::enrolment::Invitee;
 use lictor_catalog::{Index, Store};
 use lictor_consensus::Algorithm;
+use lictor_dispatch::host::Host as _;
 use lictor_dispatch::port::{enrol, restore};
+use lictor_gossip::{Key, KeyringOperation};
 use serde_json::{Value, json};
 use std::time::Duration;
 use uuid::Uuid;
@@ -23,6 +25,10 @@ struct Group {
     invitation: NewInvitation,
     /// The number of tokens without any machine.
     other_tokens: usize,
+}
+
+fn key(number: u8) -> Key {
+    vec![number; 16].into()
 }
 
 fn store(world: &World) -> Option<&Store> {
@@ -50,6 +56,7 @@ impl Group {
         let mut world = World::new(Setup::new(algorithm, seed, 3, 0));
         for node in &mut world.nodes {
             node.reconnect_timeout = Duration::from_nanos(RECONNECT_TIMEOUT);
+            node.gossip_keys = vec![key(0)];
         }
         world.start_production();
         world.run(15 * SECOND);
@@ -62,6 +69,7 @@ impl Group {
         let mut node = new_node(&self.world.setup, machine, false, 0, &mut self.world.rng);
         node.name = Invitee::Group("web".to_owned()).name_of(&digest(&node.id.to_string())).to_string();
         node.services = lictor_config::of(r#"data_dir = "/" services = [{ name = "web" }, { name = "db" }]"#).services;
+        node.gossip_keys = vec![key(0)];
         self.world.nodes.push(node);
         self.restart(machine);
         machine
@@ -85,6 +93,21 @@ impl Group {
             lasting_tokens(world) == tokens && machines.iter().all(serves)
         });
         assert!(is_reached, "{} tokens instead of {tokens}", lasting_tokens(&self.world));
+    }
+
+    fn rotate_key_to(&mut self, number: u8) {
+        let leader = self.world.leader().unwrap();
+        for step in [
+            KeyringOperation::Install(key(number)),
+            KeyringOperation::Use(key(number)),
+            KeyringOperation::Remove(key(number - 1)),
+        ] {
+            self.world.spawn_own(leader, async |host| {
+                host.act(AgentAction::Keys(step), host.now() + Duration::from_secs(2)).await
+            });
+            self.world.run(2 * SECOND);
+        }
+        assert_eq!(self.world.nodes[leader].gossip_keys, [key(number)]);
     }
 
     fn acl_index(&self) -> Index {
@@ -197,5 +220,35 @@ fn nothing_remains_of_a_thousand_machines_and_their_expired_invitation() {
         group.world.run(RECONNECT_TIMEOUT - 5 * SECOND);
         assert_eq!(lasting_tokens(&group.world), group.other_tokens);
         assert_eq!(store(&group.world).unwrap().enrolments(), Store::default().enrolments());
+    });
+}
+
+#[test]
+fn agents_catch_up_on_missed_keys_unless_they_are_revoked() {
+    each_seed(2, |algorithm, seed| {
+        let mut group = Group::new(algorithm, seed, "");
+        let [present, absent, revoked] = [(); 3].map(|()| group.add());
+        group.expect(&[present, absent, revoked]);
+        let server = group.world.leader().unwrap();
+        // Together, they keep gossiping with the old key.
+        group.world.net.partition(&[&[server, absent, revoked], &[(server + 1) % 3, (server + 2) % 3, present]]);
+        group.world.run(25 * SECOND);
+        let machine = store(&group.world).unwrap().enrolments().machine(&group.world.nodes[revoked].name).unwrap();
+        let path = format!("/v1/acl/token/{}", machine.accessors().unwrap().agent());
+        request(&mut group.world, Method::Delete, &path, &Value::Null);
+        group.rotate_key_to(1);
+        group.rotate_key_to(2);
+
+        group.world.net.heal();
+        // The server with the old key may win this election.
+        group.restart_leader();
+        let has_key = |world: &World, node: usize| world.nodes[node].gossip_keys == [key(2)];
+        assert!(group.world.run_until(60 * SECOND, |world| {
+            assert!((0..=present).all(|node| node == server || has_key(world, node)), "a rotation was undone");
+            has_key(world, server) && has_key(world, absent)
+        }));
+        group.expect(&[present, absent]);
+        group.world.run(40 * SECOND);
+        assert_eq!(group.world.nodes[revoked].gossip_keys, [key(0)]);
     });
 }

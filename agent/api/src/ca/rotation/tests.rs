@@ -127,3 +127,15 @@ fn a_root_for_agents_must_allow_their_names() {
         assert_eq!(verify_trial_agent(&root, &root, root.not_before + 1).is_ok(), allows_agents);
     }
 }
+
+#[test]
+fn a_renewed_root_is_cross_signed_unless_the_old_one_has_expired() {
+    let root_of_age = |days: u64| {
+        authority::generate_root(Uuid::from_u128(7), Signing::default(), NOW - days * 86_400).expect("a root")
+    };
+    let [young, expiring, expired] = [3280, 3290, 3660].map(root_of_age);
+    assert!(!young.is_expiring_at(NOW * 1000) && expiring.is_expiring_at(NOW * 1000));
+    let Successor { root, cross_signed, .. } = renewal(&expiring, NOW * 1000).expect("a successor");
+    assert!(accepts(&expiring, &root, &[&cross_signed]) && !root.is_expiring_at(NOW * 1000));
+    assert_eq!(renewal(&expired, NOW * 1000).expect("a successor").cross_signed, Bytes::new());
+}
