@@ -15,8 +15,9 @@ const TARGETS: &str = "      - targets: ";
 pub(super) fn create(folder: &Folder) -> Result<(), CommandError> {
     let [ca, _] = folder.ca_files();
     let token = quoted(&folder.operator().join(MANAGEMENT_TOKEN));
+    let [addresses, targets] = server_lines(folder);
     let variables =
-        format!("{ADDRESS}\nexport CONSUL_CACERT={}\nexport CONSUL_HTTP_TOKEN=\"$(cat {token})\"\n", quoted(&ca));
+        format!("{addresses}\nexport CONSUL_CACERT={}\nexport CONSUL_HTTP_TOKEN=\"$(cat {token})\"\n", quoted(&ca));
     let ca = json!(ca.file_name().unwrap_or_default().to_string_lossy());
     let cluster = json!(folder.cluster.datacenter);
     let prometheus = format!(
@@ -30,42 +31,48 @@ scrape_configs:
     authorization: {{credentials_file: lictor-token}}
     tls_config: {{ca_file: {ca}}}
     static_configs:
-{TARGETS}
+{targets}
         labels: {{cluster: {cluster}}}
 "
     );
     files::write(&folder.operator(), VARIABLES, PRIVATE, &variables)?;
-    files::write(&folder.operator(), PROMETHEUS, files::PUBLIC, &prometheus)?;
-    list_servers(folder).map(drop)
+    files::write(&folder.operator(), PROMETHEUS, files::PUBLIC, &prometheus)
+}
+
+/// The lines that name the servers, for a shell and for Prometheus.
+fn server_lines(folder: &Folder) -> [String; 2] {
+    let targets: Vec<_> = folder.servers().values().map(|server| server.with_port(HTTPS_PORT)).collect();
+    let urls: Vec<_> = targets.iter().map(|target| format!("https://{target}")).collect();
+    let first = urls.first().map_or("", String::as_str);
+    [format!("{ADDRESS}'{first}'\n{SERVERS}'{}'", urls.join(",")), format!("{TARGETS}{}", json!(targets))]
 }
 
 /// Updates the lines that name the first datacenter's servers. Returns a report.
 pub(super) fn list_servers(folder: &Folder) -> Result<String, CommandError> {
-    if !folder.is_first() {
+    if !folder.is_first() || folder.servers().is_empty() {
         return Ok(String::new());
     }
-    let targets: Vec<_> = folder.servers().values().map(|server| server.with_port(HTTPS_PORT)).collect();
-    let urls: Vec<_> = targets.iter().map(|target| format!("https://{target}")).collect();
-    let Some(first) = urls.first() else { return Ok(String::new()) };
-    let variables = replace_line(folder, VARIABLES, ADDRESS, &format!("'{first}'\n{SERVERS}'{}'", urls.join(",")))?;
-    Ok(variables + &replace_line(folder, PROMETHEUS, TARGETS, &json!(targets).to_string())?)
+    let [addresses, targets] = server_lines(folder);
+    let variables = replace_lines(folder, VARIABLES, &[ADDRESS, SERVERS], &addresses)?;
+    Ok(variables + &replace_lines(folder, PROMETHEUS, &[TARGETS], &targets)?)
 }
 
-/// Replaces what follows `start`, if that is empty or names a server. Any other line is the operator's own.
-fn replace_line(folder: &Folder, file: &str, start: &str, value: &str) -> Result<String, CommandError> {
+/// Replaces the lines with these beginnings, if the first one names a server. Otherwise they are the operator's own.
+fn replace_lines(folder: &Folder, file: &str, starts: &[&str], text: &str) -> Result<String, CommandError> {
     let path = folder.operator().join(file);
     if !path.exists() {
         return Ok(String::new());
     }
     let servers = folder.all_servers().into_values().chain(folder.cluster.servers.clone());
     let targets: Vec<_> = servers.map(|server| server.with_port(HTTPS_PORT)).collect();
-    let is_generated = |value: &str| value.is_empty() || targets.iter().any(|target| value.contains(target));
+    let is_generated = |value: &str| targets.iter().any(|target| value.contains(target));
     let old = files::read(&path)?;
-    let mut lines: Vec<_> = old.lines().filter(|line| !line.starts_with(SERVERS)).map(str::to_owned).collect();
-    let Some(line) = lines.iter_mut().find(|line| line.strip_prefix(start).is_some_and(is_generated)) else {
+    let mut lines: Vec<_> =
+        old.lines().filter(|line| !starts[1..].iter().any(|start| line.starts_with(start))).collect();
+    let Some(line) = lines.iter_mut().find(|line| line.strip_prefix(starts[0]).is_some_and(is_generated)) else {
         return Ok(String::new());
     };
-    *line = format!("{start}{value}");
+    *line = text;
     let new = lines.join("\n") + "\n";
     files::write(&folder.operator(), file, PRIVATE, &new)?;
     Ok(if new == old { String::new() } else { format!("==> Updated the servers in {}\n", path.display()) })
