@@ -16,7 +16,7 @@ use lictor_dispatch::port::enrol::AGENT_TOKEN;
 use lictor_gossip::MemberStatus;
 use lictor_runtime::os::clock;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a machine may take from its enrolment to its join.
 const JOIN_TIME_MS: u64 = 60_000;
@@ -40,7 +40,7 @@ pub(crate) fn arguments(command: Command) -> Command {
     let node = Arg::new("node").value_name("NODE").help("Name of the client agent");
     let command = command.args([
         node,
-        switch("gone", "Instead of one node: all machines outside groups that neither the catalog nor gossip knows, or that were reinstalled"),
+        switch("gone", "Instead of one node: all machines outside groups that neither the catalog nor gossip knows"),
         switch("dry-run", "With -gone: only list them"),
         text("invitation", "ID", "Instead of one node: let no further machine use this invitation"),
         switch("machines", "With -invitation: also delete the tokens and nodes of its machines"),
@@ -199,8 +199,8 @@ fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Outpu
     // A group's machines are forgotten by the servers, and may return.
     let inventory = Inventory::read(client)?.ok_or_else(|| CommandError::Refused(EARLIER_AGENT.to_owned()))?;
     let in_groups = inventory.machines.iter().filter(|machine| inventory.of_group(&machine.node).next().is_some());
-    let mut present: BTreeMap<_, _> = in_groups.map(|machine| (format!("{:?}", machine.node), 0)).collect();
-    for (path, field) in [("/v1/agent/members", "Name"), ("/v1/catalog/nodes", "Node")] {
+    let mut present: BTreeSet<_> = in_groups.map(|machine| format!("{:?}", machine.node)).collect();
+    for (path, field) in [("/v1/catalog/nodes", "Node"), ("/v1/agent/members", "Name")] {
         let response = client.send_ok(Request::get(path).query("consistent", ""))?;
         if response.is_filtered() {
             return Err(CommandError::Refused(
@@ -208,9 +208,8 @@ fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Outpu
             ));
         }
         let rows: Vec<Value> = response.json()?;
-        let entry =
-            |row: &Value| Some((format!("{:?}", row[field].as_str()?).to_lowercase(), index(row, "ModifyIndex")));
-        present.extend(rows.iter().filter_map(entry));
+        present
+            .extend(rows.iter().filter_map(|row| row[field].as_str()).map(|name| format!("{name:?}").to_lowercase()));
     }
     let gone = gone(&tokens, &present, datacenter, clock::unix_ms());
     let mut report = String::new();
@@ -221,15 +220,31 @@ fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Outpu
         report +=
             &format!("{node}: tokens {}\n", tokens.iter().map(|token| accessor(token)).collect::<Vec<_>>().join(" "));
     }
+    report += &repeated_enrolments(&tokens, &present);
     let done = if dry_run { "Would revoke" } else { "Revoked" };
     Ok(Output::text(format!("{report}==> {done} the tokens of {} machine(s)\n", gone.len())))
 }
 
-/// The tokens of the invited machines that are gone or replaced, by their quoted names. `present` has the index at
-/// which each node has last changed.
+/// Names the present nodes with several agent tokens. Nothing shows which of those is in use.
+fn repeated_enrolments(tokens: &[Value], present: &BTreeSet<String>) -> String {
+    let local = tokens.iter().filter(|token| token["Local"] == true);
+    let mut counts = BTreeMap::<_, usize>::new();
+    for node in local.filter_map(|token| token["Description"].as_str()?.strip_prefix(AGENT_TOKEN)) {
+        *counts.entry(node.trim_start().to_lowercase()).or_default() += 1;
+    }
+    let mut report = String::new();
+    for (node, count) in counts.iter().filter(|(node, count)| **count > 1 && present.contains(*node)) {
+        report += &format!(
+            "==> {node} has {count} valid agent tokens, as after a reinstallation: revoke that node, and invite it again\n"
+        );
+    }
+    report
+}
+
+/// The tokens of the invited machines that are not `present`, by their quoted names.
 fn gone<'a>(
     tokens: &'a [Value],
-    present: &BTreeMap<String, u64>,
+    present: &BTreeSet<String>,
     datacenter: &str,
     now_ms: u64,
 ) -> BTreeMap<String, Vec<&'a Value>> {
@@ -246,24 +261,11 @@ fn gone<'a>(
             .as_str()
             .and_then(read_rfc3339)
             .is_some_and(|created_ms| created_ms + JOIN_TIME_MS < now_ms);
-        if is_settled && let Some(node) = node {
+        if let Some(node) = node.filter(|node| is_settled && !present.contains(node)) {
             gone.entry(node).or_default().push(token);
         }
     }
-    gone.retain(|node, tokens| {
-        if let Some(changed) = present.get(node) {
-            // An enrolment has replaced the earlier ones only if its machine has taken the node since.
-            let enrolments = tokens.iter().filter(|token| token["NodeIdentities"].is_array());
-            let current = enrolments.map(|token| index(token, "CreateIndex")).filter(|created| created < changed).max();
-            tokens.retain(|token| Some(index(token, "CreateIndex")) < current);
-        }
-        !tokens.is_empty()
-    });
     gone
-}
-
-fn index(row: &Value, field: &str) -> u64 {
-    row[field].as_u64().unwrap_or_default()
 }
 
 /// Removes the node from the members and the catalog, and reports the result.
@@ -315,20 +317,15 @@ mod tests {
             token(DNS_TOKEN, r#""far""#, false, 0),
             token(AGENT_TOKEN, r#""b", keep"#, true, 0),
         ];
-        let gone = gone(&tokens, &[(r#""here""#.to_owned(), 1)].into(), "dc1", 310_000);
+        let gone = gone(&tokens, &[r#""here""#.to_owned()].into(), "dc1", 310_000);
         assert_eq!(gone, [(r#""a""#.to_owned(), vec![&tokens[0], &tokens[1]])].into());
     }
 
     #[test]
-    fn earlier_tokens_are_gone_once_a_reinstalled_machine_has_taken_the_node() {
-        let tokens = [10, 20].map(|index| {
-            json!({
-                "Description": format!("{AGENT_TOKEN} \"a\""), "Local": true, "NodeIdentities": [], "CreateIndex": index,
-                "CreateTime": "1970-01-01T00:00:00Z",
-            })
-        });
-        let gone = |changed| gone(&tokens, &[(r#""a""#.to_owned(), changed)].into(), "dc1", 310_000);
-        assert_eq!(gone(15).len(), 0);
-        assert_eq!(Vec::from_iter(gone(25).into_values()), [[&tokens[0]]]);
+    fn a_reinstalled_machine_is_named() {
+        let tokens =
+            ["a", "A", "b"].map(|node| json!({"Description": format!("{AGENT_TOKEN} {node:?}"), "Local": true}));
+        let report = repeated_enrolments(&tokens, &["a", "b"].map(|node| format!("{node:?}")).into());
+        assert!(report.starts_with(r#"==> "a" has 2 valid"#) && report.lines().count() == 1, "{report}");
     }
 }
