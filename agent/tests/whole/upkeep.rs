@@ -81,6 +81,22 @@ async fn two_servers_with_an_old_key_join_at_once() {
 }
 
 #[tokio::test]
+async fn a_key_that_is_changed_in_the_files_does_not_return() {
+    let mut secure = Secure::new(3).await;
+    let key = lictor(None, &["keygen"]).1;
+    succeed(&secure.folder, &["renew", "-gossip-key", key.trim()]);
+    for server in &mut secure.servers[..2] {
+        server.kill();
+        server.start();
+        // Long enough for its first requests for the keys.
+        tokio::time::sleep(std::time::Duration::from_secs(4)).await;
+    }
+    let keyring = secure.servers[2].dir.join("serf/local.keyring");
+    let has_new_key = async || fs::read_to_string(&keyring).ok()?.contains(key.trim()).then_some(());
+    until("the majority's key at the last server", has_new_key).await;
+}
+
+#[tokio::test]
 async fn strangers_get_no_keys_even_without_verify_incoming() {
     let secure = Secure::new(1).await;
     let token = agent_token(&secure.client(4, "web1").await);

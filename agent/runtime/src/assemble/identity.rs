@@ -17,6 +17,8 @@ pub(super) struct NodeIdentity {
     pub(super) data_dir: Option<DataDir>,
     /// The primary key first.
     pub(super) gossip_keys: Vec<Key>,
+    /// The key that the operator has replaced in `encrypt` for this start.
+    pub(super) replaced_key: Option<Key>,
     /// The agent's own tokens that were set over the API, if they are persisted.
     pub(super) tokens: Option<TokenFile>,
 }
@@ -29,11 +31,12 @@ impl NodeIdentity {
             None => datadir::random_uuid().map_err(StartError::Random)?,
         };
         let generation = data_dir.as_ref().map_or_else(clock::unix_ms, |dir| dir.starts);
+        let replaced_key = keyring::replaced_key(config);
         let gossip_keys = keyring::load(config)?;
         let tokens = match &data_dir {
             Some(dir) if config.acl.enabled && config.acl.persist => Some(TokenFile::load(dir.path())?),
             _ => None,
         };
-        Ok(Self { node_id, generation, data_dir, gossip_keys, tokens })
+        Ok(Self { node_id, generation, data_dir, gossip_keys, replaced_key, tokens })
     }
 }

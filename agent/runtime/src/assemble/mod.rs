@@ -124,7 +124,7 @@ pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) 
 
     // Spawning the tasks restores the client cache, which the first DNS query needs.
     let mut tasks = JoinSet::new();
-    tasks::spawn(&mut tasks, config, options.mesh_bootstrap(), &dispatcher, &tls, &peers, &exit_sender);
+    tasks::spawn(&mut tasks, config, &dispatcher, &tls, &peers, identity.replaced_key.as_ref(), &exit_sender);
 
     listeners::serve(&mut tasks, sockets, &reloadable, &gossip_responses).map_err(StartError::Socket)?;
     grpc.serve(&mut tasks, &dispatcher, &tls, &reloadable.dns);

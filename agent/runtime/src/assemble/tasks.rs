@@ -8,7 +8,6 @@ use crate::storage::peers::Peers;
 use crate::tls::Tls;
 use lictor_api::ca::intermediate;
 use lictor_config::Resolved;
-use lictor_config::entries::MeshBootstrap;
 use lictor_core::effect::ExitReason;
 use lictor_dispatch::admission;
 use lictor_dispatch::cache::refresh;
@@ -18,6 +17,7 @@ use lictor_dispatch::servers::connections;
 use lictor_dispatch::sync::registration;
 use lictor_dispatch::tasks::{Task, contacts, join, mesh, starvation};
 use lictor_dispatch::wan::{probes, replication, secondaries};
+use lictor_gossip::Key;
 use std::sync::Arc;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::JoinSet;
@@ -26,10 +26,10 @@ use tokio::task::JoinSet;
 pub(super) fn spawn(
     tasks: &mut JoinSet<()>,
     config: &Resolved,
-    mesh: &MeshBootstrap,
     dispatcher: &Arc<Dispatcher>,
     tls: &Arc<Tls>,
     peers: &Peers,
+    replaced_key: Option<&Key>,
     exit_sender: &UnboundedSender<ExitReason>,
 ) {
     tasks.spawn(metrics::run(Arc::clone(&dispatcher.handle)));
@@ -37,6 +37,7 @@ pub(super) fn spawn(
     tasks.spawn(backups::run(Arc::clone(dispatcher)));
     tasks.spawn(service_manager::ready_without_join());
     dispatcher.state.servers().history().clone_from(&peers.history);
+    let mesh = dispatcher.state.options().mesh_bootstrap().clone();
     for task in Task::all(config) {
         let host = Arc::clone(dispatcher);
         let tls = Arc::clone(tls);
@@ -66,7 +67,7 @@ pub(super) fn spawn(
             Task::Trust => tasks.spawn(enrol::trust(host, tls)),
             Task::AgentCertificate => tasks.spawn(enrol::renew(host, tls)),
             Task::ServerAddresses => tasks.spawn(enrol::follow_servers(host)),
-            Task::Refresh => tasks.spawn(enrol::refresh::run(host)),
+            Task::Refresh => tasks.spawn(enrol::refresh::run(host, replaced_key.cloned())),
             Task::Acl => tasks.spawn(acl::keep(host)),
             Task::Ca => {
                 let parameters =

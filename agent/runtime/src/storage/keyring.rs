@@ -49,6 +49,12 @@ pub(crate) fn discard_outdated(config: &Resolved, primary: &str) {
     }
 }
 
+/// The value of `encrypt` at the last start, if it has changed since. Call it before [`load`], which reports errors.
+pub(crate) fn replaced_key(config: &Resolved) -> Option<Key> {
+    let former = read_file(&config.data_dir.as_ref()?.join(CONFIGURED)).ok()?.pop()?;
+    (former != *config.encrypt.as_ref()?).then_some(former)
+}
+
 /// The keys that an agent starts with.
 pub(crate) fn load(config: &Resolved) -> Result<Vec<Key>, KeyringFileError> {
     let configured: Vec<Key> = config.encrypt.iter().cloned().collect();

@@ -7,13 +7,17 @@ use crate::net::mdns::MdnsDiscovery;
 use lictor_api::rpc::Failed;
 use lictor_api::rpc::refresh::{RefreshRequest, RefreshResponse};
 use lictor_dispatch::tasks::refresh::{self, RefreshClient};
+use lictor_gossip::Key;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-pub(crate) async fn run(dispatcher: Arc<Dispatcher>) {
+pub(crate) async fn run(dispatcher: Arc<Dispatcher>, replaced_key: Option<Key>) {
     let is_invited = ConfiguredInvitation::new(&dispatcher.client, &dispatcher.handle.facts.config).exists();
-    refresh::run(&*dispatcher, &Refresher { dispatcher: &dispatcher, mdns: MdnsDiscovery::default(), is_invited })
-        .await;
+    refresh::run(
+        &*dispatcher,
+        &Refresher { dispatcher: &dispatcher, mdns: MdnsDiscovery::default(), is_invited, replaced_key },
+    )
+    .await;
 }
 
 struct Refresher<'a> {
@@ -21,6 +25,7 @@ struct Refresher<'a> {
     mdns: MdnsDiscovery,
     /// Other agents have their `ca_file` from the operator, who may want it to differ from the servers'.
     is_invited: bool,
+    replaced_key: Option<Key>,
 }
 
 impl RefreshClient for Refresher<'_> {
@@ -30,7 +35,12 @@ impl RefreshClient for Refresher<'_> {
     }
 
     async fn refresh(&self, server: SocketAddr, request: &RefreshRequest) -> Result<RefreshResponse, Failed> {
-        self.dispatcher.client.refresh(server, request).await
+        let mut response = self.dispatcher.client.refresh(server, request).await?;
+        // The operator is changing the key by restarting one agent after another.
+        if response.keys.first() == self.replaced_key.as_ref() {
+            response.keys.clear();
+        }
+        Ok(response)
     }
 
     fn trust(&self, authorities: Vec<Vec<u8>>) {
