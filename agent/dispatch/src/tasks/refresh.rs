@@ -13,8 +13,8 @@ use lictor_config::Resolved;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-/// How often a client agent asks for the CAs, at the least.
-const INTERVAL: Duration = Duration::from_secs(3600);
+/// The longest time between two requests of a client agent for the CAs. If one fails, it still has them within an hour.
+const INTERVAL: Duration = Duration::from_secs(1800);
 /// Less than the minute that the leader gives agents after a restore.
 const DELAY_MAX: Duration = Duration::from_secs(30);
 /// The first delay lets an agent with the right key join.
@@ -43,17 +43,23 @@ pub(super) const fn applies_to(config: &Resolved) -> bool {
 
 pub async fn run<H: ClusterMember>(host: &H, client: &impl RefreshClient) {
     let mut backoff = BACKOFF;
+    let mut due = host.now();
     loop {
-        let delay = backoff.stretched_delay(host.local().members.len(), &mut host.rng()).min(DELAY_MAX);
+        let spread = servers::timing(host).refresh_spread();
+        let delay = backoff.delay(&mut host.rng()) + host.rng().span(spread);
         sleep(host, forward::retry_delay(host, delay)).await;
-        // The task that joins gossip reports the same servers' failures.
-        if let Err(problem) = attempt(host, client).await {
-            tracing::debug!(target: LOG, "the gossip keys and the servers' CAs are not refreshed: {problem}");
-        }
-        if !gossip::is_isolated(host) {
+        if gossip::is_isolated(host) || host.now() >= due {
+            let result = attempt(host, client).await;
+            if result.is_ok() || !gossip::is_isolated(host) {
+                due = host.now() + (INTERVAL - host.rng().span(INTERVAL / 4));
+            }
+            // The task that joins gossip reports the same servers' failures.
+            if let Err(problem) = result {
+                tracing::debug!(target: LOG, "the gossip keys and the servers' CAs are not refreshed: {problem}");
+            }
+        } else {
             backoff = BACKOFF;
-            let interval = INTERVAL - host.rng().span(INTERVAL / 2);
-            with_timeout(host, interval, join::until(host, DELAY_MAX, || gossip::is_isolated(host))).await;
+            with_timeout(host, due.since(host.now()), join::until(host, DELAY_MAX, || gossip::is_isolated(host))).await;
         }
     }
 }

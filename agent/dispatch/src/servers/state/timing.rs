@@ -94,6 +94,11 @@ impl Timing {
         times(self.members, Duration::from_millis(100)).max(Duration::from_secs(1))
     }
 
+    /// Before a request for the gossip keys, which needs a handshake. After an outage, all agents send one.
+    pub(crate) fn refresh_spread(self) -> Duration {
+        self.beyond(SMALL_CLUSTER, Duration::from_millis(20))
+    }
+
     /// Between two examinations of the servers while they have a problem.
     pub(crate) fn examination_interval(self) -> Duration {
         times(self.members, Duration::from_millis(4)).max(BEAT)
