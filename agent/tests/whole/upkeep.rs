@@ -216,6 +216,7 @@ async fn backup_with(secure: &Secure, dir: &Path, key: &str) {
 }
 
 #[tokio::test]
+#[ignore = "needs namespaces: install ip, allow `unshare --map-root-user`, and pass --ignored"]
 async fn automatic_backups_leave_room_and_survive_a_rebuild() {
     if !is_in_namespaces(&["--mount"], "true") {
         return;

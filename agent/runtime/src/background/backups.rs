@@ -47,6 +47,8 @@ struct NewestBackup {
     current_ms: Option<u64>,
     /// `None` if an earlier process has saved it.
     index: Option<Index>,
+    /// The last restore before it.
+    restore: Option<u64>,
 }
 
 pub(crate) async fn run(dispatcher: Arc<Dispatcher>) {
@@ -80,24 +82,40 @@ fn save_if_due(host: &Dispatcher, interval: Duration, newest: &mut Option<Newest
     }
     let dir = data_dir.join(DIRECTORY).join(cluster.to_string());
     let directory = Directory::new(&dir);
+    let restore = view.store.last_restore();
     let newest = match newest {
         Some(newest) if newest.dir == dir => newest,
         // The files continue the schedule, so that restarts displace none of them.
-        _ => newest.insert(NewestBackup { dir: dir.clone(), current_ms: directory.times()?.last(), index: None }),
+        _ => newest.insert(NewestBackup {
+            dir: dir.clone(),
+            current_ms: directory.times()?.last(),
+            index: None,
+            restore,
+        }),
     };
     let now_ms = clock::unix_ms();
     // The date may have been set back.
-    if newest.current_ms.is_some_and(|current_ms| Duration::from_millis(now_ms.abs_diff(current_ms)) < interval) {
+    let is_recent = |current_ms| Duration::from_millis(now_ms.abs_diff(current_ms)) < interval;
+    // After a rebuild, the newest backup must not remain that of the empty cluster.
+    if newest.current_ms.is_some_and(is_recent) && newest.restore == restore {
         return Ok(());
     }
-    if newest.index != Some(view.applied) || directory.times()?.next().is_none() {
+    let is_saved = newest.index == Some(view.applied) && directory.times()?.next().is_some();
+    if is_saved && view.is_outdated(host.now()) {
+        return Ok(());
+    }
+    let retained = host.state.options().backups_retained();
+    if !is_saved {
         directory.remove_partial(u64::MAX)?;
+        // A lower `backups.retain` makes room.
+        directory.retain(retained)?;
         let source = archive::Source { datacenter: Some(config.datacenter.clone()), cluster: Some(cluster) };
         write_file(&dir, &directory.next_path(now_ms)?, |file| archive::write(&view, source, file))
             .map_err(|source| BackupError::Write { dir: dir.clone(), source })?;
         newest.index = Some(view.applied);
+        newest.restore = restore;
     }
-    directory.retain(host.state.options().backups_retained())?;
+    directory.retain(retained)?;
     newest.current_ms = Some(now_ms);
     Ok(())
 }
