@@ -58,6 +58,12 @@ impl ServerCas {
         })
     }
 
+    /// Lets `ca_file` apply again from the agent's next start.
+    pub fn remove(data_dir: &Path) -> io::Result<()> {
+        let path = data_dir.join(FILE);
+        if path.exists() { std::fs::remove_file(path) } else { Ok(()) }
+    }
+
     /// The CAs that verify servers for an agent with these in its configuration.
     pub fn in_place_of(&self, configured: &[CertificateDer<'static>]) -> Vec<CertificateDer<'static>> {
         let applies = !self.trusted.is_empty() && self.configured == to_pem(configured);
@@ -72,6 +78,10 @@ impl Tls {
         let tls = Self::new(&config.tls)?;
         if let (Some(dir), Some(_)) = (&config.data_dir, &config.auto_config.introduction) {
             tls.change(|material| material.server_cas = ServerCas::load(dir))?;
+            let material = tls.material();
+            if material.server_authorities() != material.rpc.authorities {
+                tracing::info!("the CAs in {} verify the servers, in place of ca_file", dir.join(FILE).display());
+            }
         }
         Ok(tls)
     }

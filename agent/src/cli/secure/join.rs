@@ -12,6 +12,7 @@ use lictor_api::acl::invitation::InvitationKind;
 use lictor_config::flags::switch;
 use lictor_runtime::os::INVITATION_VARIABLE;
 use lictor_runtime::tls::ServerCas;
+use rustls::pki_types::CertificateDer;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
@@ -52,6 +53,9 @@ fn update(invitation: &Invitation, dir: &Path, may_differ: bool) -> Result<Outpu
             path.display()
         )));
     }
+    if may_differ {
+        ServerCas::remove(&data_dir(&old)).map_err(files::cannot("remove the servers' CAs from", &data_dir(&old)))?;
+    }
     let mut new = old.clone();
     let report = match difference(invitation, &old, dir) {
         None => {
@@ -59,6 +63,11 @@ fn update(invitation: &Invitation, dir: &Path, may_differ: bool) -> Result<Outpu
             merge(&mut new, json!({"auto_config": {"intro_token": token, "server_addresses": cluster.servers}}));
             if new == old {
                 return Ok(Output::line("==> Nothing has changed: the agent has this invitation already."));
+            }
+            // An image must stop trusting a replaced CA, although its data directory is empty.
+            let configured = configured_cas(dir);
+            if certificates(&cluster.authority).iter().any(|authority| !configured.contains(authority)) {
+                files::write(dir, CA, PUBLIC, &cluster.authority)?;
             }
             "==> Replaced the invitation. After a restart, the agent uses it if it has no valid token."
         }
@@ -86,8 +95,7 @@ fn difference(invitation: &Invitation, config: &Value, dir: &Path) -> Option<&'s
                 == InvitationKind::of(&invitation.token)
         }
     };
-    let data_dir = config["data_dir"].as_str().map_or_else(os::fs::data_dir, PathBuf::from);
-    if !trusts(dir, &data_dir, invitation) {
+    if !trusts(dir, &data_dir(config), invitation) {
         Some("CA")
     } else if config["datacenter"] != invitation.cluster.datacenter {
         Some("datacenter")
@@ -96,9 +104,17 @@ fn difference(invitation: &Invitation, config: &Value, dir: &Path) -> Option<&'s
     }
 }
 
+fn data_dir(config: &Value) -> PathBuf {
+    config["data_dir"].as_str().map_or_else(os::fs::data_dir, PathBuf::from)
+}
+
+fn configured_cas(dir: &Path) -> Vec<CertificateDer<'static>> {
+    certificates(&files::read(&dir.join(CA)).unwrap_or_default())
+}
+
 /// While a CA is being replaced, either side may list two.
 fn trusts(dir: &Path, data_dir: &Path, invitation: &Invitation) -> bool {
-    let mut trusted = certificates(&files::read(&dir.join(CA)).unwrap_or_default());
+    let mut trusted = configured_cas(dir);
     trusted.extend(ServerCas::load(data_dir).in_place_of(&trusted));
     certificates(&invitation.cluster.authority).iter().any(|certificate| trusted.contains(certificate))
 }
