@@ -10,6 +10,7 @@ use crate::backup::download;
 use crate::cli::args::{is_on, text};
 use clap::{Arg, ArgMatches, Command};
 use lictor_base::cause::cause;
+use lictor_client::Request;
 use lictor_client::rows::AgentSelf;
 use lictor_config::flags::switch;
 use lictor_core::archive;
@@ -26,6 +27,8 @@ Restored snapshot without its credentials
 ==> Only the tokens in the servers' configuration work. Invite all machines, and create the other tokens again
 ==> Replace the secrets that are stored in keys and config entries
 ";
+const TOKEN_LOST: &str = "Warning: the servers refuse your token now. Use that of acl.tokens.initial_management. If the leader has \
+                          none, set it on all servers, and restart them one at a time\n";
 
 fn file_argument() -> Arg {
     Arg::new("file").value_name("FILE").help("The snapshot")
@@ -160,7 +163,10 @@ pub(crate) fn restore(matches: &ArgMatches, environment: &Environment) -> Result
     let backup = read(file, &path)?;
     let archive = without_credentials(&backup).map_err(failed("filtering", &path))?;
     let size = archive.len() as u64;
-    let restored = upload(&client, Box::new(Cursor::new(archive)), size)?;
+    let mut restored = upload(&client, Box::new(Cursor::new(archive)), size)?;
+    if client.send_ok(Request::get("/v1/acl/token/self")).is_err_and(|error| error.is_denied()) {
+        restored.stderr += TOKEN_LOST;
+    }
     let report = backup.report.unwrap_or_default();
     Ok(Output { stderr: restored.stderr, ..Output::text(format!("{RESTORED_WITHOUT_CREDENTIALS}{report}")) })
 }
