@@ -5,7 +5,7 @@ use super::verb::{CommandError, Environment, Output};
 use super::{Verb, client, data, format, table};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use lictor_base::json::Members;
-use lictor_client::Request;
+use lictor_client::{Request, Response};
 use lictor_config::flags::switch;
 use serde::Deserialize;
 use serde_json::Value;
@@ -102,11 +102,16 @@ fn write(matches: &ArgMatches, environment: &Environment) -> Result<Output, Comm
         .send_ok(Request::put("/v1/config").queries(cas_query(matches)).body(json))
         .and_then(|response| Ok((response.json()?, response)));
     if let (true, response) = response.map_err(CommandError::context(format!("Error writing config entry {id}")))? {
-        let stderr = response.header("x-lictor-warning").map(|text| format!("Warning: {text}\n")).unwrap_or_default();
+        let stderr = warning(&response);
         Ok(Output { stderr, ..Output::line(format_args!("Config entry written: {id}")) })
     } else {
         Err(CommandError::Refused(format!("Config entry not updated: {id}")))
     }
+}
+
+/// The line for standard error, if the agent has warned about a written entry.
+pub(super) fn warning(response: &Response) -> String {
+    response.header("x-lictor-warning").map(|text| format!("Warning: {text}\n")).unwrap_or_default()
 }
 
 fn read_arguments(command: Command) -> Command {

@@ -347,6 +347,12 @@ const VERBS: &[Verb] = &[
         "Registers services with the agent",
         &[
             Verb::Leaf(
+                "configure",
+                "Sets a service's minimum of instances, probes and reporters",
+                services::configure::arguments,
+                services::configure::run,
+            ),
+            Verb::Leaf(
                 "deregister",
                 "Deregisters services from the agent, or from any node",
                 services::deregister::arguments,

@@ -79,6 +79,7 @@ mod road;
 mod secure;
 mod secure_ops;
 mod secure_wan;
+mod service_settings;
 mod sidecar;
 mod snapshot;
 mod sockets_and_files;

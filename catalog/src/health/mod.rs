@@ -14,6 +14,7 @@ pub use compat::{REFUSALS, is_refusal};
 pub use contact::Contact;
 pub use database::{PRIMARY_SUFFIX, is_mysql_url};
 pub(crate) use settings::Settings;
+pub use settings::{MINIMUM, PROBE, REPORTERS};
 pub use target::{Subject, Target, TargetBasis, Test};
 
 use crate::command::{HEALTH_LEVEL, LIVENESS_LEVEL};

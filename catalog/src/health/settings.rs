@@ -4,9 +4,12 @@ use crate::mesh::{ConfigEntry, Invalid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-const MINIMUM: &str = "lictor-min-available";
-const PROBE: &str = "lictor-probe";
-const REPORTERS: &str = "lictor-reporters";
+/// The key of the minimum of instances.
+pub const MINIMUM: &str = "lictor-min-available";
+/// The key of the switch for tests of reachability.
+pub const PROBE: &str = "lictor-probe";
+/// The key of the services whose reports may remove an instance.
+pub const REPORTERS: &str = "lictor-reporters";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Settings {

@@ -1,5 +1,6 @@
-//! `services`: registers definitions with the agent, and removes them.
+//! `services`: registers definitions with the agent, removes them, and changes the settings of a service.
 
+pub(crate) mod configure;
 pub(crate) mod deregister;
 mod external;
 pub(crate) mod register;
