@@ -93,6 +93,7 @@ impl Scene {
             let since = trouble.since_ms.map_or(0, |since| (ZERO + self.time_ms - since) / 1000);
             let what = match trouble.cause {
                 Cause::BelowMinimum { .. } => unreachable!("no minimum is set"),
+                Cause::NoInstances { service, .. } => format!("{service} is gone"),
                 Cause::SeveralPrimaries { service, instances, of } => {
                     format!("{service} has {} primaries of {of}", instances.len())
                 }

@@ -31,7 +31,7 @@ groups:
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: 'Services without a healthy instance: {{ $value }}. `lictor health` lists them, and `lictor troubles` the causes.'
+          summary: 'Services without a healthy instance: {{ $value }}. `lictor troubles` lists them with the causes.'
       - alert: LictorCertificateExpiring
         expr: consul_lictor_tls_expiring > 0
         for: 5m

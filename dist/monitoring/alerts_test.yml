@@ -117,7 +117,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, cluster: b }
             exp_annotations:
-              summary: 'Services without a healthy instance: 1. `lictor health` lists them, and `lictor troubles` the causes.'
+              summary: 'Services without a healthy instance: 1. `lictor troubles` lists them with the causes.'
       - alertname: LictorMemberFailed
         eval_time: 17m
         exp_alerts:

@@ -423,14 +423,22 @@ fn scope_to_subnet(edns: &mut Edns) {
     }
 }
 
+/// If `key` is that of a service, tells the source whether the client finds instances in these rows.
+pub(crate) fn report_lookup<S: Source>(source: &S, client: IpAddr, key: &Key, rows: &S::Held) {
+    let (Scope::Service(name) | Scope::Connect(name)) = &key.scope else { return };
+    if key.visible(source, rows).instances(name).next().is_some() {
+        source.looked_up(client, name);
+    } else if key.datacenter.is_none() && matches!(key.scope, Scope::Service(_)) {
+        source.missed(client, name);
+    }
+}
+
 impl Question {
-    /// Records whether the rows are stale. If the queried service has instances, reports the lookup to the source.
+    /// Records whether the rows are stale, and reports the lookup to the source.
     fn record_lookup<S: Source>(&mut self, source: &S, key: &Key, store: &S::Held) {
         self.stale = self.stale || source.is_stale(store);
-        if let (Some(address), Scope::Service(name) | Scope::Connect(name)) = (self.client.address, &key.scope)
-            && key.visible(source, store).instances(name).next().is_some()
-        {
-            source.looked_up(address, name);
+        if let Some(address) = self.client.address {
+            report_lookup(source, address, key, store);
         }
     }
 

@@ -92,6 +92,10 @@ impl Source for CacheSource {
         u32::try_from(self.host.unix_ms() / 1000).unwrap_or(u32::MAX)
     }
 
+    fn missed(&self, client: IpAddr, service: &str) {
+        self.host.dependencies.miss(&self.host.local(), client, service, self.host.now());
+    }
+
     fn looked_up(&self, client: IpAddr, service: &str) {
         self.host.dependencies.ask(&self.host.local(), client, service, self.host.now());
     }

@@ -33,6 +33,7 @@ pub(super) async fn read(client: &Client) -> Result<Vec<WireTrouble>, ClientErro
 
 fn row(trouble: &WireTrouble) -> Vec<String> {
     let (name, extent) = match trouble.kind.as_str() {
+        WireTrouble::SERVICE if trouble.of == 0 => (trouble.service.clone(), String::new()),
         WireTrouble::SERVICE => (trouble.service.clone(), format!("{} of {}", trouble.instances.len(), trouble.of)),
         WireTrouble::CLUSTER => (trouble.kind.clone(), String::new()),
         _ => (trouble.node.clone(), trouble.touches.join(", ")),

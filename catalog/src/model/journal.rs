@@ -173,18 +173,25 @@ pub enum Attribution<'a> {
     Service(&'a str),
     /// The node's only other service.
     Probable(&'a str),
+    /// A caller that keeps finding no instance, as its own encoded attribution.
+    Miss(&'a str),
+    /// No caller: the leader keeps the evidence that a lost service existed.
+    Evidence,
 }
 
 impl<'a> Attribution<'a> {
     const SERVICE: &'static str = "\0=";
     const PROBABLE: &'static str = "\0?";
+    const MISS: &'static str = "\0!";
+    const EVIDENCE: &'static str = "\0-";
 
     pub fn decode(by: &'a str) -> Self {
         match (by.strip_prefix(Self::SERVICE), by.strip_prefix(Self::PROBABLE)) {
             (Some(name), _) => Self::Service(name),
             (_, Some(name)) => Self::Probable(name),
             _ if by.is_empty() => Self::Node,
-            _ => Self::Instance(by),
+            _ if by == Self::EVIDENCE => Self::Evidence,
+            _ => by.strip_prefix(Self::MISS).map_or(Self::Instance(by), Self::Miss),
         }
     }
 
@@ -194,6 +201,8 @@ impl<'a> Attribution<'a> {
             Self::Instance(id) => id.into(),
             Self::Service(name) => [Self::SERVICE, name].concat().as_str().into(),
             Self::Probable(name) => [Self::PROBABLE, name].concat().as_str().into(),
+            Self::Miss(by) => [Self::MISS, by].concat().as_str().into(),
+            Self::Evidence => Self::EVIDENCE.into(),
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Current problems, one for each cause: a full disk that affects four services is one trouble.
 
-use super::dependencies::{ServiceConsumer, consumers};
+use super::dependencies::{ServiceConsumer, attribute, consumers};
 use super::standing::{self, since_ms};
 use super::{may_read, may_read_instance};
 use crate::acl::{Access, Authorizer, Resource};
@@ -10,6 +10,7 @@ use crate::model::{
     Status, folded,
 };
 use crate::store::{NodeRange, Store};
+use std::cell::LazyCell;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -82,6 +83,15 @@ pub enum Cause {
         /// How many instances the service has.
         of: usize,
     },
+    /// A service has lost its last instance, although it has a minimum or callers still look it up.
+    NoInstances {
+        /// The service, in lower case.
+        service: ServiceName,
+        /// Whether it has a minimum.
+        has_minimum: bool,
+        /// Whether callers still look it up, even if the reader may see none of them.
+        has_callers: bool,
+    },
 }
 
 impl Cause {
@@ -92,6 +102,7 @@ impl Cause {
             Self::Server(node, _) | Self::Agent(node, _) => node,
             Self::Maintenance { service, .. }
             | Self::BelowMinimum { service, .. }
+            | Self::NoInstances { service, .. }
             | Self::SeveralPrimaries { service, .. } => service,
         }
     }
@@ -100,7 +111,7 @@ impl Cause {
     const fn is_outage(&self) -> bool {
         match self {
             Self::Service { failing, of, .. } => failing.len() == *of,
-            Self::Maintenance { .. } => true,
+            Self::Maintenance { .. } | Self::NoInstances { .. } => true,
             Self::BelowMinimum { passing, .. } => *passing == 0,
             Self::Node(_) | Self::Server(..) | Self::Agent(..) | Self::SeveralPrimaries { .. } => false,
         }
@@ -158,6 +169,7 @@ pub(super) fn all(store: &Store, permissions: &dyn Authorizer) -> (Index, Vec<Tr
         }
     }
     troubles.append(&mut of_services);
+    troubles.extend(of_losses(store, permissions));
     troubles.extend(of_servers(store, &failed_nodes, permissions));
     troubles.extend(of_agents(store, &failed_nodes, permissions));
     troubles.sort_by(|a, b| {
@@ -280,6 +292,23 @@ fn of_minimums<'a>(store: &'a Store, permissions: &'a dyn Authorizer) -> impl It
             asked_by: BTreeSet::new(),
         })
     })
+}
+
+fn of_losses(store: &Store, permissions: &dyn Authorizer) -> Vec<Trouble> {
+    let removal_times = LazyCell::new(|| store.removal_times());
+    let readable = store.losses().into_iter().filter(|(name, _)| permissions.service_read(name));
+    let troubles = readable.map(|(name, loss)| Trouble {
+        cause: Cause::NoInstances {
+            service: ServiceName::from(&*name),
+            has_minimum: loss.has_minimum,
+            has_callers: !loss.lookups.is_empty(),
+        },
+        status: Status::Critical,
+        since_ms: removal_times.get(&name).copied(),
+        touches: BTreeSet::new(),
+        asked_by: attribute(store, loss.lookups.iter(), &Uncounted(permissions)).remove(&name).unwrap_or_default(),
+    });
+    troubles.collect()
 }
 
 fn of_primaries(store: &Store, permissions: &dyn Authorizer) -> Vec<Trouble> {

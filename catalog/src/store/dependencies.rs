@@ -132,6 +132,7 @@ impl Store {
                 [name, &row[2]].iter().all(|name| self.services.of_name(name).next().is_some())
             }
             Attribution::Node | Attribution::Instance(_) => self.is_live_dependency(row),
+            Attribution::Miss(_) | Attribution::Evidence => false,
         };
         let drops_live =
             |rows: &&[&[Arc<str>; 3]]| self.feature_level < EVICTION_LEVEL || rows.iter().all(|row| is_live(row));

@@ -68,8 +68,8 @@ impl Store {
         self.retention.pools.values().map(|pool| pool.retained().len()).sum()
     }
 
-    /// The number of services whose instances are all critical, also through their nodes. One that is wholly in maintenance
-    /// is not counted, since that is intended.
+    /// The number of services whose instances are all critical, also through their nodes, or are gone although they are
+    /// needed. One that is wholly in maintenance is not counted, since that is intended.
     #[doc(hidden)]
     pub fn unavailable_count(&self) -> usize {
         let is_critical = |instance: &Arc<Service>| self.status_of(instance) == Status::Critical;
@@ -80,7 +80,7 @@ impl Store {
         };
         let nodes = BTreeSet::from_iter(self.checks.failing().map(|check| check.node.folded()));
         let affected = BTreeSet::from_iter(nodes.iter().flat_map(|node| self.services.names_of(node)));
-        affected.iter().filter(is_unavailable).count()
+        affected.iter().filter(is_unavailable).count() + self.losses().len()
     }
 
     /// The command that is due at this log time.

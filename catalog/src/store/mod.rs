@@ -24,6 +24,7 @@ mod journal;
 mod key;
 mod kv;
 mod locks;
+mod losses;
 mod mesh;
 mod nodes;
 mod part;

@@ -4,6 +4,7 @@
 //! that *n* cached replies put each of *n* instances first once.
 
 use crate::message::{self, Client, Dependencies, Outcome, Read};
+use crate::rows::Key;
 use crate::settings::Settings;
 use crate::source::Source;
 use lictor_catalog::store::Scope;
@@ -70,13 +71,13 @@ impl ReplyCache {
             self.replies.get_mut(key).filter(|cached| version(source, cached.scope.as_ref()) == Some(cached.version));
         let next_choice = match cached {
             Some(cached) if cached.encoded.len() == cached.variants => {
-                if let (Some(address), Some(Scope::Service(name) | Scope::Connect(name))) =
-                    (client.address, &cached.scope)
+                if let (Some(address), Some(scope)) = (client.address, &cached.scope)
                     && cached.clients.len() < CLIENTS_MAX
                     && !cached.clients.contains(&address)
+                    && let Ok(Some(rows)) = source.load(scope)
                 {
                     cached.clients.push(address);
-                    source.looked_up(address, name);
+                    message::report_lookup(source, address, &Key { datacenter: None, scope: scope.clone() }, &rows);
                 }
                 out.clear();
                 out.extend_from_slice(id);

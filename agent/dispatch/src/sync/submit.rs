@@ -12,7 +12,8 @@ use lictor_api::call::Consistency;
 use lictor_api::rpc::transport::RpcError;
 use lictor_api::rpc::{Submission, Submitted};
 use lictor_base::time::Instant;
-use lictor_catalog::{Command, Outcome};
+use lictor_catalog::acl::{Access, Resource};
+use lictor_catalog::{Authorizer as _, Command, Outcome};
 use lictor_core::effect::PushResult;
 use lictor_core::unserved::Unserved;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -130,15 +131,33 @@ async fn execute_here<H: Host>(
         Submitter::Token(secret) => identify_locally(host, &host.view(), secret),
     };
     match caller {
-        Ok(caller) => execute(host, command.clone(), &caller, Grant::Token, None, deadline)
-            .await
-            .map_or_else(|answer| not_applied(&answer), Attempt::Done),
+        Ok(caller) => match worth_writing(host, command.clone(), &caller.may) {
+            Some(command) => execute(host, command, &caller, Grant::Token, None, deadline)
+                .await
+                .map_or_else(|answer| not_applied(&answer), Attempt::Done),
+            None => Attempt::Done(Filtered::outcome(Outcome::Done, &caller.may)),
+        },
         // A leader without a lease may have a successor that knows the token.
         Err(error) => match consistent_view(host, host.view(), Consistency::Default, deadline).await {
             Ok(_) => Attempt::Done(Filtered::outcome(acl::token_error_outcome(error), &Permissions::nothing())),
             Err(reason) => Attempt::Unserved(reason),
         },
     }
+}
+
+/// The command without its unfounded misses; `None` if it had nothing else. One that will be denied stays as it is, so
+/// that the outcome does not reveal which names have existed.
+fn worth_writing<H: Host>(host: &H, mut command: Command, permissions: &Permissions) -> Option<Command> {
+    if let Command::Depend { node, on } = &mut command
+        && !on.is_empty()
+        && permissions.allows(Access::Write, Resource::Node, node)
+    {
+        host.view().store.discard_unfounded_misses(on);
+        if on.is_empty() {
+            return None;
+        }
+    }
+    Some(command)
 }
 
 async fn forward_on<H: Host>(host: &H, submission: &Submission, link: Link<'_, H>) -> Result<Outcome, RpcError> {

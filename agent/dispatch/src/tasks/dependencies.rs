@@ -2,6 +2,7 @@
 //! A look-up is attributed when it happens, so that it never passes to a service that is registered later.
 
 use super::LOG;
+use super::misses::Misses;
 use crate::authorize::identify_locally;
 use crate::forward::retry_delay;
 use crate::host::{Host, sleep};
@@ -12,7 +13,7 @@ use lictor_base::backoff::Backoff;
 use lictor_base::sync::lock;
 use lictor_base::time::{Instant, median};
 use lictor_catalog::acl::{Access, Resource};
-use lictor_catalog::command::JOURNAL_LEVEL;
+use lictor_catalog::command::{ENROLMENT_LEVEL, JOURNAL_LEVEL};
 use lictor_catalog::model::{Attribution, Dependency, ServiceKind, ServiceName, folded};
 use lictor_catalog::{Authorizer as _, Command, Outcome};
 use lictor_core::effect::PushResult;
@@ -41,10 +42,17 @@ const REPORT_MAX: usize = 512;
 const EVICTION_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum length of a name, in bytes. DNS has no longer ones.
 const NAME_MAX: usize = 255;
+/// Servers that offer this feature level discard the misses of names that never existed.
+const MISSES_LEVEL: u32 = ENROLMENT_LEVEL;
+/// How often the leader looks after the services that have lost their last instance.
+const LOSSES_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The services that clients on this node have looked up.
 #[derive(Debug, Default)]
-pub struct Dependencies(Mutex<BTreeMap<Dependency, Usage>>);
+pub struct Dependencies {
+    usage: Mutex<BTreeMap<Dependency, Usage>>,
+    misses: Mutex<Misses>,
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Usage {
@@ -61,20 +69,45 @@ impl Usage {
 
 impl Dependencies {
     fn usage(&self) -> MutexGuard<'_, BTreeMap<Dependency, Usage>> {
-        lock(&self.0)
+        lock(&self.usage)
     }
 
     /// Records a client's look-up of a service. Clients that are not on this node are ignored.
     pub fn ask(&self, local: &LocalView, client: IpAddr, service: &str, now: Instant) {
         if let Some(by) = attribute(local, client, service) {
-            self.record(by, service, now);
+            self.record(by, service, true, now);
+        }
+    }
+
+    /// As [`Self::ask`], for a look-up that has found no instance.
+    #[doc(hidden)]
+    pub fn miss(&self, local: &LocalView, client: IpAddr, service: &str, now: Instant) {
+        if let Some(by) = attribute(local, client, service) {
+            self.record(by, service, false, now);
+        }
+    }
+
+    /// Returns a guard for the duration of a request. A blocking query for a service without instances can wait for
+    /// minutes, and its caller counts as asking meanwhile.
+    #[doc(hidden)]
+    pub fn begin_read(&self, call: &Call, claimed: Option<&str>) -> impl Send + use<> {
+        match ["/v1/health/service/", "/v1/catalog/service/"].iter().find_map(|path| call.path.strip_prefix(path)) {
+            Some(service) if call.params.has("index") && claimed != Some("") => lock(&self.misses).hold(service),
+            _ => Vec::new(),
         }
     }
 
     /// Records a successful read of a service over HTTP. `claimed` is the service that a sidecar reads it for,
     /// or empty for a diagnosis.
     #[doc(hidden)]
-    pub fn record_read<H: Host>(&self, host: &H, call: &Call, claimed: Option<&str>, service: &str) {
+    pub fn record_read<H: Host>(
+        &self,
+        host: &H,
+        call: &Call,
+        claimed: Option<&str>,
+        service: &str,
+        has_instances: bool,
+    ) {
         let is_remote = |name: &str| !name.is_empty() && !name.eq_ignore_ascii_case(&host.facts().config.datacenter);
         let is_blocking = call.params.has("index");
         let may_identify = claimed.is_some() || !call.secret().is_empty();
@@ -92,18 +125,23 @@ impl Dependencies {
             None => caller.may.rights()?.own_service(),
         });
         match identified.filter(|name| name.len() <= NAME_MAX) {
-            Some(name) => self.record(Attribution::Service(name), service, host.now()),
+            Some(name) => self.record(Attribution::Service(name), service, has_instances, host.now()),
             // A single read may come from an operator.
-            None if is_blocking && call.source.is_some() => self.record(by_address, service, host.now()),
+            None if is_blocking && call.source.is_some() => self.record(by_address, service, has_instances, host.now()),
             None => {}
         }
     }
 
-    fn record(&self, by: Attribution<'_>, service: &str, now: Instant) {
+    fn record(&self, by: Attribution<'_>, service: &str, has_instances: bool, now: Instant) {
         if service.is_empty() || service.len() > NAME_MAX {
             return;
         }
         let dependency = Dependency { by: by.encode(), service: ServiceName::from(&*folded(service)) };
+        if !has_instances {
+            let was_resolved = self.usage().contains_key(&dependency);
+            return lock(&self.misses).record(dependency, was_resolved, now);
+        }
+        lock(&self.misses).remove(&dependency);
         let mut usage = self.usage();
         let full = usage.len() >= TRACKED_MAX;
         match usage.get_mut(&dependency) {
@@ -192,26 +230,51 @@ fn cached_caller<H: Host>(host: &H, given: &str) -> Option<Arc<Caller>> {
     resolver.told(&secret, host.now(), host.unix_ms()).map(|(caller, _)| caller)
 }
 
-/// Reports new dependencies to the catalog. Never returns.
+/// The leader's work for the services that have lost their last instance.
+async fn maintain_losses<H: Host>(host: &H, dependencies: &Dependencies) {
+    // The journal will forget that they existed, but their troubles must last.
+    for service in host.view().store.lost_with_minimum() {
+        dependencies.record(Attribution::Evidence, &service, true, host.now());
+    }
+    // Misses expire by the log's time, which only a write advances.
+    if host.view().store.has_misses() {
+        report(host, Vec::new(), Submitter::Leader).await;
+    }
+}
+
+async fn report<H: Host>(host: &H, on: Vec<Dependency>, submitter: Submitter<'_>) -> PushResult {
+    let command = Command::Depend { node: host.facts().node_name.as_str().into(), on };
+    sync::submit(host, command, submitter, || {}).await
+}
+
+/// Reports new dependencies and misses to the catalog. Never returns.
 pub async fn run<H: Host>(host: &H, dependencies: &Dependencies) {
     let facts = host.facts();
     let mut backoff = RETRY;
+    let mut maintained = host.now();
     loop {
         sleep(host, host.now().until_tick(INTERVAL)).await;
         if dependencies.evict(&host.local(), host.now()) {
             sleep(host, EVICTION_INTERVAL).await;
         }
-        let unreported = dependencies.unreported();
+        if host.view().leading && host.now().since(maintained) >= LOSSES_INTERVAL {
+            maintained = host.now();
+            maintain_losses(host, dependencies).await;
+        }
         let offered = || offered_level(&host.local().members, &facts.config.datacenter);
+        let token = || host.resolver().credential(&Credential::Agent);
+        let misses = lock(&dependencies.misses).take_due(host.now());
+        if !misses.is_empty() && offered() >= Some(MISSES_LEVEL) {
+            report(host, misses, Submitter::Token(&token())).await;
+        }
+        let unreported = dependencies.unreported();
         // Older servers could not read it.
         if unreported.is_empty() || offered().is_none_or(|level| level < JOURNAL_LEVEL) {
             continue;
         }
-        let command = Command::Depend { node: facts.node_name.as_str().into(), on: unreported.clone() };
-        let token = host.resolver().credential(&Credential::Agent);
         // Before the write, so that a `resend` during it is not lost.
         dependencies.mark_reported(&unreported, host.now());
-        match sync::submit(host, command, Submitter::Token(&token), || {}).await {
+        match report(host, unreported, Submitter::Token(&token())).await {
             PushResult::Applied(Outcome::Done) => backoff = RETRY,
             // The node is not in the catalog yet, or there is no leader.
             refused => {

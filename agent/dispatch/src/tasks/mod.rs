@@ -16,6 +16,7 @@ pub mod join;
 mod leader;
 mod machines;
 pub mod mesh;
+mod misses;
 pub mod reenrol;
 pub mod refresh;
 pub mod starvation;

@@ -147,6 +147,13 @@ impl Source for DnsSource {
         self.dispatcher.depends(client, service);
     }
 
+    fn missed(&self, client: IpAddr, service: &str) {
+        let Dispatcher { handle, dependencies, .. } = &*self.dispatcher;
+        if handle.facts.config.ui.dependencies {
+            dependencies.miss(&handle.local.load(), client, service, clock::now());
+        }
+    }
+
     fn answered(&self, messages: usize, since: u64) {
         if messages > 0 {
             self.dispatcher.handle.meter.took_each(Metric::DomainQuery, messages, clock::now().since(Instant(since)));

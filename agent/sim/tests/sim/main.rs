@@ -13,6 +13,7 @@ mod invariants;
 mod large;
 mod leave;
 mod locks;
+mod losses;
 mod mesh;
 mod one_server;
 mod partial;

@@ -7,6 +7,7 @@ use super::Encoded;
 use crate::call::subscription::PARTIAL;
 use lictor_catalog::{Instance, Status};
 use lictor_local::checks::alias;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
@@ -95,13 +96,32 @@ pub(super) fn encode(instances: &[Instance], tags: &str, datacenter: &str) -> En
     }
     let mut rows = Vec::new();
     for (number, (hasher, members)) in buckets {
-        let tag = format!("{number:02x}{:010x}", hasher.finish() >> 24);
+        let tag = format!("{number:02x}{}", digest(&hasher));
         if known.get(&number) != Some(&tag.as_bytes()) {
             rows.push(json!({"Bucket": tag}).to_string());
             rows.extend(members.into_iter().map(|instance| row(instance, datacenter).to_string()));
         }
     }
     Encoded { headers: &[(PARTIAL, "true")], ..Encoded::json(format!("[{}]", rows.join(",")).into_bytes()) }
+}
+
+fn digest(hasher: &DefaultHasher) -> String {
+    format!("{:010x}", hasher.finish() >> 24)
+}
+
+/// Whether a client that has sent these tags knows any instance after this response.
+#[doc(hidden)]
+pub fn has_instances(tags: &str, response: &[u8]) -> bool {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase")]
+    struct Head<'a> {
+        bucket: &'a str,
+    }
+    // Any other row is an instance.
+    let Ok(emptied) = serde_json::from_slice::<Vec<Head<'_>>>(response) else { return true };
+    let empty = digest(&DefaultHasher::new());
+    let mut filled = tags.as_bytes().chunks_exact(TAG_SIZE).filter(|tag| !tag.ends_with(empty.as_bytes()));
+    filled.any(|tag| !emptied.iter().any(|head| head.bucket.as_bytes().starts_with(&tag[..2])))
 }
 
 /// Applies the buckets of a later, partial response to a complete one. `None` unless both have buckets.

@@ -6,10 +6,13 @@ use lictor_catalog::model::{Check, Condition, Node, ServerState, Service, Status
 use lictor_catalog::query::{Cause, ServiceConsumer, Trouble};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Maximum length of an output, in bytes.
 const OUTPUT_MAX: usize = 2048;
+/// Maximum number of callers that an output names.
+const CALLERS_MAX: usize = 3;
 
 /// A problem, with its cause and what it affects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
@@ -77,6 +80,9 @@ impl WireTrouble {
     /// The condition of a database with more than one passing primary. Its instances are those.
     #[doc(hidden)]
     pub const SEVERAL_PRIMARIES: &str = "several-primaries";
+    /// The condition of a service that has lost its last instance, and is still needed.
+    #[doc(hidden)]
+    pub const NO_INSTANCES: &str = "no-instances";
     /// The condition of a list that has nothing from the catalog.
     pub const NO_CATALOG: &str = "no-catalog";
     /// The output of a condition whose detail the reader may not see.
@@ -137,7 +143,7 @@ impl WireTrouble {
         Self { kind: kind.to_owned(), check: check.name.clone(), output, ..Self::default() }
     }
 
-    fn of_cause(cause: &Cause) -> Self {
+    fn of_cause(cause: &Cause, consumers: &BTreeSet<ServiceConsumer>) -> Self {
         match cause {
             Cause::Node(check) => Self { node: check.node.to_string(), ..Self::of_check(Self::NODE, check) },
             Cause::Service { check, failing, of } => Self {
@@ -162,6 +168,15 @@ impl WireTrouble {
                 of: *of,
                 condition: Self::BELOW_MINIMUM.to_owned(),
                 remedy: "Repair the failing instances, and deregister those that are gone. One is not retained if it is in maintenance, has never passed and replaces no other, refuses connections, is unreachable, or has failed for 10 minutes without monitors.".to_owned(),
+                ..Self::default()
+            },
+            Cause::NoInstances { service, has_minimum, has_callers } => Self {
+                kind: Self::SERVICE.to_owned(),
+                service: service.to_string(),
+                check: "No instance left".to_owned(),
+                output: describe_loss(*has_minimum, has_callers.then_some(consumers)),
+                condition: Self::NO_INSTANCES.to_owned(),
+                remedy: "Start an instance. If the service is retired, stop its callers, and remove any minimum with `lictor services configure -min-available=0 NAME`.".to_owned(),
                 ..Self::default()
             },
             Cause::SeveralPrimaries { service, instances: primaries, of } => {
@@ -203,7 +218,7 @@ impl From<&Trouble> for WireTrouble {
             status: status.as_str().to_owned(),
             since: since_ms.map(rfc3339).unwrap_or_default(),
             touches: touches.iter().map(ToString::to_string).collect(),
-            ..Self::of_cause(cause)
+            ..Self::of_cause(cause, asked_by)
         };
         for consumer in asked_by {
             match consumer {
@@ -227,6 +242,25 @@ fn instances(rows: &[(Arc<Node>, Arc<Service>)]) -> Vec<FailingInstance> {
         port: service.port,
     };
     rows.iter().map(instance).collect()
+}
+
+/// `callers`: those that the reader may see, if there are any at all.
+fn describe_loss(has_minimum: bool, callers: Option<&BTreeSet<ServiceConsumer>>) -> String {
+    let name = |caller: &ServiceConsumer| match caller {
+        ServiceConsumer::Service(name) => name.to_string(),
+        ServiceConsumer::ProbableService(name) => format!("{name} (probably)"),
+        ServiceConsumer::Node(name) => format!("node {name}"),
+    };
+    let lookups = callers.map(|callers| {
+        let names = Vec::from_iter(callers.iter().take(CALLERS_MAX).map(name)).join(", ");
+        match callers.len() {
+            0 => "is still looked up".to_owned(),
+            1..=CALLERS_MAX => format!("is still looked up by {names}"),
+            count => format!("is still looked up by {names} and {} more", count - CALLERS_MAX),
+        }
+    });
+    let reasons = Vec::from_iter(has_minimum.then(|| "has a minimum".to_owned()).into_iter().chain(lookups));
+    format!("its last instance is gone, but it {}", reasons.join(", and "))
 }
 
 fn describe(state: ServerState) -> String {

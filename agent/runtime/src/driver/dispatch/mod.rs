@@ -24,6 +24,7 @@ use lictor_api::call::{AgentAction, Call, Method, Read, Reply, Subject};
 use lictor_api::http::answer;
 use lictor_api::http::properties::Property;
 use lictor_api::http::route::{Route, ServedBy};
+use lictor_api::http::wire::buckets;
 use lictor_api::hub::{Recent, Unheard};
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
@@ -196,6 +197,7 @@ impl Dispatcher {
         let start = clock::now();
         // Without it, the reads of all sidecars can share a response.
         let claimed = call.params.remove("caller");
+        let _read = self.dependencies.begin_read(&call, claimed.as_deref());
         let (reply, route) = dispatch::serve(self, &call).await;
         if let Some(route) = route {
             self.served(route, &call, &reply, clock::now().since(start));
@@ -205,14 +207,13 @@ impl Dispatcher {
     }
 
     fn record_dependency(&self, route: &Route, call: &Call, reply: &Reply, claimed: Option<&str>) {
-        let has_instances = reply.status == 200 && reply.body.len() > b"[]\n".len();
-        if has_instances
+        if reply.status == 200
             && self.handle.facts.config.ui.dependencies
             && route.has(Property::Dependency)
             && let Some(service) = route.pattern.id_in(&call.path)
             && let Ok(service) = percent_decode_str(service).decode_utf8()
         {
-            self.dependencies.record_read(self, call, claimed, &service);
+            self.dependencies.record_read(self, call, claimed, &service, has_instances(call, reply));
         }
     }
 
@@ -308,5 +309,18 @@ impl Dispatcher {
             self.handle.meter.count(Metric::ClientRpcFailed, 1);
         }
         result
+    }
+}
+
+/// Whether the response to a read of a service leaves its client with any instance.
+fn has_instances(call: &Call, reply: &Reply) -> bool {
+    const EMPTY_MAX: usize = b"[]\n".len();
+    if reply.header("content-encoding").is_some() {
+        // A gzip stream ends with the length of its content.
+        return reply.body.last_chunk().is_some_and(|length| u32::from_le_bytes(*length) as usize > EMPTY_MAX);
+    }
+    match call.params.get(buckets::PARAMETER) {
+        Some(tags) => buckets::has_instances(tags, &reply.body),
+        None => reply.body.len() > EMPTY_MAX,
     }
 }

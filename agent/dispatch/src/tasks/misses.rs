@@ -1,0 +1,66 @@
+//! The look-ups from this node that keep finding no instance. They are reported like dependencies, and make a service
+//! that has lost its last instance a trouble. The leader discards those of other names.
+
+use lictor_base::time::Instant;
+use lictor_catalog::model::{Attribution, Dependency, folded};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// For how long a caller must keep asking. One that only notices the end of a job does not need it.
+const DELAY: Duration = Duration::from_secs(10);
+/// Interval at which a miss is reported again while the caller asks.
+const REPEAT: Duration = Duration::from_secs(30);
+/// A caller that has not asked for this long is forgotten.
+const IDLE_MAX: Duration = Duration::from_secs(600);
+/// Maximum number of misses in one report, and of those remembered for names that this agent has never resolved.
+const MISSES_MAX: usize = 256;
+
+#[derive(Debug, Default)]
+pub(super) struct Misses(BTreeMap<Dependency, Miss>);
+
+#[derive(Debug)]
+struct Miss {
+    last_asked: Instant,
+    /// A look-up from then on is reported.
+    due: Instant,
+    /// Each blocking query for the service holds a clone.
+    waiters: Arc<()>,
+}
+
+impl Misses {
+    /// `was_resolved` exempts it from the limit, so that mistyped names cannot crowd it out.
+    pub(super) fn record(&mut self, dependency: Dependency, was_resolved: bool, now: Instant) {
+        if let Some(miss) = self.0.get_mut(&dependency) {
+            miss.last_asked = now;
+        } else if was_resolved || self.0.len() < MISSES_MAX {
+            self.0.insert(dependency, Miss { last_asked: now, due: now + DELAY, waiters: Arc::default() });
+        }
+    }
+
+    pub(super) fn remove(&mut self, dependency: &Dependency) {
+        self.0.remove(dependency);
+    }
+
+    /// Until the result is dropped, those who have missed this service count as asking.
+    pub(super) fn hold(&self, service: &str) -> Vec<Arc<()>> {
+        let service = folded(service);
+        let of_service = self.0.iter().filter(|(dependency, _)| *dependency.service == *service);
+        of_service.map(|(_, miss)| Arc::clone(&miss.waiters)).collect()
+    }
+
+    /// The rows of the next report. If it is lost, the following one replaces it.
+    pub(super) fn take_due(&mut self, now: Instant) -> Vec<Dependency> {
+        for miss in self.0.values_mut().filter(|miss| Arc::strong_count(&miss.waiters) > 1) {
+            miss.last_asked = now;
+        }
+        self.0.retain(|_, miss| now.since(miss.last_asked) < IDLE_MAX);
+        let mut report = Vec::new();
+        for (dependency, miss) in self.0.iter_mut().filter(|(_, miss)| miss.last_asked >= miss.due).take(MISSES_MAX) {
+            miss.due = now + REPEAT;
+            let by = Attribution::Miss(&dependency.by).encode();
+            report.push(Dependency { by, service: dependency.service.clone() });
+        }
+        report
+    }
+}
