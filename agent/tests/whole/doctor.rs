@@ -1,6 +1,6 @@
 //! `lictor doctor` and `lictor troubles` name everyday mistakes on a production cluster, and nothing on a healthy one.
 
-use crate::cluster::{Agent, Cluster, lictor, until, write};
+use crate::cluster::{Agent, Cluster, is_in_namespaces, lictor, until, write};
 use crate::production::Secure;
 use crate::relay::relay;
 use base64::Engine as _;
@@ -9,7 +9,7 @@ use lictor_harness::disk::small_disk_wrapper;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::time::Duration;
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
 
 const OTHER_KEY: &str = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=";
 
@@ -374,4 +374,67 @@ async fn a_service_that_is_down_by_the_check_of_its_node_is_a_problem() {
     assert_eq!(named(&server[0], &[], "service-down").await, "disk on db1: full");
     register("db2", "warning").await;
     assert_eq!(finding(&doctor(Some(&server[0]), &[]).1, "service-down"), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_address_that_dns_cannot_serve_is_named_and_no_token_is_blamed() {
+    let cluster = Cluster::new();
+    let server = [cluster.agent(1, "first", &["-server", "-bootstrap-expect=1"])];
+    cluster.leader(&server).await;
+    let examine = async |id: &str, address: &str| {
+        let service = json!({"ID": id, "Service": "web", "Address": address, "Port": 80});
+        let body = json!({"Node": "other", "Address": "127.0.0.9", "Service": service});
+        assert_eq!(cluster.put(&server[0], "/v1/catalog/register", body.to_string()).await.unwrap().0, 200);
+        let report = doctor(Some(&server[0]), &["web"]).1;
+        assert!(!report.to_string().contains("token"), "{report}");
+        finding(&report, "invalid-address").cloned().unwrap_or_default()
+    };
+    for address in ["web.example.", "::1", ""] {
+        assert_eq!(examine("a", address).await, Value::Null);
+    }
+    for address in ["10.0.0.5:8080", "web.example:80", "[::1]:80", "http://web", "10.0.0.5/24", "10.0.0.256"] {
+        let found = examine("a", address).await;
+        assert!(found["Status"] == "critical" && found["Cause"].as_str().unwrap().contains(address), "{found}");
+    }
+    assert_eq!(examine("b", "10.0.0.6").await["Status"], "warning");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn what_a_token_or_a_missing_ca_hides_is_not_judged() {
+    let secure = Secure::new(1).await;
+    let client = secure.client(4, "client4").await;
+    let register = "/v1/agent/service/register";
+    secure.put(&secure.servers[0], &secure.root, register, json!({"Name": "web"})).await;
+    secure.put(&client, &secure.root, register, json!({"Name": "web", "Check": {"TTL": "1h"}})).await;
+    let rules = r#"service "web" { policy = "read" } node "client4" { policy = "read" }"#;
+    let token = format!("-token={}", secure.token("one-node", rules).await);
+    named(&client, &[&token, "web"], "checks-failing").await;
+    assert_eq!(finding(&doctor(Some(&client), &[&token, "web"]).1, "checks-failing").unwrap()["Status"], "warning");
+    assert_eq!(doctor(Some(&client), &[&token]).0, 3);
+    let (code, report) = doctor(None, &[&format!("-http-addr=https://{}:8501", secure.servers[0].ip), "web"]);
+    assert!(code == 3 && report["Unexamined"].to_string().contains("-ca-file"), "{report}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs namespaces: install ip, allow `unshare --map-root-user`, and pass --ignored"]
+async fn the_loopback_port_of_a_remote_agent_is_not_queried() {
+    if !is_in_namespaces(&["--net"], "ip link set lo up") {
+        return;
+    }
+    let cluster = Cluster::new();
+    let server = cluster.agent(1, "far", &["-server", "-bootstrap-expect=1", "-advertise=192.0.2.1"]);
+    cluster.up(&server).await;
+    let tunnel = TcpListener::bind("127.0.0.1:18500").await.unwrap();
+    let ip = server.ip;
+    tokio::spawn(async move {
+        while let Ok((mut near, _)) = tunnel.accept().await {
+            let mut far = TcpStream::connect((ip, 8500)).await.unwrap();
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut near, &mut far).await });
+        }
+    });
+    // Behind NAT, the agent is still examined.
+    healthy(&server, &["consul"]).await;
+    let (code, report) = doctor(None, &["-http-addr=localhost:18500", "consul"]);
+    assert!(code == 3 && report["Unexamined"][0].as_str().unwrap().starts_with("DNS: "), "{report}");
+    assert_eq!(doctor(None, &["-http-addr=localhost:18500", &format!("-dns-addr={ip}:8600"), "consul"]).0, 0);
 }

@@ -6,15 +6,22 @@ use lictor_pki::{describe, tls_error};
 use rustls::CertificateError;
 use std::error::Error as _;
 
+const UNKNOWN_ISSUER: &str = "no trusted CA signed it; name the one that did with -ca-file or CONSUL_CACERT";
+const OTHER_NAME: &str = "it is for another name; say which with -tls-server-name or CONSUL_TLS_SERVER_NAME";
+
+/// Whether the command's own TLS options keep it from the agent.
+pub(crate) fn needs_tls_option(error: &ClientError) -> bool {
+    match error {
+        ClientError::Untrusted { reason, .. } => [UNKNOWN_ISSUER, OTHER_NAME].contains(&reason.as_str()),
+        other => matches!(other, ClientError::NoTls { .. } | ClientError::Option { .. }),
+    }
+}
+
 /// Why a certificate is not trusted, and the remedy.
 fn explain_certificate_error(error: &CertificateError) -> String {
     match error {
-        CertificateError::UnknownIssuer => {
-            "no trusted CA signed it; name the one that did with -ca-file or CONSUL_CACERT".to_owned()
-        }
-        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
-            "it is for another name; say which with -tls-server-name or CONSUL_TLS_SERVER_NAME".to_owned()
-        }
+        CertificateError::UnknownIssuer => UNKNOWN_ISSUER.to_owned(),
+        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => OTHER_NAME.to_owned(),
         other => describe(&other.clone().into()),
     }
 }

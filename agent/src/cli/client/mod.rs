@@ -7,6 +7,7 @@ mod options;
 mod token;
 
 pub(crate) use crate::http_error::causes;
+pub(crate) use error::needs_tls_option;
 pub(crate) use lictor_client::{ClientError, escape};
 pub(crate) use options::{Options, leader_options, options, read_token, server_options};
 
@@ -54,6 +55,8 @@ pub(crate) enum StreamEnd {
 /// A client for one agent, with its own runtime.
 pub(crate) struct Client {
     options: Options,
+    /// The agent's URL, before a TLS server name replaces its host; `None` for a unix socket.
+    url: Option<reqwest::Url>,
     token: Token,
     http: reqwest::Client,
     failover: Failover,
@@ -79,6 +82,7 @@ impl Client {
             builder = os::net::use_unix_socket(builder, path).map_err(broken)?;
         }
 
+        let url = if options.unix.is_none() { options.base.parse().ok() } else { None };
         if let Some(options::NameOverride { base, name, addresses }) = name_override(&options)? {
             builder = builder.resolve_to_addrs(&name, &addresses);
             options.base = base;
@@ -92,6 +96,7 @@ impl Client {
             token: Token::new(&options.token),
             failover: Failover::new(std::mem::take(&mut options.servers)),
             options,
+            url,
             http,
             local: None,
             runtime,
@@ -271,6 +276,11 @@ impl Client {
     /// The agent's IP address, if it was given as one.
     pub(crate) fn ip(&self) -> Option<std::net::IpAddr> {
         reqwest::Url::parse(&self.options.base).ok()?.host_str()?.trim_matches(['[', ']']).parse().ok()
+    }
+
+    /// The addresses that the agent's host name resolves to.
+    pub(crate) fn addresses(&self) -> Vec<std::net::SocketAddr> {
+        self.url.iter().filter_map(|url| url.socket_addrs(|| None).ok()).flatten().collect()
     }
 
     /// Runs a future on this client's runtime, and meanwhile keeps the token current.

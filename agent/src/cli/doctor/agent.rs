@@ -1,7 +1,8 @@
 //! What the running agent reports about itself and its cluster.
 
 use super::report::{Finding, Report};
-use crate::cli::client::{Client, ClientError};
+use crate::cli::client::{Client, ClientError, needs_tls_option};
+use crate::cli::visibility::may_read;
 use lictor_api::http::wire::WireTrouble;
 use lictor_catalog::Status;
 use serde::Deserialize;
@@ -33,6 +34,10 @@ pub(super) const fn is_absent(troubles: &Troubles) -> bool {
 pub(super) fn examine(client: &Client, troubles: Troubles, report: &mut Report) -> bool {
     let troubles = match troubles {
         Some(Ok(troubles)) => troubles,
+        Some(Err(error)) if needs_tls_option(&error) => {
+            report.unexamined(format!("The agent: {error}"));
+            return false;
+        }
         failed => {
             report.add(failure(failed.and_then(Result::err)));
             return false;
@@ -60,6 +65,16 @@ pub(super) fn examine(client: &Client, troubles: Troubles, report: &mut Report) 
                 let title = format!("{} has several primaries", trouble.service);
                 report.add(Finding::critical(WireTrouble::SEVERAL_PRIMARIES, &title, trouble.output, trouble.remedy));
             }
+            WireTrouble::SERVICE if trouble.condition == WireTrouble::NO_INSTANCES => {
+                let title = format!("{} has no instance left", trouble.service);
+                let since = if trouble.since.is_empty() { String::new() } else { format!("since {}, ", trouble.since) };
+                report.add(Finding::critical(
+                    WireTrouble::NO_INSTANCES,
+                    &title,
+                    since + &trouble.output,
+                    trouble.remedy,
+                ));
+            }
             WireTrouble::SERVICE if trouble.condition == WireTrouble::CALLER_REPORTS => report.add(of_callers(trouble)),
             WireTrouble::SERVICE if down.contains(&trouble.service) => {}
             _ => checks += 1,
@@ -74,7 +89,10 @@ pub(super) fn examine(client: &Client, troubles: Troubles, report: &mut Report) 
 /// Reports the services that have no usable instance, and returns their names.
 fn services_down(client: &Client, troubles: &[WireTrouble], report: &mut Report) -> BTreeSet<String> {
     let mut services: BTreeMap<&str, Vec<&WireTrouble>> = BTreeMap::new();
-    for trouble in troubles.iter().filter(|one| one.is_critical() && one.condition != WireTrouble::SEVERAL_PRIMARIES) {
+    let listed_apart = [WireTrouble::SEVERAL_PRIMARIES, WireTrouble::NO_INSTANCES];
+    for trouble in
+        troubles.iter().filter(|trouble| trouble.is_critical() && !listed_apart.contains(&&*trouble.condition))
+    {
         let own = (trouble.kind == WireTrouble::SERVICE).then_some(&trouble.service);
         for service in own.into_iter().chain(&trouble.touches) {
             services.entry(service).or_default().push(trouble);
@@ -93,6 +111,10 @@ fn services_down(client: &Client, troubles: &[WireTrouble], report: &mut Report)
         let retains = |one: &&WireTrouble| one.condition == WireTrouble::BELOW_MINIMUM && !one.instances.is_empty();
         !troubles.iter().any(retains) && (troubles.iter().any(is_outage) || unusable.contains(&service.to_lowercase()))
     });
+    if !services.is_empty() && may_read(client, &[("node", "")]) == Some(false) {
+        report.unexamined("Whether failing services have other instances: the token needs node:read on all nodes.");
+        return BTreeSet::new();
+    }
     for (service, troubles) in &services {
         let causes: Vec<_> = troubles.iter().map(|trouble| cause(trouble)).collect();
         let title = format!("No usable instance of {service}");

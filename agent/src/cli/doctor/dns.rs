@@ -1,12 +1,11 @@
 //! Finds the agent's DNS listener, and queries it.
 
 use super::connectable;
-use crate::cli::client::Client;
+use super::target::{Location, Settings, Target, is_own};
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RecordType};
 use lictor_base::cause::cause;
 use lictor_config::Resolved;
-use serde::Deserialize;
 use std::io::{self, Read as _, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
 use std::time::Duration;
@@ -18,29 +17,15 @@ const DEFAULT_PORT: u16 = 8600;
 /// The agent's DNS settings, as far as they can be found out.
 #[derive(Debug)]
 pub(super) struct Listener {
-    /// `None` if DNS is switched off.
+    /// `None` if DNS is switched off, or if a remote agent serves it only to its own machine.
     pub(super) address: Option<SocketAddr>,
     /// Without dots around it.
     pub(super) domain: String,
     pub(super) only_passing: bool,
     /// Whether these are only the defaults.
     pub(super) is_guess: bool,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct AgentSelf {
-    debug_config: DebugConfig,
-}
-
-#[derive(Deserialize)]
-struct DebugConfig {
-    #[serde(rename = "DNSAddrs")]
-    addresses: Option<Vec<String>>,
-    #[serde(rename = "DNSDomain")]
-    domain: String,
-    #[serde(rename = "DNSOnlyPassing")]
-    only_passing: bool,
+    /// An address from `-dns-addr` counts as local: the user expects it to respond here.
+    pub(super) location: Location,
 }
 
 /// A response, with its number of records of the requested type.
@@ -52,27 +37,40 @@ pub(super) struct Response {
 
 impl Listener {
     /// From the agent if the token has `agent:read`, else from the configuration, else the defaults.
-    pub(super) fn find(client: &Client, config: Option<&Resolved>, given: Option<SocketAddr>) -> Self {
-        let agent = client.get::<AgentSelf>("/v1/agent/self", &[]).ok().map(|agent| agent.debug_config);
-        let is_guess = agent.is_none() && config.is_none() && given.is_none();
-        let any = SocketAddr::from((Ipv4Addr::UNSPECIFIED, DEFAULT_PORT));
-        let (address, domain, only_passing) = match (agent, config) {
-            (Some(DebugConfig { addresses, domain, only_passing }), _) => {
-                let first = addresses.into_iter().flatten().find_map(|url| url.strip_prefix("udp://")?.parse().ok());
-                (first, domain, only_passing)
+    pub(super) fn find(target: &Target, config: Option<&Resolved>, given: Option<SocketAddr>) -> Self {
+        let is_guess = target.settings.is_none() && config.is_none() && given.is_none();
+        let (listeners, domain, only_passing) = match (&target.settings, config) {
+            (Some(Settings { dns_addresses, domain, only_passing, .. }), _) => {
+                let udp = dns_addresses.iter().flatten().filter_map(|url| url.strip_prefix("udp://")?.parse().ok());
+                (udp.collect(), domain.as_str(), *only_passing)
             }
             (None, Some(Resolved { addresses, dns_config, .. })) => {
-                (addresses.dns.first().copied(), dns_config.domain.clone(), dns_config.only_passing)
+                (addresses.dns.clone(), dns_config.domain.as_str(), dns_config.only_passing)
             }
-            (None, None) => (Some(any), "consul".to_owned(), false),
+            (None, None) => (vec![SocketAddr::from((Ipv4Addr::UNSPECIFIED, DEFAULT_PORT))], "consul", false),
         };
-        let reachable = |listener: SocketAddr| match client.ip().filter(|_| listener.ip().is_unspecified()) {
-            Some(ip) => SocketAddr::new(ip, listener.port()),
-            None => connectable(listener),
+        let reachable = |listener: SocketAddr| match target
+            .addresses
+            .iter()
+            .min_by_key(|http| http.is_ipv4() != listener.is_ipv4())
+        {
+            Some(http) if listener.ip().is_unspecified() => SocketAddr::new(http.ip(), listener.port()),
+            _ => connectable(listener),
         };
-        let domain = domain.trim_matches('.').to_owned();
-        Self { address: given.or_else(|| address.map(reachable)), domain, only_passing, is_guess }
+        let location = if given.is_some() { Location::Local } else { target.location() };
+        let leads_to_agent = |address: &SocketAddr| location != Location::Remote || !is_own(address.ip());
+        let address = given.or_else(|| listeners.into_iter().map(reachable).find(leads_to_agent));
+        Self { address, domain: domain.trim_matches('.').to_owned(), only_passing, is_guess, location }
     }
+}
+
+/// Whether a record can lead to this address of an instance: it must be an IP address or a host name.
+pub(super) fn can_serve(address: &str) -> bool {
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len()) && label.chars().all(|c| c.is_alphanumeric() || matches!(c, '-' | '_'))
+    };
+    let is_numeric = address.chars().all(|c| c.is_ascii_digit() || c == '.');
+    address.parse::<IpAddr>().is_ok() || (!is_numeric && address.split_terminator('.').all(is_label))
 }
 
 /// Queries over UDP as resolvers do, and then over TCP, whose response has all records.

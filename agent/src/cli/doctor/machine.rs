@@ -8,14 +8,16 @@ use crate::cli::{agent, watches};
 use lictor_api::http::wire::WireTrouble;
 use lictor_base::cause::cause;
 use lictor_catalog::model::{Condition, ConditionKind};
-use lictor_config::{AgentArgs, HttpAddr, Resolved};
+use lictor_config::{AgentArgs, ConfigError, HttpAddr, Resolved};
 use lictor_core::conditions::of_join;
 use lictor_gossip::{CompatibilityProbe, JoinError};
 use lictor_runtime::background::{conditions, enrol};
-use lictor_runtime::net::sockets::Sockets;
+use lictor_runtime::net::sockets::{BindError, Sockets};
 use lictor_runtime::net::{gossip, join};
 use lictor_runtime::storage::{datadir, keyring, tokens};
-use lictor_runtime::tls::{self, Tls};
+use lictor_runtime::tls::{self, Tls, TlsError};
+use std::fmt::Display;
+use std::io::ErrorKind::PermissionDenied;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
@@ -31,12 +33,25 @@ pub(super) fn load(args: AgentArgs, report: &mut Report) -> Option<Resolved> {
         Some(given) => sources.complete(given, &host::gather()),
         None => Ok(config),
     });
-    let config = loaded.inspect_err(|error| report.add(refused(error))).ok()?;
+    let failed = |error| match &error {
+        ConfigError::Read { source, .. } if source.kind() == PermissionDenied => {
+            denied("The configuration", &error, report)
+        }
+        _ => report.add(refused(&error)),
+    };
+    let config = loaded.map_err(failed).ok()?;
     if let Err(error) = watches::read(&config) {
         report.add(refused(&error));
     }
     report.notes.extend(config.warnings.iter().map(|warning| format!("Configuration: {warning}")));
     Some(config)
+}
+
+/// What this user may not do, the agent may.
+fn denied(subject: &str, error: &impl Display, report: &mut Report) {
+    report.unexamined(format!(
+        "{subject}: {error}. Run this with the agent's user and privileges; if you did, the agent fails too."
+    ));
 }
 
 fn refused(error: &impl ToString) -> Finding {
@@ -89,7 +104,11 @@ pub(super) async fn examine(config: &Resolved, is_running: bool, report: &mut Re
 
 fn certificates(config: &Resolved, report: &mut Report) -> Option<Tls> {
     let unusable = |error| Finding::critical("tls-files", "TLS files unusable", error, "Correct the files in `tls`.");
-    let tls = Tls::of_agent(config).map_err(|error| report.add(unusable(error))).ok()?;
+    let failed = |error| match &error {
+        TlsError::Read { source, .. } if source.kind() == PermissionDenied => denied("TLS", &error, report),
+        _ => report.add(unusable(error)),
+    };
+    let tls = Tls::of_agent(config).map_err(failed).ok()?;
     let conditions = tls.conditions();
     // An expired certificate also has the defect that peers refuse it.
     if conditions.is_empty() {
@@ -126,8 +145,17 @@ fn ports(config: &Resolved, report: &mut Report) {
     // Binding a unix socket would create a file.
     let mut config = config.clone();
     config.addresses.http.retain(|address| matches!(address, HttpAddr::Tcp(_)));
-    if let Err(error) = Sockets::bind(&config) {
-        report.add(Finding::critical("port", "Port not available", error, "Free the port, or configure another one."));
+    let Err(error) = Sockets::bind(&config) else { return };
+    match &error {
+        BindError::Port { cause, .. } | BindError::Dns(cause) if cause.kind() == PermissionDenied => {
+            denied("The ports", &error, report);
+        }
+        _ => report.add(Finding::critical(
+            "port",
+            "Port not available",
+            error,
+            "Free the port, or configure another one.",
+        )),
     }
 }
 

@@ -9,6 +9,7 @@ mod dns;
 mod machine;
 mod report;
 mod service;
+mod target;
 
 use super::client::{self, Client, ClientError, Options};
 use super::format::{self, Format};
@@ -20,9 +21,10 @@ use clap::{Arg, ArgMatches, Command};
 use lictor_config::{AgentArgs, HttpAddr, Resolved, flags};
 use report::Report;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use target::{Location, Target};
 
 const AFTER_HELP: &str = "To examine the configuration, give the flags that the agent is started with: all of `lictor agent` are \
-accepted. Without them, /etc/lictor.d is examined if no agent responds.\n\nExit codes: 0 no problem, 1 wrong usage, 2 problems \
+accepted. Without them, /etc/lictor.d is examined if no agent responds on this machine.\n\nExit codes: 0 no problem, 1 wrong usage, 2 problems \
 found, 3 none found but something could not be examined.";
 
 pub(crate) fn arguments(command: Command) -> Command {
@@ -45,7 +47,11 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let mut config = if is_given { machine::load(args, &mut report) } else { None };
     let mut client = connect(matches, environment, config.as_ref())?;
     let mut troubles = agent::troubles(&client);
-    if agent::is_absent(&troubles) && !is_given && installed_config_dir().is_dir() {
+    if agent::is_absent(&troubles)
+        && !is_given
+        && installed_config_dir().is_dir()
+        && Target::find(&client, false).location() != Location::Remote
+    {
         config = machine::load(AgentArgs { paths: vec![installed_config_dir()], ..AgentArgs::default() }, &mut report);
         client = connect(matches, environment, config.as_ref())?;
         troubles = agent::troubles(&client);
@@ -53,6 +59,12 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let is_running = !agent::is_absent(&troubles);
     let responds = matches!(troubles, Some(Ok(_)));
     let refuses_token = matches!(troubles, Some(Err(ClientError::Status { status: 403, .. })));
+    let target = Target::find(&client, responds);
+    let is_remote = target.location() == Location::Remote;
+    if is_remote && config.take().is_some() {
+        report
+            .unexamined("This machine's agent, since another one is addressed: unset -http-addr and CONSUL_HTTP_ADDR.");
+    }
     let has_catalog = agent::examine(&client, troubles, &mut report);
     if has_catalog || refuses_token {
         datacenters::examine_replication(&client, &mut report);
@@ -60,17 +72,26 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
     match &config {
         Some(config) => client.block_on(machine::examine(config, is_running, &mut report)),
+        None if !is_running && is_remote => report.unexamined("The agent's machine: run this command there."),
         None if !is_running && !is_given => {
             report.unexamined("The configuration: name it with -config-dir or -config-file.");
         }
         None => {}
     }
-    if let Some(name) = matches.get_one::<String>("service").filter(|_| responds) {
-        if let Some(datacenter) = datacenters::other_in_name(&client, name) {
+    if let Some(name) = matches.get_one::<String>("service") {
+        if !responds {
+            report.unexamined(format!("The service {name}: the agent cannot be queried."));
+        } else if let Some(datacenter) = datacenters::other_in_name(&client, name) {
             report.unexamined(format!("The service in {datacenter}: run this command on an agent of that datacenter."));
         } else {
-            let dns = dns::Listener::find(&client, config.as_ref(), matches.get_one("dns-addr").copied());
-            report = service::examine(&client, name, &dns, has_catalog, report);
+            let dns = dns::Listener::find(&target, config.as_ref(), matches.get_one("dns-addr").copied());
+            report = service::examine(
+                &client,
+                name,
+                &dns,
+                service::Access { has_catalog, may_have_acls: target.may_have_acls() },
+                report,
+            );
         }
     }
     Ok(report.output(format))

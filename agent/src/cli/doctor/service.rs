@@ -3,6 +3,7 @@
 use super::agent::{SERVICE_DOWN, of_callers};
 use super::dns::{self, Listener, Response};
 use super::report::{Finding, Report};
+use super::target::Location;
 use crate::cli::client::{self, Client, ClientError};
 use crate::cli::visibility::may_read;
 use crate::cli::votes::{self, MonitoredCheck};
@@ -25,6 +26,7 @@ const LISTED_MAX: usize = 5;
 const COMPARED_MAX: usize = 200;
 /// DNS and the catalog are read one after the other, so they count as different only if they still are after this time.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
+const ELSEWHERE: &str = "Run this on the machine where the lookup fails, or name a DNS address with -dns-addr.";
 
 /// Only checks that were written to the catalog have a definition there, and every run leaves an output.
 fn awaits_monitor(check: &Check) -> bool {
@@ -36,6 +38,13 @@ fn awaits_monitor(check: &Check) -> bool {
 fn obstacle(instance: &HealthEntry, only_passing: bool) -> Option<&Check> {
     let threshold = if only_passing { Status::Warning } else { Status::Critical };
     instance.checks.iter().filter(|check| check.status >= threshold).min_by_key(|check| !check.id.is_maintenance())
+}
+
+/// What may keep this command from seeing the service.
+#[derive(Clone, Copy)]
+pub(super) struct Access {
+    pub(super) has_catalog: bool,
+    pub(super) may_have_acls: bool,
 }
 
 /// What the catalog has of the service.
@@ -57,24 +66,26 @@ impl Catalog {
         })
     }
 
+    fn usable(&self, only_passing: bool) -> impl Iterator<Item = &HealthEntry> {
+        self.instances
+            .iter()
+            .filter(move |instance| instance.retained.is_some() || obstacle(instance, only_passing).is_none())
+    }
+
     /// The number of SRV records that DNS should have. It merges instances with the same address.
     fn records(&self, only_passing: bool) -> usize {
-        let usable = self
-            .instances
-            .iter()
-            .filter(|instance| instance.retained.is_some() || obstacle(instance, only_passing).is_none());
-        let endpoints = usable.map(|one| (&one.node.name, &one.service.address, one.service.port));
+        let endpoints = self.usable(only_passing).map(|one| (&one.node.name, &one.service.address, one.service.port));
         endpoints.collect::<BTreeSet<_>>().len()
     }
 }
 
 /// `machine`: what was found about the agent and its cluster. It is shown if it concerns the service.
-pub(super) fn examine(client: &Client, given: &str, dns: &Listener, has_catalog: bool, machine: Report) -> Report {
+pub(super) fn examine(client: &Client, given: &str, dns: &Listener, access: Access, machine: Report) -> Report {
     let name = given.split_once(".service.").map_or(given, |(name, _)| name);
-    let (mut report, mut nodes) = look_up(client, name, dns, has_catalog);
+    let (mut report, mut nodes) = look_up(client, name, dns, access);
     if report.findings.iter().any(|finding| finding.name == "dns-differs") {
         client.block_on(async { tokio::time::sleep(SETTLE_TIME).await });
-        (report, nodes) = look_up(client, name, dns, has_catalog);
+        (report, nodes) = look_up(client, name, dns, access);
     }
     let has_problem = !report.findings.is_empty();
     // An agent that cannot write to the catalog leaves its instances there as they were.
@@ -82,9 +93,10 @@ pub(super) fn examine(client: &Client, given: &str, dns: &Listener, has_catalog:
         let is_refused = finding.name == ConditionKind::RegistrationRefused.name() && finding.cause.contains(name);
         is_refused || (finding.is_critical() && BLOCKING_WRITES.iter().any(|kind| kind.name() == finding.name))
     };
-    let is_of_service = |finding: &Finding| finding.title.starts_with(&format!("{name} "));
+    let is_of_service =
+        |finding: &Finding| finding.title.to_lowercase().starts_with(&format!("{} ", name.to_lowercase()));
     let matters = |finding: &Finding| match &*finding.name {
-        WireTrouble::SEVERAL_PRIMARIES => is_of_service(finding),
+        WireTrouble::SEVERAL_PRIMARIES | WireTrouble::NO_INSTANCES => is_of_service(finding),
         _ => has_problem || (nodes.contains(&finding.node) && blocks_updates(finding)),
     };
     let is_below_minimum = |finding: &Finding| finding.name == WireTrouble::BELOW_MINIMUM;
@@ -119,9 +131,9 @@ fn examine_votes(client: &Client, name: &str, report: &mut Report) {
 }
 
 /// Also returns the nodes of the instances.
-fn look_up(client: &Client, name: &str, dns: &Listener, has_catalog: bool) -> (Report, BTreeSet<String>) {
+fn look_up(client: &Client, name: &str, dns: &Listener, access: Access) -> (Report, BTreeSet<String>) {
     let mut report = Report::default();
-    let catalog = match has_catalog.then(|| Catalog::read(client, name)) {
+    let catalog = match access.has_catalog.then(|| Catalog::read(client, name)) {
         Some(Ok(catalog)) => Some(catalog),
         Some(Err(error)) => {
             report.unexamined(format!("The catalog: {error}"));
@@ -133,7 +145,8 @@ fn look_up(client: &Client, name: &str, dns: &Listener, has_catalog: bool) -> (R
         }
     };
     let catalog = catalog.filter(|catalog| {
-        let is_hidden = catalog.instances.is_empty()
+        let is_hidden = access.may_have_acls
+            && catalog.instances.is_empty()
             && (catalog.is_filtered || may_read(client, &[("service", name), ("node", "")]) != Some(true));
         if is_hidden {
             report.unexamined(format!(
@@ -143,8 +156,14 @@ fn look_up(client: &Client, name: &str, dns: &Listener, has_catalog: bool) -> (R
         !is_hidden
     });
     match &catalog {
-        Some(catalog) if catalog.instances.is_empty() => report.add(registration(client, name)),
-        Some(catalog) => report.findings.extend(checks(&catalog.instances, dns.only_passing)),
+        Some(catalog) if catalog.instances.is_empty() => {
+            report.add(registration(client, name, access));
+            // A DNS query would count as that of a caller who needs the service.
+            if !name.contains('.') {
+                return (report, BTreeSet::new());
+            }
+        }
+        Some(catalog) => report.findings.extend(checks(catalog, dns.only_passing)),
         None => {}
     }
     if catalog.as_ref().is_some_and(|catalog| catalog.has_leader && !catalog.instances.is_empty()) {
@@ -154,18 +173,26 @@ fn look_up(client: &Client, name: &str, dns: &Listener, has_catalog: bool) -> (R
             Err(error) => report.unexamined(format!("The reports of callers: {error}")),
         }
     }
-    resolve(name, dns, catalog.as_ref(), &mut report);
+    resolve(name, dns, catalog.as_ref(), access, &mut report);
+    if let Some(finding) = catalog.as_ref().and_then(|catalog| invalid_addresses(catalog, dns.only_passing)) {
+        // These are its symptoms.
+        report.findings.retain(|other| !["dns-differs", "dns-no-address"].contains(&&*other.name));
+        report.add(finding);
+    }
     let instances = catalog.into_iter().flat_map(|catalog| catalog.instances);
     (report, instances.map(|instance| instance.node.name).collect())
 }
 
 /// Why the catalog has no instance.
-fn registration(client: &Client, name: &str) -> Finding {
+fn registration(client: &Client, name: &str, access: Access) -> Finding {
     let local: BTreeMap<String, Service> = client.get("/v1/agent/services", &[]).unwrap_or_default();
     if let Some(service) = local.values().find(|service| service.name.eq_ignore_ascii_case(name)) {
         let cause = format!("this agent has the instance {:?}, but could not write it to the catalog", service.id);
-        let remedy =
-            format!("Register it with a token that has service:write on {name:?}. The agent's log has the refusal.");
+        let remedy = if access.may_have_acls {
+            format!("Register it with a token that has service:write on {name:?}. The agent's log has the refusal.")
+        } else {
+            "The agent's log has the cause.".to_owned()
+        };
         return Finding::critical("not-synced", "Not in the catalog", cause, remedy);
     }
     let known: BTreeMap<String, IgnoredAny> =
@@ -187,9 +214,9 @@ fn registration(client: &Client, name: &str) -> Finding {
 }
 
 /// The instances that DNS leaves out, by kind of reason. They are critical if none is left.
-fn checks(instances: &[HealthEntry], only_passing: bool) -> Vec<Finding> {
+fn checks(Catalog { instances, is_filtered, .. }: &Catalog, only_passing: bool) -> Vec<Finding> {
     let excluded: Vec<_> = instances.iter().filter_map(|one| Some((one, obstacle(one, only_passing)?))).collect();
-    let new = if excluded.len() == instances.len() { Finding::critical } else { Finding::warning };
+    let new = if excluded.len() == instances.len() && !is_filtered { Finding::critical } else { Finding::warning };
     let (maintenance, failing): (Vec<_>, Vec<_>) =
         excluded.into_iter().partition(|(_, check)| check.id.is_maintenance());
     let (retained, failing): (_, Vec<_>) = failing.into_iter().partition(|(instance, _)| instance.retained.is_some());
@@ -220,6 +247,21 @@ fn checks(instances: &[HealthEntry], only_passing: bool) -> Vec<Finding> {
     groups.into_iter().filter(|(group, ..)| !group.is_empty()).map(finding).collect()
 }
 
+/// The usable instances whose address DNS cannot serve. They are critical if no other is left.
+fn invalid_addresses(catalog: &Catalog, only_passing: bool) -> Option<Finding> {
+    let (valid, invalid): (Vec<_>, Vec<_>) =
+        catalog.usable(only_passing).partition(|entry| dns::can_serve(entry.address()));
+    let lines = invalid
+        .iter()
+        .take(LISTED_MAX)
+        .map(|entry| format!("{} on {} has the address {:?}", entry.service.id, entry.node.name, entry.address()));
+    let new = if valid.is_empty() && !catalog.is_filtered { Finding::critical } else { Finding::warning };
+    let title =
+        format!("{} of {} instances with an address that DNS cannot serve", invalid.len(), catalog.instances.len());
+    let remedy = "Register only an IP address or a host name as the address, and the port separately.";
+    (!invalid.is_empty()).then(|| new("invalid-address", &title, Vec::from_iter(lines).join("\n"), remedy))
+}
+
 fn describe(instance: &HealthEntry, check: &Check) -> String {
     let place = format!("{} on {}", instance.service.id, instance.node.name);
     if check.id.is_maintenance() {
@@ -231,15 +273,18 @@ fn describe(instance: &HealthEntry, check: &Check) -> String {
 }
 
 /// Queries DNS, and compares the response with the catalog.
-fn resolve(service: &str, dns: &Listener, catalog: Option<&Catalog>, report: &mut Report) {
-    let Some(server) = dns.address else {
-        return report.add(Finding::critical("dns-disabled", "DNS disabled", "ports.dns is -1", "Set `ports.dns`."));
-    };
+fn resolve(service: &str, dns: &Listener, catalog: Option<&Catalog>, access: Access, report: &mut Report) {
     let text = format!("{service}.service.{}", dns.domain);
     let Some(name) = Name::from_ascii(format!("{text}.")).ok().filter(|_| !service.contains('.')) else {
         let cause = format!("{service:?} is not one DNS label");
         let remedy = "Name the service with at most 63 letters, digits and dashes. Give its name here without a tag.";
         return report.add(Finding::critical("dns-name", "Name not valid in DNS", cause, remedy));
+    };
+    let Some(server) = dns.address else {
+        if dns.location == Location::Remote {
+            return report.unexamined(format!("DNS: the agent does not serve it to this machine. {ELSEWHERE}"));
+        }
+        return report.add(Finding::critical("dns-disabled", "DNS disabled", "ports.dns is -1", "Set `ports.dns`."));
     };
     match dns::query(server, &name, RecordType::SRV) {
         Ok(Response { code: ResponseCode::Refused, .. }) if dns.is_guess => report.unexamined(format!(
@@ -247,7 +292,7 @@ fn resolve(service: &str, dns: &Listener, catalog: Option<&Catalog>, report: &mu
         )),
         Ok(response) => {
             let expected = catalog.map(|catalog| (catalog.records(dns.only_passing), catalog.is_filtered));
-            report.findings.extend(judge(&text, response, expected));
+            report.findings.extend(judge(&text, response, expected, access));
             let lacks_records = |kind| dns::query(server, &name, kind).is_ok_and(|response| response.records == 0);
             if response.records > 0 && [RecordType::A, RecordType::AAAA].into_iter().all(lacks_records) {
                 report.add(no_address(&text, catalog.map_or(&[], |catalog| &catalog.instances)));
@@ -259,6 +304,7 @@ fn resolve(service: &str, dns: &Listener, catalog: Option<&Catalog>, report: &mu
                 ));
             }
         }
+        Err(problem) if dns.location != Location::Local => report.unexamined(format!("DNS: {problem}. {ELSEWHERE}")),
         Err(problem) if dns.is_guess => report.unexamined(format!("DNS: {problem}. Name its address with -dns-addr.")),
         Err(problem) => {
             let remedy = "Open the DNS port for UDP and TCP, and check `addresses.dns`.";
@@ -278,32 +324,42 @@ fn no_address(name: &str, instances: &[HealthEntry]) -> Finding {
 }
 
 /// `expected`: the number of usable instances, if it is known, and whether the token may have hidden some.
-fn judge(name: &str, Response { code, records }: Response, expected: Option<(usize, bool)>) -> Option<Finding> {
-    let permissions = format!(
-        "With ACLs, the agent's DNS token must read the service and its nodes. {}",
-        ConditionKind::DnsToken.remedy()
-    );
+fn judge(
+    name: &str,
+    Response { code, records }: Response,
+    expected: Option<(usize, bool)>,
+    access: Access,
+) -> Option<Finding> {
+    let mut why_different =
+        "The agent's cache is outdated if it cannot reach the servers, and `dns_config` may select other instances."
+            .to_owned();
+    if access.may_have_acls {
+        let remedy = ConditionKind::DnsToken.remedy();
+        why_different = format!("The agent's DNS token must read the service and its nodes. {remedy}\n{why_different}");
+    }
     match (code, expected) {
         (ResponseCode::NoError | ResponseCode::NXDomain, Some((0, false))) if records == 0 => None,
         (ResponseCode::NoError | ResponseCode::NXDomain, Some((usable @ 1.., _))) if records == 0 => {
             let cause = format!("DNS finds no instance of {name}, although the catalog has {usable}");
-            Some(Finding::critical("dns-differs", "Missing from DNS", cause, permissions))
+            Some(Finding::critical("dns-differs", "Missing from DNS", cause, why_different))
         }
         (ResponseCode::NoError | ResponseCode::NXDomain, _) if records == 0 => {
             let cause = format!("DNS finds no instance of {name}, and the catalog cannot be read to tell why");
-            let remedy = "Run this again with a token that may read the service and all nodes.";
+            let remedy = if access.has_catalog && access.may_have_acls {
+                "Run this again with a token that may read the service and all nodes."
+            } else {
+                "Run this again once a server responds."
+            };
             Some(Finding::critical("not-resolving", "Name does not resolve", cause, remedy))
         }
         (ResponseCode::NoError, Some((usable, false))) if records != usable && usable <= COMPARED_MAX => {
             let cause = format!("DNS has {records} instances of {name}, and the catalog {usable} usable ones");
-            let remedy = "The agent's cache is outdated if it cannot reach the servers. Otherwise its DNS token and yours may \
-                          read different nodes, or `dns_config` selects other instances.";
-            Some(Finding::warning("dns-differs", "DNS differs from the catalog", cause, remedy))
+            Some(Finding::warning("dns-differs", "DNS differs from the catalog", cause, why_different))
         }
         (ResponseCode::NoError, _) => None,
         (code, _) => {
             let remedy =
-                "Correct the agent's problems below. If there are none, run this with a token, and check `domain`.";
+                "Correct the agent's problems below. If there are none, run `lictor doctor`, and check `domain`.";
             Some(Finding::critical("dns-failure", "DNS fails", format!("the response for {name} is: {code}"), remedy))
         }
     }
@@ -328,7 +384,13 @@ mod tests {
             (ServFail, 0, Some((0, false)), Some("dns-failure")),
         ];
         for (code, records, expected, name) in cases {
-            let finding = judge("web.service.consul", Response { code, records }, expected);
+            let finding = judge(
+                "web.service.consul",
+                Response { code, records },
+                expected,
+                Access { has_catalog: true, may_have_acls: false },
+            );
+            assert!(!format!("{finding:?}").contains("token"), "{finding:?}");
             assert_eq!(finding.as_ref().map(|finding| finding.name.as_str()), name, "{code} {records} {expected:?}");
         }
     }

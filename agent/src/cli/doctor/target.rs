@@ -1,0 +1,75 @@
+//! The agent that `doctor` examines: its settings, and whether it runs on this machine.
+
+use crate::cli::client::Client;
+use serde::Deserialize;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct AgentSelf {
+    debug_config: Settings,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Settings {
+    #[serde(rename = "DNSAddrs")]
+    pub(super) dns_addresses: Option<Vec<String>>,
+    #[serde(rename = "DNSDomain")]
+    pub(super) domain: String,
+    #[serde(rename = "DNSOnlyPassing")]
+    pub(super) only_passing: bool,
+    #[serde(rename = "ACLsEnabled")]
+    has_acls: Option<bool>,
+    #[serde(rename = "AdvertiseAddrLAN")]
+    advertised: Option<IpAddr>,
+    #[serde(rename = "HTTPPort")]
+    http_port: Option<i32>,
+    #[serde(rename = "HTTPSPort")]
+    https_port: Option<i32>,
+}
+
+/// Where the agent runs, as seen from this command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Location {
+    Local,
+    Remote,
+    /// It responds here, but knows itself by another address or port, as behind NAT or a tunnel.
+    Unknown,
+}
+
+pub(super) struct Target {
+    /// The addresses of its HTTP API; none for a unix socket.
+    pub(super) addresses: Vec<SocketAddr>,
+    /// `None` unless it responds, and the token has `agent:read`.
+    pub(super) settings: Option<Settings>,
+}
+
+impl Target {
+    pub(super) fn find(client: &Client, responds: bool) -> Self {
+        let agent = if responds { client.get::<AgentSelf>("/v1/agent/self", &[]).ok() } else { None };
+        Self { addresses: client.addresses(), settings: agent.map(|agent| agent.debug_config) }
+    }
+
+    pub(super) fn may_have_acls(&self) -> bool {
+        self.settings.as_ref().is_none_or(|settings| settings.has_acls != Some(false))
+    }
+
+    pub(super) fn location(&self) -> Location {
+        if !self.addresses.is_empty() && !self.addresses.iter().any(|address| is_own(address.ip())) {
+            return Location::Remote;
+        }
+        let Some(settings) = &self.settings else { return Location::Local };
+        let ports = [settings.http_port, settings.https_port];
+        let is_forwarded = self.addresses.iter().any(|address| !ports.contains(&Some(address.port().into())));
+        match (settings.advertised.is_none_or(is_own), is_forwarded) {
+            (true, false) => Location::Local,
+            (false, true) => Location::Remote,
+            _ => Location::Unknown,
+        }
+    }
+}
+
+/// Whether this machine has the address.
+pub(super) fn is_own(address: IpAddr) -> bool {
+    address.is_loopback() || UdpSocket::bind((address, 0)).is_ok()
+}
