@@ -2,6 +2,7 @@
 
 use crate::cluster::{Agent, Cluster, lictor, until};
 use crate::dig;
+use crate::production::Secure;
 use hickory_proto::rr::RecordType;
 use nix::sys::signal::Signal;
 use serde_json::{Value, json};
@@ -126,4 +127,80 @@ async fn who_asks_for_whom_is_learnt_from_questions_and_watches() {
     .await;
     assert_eq!(names(&around("db").await["Downstreams"], "Name"), ["web"], "the other agent does not learn");
     assert_eq!(names(&around("consul").await["Downstreams"], "Name"), [""; 0], "looking once makes no dependency");
+}
+
+/// The troubles of services without instances, as this token sees them.
+async fn losses(secure: &Secure, agent: &Agent, token: &str) -> Vec<Value> {
+    let (_, body) = secure.send_request(agent, token, "GET", "/v1/health/troubles", Value::Null).await;
+    let mut troubles: Vec<Value> = serde_json::from_str(&body).unwrap();
+    troubles.retain(|trouble| trouble["Condition"] == "no-instances");
+    troubles.sort_by_key(|trouble| trouble["Service"].to_string());
+    troubles
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_needed_services_of_a_machine_that_leaves_are_troubles() {
+    let secure = Secure::new(1).await;
+    let mut host = secure.client(4, "host").await;
+    let caller = secure.client(5, "caller").await;
+    let root = format!("-token={}", secure.root);
+    let web = secure.service_token("web").await;
+    let register = async |agent: &Agent, name: &str| {
+        secure.put(agent, &secure.root, "/v1/agent/service/register", json!({"Name": name, "Port": 80})).await;
+    };
+    secure.put(&caller, &web, "/v1/agent/service/register", json!({"Name": "web"})).await;
+    for name in ["cache", "db", "job", "mail", "queue"] {
+        register(&host, name).await;
+    }
+    assert_eq!(lictor(Some(&caller), &["services", "configure", &root, "-min-available=1", "mail"]).0, 0);
+    until("the job", async || (dig::ports(caller.ip, "job").await? == [80]).then_some(())).await;
+    let buckets = secure.admin_request("GET", "/v1/health/service/queue?lictor-buckets", Value::Null).await;
+    let tags = names(&serde_json::from_str(&buckets).unwrap(), "Bucket").concat();
+    let as_sidecar = format!("queue?caller=web&lictor-buckets={tags}");
+    host.stop().await;
+
+    let watch = async |query: &str, encoding: &str| {
+        let mut index = "1".to_owned();
+        loop {
+            let url = caller.url(&format!("/v1/health/service/{query}&index={index}"));
+            let request =
+                secure.cluster.http.get(url).header("x-consul-token", &web).header("accept-encoding", encoding);
+            let response = request.timeout(Duration::from_secs(600)).send().await.unwrap();
+            response.headers()["x-consul-index"].to_str().unwrap().clone_into(&mut index);
+        }
+    };
+    let listed = until("four losses", async || {
+        // Repeated, so that the cache of replies answers too.
+        for name in ["db.service.consul", "typo.service.consul"].repeat(5) {
+            dig::udp(caller.ip, name, RecordType::A).await;
+        }
+        Some(losses(&secure, &caller, &secure.root).await).filter(|troubles| troubles.len() >= 4)
+    });
+    let troubles = tokio::select! {
+        troubles = listed => Value::from(troubles),
+        () = watch("cache?passing", "gzip") => unreachable!("a watch has no end"),
+        () = watch(&as_sidecar, "identity") => unreachable!("a watch has no end"),
+    };
+    assert_eq!(names(&troubles, "Service"), ["cache", "db", "mail", "queue"]);
+    let reasons = [
+        "is still looked up by web",
+        "is still looked up by web (probably)",
+        "has a minimum",
+        "is still looked up by web",
+    ];
+    assert_eq!(names(&troubles, "Output"), reasons.map(|reason| format!("its last instance is gone, but it {reason}")));
+    assert!(names(&troubles, "Since").iter().all(|since| !since.is_empty()), "{troubles}");
+    let narrow = secure.token("narrow", r#"service "db" { policy = "read" }"#).await;
+    let visible = Value::from(losses(&secure, &caller, &narrow).await);
+    assert_eq!(names(&visible, "Output"), ["its last instance is gone, but it is still looked up"]);
+    let (code, out, _) = lictor(Some(&caller), &["doctor", &root, "db"]);
+    assert!(code == 2 && out.contains("db has no instance left") && !out.contains("mail has"), "{out}");
+    let metrics = secure.admin_request("GET", "/v1/agent/metrics", Value::Null).await;
+    let metrics: Value = serde_json::from_str(&metrics).unwrap();
+    let is_unavailable = |gauge: &&Value| gauge["Name"].as_str().unwrap().ends_with("services.unavailable");
+    assert_eq!(metrics["Gauges"].as_array().unwrap().iter().find(is_unavailable).unwrap()["Value"], 4.0);
+
+    register(&caller, "db").await;
+    assert_eq!(lictor(Some(&caller), &["services", "configure", &root, "-min-available=0", "mail"]).0, 0);
+    until("the end of two", async || (losses(&secure, &caller, &secure.root).await.len() == 2).then_some(())).await;
 }
