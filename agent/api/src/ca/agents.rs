@@ -119,7 +119,7 @@ pub fn generate_ca(options: &CaOptions, unix_s: u64) -> Result<PemPair, SigningE
     Ok(PemPair { certificate: pem::certificate(certificate.der()), key: pem::key(&private) })
 }
 
-/// Generates a CA, and its certificate as signed by `old`. Whoever trusts `old` accepts a chain that includes the latter.
+/// Generates a CA, and its certificate as signed by `old`. A peer that trusts `old` accepts a chain that includes the latter.
 #[doc(hidden)]
 pub fn generate_successor(old: &PemPair, days: u32, unix_s: u64) -> Result<(PemPair, String), SigningError> {
     let options = CaOptions { days, ..CaOptions::default() };

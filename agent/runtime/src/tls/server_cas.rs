@@ -2,7 +2,6 @@
 
 use super::{Tls, TlsError};
 use crate::os::clock;
-use crate::storage::deferred;
 use lictor_api::ca::pem;
 use lictor_config::Resolved;
 use lictor_pki::{TrustStore, validity};
@@ -11,7 +10,6 @@ use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::Path;
 
-const FILE: &str = "server-cas.json";
 const FORMAT: u32 = 1;
 /// Maximum size of the CAs that a server sends, in bytes. A system's bundle would not fit into the response.
 const ADVERTISED_MAX: usize = 16 << 10;
@@ -32,6 +30,9 @@ fn to_pem(certificates: &[CertificateDer<'_>]) -> String {
 }
 
 impl ServerCas {
+    /// Its name in the data directory.
+    pub const FILE: &str = "server-cas.json";
+
     /// A configured CA that is newer than all of the servers' stays trusted: the operator is introducing it.
     fn new(configured: &[CertificateDer<'static>], mut advertised: Vec<CertificateDer<'static>>) -> Self {
         let newest = advertised.iter().filter_map(|authority| validity(authority)).max();
@@ -42,8 +43,8 @@ impl ServerCas {
 
     /// A file that cannot be used is ignored, with a warning.
     pub fn load(data_dir: &Path) -> Self {
-        let path = data_dir.join(FILE);
-        let saved = match deferred::read(&path) {
+        let path = data_dir.join(Self::FILE);
+        let saved = match std::fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Self::default(),
             read => read.ok().and_then(|text| serde_json::from_slice::<Self>(&text).ok()),
         };
@@ -56,12 +57,6 @@ impl ServerCas {
             );
             Self::default()
         })
-    }
-
-    /// Lets `ca_file` apply again from the agent's next start.
-    pub fn remove(data_dir: &Path) -> io::Result<()> {
-        let path = data_dir.join(FILE);
-        if path.exists() { std::fs::remove_file(path) } else { Ok(()) }
     }
 
     /// The CAs that verify servers for an agent with these in its configuration.
@@ -80,7 +75,10 @@ impl Tls {
             tls.change(|material| material.server_cas = ServerCas::load(dir))?;
             let material = tls.material();
             if material.server_authorities() != material.rpc.authorities {
-                tracing::info!("the CAs in {} verify the servers, in place of ca_file", dir.join(FILE).display());
+                tracing::info!(
+                    "the CAs in {} verify the servers, in place of ca_file",
+                    dir.join(ServerCas::FILE).display()
+                );
             }
         }
         Ok(tls)
@@ -96,24 +94,18 @@ impl Tls {
         files.authorities.iter().map(|authority| authority.to_vec()).collect()
     }
 
-    /// Verifies servers with the CAs that one of them has sent, and saves these. A failure is logged.
-    pub(crate) fn adopt_server_cas(&self, advertised: Vec<Vec<u8>>, data_dir: Option<&Path>) {
+    /// Verifies servers with the CAs that one of them has sent. Returns them if they are new.
+    pub(crate) fn adopt_server_cas(&self, advertised: Vec<Vec<u8>>) -> Result<Option<ServerCas>, TlsError> {
         let advertised: Vec<_> = advertised.into_iter().map(CertificateDer::from).collect();
         if TrustStore::new(&advertised).is_empty() {
-            return;
+            return Ok(None);
         }
         let new = ServerCas::new(&self.material().rpc.authorities, advertised);
         if new.trusted == to_pem(&self.material().server_authorities()) {
-            return;
+            return Ok(None);
         }
-        if let Err(error) = self.change(|material| material.server_cas = new.clone()) {
-            return tracing::warn!("the CAs from the servers cannot be used: {error}");
-        }
-        tracing::info!("the servers' CAs have changed, and replace those of ca_file");
-        let save = |dir: &Path| deferred::replace(&dir.join(FILE), &serde_json::to_vec(&new)?);
-        if let Some(Err(error)) = data_dir.map(save) {
-            tracing::warn!("the CAs from the servers are not saved for the next start: {error}");
-        }
+        self.change(|material| material.server_cas = new.clone())?;
+        Ok(Some(new))
     }
 }
 
@@ -147,7 +139,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let stored = r#"{"format":1,"configured":"","trusted":"123456789","checksum":3808858755}"#;
         for (text, trusted) in [(stored, "123456789"), (&stored.replace("123", "124"), ""), ("", "")] {
-            std::fs::write(dir.path().join(FILE), text).unwrap();
+            std::fs::write(dir.path().join(ServerCas::FILE), text).unwrap();
             assert_eq!(ServerCas::load(dir.path()).trusted, trusted);
         }
     }

@@ -49,6 +49,11 @@ pub(super) fn make_dir(dir: &Path) -> Result<(), CommandError> {
     create_private_dir_all(dir).map_err(cannot("make", dir))
 }
 
+/// Removes a file, if it exists.
+pub(super) fn remove(path: &Path) -> Result<(), CommandError> {
+    if path.exists() { fs::remove_file(path).map_err(cannot("remove", path)) } else { Ok(()) }
+}
+
 /// Creates or atomically replaces a file. An existing one keeps its owner and mode; a new one belongs to the owner and
 /// the group of its directory.
 pub(super) fn write(dir: &Path, name: &str, mode: u32, text: &str) -> Result<(), CommandError> {

@@ -54,7 +54,7 @@ fn update(invitation: &Invitation, dir: &Path, may_differ: bool) -> Result<Outpu
         )));
     }
     if may_differ {
-        ServerCas::remove(&data_dir(&old)).map_err(files::cannot("remove the servers' CAs from", &data_dir(&old)))?;
+        files::remove(&data_dir(&old).join(ServerCas::FILE))?;
     }
     let mut new = old.clone();
     let report = match difference(invitation, &old, dir) {

@@ -4,6 +4,8 @@ use super::find_servers;
 use super::invitation::ConfiguredInvitation;
 use crate::driver::dispatch::Dispatcher;
 use crate::net::mdns::MdnsDiscovery;
+use crate::storage::deferred;
+use crate::tls::ServerCas;
 use lictor_api::rpc::Failed;
 use lictor_api::rpc::refresh::{RefreshRequest, RefreshResponse};
 use lictor_dispatch::tasks::refresh::{self, RefreshClient};
@@ -13,11 +15,8 @@ use std::sync::Arc;
 
 pub(crate) async fn run(dispatcher: Arc<Dispatcher>, replaced_key: Option<Key>) {
     let is_invited = ConfiguredInvitation::new(&dispatcher.client, &dispatcher.handle.facts.config).exists();
-    refresh::run(
-        &*dispatcher,
-        &Refresher { dispatcher: &dispatcher, mdns: MdnsDiscovery::default(), is_invited, replaced_key },
-    )
-    .await;
+    let refresher = Refresher { dispatcher: &dispatcher, mdns: MdnsDiscovery::default(), is_invited, replaced_key };
+    refresh::run(&*dispatcher, &refresher).await;
 }
 
 struct Refresher<'a> {
@@ -44,9 +43,19 @@ impl RefreshClient for Refresher<'_> {
     }
 
     fn trust(&self, authorities: Vec<Vec<u8>>) {
-        if self.is_invited {
-            let data_dir = self.dispatcher.handle.facts.config.data_dir.as_deref();
-            tokio::task::block_in_place(|| self.dispatcher.client.tls.adopt_server_cas(authorities, data_dir));
+        if !self.is_invited {
+            return;
+        }
+        let adopted = match self.dispatcher.client.tls.adopt_server_cas(authorities) {
+            Ok(Some(adopted)) => adopted,
+            Ok(None) => return,
+            Err(error) => return tracing::warn!("the CAs from the servers cannot be used: {error}"),
+        };
+        tracing::info!("the servers' CAs have changed, and replace those of ca_file");
+        let Some(dir) = &self.dispatcher.handle.facts.config.data_dir else { return };
+        let save = || deferred::replace(&dir.join(ServerCas::FILE), &serde_json::to_vec(&adopted)?);
+        if let Err(error) = tokio::task::block_in_place(save) {
+            tracing::warn!("the CAs from the servers are not saved for the next start: {error}");
         }
     }
 }
