@@ -40,6 +40,9 @@ use uuid::Uuid;
 const FILE: &str = "auto-config.json";
 /// The certificate in the data directory, with which the agent starts while no server answers.
 const CERTIFICATE: &str = "auto-encrypt.pem";
+/// What an agent has from its enrolment. Without these files, it waits for a new one at its start.
+#[doc(hidden)]
+pub const ENROLMENT_FILES: [&str; 2] = [FILE, CERTIFICATE];
 /// The random id by which servers recognize this machine when it repeats its enrolment.
 const MACHINE: &str = "auto-config-id";
 /// The node meta with the host name of a machine that the servers have named.

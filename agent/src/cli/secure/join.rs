@@ -10,6 +10,7 @@ use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_api::acl::invitation::InvitationKind;
 use lictor_config::flags::switch;
+use lictor_runtime::background::enrol::ENROLMENT_FILES;
 use lictor_runtime::os::INVITATION_VARIABLE;
 use lictor_runtime::tls::ServerCas;
 use rustls::pki_types::CertificateDer;
@@ -77,6 +78,10 @@ fn update(invitation: &Invitation, dir: &Path, may_differ: bool) -> Result<Outpu
             }
             merge(&mut new, invitation.settings(dir));
             files::write(dir, CA, PUBLIC, &invitation.cluster.authority)?;
+            // With these, the agent would first join its former cluster, which a thief may control.
+            for name in ENROLMENT_FILES {
+                files::remove(&data_dir(&old).join(name))?;
+            }
             "==> Replaced the invitation. Restart the agent, which then enrols with it.\n\
              ==> Its former tokens stay valid until you run: lictor secure revoke FORMER_NAME"
         }
