@@ -1,5 +1,7 @@
 // Formats values as text.
 
+import { shortNodeName } from './store.js';
+
 /** @import { CatalogNode, InstanceAddress, Server } from './api/types.js' */
 
 const MAX_EXCERPT_LENGTH = 120;
@@ -87,7 +89,7 @@ export function formatClockTime(time) {
  */
 export function serverProblem(server) {
   if (server.State === 'trails') {
-    return `${server.Node} is lagging`;
+    return `${shortNodeName(server.Node)} is lagging`;
   }
-  return server.State === 'silent' ? `${server.Node} is unreachable` : undefined;
+  return server.State === 'silent' ? `${shortNodeName(server.Node)} is unreachable` : undefined;
 }

@@ -1,6 +1,7 @@
 // The state that views render: the agent's settings, and the data of the watch stream.
 
 import { isCallerTrouble, withCallerTrouble } from './api/callers.js';
+import { shortener } from './names.js';
 
 /** @import { CatalogNode, Change, ClusterState, Instance, InstanceAddress, Trouble } from './api/types.js' */
 
@@ -37,6 +38,7 @@ export const dnsSuffix = isRemote ? `${datacenter}.${domain}` : domain;
  * @property {string[] | undefined} hiddenResources The kinds of data that ACLs filter for this tab, once known.
  * @property {Map<string, Instance>} instances By `instanceKey`.
  * @property {Map<string, CatalogNode>} nodes By name.
+ * @property {(name: string) => string} [nodeShortener] Cached until the nodes change.
  * @property {Trouble[]} troubles Worst first.
  * @property {Change[]} changes Newest first.
  * @property {ClusterState} cluster
@@ -91,6 +93,12 @@ export function instancesOf(service) {
 /** @param {string} name */
 export function instancesOn(name) {
   return allInstances().filter((instance) => instance.Node === name);
+}
+
+/** @param {string} name */
+export function shortNodeName(name) {
+  store.nodeShortener ??= shortener(store.nodes.keys());
+  return store.nodeShortener(name);
 }
 
 export function isStale() {

@@ -127,6 +127,7 @@ function applyEvent(event) {
       break;
     case 'nodes':
       updateRows(store.nodes, event, (node) => node.Node);
+      store.nodeShortener = undefined;
       break;
     case 'troubles':
       store.troubles = event.Rows;

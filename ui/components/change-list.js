@@ -4,14 +4,15 @@ import { isMaintenanceCheck } from '../api/maintenance.js';
 import { queryChanges } from '../api/queries.js';
 import { html } from '../dom.js';
 import { excerpt } from '../format.js';
+import { abbreviate } from '../names.js';
 import { keyUrl, pageUrl, withQuery } from '../router.js';
 import {
   elapsedTime,
   loadingPlaceholder,
   mutedParagraph,
   mutedText,
-  section,
   resourceLink,
+  section,
   textLink,
 } from './elements.js';
 import { SERVER_STATUSES, STATUS_LABELS, statusIcon } from './status.js';
@@ -104,7 +105,12 @@ function changeSubject(change) {
   if (change.Service) {
     const id =
       change.Kind === 'service' ? change.ID : change.ID?.match(/^(?:service|_service_maintenance|_callers):(.+)/)?.[1];
-    return [resourceLink('services', change.Service), id && id !== change.Service && ` (${id})`, ' on ', node];
+    return [
+      resourceLink('services', change.Service),
+      id && id !== change.Service && html('span', { title: id }, ` (${abbreviate(id)})`),
+      ' on ',
+      node,
+    ];
   }
   return change.Kind === 'check' && !isMaintenance(change) ? [change.Name, ' of ', node] : node;
 }

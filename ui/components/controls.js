@@ -130,8 +130,9 @@ export async function copyToClipboard(text, description = excerpt(text)) {
 }
 
 /** @param {string} text */
-export function copyButton(text) {
-  return html('button.copy', { title: 'Copy', label: `Copy ${text}`, click: () => copyToClipboard(text) }, text);
+export function copyButton(text, shown = text) {
+  const label = `Copy ${text}`;
+  return html('button.copy', { title: label, label, click: () => copyToClipboard(text) }, shown);
 }
 
 /**

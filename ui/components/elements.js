@@ -3,7 +3,7 @@
 import { html } from '../dom.js';
 import { formatDuration } from '../format.js';
 import { pageUrl, queryParameter, withQuery } from '../router.js';
-import { datacenterQuery, isCutOff, secondsSince, store } from '../store.js';
+import { datacenterQuery, isCutOff, secondsSince, shortNodeName, store } from '../store.js';
 
 /** @import { Content } from '../dom.js' */
 
@@ -35,7 +35,15 @@ export function textLink(href, content) {
  * @param {string} name
  */
 export function resourceLink(view, name) {
-  return textLink(pageUrl(view, name), name);
+  return textLink(pageUrl(view, name), view === 'nodes' ? nodeName(name) : name);
+}
+
+/**
+ * The short name, with the whole one as its tooltip.
+ * @param {string} name
+ */
+export function nodeName(name) {
+  return html('span', { title: name }, shortNodeName(name));
 }
 
 /**

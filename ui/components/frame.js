@@ -4,7 +4,17 @@ import { aclToken } from '../api/token.js';
 import { byId, html, patch, svg } from '../dom.js';
 import { formatClockTime, pluralize, serverProblem } from '../format.js';
 import { currentPath, pageUrl } from '../router.js';
-import { agent, currentRefusal, failingWatches, isCutOff, isLive, isStale, problems, store } from '../store.js';
+import {
+  agent,
+  currentRefusal,
+  failingWatches,
+  isCutOff,
+  isLive,
+  isStale,
+  problems,
+  shortNodeName,
+  store,
+} from '../store.js';
 import { datacenterSelector } from './datacenters.js';
 import { textLink } from './elements.js';
 import { signInUrl } from './sign-in.js';
@@ -88,7 +98,8 @@ function serverSummary() {
     return 'No server';
   }
   return (
-    cluster.Servers?.map(serverProblem).find(Boolean) ?? (cluster.Leader ? `Leader: ${cluster.Leader}` : 'Servers')
+    cluster.Servers?.map(serverProblem).find(Boolean) ??
+    (cluster.Leader ? `Leader: ${shortNodeName(cluster.Leader)}` : 'Servers')
   );
 }
 

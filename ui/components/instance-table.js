@@ -2,10 +2,11 @@
 
 import { html } from '../dom.js';
 import { excerpt, formatAddress } from '../format.js';
+import { shortener } from '../names.js';
 import { instanceUrl, urlWithParameter } from '../router.js';
 import { failingChecks } from './checks.js';
 import { copyButton, searchField, searchIn } from './controls.js';
-import { elapsedTime, mutedParagraph, noMatches, rowLink } from './elements.js';
+import { elapsedTime, noMatches, nodeName, rowLink } from './elements.js';
 import { callerBadge, compareStatus, historyStrip, statusFilter, statusIcon } from './status.js';
 import { byText, dataTable } from './table.js';
 
@@ -23,6 +24,7 @@ export function instanceTable(instances, field) {
   const byName = byText((/** @type {Instance} */ instance) => `${instance[field]} ${instance.ID}`);
   const found = searchIn(instances, (instance) => [...searchTerms(instance), versionOf(instance)]);
   const { links, matches } = statusFilter(found.toSorted(byName));
+  const shortId = shortener(instances.map((instance) => instance.ID));
   const table = dataTable(matches, [
     { heading: 'Status', style: 'icon', compare: compareStatus, cell: (instance) => statusIcon(instance.Status) },
     {
@@ -30,12 +32,12 @@ export function instanceTable(instances, field) {
       style: 'subject',
       compare: byName,
       cell: (instance) => [
-        rowLink(instanceUrl(instance), instance[field]),
+        rowLink(instanceUrl(instance), field === 'Node' ? nodeName(instance.Node) : instance.Service),
         callerBadge([instance]),
         instance.Retained && [' ', html('span.tag', { title: 'Its service is below its minimum.' }, 'retained')],
-        instance.ID !== instance.Service && mutedParagraph(instance.ID),
       ],
     },
+    { heading: 'ID', style: 'id', cell: ({ ID: id }) => copyButton(id, shortId(id)) },
     {
       heading: 'Address',
       style: 'whole',

@@ -2,6 +2,7 @@
 
 import { svg } from '../dom.js';
 import { pageUrl, withQuery } from '../router.js';
+import { shortNodeName } from '../store.js';
 import { nodeStatuses } from './status.js';
 
 /** @import { Coordinate } from '../api/types.js' */
@@ -13,6 +14,8 @@ const RINGS_MS = [0.5, 2, 10, 50, 200];
 /** The scale is roughly linear below this latency, and logarithmic above. */
 const LINEAR_RANGE_MS = 0.25;
 const MAX_SEPARATE_MARKERS = 60;
+/** More labels would cover each other, so only the origin keeps its own. */
+const MAX_LABELS = 8;
 const MERGE_LATENCY_MS = 0.3;
 const MERGE_ANGLE = 0.25;
 /** Spreads out nodes whose coordinates give no direction. */
@@ -48,6 +51,8 @@ export function latencyMap(origin, coordinates) {
   const links = markers.map(({ names: [name, ...others], latencyMs, angle }) => {
     const x = radiusOf(latencyMs) * Math.cos(angle);
     const y = radiusOf(latencyMs) * Math.sin(angle);
+    const more = others.length > 0 && ` +${others.length}`;
+    const hasLabel = name === origin || markers.length <= MAX_LABELS;
     return svg(
       'a',
       {
@@ -55,7 +60,8 @@ export function latencyMap(origin, coordinates) {
         label: `${name}, ${latencyMs.toFixed(1)} ms`,
       },
       svg(`circle.${nodeStatus(name)}`, { cx: x, cy: y, r: name === origin ? 8 : 6 }),
-      svg('text', { x, y: y + 24, 'text-anchor': 'middle' }, name, others.length > 0 && ` +${others.length}`),
+      svg('title', name, more),
+      hasLabel && svg('text', { x, y: y + 24, 'text-anchor': 'middle' }, shortNodeName(name), more),
     );
   });
   return svg(

@@ -6,7 +6,16 @@ import { formatAddress, pluralize } from '../format.js';
 import { instanceUrl, pageUrl } from '../router.js';
 import { agent, instanceKey, store } from '../store.js';
 import { copyButton } from './controls.js';
-import { elapsedTime, mutedText, outputBlock, overflowNote, resourceLink, rowLink, textLink } from './elements.js';
+import {
+  elapsedTime,
+  mutedText,
+  nodeName,
+  outputBlock,
+  overflowNote,
+  resourceLink,
+  rowLink,
+  textLink,
+} from './elements.js';
 import { signInUrl } from './sign-in.js';
 import { historyStrip, statusIcon } from './status.js';
 
@@ -54,7 +63,7 @@ function title({ Kind: kind, Service: service, Node: node, Check: check }) {
     return rowLink(pageUrl('services', service), service);
   }
   if (node) {
-    return rowLink(pageUrl('nodes', node), node);
+    return rowLink(pageUrl('nodes', node), nodeName(node));
   }
   if (kind === 'visibility' && agent.aclEnabled) {
     return rowLink(signInUrl(), check || kind);
@@ -71,7 +80,7 @@ function impact(trouble) {
   const dependents = [...certain, ...(trouble.AskedFrom ?? [])];
   const instances = failing.slice(0, MAX_INSTANCES).map((instance) => {
     const url = instanceUrl({ ...instance, Service: trouble.Service ?? '' });
-    return html('span', textLink(url, instance.Node), ' ', copyButton(formatAddress(instance)));
+    return html('span', textLink(url, nodeName(instance.Node)), ' ', copyButton(formatAddress(instance)));
   });
   return html(
     'div.at',

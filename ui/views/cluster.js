@@ -5,12 +5,12 @@ import { writePermission } from '../api/permissions.js';
 import { queryChanges, queryMembers } from '../api/queries.js';
 import { changeList } from '../components/change-list.js';
 import { confirmButton, disabledReason, reportWrite } from '../components/controls.js';
-import { elapsedTime, mutedParagraph, rowLink, section } from '../components/elements.js';
+import { elapsedTime, mutedParagraph, nodeName, rowLink, section } from '../components/elements.js';
 import { SERVER_STATUSES } from '../components/status.js';
 import { html, svg } from '../dom.js';
 import { pluralize, serverProblem } from '../format.js';
 import { pageUrl } from '../router.js';
-import { isRemote, mayBeHidden, store } from '../store.js';
+import { isRemote, mayBeHidden, shortNodeName, store } from '../store.js';
 
 /** @import { Cached } from '../api/queries.js' */
 /** @import { Change, Member, Server } from '../api/types.js' */
@@ -36,7 +36,9 @@ export function clusterView() {
   return [
     html(
       'h1',
-      leaderlessSince ? 'The cluster has no leader' : `${leader || 'A hidden server'} is the leader`,
+      leaderlessSince
+        ? 'The cluster has no leader'
+        : `${leader ? shortNodeName(leader) : 'A hidden server'} is the leader`,
       problems,
     ),
     html('div.facts', statistics(servers, members, changes)),
@@ -90,7 +92,7 @@ function lagChart(servers) {
     return [
       html(
         'div',
-        rowLink(pageUrl('nodes', server.Node), server.Node),
+        rowLink(pageUrl('nodes', server.Node), nodeName(server.Node)),
         server.State === 'leads' && [' ', html('span.tag', 'leader')],
       ),
       svg(`svg.lane.${status}`, server.State !== 'silent' && svg('circle', { cx: `${percent}%`, r: 7 })),
@@ -118,7 +120,7 @@ function transferButton(successor) {
     const response = await request('POST', `/v1/operator/raft/transfer-leader?id=${successor.ID}`);
     reportWrite(response, `Transferring leadership to ${successor.Node}.`);
   };
-  const label = `Transfer leadership to ${successor.Node}`;
+  const label = `Transfer leadership to ${shortNodeName(successor.Node)}`;
   return [
     confirmButton(permission, { label, confirmation: 'Yes, pause writes for a second', action }),
     disabledReason(permission),

@@ -19,8 +19,9 @@ import { notFound } from '../components/sign-in.js';
 import { callerBadge, historyStrip, statusBadge } from '../components/status.js';
 import { html } from '../dom.js';
 import { formatAddress } from '../format.js';
+import { abbreviate } from '../names.js';
 import { pageUrl } from '../router.js';
-import { instancesOf } from '../store.js';
+import { instancesOf, shortNodeName } from '../store.js';
 
 /** @import { Instance, Registration } from '../api/types.js' */
 /** @import { Content } from '../dom.js' */
@@ -45,7 +46,7 @@ export function instanceView(service, node, id) {
   const tags = instance.Tags.map((tag) => html('span.tag', tag));
   return [
     trail,
-    html('h1', `${id} on ${node} `, statusBadge(instance.Status), callerBadge([instance])),
+    html('h1', `${abbreviate(id)} on ${shortNodeName(node)} `, statusBadge(instance.Status), callerBadge([instance])),
     html(
       'div.split',
       html('div', section('Service checks', checksOf(id)), section('Node checks', checksOf(''))),
@@ -91,6 +92,7 @@ function properties(instance, registration) {
     copyButton(formatAddress(address)),
   ]);
   return propertyList([
+    ['ID', copyButton(instance.ID)],
     ['Service', resourceLink('services', instance.Service)],
     ['Node', resourceLink('nodes', instance.Node)],
     ['Address', copyButton(formatAddress(instance))],

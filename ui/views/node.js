@@ -15,7 +15,7 @@ import { voteSection } from '../components/votes.js';
 import { html } from '../dom.js';
 import { hostNameOf } from '../format.js';
 import { pageUrl } from '../router.js';
-import { dnsSuffix, instancesOn, store } from '../store.js';
+import { dnsSuffix, instancesOn, shortNodeName, store } from '../store.js';
 
 /** @import { Session } from '../api/types.js' */
 
@@ -40,9 +40,10 @@ export function nodeView(name) {
   const hostName = hostNameOf(node);
   return [
     trail,
-    html('h1', `${name} `, statusBadge(nodeStatuses()(name))),
+    html('h1', `${shortNodeName(name)} `, statusBadge(nodeStatuses()(name))),
     html(
       'p.names',
+      shortNodeName(name) !== name && copyButton(name),
       copyButton(node.Address),
       copyButton(`${name}.node.${dnsSuffix}`),
       hostName && html('span', mutedText('host name '), copyButton(hostName)),

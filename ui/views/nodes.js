@@ -2,14 +2,14 @@
 
 import { queryCoordinates, queryMembers } from '../api/queries.js';
 import { copyButton, filterLinks, searchField, searchIn } from '../components/controls.js';
-import { mutedParagraph, mutedText, noMatches, rowLink, section } from '../components/elements.js';
+import { mutedParagraph, mutedText, noMatches, nodeName, rowLink, section } from '../components/elements.js';
 import { latencyMap, roundTripMs } from '../components/latency-map.js';
 import { compareStatus, instanceCells, nodeStatuses, statusFilter, statusIcon } from '../components/status.js';
 import { byText, dataTable } from '../components/table.js';
 import { html } from '../dom.js';
 import { compareNames, hostNameOf } from '../format.js';
 import { pageUrl, queryParameter } from '../router.js';
-import { allInstances, store } from '../store.js';
+import { allInstances, shortNodeName, store } from '../store.js';
 
 /** @import { CatalogNode, Coordinate, Instance, Status } from '../api/types.js' */
 /** @import { Column } from '../components/table.js' */
@@ -95,7 +95,7 @@ function nameCell(node) {
   const server = store.cluster.Servers?.find((candidate) => candidate.Node === name);
   const role = name === store.cluster.Leader ? 'leader' : 'server';
   return [
-    rowLink(pageUrl('nodes', name), name),
+    rowLink(pageUrl('nodes', name), nodeName(name)),
     server && [' ', html('span.tag', role)],
     hostName && html('div', mutedText(hostName)),
   ];
@@ -120,7 +120,7 @@ function versionFilter(nodes, selected) {
  */
 function map(origin, coordinates) {
   return section(
-    `Round-trip time from ${origin}`,
+    `Round-trip time from ${shortNodeName(origin)}`,
     mutedParagraph('Select a node to measure from there.'),
     latencyMap(origin, coordinates),
   );

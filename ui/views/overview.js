@@ -2,12 +2,21 @@
 
 import { queryMaintenance } from '../api/maintenance.js';
 import { changeList } from '../components/change-list.js';
-import { mutedParagraph, mutedText, overflowNote, resourceLink, section, textLink } from '../components/elements.js';
+import {
+  mutedParagraph,
+  mutedText,
+  nodeName,
+  overflowNote,
+  resourceLink,
+  section,
+  textLink,
+} from '../components/elements.js';
 import { compareStatus, groupInstances, instanceCell, statusIcon } from '../components/status.js';
 import { paginate } from '../components/table.js';
 import { troubleCard } from '../components/trouble.js';
 import { html, stableOrder } from '../dom.js';
 import { pluralize } from '../format.js';
+import { abbreviate } from '../names.js';
 import { instanceUrl, pageUrl, withQuery } from '../router.js';
 import { allInstances, isRemote, mayBeHidden, problems, secondsSince, store, troublesAreCurrent } from '../store.js';
 
@@ -91,7 +100,7 @@ function maintenanceList(checks) {
   const items = checks.slice(0, MAX_MAINTENANCE).map((check) => {
     const url = instanceUrl({ Service: check.ServiceName, Node: check.Node, ID: check.ServiceID });
     const link = check.ServiceID
-      ? textLink(url, `${check.ServiceID} on ${check.Node}`)
+      ? textLink(url, [abbreviate(check.ServiceID), ' on ', nodeName(check.Node)])
       : resourceLink('nodes', check.Node);
     return html('li', statusIcon('maintenance'), link, ' ', mutedText(check.Notes));
   });

@@ -2,7 +2,7 @@
 
 import { queryMaintenance } from '../api/maintenance.js';
 import { filterLinks, searchField, searchIn } from '../components/controls.js';
-import { mutedText, noMatches, rowLink, textLink } from '../components/elements.js';
+import { mutedText, noMatches, nodeName, rowLink, textLink } from '../components/elements.js';
 import { searchTerms, tagLinks } from '../components/instance-table.js';
 import {
   callerBadge,
@@ -95,7 +95,7 @@ function reason(service, maintenance) {
   return html(
     'a.plain',
     { href: instanceUrl(instance) },
-    !check.ServiceID && mutedText(instance.Node, ': '),
+    !check.ServiceID && mutedText(nodeName(instance.Node), ': '),
     excerpt(notes || check.Output || check.Name),
   );
 }

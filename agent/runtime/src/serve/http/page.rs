@@ -58,6 +58,7 @@ const FILES: &[(&str, &[u8])] = embed![
     "components/votes.js",
     "dom.js",
     "format.js",
+    "names.js",
     "page.css",
     "page.js",
     "router.js",
