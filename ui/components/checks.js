@@ -56,8 +56,11 @@ function checkCard(check) {
 export function failingChecks(checks) {
   return rankChecks(checks)
     .filter((check) => check.Status !== 'passing')
-    .map((check) => [
-      mutedParagraph(checkTitle(check.Name), !check.ServiceID && ' (node)'),
-      outputBlock(check.Status === 'maintenance' ? check.Notes : check.Output),
-    ]);
+    .map((check) =>
+      html(
+        'div.failure',
+        mutedParagraph(checkTitle(check.Name), !check.ServiceID && ' (node)'),
+        outputBlock(check.Status === 'maintenance' ? check.Notes : check.Output),
+      ),
+    );
 }

@@ -14,7 +14,7 @@ import { byText, dataTable } from './table.js';
 
 /** @typedef {Instance & {registration?: Registration, checks?: Check[]}} DetailedInstance Details load separately. */
 
-const MAX_TAGS = 4;
+const MAX_TAGS = 3;
 
 /**
  * @param {DetailedInstance[]} instances
@@ -45,18 +45,19 @@ export function instanceTable(instances, field) {
       cell: (instance) => copyButton(formatAddress(instance)),
     },
     { heading: 'Version', style: 'whole', compare: byText(versionOf), cell: versionOf },
-    { heading: 'Tags', cell: (instance) => tagLinks(instance.Tags) },
     {
       heading: 'Since',
-      style: 'whole',
+      style: 'whole since',
       compare: (left, right) => (right.Since ?? '').localeCompare(left.Since ?? ''),
       cell: (instance) => [historyStrip(instance), ' ', elapsedTime(instance.Since)],
     },
     {
-      heading: 'Failing checks',
-      style: 'why',
-      cell: ({ checks, callerCheck, Check: worst }) =>
-        checks ? failingChecks(checks.concat(callerCheck ?? [])) : excerpt(worst?.Output),
+      heading: 'Tags and failing checks',
+      style: 'details',
+      cell: ({ Tags: tags, checks, callerCheck, Check: worst }) => [
+        tagLinks(tags),
+        checks ? failingChecks(checks.concat(callerCheck ?? [])) : worst && html('p', excerpt(worst.Output)),
+      ],
     },
   ]);
   return [

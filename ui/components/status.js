@@ -7,7 +7,7 @@ import { capitalize, compareNames, pluralize } from '../format.js';
 import { instanceUrl, queryParameter } from '../router.js';
 import { secondsSince, store } from '../store.js';
 import { filterLinks } from './controls.js';
-import { highlightClass, mutedText } from './elements.js';
+import { highlightClass } from './elements.js';
 
 /** @import { Instance, Server, Status, StatusHistory } from '../api/types.js' */
 
@@ -150,14 +150,15 @@ export function instanceCell(instance) {
 }
 
 /**
- * @param {Instance[]} instances
- * @param {number} limit
+ * How many items have each status, the worst first.
+ * @param {{Status: Status}[]} items
  */
-export function instanceCells(instances, limit) {
+export function statusCounts(items) {
+  const groups = Map.groupBy(items, (item) => item.Status);
+  const present = STATUSES.filter((status) => groups.has(status));
   return html(
-    'span.boxes',
-    instances.toSorted(compareStatus).slice(0, limit).map(instanceCell),
-    instances.length > limit && mutedText('+', instances.length - limit),
+    'span.counts',
+    present.map((status) => html('span', statusIcon(status), groups.get(status)?.length)),
   );
 }
 

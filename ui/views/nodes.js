@@ -4,7 +4,7 @@ import { queryCoordinates, queryMembers } from '../api/queries.js';
 import { copyButton, filterLinks, searchField, searchIn } from '../components/controls.js';
 import { mutedParagraph, mutedText, noMatches, nodeName, rowLink, section } from '../components/elements.js';
 import { latencyMap, roundTripMs } from '../components/latency-map.js';
-import { compareStatus, instanceCells, nodeStatuses, statusFilter, statusIcon } from '../components/status.js';
+import { compareStatus, nodeStatuses, statusCounts, statusFilter, statusIcon } from '../components/status.js';
 import { byText, dataTable } from '../components/table.js';
 import { html } from '../dom.js';
 import { compareNames, hostNameOf } from '../format.js';
@@ -16,7 +16,6 @@ import { allInstances, shortNodeName, store } from '../store.js';
 
 /** @typedef {CatalogNode & {Status: Status, version: string, instances: Instance[], latencyMs?: number}} NodeRow */
 
-const MAX_CELLS = 12;
 const MIN_NODES_FOR_MAP = 3;
 
 /** @type {Column<NodeRow>[]} */
@@ -33,7 +32,7 @@ const COLUMNS = [
   {
     heading: 'Services',
     compare: (left, right) => left.instances.length - right.instances.length,
-    cell: (node) => instanceCells(node.instances, MAX_CELLS),
+    cell: (node) => statusCounts(node.instances),
   },
   {
     heading: 'Round trip',

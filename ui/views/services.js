@@ -9,7 +9,7 @@ import {
   compareGroups,
   groupInstances,
   historyStrip,
-  instanceCells,
+  statusCounts,
   statusFilter,
   statusIcon,
 } from '../components/status.js';
@@ -21,8 +21,6 @@ import { allInstances } from '../store.js';
 
 /** @import { Check, Instance } from '../api/types.js' */
 /** @import { InstanceGroup } from '../components/status.js' */
-
-const MAX_CELLS = 12;
 
 export function servicesView() {
   const services = groupInstances(allInstances(), 'Service');
@@ -42,10 +40,10 @@ export function servicesView() {
     {
       heading: 'Instances',
       compare: (left, right) => left.instances.length - right.instances.length,
-      cell: (service) => instanceCells(service.instances, MAX_CELLS),
+      cell: (service) => statusCounts(service.instances),
     },
     { heading: 'Reason', style: 'why', cell: (service) => reason(service, maintenance) },
-    { heading: 'Last hour', cell: (service) => historyStrip(worstInstance(service)) },
+    { heading: 'Last hour', style: 'since', cell: (service) => historyStrip(worstInstance(service)) },
     { heading: 'Tags', cell: (service) => tagLinks([...new Set(service.instances.flatMap(({ Tags: tags }) => tags))]) },
   ]);
   return [
