@@ -7,7 +7,7 @@ import { datacenterQuery, isCutOff, secondsSince, shortNodeName, store } from '.
 
 /** @import { Content } from '../dom.js' */
 
-const FILTER_PARAMETERS = ['q', 'state', 'version', 'kind', 'source', 'uses'];
+const FILTER_PARAMETERS = ['q', 'state', 'version', 'group', 'kind', 'source', 'uses'];
 const HIGHLIGHT_SECONDS = 3;
 const LONG_OUTPUT_LENGTH = 300;
 const LONG_OUTPUT_LINES = 6;

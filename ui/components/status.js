@@ -4,7 +4,7 @@ import { failsCallers } from '../api/callers.js';
 import { queryMaintenance } from '../api/maintenance.js';
 import { html, svg } from '../dom.js';
 import { capitalize, compareNames, pluralize } from '../format.js';
-import { instanceUrl, queryParameter } from '../router.js';
+import { queryParameter } from '../router.js';
 import { secondsSince, store } from '../store.js';
 import { filterLinks } from './controls.js';
 import { highlightClass } from './elements.js';
@@ -32,12 +32,6 @@ const ICON_PATHS = {
   passing: 'M3.5 8.5l3 3 6-7',
   change: 'M8 8v0',
 };
-const CELL_PATHS = {
-  critical: 'M1 1l8 8M9 1l-8 8',
-  warning: 'M5 0v6M5 8.5v1.5',
-  maintenance: 'M1 5h8',
-  passing: 'M1 5.5l3 3 5-7',
-};
 
 const STRIP_WIDTH = 120;
 const STRIP_HEIGHT = 12;
@@ -62,13 +56,12 @@ export function worstStatus(items) {
 /** @typedef {{name: string, instances: Instance[], Status: Status}} InstanceGroup */
 
 /**
- * Groups instances by service or node, the worst first.
+ * Groups instances by service, the worst first.
  * @param {Instance[]} instances
- * @param {'Service' | 'Node'} field
  * @returns {InstanceGroup[]}
  */
-export function groupInstances(instances, field) {
-  return [...Map.groupBy(instances, (instance) => instance[field])]
+export function groupInstances(instances) {
+  return [...Map.groupBy(instances, (instance) => instance.Service)]
     .map(([name, members]) => ({ name, instances: members, Status: worstStatus(members) }))
     .sort((left, right) => compareGroups(left, right) || compareNames(left.name, right.name));
 }
@@ -135,17 +128,6 @@ export function statusIcon(status, label = /** @type {string} */ (status)) {
     { viewBox: '0 0 16 16', role: 'img', label },
     status === 'critical' && svg('rect', { width: 16, height: 16, rx: 3 }),
     svg('path', { d: ICON_PATHS[status] ?? ICON_PATHS.passing }),
-  );
-}
-
-/** @param {Instance} instance */
-export function instanceCell(instance) {
-  const status = instance.Status;
-  const label = `${instance.Service} on ${instance.Node} ${failsCallers(instance) ? 'fails for its callers' : STATUS_LABELS[status]}`;
-  return html(
-    `a.cell.${status}`,
-    { href: instanceUrl(instance), title: label, label },
-    svg('svg', { viewBox: '0 0 10 10', 'aria-hidden': true }, svg('path', { d: CELL_PATHS[status] })),
   );
 }
 

@@ -1,8 +1,9 @@
 // The list of nodes, with their versions and their round-trip times from a selected node.
 
-import { queryCoordinates, queryMembers } from '../api/queries.js';
+import { VERSION_KEY, groupName, nodeProperty } from '../api/fleet.js';
+import { queryCoordinates } from '../api/queries.js';
 import { copyButton, filterLinks, searchField, searchIn } from '../components/controls.js';
-import { mutedParagraph, mutedText, noMatches, nodeName, rowLink, section } from '../components/elements.js';
+import { mutedParagraph, mutedText, noMatches, nodeName, rowLink, section, textLink } from '../components/elements.js';
 import { latencyMap, roundTripMs } from '../components/latency-map.js';
 import { compareStatus, nodeStatuses, statusCounts, statusFilter, statusIcon } from '../components/status.js';
 import { byText, dataTable } from '../components/table.js';
@@ -48,7 +49,10 @@ export function nodesView() {
     [queryParameter('from'), store.cluster.Leader, ...coordinates.keys()].find(
       (name) => name && coordinates.has(name),
     ) ?? '';
-  const nodes = nodeRows(origin, coordinates);
+  const group = queryParameter('group');
+  const groupValue = queryParameter('value');
+  const valueOf = nodeProperty(group);
+  const nodes = nodeRows(origin, coordinates).filter((node) => !group || valueOf(node) === groupValue);
   const version = queryParameter('version');
   const found = searchIn(nodes, (node) => [
     node.Node,
@@ -59,6 +63,7 @@ export function nodesView() {
   const table = matches.length ? dataTable(matches, COLUMNS) : noMatches('nodes');
   return [
     html('h1', 'Nodes'),
+    group && mutedParagraph(`By ${group}: ${groupName(group, groupValue)}. `, textLink(pageUrl('nodes'), 'Show all')),
     html('div.bar', searchField('Name, address or meta'), links, versionFilter(nodes, version)),
     coordinates.size >= MIN_NODES_FOR_MAP ? html('div.split', html('div', table), map(origin, coordinates)) : table,
   ];
@@ -70,8 +75,7 @@ export function nodesView() {
  * @returns {NodeRow[]}
  */
 function nodeRows(origin, coordinates) {
-  // A node's meta has the Consul version that its agent implements; gossip has lictor's own.
-  const versions = new Map(queryMembers()?.map((member) => [member.Name, member.Tags.lictor]));
+  const versionOf = nodeProperty(VERSION_KEY);
   const instances = Map.groupBy(allInstances(), (instance) => instance.Node);
   const statusOf = nodeStatuses();
   const from = coordinates.get(origin);
@@ -80,7 +84,7 @@ function nodeRows(origin, coordinates) {
     return {
       ...node,
       Status: statusOf(node.Node),
-      version: versions.get(node.Node) ?? node.Meta?.['consul-version'] ?? '',
+      version: versionOf(node),
       instances: instances.get(node.Node) ?? [],
       latencyMs: node.Node === origin ? 0 : from && to && roundTripMs(from, to),
     };

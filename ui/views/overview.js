@@ -11,7 +11,8 @@ import {
   section,
   textLink,
 } from '../components/elements.js';
-import { compareStatus, groupInstances, instanceCell, statusIcon } from '../components/status.js';
+import { fleetMap } from '../components/fleet-map.js';
+import { statusIcon } from '../components/status.js';
 import { paginate } from '../components/table.js';
 import { troubleCard } from '../components/trouble.js';
 import { html, stableOrder } from '../dom.js';
@@ -20,14 +21,11 @@ import { abbreviate } from '../names.js';
 import { instanceUrl, pageUrl, withQuery } from '../router.js';
 import { allInstances, isRemote, mayBeHidden, problems, secondsSince, store, troublesAreCurrent } from '../store.js';
 
-/** @import { Check, Instance, Trouble } from '../api/types.js' */
-/** @import { InstanceGroup } from '../components/status.js' */
+/** @import { Check, Trouble } from '../api/types.js' */
 
 const MAX_MAINTENANCE = 10;
 const MAX_CHANGES = 10;
 const RECENT_SECONDS = 600;
-const MAX_GRID_SIZE = 40;
-const MAX_INSTANCES_PER_CELL = 3;
 
 export function overviewView() {
   const instances = allInstances();
@@ -42,15 +40,17 @@ export function overviewView() {
     pluralize(instances.length, 'instance'),
     pluralize(store.nodes.size, 'node'),
   ];
-  const grid = workloads.length > 0 && section('Instances by node', healthGrid(instances));
   return [
     html('h1', headline()),
     mutedParagraph(totals.join(', ')),
-    html(
-      'div.split',
-      html('div', troubles.length > 0 ? troubleList(troubles) : grid, maintenanceList(maintenance)),
-      html('div', troubles.length > 0 && grid, latestChanges()),
-    ),
+    store.nodes.size > 0 && fleetMap(instances),
+    troubles.length || maintenance.length
+      ? html(
+          'div.split',
+          html('div', troubles.length > 0 && troubleList(troubles), maintenanceList(maintenance)),
+          latestChanges(),
+        )
+      : latestChanges(),
   ];
 }
 
@@ -121,43 +121,4 @@ function latestChanges() {
     changeList(changes.slice(0, MAX_CHANGES)),
     textLink(withQuery(pageUrl('changes'), 'since=1h'), 'All changes of the last hour'),
   );
-}
-
-/**
- * A row for each service and a column for each node. A large cluster shows only the unhealthy ones.
- * @param {Instance[]} instances
- */
-function healthGrid(instances) {
-  const allServices = groupInstances(instances, 'Service');
-  let services = allServices;
-  let nodes = groupInstances(instances, 'Node').map((node) => node.name);
-  if (services.length > MAX_GRID_SIZE || nodes.length > MAX_GRID_SIZE) {
-    services = services.filter((service) => service.Status !== 'passing').slice(0, MAX_GRID_SIZE);
-    const unhealthy = services
-      .flatMap((service) => service.instances)
-      .filter((instance) => instance.Status !== 'passing');
-    nodes = [...new Set(unhealthy.map((instance) => instance.Node))].slice(0, MAX_GRID_SIZE);
-  }
-  const omitted = allServices.length - services.length;
-  const note =
-    services.length < MAX_GRID_SIZE
-      ? `${pluralize(omitted, 'service is', 'services are')} passing`
-      : `and ${omitted} more`;
-  return [services.length > 0 && html('div.scroll', gridTable(services, nodes)), omitted > 0 && mutedParagraph(note)];
-}
-
-/**
- * @param {InstanceGroup[]} services
- * @param {string[]} nodes
- */
-function gridTable(services, nodes) {
-  const headings = nodes.map((node) => html('th', { scope: 'col' }, resourceLink('nodes', node)));
-  const rows = services.map((service) => {
-    const cells = nodes.map((node) => {
-      const instances = service.instances.filter((instance) => instance.Node === node).sort(compareStatus);
-      return html('td', instances.slice(0, MAX_INSTANCES_PER_CELL).map(instanceCell));
-    });
-    return html('tr', html('th', { scope: 'row' }, resourceLink('services', service.name)), cells);
-  });
-  return html('table.grid', html('thead', html('tr', html('td'), headings)), html('tbody', rows));
 }

@@ -23,7 +23,7 @@ import { allInstances } from '../store.js';
 /** @import { InstanceGroup } from '../components/status.js' */
 
 export function servicesView() {
-  const services = groupInstances(allInstances(), 'Service');
+  const services = groupInstances(allInstances());
   const kind = propertyFilter('kind', services, (instance) => instance.Kind || 'service');
   const source = propertyFilter('source', services, (instance) => instance.Source || 'none');
   const selected = services.filter(kind.accepts).filter(source.accepts);

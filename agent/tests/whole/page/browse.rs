@@ -65,7 +65,7 @@ async fn readers_find_what_they_came_for() {
     an_instance_shows_everything(&site, &mut browser);
     rows_stay_under_the_focus(&site, &mut browser).await;
     for (name, path, text) in [
-        ("overview", "", "Instances by node"),
+        ("overview", "", "Nodes by"),
         ("services", "services", "<b>bold</b>"),
         ("service", "dc1/services/payments/instances", "the last line"),
         ("nodes", "nodes", env!("CARGO_PKG_VERSION")),

@@ -43,7 +43,7 @@ async fn all_is_well_only_without_troubles_and_with_a_current_leader() {
     for watch in ["nodes", "changes", "troubles"] {
         snapshot(&mut browser, watch, &json!([]));
     }
-    browser.shows("Instances by node");
+    browser.shows("Changes in the last 10 minutes");
     headline(&mut browser, "The cluster has no leader");
     browser.value(LED);
     headline(&mut browser, "All is well");
