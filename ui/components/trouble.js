@@ -6,22 +6,14 @@ import { formatAddress, pluralize } from '../format.js';
 import { instanceUrl, pageUrl } from '../router.js';
 import { agent, instanceKey, store } from '../store.js';
 import { copyButton } from './controls.js';
-import {
-  elapsedTime,
-  mutedText,
-  nodeName,
-  outputBlock,
-  overflowNote,
-  resourceLink,
-  rowLink,
-  textLink,
-} from './elements.js';
+import { elapsedTime, mutedText, nodeName, outputBlock, resourceLink, rowLink, textLink } from './elements.js';
 import { signInUrl } from './sign-in.js';
 import { historyStrip, statusIcon } from './status.js';
 
-/** @import { Trouble } from '../api/types.js' */
+/** @import { InstanceAddress, Trouble } from '../api/types.js' */
+/** @import { Content } from '../dom.js' */
 
-const MAX_INSTANCES = 12;
+const MAX_EXAMPLES = 3;
 
 /** @param {Trouble} trouble */
 export function troubleCard(trouble) {
@@ -73,22 +65,43 @@ function title({ Kind: kind, Service: service, Node: node, Check: check }) {
 
 /** @param {Trouble} trouble */
 function impact(trouble) {
-  const failing = trouble.Instances ?? [];
-  const services = (trouble.Touches ?? []).map((name, index) => [index > 0 && ', ', resourceLink('services', name)]);
+  const service = trouble.Service ?? '';
   const probable = trouble.ProbablyAskedBy ?? [];
   const certain = (trouble.AskedBy ?? []).filter((name) => !probable.includes(name));
-  const dependents = [...certain, ...(trouble.AskedFrom ?? [])];
-  const instances = failing.slice(0, MAX_INSTANCES).map((instance) => {
-    const url = instanceUrl({ ...instance, Service: trouble.Service ?? '' });
-    return html('span', textLink(url, nodeName(instance.Node)), ' ', copyButton(formatAddress(instance)));
-  });
+  const serviceLink = (/** @type {string} */ name) => resourceLink('services', name);
   return html(
     'div.at',
-    services.length > 0 && html('span', mutedText('affects '), services),
-    instances,
-    overflowNote(failing, MAX_INSTANCES),
-    dependents.length > 0 && mutedText('used by ', dependents.join(', ')),
-    probable.length > 0 && mutedText('probably used by ', probable.join(', ')),
+    examples('on', trouble.Instances, (instance) =>
+      html(
+        'span.example',
+        textLink(instanceUrl({ ...instance, Service: service }), nodeName(instance.Node)),
+        ' ',
+        copyButton(formatAddress(instance)),
+      ),
+    ),
+    examples('affects', trouble.Touches, serviceLink),
+    examples('used by', certain, serviceLink),
+    examples('probably used by', probable, serviceLink),
+    examples('used from', trouble.AskedFrom, (name) => resourceLink('nodes', name)),
+  );
+}
+
+/**
+ * The first few items, and the number of the others, whose names are in its tooltip.
+ * @template {string | InstanceAddress} T
+ * @param {string} label
+ * @param {T[] | undefined} items
+ * @param {(item: T) => Content} show
+ */
+function examples(label, items, show) {
+  if (!items?.length) {
+    return null;
+  }
+  const others = items.slice(MAX_EXAMPLES).map((item) => (typeof item === 'string' ? item : item.Node));
+  return mutedText(
+    label,
+    items.slice(0, MAX_EXAMPLES).map((item, index) => [index > 0 ? ', ' : ' ', show(item)]),
+    others.length > 0 && [' ', html('span.example', { title: others.join(', ') }, `and ${others.length} more`)],
   );
 }
 
