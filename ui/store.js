@@ -121,6 +121,11 @@ export function problems() {
   return store.troubles.filter((trouble) => trouble.Kind !== 'visibility');
 }
 
+/** The troubles of services that are still needed, but have lost their last instance. */
+export function vanishedServices() {
+  return store.troubles.filter((trouble) => trouble.Condition === 'no-instances');
+}
+
 /** Whether an empty list of troubles would mean that there are none. */
 export function troublesAreCurrent() {
   return isLive() && !store.troublesPending && !failingWatches().includes('troubles');

@@ -77,7 +77,7 @@ export function compareGroups(left, right) {
 
 /** @param {InstanceGroup} group */
 function affectedShare({ instances, Status: status }) {
-  return instances.filter((instance) => instance.Status === status).length / instances.length;
+  return instances.length ? instances.filter((instance) => instance.Status === status).length / instances.length : 1;
 }
 
 /** Returns a function that gives the status of a node by its name. */

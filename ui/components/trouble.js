@@ -1,7 +1,7 @@
 // An entry of `/v1/health/troubles`: one cause of failures, what it affects, and its remedy.
 
 import { callerSentence, checkTitle, isCallerTrouble } from '../api/callers.js';
-import { html } from '../dom.js';
+import { html, stableOrder } from '../dom.js';
 import { formatAddress, pluralize } from '../format.js';
 import { instanceUrl, pageUrl } from '../router.js';
 import { agent, instanceKey, store } from '../store.js';
@@ -15,8 +15,13 @@ import { historyStrip, statusIcon } from './status.js';
 
 const MAX_EXAMPLES = 3;
 
+/** @param {Trouble[]} troubles */
+export function troubleCards(troubles) {
+  return troubles.length > 0 && html('div.troubles', html('ol.cards', stableOrder(), troubles.map(troubleCard)));
+}
+
 /** @param {Trouble} trouble */
-export function troubleCard(trouble) {
+function troubleCard(trouble) {
   const output = isCallerTrouble(trouble) ? callerSentence(trouble) : trouble.Output;
   return html(
     'li.trouble',

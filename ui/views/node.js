@@ -10,7 +10,7 @@ import { hasAgent, maintenanceSection } from '../components/maintenance.js';
 import { endSessionButton } from '../components/sessions.js';
 import { notFound } from '../components/sign-in.js';
 import { nodeStatuses, statusBadge } from '../components/status.js';
-import { troubleCard } from '../components/trouble.js';
+import { troubleCards } from '../components/trouble.js';
 import { voteSection } from '../components/votes.js';
 import { html } from '../dom.js';
 import { hostNameOf } from '../format.js';
@@ -23,8 +23,7 @@ import { dnsSuffix, instancesOn, shortNodeName, store } from '../store.js';
 export function nodeView(name) {
   const trail = breadcrumbs([pageUrl('nodes'), 'Nodes']);
   const node = store.nodes.get(name);
-  const troubles = store.troubles.filter((trouble) => trouble.Node === name);
-  const troubleList = troubles.length > 0 && html('ol.cards.gap', troubles.map(troubleCard));
+  const troubleList = troubleCards(store.troubles.filter((trouble) => trouble.Node === name));
   if (!node) {
     // An agent that cannot register its node still reports why.
     return [trail, notFound('node', name), troubleList];

@@ -14,8 +14,8 @@ import {
 import { fleetMap } from '../components/fleet-map.js';
 import { statusIcon } from '../components/status.js';
 import { paginate } from '../components/table.js';
-import { troubleCard } from '../components/trouble.js';
-import { html, stableOrder } from '../dom.js';
+import { troubleCards } from '../components/trouble.js';
+import { html } from '../dom.js';
 import { pluralize } from '../format.js';
 import { abbreviate } from '../names.js';
 import { instanceUrl, pageUrl, withQuery } from '../router.js';
@@ -92,7 +92,7 @@ function emptyCatalog() {
 /** @param {Trouble[]} troubles */
 function troubleList(troubles) {
   const { visible, pager } = paginate(troubles);
-  return html('section', { label: 'Problems' }, html('ol.cards', stableOrder(), visible.map(troubleCard)), pager);
+  return html('section', { label: 'Problems' }, troubleCards(visible), pager);
 }
 
 /** @param {Check[]} checks */

@@ -19,11 +19,12 @@ import { intentionDecision, intentionLink } from '../components/intention-table.
 import { routeDiagram } from '../components/routes.js';
 import { notFound } from '../components/sign-in.js';
 import { STATUSES, statusIcon, worstStatus } from '../components/status.js';
+import { troubleCards } from '../components/trouble.js';
 import { voteSection } from '../components/votes.js';
 import { html } from '../dom.js';
 import { pluralize } from '../format.js';
 import { pageUrl, withQuery } from '../router.js';
-import { datacenterQuery, dnsSuffix, instanceKey, instancesOf } from '../store.js';
+import { datacenterQuery, dnsSuffix, instanceKey, instancesOf, vanishedServices } from '../store.js';
 
 /** @import { Dependency, Instance } from '../api/types.js' */
 
@@ -34,7 +35,8 @@ export function serviceView(name) {
   const trail = breadcrumbs([pageUrl('services'), 'Services']);
   const instances = instancesOf(name);
   if (!instances.length) {
-    return [trail, notFound('service', name)];
+    const troubles = troubleCards(vanishedServices().filter((trouble) => trouble.Service === name));
+    return [trail, troubles ? [html('h1', name), troubles, recentChanges(name)] : notFound('service', name)];
   }
   const details = new Map(
     queryService(name)?.map((entry) => [

@@ -17,17 +17,20 @@ import { byText, dataTable } from '../components/table.js';
 import { html } from '../dom.js';
 import { compareNames, excerpt } from '../format.js';
 import { instanceUrl, pageUrl, queryParameter } from '../router.js';
-import { allInstances } from '../store.js';
+import { allInstances, vanishedServices } from '../store.js';
 
 /** @import { Check, Instance } from '../api/types.js' */
 /** @import { InstanceGroup } from '../components/status.js' */
 
 export function servicesView() {
-  const services = groupInstances(allInstances());
+  const vanished = vanishedServices().map(({ Service: name = '', Status }) => ({ name, Status, instances: [] }));
+  const services = [...vanished, ...groupInstances(allInstances())];
   const kind = propertyFilter('kind', services, (instance) => instance.Kind || 'service');
   const source = propertyFilter('source', services, (instance) => instance.Source || 'none');
   const selected = services.filter(kind.accepts).filter(source.accepts);
-  const { links, matches } = statusFilter(searchIn(selected, (service) => service.instances.flatMap(searchTerms)));
+  const { links, matches } = statusFilter(
+    searchIn(selected, (service) => [service.name, ...service.instances.flatMap(searchTerms)]),
+  );
   const maintenance = queryMaintenance();
   const table = dataTable(matches, [
     { heading: 'Status', style: 'icon', compare: compareGroups, cell: (service) => statusIcon(service.Status) },
@@ -43,7 +46,11 @@ export function servicesView() {
       cell: (service) => statusCounts(service.instances),
     },
     { heading: 'Reason', style: 'why', cell: (service) => reason(service, maintenance) },
-    { heading: 'Last hour', style: 'since', cell: (service) => historyStrip(worstInstance(service)) },
+    {
+      heading: 'Last hour',
+      style: 'since',
+      cell: (service) => service.instances.length > 0 && historyStrip(worstInstance(service)),
+    },
     { heading: 'Tags', cell: (service) => tagLinks([...new Set(service.instances.flatMap(({ Tags: tags }) => tags))]) },
   ]);
   return [
@@ -84,6 +91,9 @@ function worstInstance({ instances, Status: status }) {
  * @param {Check[]} maintenance
  */
 function reason(service, maintenance) {
+  if (!service.instances.length) {
+    return 'No instance left';
+  }
   const instance = worstInstance(service);
   const check = instance.Check;
   if (!check) {
