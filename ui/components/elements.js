@@ -3,7 +3,7 @@
 import { html } from '../dom.js';
 import { formatDuration } from '../format.js';
 import { pageUrl, queryParameter, withQuery } from '../router.js';
-import { datacenterQuery, isCutOff, secondsSince, shortNodeName, store } from '../store.js';
+import { agent, datacenterQuery, isCutOff, secondsSince, shortNodeName, store } from '../store.js';
 
 /** @import { Content } from '../dom.js' */
 
@@ -144,5 +144,20 @@ export function noMatches(plural) {
     'p.empty',
     `No ${plural} match the filter. `,
     textLink(withQuery(location.pathname, datacenterQuery), 'Show all'),
+  );
+}
+
+/** A shell does not have this tab's token. */
+export function commandNote() {
+  return (
+    agent.aclEnabled &&
+    html(
+      'p.reason.hint',
+      'Commands need a token. In a secure cluster, first run ',
+      html('code', '. secure/operator/env'),
+      '. On other machines, add ',
+      html('code', '-token-file=FILE'),
+      '.',
+    )
   );
 }

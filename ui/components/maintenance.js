@@ -6,7 +6,7 @@ import { byId, html } from '../dom.js';
 import { shellQuote } from '../format.js';
 import { agent, isRemote } from '../store.js';
 import { confirmButton, copyButton, disabledReason, formField, reportWrite } from './controls.js';
-import { mutedParagraph, resourceLink, section } from './elements.js';
+import { mutedParagraph, nodeName, resourceLink, section } from './elements.js';
 
 /** @import { Target } from '../api/maintenance.js' */
 /** @import { Permission } from '../api/permissions.js' */
@@ -69,8 +69,14 @@ function commandHint({ node, serviceId }, inMaintenance) {
   const flag = serviceId ? ` -service=${shellQuote(serviceId)}` : '';
   const command = inMaintenance ? `lictor maint -disable${flag}` : `lictor drain${flag || ' -node'}`;
   return [
-    mutedParagraph(`To ${inMaintenance ? 'end it' : 'drain it'}, run on ${node}:`),
-    html('p.command', copyButton(command)),
+    mutedParagraph(`To ${inMaintenance ? 'end it' : 'drain it'}, run on `, nodeName(node), ':'),
+    // That machine has no operator's token, and one in an argument would stay in the shell's history.
+    html('p.command', copyButton(agent.aclEnabled ? `${command} -token-file=/dev/stdin` : command)),
+    agent.aclEnabled &&
+      html(
+        'p.reason.hint',
+        `Then paste a token with ${serviceId ? 'service' : 'node'}:write, and press Enter and Ctrl+D.`,
+      ),
   ];
 }
 

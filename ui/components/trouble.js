@@ -6,7 +6,16 @@ import { formatAddress, pluralize } from '../format.js';
 import { instanceUrl, pageUrl } from '../router.js';
 import { agent, instanceKey, store } from '../store.js';
 import { copyButton } from './controls.js';
-import { elapsedTime, mutedText, nodeName, outputBlock, resourceLink, rowLink, textLink } from './elements.js';
+import {
+  commandNote,
+  elapsedTime,
+  mutedText,
+  nodeName,
+  outputBlock,
+  resourceLink,
+  rowLink,
+  textLink,
+} from './elements.js';
 import { signInUrl } from './sign-in.js';
 import { historyStrip, statusIcon } from './status.js';
 
@@ -17,7 +26,11 @@ const MAX_EXAMPLES = 3;
 
 /** @param {Trouble[]} troubles */
 export function troubleCards(troubles) {
-  return troubles.length > 0 && html('div.troubles', html('ol.cards', stableOrder(), troubles.map(troubleCard)));
+  const hasCommand = troubles.some((trouble) => trouble.Remedy?.includes('`lictor '));
+  return (
+    troubles.length > 0 &&
+    html('div.troubles', html('ol.cards', stableOrder(), troubles.map(troubleCard)), hasCommand && commandNote())
+  );
 }
 
 /** @param {Trouble} trouble */

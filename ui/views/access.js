@@ -4,7 +4,14 @@ import { ACL_KINDS, PLURALS, idOf, nameOf, queryAclObjects, queryInvitations, qu
 import { isAllowed, writePermission } from '../api/permissions.js';
 import { aclToken } from '../api/token.js';
 import { copyButton, disabledReason, searchField, searchIn, writeButton } from '../components/controls.js';
-import { loadingPlaceholder, mutedParagraph, mutedText, noMatches, rowLink } from '../components/elements.js';
+import {
+  commandNote,
+  loadingPlaceholder,
+  mutedParagraph,
+  mutedText,
+  noMatches,
+  rowLink,
+} from '../components/elements.js';
 import { grantTags, grantsOf } from '../components/grants.js';
 import { tokenForm } from '../components/sign-in.js';
 import { byText, dataTable } from '../components/table.js';
@@ -155,9 +162,10 @@ function invitationList() {
   }
   if (!response.json?.length) {
     return html(
-      'p.empty',
+      'div.empty',
       'No invitations are stored. To invite a group, run ',
       html('code', 'lictor secure join-token -group=NAME'),
+      commandNote(),
     );
   }
   const matches = searchIn(response.json, (invitation) => [
@@ -173,6 +181,7 @@ function invitationList() {
       'Signed invitations are not listed. To revoke a stored one, run ',
       html('code', 'lictor secure revoke -invitation=ID'),
     ),
+    commandNote(),
   ];
 }
 

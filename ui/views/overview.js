@@ -2,7 +2,9 @@
 
 import { queryMaintenance } from '../api/maintenance.js';
 import { changeList } from '../components/change-list.js';
+import { copyButton } from '../components/controls.js';
 import {
+  commandNote,
   mutedParagraph,
   mutedText,
   nodeName,
@@ -16,7 +18,7 @@ import { statusIcon } from '../components/status.js';
 import { paginate } from '../components/table.js';
 import { troubleCards } from '../components/trouble.js';
 import { html } from '../dom.js';
-import { pluralize } from '../format.js';
+import { pluralize, shellQuote } from '../format.js';
 import { abbreviate } from '../names.js';
 import { instanceUrl, pageUrl, withQuery } from '../router.js';
 import { allInstances, isRemote, mayBeHidden, problems, secondsSince, store, troublesAreCurrent } from '../store.js';
@@ -82,10 +84,15 @@ function emptyCatalog() {
   if (isRemote) {
     return html('h1', 'No services are registered');
   }
-  const command = `curl -X PUT ${location.origin}/v1/agent/service/register \\\n  -d '{"Name": "web", "Port": 8080}'`;
+  const command = `lictor services register -http-addr=${shellQuote(location.origin)} -name=web -port=8080`;
   return [
     html('h1', 'No services are registered'),
-    html('div.blank', mutedParagraph('Register one, and it appears here at once:'), html('pre.value', command)),
+    html(
+      'div.blank',
+      mutedParagraph('Register one, and it appears here at once:'),
+      html('p.command', copyButton(command)),
+      commandNote(),
+    ),
   ];
 }
 

@@ -113,13 +113,13 @@ async fn another_agent_gets_a_command(site: &Site<'_>, browser: &mut Browser) {
         site.cluster.put(&site.servers[1], &path, "").await.unwrap().0
     };
     site.open(browser, REMOTE);
-    browser.shows("lictor drain -service='web 2'");
+    browser.shows("lictor drain -service='web 2' -token-file=/dev/stdin");
     // Behind a load balancer, what the UI sends for one agent may reach another.
     for path in ["drain/node?node=atlas", "maintenance?enable=false&node=atlas"] {
         assert_eq!(put(path).await, 400, "{path}");
     }
     assert_eq!(put("service/maintenance/web%202?enable=true&reason=repair").await, 200);
-    browser.shows("lictor maint -disable -service='web 2'");
+    browser.shows("lictor maint -disable -service='web 2' -token-file=/dev/stdin");
     let controls =
         "[...document.querySelectorAll('main form, main button:not(.copy)')].map((control) => control.innerText)";
     assert_eq!(browser.value(controls), json!(["Deregister"]));
