@@ -71,7 +71,8 @@ export function formatDuration(seconds) {
   if (seconds < 48 * 3600) {
     return `${Math.round(seconds / 3600)} h`;
   }
-  return `${Math.round(seconds / 86400)} d`;
+  const days = Math.round(seconds / 86400);
+  return days < 730 ? `${days} d` : `${(days / 365.25).toFixed(1)} years`;
 }
 
 /**

@@ -151,5 +151,10 @@ export function mayBeHidden(resources) {
 
 /** @param {string} time A timestamp of the agent. */
 export function secondsSince(time) {
-  return Math.max(0, (Date.now() + store.clockSkewMs - Date.parse(time)) / 1000);
+  return Math.max(0, -secondsUntil(time));
+}
+
+/** @param {string | number} time A timestamp of the agent, or its milliseconds since the epoch. */
+export function secondsUntil(time) {
+  return (new Date(time).getTime() - Date.now() - store.clockSkewMs) / 1000;
 }

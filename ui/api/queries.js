@@ -19,7 +19,7 @@ const MAX_CACHE_ENTRIES = 40;
 /** For this long after a write, reads go to the leader, so that they include it. */
 const READ_OWN_WRITES_MS = 2000;
 
-/** @type {Map<string, {response?: ApiResponse<unknown>, version?: unknown, loading?: boolean}>} */
+/** @type {Map<string, {response?: ApiResponse<unknown>, latest?: ApiResponse<unknown>, version?: unknown, loading?: boolean}>} */
 const cache = new Map();
 let generation = 0;
 let lastWrite = -Infinity;
@@ -87,12 +87,23 @@ export function cachedResponse(url, version = versionOf()) {
       if (response.status && response.status < 500) {
         entry.response = response;
       }
+      entry.latest = response;
       entry.version = version;
       entry.loading = false;
       scheduleRender();
     });
   }
   return /** @type {ApiResponse<T> | undefined} */ (entry.response);
+}
+
+/**
+ * As `cachedResponse`, but an error replaces the previous result.
+ * @template T
+ * @param {string} url
+ */
+export function latestResponse(url) {
+  cachedResponse(url);
+  return /** @type {ApiResponse<T> | undefined} */ (cache.get(url)?.latest);
 }
 
 /**

@@ -156,6 +156,18 @@
  * @property {Record<string, string>} Tags
  */
 
+/** @typedef {{Gauges: {Name: string, Value: number}[]}} Metrics */
+
+/** @typedef {{Roots: {Active: boolean, NotAfter: string}[] | null}} MeshRoots */
+
+/**
+ * @typedef {object} Upgrade
+ * @property {number} FeatureLevel
+ * @property {number} SupportedLevel
+ * @property {boolean} Held
+ * @property {number | null} RisesInSeconds
+ */
+
 /**
  * A Vivaldi network coordinate, in seconds.
  * @typedef {object} Coordinate

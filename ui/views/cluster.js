@@ -1,4 +1,4 @@
-// The servers: leader, failure tolerance, replication lag and leadership transfer.
+// The servers: leader, failure tolerance, what is due, replication lag and leadership transfer.
 
 import { request } from '../api/client.js';
 import { writePermission } from '../api/permissions.js';
@@ -7,6 +7,7 @@ import { changeList } from '../components/change-list.js';
 import { confirmButton, disabledReason, reportWrite } from '../components/controls.js';
 import { elapsedTime, mutedParagraph, nodeName, rowLink, section } from '../components/elements.js';
 import { SERVER_STATUSES } from '../components/status.js';
+import { upkeep } from '../components/upkeep.js';
 import { html, svg } from '../dom.js';
 import { pluralize, serverProblem } from '../format.js';
 import { pageUrl } from '../router.js';
@@ -23,12 +24,14 @@ const MIN_LAG_SCALE = 100;
 
 export function clusterView() {
   const { Leader: leader, Servers: servers = [], LeaderlessSince: leaderlessSince } = store.cluster;
-  const members = queryMembers() ?? [];
+  // A member that has left is not missing.
+  const members = queryMembers()?.filter((member) => member.Status !== MEMBER_LEFT) ?? [];
   const changes = queryChanges({ kind: 'server', limit: 50 });
   if (!servers.length) {
     return [
       html('h1', 'Cluster'),
       mutedParagraph(mayBeHidden('nodes') ? 'No servers are visible to this token.' : 'No servers are known yet.'),
+      upkeep(members),
     ];
   }
   const problems = servers.map(serverProblem).map((problem) => problem && `, ${problem}`);
@@ -43,6 +46,7 @@ export function clusterView() {
     ),
     html('div.facts', statistics(servers, members, changes)),
     section('Replication lag', lagChart(servers), successor && html('div.bar', transferButton(successor))),
+    upkeep(members),
     section('Server changes', changeList(changes)),
   ];
 }
@@ -64,14 +68,12 @@ function statistics(servers, members, changes) {
     ];
   }
   const election = changes?.find((change) => change.To === 'leads');
-  // A member that has left is not missing.
-  const expected = members.filter((member) => member.Status !== MEMBER_LEFT);
   const alive = members.filter((member) => member.Status === MEMBER_ALIVE);
   return [
     health,
     statistic(cluster.FailureTolerance, 'failure tolerance'),
     statistic(elapsedTime(election?.Time) ?? '–', 'since the last election'),
-    !isRemote && statistic(`${alive.length} of ${expected.length}`, 'members alive'),
+    !isRemote && statistic(`${alive.length} of ${members.length}`, 'members alive'),
   ];
 }
 

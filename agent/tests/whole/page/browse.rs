@@ -158,6 +158,8 @@ async fn servers_fail(site: &mut Site<'_>, browser: &mut Browser) {
     site.servers[0].signal(Signal::SIGSTOP);
     browser.until("banner.innerText && document.body.className === 'old'");
     inspect(browser, "stale", " since ");
+    // The browser itself reports that the key of the snapshot agent does not exist.
+    browser.messages.retain(|message| !message.contains("/v1/kv/consul-snapshot/lock"));
     assert_eq!(browser.messages, [""; 0], "the console is silent");
     // The browser itself reports connections that fail.
     site.servers[0].kill();

@@ -57,6 +57,7 @@ const FILES: &[(&str, &[u8])] = embed![
     "components/status.js",
     "components/table.js",
     "components/trouble.js",
+    "components/upkeep.js",
     "components/votes.js",
     "dom.js",
     "format.js",
