@@ -7,13 +7,13 @@ import { pageUrl, queryParameter, withQuery } from '../router.js';
 import { shortNodeName, store, troublesAreCurrent } from '../store.js';
 import { filterLinks } from './controls.js';
 import { textLink } from './elements.js';
-import { STATUS_LABELS, nodeStatuses, statusCounts, worstStatus } from './status.js';
+import { STATUS_LABELS, nodeStatuses, worstStatus } from './status.js';
 import { byText } from './table.js';
 
 /** @import { CatalogNode, Instance, Status } from '../api/types.js' */
 
 /** @typedef {keyof typeof LEGEND} Look */
-/** @typedef {{node: CatalogNode, Status: Status, look: Look, label: string}} Cell */
+/** @typedef {{node: CatalogNode, look: Look, label: string}} Cell */
 
 const MAX_NAMED_NODES = 60;
 const MAX_GROUPS = 60;
@@ -43,10 +43,11 @@ export function fleetMap(instances) {
   const groups = [...Map.groupBy(cells, (cell) => valueOf(cell.node))]
     .sort(([left], [right]) => Number(!left) - Number(!right) || compareNames(left, right))
     .map(([value, members]) => group(key, value, members));
+  const legend = tally(cells).map(({ swatch, label }) => html('li', swatch, label));
   const options = [...new Set([...keys, VERSION_KEY, key])].map((value) => ({ value, label: value }));
   return html(
     troublesAreCurrent() ? 'section.fleet' : 'section.fleet.old',
-    html('div.top', html('h2', 'Nodes by'), filterLinks('group', options, key), legend(cells)),
+    html('div.top', html('h2', 'Nodes by'), filterLinks('group', options, key), html('ul.legend', legend)),
     html(nodes.length > MAX_NAMED_NODES ? 'div.groups' : 'div.groups.named', groups),
   );
 }
@@ -76,7 +77,7 @@ function groupingKeys(nodes) {
 function describe(node, status, unhealthy) {
   const worst = worstStatus([{ Status: status }, ...unhealthy]);
   if (worst === status) {
-    return { node, Status: status, look: status, label: `${node.Node} ${STATUS_LABELS[status]}` };
+    return { node, look: status, label: `${node.Node} ${STATUS_LABELS[status]}` };
   }
   const causes = new Set(
     unhealthy
@@ -84,7 +85,7 @@ function describe(node, status, unhealthy) {
       .map((instance) => `${instance.Service} ${STATUS_LABELS[worst]}`),
   );
   const label = `${node.Node}: ${[...causes].join(', ')}`;
-  return { node, Status: worst, look: worst === 'critical' ? 'partial' : worst, label };
+  return { node, look: worst === 'critical' ? 'partial' : worst, label };
 }
 
 /**
@@ -95,6 +96,7 @@ function describe(node, status, unhealthy) {
 function group(key, value, cells) {
   const [size] = GROUP_SIZES.find(([, share]) => cells.length > share * store.nodes.size) ?? [];
   const listUrl = withQuery(pageUrl('nodes'), new URLSearchParams({ group: key, value }));
+  const counts = tally(cells).map(({ swatch, count }) => html('span', swatch, count));
   // A tab stop for each node would trap the keyboard, which reaches them through the group's list.
   const links = cells.map(({ node, look, label }) =>
     html(
@@ -105,16 +107,21 @@ function group(key, value, cells) {
   );
   return html(
     `div.${size}`,
-    html('div.top', html('h3', textLink(listUrl, groupName(key, value))), statusCounts(cells)),
+    html('div.top', html('h3', textLink(listUrl, groupName(key, value))), html('span.counts', counts)),
     html('div.cells', links),
   );
 }
 
-/** @param {Cell[]} cells */
-function legend(cells) {
-  const present = Object.entries(LEGEND).filter(([look]) => cells.some((cell) => cell.look === look));
-  return html(
-    'ul.legend',
-    present.map(([look, label]) => html('li', html('span.cell', { 'data-look': look }), label)),
-  );
+/**
+ * The looks that occur, the worst first.
+ * @param {Cell[]} cells
+ */
+function tally(cells) {
+  return Object.entries(LEGEND)
+    .map(([look, label]) => ({
+      label,
+      swatch: html('span.cell', { 'data-look': look, role: 'img', label }),
+      count: cells.filter((cell) => cell.look === look).length,
+    }))
+    .filter(({ count }) => count > 0);
 }
