@@ -2,7 +2,7 @@
 
 import { html } from '../dom.js';
 import { excerpt, formatAddress } from '../format.js';
-import { shortener } from '../names.js';
+import { abbreviate, shortener } from '../names.js';
 import { instanceUrl, urlWithParameter } from '../router.js';
 import { failingChecks } from './checks.js';
 import { copyButton, searchField, searchIn } from './controls.js';
@@ -24,7 +24,8 @@ export function instanceTable(instances, field) {
   const byName = byText((/** @type {Instance} */ instance) => `${instance[field]} ${instance.ID}`);
   const found = searchIn(instances, (instance) => [...searchTerms(instance), versionOf(instance)]);
   const { links, matches } = statusFilter(found.toSorted(byName));
-  const shortId = shortener(instances.map((instance) => instance.ID));
+  // On a node, the service tells apart the instances of one allocation.
+  const shortId = field === 'Node' ? shortener(instances.map((instance) => instance.ID)) : abbreviate;
   const table = dataTable(matches, [
     { heading: 'Status', style: 'icon', compare: compareStatus, cell: (instance) => statusIcon(instance.Status) },
     {
