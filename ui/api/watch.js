@@ -70,13 +70,21 @@ async function connect() {
 /** @param {ReadableStreamDefaultReader<string>} reader */
 async function readMessages(reader) {
   let incomplete = '';
+  let lastCharacter = '';
   while (true) {
     const { value, done } = await reader.read();
     if (done) {
       return;
     }
     backoffMs = MIN_BACKOFF_MS;
-    const messages = (incomplete + value).split('\n\n');
+    // A snapshot can have megabytes, so only the new text is searched for its end.
+    const endsMessage = (lastCharacter + value).includes('\n\n');
+    lastCharacter = value.slice(-1);
+    incomplete += value;
+    if (!endsMessage) {
+      continue;
+    }
+    const messages = incomplete.split('\n\n');
     incomplete = messages.pop() ?? '';
     messages.forEach(handleMessage);
     if (receivedWatches.size === WATCHES.length) {
