@@ -163,8 +163,8 @@ function invitationList() {
   if (!response.json?.length) {
     return html(
       'div.empty',
-      'No invitations are stored. To invite a group, run ',
-      html('code', 'lictor secure join-token -group=NAME'),
+      'No invitations are stored. To invite a group named web, run ',
+      html('code', 'lictor secure join-token -group=web'),
       commandNote(),
     );
   }
