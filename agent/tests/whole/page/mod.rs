@@ -4,6 +4,7 @@ mod acl;
 mod browse;
 mod callers;
 mod datacenters;
+mod fleet;
 mod folders;
 mod invitations;
 mod keys;
@@ -12,6 +13,7 @@ mod mesh;
 mod operations;
 mod sign_in;
 mod troubles;
+mod upkeep;
 
 use crate::browser::Browser;
 use crate::cluster::{Agent, Cluster, until};

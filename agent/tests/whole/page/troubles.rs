@@ -78,10 +78,26 @@ async fn all_is_well_only_without_troubles_and_with_a_current_leader() {
     inspect(&mut browser, "troubles", "Remedy: Free <i>space</i>, then run ");
     browser.click("lictor doctor");
     browser.shows("Copied lictor doctor");
+    a_vanished_service_keeps_its_row_and_page(&mut browser);
 
     snapshot(&mut browser, "troubles", &json!([]));
     headline(&mut browser, "All is well");
     browser.value("window.state = null");
     headline(&mut browser, "Status is unknown");
     assert_eq!(browser.messages, [""; 0], "the console is silent");
+}
+
+fn a_vanished_service_keeps_its_row_and_page(browser: &mut Browser) {
+    let trouble = json!({
+        "Kind": "service", "Status": "critical", "Service": "db", "Check": "No instance left", "Condition": "no-instances",
+        "Output": "its last instance is gone", "Since": "2020-01-01T00:00:00Z", "Of": 0, "AskedBy": ["web"], "AskedFrom": ["n3"],
+    });
+    snapshot(browser, "troubles", &json!([trouble]));
+    browser.click("Services");
+    browser.shows("No instance left");
+    browser.click("db");
+    headline(browser, "db");
+    browser.shows("used by web");
+    inspect(browser, "vanished", "used from n3");
+    browser.click("Overview");
 }
