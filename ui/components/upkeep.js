@@ -154,7 +154,7 @@ function versionCounts(members, role) {
 /** @param {Upgrade} upgrade */
 function featureLevel({ FeatureLevel: level, SupportedLevel: next, Held: isHeld, RisesInSeconds: seconds }) {
   if (level >= next) {
-    return [level, isHeld && [', and the next upgrade is ', html('b', 'held')]];
+    return `${level}, the highest of this release`;
   }
   if (isHeld) {
     const command = `lictor operator upgrade finish${isRemote ? ` -datacenter=${shellQuote(datacenter)}` : ''}`;
