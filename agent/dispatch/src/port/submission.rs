@@ -43,6 +43,10 @@ pub(super) async fn submit<H: Host>(
     if let Err(reason) = admission::start(host, admission::class_of_command(&command), node).await {
         return Submitted::Unserved(reason);
     }
+    // The agent may have sent newer writes to another server since. One that still waits repeats the command.
+    if host.state().pause.has_backlog(host.now()) {
+        return Submitted::Unserved(Unserved::NotCaughtUp);
+    }
     let writes_node = match &command {
         Command::Register(register) => !register.skip_node_update,
         other => matches!(other, Command::Coordinate(_)),

@@ -3,6 +3,7 @@
 mod contacts;
 mod date;
 pub(crate) mod leaves;
+mod pause;
 
 use crate::admission::state::Admission;
 use crate::bridge::state::{BridgeState, Transport};
@@ -38,6 +39,7 @@ pub struct State {
     /// When this server last gave leadership up for lack of CPU time.
     pub(crate) last_handover: Mutex<Option<Instant>>,
     pub(crate) date: date::DateMonitor,
+    pub(crate) pause: pause::PauseMonitor,
     /// Whether this agent has lost the leader or its rows since it last examined the servers.
     pub(crate) is_examination_due: AtomicBool,
     denied_services: Mutex<DeniedServices>,
@@ -73,6 +75,7 @@ impl State {
             hub_index: AtomicU64::new(0),
             last_handover: Mutex::new(None),
             date: date::DateMonitor::default(),
+            pause: pause::PauseMonitor::default(),
             denied_services: Mutex::default(),
             withdrawn_services: Mutex::default(),
             has_withdrawn_services: AtomicBool::new(false),

@@ -73,7 +73,7 @@ pub enum Task {
     Bridge,
     /// Shows the leader which agents still talk to a server after a mass failure in gossip.
     Contacts,
-    /// Hands leadership over if this server lacks CPU time.
+    /// Notices pauses of this server, and hands leadership over if it lacks CPU time.
     Starvation,
     /// Catches up on the gossip keys and the servers' CAs.
     Refresh,

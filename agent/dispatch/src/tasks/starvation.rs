@@ -4,7 +4,7 @@ use super::LOG;
 use crate::host::{Host, sleep};
 use crate::servers::Link;
 use crate::state::State;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use lictor_api::call::AgentAction;
 use lictor_api::rpc::leader::{PROMPTNESS, Promptness};
 use lictor_base::sync::lock;
@@ -22,6 +22,16 @@ const RETRY_DELAY: Duration = Duration::from_secs(30);
 const HANDOVER_GAP: Duration = Duration::from_secs(300);
 
 pub async fn run<H: Host>(host: &H, state: &State) {
+    let notice_pauses = async {
+        loop {
+            state.pause.tick(host.now());
+            sleep(host, host.now().until_tick(INTERVAL)).await;
+        }
+    };
+    join(notice_pauses, hand_over_when_starved(host, state)).await;
+}
+
+async fn hand_over_when_starved<H: Host>(host: &H, state: &State) {
     loop {
         sleep(host, host.now().until_tick(INTERVAL)).await;
         if !host.view().leading {

@@ -296,3 +296,30 @@ fn the_loss_of_the_servers_changes_no_cached_answer() {
         assert_eq!(Vec::from_iter(records(world.answers(names))), others);
     });
 }
+
+#[test]
+fn a_server_that_resumes_does_not_forward_an_abandoned_registration() {
+    each_seed(2, |algorithm, seed| {
+        let mut world = World::started(Setup::new(algorithm, seed, 3, 1));
+        world.run(15 * SECOND);
+        let put = |world: &mut World, path: &str, name: &str| {
+            let body = json!({"Name": name}).to_string();
+            assert_eq!(world.answer(CLIENT, Method::Put, path, &body, 10 * SECOND).unwrap().status, 200);
+        };
+        for server in 0..3 {
+            // After a response, the next write is sent without a probe.
+            put(&mut world, "/v1/agent/service/register", &format!("early{server}"));
+            world.pause(server, 20 * SECOND);
+            put(&mut world, "/v1/agent/service/register", "late");
+            put(&mut world, "/v1/agent/service/deregister/late", "");
+            world.run_to(world.nodes[server].paused_until - 1);
+            let is_listed = |world: &World| {
+                world.process((server + 1) % 3).unwrap().view.store.service(&world.nodes[CLIENT].name, "late").is_some()
+            };
+            for _ in 0..1000 {
+                assert!(!is_listed(&world));
+                world.run(SECOND / 100);
+            }
+        }
+    });
+}
