@@ -81,7 +81,7 @@ macro_rules! kinds {
 kinds! {
     GossipKey "gossip-key" Critical "Wrong gossip key"
         "A member has another gossip key (*local*)."
-        "In a secure cluster, agents get the key from the servers; if this one was revoked, invite it again. Otherwise set `encrypt` to the cluster's key, remove `serf/local.keyring` from the data directory if it exists, and restart the agent.";
+        "In a secure cluster, agents get the key from the servers while those have a leader; if this one was revoked, invite it again. Otherwise set `encrypt` to the cluster's key, remove `serf/local.keyring` from the data directory if it exists, and restart the agent.";
     Datacenter "datacenter" Critical "Wrong datacenter"
         "A member is in another datacenter (*local*)."
         "Correct `datacenter` or `retry_join`, and restart the agent.";
@@ -103,13 +103,13 @@ kinds! {
     NoServers "no-servers" Critical "No server known"
         "A client agent knows no live server (*local*)."
         "Start the servers, and check `retry_join` and that their gossip port is open for TCP and UDP. If the \
-         servers were rebuilt, run `lictor join` on the affected agent with a server's address.";
+         servers were rebuilt, run `lictor join ADDRESS` on the affected agent with a server's address.";
     ServerConnection "server-connection" Critical "No connection to a server"
         "A live server does not respond on its server port (*local* while it is a warning). It is a warning if another server responds."
         "Open the server port of all servers to this agent. If it is open, check the MTU between them.";
     ServerRefused "server-refused" Critical "Connection to a server refused"
         "TLS with a server fails, or it refuses this agent (*local* while it is a warning). It is a warning if another server responds."
-        "Check `datacenter` and `tls.internal_rpc`. If the agent's certificate is revoked, invite it again with `lictor secure join-token`, and restart it.";
+        "Check `datacenter` and `tls.internal_rpc`. If the agent's certificate is revoked, invite it again with `lictor secure join-token -node=NODE`, and restart it.";
     NoCluster "no-cluster" Critical "Cluster not formed"
         "A server cannot form or enter a cluster, for example because `bootstrap_expect` differs."
         "Start all servers with the same `bootstrap_expect`, and let them join each other. If the cluster existed before, read the servers' logs first.";
@@ -132,7 +132,7 @@ kinds! {
         "Replace the certificate, for example with `lictor secure renew`, or the CA with `lictor secure renew -new-ca`. Then run `lictor reload`.";
     AgentToken "agent-token" Critical "No usable agent token"
         "The agent may not write its node."
-        "Create a token with this node's identity (`lictor acl token create -node-identity`), and set it as `acl.tokens.agent`.";
+        "Create a token with this node's identity (`lictor acl token create -node-identity=NODE:DATACENTER`), and set it as `acl.tokens.agent`.";
     DnsToken "dns-token" Warning "No usable DNS token"
         "DNS may read no service, or no node."
         "Create a token with `lictor acl token create -templated-policy=builtin/dns`, and set it as `acl.tokens.dns`. If DNS is not used, set `ports.dns` to -1.";
@@ -148,14 +148,14 @@ kinds! {
         "Synchronize this machine's clock. Certificates and token expiry depend on it.";
     ConfigRefused "config-refused" Warning "Configuration refused"
         "The last reload refused a file."
-        "Correct the file, check it with `lictor validate`, and run `lictor reload`. Until then, a restart of the \
+        "Correct the file, check it with `lictor validate DIRECTORY`, and run `lictor reload`. Until then, a restart of the \
          agent would fail.";
     BackupOverdue "backup-overdue" Critical "Backup overdue"
         "A server cannot save its [automatic backup](../backup.md#automatic-backups), or the leader finds that of the [snapshot agent](../backup.md#scheduled-backups) overdue."
         "For a server's own backups, free some space on its disk. Otherwise start `lictor snapshot agent`, or read its log. If that is no longer wanted, run `lictor kv delete consul-snapshot/lock`.";
     MeshRoot "mesh-root" Warning "Mesh CA certificate expires"
         "The leader finds the [root of the mesh](../mesh.md#replace-the-root-ca) in the last tenth of its lifetime, or expired. It is critical if it is not valid."
-        "An intermediate CA is renewed once Vault, or the primary datacenter, responds again. Replace a root with `lictor connect ca set-config`. Proxies refuse all certificates of an expired CA.";
+        "An intermediate CA is renewed once Vault, or the primary datacenter, responds again. Replace a root with `lictor connect ca set-config -config-file=FILE`. Proxies refuse all certificates of an expired CA.";
     DatacenterLost "datacenter-lost" Critical "Datacenter unreachable"
         "The leader reaches no server of another [datacenter](../datacenters.md)."
         "Start its servers, and check the server port and TLS between both datacenters. If it is gone for good, run `lictor force-leave -wan -prune NODE.DATACENTER` on a server here, for each of its servers.";
@@ -173,7 +173,7 @@ kinds! {
         "A disk was damaged, or a server was started from an older copy. Back up both versions, and decide which to keep. On each server whose data you discard, move the directory `raft` out of the data directory and restart. If no majority is left, see `lictor operator raft recover`.";
     OtherCluster "other-cluster" Warning "Joined with another cluster"
         "`lictor join` has connected this agent with [another cluster](../networks.md#move-an-agent-to-another-cluster)."
-        "Both clusters keep their agents and their data. To separate them, run `lictor force-leave` with that member's name on the node that reports this.";
+        "Both clusters keep their agents and their data. To separate them, run `lictor force-leave NAME` with that member's name on the node that reports this.";
     MergedClusters "merged-clusters" Critical "Agents use two clusters"
         "[Agents that are not upgraded](earlier-builds.md#run-a-cluster-of-mixed-builds) have listed another cluster's servers in the last 5 minutes."
         "Correct `retry_join` on the agents of earlier releases, and upgrade them. The clusters then separate, and both keep their data. This is reported for five more minutes.";
@@ -221,14 +221,14 @@ kinds! {
          replication stop` in each datacenter that replicates from a former primary.";
     DuplicateDatacenter "duplicate-datacenter" Critical "Duplicate datacenter name"
         "Another cluster in the WAN has this datacenter's name."
-        "Requests from other datacenters may reach either. Remove `retry_join_wan` from the cluster that does not belong here, set its `ports.serf_wan` to -1, and restart its servers. Once `lictor members -wan` shows them as failed, run `lictor force-leave -wan -prune` for them.";
+        "Requests from other datacenters may reach either. Remove `retry_join_wan` from the cluster that does not belong here, set its `ports.serf_wan` to -1, and restart its servers. Once `lictor members -wan` shows them as failed, run `lictor force-leave -wan -prune NODE.DATACENTER` for each.";
     TokensReturned "tokens-returned" Warning "Deleted tokens have returned"
         "An [earlier state of the primary](../datacenters.md#rebuild-the-primary) has brought deleted tokens back."
-        "The primary datacenter has reverted to an earlier state. Run `lictor acl token delete` for each token that \
+        "The primary datacenter has reverted to an earlier state. Run `lictor acl token delete -accessor-id=ID` for each token that \
          should stay revoked. The remaining tokens are reported for a day.";
     Vault "vault" Warning "Vault cannot sign certificates"
         "The leader cannot use [Vault](../mesh.md#keep-the-root-in-vault). It is critical if the signing certificate expires within `LeafCertTTL`."
-        "Start or unseal Vault. If it refuses the credentials, correct their policy, or give new ones with `lictor connect ca set-config`. The leader retries automatically.";
+        "Start or unseal Vault. If it refuses the credentials, correct their policy, or give new ones with `lictor connect ca set-config -config-file=FILE`. The leader retries automatically.";
     Bridge "bridge" Critical "Bridge to Consul"
         "The [bridge to Consul](../migration.md#repair-the-bridge) has had a problem for 5 s."
         "`lictor migrate bridge status` lists all problems. To give the bridge another token, certificate or address, repeat `lictor migrate bridge start`.";
@@ -267,10 +267,10 @@ kinds! {
          first log entry that it cannot read.";
     VoterLost "voter-lost" Critical "Voter is missing"
         "A voter has been down for so long that its node is forgotten."
-        "Start that server, or add one in its place. To go on with fewer servers, run `lictor operator raft remove-peer` with its ID.";
+        "Start that server, or add one in its place. To go on with fewer servers, run `lictor operator raft remove-peer -id=ID`.";
     Enrolment "enrolment" Critical "Agent is not enrolled"
         "A starting client agent gets no settings or certificate from the servers; only `lictor doctor` on its machine shows this."
-        "While it runs, the agent retries, and opens no port. If its invitation is used or has expired, run `lictor secure join-token` again, run the printed command here, and restart the agent.";
+        "While it runs, the agent retries, and opens no port. If its invitation is used or has expired, run `lictor secure join-token -node=NODE` again, run the printed command here, and restart the agent.";
 }
 
 #[cfg(test)]

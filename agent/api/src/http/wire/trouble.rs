@@ -116,7 +116,7 @@ impl WireTrouble {
             instances: instances(&[(Arc::clone(node), Arc::clone(instance))]),
             of,
             condition: Self::CALLER_REPORTS.to_owned(),
-            remedy: "`lictor check votes` shows what each caller sees. If the fault is the instance's, repair it, or take it out with `lictor maint`.".to_owned(),
+            remedy: "`lictor check votes` shows what each caller sees. If the fault is the instance's, repair it, or take it out with `lictor maint -enable -service=ID`.".to_owned(),
             ..Self::default()
         }
     }
@@ -190,7 +190,7 @@ impl WireTrouble {
                     instances: instances(primaries),
                     of: *of,
                     condition: Self::SEVERAL_PRIMARIES.to_owned(),
-                    remedy: "lictor does not choose between them. Ask the database's failover manager which one it has elected, and demote the others or take them out with `lictor maint`.".to_owned(),
+                    remedy: "lictor does not choose between them. Ask the database's failover manager which one it has elected, and demote the others or take them out with `lictor maint -enable -service=ID`.".to_owned(),
                     ..Self::default()
                 }
             }
