@@ -23,10 +23,13 @@ pub(crate) struct Loss {
 
 #[doc(hidden)]
 impl Store {
-    /// Removes the misses of names that have instances or never had any, so that those cause no writes.
-    pub fn discard_unfounded_misses(&self, report: &mut Vec<Dependency>) {
+    /// Removes the misses of names that have instances or never had any, so that those cause no writes. All agents may
+    /// report a mistyped name, so only the dependencies of this node are searched.
+    pub fn discard_unfounded_misses(&self, node: &str, report: &mut Vec<Dependency>) {
         let is_miss = |row: &Dependency| matches!(Attribution::decode(&row.by), Attribution::Miss(_));
-        let lost = self.lost_among(report.iter().filter(|row| is_miss(row)).map(|row| row.service.folded()));
+        let node = folded(node);
+        let looked_up = self.dependencies.of_node(&node, self.time_ms).map(|[.., service]| &**service);
+        let lost = self.lost_among(report.iter().filter(|row| is_miss(row)).map(|row| row.service.folded()), looked_up);
         report.retain(|row| !is_miss(row) || lost.contains(&row.service.folded()));
     }
 
@@ -38,7 +41,12 @@ impl Store {
     /// The folded names of the services that have a minimum, and have lost their last instance.
     pub fn lost_with_minimum(&self) -> BTreeSet<Arc<str>> {
         let with_minimum = self.retention.settings.iter().filter(|(_, settings)| settings.minimum(1) > 0);
-        self.lost_among(with_minimum.map(|(name, _)| Arc::clone(name)))
+        let looked_up = self.dependencies.iter(self.time_ms).map(|[.., service]| &**service);
+        let departed = self.retention.rows.values().filter(|row| matches!(row.state, State::Departed(_)));
+        self.lost_among(
+            with_minimum.map(|(name, _)| Arc::clone(name)),
+            looked_up.chain(departed.map(|row| &*row.pool.service)),
+        )
     }
 }
 
@@ -96,17 +104,18 @@ impl Store {
         })
     }
 
-    /// Those of these folded names that had instances, and have none now.
-    fn lost_among(&self, names: impl Iterator<Item = Arc<str>>) -> BTreeSet<Arc<str>> {
+    /// Those of these folded names that had instances, and have none now. `evidence` adds to the names in the journal.
+    fn lost_among<'a>(
+        &'a self,
+        names: impl Iterator<Item = Arc<str>>,
+        evidence: impl Iterator<Item = &'a str>,
+    ) -> BTreeSet<Arc<str>> {
         let mut empty: BTreeSet<_> = names.filter(|name| self.lacks_instances(name)).collect();
         let journaled = self.journal.of(EventKind::Service).filter_map(|entry| match &entry.event {
             Event::Service { service, .. } => Some(service.as_str()),
             _ => None,
         });
-        let looked_up = self.dependencies.iter(self.time_ms).map(|[.., service]| &**service);
-        let departed = self.retention.rows.values().filter(|row| matches!(row.state, State::Departed(_)));
-        let evidence = journaled.chain(looked_up).chain(departed.map(|row| &*row.pool.service));
         let count = empty.len();
-        evidence.filter_map(|name| empty.take(&*folded(name))).take(count).collect()
+        evidence.chain(journaled).filter_map(|name| empty.take(&*folded(name))).take(count).collect()
     }
 }
