@@ -82,6 +82,12 @@ impl Store {
             return Err(Refusal::MissingNode { node: node.clone() });
         }
         let mut changed = self.dependencies.remove_before(&key, now_ms.saturating_sub(VALID_FOR_MS - 1));
+        // The leader sends an empty report while there are misses.
+        if on.is_empty() {
+            for miss in self.removable_misses() {
+                changed |= self.dependencies.rows.remove(&miss as &dyn Parts<3>).is_some();
+            }
+        }
         let mut free_slots = if self.feature_level >= EVICTION_LEVEL {
             PER_NODE_MAX
         } else {

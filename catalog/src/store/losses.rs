@@ -4,13 +4,15 @@
 //! while, and a name without such evidence counts as one that never existed.
 
 use super::Store;
+use super::key::Key;
 use super::retention::State;
+use crate::command::ENROLMENT_LEVEL;
 use crate::model::{Attribution, Dependency, Event, EventKind, Turn, folded};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// How long the report of a miss stays valid, in ms of log time. Agents repeat it at a third of this interval. It is
-/// shorter than the delay of the alert, so that one report fires none.
+/// shorter than the delay of the alert, so that one report for one service fires none.
 const MISS_VALID_FOR_MS: u64 = 90_000;
 
 /// Why a service without instances is still needed.
@@ -33,9 +35,9 @@ impl Store {
         report.retain(|row| !is_miss(row) || lost.contains(&row.service.folded()));
     }
 
-    /// Whether a trouble will end when the log's time advances.
+    /// Whether a trouble will end when the log's time advances, or an expired miss is to be removed.
     pub fn has_misses(&self) -> bool {
-        self.misses().next().is_some()
+        self.misses().next().is_some() || !self.removable_misses().is_empty()
     }
 
     /// The folded names of the services that have a minimum, and have lost their last instance.
@@ -90,6 +92,23 @@ impl Store {
         times
     }
 
+    /// The rows of expired misses. Their removal wakes blocking queries. Earlier releases keep them for a day.
+    pub(super) fn removable_misses(&self) -> Vec<Key<3>> {
+        if self.feature_level < ENROLMENT_LEVEL {
+            return Vec::new();
+        }
+        let misses = self
+            .dependencies
+            .rows()
+            .iter()
+            .filter(|(key, _)| matches!(Attribution::decode(&key.0[1]), Attribution::Miss(_)));
+        misses.filter(|(_, reported_ms)| !self.is_recent_miss(**reported_ms)).map(|(key, _)| key.clone()).collect()
+    }
+
+    const fn is_recent_miss(&self, reported_ms: u64) -> bool {
+        self.time_ms.saturating_sub(reported_ms) < MISS_VALID_FOR_MS
+    }
+
     fn lacks_instances(&self, name: &str) -> bool {
         self.services.name(name).is_none() && self.services.in_mesh(name).next().is_none()
     }
@@ -99,7 +118,7 @@ impl Store {
         self.dependencies.rows().iter().filter_map(|(key, reported_ms)| {
             let [node, by, service] = &key.0;
             let Attribution::Miss(by) = Attribution::decode(by) else { return None };
-            let is_valid = self.time_ms.saturating_sub(*reported_ms) < MISS_VALID_FOR_MS;
+            let is_valid = self.is_recent_miss(*reported_ms);
             (is_valid && self.lacks_instances(service)).then(|| [Arc::clone(node), by.into(), Arc::clone(service)])
         })
     }

@@ -57,8 +57,14 @@ fn a_loss_lasts_while_a_caller_asks() {
         assert!(reports(&world) < 30, "{}", reports(&world));
         world.crash(CALLER, false);
         world.start(CALLER);
-        world.run(105 * SECOND);
+        let index = |world: &mut World| {
+            world.answer(CALLER, Method::Get, "/v1/health/troubles", "", 10 * SECOND).unwrap().index
+        };
+        world.run(30 * SECOND);
+        let before = index(&mut world);
+        world.run(75 * SECOND);
         assert_eq!(losses(&mut world), 0);
+        assert!(index(&mut world) > before, "a blocking query must notice the end");
         let written = reports(&world);
         world.run(60 * SECOND);
         assert_eq!(reports(&world), written);
