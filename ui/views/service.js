@@ -35,7 +35,7 @@ export function serviceView(name) {
   const trail = breadcrumbs([pageUrl('services'), 'Services']);
   const instances = instancesOf(name);
   if (!instances.length) {
-    const troubles = troubleCards(vanishedServices().filter((trouble) => trouble.Service === name));
+    const troubles = troubleCards(vanishedServices().filter((trouble) => trouble.Service === name.toLowerCase()));
     return [trail, troubles ? [html('h1', name), troubles, recentChanges(name)] : notFound('service', name)];
   }
   const details = new Map(

@@ -2,7 +2,7 @@
 //! A look-up is attributed when it happens, so that it never passes to a service that is registered later.
 
 use super::LOG;
-use super::misses::Misses;
+use super::misses::{DELAY, Misses, OBSERVER_DELAY};
 use crate::authorize::identify_locally;
 use crate::forward::retry_delay;
 use crate::host::{Host, sleep};
@@ -75,16 +75,14 @@ impl Dependencies {
     /// Records a client's look-up of a service. Clients that are not on this node are ignored.
     pub fn ask(&self, local: &LocalView, client: IpAddr, service: &str, now: Instant) {
         if let Some(by) = attribute(local, client, service) {
-            self.record(by, service, true, now);
+            self.record(by, service, now);
         }
     }
 
-    /// As [`Self::ask`], for a look-up that has found no instance.
+    /// As [`Self::ask`], for a look-up that has found no instance. That of another machine counts as this node's.
     #[doc(hidden)]
     pub fn miss(&self, local: &LocalView, client: IpAddr, service: &str, now: Instant) {
-        if let Some(by) = attribute(local, client, service) {
-            self.record(by, service, false, now);
-        }
+        self.record_miss(attribute(local, client, service).unwrap_or(Attribution::Node), service, DELAY, now);
     }
 
     /// Returns a guard for the duration of a request. A blocking query for a service without instances can wait for
@@ -111,7 +109,10 @@ impl Dependencies {
         let is_remote = |name: &str| !name.is_empty() && !name.eq_ignore_ascii_case(&host.facts().config.datacenter);
         let is_blocking = call.params.has("index");
         let may_identify = claimed.is_some() || !call.secret().is_empty();
-        if claimed == Some("") || !(is_blocking || may_identify) || call.params.get("dc").is_some_and(is_remote) {
+        if claimed == Some("")
+            || (has_instances && !is_blocking && !may_identify)
+            || call.params.get("dc").is_some_and(is_remote)
+        {
             return;
         }
         let local = host.local();
@@ -125,22 +126,24 @@ impl Dependencies {
             None => caller.may.rights()?.own_service(),
         });
         match identified.filter(|name| name.len() <= NAME_MAX) {
-            Some(name) => self.record(Attribution::Service(name), service, has_instances, host.now()),
+            Some(name) if has_instances => self.record(Attribution::Service(name), service, host.now()),
+            Some(name) => self.record_miss(Attribution::Service(name), service, DELAY, host.now()),
+            None if call.source.is_none() => {}
+            None if !has_instances => self.record_miss(by_address, service, OBSERVER_DELAY, host.now()),
             // A single read may come from an operator.
-            None if is_blocking && call.source.is_some() => self.record(by_address, service, has_instances, host.now()),
+            None if is_blocking => self.record(by_address, service, host.now()),
             None => {}
         }
     }
 
-    fn record(&self, by: Attribution<'_>, service: &str, has_instances: bool, now: Instant) {
-        if service.is_empty() || service.len() > NAME_MAX {
-            return;
-        }
-        let dependency = Dependency { by: by.encode(), service: ServiceName::from(&*folded(service)) };
-        if !has_instances {
-            let was_resolved = self.usage().contains_key(&dependency);
-            return lock(&self.misses).record(dependency, was_resolved, now);
-        }
+    fn record_miss(&self, by: Attribution<'_>, service: &str, delay: Duration, now: Instant) {
+        let Some(dependency) = dependency(by, service) else { return };
+        let was_resolved = self.usage().contains_key(&dependency);
+        lock(&self.misses).record(dependency, was_resolved, delay, now);
+    }
+
+    fn record(&self, by: Attribution<'_>, service: &str, now: Instant) {
+        let Some(dependency) = dependency(by, service) else { return };
         lock(&self.misses).remove(&dependency);
         let mut usage = self.usage();
         let full = usage.len() >= TRACKED_MAX;
@@ -201,6 +204,12 @@ impl Dependencies {
     }
 }
 
+/// `None` if no service can have this name.
+fn dependency(by: Attribution<'_>, service: &str) -> Option<Dependency> {
+    let is_name = (1..=NAME_MAX).contains(&service.len());
+    is_name.then(|| Dependency { by: by.encode(), service: ServiceName::from(&*folded(service)) })
+}
+
 /// What a client's address says about it; `None` for another machine.
 fn attribute<'a>(local: &'a LocalView, client: IpAddr, service: &str) -> Option<Attribution<'a>> {
     let client = client.to_canonical();
@@ -234,7 +243,7 @@ fn cached_caller<H: Host>(host: &H, given: &str) -> Option<Arc<Caller>> {
 async fn maintain_losses<H: Host>(host: &H, dependencies: &Dependencies) {
     // The journal will forget that they existed, but their troubles must last.
     for service in host.view().store.lost_with_minimum() {
-        dependencies.record(Attribution::Evidence, &service, true, host.now());
+        dependencies.record(Attribution::Evidence, &service, host.now());
     }
     // Misses expire by the log's time, which only a write advances.
     if host.view().store.has_misses() {

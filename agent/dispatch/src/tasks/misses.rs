@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// For how long a caller must keep asking. One that only notices the end of a job does not need it.
-const DELAY: Duration = Duration::from_secs(10);
+pub(super) const DELAY: Duration = Duration::from_secs(10);
+/// The same for an HTTP client that is no known service. Prometheus watches a finished job for up to 30 s.
+pub(super) const OBSERVER_DELAY: Duration = Duration::from_secs(35);
 /// Interval at which a miss is reported again while the caller asks.
 const REPEAT: Duration = Duration::from_secs(30);
 /// A caller that has not asked for this long is forgotten.
@@ -30,11 +32,11 @@ struct Miss {
 
 impl Misses {
     /// `was_resolved` exempts it from the limit, so that mistyped names cannot crowd it out.
-    pub(super) fn record(&mut self, dependency: Dependency, was_resolved: bool, now: Instant) {
+    pub(super) fn record(&mut self, dependency: Dependency, was_resolved: bool, delay: Duration, now: Instant) {
         if let Some(miss) = self.0.get_mut(&dependency) {
             miss.last_asked = now;
         } else if was_resolved || self.0.len() < MISSES_MAX {
-            self.0.insert(dependency, Miss { last_asked: now, due: now + DELAY, waiters: Arc::default() });
+            self.0.insert(dependency, Miss { last_asked: now, due: now + delay, waiters: Arc::default() });
         }
     }
 

@@ -58,7 +58,8 @@ fn a_loss_lasts_while_a_caller_asks() {
         world.crash(CALLER, false);
         world.start(CALLER);
         let index = |world: &mut World| {
-            world.answer(CALLER, Method::Get, "/v1/health/troubles", "", 10 * SECOND).unwrap().index
+            let reply = world.answer(CALLER, Method::Get, "/v1/health/troubles", "", 10 * SECOND).unwrap();
+            reply.header("x-consul-index").unwrap().parse::<u64>().unwrap()
         };
         world.run(30 * SECOND);
         let before = index(&mut world);
