@@ -58,7 +58,7 @@ impl RefreshClient for SimHost {
     async fn refresh(&self, server: SocketAddr, request: &RefreshRequest) -> Result<RefreshResponse, Failed> {
         let response =
             self.send(server, Request::Refresh(request.clone()), Duration::from_nanos(CONNECT_TIMEOUT)).await?;
-        Ok(decoded(&response.body?)?)
+        decoded(&response.body?)
     }
 
     /// Simulated servers have no certificates.

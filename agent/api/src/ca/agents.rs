@@ -258,8 +258,8 @@ mod tests {
         let ca = authority(&[]);
         let signed = certify(&server(&["a"]), &ca, NOW).expect("signed");
         let der = |pair: &PemPair| CertificateDer::from_pem_slice(pair.certificate.as_bytes()).expect("PEM");
-        assert!(verify_chain(&der(&ca), &der(&signed), NOW - SKEW).is_ok());
-        assert!(verify_chain(&der(&ca), &der(&signed), NOW - SKEW - 1).is_err());
+        assert!(verify_chain(&der(&ca), &der(&signed), &[], NOW - SKEW).is_ok());
+        assert!(verify_chain(&der(&ca), &der(&signed), &[], NOW - SKEW - 1).is_err());
     }
 
     #[test]

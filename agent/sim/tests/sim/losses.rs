@@ -12,7 +12,7 @@ const HOST: usize = 3;
 const CALLER: usize = 4;
 
 fn put(world: &mut World, path: &str, body: &str) {
-    assert_eq!(world.answer(HOST, Method::Put, path, body, 10 * SECOND).unwrap().status, 200, "{path}");
+    assert_eq!(world.answer(HOST, Method::Put, path, body, 10 * SECOND).expect("a response").status, 200, "{path}");
 }
 
 fn with_db(seed: u64) -> World {
