@@ -1,5 +1,5 @@
 //! Partial partitions of five servers, with both engines on the same seeds. With `--nocapture`, each test prints its
-//! row of the table in `docs/performance.md`.
+//! row of the table in `docs/reference/measurements.md`.
 
 use crate::cluster::{first_acked, settled, value};
 use crate::replay;
