@@ -11,9 +11,16 @@ machine_of() {
 ssh() {
   local machine
   machine=$(machine_of "$1")
-  env -i PATH="$PATH" HOME="$work/$machine" nsenter --target "${pids[$machine]}" --net --mount --uts sh -c "cd && ${*:2}"
+  env -i PATH="$work/$machine/bin:$PATH" HOME="$work/$machine" nsenter --target "${pids[$machine]}" --net --mount --uts sh -c "cd && ${*:2}"
 }
-scp() { cp "$1" "$2" "$(machine_of "$3")"; }
+# scp FLAGS SOURCE TARGET: every machine sees $work, so the remote one does the copying.
+scp() {
+  if [[ $2 == *:* ]]; then
+    ssh "${2%%:*}" cp "$1" "${2#*:}" "$PWD/$3"
+  else
+    ssh "${3%%:*}" cp "$1" "$PWD/$2" "./${3#*:}"
+  fi
+}
 has_own_namespaces() { [[ $(<"/proc/$1/comm") == sleep ]]; }
 
 # run_block PAGE HEADING [NUMBER]: runs a block of the manual in this shell, which keeps its variables.

@@ -12,8 +12,9 @@ start() {
 }
 
 stop() {
+  is_active || return 0
   kill "$(<agent.pid)"
-  timeout 60 tail --pid="$(<agent.pid)" --follow /dev/null
+  timeout 60 tail --pid="$(<agent.pid)" --sleep-interval=0.1 --follow /dev/null
 }
 
 case $1 in
@@ -26,6 +27,8 @@ enable)
   touch enabled
   if [[ $2 == --now ]]; then start; fi
   ;;
+disable) rm enabled ;;
+reload) kill -HUP "$(<agent.pid)" ;;
 start) start ;;
 stop) stop ;;
 restart) stop && start ;;
