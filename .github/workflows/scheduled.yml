@@ -32,6 +32,9 @@ jobs:
             packages: default-jdk-headless maven nginx-light npm tinyproxy-bin
           - script: clouds
             binary: true
+          - script: decade
+            binary: true
+            packages: libfaketime
           - script: docker
             binary: true
             packages: aardvark-dns buildah busybox-static containerd debootstrap docker.io iptables netavark podman runc tini
@@ -63,6 +66,14 @@ jobs:
             go: true
             packages: default-jdk-headless haproxy maven npm
             prepare: rustup component add clippy rustfmt
+          - script: runbooks
+            binary: true
+            packages: prometheus
+          - script: runbooks
+            binary: true
+            packages: prometheus
+            prepare: ln -s "$(.ci/support/released-binary.sh)" released-lictor
+            arguments: $RANDOM released-lictor
           - script: arm64
             packages: gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static
             prepare: rustup target add aarch64-unknown-linux-gnu && dist/build x86_64 aarch64
@@ -106,4 +117,4 @@ jobs:
         run: ${{ matrix.prepare }}
       - if: matrix.binary
         run: cargo build --release --locked --bin lictor
-      - run: .ci/${{ matrix.script }} ${{ matrix.binary && 'target/release/lictor' || '' }}
+      - run: .ci/${{ matrix.script }} ${{ matrix.binary && 'target/release/lictor' || '' }} ${{ matrix.arguments }}
