@@ -178,7 +178,9 @@ async fn the_needed_services_of_a_machine_that_leaves_are_troubles() {
     });
     let troubles = tokio::select! {
         troubles = listed => Value::from(troubles),
-        () = watch("cache?passing", "gzip") => unreachable!("a watch has no end"),
+        // As Prometheus watches a finished job.
+        () = watch("job?stale", "gzip") => unreachable!("a watch has no end"),
+        () = watch("cache?caller=web", "gzip") => unreachable!("a watch has no end"),
         () = watch(&as_sidecar, "identity") => unreachable!("a watch has no end"),
     };
     assert_eq!(names(&troubles, "Service"), ["cache", "db", "mail", "queue"]);

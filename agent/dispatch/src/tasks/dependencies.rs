@@ -125,11 +125,12 @@ impl Dependencies {
             Some(name) => caller.may.allows(Access::Write, Resource::Service, name).then_some(name),
             None => caller.may.rights()?.own_service(),
         });
+        let delay = if claimed.is_some() { DELAY } else { OBSERVER_DELAY };
         match identified.filter(|name| name.len() <= NAME_MAX) {
             Some(name) if has_instances => self.record(Attribution::Service(name), service, host.now()),
-            Some(name) => self.record_miss(Attribution::Service(name), service, DELAY, host.now()),
+            Some(name) => self.record_miss(Attribution::Service(name), service, delay, host.now()),
             None if call.source.is_none() => {}
-            None if !has_instances => self.record_miss(by_address, service, OBSERVER_DELAY, host.now()),
+            None if !has_instances => self.record_miss(by_address, service, delay, host.now()),
             // A single read may come from an operator.
             None if is_blocking => self.record(by_address, service, host.now()),
             None => {}

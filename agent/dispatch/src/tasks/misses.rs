@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// For how long a caller must keep asking. One that only notices the end of a job does not need it.
 pub(super) const DELAY: Duration = Duration::from_secs(10);
-/// The same for an HTTP client that is no known service. Prometheus watches a finished job for up to 30 s.
+/// The same for an HTTP client other than a sidecar. Prometheus watches a finished job for up to 30 s.
 pub(super) const OBSERVER_DELAY: Duration = Duration::from_secs(35);
 /// Interval at which a miss is reported again while the caller asks.
 const REPEAT: Duration = Duration::from_secs(30);
