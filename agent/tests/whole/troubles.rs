@@ -192,6 +192,7 @@ async fn the_needed_services_of_a_machine_that_leaves_are_troubles() {
     ];
     assert_eq!(names(&troubles, "Output"), reasons.map(|reason| format!("its last instance is gone, but it {reason}")));
     assert!(names(&troubles, "Since").iter().all(|since| !since.is_empty()), "{troubles}");
+    assert!(names(&troubles, "Remedy")[2].ends_with("-min-available=0 mail`."), "{troubles}");
     let narrow = secure.token("narrow", r#"service "db" { policy = "read" }"#).await;
     let visible = Value::from(losses(&secure, &caller, &narrow).await);
     assert_eq!(names(&visible, "Output"), ["its last instance is gone, but it is still looked up"]);

@@ -176,7 +176,7 @@ impl WireTrouble {
                 check: "No instance left".to_owned(),
                 output: describe_loss(*has_minimum, has_callers.then_some(consumers)),
                 condition: Self::NO_INSTANCES.to_owned(),
-                remedy: "Start an instance. If the service is retired, stop its callers, and remove any minimum with `lictor services configure -min-available=0 NAME`.".to_owned(),
+                remedy: remedy_of_loss(service, *has_minimum),
                 ..Self::default()
             },
             Cause::SeveralPrimaries { service, instances: primaries, of } => {
@@ -242,6 +242,17 @@ fn instances(rows: &[(Arc<Node>, Arc<Service>)]) -> Vec<FailingInstance> {
         port: service.port,
     };
     rows.iter().map(instance).collect()
+}
+
+fn remedy_of_loss(service: &str, has_minimum: bool) -> String {
+    const REMEDY: &str = "Start an instance. If the service is retired, stop its callers";
+    if !has_minimum {
+        return format!("{REMEDY}.");
+    }
+    // The command is pasted into a shell.
+    let is_plain = !service.starts_with('-') && service.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
+    let name = if is_plain { service } else { "NAME" };
+    format!("{REMEDY}, and run `lictor services configure -min-available=0 {name}`.")
 }
 
 /// `callers`: those that the reader may see, if there are any at all.
