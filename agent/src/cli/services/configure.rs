@@ -55,7 +55,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if settings.is_empty() {
         return Err(CommandError::Usage("Give at least one of -min-available, -probe and -reporters".to_owned()));
     }
-    let client = environment.client(matches)?;
+    let client = at_primary(environment.client(matches)?);
     for _ in 0..ATTEMPTS_MAX {
         let context = CommandError::context(format!("Error configuring service {name:?}"));
         if let Some(response) = update(&client, name, &settings).map_err(context)? {
@@ -67,6 +67,15 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     Err(CommandError::Refused(format!(
         "Service {name:?} not configured: {KIND}/{name} differs from what was read. Try again; in a secondary datacenter, name the primary with -datacenter"
     )))
+}
+
+/// A secondary datacenter passes writes to its primary, where the entry has another index.
+fn at_primary(client: Client) -> Client {
+    let status: Value = client.get("/v1/acl/replication", &[]).unwrap_or_default();
+    match status["SourceDatacenter"].as_str() {
+        None | Some("") => client,
+        Some(primary) => client.with_datacenter(Some(primary.to_owned())),
+    }
 }
 
 fn settings(matches: &ArgMatches) -> Vec<Setting<'_>> {
