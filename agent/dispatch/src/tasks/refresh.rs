@@ -67,27 +67,25 @@ pub async fn run<H: ClusterMember>(host: &H, client: &impl RefreshClient) {
 async fn attempt<H: ClusterMember>(host: &H, client: &impl RefreshClient) -> Result<(), String> {
     let config = &host.facts().config;
     // An agent without a key is being moved to or from encryption by its operator.
-    let needs_keys = || config.encrypt.is_some() && gossip::is_isolated(host);
+    let has_key = config.encrypt.is_some();
     let request = match config.server {
-        true if !needs_keys() => return Ok(()),
+        true if !has_key || !gossip::is_isolated(host) => return Ok(()),
         true => RefreshRequest::Server { cluster: host.cluster() },
         false => RefreshRequest::Agent { token: host.resolver().tokens().for_agent().clone() },
     };
     let response = first_response(candidates(host, client).await, |server| client.refresh(server, &request)).await?;
     client.trust(response.authorities);
-    // An agent in gossip takes part in rotations, which the response may precede.
-    if needs_keys() && gossip::adopt_keys(host, response.keys).await {
+    // An agent that gossips with these servers takes part in their rotations, which the response may precede.
+    let is_member = gossip::live_servers(host).iter().any(|server| response.servers.contains(server));
+    if has_key && !is_member && gossip::adopt_keys(host, response.keys).await {
         tracing::warn!(target: LOG, "the cluster uses another gossip key: this agent has taken the servers' keys");
         host.act(AgentAction::Rejoin(response.servers), host.now() + CALL_TIMEOUT).await;
     }
     Ok(())
 }
 
-/// The servers in gossip, or else all that the agent has heard of.
+/// The servers in gossip, and then all that the agent has heard of. The former may have missed the same rotation.
 async fn candidates<H: ClusterMember>(host: &H, client: &impl RefreshClient) -> Vec<SocketAddr> {
-    if !gossip::is_isolated(host) {
-        return servers::addresses(host);
-    }
     let port = host.facts().config.ports.server;
     let mut servers = client.configured_servers().await;
     servers.extend(host.view().servers.iter().filter_map(|server| server.address.parse::<SocketAddr>().ok()));
@@ -95,6 +93,8 @@ async fn candidates<H: ClusterMember>(host: &H, client: &impl RefreshClient) -> 
         .extend(host.state().servers().history().server_addresses().map(|gossip| SocketAddr::new(gossip.ip(), port)));
     servers.sort_unstable();
     servers.dedup();
+    let live = servers::addresses(host);
+    servers.retain(|server| !live.contains(server));
     host.rng().shuffle(&mut servers);
-    servers
+    [live, servers].concat()
 }
