@@ -45,7 +45,9 @@ async fn an_agent_returns_after_two_keys_and_a_ca() {
     absent.stop().await;
     secure.rotate_gossip_key();
     secure.rotate_gossip_key();
-    renew(&secure, "-new-ca").await;
+    succeed(&secure.folder, &["renew", "-new-ca"]);
+    refuse(&secure.folder, &["renew", "-drop-old-ca"], "still presents a certificate of the old CA");
+    secure.admin_request("PUT", "/v1/agent/reload", Value::Null).await;
     refuse(&secure.folder, &["renew", "-new-ca"], "-drop-old-ca");
     assert_eq!(refresh(&secure, Some(&former_server), RefreshRequest::Server { cluster: None }).await, 200);
     renew(&secure, "-drop-old-ca").await;

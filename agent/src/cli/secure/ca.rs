@@ -1,5 +1,6 @@
 //! Replaces the CA in the folder in two steps. Agents need none, since the old CA signs the new one.
 
+use super::address::Address;
 use super::certificates;
 use super::files::{self, PRIVATE, PUBLIC};
 use super::folder::{CROSS_SIGNED, Folder};
@@ -17,7 +18,7 @@ pub(super) fn add(folder: &Folder) -> Result<String, CommandError> {
     let [ca_file, key_file] = folder.ca_files();
     if certificates(&old.certificate).len() > 1 {
         return Err(CommandError::Refused(format!(
-            "{} has several CAs already. Install the certificates on all servers, and then run lictor secure renew -drop-old-ca",
+            "{} has several CAs already. Run lictor secure renew, install the certificates on all servers, and then run lictor secure renew -drop-old-ca",
             ca_file.display()
         )));
     }
@@ -35,13 +36,28 @@ pub(super) fn add(folder: &Folder) -> Result<String, CommandError> {
         .to_owned())
 }
 
-/// Leaves only the CA that signs. Returns the next steps.
-pub(super) fn drop_old(folder: &Folder) -> Result<String, CommandError> {
-    let current = agents::signing_certificate(&folder.ca()?).map_err(refused)?;
+/// Leaves only the CA that signs. `verified` lists the servers whose HTTPS port the folder's CAs verify at that moment.
+/// Returns the next steps.
+pub(super) fn drop_old(folder: &Folder, verified: impl Fn() -> Vec<Address>) -> Result<String, CommandError> {
+    let all = folder.ca()?;
+    if certificates(&all.certificate).len() == 1 {
+        return Ok(
+            "==> There was no old CA to drop. To replace the CA, begin with lictor secure renew -new-ca\n".to_owned()
+        );
+    }
+    let current = agents::signing_certificate(&all).map_err(refused)?;
     let [ca_file, _] = folder.ca_files();
     let [ca_name, _] = authority_files(&folder.cluster.domain);
+    let before = verified();
     folder.keep_copy(&ca_file, &ca_name)?;
     files::write(&folder.operator(), &ca_name, PUBLIC, &current)?;
+    let after = verified();
+    if let Some(server) = before.iter().find(|server| !after.contains(server)) {
+        files::write(&folder.operator(), &ca_name, PUBLIC, &all.certificate)?;
+        return Err(CommandError::Refused(format!(
+            "{server} still presents a certificate of the old CA: install its new files, reload it, and repeat this"
+        )));
+    }
     Ok(format!(
         "==> Invited agents follow within an hour. Give {} to all other agents and HTTPS clients\n\
          ==> Replace the invitations of groups, which still trust the old CA\n",

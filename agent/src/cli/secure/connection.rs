@@ -54,6 +54,17 @@ pub(super) fn probe_any(
         .find_map(|server| probe(matches, environment, folder, server, request.clone()))
 }
 
+/// The servers that respond in time, with a certificate that the folder's CAs verify.
+pub(super) fn verified_servers(matches: &ArgMatches, environment: &Environment, folders: &[Folder]) -> Vec<Address> {
+    let mut verified = Vec::new();
+    for folder in folders {
+        let responds =
+            |server: &Address| probe(matches, environment, folder, server, Request::get("/v1/status/leader")).is_some();
+        verified.extend(folder.servers().into_values().filter(responds));
+    }
+    verified
+}
+
 /// A read for a command that also works without a running cluster.
 fn probe(
     matches: &ArgMatches,

@@ -3,7 +3,7 @@
 use super::files::{self, CONFIG, PRIVATE};
 use super::folder::{self, Folder, MANAGEMENT_TOKEN};
 use super::init::{bootstrap_settings, merge};
-use super::{addresses, ca, operator, secret};
+use super::{addresses, ca, connection, operator, secret};
 use crate::cli::args::{flag_value, is_on, text, texts};
 use crate::cli::tls::{days, now, valid_days};
 use crate::cli::verb::{CommandError, Environment, Output};
@@ -47,13 +47,14 @@ pub(crate) fn arguments(command: Command) -> Command {
         )
 }
 
-pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {
+pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let selected = addresses(matches)?;
     let days = matches.contains_id("days").then(|| valid_days(matches)).transpose()?;
     let ca_steps = if is_on(matches, "new-ca") {
         ca::add(&Folder::all(matches)?[0])?
     } else if is_on(matches, "drop-old-ca") {
-        ca::drop_old(&Folder::all(matches)?[0])?
+        let all = Folder::all(matches)?;
+        ca::drop_old(&all[0], || connection::verified_servers(matches, environment, &all))?
     } else {
         String::new()
     };
