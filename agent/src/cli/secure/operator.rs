@@ -12,6 +12,7 @@ const ADDRESS: &str = "export CONSUL_HTTP_ADDR=";
 const SERVERS: &str = "export LICTOR_SERVERS=";
 const TARGETS: &str = "      - targets: ";
 
+/// Writes those that the folder lacks, as one of an earlier release does.
 pub(super) fn create(folder: &Folder) -> Result<(), CommandError> {
     let [ca, _] = folder.ca_files();
     let token = quoted(&folder.operator().join(MANAGEMENT_TOKEN));
@@ -35,8 +36,12 @@ scrape_configs:
         labels: {{cluster: {cluster}}}
 "
     );
-    files::write(&folder.operator(), VARIABLES, PRIVATE, &variables)?;
-    files::write(&folder.operator(), PROMETHEUS, files::PUBLIC, &prometheus)
+    for (name, mode, text) in [(VARIABLES, PRIVATE, variables), (PROMETHEUS, files::PUBLIC, prometheus)] {
+        if !folder.operator().join(name).exists() {
+            files::write(&folder.operator(), name, mode, &text)?;
+        }
+    }
+    Ok(())
 }
 
 /// The lines that name the servers, for a shell and for Prometheus.

@@ -88,6 +88,9 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             None => INSTALL.to_owned(),
         });
     }
+    if folder.is_first() && folder.cluster.secret.is_none() {
+        operator::create(folder)?;
+    }
     // A server may have moved.
     report += &operator::list_servers(folder)?;
     steps.dedup();
