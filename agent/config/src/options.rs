@@ -10,6 +10,7 @@ use serde_json::Value;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+const BACKUP_INTERVAL: Duration = Duration::from_secs(3600);
 const BACKUPS_RETAINED: usize = 30;
 
 /// See the module documentation. [`Sources::options`](super::Sources::options) returns them.
@@ -83,7 +84,9 @@ impl Options {
             has_connection_limit: value("limits.http_max_conns_per_client").is_some(),
             default_deregister_after: duration("default_deregister_critical_service_after")
                 .filter(|span| !span.is_zero()),
-            backup_interval: duration("backups.interval").filter(|span| !span.is_zero()),
+            backup_interval: duration("backups.interval")
+                .or_else(|| value("backups.retain").map(|_| BACKUP_INTERVAL))
+                .filter(|span| !span.is_zero()),
             backups_retained: match value("backups.retain").and_then(Value::as_i64).map(usize::try_from) {
                 None => BACKUPS_RETAINED,
                 Some(Ok(count @ 1..)) => count,

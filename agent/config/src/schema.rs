@@ -177,7 +177,7 @@ const TABLE: &[Row] = rows! {
     "autopilot.redundancy_zone_tag" Text Irrelevant("") "Redundancy zones (Consul Enterprise). Shown only.";
     "autopilot.server_stabilization_time" Duration Works("10s") "How long a new server must be healthy before it votes.";
     "autopilot.upgrade_version_tag" Text Irrelevant("") "Upgrade migration (Consul Enterprise). Shown only.";
-    "backups.interval" Duration Works("0s") "How often a server [saves a backup](../backup.md#automatic-backups) in its data directory. 0 is never.";
+    "backups.interval" Duration Works("0s") "How often a server [saves a backup](../backup.md#automatic-backups) in its data directory. 0 is never. With `backups.retain`, the default is an hour.";
     "backups.retain" Number Works("30") "How many of those it keeps. 0 keeps all.";
     "bind_addr" Text Works("0.0.0.0") "Address for gossip and server RPC.";
     "bootstrap" Boolean Works("false") "The server forms a cluster alone.";
