@@ -248,3 +248,17 @@ async fn the_folder_repairs_a_replication_token_and_follows_a_promotion() {
     add(&secure, "dc3", 21);
     assert_eq!(settings(&secure, "dc3-server1")["primary_datacenter"], "dc2");
 }
+
+#[tokio::test]
+async fn a_service_is_configured_from_a_secondary() {
+    let secure = Secure::new(1).await;
+    succeed(&secure.folder, &["add-datacenter", "-datacenter=dc2", &server_flag(&secure, 11)]);
+    let server = secondary_server(&secure, 1, &[]).await;
+    shows(&secure, &server, "/v1/acl/replication", r#""Running":true"#).await;
+    for minimum in ["20%", "30%"] {
+        let words =
+            ["services", "configure", "-datacenter=dc2", "-token", &secure.root, "-min-available", minimum, "db"];
+        assert_eq!(lictor(Some(&server), &words).2, "");
+        shows(&secure, &server, "/v1/config/service-defaults/db", minimum).await;
+    }
+}

@@ -265,7 +265,10 @@ impl Client {
 
     /// As if it had been given by `-datacenter`.
     pub(crate) fn with_datacenter(mut self, name: Option<String>) -> Self {
-        self.options.query.extend(name.map(|name| ("dc", name.to_lowercase())));
+        if let Some(name) = name {
+            self.options.query.retain(|(key, _)| *key != "dc");
+            self.options.query.push(("dc", name.to_lowercase()));
+        }
         self
     }
 
