@@ -81,6 +81,9 @@ fn show(status: &UpgradeStatus, bold: bool) -> String {
 fn progress(status: &UpgradeStatus) -> String {
     let next = status.supported_level;
     match status.rises_in_seconds {
+        _ if status.feature_level >= next && status.servers.iter().any(|server| server.level > Some(next)) => {
+            "can be held or finished only once the leader is upgraded too".to_owned()
+        }
         _ if status.feature_level >= next => "finished".to_owned(),
         _ if status.held => format!("held; `lictor operator upgrade finish` raises the level to {next}"),
         Some(seconds) => format!(
@@ -111,5 +114,14 @@ Server   Status  Highest Level
 server1  alive   14
 ";
         assert_eq!(show(&serde_json::from_value(status).unwrap(), false), expected);
+    }
+
+    #[test]
+    fn an_upgrade_is_not_finished_for_a_leader_that_does_not_know_its_level() {
+        let status = json!({
+            "FeatureLevel": 14, "SupportedLevel": 14, "EarlierReleases": [], "Held": false, "RisesInSeconds": null,
+            "Servers": [{"ID": uuid::Uuid::nil(), "Name": "server1", "Alive": true, "Level": 15}],
+        });
+        assert!(progress(&serde_json::from_value(status).unwrap()).contains("once the leader is upgraded"));
     }
 }
