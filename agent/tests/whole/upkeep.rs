@@ -197,6 +197,22 @@ async fn a_restore_without_credentials_admits_no_thief() {
     assert!(warning.contains("added management tokens") && warning.contains("added valid invitations"), "{warning}");
 }
 
+#[tokio::test]
+async fn a_replaced_invitation_removes_only_its_own_enrolment() {
+    let secure = Secure::new(1).await;
+    let mut agent = secure.client(4, "web1").await;
+    agent.stop().await;
+    let command = succeed(&secure.folder, &["join-token", "-node=web2"]);
+    let invitation = command.split_whitespace().last().unwrap();
+    for (dir, stays) in [(secure.invited("other"), true), (secure.config_dir("web1"), false)] {
+        let mut config: Value = serde_json::from_slice(&fs::read(dir.join("agent.json")).unwrap()).unwrap();
+        config["data_dir"] = json!(agent.dir);
+        write(&dir.join("agent.json"), &config.to_string());
+        succeed(&dir, &["join", "-replace", invitation]);
+        assert_eq!(agent.dir.join("auto-config.json").exists(), stays);
+    }
+}
+
 /// The complete backups of all clusters, the oldest first.
 fn backups(dir: &Path) -> Vec<PathBuf> {
     let clusters = fs::read_dir(dir).unwrap().flatten().filter_map(|cluster| fs::read_dir(cluster.path()).ok());

@@ -40,9 +40,6 @@ use uuid::Uuid;
 const FILE: &str = "auto-config.json";
 /// The certificate in the data directory, with which the agent starts while no server answers.
 const CERTIFICATE: &str = "auto-encrypt.pem";
-/// What an agent has from its enrolment. Without these files, it waits for a new one at its start.
-#[doc(hidden)]
-pub const ENROLMENT_FILES: [&str; 2] = [FILE, CERTIFICATE];
 /// The random id by which servers recognize this machine when it repeats its enrolment.
 const MACHINE: &str = "auto-config-id";
 /// The node meta with the host name of a machine that the servers have named.
@@ -185,6 +182,16 @@ pub fn saved_settings(config: &Resolved) -> Option<String> {
     let introduction = config.auto_config.introduction.as_ref()?;
     let saved = read_settings(&config.data_dir.as_ref()?.join(FILE)).ok()??;
     (!is_superseded(&saved, config, introduction)).then(|| with_local_settings(saved, introduction))
+}
+
+/// The files of an enrolment, without which the agent waits for a new one at its start. None if the directory's agent
+/// has not used this invitation: a flag may have given the invited agent another directory.
+#[doc(hidden)]
+pub fn enrolment_files(data_dir: &Path, token: &str) -> Vec<PathBuf> {
+    match read_settings(&data_dir.join(FILE)) {
+        Ok(Some(saved)) if invitation::is_used(&saved, token) => vec![data_dir.join(CERTIFICATE), data_dir.join(FILE)],
+        _ => Vec::new(),
+    }
 }
 
 /// Saved before the first request, whose response may be lost.

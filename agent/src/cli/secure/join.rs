@@ -10,7 +10,7 @@ use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_api::acl::invitation::InvitationKind;
 use lictor_config::flags::switch;
-use lictor_runtime::background::enrol::ENROLMENT_FILES;
+use lictor_runtime::background::enrol::enrolment_files;
 use lictor_runtime::os::INVITATION_VARIABLE;
 use lictor_runtime::tls::ServerCas;
 use rustls::pki_types::CertificateDer;
@@ -48,12 +48,12 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 fn update(invitation: &Invitation, dir: &Path, may_differ: bool) -> Result<Output, CommandError> {
     let path = dir.join(CONFIG);
     let old: Value = serde_json::from_str(&files::read(&path)?).unwrap_or_default();
-    if !old["auto_config"]["intro_token"].is_string() {
+    let Some(old_token) = old["auto_config"]["intro_token"].as_str() else {
         return Err(CommandError::Refused(format!(
             "{} already exists, and is not from an invitation. Use another -folder, or remove it if no agent needs it.",
             path.display()
         )));
-    }
+    };
     if may_differ {
         files::remove(&data_dir(&old).join(ServerCas::FILE))?;
     }
@@ -79,8 +79,8 @@ fn update(invitation: &Invitation, dir: &Path, may_differ: bool) -> Result<Outpu
             merge(&mut new, invitation.settings(dir));
             files::write(dir, CA, PUBLIC, &invitation.cluster.authority)?;
             // With these, the agent would first join its former cluster, which a thief may control.
-            for name in ENROLMENT_FILES {
-                files::remove(&data_dir(&old).join(name))?;
+            for file in enrolment_files(&data_dir(&old), old_token) {
+                files::remove(&file)?;
             }
             "==> Replaced the invitation. Restart the agent, which then enrols with it.\n\
              ==> Its former tokens stay valid until you run: lictor secure revoke FORMER_NAME"

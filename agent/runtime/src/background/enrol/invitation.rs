@@ -35,17 +35,17 @@ pub(super) fn request(config: &Resolved, introduction: &Introduction) -> Result<
     })
 }
 
-fn fingerprint(request: &AskedSettings) -> String {
-    STANDARD.encode(digest(&request.token))
+fn fingerprint(token: &str) -> String {
+    STANDARD.encode(digest(token))
 }
 
 pub(super) fn record_use(settings: &mut Value, request: &AskedSettings) {
     let node = settings["node_name"].as_str().unwrap_or(&request.node);
-    settings[RECORD] = json!({"invitation": fingerprint(request), "node": node});
+    settings[RECORD] = json!({"invitation": fingerprint(&request.token), "node": node});
 }
 
-fn is_used(settings: &Value, request: &AskedSettings) -> bool {
-    settings[RECORD]["invitation"] == fingerprint(request)
+pub(super) fn is_used(settings: &Value, token: &str) -> bool {
+    settings[RECORD]["invitation"] == fingerprint(token)
 }
 
 /// Whether an unused invitation gives the agent another name, so that the saved settings do not apply.
@@ -57,7 +57,7 @@ pub(super) fn renames(settings: &Value, request: &AskedSettings) -> bool {
         }
         (Some(_), _) => settings[RECORD]["node"].as_str().is_some_and(|name| name != &*request.node),
     };
-    is_other_name && !is_used(settings, request)
+    is_other_name && !is_used(settings, &request.token)
 }
 
 pub(super) struct ConfiguredInvitation<'a> {
@@ -95,7 +95,7 @@ impl AgentInvitation for ConfiguredInvitation<'_> {
     fn is_usable(&self) -> bool {
         self.request.as_ref().is_some_and(|request| {
             matches!(InvitationKind::of(&request.token), Some(InvitationKind::Group(_)))
-                || self.saved_settings().is_some_and(|settings| !is_used(&settings, request))
+                || self.saved_settings().is_some_and(|settings| !is_used(&settings, &request.token))
         })
     }
 
