@@ -1,10 +1,12 @@
 //! The server port: accepts connections, greets, and passes requests to the agent.
 
 mod batch;
+mod enrolment;
 mod follow;
 mod slots;
 mod subscription;
 
+use self::enrolment::{enrolment_response, refresh, settings};
 use self::slots::{Slot, Slots, has_closed};
 use crate::body::channel::ChannelBody;
 use crate::body::slices::SlicedBody;
@@ -28,11 +30,10 @@ use http_body_util::Either;
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use lictor_api::rpc::refresh::RefreshRequest;
 use lictor_api::rpc::wan::Greeting;
 use lictor_api::rpc::{
-    self, AskedSettings, AskedToSave, ENVELOPE_MAX, Failed, LEADER, LINEAGE, MACHINE, Malformed, Message, Paths,
-    RETRY_AFTER, SHARED_BODY_MAX, Saved, Signature,
+    self, AskedToSave, ENVELOPE_MAX, LEADER, LINEAGE, MACHINE, Malformed, Message, Paths, RETRY_AFTER, SHARED_BODY_MAX,
+    Saved, Signature,
 };
 use lictor_catalog::store::Restore;
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
@@ -41,7 +42,7 @@ use lictor_core::event::Event;
 use lictor_core::unserved::Unserved;
 use lictor_dispatch::admission;
 use lictor_dispatch::admission::state::Class;
-use lictor_dispatch::port::enrol::{self, EnrolmentError};
+use lictor_dispatch::port::enrol;
 use lictor_dispatch::port::{self, Endpoint, HeartbeatFormat, MESSAGE_MAX, Peer, PeerConnection, PortError, Unary};
 use lictor_gossip::Lineage;
 use serde::de::DeserializeOwned;
@@ -392,39 +393,6 @@ fn refusal(reason: &PortError) -> PortResponse {
         _ => StatusCode::FORBIDDEN,
     };
     reply(status, reason.to_string())
-}
-
-/// The certificate or the settings for a new agent, or the reason for a refusal.
-fn enrolment_response<T: Into<Bytes>>(result: Result<T, EnrolmentError>) -> PortResponse {
-    match result {
-        Ok(body) => reply(StatusCode::OK, body),
-        Err(EnrolmentError::Unserved(reason)) => reply(StatusCode::SERVICE_UNAVAILABLE, reason.to_string()),
-        Err(reason) => reply(StatusCode::FORBIDDEN, reason.to_string()),
-    }
-}
-
-/// Settings come from the leader, which may be another server.
-async fn settings(request: AskedSettings, machine: Option<Uuid>, dispatcher: &Dispatcher) -> PortResponse {
-    let key = dispatcher.handle.gossip_key.load_full();
-    let settings = enrol::settings_for(dispatcher, &request, machine, key.as_deref()).await;
-    let leader = dispatcher.handle.view.load().leader.as_ref().map(|leader| leader.rpc);
-    match (settings, leader) {
-        (Err(EnrolmentError::Unserved(Unserved::NoLeader)), Some(leader)) if !request.passed => {
-            match dispatcher.client.settings_for(leader, &AskedSettings { passed: true, ..request }, machine).await {
-                Ok(settings) => reply(StatusCode::OK, settings),
-                Err(Failed::Refused(reason)) => reply(StatusCode::FORBIDDEN, reason),
-                Err(Failed::NotSent | Failed::Lost) => enrolment_response::<Bytes>(Err(Unserved::NoLeader.into())),
-            }
-        }
-        (settings, _) => enrolment_response(settings),
-    }
-}
-
-async fn refresh(request: RefreshRequest, connection: &Connection) -> PortResponse {
-    let Connection { dispatcher, session, .. } = connection;
-    let authorities = dispatcher.client.tls.advertised_cas();
-    let response = enrol::refresh::serve(&**dispatcher, &request, session.is_verified_server(), authorities).await;
-    enrolment_response(response.map(|response| rpc::encode(&response)))
 }
 
 fn refuse_backup(reason: Bytes, is_denied: bool) -> PortResponse {
