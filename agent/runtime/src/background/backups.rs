@@ -16,7 +16,7 @@ use lictor_dispatch::host::Host as _;
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -53,17 +53,17 @@ struct NewestBackup {
 
 pub(crate) async fn run(dispatcher: Arc<Dispatcher>) {
     let Some(interval) = dispatcher.state.options().backup_interval() else { return };
-    let mut newest = None;
+    let newest = Arc::new(Mutex::new(None));
     loop {
         // Random, so that a majority of the servers is rarely busy at the same time.
         let poll = (interval / 4).clamp(POLL_INTERVAL_MIN, POLL_INTERVAL);
         let delay = poll / 2 + dispatcher.rng().span(poll);
         sleep(delay).await;
         let host = Arc::clone(&dispatcher);
-        let step = tokio::task::spawn_blocking(move || (save_if_due(&host, interval, &mut newest), newest));
-        let Ok((result, updated)) = step.await else { return };
-        newest = updated;
-        *lock(&dispatcher.handle.meter.backup_ms) = newest.as_ref().and_then(|newest| newest.current_ms);
+        let shared = Arc::clone(&newest);
+        let step = tokio::task::spawn_blocking(move || save_if_due(&host, interval, &mut lock(&shared)));
+        let Ok(result) = step.await else { return };
+        *lock(&dispatcher.handle.meter.backup_ms) = lock(&newest).as_ref().and_then(|newest| newest.current_ms);
         let condition =
             result.as_ref().err().map(|error| Condition::new(ConditionKind::BackupOverdue, error.to_string()));
         dispatcher.state.conditions().set(Source::AutomaticBackups, condition, clock::now());
