@@ -59,6 +59,9 @@ fn a_held_write_is_served_as_soon_as_there_is_a_leader() {
         if seed >= 4 {
             world.run(3 * SECOND);
             world.net.heal();
+            // The write would wait for a dial that a background task has begun during the partition.
+            world.disconnect(follower);
+            world.disconnect((leader + 2) % 3);
         }
         assert!(world.run_until(5 * SECOND, |world| world.leader().is_some()));
         let elected = world.now;
