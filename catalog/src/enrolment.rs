@@ -104,6 +104,11 @@ impl Invitation {
         }
     }
 
+    #[must_use]
+    pub fn with_gossip_key(self, gives_gossip_key: bool) -> Self {
+        Self { gives_gossip_key, ..self }
+    }
+
     pub const fn set_credential(&mut self, id: Uuid, digest: Digest) {
         self.id = id;
         self.digest = digest;

@@ -25,6 +25,7 @@ mod hcl;
 #[cfg(feature = "malformed")]
 pub mod malformed;
 mod monitor;
+mod no_gossip;
 mod options;
 mod os;
 mod position;

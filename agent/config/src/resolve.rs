@@ -511,6 +511,7 @@ fn finish(
 ) -> Result<Resolved, ConfigError> {
     let raw = settings.0;
     rules::check(settings, &resolved)?;
+    warnings.extend(crate::no_gossip::apply(settings, &mut resolved));
     let problems = MeshBootstrap::read(raw).problems;
     warnings.extend(problems.iter().map(|problem| format!("{}; the entry is ignored", problem.trim_end())));
     unsupported::check(settings)?;

@@ -220,6 +220,7 @@ const TABLE: &[Row] = rows! {
     "default_query_time" Duration Works("5m") "Default `wait` of a blocking query.";
     "disable_anonymous_signature" Boolean Irrelevant("false") "Anonymises the update check.";
     "disable_coordinates" Boolean Works("false") "Disables network coordinates.";
+    "disable_gossip" Boolean Works("false") "Runs a client agent [without gossip](../networks.md#run-agents-without-gossip), so that it needs only outbound TCP to the servers.";
     "disable_host_node_id" Boolean Unused("true") "No effect: the node ID is never derived from the host.";
     "disable_http_unprintable_char_filter" Boolean Works("false") "Allows unprintable characters in paths of HTTP requests.";
     "disable_keyring_file" Boolean Works("false") "Does not [persist gossip keys](../security.md#encrypt-gossip) in the data directory.";

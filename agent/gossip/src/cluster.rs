@@ -54,6 +54,19 @@ impl Gossip {
         self.out.push(Output::History(self.cluster.history.clone()));
     }
 
+    /// Sets the cluster of an agent that never joins, and finds its servers itself.
+    #[doc(hidden)]
+    pub fn assume_cluster(&mut self, now: Instant, lineage: Lineage) {
+        if self.is_foreign(Some(lineage)) {
+            self.change_cluster(now, lineage);
+        }
+        self.adopt(now, Some(lineage));
+        // It must not dial the addresses that the servers advertise, so it records none.
+        if self.cluster.history.update(std::iter::empty()) {
+            self.out.push(Output::History(self.cluster.history.clone()));
+        }
+    }
+
     /// Notes a client agent's servers after a change of the members.
     pub(super) fn update_history(&mut self) {
         if !is_server(&self.meta.tags) && self.has_servers() && self.cluster.history.update(self.table.servers()) {

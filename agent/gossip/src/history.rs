@@ -79,7 +79,8 @@ impl ClusterHistory {
     }
 
     /// Whether `retry_join` has changed since the agent last had a live server.
-    pub(crate) fn is_retry_join_new(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_retry_join_new(&self) -> bool {
         self.retry_join.is_some_and(|earlier| earlier != self.configured)
     }
 

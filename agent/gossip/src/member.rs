@@ -1,5 +1,6 @@
 //! A member as the others see it.
 
+use super::lineage::{Lineage, PREDECESSORS_TAG};
 use lictor_catalog::model::NodeName;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -30,6 +31,12 @@ impl Member {
     #[must_use]
     pub fn is_server(&self) -> bool {
         is_server(&self.tags) && !self.is_foreign()
+    }
+
+    /// The clusters whose backups were restored into that of this server.
+    #[doc(hidden)]
+    pub fn predecessors(&self) -> impl Iterator<Item = Lineage> {
+        self.tags.get(PREDECESSORS_TAG).into_iter().flat_map(|list| list.split(',')).filter_map(Lineage::parse)
     }
 
     /// Whether it belongs to another cluster, and is only listed.

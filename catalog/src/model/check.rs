@@ -92,6 +92,21 @@ impl Check {
             ..Self::default()
         }
     }
+
+    /// The check that shows whether a node's agent is alive.
+    #[doc(hidden)]
+    pub fn serf_health(node: &NodeName, status: Status) -> Self {
+        let output =
+            if status == Status::Passing { "Agent alive and reachable" } else { "Agent not live or unreachable" };
+        Self {
+            node: node.clone(),
+            id: CheckId::from(SERF_HEALTH),
+            name: "Serf Health Status".to_owned(),
+            status,
+            output: output.to_owned(),
+            ..Self::default()
+        }
+    }
 }
 
 /// A change of a check's status.

@@ -90,7 +90,7 @@ kinds! {
         "Give one of the two agents another `node_name`, or stop it.";
     JoinRefused "join-refused" Critical "Join refused"
         "A member refuses the join for another reason (*local*)."
-        "Correct the setting named in the error, and restart the agent.";
+        "Correct what the error names. Restart the agent if that changes its settings.";
     JoinerRefused "joiner-refused" Warning "Another agent cannot join"
         "This agent has refused a join in the last 75 s."
         "Run `lictor doctor` on the machine that tries to join.";
@@ -103,7 +103,8 @@ kinds! {
     NoServers "no-servers" Critical "No server known"
         "A client agent knows no live server (*local*)."
         "Start the servers, and check `retry_join` and that their gossip port is open for TCP and UDP. If the \
-         servers were rebuilt, run `lictor join ADDRESS` on the affected agent with a server's address.";
+         servers were rebuilt, run `lictor join ADDRESS` on the affected agent with a server's address. With \
+         `disable_gossip`, check that the servers' names resolve.";
     ServerConnection "server-connection" Critical "No connection to a server"
         "A live server does not respond on its server port (*local* while it is a warning). It is a warning if another server responds."
         "Open the server port of all servers to this agent. If it is open, check the MTU between them.";

@@ -5,6 +5,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use uuid::Uuid;
 
+/// The metadata of a node whose agent has `disable_gossip`. The agent writes it, so it grants nothing.
+#[doc(hidden)]
+pub const NO_GOSSIP_META: (&str, &str) = ("lictor-gossip", "off");
+
 /// A machine, or what stands for one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
@@ -22,4 +26,13 @@ pub struct Node {
     pub create_index: Index,
     /// The entry of the log that changed it last.
     pub modify_index: Index,
+}
+
+impl Node {
+    /// Whether its agent has `disable_gossip`.
+    #[doc(hidden)]
+    pub fn is_without_gossip(&self) -> bool {
+        let (key, value) = NO_GOSSIP_META;
+        self.id.is_some() && self.meta.get(key).is_some_and(|own| own == value)
+    }
 }

@@ -2,7 +2,7 @@
 
 use super::secondary::{SecondaryIndex, parse_ip};
 use super::{NodeRange, Store};
-use crate::model::{Index, Node};
+use crate::model::{Index, NO_GOSSIP_META, Node};
 use imbl::OrdMap;
 use std::net::IpAddr;
 use std::ops::Bound;
@@ -56,6 +56,14 @@ impl Store {
     /// The folded names of the nodes whose metadata has this pair, and perhaps a few others. `None` in a partial store.
     pub(crate) fn nodes_with_meta(&self, key: &str, value: &str) -> Option<impl Iterator<Item = &Arc<str>>> {
         self.scope.is_none().then(|| self.nodes.by_meta.get(pair_hash(key, value)).map(|(name, ())| name))
+    }
+
+    /// The nodes whose agents have `disable_gossip`. A partial store has none.
+    #[doc(hidden)]
+    pub fn nodes_without_gossip(&self) -> impl Iterator<Item = &Arc<Node>> {
+        let (key, value) = NO_GOSSIP_META;
+        let rows = self.nodes_with_meta(key, value).into_iter().flatten().filter_map(|name| self.nodes.get(name));
+        rows.map(|row| &row.node).filter(|node| node.is_without_gossip())
     }
 }
 

@@ -1,0 +1,76 @@
+//! `disable_gossip`. [`Resolved`] can gain no field, so the setting is the metadata that marks the agent's node.
+
+use super::Resolved;
+use super::dial::split;
+use super::settings::Settings;
+use lictor_catalog::model::NO_GOSSIP_META;
+
+/// Returns a warning if the setting cannot work as it is given.
+pub(crate) fn apply(settings: &Settings<'_>, resolved: &mut Resolved) -> Option<String> {
+    let (key, _) = NO_GOSSIP_META;
+    let is_marked = !resolved.gossips();
+    let is_set = settings.on("disable_gossip");
+    if is_set && !resolved.server {
+        resolved.disable_gossip();
+        return address_warning(resolved);
+    }
+    if is_marked {
+        resolved.node_meta.remove(key);
+        return Some(format!("node_meta.{key} is ignored: only disable_gossip on a client agent sets it"));
+    }
+    is_set.then(|| "disable_gossip is ignored: servers always gossip".to_owned())
+}
+
+fn address_warning(resolved: &Resolved) -> Option<String> {
+    let names = resolved.server_names();
+    if names.is_empty() {
+        return Some("disable_gossip needs the servers' addresses in retry_join".to_owned());
+    }
+    let has_gossip_port = |name: &&String| split(name).is_some_and(|(_, port)| port == Some(resolved.ports.serf_lan));
+    let name = lictor_base::redact::join_entry(names.iter().find(has_gossip_port)?);
+    Some(format!("{name} has the gossip port, but with disable_gossip it must lead to the server port"))
+}
+
+impl Resolved {
+    /// Whether the agent is a member of gossip.
+    #[doc(hidden)]
+    pub fn gossips(&self) -> bool {
+        let (key, value) = NO_GOSSIP_META;
+        self.node_meta.get(key).is_none_or(|own| own != value)
+    }
+
+    #[doc(hidden)]
+    pub fn disable_gossip(&mut self) {
+        let (key, value) = NO_GOSSIP_META;
+        self.node_meta.insert(key.to_owned(), value.to_owned());
+    }
+
+    /// Where an agent without gossip finds the server port.
+    #[doc(hidden)]
+    pub fn server_names(&self) -> Vec<String> {
+        match &self.auto_config.introduction {
+            Some(introduction) if !introduction.servers.is_empty() => introduction.servers.clone(),
+            _ => self.join.names(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_the_setting_of_a_client_agent_disables_gossip() {
+        for (text, gossips, warning) in [
+            ("", true, None),
+            (r#"disable_gossip = true retry_join = ["a", "b:8300"]"#, false, None),
+            (r#"disable_gossip = true retry_join = ["a:8301"]"#, false, Some("a:8301 has the gossip port")),
+            ("disable_gossip = true", false, Some("disable_gossip needs")),
+            ("disable_gossip = true server = true", true, Some("disable_gossip is ignored")),
+            (r#"node_meta { lictor-gossip = "off" }"#, true, Some("node_meta.lictor-gossip is ignored")),
+        ] {
+            let config = crate::of(&format!(r#"data_dir = "/" bind_addr = "127.0.0.1" {text}"#));
+            let found = config.warnings.iter().find(|warning| warning.contains("disable_gossip"));
+            assert_eq!((config.gossips(), found.is_some()), (gossips, warning.is_some()), "{text}");
+            assert!(found.zip(warning).is_none_or(|(found, warning)| found.starts_with(warning)), "{found:?}");
+        }
+    }
+}
