@@ -28,6 +28,7 @@ mod compare;
 mod coordinate;
 mod diff;
 mod fetch;
+mod node;
 mod order;
 mod push;
 mod remote;
@@ -39,6 +40,7 @@ use lictor_base::backoff::stretch;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::command::Command;
+use lictor_catalog::model::ConditionKind;
 use lictor_catalog::{Coordinate, Refusal, Status, Store};
 use order::WriteOrder;
 use remote::RemoteState;
@@ -145,6 +147,7 @@ struct Push {
 /// Why the catalog last refused a unit.
 #[derive(Debug)]
 struct LastRefusal {
+    kind: ConditionKind,
     message: String,
     /// It has happened again since the catalog was last read.
     has_recurred: bool,
@@ -177,6 +180,8 @@ pub struct Sync {
     /// Until when an agent that cannot read its rows trusts its own writes: see [`Sync::is_node_hidden`].
     trust_writes_until: Instant,
     leader_known: bool,
+    /// The only write that is left is the removal of the node.
+    is_removing_node: bool,
     /// Outputs whose push is delayed.
     delayed_outputs: DelayedOutputs,
     /// Tokens that are not tried again for a unit until it changes or the catalog is read again.
@@ -234,6 +239,7 @@ impl Sync {
             next_full_sync: None,
             trust_writes_until: Instant(0),
             leader_known: false,
+            is_removing_node: false,
             delayed_outputs: DelayedOutputs::default(),
             denied: BTreeMap::new(),
             refusals: BTreeMap::new(),

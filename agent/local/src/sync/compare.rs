@@ -1,16 +1,17 @@
 //! Compares one unit of local state with the catalog, and delays changes that affect only the output of a check.
 
 use super::diff::ServiceDiff;
-use super::remote::{RemoteState, is_coordinate_outdated, same_check_but_output, same_node, same_service};
+use super::node::node_registration;
+use super::remote::{RemoteState, is_coordinate_outdated, same_check_but_output, same_service};
 use super::{Sync, Unit};
 use crate::credential::Credential;
 use crate::state::{Key, Local};
 use lictor_base::backoff::stretch;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-use lictor_catalog::command::{Command, Register};
+use lictor_catalog::command::Command;
 use lictor_catalog::health::Contact;
-use lictor_catalog::{Check, Node, NodeCoordinate, Status};
+use lictor_catalog::{Check, NodeCoordinate, Status};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,16 +33,9 @@ impl Sync {
     ) -> Option<(Command, Credential)> {
         let node = local.node();
         let command = match unit {
-            Unit::Node if remote.node.as_ref().is_some_and(|remote_row| same_node(node, remote_row)) => return None,
-            Unit::Node => {
-                let node = Node::clone(node);
-                Command::Register(Box::new(Register {
-                    node,
-                    skip_node_update: false,
-                    service: None,
-                    checks: Vec::new(),
-                }))
-            }
+            Unit::Node if self.is_removing_node => self.node_removal(node, remote)?,
+            _ if self.is_removing_node => return None,
+            Unit::Node => node_registration(node, remote)?,
             Unit::Coordinate if !remote.has_node(node) => return None,
             Unit::Service(_) if !remote.has_node(node) && !self.is_node_hidden(remote) => return None,
             Unit::Coordinate => {

@@ -7,9 +7,9 @@ use crate::state::{Key, Local};
 use lictor_base::backoff::stretch;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-use lictor_catalog::Refusal;
 use lictor_catalog::command::{Command, Deregister};
 use lictor_catalog::model::{Condition, ConditionKind};
+use lictor_catalog::{Node, Refusal};
 use std::time::Duration;
 
 /// Maximum backoff after a refusal, which may last until an operator acts; longer in large clusters.
@@ -154,12 +154,21 @@ impl Sync {
                 self.push_unanswered(now, unit, command, local, rng);
                 format!("to the catalog: {error}")
             }
-            SyncError::Refused(_) => {
-                let message = format!("{unit}: {error}");
-                // The node is only refused for its name or id, which gossip reports.
+            SyncError::Refused(refusal) => {
+                let message = match refusal {
+                    Refusal::NameTaken { holder, .. } => {
+                        format!("{unit}: the agent with ID {holder} has its name, and has not failed")
+                    }
+                    Refusal::IdTaken { holder, .. } => format!("{unit}: {holder} has its ID, and has not failed"),
+                    _ => format!("{unit}: {error}"),
+                };
+                let holder = self.remote.as_ref().and_then(|remote| remote.node.as_deref());
                 if let Unit::Service(key) = &unit {
                     self.order.finish(key);
-                    self.refusals.insert(unit, LastRefusal { message: message.clone(), has_recurred: true });
+                    self.note_refusal(unit, ConditionKind::RegistrationRefused, &message);
+                } else if local.node().is_without_gossip() || holder.is_some_and(Node::is_without_gossip) {
+                    // The node is only refused for its name or id. Between two members, gossip reports that.
+                    self.note_refusal(unit, ConditionKind::NameConflict, &message);
                 }
                 self.push_refused(now, rng);
                 message
@@ -175,13 +184,21 @@ impl Sync {
                 }
                 // Another token may be able to write some of it.
                 self.denied.entry(unit.clone()).or_default().push(credential);
-                self.refusals.insert(unit.clone(), LastRefusal { message: message.clone(), has_recurred: true });
+                let kind = match unit {
+                    Unit::Service(_) => ConditionKind::RegistrationRefused,
+                    Unit::Node | Unit::Coordinate => ConditionKind::AgentToken,
+                };
+                self.note_refusal(unit.clone(), kind, &message);
                 self.dirty.insert(unit);
                 self.push_refused(now, rng);
                 message
             }
         };
         format!("anti-entropy could not write {message}")
+    }
+
+    fn note_refusal(&mut self, unit: Unit, kind: ConditionKind, message: &str) {
+        self.refusals.insert(unit, LastRefusal { kind, message: message.to_owned(), has_recurred: true });
     }
 
     /// The writes that the catalog keeps refusing.
@@ -191,14 +208,14 @@ impl Sync {
             self.refusals.iter().partition(|(unit, _)| matches!(unit, Unit::Service(_)));
         let mut conditions = Vec::new();
         if let Some((_, refusal)) = of_node.first() {
-            conditions.push(Condition::new(ConditionKind::AgentToken, format!("cannot write {}", refusal.message)));
+            conditions.push(Condition::new(refusal.kind, format!("cannot write {}", refusal.message)));
         }
         if let Some(((_, refusal), others)) = of_services.split_first() {
             let detail = match others.len() {
                 0 => format!("cannot write {}", refusal.message),
                 count => format!("cannot write {} (and {count} more)", refusal.message),
             };
-            conditions.push(Condition::new(ConditionKind::RegistrationRefused, detail));
+            conditions.push(Condition::new(refusal.kind, detail));
         }
         conditions
     }
@@ -209,8 +226,8 @@ fn log_line(command: &Command) -> Option<String> {
     match command {
         Command::Register(register) => Some(match (&register.service, &register.checks[..]) {
             (Some(service), _) => format!("Synced service: service={}", service.id),
-            (None, [check, ..]) => format!("Synced check: check={}", check.id),
-            (None, []) => "Synced node info".to_owned(),
+            (None, [check, ..]) if register.skip_node_update => format!("Synced check: check={}", check.id),
+            (None, _) => "Synced node info".to_owned(),
         }),
         Command::Deregister(Deregister::Service(_, id)) => Some(format!("Deregistered service: service={id}")),
         Command::Deregister(Deregister::Check(_, id)) => Some(format!("Deregistered check: check={id}")),

@@ -82,6 +82,11 @@ impl RemoteState {
         })
     }
 
+    /// The catalog's node, if it has this one's ID.
+    pub(super) fn own_node(&self, local_row: &Node) -> Option<&Node> {
+        self.node.as_deref().filter(|remote_row| remote_row.id == local_row.id)
+    }
+
     /// Mirrors a write that the catalog has applied.
     pub(super) fn apply(&mut self, command: Command) {
         match command {
@@ -110,6 +115,8 @@ impl RemoteState {
             }
             Command::Deregister(Deregister::Check(_, id)) => self.remove_check(&id.folded()),
             Command::Coordinate(update) => self.coordinate = Some(update.coordinate),
+            // The removal of the node.
+            Command::Txn(_) => self.node = None,
             // Anti-entropy writes nothing else.
             _ => {}
         }

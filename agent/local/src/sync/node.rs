@@ -1,0 +1,47 @@
+//! The writes of the node's own row. Without gossip, the agent also does what the leader does for a member: it creates
+//! `serfHealth`, and removes the node when it leaves.
+
+use super::remote::{RemoteState, same_node};
+use super::{Sync, Unit};
+use lictor_base::time::Instant;
+use lictor_catalog::command::{Command, Deregister, Register};
+use lictor_catalog::{Check, Node, Status, Txn, TxnOp};
+
+pub(super) fn node_registration(node: &Node, remote: &RemoteState) -> Option<Command> {
+    if remote.node.as_ref().is_some_and(|remote_row| same_node(node, remote_row)) {
+        return None;
+    }
+    // The check reserves the name, and sessions need it. From then on, only the leader changes it.
+    let needs_check = node.is_without_gossip() && !remote.has_node(node);
+    let checks = Vec::from_iter(needs_check.then(|| Check::serf_health(&node.name, Status::Passing)));
+    Some(Command::Register(Box::new(Register { node: node.clone(), skip_node_update: false, service: None, checks })))
+}
+
+impl Sync {
+    /// From now on, nothing is written but the removal of the node.
+    #[doc(hidden)]
+    pub fn remove_node(&mut self, now: Instant) {
+        if !std::mem::replace(&mut self.is_removing_node, true) {
+            self.resync(now);
+        }
+    }
+
+    /// Whether the catalog may still have the node, and this agent may be able to remove it.
+    #[doc(hidden)]
+    pub fn is_removal_pending(&self, node: &Node) -> bool {
+        let is_listed = self.remote.as_ref().is_some_and(|remote| remote.own_node(node).is_some());
+        self.leader_known && !self.denied.contains_key(&Unit::Node) && (is_listed || !self.is_remote_current())
+    }
+
+    /// The index keeps it from removing the node of another agent that has taken the name meanwhile.
+    pub(super) fn node_removal(&self, node: &Node, remote: &RemoteState) -> Option<Command> {
+        let listed = remote.own_node(node)?;
+        let removal = TxnOp::Remove(Deregister::Node(node.name.clone()), Some(listed.modify_index));
+        self.is_remote_current().then(|| Command::Txn(Txn { fence: None, ops: vec![removal] }))
+    }
+
+    /// A push that is under way could create the node again.
+    fn is_remote_current(&self) -> bool {
+        !self.needs_read && self.pushes.is_empty()
+    }
+}
