@@ -26,6 +26,8 @@ pub const BLOCKING_WRITES: [ConditionKind; 6] = {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Source {
     StateMachine,
+    /// The search for the servers of an agent without gossip.
+    ServerSearch,
     Servers,
     Tokens,
     /// Certificate files and free space.

@@ -1,10 +1,11 @@
 //! The requests that the agent executes itself, rather than the catalog.
 
+use crate::contacts::SilenceReport;
 use crate::upgrade::UpgradeOrder;
 use lictor_base::time::Instant;
 use lictor_catalog::model::{CheckId, Secret};
 use lictor_config::AgentToken;
-use lictor_gossip::{EventRequest, Key, KeyringOperation};
+use lictor_gossip::{EventRequest, Key, KeyringOperation, Lineage, Member};
 use lictor_local::Change;
 use std::net::SocketAddr;
 use uuid::Uuid;
@@ -93,4 +94,14 @@ pub enum AgentAction {
     /// Takes the gossip keys that a server has sent.
     #[doc(hidden)]
     AdoptKeys(Vec<Key>),
+    /// On the leader: when the agents without gossip have last talked to any server.
+    #[doc(hidden)]
+    ReportSilence(SilenceReport),
+    /// On an agent without gossip: what a server has reported of the cluster. `size` is the number of all agents.
+    #[doc(hidden)]
+    SetServers {
+        cluster: Lineage,
+        servers: Vec<Member>,
+        size: usize,
+    },
 }

@@ -58,6 +58,8 @@ pub struct Agent {
     listed_members: Arc<[Member]>,
     /// Replaces the members that gossip knows.
     assumed_members: Option<Arc<[Member]>>,
+    /// The number of all agents, as a server has reported it to one without gossip.
+    assumed_size: usize,
     /// Joins that gossip is still working on.
     joins: BTreeSet<Ticket>,
     leaving: Option<PendingLeave>,
@@ -95,7 +97,8 @@ pub struct AgentComponents {
 impl Agent {
     pub fn new(parts: AgentComponents) -> Self {
         let AgentComponents { facts, mut gossip, mut role, owned } = parts;
-        gossip.set_retry_join(&facts.config.join.names());
+        let config = &facts.config;
+        gossip.set_retry_join(&if config.gossips() { config.join.names() } else { config.server_names() });
         if let Some(role) = &mut role {
             role.set_trust(GossipTrust::new(&facts.config, facts.config.tls.rpc.verify_incoming));
         }
@@ -112,6 +115,7 @@ impl Agent {
             listed_members,
             members: Arc::default(),
             assumed_members: None,
+            assumed_size: 0,
             joins: BTreeSet::new(),
             leaving: None,
             server_members: Arc::default(),
@@ -136,11 +140,19 @@ impl Agent {
         self.update_tags(now);
     }
 
-    /// Sets the members, for a simulation of more agents than can gossip in one process.
+    /// Sets the members of an agent that does not gossip.
     #[doc(hidden)]
     pub fn assume_members(&mut self, now: Instant, members: Arc<[Member]>) {
         self.assumed_members = Some(members);
         self.update_members(now);
+    }
+
+    fn set_servers(&mut self, now: Instant, mut members: Vec<Member>, size: usize) {
+        // A lone gossip lists only this agent.
+        members.extend(self.gossip.members());
+        members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
+        self.assumed_size = size;
+        self.assume_members(now, members.into());
     }
 
     /// When [`Agent::finish`] has to be called even if nothing happens.
@@ -227,7 +239,11 @@ impl Agent {
 
     fn join(&mut self, now: Instant, addresses: Vec<SocketAddr>, ticket: Ticket, kind: JoinKind) {
         self.joins.insert(ticket);
-        self.gossip.join_as(now, addresses, ticket, kind);
+        if self.facts.config.gossips() {
+            self.gossip.join_as(now, addresses, ticket, kind);
+        } else {
+            self.finish_join(ticket, Err("this agent has disable_gossip".to_owned()));
+        }
     }
 
     fn with_role(&mut self, act: impl FnOnce(&mut Role)) {
@@ -279,6 +295,15 @@ impl Agent {
             AgentAction::ReportContacts { collected_at, contacts } => {
                 let doubted = self.role.as_mut().map(|role| role.report_contacts(collected_at, &contacts, now));
                 effects.push(Effect::Answer { ticket, answer: Answer::Doubted(doubted.unwrap_or_default()) });
+            }
+            AgentAction::ReportSilence(report) => {
+                self.with_role(|role| role.report_silence(&report, now));
+                effects.push(done);
+            }
+            AgentAction::SetServers { cluster, servers, size } => {
+                self.gossip.assume_cluster(now, cluster);
+                self.set_servers(now, servers, size);
+                self.answers.push(done);
             }
             AgentAction::ListCredentials(check) => {
                 effects.push(Effect::Answer { ticket, answer: Answer::Credentials(self.registry.credentials(&check)) });
@@ -372,7 +397,9 @@ impl Agent {
         for server in self.role.as_mut().map(Role::take_replaced_servers).unwrap_or_default() {
             self.force_leave(now, &server, false);
         }
-        if let Some(coordinate) = self.gossip.coordinate() {
+        if let Some(coordinate) = self.gossip.coordinate()
+            && self.facts.config.gossips()
+        {
             self.registry.coordinate(now, coordinate);
         }
         self.local_changed |= self.registry.finish(now, effects);
@@ -484,7 +511,7 @@ impl Agent {
         self.listed_members =
             if foreign.is_empty() { Arc::clone(&members) } else { [&members, &foreign[..]].concat().into() };
         self.local_changed = true;
-        self.registry.cluster_size(self.alive_count());
+        self.registry.cluster_size(self.alive_count().max(self.assumed_size));
         let (removed, changed) = differences(&previous, &members);
         if let Some(role) = &mut self.role {
             let renamed: BTreeSet<Uuid> = changed.iter().map(|member| member.id).collect();

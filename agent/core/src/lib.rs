@@ -19,6 +19,8 @@ pub mod agent;
 pub mod archive;
 #[doc(hidden)]
 pub mod conditions;
+#[doc(hidden)]
+pub mod contacts;
 pub mod effect;
 pub mod event;
 mod members;

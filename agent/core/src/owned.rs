@@ -11,8 +11,8 @@
 use crate::effect::{Answer, Effect, PushResult, Ticket};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-use lictor_catalog::model::{CheckId, ServiceId};
-use lictor_catalog::{Check, Command, Coordinate, Node, Outcome as Applied, Refusal, Service, Store};
+use lictor_catalog::model::{CheckId, NO_GOSSIP_META, ServiceId};
+use lictor_catalog::{Check, Command, Coordinate, Node, Outcome as Applied, Refusal, Service, Store, TxnFault};
 use lictor_local::checks::{CheckSpec, Outcome, Run};
 use lictor_local::{
     Acceptance, Change, Credential, DeniedServices, Effect as LocalEffect, FetchResult, Key, Local, LocalOptions,
@@ -165,7 +165,14 @@ impl LocalRegistry {
 
     /// Applies settings that were read again. Registrations and statuses stay.
     pub fn configure(&mut self, now: Instant, settings: Settings) {
-        let Settings { node, local, sync, services, checks } = settings;
+        let Settings { mut node, local, sync, services, checks } = settings;
+        // A change of `disable_gossip` needs a restart.
+        let (key, value) = NO_GOSSIP_META;
+        if self.local.node().is_without_gossip() {
+            node.meta.insert(key.to_owned(), value.to_owned());
+        } else if node.is_without_gossip() {
+            node.meta.remove(key);
+        }
         if self.local.configure(node, local) {
             self.sync.node_changed();
         }
@@ -385,6 +392,10 @@ impl LocalRegistry {
             self.finish_drain(now, drain, &pushed);
         }
         let result = match pushed {
+            PushResult::Applied(Applied::Txn(Err(failures))) => Err(match failures.first().map(|first| &first.fault) {
+                Some(TxnFault::Refused(Refusal::Denied { why, .. })) => SyncError::Denied(why.clone()),
+                _ => SyncError::Failed("the node has changed".to_owned()),
+            }),
             PushResult::Applied(Applied::Refused(Refusal::Denied { why, rule })) if rule.is_empty() => {
                 Err(SyncError::Denied(why))
             }
@@ -437,6 +448,12 @@ impl LocalRegistry {
     /// Whether the catalog may have tags that this agent has not adopted yet, and is about to read.
     pub(crate) fn awaits_tags(&self) -> bool {
         self.servers == ServerReachability::Reachable && self.sync.needs_read() && self.local.allows_tag_override()
+    }
+
+    /// Has the node removed from the catalog. Returns whether that is still under way.
+    pub(crate) fn remove_node(&mut self, now: Instant) -> bool {
+        self.sync.remove_node(now);
+        !self.is_sync_stopped && self.sync.is_removal_pending(self.local.node())
     }
 
     /// From now on the catalog is neither read nor written.

@@ -35,7 +35,7 @@ pub fn banner(resolved: &Resolved, node_id: Option<uuid::Uuid>) -> String {
         line("Web page", &format!("http://{}{}", local(*address), resolved.ui.path));
     }
     line("DNS", &list(&resolved.addresses.dns));
-    line("Gossip", &reached(resolved.addresses.serf_lan, resolved.addresses.advertise));
+    line("Gossip", &gossip(resolved));
     if resolved.server {
         line("RPC", &reached(resolved.addresses.server_rpc, resolved.addresses.advertise));
     }
@@ -70,7 +70,7 @@ pub(crate) fn log(resolved: &Resolved, node_id: uuid::Uuid) {
         http = list(&addresses.http),
         https = list(&addresses.https),
         dns = list(&addresses.dns),
-        gossip = reached(addresses.serf_lan, addresses.advertise),
+        gossip = gossip(resolved),
         encryption = encryption(resolved),
         tls = tls(&resolved.tls),
         acls = acls(&resolved.acl),
@@ -78,8 +78,14 @@ pub(crate) fn log(resolved: &Resolved, node_id: uuid::Uuid) {
     );
 }
 
+fn gossip(resolved: &Resolved) -> String {
+    let addresses = &resolved.addresses;
+    if resolved.gossips() { reached(addresses.serf_lan, addresses.advertise) } else { "off".to_owned() }
+}
+
 fn encryption(resolved: &Resolved) -> &'static str {
     match resolved.encrypt.as_ref().map(|_| resolved.gossip_plaintext()) {
+        _ if !resolved.gossips() => "no gossip to encrypt",
         None => "none",
         Some(plaintext) if plaintext.outgoing => "gossip has a key, but is sent in plain text",
         Some(plaintext) if plaintext.incoming => "gossip, but plain text is accepted",

@@ -75,6 +75,9 @@ async fn run(host: &SimHost, task: Task, peers: Vec<std::net::SocketAddr>, cache
         Task::Join => {
             let _ = lictor_dispatch::tasks::join::run(host, peers, || {}).await;
         }
+        Task::Servers => {
+            let _ = lictor_dispatch::tasks::servers::run(host, host, || {}).await;
+        }
         Task::Registration => registration::run(host, &host.dependencies).await,
         Task::Dependencies => dependencies::run(host, &host.dependencies).await,
         Task::Conditions => conditions::run(host, host.state.conditions(), async || Vec::new()).await,

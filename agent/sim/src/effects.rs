@@ -141,6 +141,7 @@ impl World {
     }
 
     pub(super) fn send_packet(&mut self, node: usize, to: SocketAddr, bytes: Bytes) {
+        assert!(self.nodes[node].gossips, "node {node} sends a packet despite disable_gossip");
         let Some(bytes) = bug::packet(self.setup.bug, bytes) else { return };
         self.trace.mix(&[u64::from(crc32c::crc32c(&bytes))]);
         let from = SocketAddr::new(self.nodes[node].ip, to.port());
@@ -160,6 +161,7 @@ impl World {
     }
 
     pub(super) fn send_dial(&mut self, node: usize, to: SocketAddr, dial: u64, body: Bytes) {
+        assert!(self.nodes[node].gossips, "node {node} dials a member despite disable_gossip");
         let body = bug::body(self.setup.bug, body);
         let life = self.nodes[node].life;
         let open =

@@ -30,6 +30,7 @@ use lictor_dispatch::host::{Attempt, ClusterMember, Host, Operation};
 use lictor_dispatch::servers::state::Timing;
 use lictor_dispatch::state::State;
 use lictor_dispatch::tasks::dependencies::Dependencies;
+use lictor_dispatch::tasks::servers::ServerLookup;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -52,6 +53,7 @@ pub(super) enum TaskRequest {
     Wait(Read, Instant),
     Remote { to: SocketAddr, request: Request, timeout: Duration },
     Pause(Duration),
+    Lookup(String),
 }
 
 /// The result of a request.
@@ -61,6 +63,7 @@ pub(super) enum TaskResponse {
     Found(Result<Found, Unheard>),
     Remote(Result<RpcResponse, RpcError>),
     Paused,
+    Addresses(Vec<SocketAddr>),
 }
 
 /// The simulated host of one process.
@@ -218,6 +221,15 @@ impl SimHost {
         match self.submit(TaskRequest::Remote { to, request, timeout }).await {
             TaskResponse::Remote(answer) => answer,
             _ => Err(RpcError::Lost),
+        }
+    }
+}
+
+impl ServerLookup for SimHost {
+    async fn look_up(&self, entry: &str) -> Result<Vec<SocketAddr>, String> {
+        match self.submit(TaskRequest::Lookup(entry.to_owned())).await {
+            TaskResponse::Addresses(addresses) if !addresses.is_empty() => Ok(addresses),
+            _ => Err(format!("{entry:?} does not resolve")),
         }
     }
 }

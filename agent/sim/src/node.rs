@@ -80,6 +80,8 @@ pub struct Node {
     pub process: Option<Process>,
     /// Whether its DNS staleness settings depend on its number, instead of being the defaults.
     pub(super) varies_dns: bool,
+    /// It may change only while no process runs.
+    pub(super) gossips: bool,
     /// The services in its configuration files, beside those that all nodes have.
     pub(super) services: Vec<lictor_local::ServiceSpec>,
     /// The number of its datacenter, if the world has several.
@@ -315,6 +317,9 @@ impl Node {
             config.encrypt = Some(key.clone());
             config.tls.server_name = Some("server.dc1.consul".to_owned());
         }
+        if !self.gossips {
+            config.disable_gossip();
+        }
         config.reconnect_timeout = self.reconnect_timeout;
         config.services.extend(self.services.iter().cloned());
         config.addresses.advertise = self.ip;
@@ -351,7 +356,8 @@ impl Node {
     }
 
     pub(super) fn owned_settings(&self, config: &Resolved, unix_ms_at_zero: u64) -> Settings {
-        let node = self.catalog_node();
+        let mut node = self.catalog_node();
+        node.meta.extend(config.node_meta.clone());
         let local = LocalOptions { persist: true, unix_ms_at_zero, boot: "one".to_owned(), ..LocalOptions::default() };
         Settings { node, local, sync: SyncOptions::default(), services: config.services.clone(), checks: Vec::new() }
     }

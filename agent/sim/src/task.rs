@@ -5,8 +5,9 @@ use super::cpu::MESSAGE;
 use super::discovery::ProbeResult;
 use super::host::{SimHost, TaskRequest, TaskResponse};
 use super::hub::Message;
+use super::node::Node;
 use super::rpc::Requester;
-use super::world::{MS, SimEvent, World};
+use super::world::{MS, SERVERS_NAME, SimEvent, World};
 use bytes::Bytes;
 use lictor_api::call::{AgentAction, Call, Reply};
 use lictor_api::http::answer;
@@ -212,7 +213,7 @@ impl World {
             TaskRequest::Write(..) | TaskRequest::ReadIndex(_) | TaskRequest::Act(..) => Awaited::Agent,
             TaskRequest::Reach(index, _) => Awaited::Index(*index),
             TaskRequest::Wait(..) => Awaited::Hub,
-            TaskRequest::Pause(_) => Awaited::Pause,
+            TaskRequest::Pause(_) | TaskRequest::Lookup(_) => Awaited::Pause,
             TaskRequest::Remote { to, .. } => self.awaited_peer(to.ip()),
         };
         let Some(process) = self.process_mut(node) else { return };
@@ -254,6 +255,14 @@ impl World {
             TaskRequest::Act(act, deadline) => self.send_to_agent(node, id, deadline, Event::Act { ticket: id, act }),
             TaskRequest::Reach(_, deadline) => self.schedule_deadline(node, id, deadline),
             TaskRequest::Pause(span) => self.schedule_deadline(node, id, now + span),
+            TaskRequest::Lookup(name) => {
+                self.nodes[node].join_rounds.push(self.now);
+                let addresses = match name.as_str() {
+                    SERVERS_NAME => self.other_servers(node).map(Node::rpc_address).collect(),
+                    _ => self.resolve_hosts(&[name]),
+                };
+                self.complete_request(node, id, TaskResponse::Addresses(addresses));
+            }
             TaskRequest::Wait(read, until) => match Waiter::of(&read, id, now) {
                 Some(waiter) => self.send_to_hub(node, Message::Wait(Waiter { deadline: until, ..waiter })),
                 None => self.complete_request(node, id, TaskResponse::Found(Err(Unheard::Stopped))),

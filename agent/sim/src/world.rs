@@ -35,6 +35,8 @@ use std::sync::atomic::Ordering;
 
 pub const MS: u64 = 1_000_000;
 pub const SECOND: u64 = 1_000 * MS;
+/// The name by which agents without gossip find their servers, wherever those are now.
+pub(super) const SERVERS_NAME: &str = "servers.test";
 const FIRST_IP: Ipv4Addr = Ipv4Addr::new(10, 0, 0, 1);
 
 /// The parameters of a world.
@@ -279,7 +281,7 @@ impl World {
 
     pub(super) fn gossip_reaches(&self, from: usize, to: usize) -> bool {
         let is_same_side = self.gossip_minority.contains(&from) == self.gossip_minority.contains(&to);
-        is_same_side && !self.firewalled.contains(&to)
+        is_same_side && !self.firewalled.contains(&to) && self.nodes[to].gossips
     }
 
     pub(super) fn process_mut(&mut self, node: usize) -> Option<&mut Process> {
@@ -537,11 +539,19 @@ impl World {
         self.call(node, Method::Put, "/v1/agent/leave", "");
     }
 
-    /// The current addresses of the servers that ought to run, as an operator would list them.
+    /// What an operator would list.
     fn default_retry_join(&self, node: usize) -> Vec<String> {
-        let others = self.nodes.iter().enumerate().filter(|(at, other)| *at != node && other.server && other.wanted);
-        let nearby = others.filter(|(_, other)| other.datacenter == self.nodes[node].datacenter);
-        nearby.map(|(_, other)| other.gossip_address().to_string()).collect()
+        if !self.nodes[node].gossips {
+            return vec![SERVERS_NAME.to_owned()];
+        }
+        self.other_servers(node).map(|server| server.gossip_address().to_string()).collect()
+    }
+
+    /// The servers that ought to run in the datacenter of a node.
+    pub(super) fn other_servers(&self, node: usize) -> impl Iterator<Item = &Node> {
+        let others =
+            self.nodes.iter().enumerate().filter(move |(at, other)| *at != node && other.server && other.wanted);
+        others.map(|(_, other)| other).filter(move |other| other.datacenter == self.nodes[node].datacenter)
     }
 
     /// Moves a dead machine to another address.
@@ -616,6 +626,7 @@ pub(super) fn new_node(setup: &Setup, at: usize, server: bool, expect: usize, rn
         wanted: true,
         process: None,
         varies_dns: true,
+        gossips: true,
         services: Vec::new(),
         datacenter: None,
         primary: 0,

@@ -46,7 +46,7 @@ const LAYERS: [(&str, Layers); 4] = [
             &["effect"],
             &["archive"],
             &["view"],
-            &["conditions", "members", "order", "report", "unserved", "upgrade"],
+            &["conditions", "contacts", "members", "order", "report", "unserved", "upgrade"],
         ],
     ),
     (

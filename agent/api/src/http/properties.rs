@@ -13,6 +13,8 @@ pub enum Property {
     AnyId,
     /// An overloaded server serves it first. Operators need their routes to end an overload.
     Urgent,
+    /// An agent with `disable_gossip` refuses it.
+    NeedsGossip,
     /// The refusal of a read has no index, as in Consul.
     NoIndex,
     /// `discovery_max_stale` applies to a read, and the addresses of another datacenter are translated.
@@ -101,11 +103,11 @@ pub(super) const TABLE: &[(&str, &[Property])] = &[
     ("/v1/agent/connect/ca/roots", &[]),
     ("/v1/agent/drain/node", &[]),
     ("/v1/agent/drain/service/{id}", &[]),
-    ("/v1/agent/force-leave/{node}", &[]),
+    ("/v1/agent/force-leave/{node}", &[NeedsGossip]),
     ("/v1/agent/health/service/id/{id}", &[]),
     ("/v1/agent/health/service/name/{service}", &[]),
     ("/v1/agent/host", &[]),
-    ("/v1/agent/join/{address}", &[]),
+    ("/v1/agent/join/{address}", &[NeedsGossip]),
     ("/v1/agent/leave", &[]),
     ("/v1/agent/maintenance", &[]),
     ("/v1/agent/members", &[]),
@@ -148,8 +150,8 @@ pub(super) const TABLE: &[(&str, &[Property])] = &[
     ("/v1/coordinate/nodes", &[]),
     ("/v1/coordinate/update", &[DcInBody]),
     ("/v1/discovery-chain/{service}", &[OnlyReads, ServerCache, MeshCache]),
-    ("/v1/event/fire/{name}", &[FollowsDc, FromWan]),
-    ("/v1/event/list", &[]),
+    ("/v1/event/fire/{name}", &[NeedsGossip, FollowsDc, FromWan]),
+    ("/v1/event/list", &[NeedsGossip]),
     ("/v1/health/checks/{service}", &[Discovery, ServerCache, ManyNodes]),
     ("/v1/health/connect/{service}", &[NoIndex, Discovery, ServerCache, ClientCache, ManyNodes]),
     ("/v1/health/ingress/{service}", &[NoIndex, Discovery, ServerCache, ClientCache]),
@@ -182,7 +184,7 @@ pub(super) const TABLE: &[(&str, &[Property])] = &[
     ("/v1/operator/bridge", &[Urgent]),
     ("/v1/operator/bridge/confirm", &[Urgent]),
     ("/v1/operator/bridge/finish", &[Urgent]),
-    ("/v1/operator/keyring", &[Urgent, FromWan]),
+    ("/v1/operator/keyring", &[Urgent, NeedsGossip, FromWan]),
     ("/v1/operator/raft/configuration", &[Urgent, NoIndex]),
     ("/v1/operator/raft/peer", &[Urgent]),
     ("/v1/operator/raft/recover", &[Urgent, NoIndex]),

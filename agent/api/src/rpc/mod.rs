@@ -22,6 +22,7 @@
 //! | `/subscribe/5` | as `/subscribe/2` | as `/subscribe/4`, with a `HomeStatus` for each heartbeat; a large response to another request on this connection is replaced by 413 |
 //! | `/identify/2` | the secret of a token | [`Told`], and the age of the server's state |
 //! | `/registration` | nothing | the `Registration` of the caller's node |
+//! | `/servers` | nothing | the `ServerList`, also for an agent of another cluster |
 //! | `/save` | [`AskedToSave`] | a framed `Result` of [`Saved`] or [`Unserved`], then the archive |
 //! | `/save/2` | [`AskedToSave`] and the secret of a token | as `/save` |
 //! | `/letters` | a framed [`Signature`], then an endless stream of framed Raft messages | at the end |
@@ -46,6 +47,7 @@ mod bounded;
 pub mod leader;
 pub mod monitor;
 pub mod refresh;
+pub mod servers;
 pub mod status;
 pub mod transport;
 pub mod views;
@@ -182,7 +184,7 @@ impl Paths {
     /// The paths of this release.
     #[must_use]
     pub fn of_this_release() -> Self {
-        let others = [CALLS, REPLICA, ECHO, leader::CONTACTS, leader::PROMPTNESS, refresh::REFRESH];
+        let others = [CALLS, REPLICA, ECHO, leader::CONTACTS, leader::PROMPTNESS, refresh::REFRESH, servers::SERVERS];
         let mut paths = [&PATHS[..], &views::PATHS, &wan::PATHS, &monitor::PATHS, &others].concat();
         paths.retain(|path| !RETIRED.contains(path));
         Self(paths.join("\n"))

@@ -11,7 +11,8 @@ const TAGS_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a leaving leader offers leadership again. If no other server takes it before the leave ends, the others
 /// elect.
 const TRANSFER_INTERVAL: Duration = Duration::from_secs(1);
-/// Time reserved for leaving gossip, even if this server still leads or votes.
+/// Time reserved for leaving gossip, even if this server still leads or votes. An agent without gossip has as long to
+/// remove its node.
 const GOSSIP_LEAVE_TIME: Duration = Duration::from_secs(5);
 
 /// A leave in progress, and the requests to answer when it is done.
@@ -21,6 +22,7 @@ pub(super) struct PendingLeave {
     /// When leadership is offered next; an offer that was not taken is repeated.
     next_transfer: Instant,
     tags_deadline: Instant,
+    removal_deadline: Instant,
     /// The agent stops even if the other voters need it.
     is_unconditional: bool,
 }
@@ -45,6 +47,7 @@ impl Agent {
             tickets: Vec::new(),
             deadline: now + LEAVE_TIMEOUT,
             tags_deadline: now + TAGS_TIMEOUT,
+            removal_deadline: now + GOSSIP_LEAVE_TIME,
             next_transfer: now,
             is_unconditional,
         });
@@ -73,6 +76,12 @@ impl Agent {
         // The leader is about to remove this node from the catalog, and its tags with it.
         if now < leaving.tags_deadline && self.registry.awaits_tags() {
             return;
+        }
+        if !self.facts.config.gossips() && self.registry.remove_node(now) {
+            if now < leaving.removal_deadline {
+                return;
+            }
+            tracing::warn!("no server has confirmed the leave, so this node may stay in the catalog as failed");
         }
         let may_transfer = now >= leaving.next_transfer;
         if may_transfer {

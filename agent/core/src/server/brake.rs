@@ -9,7 +9,7 @@
 use super::roster::Roster;
 use lictor_base::time::Instant;
 use lictor_catalog::model::{Condition, ConditionKind, SERF_HEALTH};
-use lictor_catalog::{Status, Store};
+use lictor_catalog::{Node, Status, Store};
 use lictor_gossip::{Member, MemberStatus};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -26,9 +26,9 @@ const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// The same in a large cluster, where agents of earlier releases poll once in 2 ms for each member.
 const SILENCE_PER_MEMBER: Duration = Duration::from_micros(2200);
 /// After a longer time between two reports, the leader itself was paused.
-const REPORT_GAP_MAX: Duration = Duration::from_secs(5);
+pub(super) const REPORT_GAP_MAX: Duration = Duration::from_secs(5);
 
-/// What the leader makes of an agent that gossip has lost.
+/// What the leader makes of an agent that is not alive in gossip.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Verdict {
     #[default]
@@ -113,7 +113,7 @@ impl Brake {
         }
         let is_recent = |absence: &Absence| absence.failed_at.is_none_or(|at| now.since(at) < WINDOW);
         self.absences
-            .retain(|id, absence| (absence.is_doubted || is_recent(absence)) && store.node_by_id(*id).is_some());
+            .retain(|id, absence| (absence.is_doubted || is_recent(absence)) && member_node(store, *id).is_some());
         self.failures.retain(|_, at| now.since(*at) < WINDOW);
 
         if self.is_inherited {
@@ -190,9 +190,14 @@ impl Brake {
     }
 }
 
+/// The node of a member, unless its agent has stopped gossiping on purpose.
+fn member_node(store: &Store, id: Uuid) -> Option<&Node> {
+    store.node_by_id(id).map(|node| &**node).filter(|node| !node.is_without_gossip())
+}
+
 /// How long the catalog has shown a node as failed: zero if it does not, `None` without the node or the date.
 fn failure_age(id: Uuid, unix_ms: u64, store: &Store) -> Option<Duration> {
-    let node = store.node_by_id(id)?;
+    let node = member_node(store, id)?;
     if store.check(&node.name, SERF_HEALTH).is_none_or(|check| check.status != Status::Critical) {
         return Some(Duration::ZERO);
     }

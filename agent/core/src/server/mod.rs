@@ -21,6 +21,7 @@ pub mod reports;
 pub mod role;
 mod roster;
 mod sampler;
+mod silence;
 #[doc(hidden)]
 pub mod standing;
 pub mod tags;

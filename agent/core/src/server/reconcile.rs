@@ -9,7 +9,8 @@
 //! gossip knows no members yet. The node turns critical after a grace period, and is removed when a failed member would
 //! be reaped. One that this server has seen gossip forget is removed at once.
 //!
-//! After a mass failure, `brake` decides which of the failed and unknown agents turn critical.
+//! After a mass failure, `brake` decides which of the failed and unknown agents turn critical. For an agent without
+//! gossip, `silence` decides, and no member changes its node.
 //!
 //! Only the members and nodes that have changed are compared, and all of them in a slow sweep.
 
@@ -18,10 +19,12 @@ mod worklist;
 use self::worklist::Worklist;
 use super::brake::{Brake, Verdict};
 use super::roster::Roster;
+use super::silence::SilenceDetector;
 use super::tags::ServerTags;
 use super::trust::GossipTrust;
+use crate::contacts::SilenceReport;
 use lictor_base::time::Instant;
-use lictor_catalog::model::{CheckId, NodeName, SERF_HEALTH, SERVERS_SERVICE, Weights, folded};
+use lictor_catalog::model::{NodeName, SERF_HEALTH, SERVERS_SERVICE, Weights, folded};
 use lictor_catalog::{Check, Command, Deregister, Node, Register, Service, Status, Store, Txn, TxnOp, TxnPut};
 use lictor_gossip::{Member, MemberStatus};
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,8 +32,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
-const ALIVE_OUTPUT: &str = "Agent alive and reachable";
-const FAILED_OUTPUT: &str = "Agent not live or unreachable";
 /// How long a node may be unknown to gossip before it turns critical.
 const UNKNOWN_GRACE: Duration = Duration::from_secs(60);
 /// How long a node may be unknown to gossip before the brake counts it, which needs time to collect its contacts.
@@ -49,6 +50,7 @@ const RAFT_VERSION_META: &str = "raft_version";
 pub struct Reconciler {
     pub(super) trust: GossipTrust,
     pub(super) brake: Brake,
+    silence: SilenceDetector,
     pub(super) roster: Roster,
     worklist: Worklist,
     /// Whether the last pass has left work.
@@ -59,7 +61,7 @@ pub struct Reconciler {
     unregistered: BTreeSet<Uuid>,
     /// Addresses of the nodes that gossip has removed, by folded name: gossip may not create them elsewhere.
     removed: BTreeMap<Arc<str>, String>,
-    /// The nodes of agents that gossip does not know, by folded name.
+    /// The nodes of agents that gossip does not know, by folded name. Those without gossip only while they have failed.
     unknown: BTreeMap<Arc<str>, UnknownNode>,
     /// The failed members that gossip has forgotten, while they have nodes. Followers note them too.
     reaped: BTreeMap<Uuid, Member>,
@@ -165,8 +167,12 @@ impl Reconciler {
 
     fn member_write(&mut self, member: &Member, store: &Store, me: Uuid) -> Option<Command> {
         self.unregistered.remove(&member.id);
+        let mut nodes = store.node_by_id(member.id).into_iter().chain(store.node(&member.name));
         if !member.is_live() {
             self.dead_member_write(member, store, me)
+        } else if !member.is_server() && nodes.any(|node| node.is_without_gossip()) {
+            // An agent that has returned to gossip removes the mark by its own registration.
+            None
         } else if self.trust == GossipTrust::Full || member.id == me {
             live_member_write(member, store, &self.roster)
         } else {
@@ -190,7 +196,7 @@ impl Reconciler {
 
     /// When a critical node is removed that gossip has not known since then.
     fn removal_time(&self, now: Instant, node: &Node, store: &Store, since: Instant, reap_after: Duration) -> Instant {
-        if node.id.is_some_and(|id| self.reaped.contains_key(&id)) {
+        if node.id.is_some_and(|id| self.reaped.contains_key(&id)) && !node.is_without_gossip() {
             return now;
         }
         // Unlike `since`, the date survives elections and restarts.
@@ -218,10 +224,20 @@ impl Reconciler {
         let overdue = self.unknown.iter().filter(|(_, node)| now.since(node.since) >= UNKNOWN_DOUBT);
         let unknown: Vec<Uuid> = overdue.filter_map(|(name, _)| store.node(name)?.id).collect();
         let rejudged = self.brake.update(now, unix_ms, &self.roster, &unknown, store);
-        for id in &rejudged {
+        self.add_rejudged(&rejudged)
+    }
+
+    /// Returns whether the verdict on an agent without gossip has changed.
+    pub(super) fn update_silence(&mut self, report: &SilenceReport, store: &Store) -> bool {
+        let rejudged = self.silence.update(report, store);
+        self.add_rejudged(&rejudged)
+    }
+
+    fn add_rejudged(&mut self, agents: &[Uuid]) -> bool {
+        for id in agents {
             self.worklist.add_id(*id);
         }
-        !rejudged.is_empty()
+        !agents.is_empty()
     }
 
     /// The write for a member that is dead or left. Its row is found by its id, since it may have been renamed after the
@@ -230,6 +246,7 @@ impl Reconciler {
         let trusted = self.trust == GossipTrust::Full;
         let node = store.node_by_id(member.id).filter(|node| trusted || is_agent(store, node))?;
         match member.status {
+            _ if node.is_without_gossip() => None,
             MemberStatus::Left if member.id == me => None,
             MemberStatus::Left if trusted || has_address_of(node, member) => Some(self.remove(node)),
             _ => match self.brake.verdict(member.id) {
@@ -304,12 +321,25 @@ impl Reconciler {
         reap_after: Duration,
     ) -> Option<Command> {
         let since = self.unknown.remove(&name).map_or(now, |node| node.since);
-        let node = store.node(&name).filter(|node| !self.is_known(node))?;
-        let is_critical = serf_health(store, &node.name)? == Status::Critical;
-        let verdict = node.id.map_or(Verdict::Failed, |id| self.brake.verdict(id));
+        let node = store.node(&name)?;
+        let status = serf_health(store, &node.name);
+        let (verdict, grace) = if node.is_without_gossip() {
+            match self.silence.verdict(node, store) {
+                Verdict::Failed => (Verdict::Failed, Duration::ZERO),
+                Verdict::Alive if status != Some(Status::Passing) => {
+                    return Some(health_write(&node.name, Status::Passing));
+                }
+                Verdict::Alive | Verdict::Undecided => return None,
+            }
+        } else if self.is_known(node) || status.is_none() {
+            return None;
+        } else {
+            (node.id.map_or(Verdict::Failed, |id| self.brake.verdict(id)), UNKNOWN_GRACE.min(reap_after))
+        };
+        let is_critical = status == Some(Status::Critical);
         let due = match verdict {
             Verdict::Failed if is_critical => Some(self.removal_time(now, node, store, since, reap_after)),
-            Verdict::Failed => Some(since + UNKNOWN_GRACE.min(reap_after)),
+            Verdict::Failed => Some(since + grace),
             Verdict::Undecided | Verdict::Alive => None,
         };
         self.unknown.insert(name, UnknownNode { since, due });
@@ -352,19 +382,8 @@ fn recovery_write(store: &Store, node: &NodeName) -> Option<Command> {
 
 /// As a transaction, which does not bring back a node that was deregistered meanwhile.
 fn health_write(node: &NodeName, status: Status) -> Command {
-    let put = TxnPut::Check(Box::new(health(node, status)));
+    let put = TxnPut::Check(Box::new(Check::serf_health(node, status)));
     Command::Txn(Txn { fence: None, ops: vec![TxnOp::Put(put, None)] })
-}
-
-fn health(node: &NodeName, status: Status) -> Check {
-    Check {
-        node: node.clone(),
-        id: CheckId::from(SERF_HEALTH),
-        name: "Serf Health Status".to_owned(),
-        status,
-        output: if status == Status::Passing { ALIVE_OUTPUT } else { FAILED_OUTPUT }.to_owned(),
-        ..Check::default()
-    }
 }
 
 /// The write for a living member.
@@ -405,7 +424,7 @@ fn live_member_write(member: &Member, store: &Store, roster: &Roster) -> Option<
         address,
         ..same_node.map(|node| Node::clone(node)).unwrap_or_default()
     };
-    let health = health(&member.name, Status::Passing);
+    let health = Check::serf_health(&member.name, Status::Passing);
     // Either the name has a new owner, which inherits nothing, or the owner has a new name, and registers everything
     // again.
     let renamed = store.node_by_id(member.id).filter(|_| same_node.is_none());

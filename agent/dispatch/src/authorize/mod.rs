@@ -366,6 +366,8 @@ pub(crate) fn act<H: Host>(host: &H, act: &AgentAction, caller: &Caller, permiss
         | AgentAction::Protect(_)
         | AgentAction::SetMinimums(_)
         | AgentAction::ReportContacts { .. }
+        | AgentAction::ReportSilence(_)
+        | AgentAction::SetServers { .. }
         | AgentAction::CheckPromptness
         | AgentAction::ListCredentials(_)
         | AgentAction::ListServiceCredentials(_)

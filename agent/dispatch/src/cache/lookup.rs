@@ -176,7 +176,10 @@ impl ClientCache {
             let request = ViewRequest { sent, scope: scope.clone(), token: token.clone(), max_age };
             let response = request_view(host, link, request).await;
             match &response {
-                Ok((update, _)) if update.stamp.age.is_zero() => self.lock().note_current(server, Instant(sent)),
+                // Behind a load balancer, the subscription may have another server at the same address.
+                Ok((update, _)) if update.stamp.age.is_zero() && host.facts().config.gossips() => {
+                    self.lock().note_current(server, Instant(sent))
+                }
                 // It may be too large to arrive in time. A subscription waits for it.
                 Err(RpcError::Lost) if may_subscribe => self.want(|entries| entries.want(scope.clone(), host.now())),
                 Err(RpcError::Lost) => self.lock().fetches.note_lost(scope),

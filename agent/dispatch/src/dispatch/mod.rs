@@ -44,6 +44,7 @@ use write::{act, write};
 const FORWARDED_TRANSACTION_MAX: usize = 16 << 20;
 /// Maximum size of the result of a read in a batch, in bytes.
 const BATCHED_RESULT_MAX: usize = 1 << 20;
+const NEEDS_GOSSIP: &str = "This endpoint needs gossip, and this agent has disable_gossip: use a server instead";
 const NOT_FORWARDED: &str = "Permission denied: an agent serves this endpoint only on its own HTTP ports";
 
 /// Whether the client of a request is authorized for its route now.
@@ -65,6 +66,9 @@ pub async fn serve<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Ro
 async fn serve_route<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Route>) {
     match routes::find(host.facts(), call) {
         Found::Answer(reply) => (reply, None),
+        Found::Route(route, _) if route.has(Property::NeedsGossip) && !host.facts().config.gossips() => {
+            (Reply::text(400, NEEDS_GOSSIP), Some(route))
+        }
         Found::Route(route, rest) => {
             let uncached = without_disabled_cache(host, call);
             let call = uncached.as_deref().unwrap_or(call);

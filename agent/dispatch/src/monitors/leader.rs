@@ -9,11 +9,14 @@ use lictor_api::http::acl::FILTERED;
 use lictor_api::rpc::monitor::{Report, Response};
 use lictor_catalog::acl::Noting;
 use lictor_catalog::command::HEALTH_LEVEL;
-use lictor_catalog::model::{ServiceId, folded};
-use lictor_catalog::{Authorizer as _, Check};
+use lictor_catalog::model::{SERF_HEALTH, ServiceId, folded};
+use lictor_catalog::{Authorizer as _, Check, Status, Store};
 use lictor_core::view::LocalView;
 
-pub(crate) fn is_live(local: &LocalView, node: &str) -> bool {
+pub(crate) fn is_live(local: &LocalView, store: &Store, node: &str) -> bool {
+    if store.node(node).is_some_and(|node| node.is_without_gossip()) {
+        return store.check(node, SERF_HEALTH).is_some_and(|check| check.status == Status::Passing);
+    }
     local.members.iter().any(|member| member.is_live() && !member.is_foreign() && folded(&member.name) == node)
 }
 
@@ -24,8 +27,9 @@ pub(crate) fn receive<H: Host>(host: &H, node: Option<&str>, report: Report) -> 
         return Response::NotLeader;
     }
     let state = host.state();
-    let node =
-        node.map(folded).filter(|node| view.store.feature_level() >= HEALTH_LEVEL && is_live(&host.local(), node));
+    let node = node
+        .map(folded)
+        .filter(|node| view.store.feature_level() >= HEALTH_LEVEL && is_live(&host.local(), &view.store, node));
     let Some(node) = node else { return Response::NotReady };
     let caller = authorize::identify_locally(host, &view, report.token.reveal());
     let mut tally = state.monitoring().tally();

@@ -43,7 +43,7 @@ pub(crate) fn respond<H: Host>(host: &H, request: &RequestContext<'_>, caller: &
         if request.call.params.has(ORIGIN) {
             return Err(Reply::text(400, "A report must come from an agent in the datacenter of its service"));
         }
-        if !is_live(&host.local(), &node) {
+        if !is_live(&host.local(), &view.store, &node) {
             return Err(Reply::text(500, "The leader does not list this agent as alive, so its report is not counted"));
         }
         let reporter = Reporter { node, token: accessor(&caller.who), permissions: &caller.may };

@@ -47,7 +47,7 @@ fn next_write<H: Host>(host: &H, tally: &mut Tally) -> Option<HealthCommand> {
     }
     let mut verdicts = tally.callers.decide(&view.store, now);
     if tally.has_monitors() || view.store.expects_monitors() {
-        tally.retain_monitors(|node| is_live(&local, node), now);
+        tally.retain_monitors(|node| is_live(&local, &view.store, node), now);
         tally.update_targets(&view.store, now);
         verdicts.extend(tally.decide(&view.store, now));
     } else {

@@ -165,6 +165,10 @@ impl PeerConnection {
         if now.0 < self.next_contact.load(Ordering::Relaxed) {
             return;
         }
+        // The caller may have died while its request waited.
+        if host.state().pause.has_backlog(now) {
+            return;
+        }
         self.next_contact.store((now + CONTACT_INTERVAL).0, Ordering::Relaxed);
         if host.view().store.node(&hello.name).is_some_and(|node| node.id == Some(hello.node)) {
             host.state().contacts.note(hello.node, now);

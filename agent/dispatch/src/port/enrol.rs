@@ -177,6 +177,10 @@ pub async fn settings_for<H: Host>(
             "tokens": {"agent": tokens.agent().reveal(), "dns": tokens.dns().map_or("", Secret::reveal)},
         },
     });
+    if !has_gossip_key {
+        settings["disable_gossip"] = true.into();
+        settings["retry_join"] = json!([]);
+    }
     if let Some(token) = tokens.service() {
         settings["acl"]["tokens"]["config_file_service_registration"] = token.reveal().into();
     }

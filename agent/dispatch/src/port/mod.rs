@@ -6,6 +6,7 @@
 mod connection;
 pub mod enrol;
 pub mod restore;
+mod servers;
 mod submission;
 mod wan;
 
@@ -90,6 +91,7 @@ pub enum Unary {
     Part(PartFormat),
     View(Format),
     Registration,
+    Servers,
     Status,
     Echo,
     Monitor,
@@ -134,6 +136,7 @@ impl Endpoint {
             VIEW => Self::Unary(Unary::View(Format::Deltas)),
             LEGACY_VIEW => Self::Unary(Unary::View(Format::LegacyDeltas)),
             REGISTRATION => Self::Unary(Unary::Registration),
+            rpc::servers::SERVERS => Self::Unary(Unary::Servers),
             STATUS => Self::Unary(Unary::Status),
             rpc::ECHO => Self::Unary(Unary::Echo),
             rpc::monitor::MONITOR => Self::Unary(Unary::Monitor),
@@ -182,7 +185,7 @@ impl Unary {
             Self::Part(_) | Self::View(_) | Self::RelayPart { .. } => Some(Class::Subscription),
             Self::Call | Self::BatchedCall | Self::Submit { .. } | Self::Remote { .. } => None,
             Self::Registration | Self::Status | Self::Echo | Self::Monitor | Self::Protected => None,
-            Self::LegacyMonitor | Self::Contacts | Self::Promptness => None,
+            Self::LegacyMonitor | Self::Contacts | Self::Promptness | Self::Servers => None,
         }
     }
 
@@ -269,6 +272,8 @@ pub fn admit<H: ClusterMember>(host: &H, connection: &PeerConnection, path: &str
                 return Err(PortError::NotServer);
             }
         }
+        // By this an agent learns that its cluster has a successor.
+        Endpoint::Unary(Unary::Servers) => connection.check_revocation(host)?,
         Endpoint::Hello
         | Endpoint::RemoteHello
         | Endpoint::RelaySave
@@ -334,6 +339,7 @@ pub async fn serve<H: ClusterMember>(
         }
         Unary::View(format) => views::fetch(host, decode_request(&body)?, format).await?,
         Unary::Registration => rpc::encode(&views::registration(host, connection.node(&host.view().store))?),
+        Unary::Servers => rpc::encode(&servers::list(host, connection)?),
         Unary::Echo => body,
         Unary::Promptness => rpc::encode(&Box::pin(promptness(host)).await),
         Unary::Contacts => {

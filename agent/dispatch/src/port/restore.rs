@@ -18,7 +18,7 @@ use lictor_catalog::{Authorizer as _, Command, Outcome, Refusal, RestoreCommand,
 use lictor_core::archive::{Meta, Source};
 use lictor_core::server::offered_level;
 use lictor_core::unserved::Unserved;
-use lictor_gossip::{Lineage, PREDECESSORS_TAG};
+use lictor_gossip::{Lineage, Member};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
@@ -124,9 +124,8 @@ impl Origin {
     fn is_known<H: Host>(&self, host: &H) -> bool {
         let local = host.local();
         let servers = local.members.iter().filter(|member| member.is_server() && member.is_live());
-        let predecessors = servers.filter_map(|server| server.tags.get(PREDECESSORS_TAG));
         let own = host.state().servers().lock().lineage();
-        let mut known = predecessors.flat_map(|list| list.split(',')).filter_map(Lineage::parse).chain(own);
+        let mut known = servers.flat_map(Member::predecessors).chain(own);
         known.any(|lineage| self.source.cluster.iter().chain(&self.servers).any(|id| Lineage::of(*id) == lineage))
     }
 

@@ -7,7 +7,7 @@ use crate::host::{Host, Operation, sleep};
 use crate::sync::submit_forwarded;
 use lictor_api::http::registration;
 use lictor_api::rpc::{Submission, Submitted};
-use lictor_catalog::{Command, Deregister, NodeCoordinate, Outcome, Refusal};
+use lictor_catalog::{Command, Deregister, NodeCoordinate, Outcome, Refusal, Txn, TxnOp};
 use lictor_core::unserved::Unserved;
 
 /// Maximum size of a command other than a restore, in bytes: a service with the output of all its checks.
@@ -74,6 +74,11 @@ fn validate(command: Command, size: usize, connection: &PeerConnection) -> Resul
         Command::Deregister(Deregister::Check(node, id)) => (node, vec![id]),
         Command::Coordinate(NodeCoordinate { node, .. }) | Command::Conditions { node, .. } => (node, Vec::new()),
         Command::Depend { node, on } => (node, on.iter().flat_map(|row| [&*row.by, &row.service]).collect()),
+        // An agent without gossip leaves.
+        Command::Txn(Txn { fence: None, ops }) => match &ops[..] {
+            [TxnOp::Remove(Deregister::Node(node), Some(_))] => (node, Vec::new()),
+            _ => return Err(PortError::Command),
+        },
         Command::Restore(_) => return Ok(command),
         // Clients' writes arrive as HTTP requests, whose handlers validate them.
         _ => return Err(PortError::Command),

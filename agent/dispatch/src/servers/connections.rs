@@ -48,7 +48,10 @@ pub(super) fn note_use<H: Host>(host: &H, policy: &Policy<'_>, used: ConnectionK
     }
     let servers = host.state().servers();
     let best = match policy.prefer {
-        Prefer::Leader => servers.lock().leader().unwrap_or(used.server),
+        Prefer::Leader => {
+            let table = servers.lock();
+            table.leader().filter(|leader| table.contains(*leader)).unwrap_or(used.server)
+        }
         _ => used.server,
     };
     let is_application = policy.traffic == Traffic::Application;

@@ -3,7 +3,8 @@
 use crate::host::Host;
 use lictor_api::call::AgentAction;
 use lictor_core::effect::Answer;
-use lictor_gossip::Key;
+use lictor_core::view::LocalView;
+use lictor_gossip::{Key, Member};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -12,11 +13,14 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of servers that are listed.
 const SERVERS_MAX: usize = 16;
 
+/// The live servers.
+pub(crate) fn server_members(local: &LocalView) -> impl Iterator<Item = &Member> {
+    local.members.iter().filter(|member| member.is_live() && member.is_server()).take(SERVERS_MAX)
+}
+
 /// Their gossip addresses.
 pub(crate) fn live_servers<H: Host>(host: &H) -> Vec<SocketAddr> {
-    let local = host.local();
-    let servers = local.members.iter().filter(|member| member.is_live() && member.is_server());
-    servers.map(|member| member.address).take(SERVERS_MAX).collect()
+    server_members(&host.local()).map(|member| member.address).collect()
 }
 
 /// Whether gossip shows a client agent no live server, or a server no majority of the voters.

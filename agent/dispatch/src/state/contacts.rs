@@ -7,7 +7,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Longer than any silence that the leader tolerates.
+/// Far longer than the leader takes to collect a contact.
 const RETENTION: Duration = Duration::from_secs(60);
 
 /// Holds only nodes of the catalog, which bounds its size.

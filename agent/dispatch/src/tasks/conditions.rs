@@ -354,7 +354,7 @@ async fn examine_servers<H: Host>(host: &H, mut servers: Vec<SocketAddr>) -> (Ve
     if !config.server && servers.is_empty() {
         found.push(Condition::new(ConditionKind::NoServers, "gossip lists no live server"));
     }
-    found.extend(connection_failure(&servers, &responses));
+    found.extend(connection_failure(&servers, &responses, config.gossips()));
     let has_cluster = !config.server || host.view().algorithm.is_some();
     let all_reported = config.server || !responses.iter().any(|response| matches!(response, Ok(None)));
     let deciding = if config.server { &statuses[..1] } else { &statuses };
@@ -367,13 +367,14 @@ async fn examine_servers<H: Host>(host: &H, mut servers: Vec<SocketAddr>) -> (Ve
     (found, statuses.iter().find_map(|status| status.conditions))
 }
 
-/// Names the first server that gossip lists as alive, and that does not respond.
-fn connection_failure(servers: &[SocketAddr], responses: &[Response]) -> Option<Condition> {
+/// Names the first server that does not respond.
+fn connection_failure(servers: &[SocketAddr], responses: &[Response], gossips: bool) -> Option<Condition> {
     let (server, failure) = servers.iter().zip(responses).find_map(|(to, one)| Some((to, one.as_ref().err()?)))?;
     let condition = match failure {
         Failed::Refused(reason) => Condition::new(ConditionKind::ServerRefused, reason),
         Failed::NotSent | Failed::Lost => {
-            let detail = format!("the server at {server} is alive in gossip, but does not respond");
+            let evidence = if gossips { "is alive in gossip" } else { "is configured" };
+            let detail = format!("the server at {server} {evidence}, but does not respond");
             Condition::new(ConditionKind::ServerConnection, detail)
         }
     };
@@ -431,10 +432,10 @@ mod tests {
     fn a_connection_failure_is_critical_if_no_server_responds() {
         let servers = [1, 2].map(|port| SocketAddr::from(([10, 0, 0, 1], port)));
         let refused = || Err(Failed::Refused("no TLS".to_owned()));
-        assert_eq!(connection_failure(&servers, &[Ok(None), Ok(None)]), None);
-        let some = connection_failure(&servers, &[Ok(None), Err(Failed::NotSent)]).unwrap();
+        assert_eq!(connection_failure(&servers, &[Ok(None), Ok(None)], true), None);
+        let some = connection_failure(&servers, &[Ok(None), Err(Failed::NotSent)], true).unwrap();
         assert!(some.status == Status::Warning && some.detail.contains("10.0.0.1:2"), "{some:?}");
-        let all = connection_failure(&servers, &[refused(), refused()]).unwrap();
+        let all = connection_failure(&servers, &[refused(), refused()], true).unwrap();
         assert_eq!((all.status, all.detail.as_str()), (Status::Critical, "no TLS"));
     }
 }

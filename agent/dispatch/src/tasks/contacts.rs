@@ -1,16 +1,19 @@
-//! The evidence for the brake on mass failures: the leader collects when the agents that it doubts have last talked to
-//! any server.
+//! The leader collects when agents have last talked to any server: those without gossip, and those that the brake on mass
+//! failures doubts.
 
 use crate::host::Host;
-use crate::servers::Link;
 use crate::servers::request::EncodedRequest;
+use crate::servers::{self, Link};
 use crate::state::State;
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use lictor_api::call::AgentAction;
 use lictor_api::rpc;
-use lictor_api::rpc::leader::CONTACTS;
+use lictor_api::rpc::leader::{CONTACTS, CONTACTS_MAX};
 use lictor_base::time::Instant;
+use lictor_core::contacts::SilenceReport;
 use lictor_core::effect::Answer;
+use lictor_core::view::{OUTDATED_AFTER, Server};
+use std::collections::BTreeMap;
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -20,10 +23,34 @@ const SHORT_INTERVAL: Duration = Duration::from_millis(250);
 /// How often old contacts are removed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 const TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum number of nodes in one request, with room for their encoding.
+const BATCH_MAX: usize = CONTACTS_MAX / (2 * size_of::<Uuid>());
 
 pub async fn run<H: Host>(host: &H, state: &State) {
-    let is_enabled = state.options().mass_failure_brake();
+    join(report_doubted(host, state), report_silence(host, state)).await;
+}
+
+async fn report_doubted<H: Host>(host: &H, state: &State) {
     let mut doubted = Vec::new();
+    while state.options().mass_failure_brake() {
+        let leadership = host.leadership();
+        let collected_at = host.now();
+        // A follower reports too, which switches its brake on before it leads.
+        let mut interval = if host.view().leading { INTERVAL } else { SWEEP_INTERVAL };
+        let contacts = Vec::from_iter(collect(host, &doubted).await.contacts);
+        match host.act(AgentAction::ReportContacts { collected_at, contacts }, host.now() + TIMEOUT).await {
+            Answer::Doubted(nodes) if nodes == doubted => {}
+            Answer::Doubted(nodes) => {
+                doubted = nodes;
+                interval = SHORT_INTERVAL;
+            }
+            _ => interval = INTERVAL,
+        }
+        host.pause((collected_at + interval).since(host.now()), leadership).await;
+    }
+}
+
+async fn report_silence<H: Host>(host: &H, state: &State) {
     let mut next_sweep = host.now();
     loop {
         let leadership = host.leadership();
@@ -32,40 +59,53 @@ pub async fn run<H: Host>(host: &H, state: &State) {
             state.contacts.remove_expired(collected_at);
             next_sweep = collected_at + SWEEP_INTERVAL;
         }
-        let mut interval = if is_enabled && host.view().leading { INTERVAL } else { SWEEP_INTERVAL };
-        // A follower reports too, which switches its brake on before it leads.
-        if is_enabled {
-            let contacts = last_contacts(host, state, &doubted).await;
-            let action = AgentAction::ReportContacts { collected_at, contacts };
-            match host.act(action, host.now() + TIMEOUT).await {
-                Answer::Doubted(nodes) if nodes == doubted => {}
-                Answer::Doubted(nodes) => {
-                    doubted = nodes;
-                    interval = SHORT_INTERVAL;
-                }
-                _ => interval = INTERVAL,
-            }
+        let nodes = Vec::from_iter(host.view().store.nodes_without_gossip().cloned());
+        state.servers().lock().assume_members(host.local().members.len() + nodes.len());
+        if host.view().leading && !nodes.is_empty() {
+            let ids = Vec::from_iter(nodes.iter().filter_map(|node| node.id));
+            let Collection { contacts, is_complete } = collect(host, &ids).await;
+            let contacts = nodes.into_iter().zip(ids.iter().map(|id| contacts.get(id).copied())).collect();
+            let limit = is_complete.then(|| servers::timing(host).silence_limit());
+            let report = SilenceReport::new(collected_at, contacts, limit);
+            host.act(AgentAction::ReportSilence(report), host.now() + TIMEOUT).await;
         }
-        host.pause((collected_at + interval).since(host.now()), leadership).await;
+        host.pause((collected_at + collected_at.until_tick(INTERVAL)).since(host.now()), leadership).await;
     }
 }
 
-/// The contacts of these nodes with all servers that respond. A node may occur several times.
-async fn last_contacts<H: Host>(host: &H, state: &State, nodes: &[Uuid]) -> Vec<(Uuid, Instant)> {
-    if nodes.is_empty() {
-        return Vec::new();
-    }
+struct Collection {
+    /// The latest of each node.
+    contacts: BTreeMap<Uuid, Instant>,
+    /// Whether all servers have responded that follow the log. Agents leave the others.
+    is_complete: bool,
+}
+
+async fn collect<H: Host>(host: &H, nodes: &[Uuid]) -> Collection {
     let start = host.now();
     let servers = host.view().servers.to_vec();
-    let mut ages = state.contacts.ages(nodes, start);
+    let mut ages = host.state().contacts.ages(nodes, start);
     // A follower's contact is its response to the log.
-    ages.extend(servers.iter().filter_map(|server| Some((server.id, server.health?.last_contact?))));
-    let request = &EncodedRequest(CONTACTS, rpc::encode(&nodes));
+    let log_contact = |server: &Server| server.health?.last_contact;
+    let listed = servers.iter().filter(|server| nodes.contains(&server.id));
+    ages.extend(listed.filter_map(|server| Some((server.id, log_contact(server)?))));
+
     let others = servers.iter().filter(|server| server.id != host.facts().node_id);
-    let addresses: Vec<_> = others.filter_map(|server| server.address.parse().ok()).collect();
-    let send = |server| async move { Link::background(host, server).send(request, TIMEOUT).await };
-    for response in join_all(addresses.into_iter().map(send)).await.into_iter().flatten() {
-        ages.extend(rpc::decode::<Vec<(Uuid, Duration)>>(&response).into_iter().flatten());
+    let batches = Vec::from_iter(others.flat_map(|server| nodes.chunks(BATCH_MAX).map(move |batch| (server, batch))));
+    let responses = join_all(batches.iter().map(|(server, batch)| request_ages(host, server, batch))).await;
+    let mut is_complete = true;
+    for ((server, _), response) in batches.iter().zip(responses) {
+        match response {
+            Some(response) => ages.extend(response),
+            None => is_complete &= log_contact(server).is_none_or(|age| age >= OUTDATED_AFTER),
+        }
     }
-    ages.into_iter().map(|(node, age)| (node, start - age)).collect()
+    ages.sort_unstable();
+    ages.dedup_by_key(|(node, _)| *node);
+    Collection { contacts: ages.into_iter().map(|(node, age)| (node, start - age)).collect(), is_complete }
+}
+
+async fn request_ages<H: Host>(host: &H, server: &Server, nodes: &[Uuid]) -> Option<Vec<(Uuid, Duration)>> {
+    let request = EncodedRequest(CONTACTS, rpc::encode(&nodes));
+    let response = Link::background(host, server.address.parse().ok()?).send(&request, TIMEOUT).await.ok()?;
+    rpc::decode(&response).ok()
 }

@@ -19,6 +19,7 @@ pub mod mesh;
 mod misses;
 pub mod reenrol;
 pub mod refresh;
+pub mod servers;
 pub mod starvation;
 pub(crate) mod vault;
 
@@ -29,6 +30,8 @@ use lictor_config::Resolved;
 pub enum Task {
     /// Joins the cluster, and again whenever the agent has lost it.
     Join,
+    /// Finds the servers of an agent without gossip.
+    Servers,
     /// Notices a restore, or the removal of the agent's node.
     Registration,
     /// Reports which services this node looks up.
@@ -71,7 +74,7 @@ pub enum Task {
     Admission,
     /// Runs the bridge to Consul, which `lictor-migrate` has.
     Bridge,
-    /// Shows the leader which agents still talk to a server after a mass failure in gossip.
+    /// Shows the leader which agents still talk to a server.
     Contacts,
     /// Notices pauses of this server, and hands leadership over if it lacks CPU time.
     Starvation,
@@ -83,7 +86,8 @@ impl Task {
     /// The tasks of an agent with this configuration.
     pub fn all(config: &Resolved) -> impl Iterator<Item = Self> + use<> {
         let tasks = [
-            (Self::Join, true),
+            (Self::Join, config.gossips()),
+            (Self::Servers, !config.gossips()),
             (Self::Registration, true),
             (Self::Dependencies, true),
             (Self::Conditions, true),
@@ -92,7 +96,7 @@ impl Task {
             (Self::Connections, !config.server),
             (Self::Trust, config.certifies_agents()),
             (Self::AgentCertificate, config.tls.auto_encrypt.take),
-            (Self::ServerAddresses, config.auto_config.introduction.is_some()),
+            (Self::ServerAddresses, config.gossips() && config.auto_config.introduction.is_some()),
             (Self::Acl, config.server && config.acl.enabled),
             (Self::Ca, config.server && config.connect),
             (Self::MeshBootstrap, config.server),

@@ -79,7 +79,11 @@ pub fn federated_servers<H: Host>(host: &H) -> Vec<SocketAddr> {
     let local = host.local();
     let federated: Vec<_> =
         local.members.iter().filter(|member| is_federated(member)).filter_map(ServerTags::of).collect();
-    servers::addresses(host).into_iter().filter(|server| federated.iter().any(|tags| tags.rpc == *server)).collect()
+    // Without gossip, an address may lead to any server.
+    let may_lead_to = |address, server: &ServerTags| server.rpc == address || !host.facts().config.gossips();
+    let mut addresses = servers::addresses(host);
+    addresses.retain(|address| federated.iter().any(|server| may_lead_to(*address, server)));
+    addresses
 }
 
 /// The servers for a client agent's request that names another datacenter, if any know one.

@@ -33,9 +33,11 @@ pub(super) fn serve(
 
     serve_dns(tasks, sockets.dns, reloadable);
 
-    tasks.spawn(gossip::receive(UdpSocket::from_std(sockets.gossip_udp)?, Arc::clone(handle)));
-    let gossip_tcp = TcpListener::from_std(sockets.gossip_tcp)?;
-    tasks.spawn(gossip::serve(gossip_tcp, Arc::clone(handle), Arc::clone(gossip_responses)));
+    if handle.facts.config.gossips() {
+        tasks.spawn(gossip::receive(UdpSocket::from_std(sockets.gossip_udp)?, Arc::clone(handle)));
+        let gossip_tcp = TcpListener::from_std(sockets.gossip_tcp)?;
+        tasks.spawn(gossip::serve(gossip_tcp, Arc::clone(handle), Arc::clone(gossip_responses)));
+    }
 
     if let Some(listener) = sockets.rpc {
         tasks.spawn(rpc::serve(TcpListener::from_std(listener)?, Arc::clone(dispatcher), Arc::clone(tls)));

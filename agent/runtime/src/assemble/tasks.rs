@@ -2,6 +2,7 @@
 
 use crate::background::{acl, backups, ca, cache, conditions, dependencies, enrol, metrics, statsd};
 use crate::driver::dispatch::Dispatcher;
+use crate::net::join::ServerResolver;
 use crate::os::service_manager;
 use crate::probe::Prober;
 use crate::storage::peers::Peers;
@@ -15,7 +16,7 @@ use lictor_dispatch::dispatch::leaves;
 use lictor_dispatch::monitors::{monitor, protection, verdicts};
 use lictor_dispatch::servers::connections;
 use lictor_dispatch::sync::registration;
-use lictor_dispatch::tasks::{Task, contacts, join, mesh, starvation};
+use lictor_dispatch::tasks::{Task, contacts, join, mesh, servers, starvation};
 use lictor_dispatch::wan::{probes, replication, secondaries};
 use lictor_gossip::Key;
 use std::sync::Arc;
@@ -48,6 +49,14 @@ pub(super) fn spawn(
                 tasks.spawn(async move {
                     // It returns only when the agent must give up.
                     let reason = join::run(&*host, addresses, service_manager::ready).await;
+                    let _ = exit_sender.send(ExitReason::Fatal(reason));
+                })
+            }
+            Task::Servers => {
+                let resolver = ServerResolver::new(&host.handle.facts);
+                let exit_sender = exit_sender.clone();
+                tasks.spawn(async move {
+                    let reason = servers::run(&*host, &resolver, service_manager::ready).await;
                     let _ = exit_sender.send(ExitReason::Fatal(reason));
                 })
             }

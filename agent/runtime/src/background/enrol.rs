@@ -7,7 +7,7 @@ pub(crate) mod refresh;
 use self::invitation::ConfiguredInvitation;
 use super::conditions;
 use crate::driver::dispatch::Dispatcher;
-use crate::net::join::{ResolveError, resolve, resolve_configured};
+use crate::net::join::{ResolveError, host_of, resolve, resolve_configured, resolve_servers};
 use crate::net::mdns::MdnsDiscovery;
 use crate::os::{clock, machine};
 use crate::rpc::client::Client;
@@ -20,7 +20,6 @@ use lictor_api::rpc::{AskedCertificate, AskedSettings, Failed, Hello, VERSION};
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_catalog::model::{Condition, ConditionKind};
-use lictor_config::dial::split;
 use lictor_config::facts::Facts;
 use lictor_config::{AgentTokens, Introduction, Resolved};
 use lictor_dispatch::tasks;
@@ -219,11 +218,6 @@ fn with_local_settings(mut settings: Value, introduction: &Introduction) -> Stri
     settings.to_string()
 }
 
-/// An address without its port and brackets.
-fn host_of(server: &str) -> &str {
-    split(server).map_or(server, |(host, _)| host)
-}
-
 /// Keeps the servers' addresses in the saved settings current. Runs for ever.
 pub(crate) async fn follow_servers(dispatcher: Arc<Dispatcher>) {
     let config = &dispatcher.handle.facts.config;
@@ -284,6 +278,10 @@ struct ServerCandidates {
 /// The servers of `auto_config.server_addresses`, and then those of `retry_join`.
 async fn find_servers(facts: &Arc<Facts>, mdns: &MdnsDiscovery) -> Result<ServerCandidates, ResolveError> {
     let config = &facts.config;
+    if !config.gossips() {
+        let addresses = resolve_servers(&config.server_names(), facts, mdns).await?;
+        return Ok(ServerCandidates { addresses, is_port_uncertain: false });
+    }
     let servers = config.auto_config.introduction.as_ref().map_or(&[][..], |introduction| &introduction.servers);
     let mut names = config.join.names();
     // `retry_join` repeats the hosts of `server_addresses`, without their ports.

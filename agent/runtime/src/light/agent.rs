@@ -8,6 +8,7 @@ use crate::driver::dispatch::{Dispatcher, DispatcherParts};
 use crate::driver::hub::Hub;
 use crate::handle::Handle;
 use crate::handle::mailbox::Lane;
+use crate::net::join::ServerResolver;
 use crate::os::clock;
 use crate::rpc::client::Client;
 use crate::settings::registry_settings;
@@ -30,7 +31,7 @@ use lictor_dispatch::host::Host as _;
 use lictor_dispatch::monitors::protection;
 use lictor_dispatch::servers::connections;
 use lictor_dispatch::sync::registration;
-use lictor_dispatch::tasks::conditions;
+use lictor_dispatch::tasks::{conditions, servers};
 use lictor_gossip::{Gossip, GossipConfig, Identity, Member};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -95,6 +96,9 @@ impl LightAgent {
     }
 
     pub(super) fn set_members(&self, members: &Arc<[Member]>) {
+        if !self.dispatcher.facts().config.gossips() {
+            return;
+        }
         lock(&self.state_machine).assume_members(clock::now(), Arc::clone(members));
         let turn = Event::Act { ticket: self.dispatcher.handle.ticket(), act: AgentAction::Turn };
         let _ = self.dispatcher.handle.mailbox.push(Lane::Calls, turn);
@@ -103,6 +107,10 @@ impl LightAgent {
     /// Starts the state machine, and the tasks of a client agent that talk to servers.
     pub fn start(&mut self) {
         self.tasks.spawn(run(Arc::clone(&self.state_machine), Arc::clone(&self.dispatcher)));
+        if !self.dispatcher.facts().config.gossips() {
+            let resolver = ServerResolver::new(&self.dispatcher.handle.facts);
+            self.spawn(|host| async move { drop(servers::run(&*host, &resolver, || {}).await) });
+        }
         self.spawn(|host| async move { connections::run(&*host).await });
         self.tasks.spawn(dependencies::run(Arc::clone(&self.dispatcher)));
         self.spawn(|host| async move { subscription::run(&*host, &host.followed).await });

@@ -1,7 +1,8 @@
 //! Thousands of client agents in one process, for benchmarks against real servers.
 //!
 //! A light agent has the real state machine, request path, background tasks, RPC client and TLS. It has no thread, port
-//! or file, and does not gossip: all agents share one list of members, and one responder answers the servers' probes.
+//! or file. With `disable_gossip`, the servers detect its failure as they would that of a real agent. Otherwise all agents
+//! share one list of members, and one responder answers the servers' probes.
 
 mod agent;
 mod responder;
@@ -93,6 +94,9 @@ impl Fleet {
 
     /// Tells the live servers that one agent, or each, is a member.
     pub async fn announce(&self, number: Option<usize>) -> Result<(), Error> {
+        if !self.config.gossips() {
+            return Ok(());
+        }
         let member = number.and_then(|number| self.agents.get(number)).map(|member| member.id);
         for server in self.servers.iter().filter(|server| server.is_live()) {
             self.responder.announce(server, member).await?;

@@ -9,6 +9,7 @@ use lictor_base::redact;
 use lictor_base::rng::Rng;
 use lictor_config::dial::split;
 use lictor_config::facts::Facts;
+use lictor_dispatch::tasks::servers::ServerLookup;
 use std::io;
 use std::net::SocketAddr;
 use std::process::{ExitStatus, Stdio};
@@ -83,6 +84,33 @@ pub async fn resolve_configured(
     resolve(&discover(entries, facts, mdns).await?, facts.config.ports.serf_lan).await
 }
 
+/// As [`resolve_configured`], for an agent without gossip, whose entries lead to the server port.
+pub(crate) async fn resolve_servers(
+    entries: &[String],
+    facts: &Arc<Facts>,
+    mdns: &MdnsDiscovery,
+) -> Result<Vec<SocketAddr>, ResolveError> {
+    resolve(&discover(entries, facts, mdns).await?, facts.config.ports.server).await
+}
+
+/// Runs the look-ups of `tasks::servers`.
+pub(crate) struct ServerResolver {
+    facts: Arc<Facts>,
+    mdns: MdnsDiscovery,
+}
+
+impl ServerResolver {
+    pub(crate) fn new(facts: &Arc<Facts>) -> Self {
+        Self { facts: Arc::clone(facts), mdns: MdnsDiscovery::default() }
+    }
+}
+
+impl ServerLookup for ServerResolver {
+    async fn look_up(&self, entry: &str) -> Result<Vec<SocketAddr>, String> {
+        resolve_servers(&[entry.to_owned()], &self.facts, &self.mdns).await.map_err(|error| error.to_string())
+    }
+}
+
 /// Replaces programs and providers by the hosts that they find.
 pub(crate) async fn discover(
     entries: &[String],
@@ -93,6 +121,10 @@ pub(crate) async fn discover(
     let mut errors = Vec::new();
     for entry in entries {
         match discover_one(entry, facts, mdns).await {
+            // A port from a provider is that of gossip.
+            Ok(found) if entry.contains("provider=") && !facts.config.gossips() => {
+                hosts.extend(found.iter().map(|address| host_of(address).to_owned()));
+            }
             Ok(found) => hosts.extend(found),
             Err(error) => errors.push(error),
         }
@@ -104,6 +136,11 @@ pub(crate) async fn discover(
         tracing::warn!("joining without {error}");
     }
     Ok(hosts)
+}
+
+/// An address without its port and brackets.
+pub(crate) fn host_of(server: &str) -> &str {
+    split(server).map_or(server, |(host, _)| host)
 }
 
 async fn discover_one(entry: &str, facts: &Arc<Facts>, mdns: &MdnsDiscovery) -> Result<Vec<String>, EntryError> {

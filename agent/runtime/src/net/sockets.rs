@@ -35,6 +35,7 @@ pub struct Sockets {
     pub http_unix: Vec<StdUnixListener>,
     pub https: Vec<TcpListener>,
     pub dns: Vec<(Vec<UdpSocket>, TcpListener)>,
+    /// With `disable_gossip`, both are unbound.
     pub gossip_udp: UdpSocket,
     pub gossip_tcp: TcpListener,
     /// Servers only.
@@ -64,8 +65,7 @@ impl Sockets {
             config.addresses.https.iter().map(|address| tcp("HTTPS", *address, keys)).collect::<Result<_, _>>()?;
         let bind_dns = |address: &SocketAddr| lictor_dns::server::bind(*address, DNS_SOCKETS).map_err(BindError::Dns);
         let dns = config.addresses.dns.iter().map(bind_dns).collect::<Result<_, _>>()?;
-        let gossip_tcp = tcp("gossip (TCP)", config.addresses.serf_lan, GOSSIP)?;
-        let gossip_udp = udp(config.addresses.serf_lan, GOSSIP)?;
+        let (gossip_tcp, gossip_udp) = lan(config)?;
         let rpc = match config.server {
             true => Some(tcp(
                 "server RPC",
@@ -84,6 +84,17 @@ pub(crate) fn grpc(address: SocketAddr, encrypted: bool) -> Result<TcpListener, 
         false => tcp("gRPC", address, Keys { port: "ports.grpc", address: "addresses.grpc" }),
         true => tcp("gRPC with TLS", address, Keys { port: "ports.grpc_tls", address: "addresses.grpc_tls" }),
     }
+}
+
+/// Binds the port of the LAN pool, if the agent gossips.
+fn lan(config: &Resolved) -> Result<(TcpListener, UdpSocket), BindError> {
+    let address = config.addresses.serf_lan;
+    if config.gossips() {
+        return Ok((tcp("gossip (TCP)", address, GOSSIP)?, udp(address, GOSSIP)?));
+    }
+    let error = |cause| BindError::Port { what: "gossip", address, remedy: remedy(&cause, address, GOSSIP), cause };
+    let unbound = |kind| socket2::Socket::new(socket2::Domain::for_address(address), kind, None).map_err(error);
+    Ok((unbound(socket2::Type::STREAM)?.into(), unbound(socket2::Type::DGRAM)?.into()))
 }
 
 /// Binds the port of the WAN pool.

@@ -41,7 +41,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 }
 
 fn row(invitation: WireInvitation) -> Vec<String> {
-    let WireInvitation { id, group, node, services, status, machines, create_time, expiration_time } = invitation;
+    let WireInvitation { id, group, node, services, status, machines, create_time, expiration_time, .. } = invitation;
     let invitee = if group.is_empty() { format!("node {node}") } else { format!("group {group}") };
     let services = if services.is_empty() { "-".to_owned() } else { services.join(",") };
     let expiry = expiration_time.unwrap_or_else(|| "never".to_owned());

@@ -24,7 +24,7 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 40] = [
+const TABLE: [(&str, &str); 41] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
     ("/calls", "--ooooY"),
@@ -45,6 +45,7 @@ const TABLE: [(&str, &str); 40] = [
     ("/registration", "--YYooY"),
     ("/status", "--YYooY"),
     ("/echo", "--YYYYY"),
+    ("/servers", "--YYYYY"),
     // No caller is a live member, and no service has a minimum.
     ("/monitor", "--ooooo"),
     ("/monitor/2", "--ooooo"),
@@ -142,7 +143,7 @@ async fn verdict(port: &Port, path: &str, token: &str) -> char {
         (200, "/identify/2") => decode::<(Told, Duration)>(&body).unwrap().0.unwrap().rights.service_read(SECRET),
         // The message ends with the node's optional index.
         (200, "/registration") => body.last() != Some(&0),
-        (200, "/echo" | "/promptness" | "/refresh") => true,
+        (200, "/echo" | "/servers" | "/promptness" | "/refresh") => true,
         (200, "/status") => decode::<lictor_api::rpc::status::ServerStatus>(&body).unwrap().conditions.is_some(),
         (200, _) => contains(&body, SECRET),
         _ => panic!("{path}: {status} {body:?}"),

@@ -35,6 +35,8 @@ pub struct InvitationDefinition {
     /// How long it is valid, such as `24h`; by default until it is revoked.
     #[serde(rename = "ExpirationTTL")]
     ttl: String,
+    /// The machines run with `disable_gossip`, and never get the gossip key.
+    no_gossip: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -67,7 +69,7 @@ pub fn is_plain_name(node: &str) -> bool {
 
 impl InvitationDefinition {
     fn validate(self, now_ms: u64) -> Result<Invitation, DefinitionError> {
-        let Self { group, node, mut services, ttl } = self;
+        let Self { group, node, mut services, ttl, no_gossip } = self;
         let invitee = match (group.is_empty(), node.is_empty()) {
             (false, true) if is_identity_name(&group) && group.len() <= Invitee::GROUP_MAX => Invitee::Group(group),
             (false, true) => return Err(DefinitionError::Group(group)),
@@ -91,7 +93,7 @@ impl InvitationDefinition {
             Ok(span) if !span.is_zero() && span <= TTL_MAX => Some(now_ms + span.as_millis() as u64),
             _ => return Err(DefinitionError::Ttl(ttl)),
         };
-        Ok(Invitation::new(invitee, services, now_ms, expires_ms))
+        Ok(Invitation::new(invitee, services, now_ms, expires_ms).with_gossip_key(!no_gossip))
     }
 }
 

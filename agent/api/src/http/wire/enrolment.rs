@@ -17,6 +17,8 @@ pub struct WireInvitation {
     /// Empty if it is for a group.
     pub node: String,
     pub services: Vec<String>,
+    /// Its machines never get the gossip key.
+    pub no_gossip: bool,
     /// `valid`, `used`, `expired` or `revoked`.
     pub status: String,
     /// The number of its machines that have tokens.
@@ -37,6 +39,7 @@ impl From<&InvitationSummary> for WireInvitation {
             group,
             node,
             services: invitation.services().to_vec(),
+            no_gossip: !invitation.gives_gossip_key(),
             status: summary.status().name().to_owned(),
             machines: summary.machines(),
             create_time: rfc3339(invitation.created_ms()),

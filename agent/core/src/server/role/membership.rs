@@ -1,6 +1,7 @@
 //! The members that a server works with: those of gossip, as far as it believes them.
 
 use super::Role;
+use crate::contacts::SilenceReport;
 use crate::effect::ServerClaim;
 use crate::server::claims::Claims;
 use crate::server::replica::Peer;
@@ -107,6 +108,13 @@ impl Role {
         self.reconciler.brake.add_contacts(collected_at, contacts);
         self.update_brake(now);
         if self.leadership.is_some() { self.reconciler.brake.doubted() } else { Vec::new() }
+    }
+
+    pub(crate) fn report_silence(&mut self, report: &SilenceReport, now: Instant) {
+        let (Some(replica), Some(_)) = (&self.replica, &self.leadership) else { return };
+        if self.reconciler.update_silence(report, replica.store()) {
+            self.next_pass = now;
+        }
     }
 
     pub(super) fn update_brake(&mut self, now: Instant) {

@@ -27,12 +27,10 @@ pub async fn serve<H: ClusterMember>(
     // The keys are read first, so a machine that was revoked before a rotation never gets the new key.
     let keys = gossip::keys(host).await.ok_or(Unserved::Busy)?;
     let view = confirmed_view(host, host.now() + CALL_TIMEOUT).await?;
-    let gets_keys = authorize(host, &view.store, request, is_server)?;
-    Ok(RefreshResponse {
-        keys: if gets_keys { keys } else { Vec::new() },
-        servers: gossip::live_servers(host),
-        authorities,
-    })
+    if !authorize(host, &view.store, request, is_server)? {
+        return Ok(RefreshResponse { keys: Vec::new(), servers: Vec::new(), authorities });
+    }
+    Ok(RefreshResponse { keys, servers: gossip::live_servers(host), authorities })
 }
 
 /// Returns whether the caller also gets the gossip keys.

@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use uuid::Uuid;
 
 /// The longest delay that a server may set for retries.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
@@ -67,7 +68,8 @@ pub struct ServerTable {
     /// The timing is that of at least so many members.
     members_min: usize,
     is_server: bool,
-    /// The servers that gossip lists as alive, in an order of this agent's own.
+    /// The servers that gossip lists as alive, in an order of this agent's own. Without gossip, the configured
+    /// addresses, each of which may lead to any server.
     live: Vec<SocketAddr>,
     /// Servers that respond although gossip lists them as failed.
     responding: Vec<SocketAddr>,
@@ -124,12 +126,27 @@ impl ServerTable {
         }
         self.members = Some(Arc::clone(members));
         self.is_server = facts.config.server;
+        if !facts.config.gossips() {
+            return;
+        }
         let live = lictor_core::server::rpc_addresses(members, &facts.config.datacenter);
-        if live.len() != self.live.len() || live.iter().any(|server| !self.live.contains(server)) {
+        if self.differs_from(&live) {
             // Unlike a hash, the rank divides even a few agents evenly.
             let is_before = |member: &&Member| member.is_live() && member.id < facts.node_id && !member.is_server();
             self.set_live(live, members.iter().filter(is_before).count());
         }
+    }
+
+    /// Sets the addresses of an agent without gossip. It knows no other agents, so its ID stands for its rank.
+    pub(crate) fn set_configured(&mut self, addresses: Vec<SocketAddr>, node: Uuid) {
+        if self.differs_from(&addresses) {
+            let (high, low) = node.as_u64_pair();
+            self.set_live(addresses, Rng::new(high ^ low).number() as usize);
+        }
+    }
+
+    fn differs_from(&self, live: &[SocketAddr]) -> bool {
+        live.len() != self.live.len() || live.iter().any(|server| !self.live.contains(server))
     }
 
     fn set_live(&mut self, mut live: Vec<SocketAddr>, rank: usize) {
@@ -191,7 +208,7 @@ impl ServerTable {
         Timing::new(members.max(self.members_min), self.is_server)
     }
 
-    /// Lets a simulation of a few agents have the timing of a large cluster.
+    /// Sets the number of agents, where gossip does not list all of them.
     pub const fn assume_members(&mut self, members: usize) {
         self.members_min = members;
     }

@@ -28,6 +28,10 @@ impl Timing {
         Self { members, peers: if is_server { 0 } else { members } }
     }
 
+    pub(crate) const fn members(self) -> usize {
+        self.members
+    }
+
     /// `each` for every peer beyond the first `free` ones.
     fn beyond(self, free: usize, each: Duration) -> Duration {
         times(self.peers.saturating_sub(free), each)
@@ -62,6 +66,11 @@ impl Timing {
     /// at once, their handshakes would slow those too.
     pub(crate) fn failover_spread(self) -> Duration {
         self.beyond(SMALL_CLUSTER, Duration::from_millis(3))
+    }
+
+    /// The silence after which an agent without gossip has failed. It covers several changes of the agent's server.
+    pub(crate) fn silence_limit(self) -> Duration {
+        Duration::from_secs(30) + Self::new(self.members, false).failover_spread()
     }
 
     /// After the end of a subscription, since all subscribers of a failed server lose theirs at once.

@@ -1,0 +1,18 @@
+//! The server's side of `tasks::servers`.
+
+use super::{PeerConnection, caught_up};
+use crate::host::ClusterMember;
+use crate::servers::{self, gossip};
+use lictor_api::rpc::servers::{LiveServer, ServerList};
+use lictor_core::unserved::Unserved;
+use lictor_gossip::Lineage;
+
+pub(super) fn list<H: ClusterMember>(host: &H, caller: &PeerConnection) -> Result<ServerList, Unserved> {
+    Ok(ServerList {
+        cluster: Lineage::of(host.cluster().ok_or(Unserved::NotCaughtUp)?),
+        feature_level: caught_up(host.view())?.store.feature_level(),
+        has_enrolled_caller: caller.is_revocable(),
+        servers: gossip::server_members(&host.local()).map(LiveServer::from).collect(),
+        size: servers::timing(host).members(),
+    })
+}

@@ -1,0 +1,214 @@
+//! Finds the servers of an agent without gossip, and learns from them what gossip would show.
+//!
+//! The agent dials only what its configuration names, since the servers' own addresses may be unreachable. It looks those
+//! names up for as long as it runs.
+
+use super::{LOG, join};
+use crate::forward::{self, CALL_TIMEOUT};
+use crate::host::{Host, sleep, with_timeout};
+use crate::servers::request::EncodedRequest;
+use crate::servers::state::READ_TIMEOUT;
+use crate::servers::{self, Policy, Urgency, Verdict};
+use bytes::Bytes;
+use futures_util::future::join_all;
+use lictor_api::call::AgentAction;
+use lictor_api::conditions::Source;
+use lictor_api::rpc;
+use lictor_api::rpc::servers::{SERVERS, ServerList};
+use lictor_api::rpc::transport::RpcError;
+use lictor_base::backoff::Backoff;
+use lictor_base::time::Instant;
+use lictor_catalog::command::ENROLMENT_LEVEL;
+use lictor_catalog::model::{Condition, ConditionKind};
+use lictor_core::effect::Answer;
+use lictor_core::unserved::Unserved;
+use lictor_gossip::{Lineage, Member};
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+/// An earlier leader would take the node for that of a lost member.
+const LEVEL: u32 = ENROLMENT_LEVEL;
+/// The delays while the agent lacks a server with a leader. It must find new ones before their leader fails its node.
+const SEARCH: Backoff = Backoff::new(join::FIRST_DELAY, Duration::from_secs(4));
+/// The delays between two runs of the providers during that time. Clouds limit the rate of requests.
+const DISCOVERY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(20));
+
+/// Name servers, cloud providers and programs.
+pub trait ServerLookup: Sync {
+    /// The server ports to which one entry of the configuration leads.
+    fn look_up(&self, entry: &str) -> impl Future<Output = Result<Vec<SocketAddr>, String>> + Send;
+}
+
+#[derive(Debug, thiserror::Error)]
+enum SearchError {
+    #[error("retry_join names no server")]
+    NoEntries,
+    #[error("{0}")]
+    Lookup(String),
+    #[error("disable_gossip needs feature level {LEVEL}: upgrade all servers, and finish an upgrade that is held")]
+    Level,
+    #[error(
+        "the servers are of cluster {theirs}, and this agent of cluster {ours}: correct their addresses, or restore a \
+         backup there. To move this agent, stop it and remove the file peers from its data directory"
+    )]
+    OtherCluster { ours: Lineage, theirs: Lineage },
+    #[error(transparent)]
+    Request(RpcError),
+}
+
+impl SearchError {
+    fn condition(&self) -> Option<Condition> {
+        let kind = match self {
+            Self::NoEntries | Self::Lookup(_) => ConditionKind::NoServers,
+            Self::Level | Self::OtherCluster { .. } => ConditionKind::JoinRefused,
+            // The examination of the servers reports it.
+            Self::Request(_) => return None,
+        };
+        Some(Condition::new(kind, self.to_string()))
+    }
+}
+
+/// `ready` is called when a server has first responded. Returns why the agent must stop, if `retry_max` ends it.
+pub async fn run<H: Host>(host: &H, lookup: &impl ServerLookup, ready: impl FnOnce() + Send) -> String {
+    let start = host.state().mark_start(host.now());
+    let config = &host.facts().config.join;
+    let mut ready = Some(ready);
+    let mut entries = Entries::new(host.facts().config.server_names());
+    let mut backoff = SEARCH;
+    // The response shows that the state machine has published the cluster of the last run.
+    host.act(AgentAction::Turn, host.now() + CALL_TIMEOUT).await;
+    loop {
+        let result = search(host, lookup, &mut entries).await;
+        let condition = result.as_ref().err().and_then(SearchError::condition);
+        host.state().conditions().set(Source::ServerSearch, condition, host.now());
+        let is_overdue = host.now().since(start) >= config.retry_interval.saturating_mul(config.retry_max);
+        match &result {
+            Ok(()) => {
+                if let Some(ready) = ready.take() {
+                    tracing::info!(target: LOG, "joined the cluster without gossip, through {:?}", entries.addresses());
+                    ready();
+                }
+            }
+            Err(error) if ready.is_some() && config.retry_max > 0 && is_overdue => {
+                return join::gave_up(config.retry_max, &error.to_string());
+            }
+            Err(error) => tracing::debug!(target: LOG, "the servers were not found: {error}"),
+        }
+        sleep(host, forward::retry_delay(host, backoff.delay(&mut host.rng()))).await;
+        if result.is_ok() && has_leader(host) {
+            let timing = servers::timing(host);
+            let interval = timing.stretched(config.retry_interval);
+            let loss = join::until(host, Duration::ZERO, || !has_leader(host));
+            with_timeout(host, interval - host.rng().span(interval / 4), loss).await;
+            backoff = SEARCH;
+            entries.restart_discovery(host.now() + host.rng().span(timing.failover_spread()));
+        }
+    }
+}
+
+/// Whether the agent is subscribed to a server that is in contact with a leader.
+fn has_leader<H: Host>(host: &H) -> bool {
+    host.state().servers().heartbeat().is_some()
+}
+
+async fn search<H: Host>(host: &H, lookup: &impl ServerLookup, entries: &mut Entries) -> Result<(), SearchError> {
+    entries.look_up(host, lookup).await;
+    let addresses = entries.addresses();
+    if addresses.is_empty() {
+        return Err(entries.error.clone().map_or(SearchError::NoEntries, SearchError::Lookup));
+    }
+    servers::table(host).set_configured(addresses, host.facts().node_id);
+    let ServerList { cluster, feature_level, servers, size, .. } = request_list(host).await?;
+    match feature_level {
+        // A new cluster is about to set its level.
+        0 | 1 => return Err(SearchError::Request(Unserved::NotCaughtUp.into())),
+        2..LEVEL => return Err(SearchError::Level),
+        _ => {}
+    }
+    servers::table(host).assume_members(size);
+    let action = AgentAction::SetServers { cluster, servers: servers.iter().map(Member::from).collect(), size };
+    match host.act(action, host.now() + CALL_TIMEOUT).await {
+        Answer::Done => Ok(()),
+        _ => Err(SearchError::Request(Unserved::Busy.into())),
+    }
+}
+
+/// The list of the agent's own cluster or, if no address leads there, that of a cluster which replaces it.
+async fn request_list<H: Host>(host: &H) -> Result<ServerList, SearchError> {
+    let ours = host.state().servers().lock().lineage();
+    let mut foreign = Vec::new();
+    let judge = |body: Bytes| match rpc::decode::<ServerList>(&body) {
+        Ok(list) if ours.is_none_or(|ours| ours == list.cluster) => Verdict::Accept(list),
+        list => {
+            foreign.extend(list);
+            Verdict::Outdated
+        }
+    };
+    let request = EncodedRequest(SERVERS, Bytes::new());
+    let error = match servers::request(host, Policy::read(Urgency::Background), &request, READ_TIMEOUT, judge).await {
+        Ok(list) => return Ok(list),
+        Err(RpcError::Unsupported { .. }) => SearchError::Level,
+        Err(error) => SearchError::Request(error),
+    };
+    let Some((ours, theirs)) = ours.zip(foreign.first().map(|list| list.cluster)) else { return Err(error) };
+    // A copy for staging may get the address of one failed server. A replacement has half of its servers there, or half
+    // of the addresses.
+    let addresses = servers::addresses(host).len();
+    let count = |cluster| foreign.iter().filter(|list| list.cluster == cluster).count();
+    let is_in_place = |list: &ServerList| 2 * count(list.cluster) >= addresses.min(list.servers.len());
+    let successor = foreign.iter().find(|list| is_in_place(list) && replaces(host, list, ours));
+    successor.cloned().ok_or(SearchError::OtherCluster { ours, theirs })
+}
+
+/// Whether a restore, an enrolment or a change of the configuration shows that the agent belongs in this cluster.
+fn replaces<H: Host>(host: &H, list: &ServerList, ours: Lineage) -> bool {
+    let history = host.state().servers().history();
+    let was_own = |cluster| cluster == ours || history.has_lost(cluster);
+    let is_restored = list.servers.iter().any(|server| Member::from(server).predecessors().any(was_own));
+    is_restored || was_own(list.cluster) || list.has_enrolled_caller || history.is_retry_join_new()
+}
+
+/// The configured names of the servers.
+struct Entries {
+    /// Each with the addresses of its last successful look-up.
+    all: Vec<(String, Vec<SocketAddr>)>,
+    /// Why the last failed look-up has failed.
+    error: Option<String>,
+    next_discovery: Instant,
+    discovery_backoff: Backoff,
+}
+
+impl Entries {
+    fn new(names: Vec<String>) -> Self {
+        let all = names.into_iter().map(|name| (name, Vec::new())).collect();
+        Self { all, error: None, next_discovery: Instant::default(), discovery_backoff: DISCOVERY }
+    }
+
+    fn addresses(&self) -> Vec<SocketAddr> {
+        let distinct: BTreeSet<_> = self.all.iter().flat_map(|(_, addresses)| addresses).copied().collect();
+        Vec::from_iter(distinct)
+    }
+
+    const fn restart_discovery(&mut self, earliest: Instant) {
+        self.next_discovery = earliest;
+        self.discovery_backoff = DISCOVERY;
+    }
+
+    async fn look_up<H: Host>(&mut self, host: &H, lookup: &impl ServerLookup) {
+        let runs_providers = !has_leader(host) && host.now() >= self.next_discovery;
+        if runs_providers {
+            self.next_discovery = host.now() + self.discovery_backoff.delay(&mut host.rng());
+        }
+        // A host name has no equals sign, unlike `provider=` and `exec=`.
+        let due = Vec::from_iter(self.all.iter_mut().filter(|(name, _)| runs_providers || !name.contains('=')));
+        let lookups = Vec::from_iter(due.iter().map(|(name, _)| lookup.look_up(name)));
+        let results = join_all(lookups).await;
+        for ((_, addresses), result) in due.into_iter().zip(results) {
+            match result {
+                Ok(found) => *addresses = found,
+                Err(error) => self.error = Some(error),
+            }
+        }
+    }
+}
