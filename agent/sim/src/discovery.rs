@@ -6,6 +6,7 @@
 use super::client::call;
 use super::deploys::{self, Deployer};
 use super::dns::{self, Basis, Resolution};
+use super::node::Process;
 use super::production::Token;
 use super::task::{Origin, TaskOutput};
 use super::watchers::Watchers;
@@ -285,8 +286,15 @@ impl World {
     }
 
     /// Whether gossip at `node` shows `other` alive, under its current name and address.
+    /// Without gossip, an agent needs only that no predecessor holds its name or ID.
     fn sees(&self, node: usize, other: usize) -> bool {
         let other = &self.nodes[other];
+        if let Some(Process { view, .. }) = self.process(node)
+            && !other.gossips
+        {
+            let mut rows = view.store.node(&other.name).into_iter().chain(view.store.node_by_id(other.id));
+            return rows.all(|row| row.id == Some(other.id) && *row.name == *other.name);
+        }
         let member =
             self.process(node).and_then(|process| process.local.members.iter().find(|member| member.id == other.id));
         member.is_some_and(|member| {

@@ -60,6 +60,10 @@ impl Plan {
         let mut world = World::new(Setup { bug: self.bug, consensus, session_ttl_exact, ..setup });
         // Half of the clusters that are large enough for a mass failure.
         world.mass_failure_brake = self.seed.is_multiple_of(20);
+        // Three of eleven client agents.
+        for (number, node) in (0..).zip(&mut world.nodes) {
+            node.gossips = node.server || (self.seed % 11 + 4 * number) % 11 >= 3;
+        }
         // Four seeds of seven use ACLs and certificates. The modulus is coprime to the others here, so all combinations
         // occur.
         if self.seed % 7 >= 3 {

@@ -5,11 +5,14 @@ use crate::{MS, SECOND, Simulation};
 
 /// Maximum time for detection, the longest suspicion in a cluster of this size, and the leader's write.
 const BOUND: u64 = 20 * SECOND;
+/// The same for an agent without gossip.
+const SILENCE_BOUND: u64 = 35 * SECOND;
 
 pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let Some(death) = sim.death else { return Ok(()) };
+    let bound = if sim.world.nodes[death.node].gossips { BOUND } else { SILENCE_BOUND };
     match death.critical {
-        Some(at) if at - death.died <= BOUND => Ok(()),
+        Some(at) if at - death.died <= bound => Ok(()),
         Some(at) => {
             Err(format!("node {} was dead for {} ms before it was critical", death.node, (at - death.died) / MS))
         }

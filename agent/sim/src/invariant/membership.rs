@@ -1,7 +1,7 @@
 //! After healing, every running agent knows exactly the running agents (SWIM, §4: completeness), there is a leader, and
-//! exactly the running servers vote.
+//! exactly the running servers vote. An agent without gossip knows only the servers, and is no member.
 
-use crate::{Process, Simulation};
+use crate::{Node, Process, Simulation};
 use lictor_core::server::replica::Replica;
 use lictor_core::server::role::Role;
 use lictor_gossip::MemberStatus;
@@ -10,11 +10,13 @@ use uuid::Uuid;
 
 pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let world = &sim.world;
-    let wanted: BTreeSet<Uuid> = sim.wanted().map(|(_, node)| node.id).collect();
     for (at, node) in sim.wanted() {
         let Some(process) = &node.process else {
             return Err(format!("node {at} does not run: {:?}", world.seen.last()));
         };
+        let is_listed = |other: &Node| other.server || other.id == node.id || (node.gossips && other.gossips);
+        let wanted: BTreeSet<Uuid> =
+            sim.wanted().filter(|(_, other)| is_listed(other)).map(|(_, other)| other.id).collect();
         let alive = process.local.members.iter().filter(|member| member.status == MemberStatus::Alive);
         let alive: BTreeSet<Uuid> = alive.map(|member| member.id).collect();
         if alive != wanted {

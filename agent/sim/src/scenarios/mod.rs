@@ -7,6 +7,7 @@ mod health;
 mod home;
 mod link;
 mod network;
+mod no_gossip;
 mod outage;
 mod quorum;
 mod read;

@@ -36,7 +36,7 @@ pub(super) fn setting(name: &str, default: u64) -> u64 {
 }
 
 /// Each seed with each engine. `LICTOR_SEED` is the first, `LICTOR_SEEDS` their number, and `LICTOR_LOG` a level.
-pub(super) fn each_seed(count: u64, run: fn(Algorithm, u64)) {
+pub(super) fn each_seed(count: u64, run: impl Fn(Algorithm, u64) + std::panic::RefUnwindSafe) {
     if let Some(level) = std::env::var("LICTOR_LOG").ok().and_then(|level| level.parse::<tracing::Level>().ok()) {
         let _ = tracing_subscriber::fmt().with_max_level(level).without_time().with_test_writer().try_init();
     }

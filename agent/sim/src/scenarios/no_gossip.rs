@@ -1,0 +1,312 @@
+//! Client agents with `disable_gossip`, in a production cluster.
+
+use crate::production::Token;
+use crate::scenarios::network::each_seed;
+use crate::world::new_node;
+use crate::{SECOND, Setup, World};
+use lictor_api::call::Method;
+use lictor_catalog::model::{ConditionKind, SERF_HEALTH};
+use lictor_catalog::{Index, Status, Store};
+use lictor_consensus::Algorithm;
+use lictor_core::archive::{Meta, Source};
+use lictor_dispatch::port::restore;
+use serde_json::Value;
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+const SERVERS: [usize; 3] = [0, 1, 2];
+const AGENTS: [usize; 6] = [3, 4, 5, 6, 7, 8];
+const AGENT: usize = AGENTS[0];
+const DETECTION: u64 = 35 * SECOND;
+
+fn cluster_with(algorithm: Algorithm, seed: u64, configure: impl FnOnce(&mut World)) -> World {
+    let mut world = World::new(Setup::new(algorithm, seed, SERVERS.len(), AGENTS.len()));
+    for agent in AGENTS {
+        world.nodes[agent].gossips = false;
+    }
+    configure(&mut world);
+    world.start_production();
+    world.run(15 * SECOND);
+    world
+}
+
+fn cluster(algorithm: Algorithm, seed: u64) -> World {
+    let mut world = cluster_with(algorithm, seed, |_| {});
+    expect(&mut world, &AGENTS, Some(Status::Passing), 0);
+    world
+}
+
+fn store(world: &World) -> Option<&Store> {
+    Some(&world.process(world.leader()?)?.view.store)
+}
+
+/// The status of an agent's own node, and the index of its last change.
+fn health(world: &World, agent: usize) -> Option<(Status, Index)> {
+    let store = store(world)?;
+    let check = store.check(&store.node_by_id(world.nodes[agent].id)?.name, SERF_HEALTH)?;
+    Some((check.status, check.modify_index))
+}
+
+#[track_caller]
+fn expect(world: &mut World, agents: &[usize], status: Option<Status>, within: u64) {
+    let all = |world: &World| Vec::from_iter(agents.iter().map(|agent| Some(health(world, *agent)?.0)));
+    let is_reached = world.run_until(within, |world| all(world).iter().all(|found| *found == status));
+    assert!(is_reached && world.leader().is_some(), "{:?}", all(world));
+}
+
+fn conditions(world: &World, agent: usize) -> Vec<ConditionKind> {
+    let active = world.process(agent).unwrap().host.state.conditions().active(world.nodes[agent].local_now(world.now));
+    active.iter().map(|active| active.kind).collect()
+}
+
+fn put(world: &mut World, node: usize, path: &str) -> Value {
+    let reply = world.answer(node, Method::Put, path, "", 10 * SECOND).unwrap();
+    assert_eq!(reply.status, 200, "{path}: {reply:?}");
+    serde_json::from_slice(&reply.body).unwrap()
+}
+
+/// Replaces the servers by a new cluster at other addresses.
+fn rebuild(world: &mut World) {
+    for server in SERVERS {
+        world.crash(server, true);
+        world.wipe(server);
+        world.move_to(server, IpAddr::V4(Ipv4Addr::new(10, 0, 9, 1 + server as u8)));
+    }
+    world.start_all();
+    world.run(40 * SECOND);
+}
+
+#[test]
+fn a_killed_agent_loses_its_lock_and_passes_on_its_return() {
+    each_seed(2, |algorithm, seed| {
+        let mut world = cluster(algorithm, seed);
+        let session = put(&mut world, AGENT, "/v1/session/create");
+        assert_eq!(put(&mut world, AGENT, &format!("/v1/kv/lock?acquire={}", session["ID"].as_str().unwrap())), true);
+        let is_locked = |world: &World| store(world).unwrap().key("lock").unwrap().entry().session.is_some();
+        world.crash(AGENT, true);
+        world.run(25 * SECOND);
+        assert!(is_locked(&world));
+        expect(&mut world, &[AGENT], Some(Status::Critical), DETECTION - 25 * SECOND);
+        assert!(!is_locked(&world));
+        world.start(AGENT);
+        expect(&mut world, &AGENTS, Some(Status::Passing), 5 * SECOND);
+
+        world.crash(AGENT, true);
+        world.run(20 * SECOND);
+        world.crash(world.leader().unwrap(), true);
+        assert!(world.run_until(10 * SECOND, |world| world.leader().is_some()));
+        expect(&mut world, &[AGENT], Some(Status::Critical), DETECTION);
+    });
+}
+
+#[test]
+fn faults_of_the_servers_neither_fail_nor_revive_a_node() {
+    fn restart_all(world: &mut World, downtime: u64) {
+        for server in SERVERS {
+            world.crash(server, true);
+            world.start_later(server, downtime);
+        }
+        world.run(downtime);
+    }
+    let faults: [fn(&mut World, [usize; 3]); 7] = [
+        |world, [leader, ..]| world.net.partition(&[&[leader], &AGENTS]),
+        |world, [leader, a, b]| world.net.partition(&[&[leader], &[a, b]]),
+        |world, [leader, a, b]| world.net.partition(&[&[a], &[leader, b]]),
+        |world, [leader, ..]| world.pause(leader, 60 * SECOND),
+        |world, servers| servers.into_iter().for_each(|server| world.pause(server, 60 * SECOND)),
+        |world, _| restart_all(world, 45 * SECOND),
+        |world, _| restart_all(world, 600 * SECOND),
+    ];
+    each_seed(1, |algorithm, seed| {
+        let mut world = cluster(algorithm, seed);
+        world.crash(AGENT, true);
+        expect(&mut world, &[AGENT], Some(Status::Critical), DETECTION);
+        let before = AGENTS.map(|agent| health(&world, agent));
+        for (number, fault) in faults.iter().enumerate() {
+            let leader = world.leader().unwrap();
+            fault(&mut world, SERVERS.map(|offset| (leader + offset) % 3));
+            world.run(60 * SECOND);
+            world.net.heal();
+            world.run(DETECTION);
+            assert_eq!(AGENTS.map(|agent| health(&world, agent)), before, "after fault {number}");
+        }
+    });
+}
+
+#[test]
+fn a_heartbeat_that_has_waited_at_a_paused_server_revives_no_node() {
+    each_seed(1, |algorithm, seed| {
+        let mut world = cluster(algorithm, seed);
+        let home = world.process(AGENT).unwrap().host.state.servers().lock().subscribed_server().unwrap();
+        world.pause(world.node_at(home.ip()).unwrap(), 60 * SECOND);
+        world.run(3 * SECOND);
+        world.crash(AGENT, true);
+        expect(&mut world, &[AGENT], Some(Status::Critical), DETECTION);
+        let failure = health(&world, AGENT);
+        world.run(40 * SECOND);
+        assert_eq!(health(&world, AGENT), failure);
+    });
+}
+
+#[test]
+fn all_pass_soon_after_a_long_loss_of_the_path_and_a_dead_one_is_removed() {
+    each_seed(1, |algorithm, seed| {
+        let mut world = cluster_with(algorithm, seed, |world| {
+            world.nodes.iter_mut().for_each(|node| node.reconnect_timeout = Duration::from_secs(150));
+        });
+        world.crash(AGENT, true);
+        world.net.partition(&[&SERVERS, &AGENTS]);
+        world.run(120 * SECOND);
+        expect(&mut world, &AGENTS, Some(Status::Critical), 0);
+        world.net.heal();
+        expect(&mut world, &AGENTS[1..], Some(Status::Passing), 10 * SECOND);
+        world.run(45 * SECOND);
+        expect(&mut world, &[AGENT], Some(Status::Critical), 0);
+        expect(&mut world, &[AGENT], None, 20 * SECOND);
+    });
+}
+
+#[test]
+fn agents_follow_servers_that_are_replaced_behind_their_name() {
+    each_seed(1, |algorithm, seed| {
+        let mut world = cluster(algorithm, seed);
+        let before = AGENTS.map(|agent| health(&world, agent));
+        for server in SERVERS {
+            world.add(true);
+            world.run(15 * SECOND);
+            world.leave(server);
+        }
+        world.run(2 * DETECTION);
+        assert!(SERVERS.iter().all(|server| world.process(*server).is_none()));
+        assert_eq!(AGENTS.map(|agent| health(&world, agent)), before);
+    });
+}
+
+#[test]
+fn a_new_cluster_is_followed_only_after_the_restore() {
+    each_seed(1, |algorithm, seed| {
+        // Without certificates, only the agents' own judgement keeps them out.
+        let mut open = World::new(Setup::new(algorithm, seed, SERVERS.len(), AGENTS.len()));
+        open.nodes.iter_mut().for_each(|node| node.gossips = node.server);
+        open.start_all();
+        open.run(15 * SECOND);
+        for mut world in [open, cluster(algorithm, seed)] {
+            let backup = store(&world).unwrap().to_backup();
+            let source = Source { datacenter: None, cluster: world.process(0).unwrap().hello.cluster };
+            rebuild(&mut world);
+            world.crash(AGENT, false);
+            world.start(AGENT);
+            world.run(20 * SECOND);
+            expect(&mut world, &AGENTS, None, 0);
+            assert!(world.production || conditions(&world, AGENT).contains(&ConditionKind::JoinRefused));
+
+            let origin = restore::Origin::new(source, &Meta::default());
+            let token = Token::Management.secret();
+            assert!(
+                world.finish(0, async move |host| restore::restore(&*host, &backup, &origin, &token).await.is_ok())
+            );
+            expect(&mut world, &AGENTS, Some(Status::Passing), SECOND);
+            let restored = AGENTS.map(|agent| health(&world, agent));
+            world.run(2 * DETECTION);
+            assert_eq!(AGENTS.map(|agent| health(&world, agent)), restored);
+            assert_eq!(conditions(&world, AGENT), []);
+        }
+    });
+}
+
+#[test]
+fn a_converted_agent_ends_passing_and_its_former_member_changes_nothing() {
+    each_seed(1, |algorithm, seed| {
+        let mut world = cluster_with(algorithm, seed, |world| {
+            world.mass_failure_brake = true;
+            world.nodes.iter_mut().for_each(|node| node.reconnect_timeout = Duration::from_secs(60));
+        });
+        for (gossips, leaves) in [(true, false), (false, false), (true, true), (false, true)] {
+            for agent in AGENTS {
+                if leaves {
+                    world.terminate(agent);
+                    assert!(world.run_until(5 * SECOND, |world| world.process(agent).is_none()));
+                    expect(&mut world, &[agent], None, SECOND);
+                }
+                world.crash(agent, false);
+                world.nodes[agent].gossips = gossips;
+                world.start(agent);
+            }
+            world.run(10 * SECOND);
+            expect(&mut world, &AGENTS, Some(Status::Passing), 0);
+            let before = AGENTS.map(|agent| health(&world, agent));
+            let brakes =
+                |world: &World| conditions(world, world.leader().unwrap()).contains(&ConditionKind::MassFailure);
+            assert!(!world.run_until(100 * SECOND, brakes));
+            assert_eq!(AGENTS.map(|agent| health(&world, agent)), before);
+            assert_eq!(store(&world).unwrap().nodes_without_gossip().count(), if gossips { 0 } else { AGENTS.len() });
+        }
+    });
+}
+
+#[test]
+fn a_namesake_neither_takes_the_node_nor_removes_it_until_its_holder_fails() {
+    each_seed(1, |algorithm, seed| {
+        for gossips in [false, true] {
+            // Without ACLs, nothing else protects the node.
+            let mut world = World::new(Setup::new(algorithm, seed, SERVERS.len(), 1));
+            world.nodes[AGENT].gossips = false;
+            world.start_all();
+            expect(&mut world, &[AGENT], Some(Status::Passing), 15 * SECOND);
+            let before = health(&world, AGENT);
+            let namesake = world.nodes.len();
+            let mut node = new_node(&world.setup, namesake, false, 0, &mut world.rng);
+            node.name.clone_from(&world.nodes[AGENT].name);
+            node.gossips = gossips;
+            world.nodes.push(node);
+            world.start(namesake);
+            world.run(DETECTION);
+            assert_eq!(conditions(&world, namesake), [ConditionKind::NameConflict]);
+            world.terminate(namesake);
+            world.run(10 * SECOND);
+            assert_eq!(health(&world, AGENT), before);
+
+            world.start(namesake);
+            world.crash(AGENT, true);
+            expect(&mut world, &[namesake], Some(Status::Passing), DETECTION + 5 * SECOND);
+        }
+    });
+}
+
+#[test]
+fn agents_wait_for_the_feature_level() {
+    each_seed(1, |algorithm, seed| {
+        let mut world = cluster_with(algorithm, seed, |world| world.nodes[0].level = Some(14));
+        expect(&mut world, &AGENTS, None, 0);
+        assert_eq!(conditions(&world, AGENT), [ConditionKind::JoinRefused]);
+        world.crash(0, false);
+        world.nodes[0].level = None;
+        world.start(0);
+        expect(&mut world, &AGENTS, Some(Status::Passing), 90 * SECOND);
+    });
+}
+
+#[test]
+fn a_failed_lookup_keeps_the_addresses_and_a_provider_runs_only_without_servers() {
+    each_seed(1, |algorithm, seed| {
+        let names = ["name", "provider=cloud"].map(str::to_owned);
+        let mut world = cluster_with(algorithm, seed, |world| {
+            for (agent, name) in AGENTS.into_iter().zip(&names) {
+                world.hosts.insert(name.clone(), SERVERS.map(|server| world.nodes[server].rpc_address()).to_vec());
+                world.nodes[agent].retry_join = Some(vec![name.clone()]);
+            }
+        });
+        let lookups = |world: &World| [0, 1].map(|position| world.nodes[AGENTS[position]].join_rounds.len());
+        let before = lookups(&world);
+        world.hosts.clear();
+        world.run(100 * SECOND);
+        assert!(lookups(&world)[0] >= before[0] + 3 && lookups(&world)[1] == before[1]);
+
+        SERVERS.into_iter().for_each(|server| world.crash(server, true));
+        world.run(100 * SECOND);
+        assert!((3..15).contains(&(lookups(&world)[1] - before[1])));
+        world.start_all();
+        world.run(2 * DETECTION);
+        expect(&mut world, &AGENTS, Some(Status::Passing), 0);
+    });
+}
