@@ -1,5 +1,6 @@
 //! Thousands of light client agents in this process against three real secure servers: a cold start, rest, a change of
-//! health that all watch, rolling restarts of agents and of servers, the leader's death, and an outage of all servers.
+//! health that all watch, rolling restarts of agents and of servers, the leader's death, an outage of all servers, and the
+//! death of a tenth of the agents.
 //!
 //! ```text
 //! cargo build --release && cargo run --release --example scale -- [AGENTS [OUTAGE_SECONDS]]
@@ -7,6 +8,7 @@
 //!
 //! The defaults are 10,000 agents and 600 s. Each agent has a token, a connection and an instance of its own, and needs
 //! an open file here. `lictor_runtime::light` says what a light agent lacks. `LICTOR` names another build for the servers.
+//! The agents have `disable_gossip`. With `GOSSIP=1` they are members instead, which never fail.
 #![expect(clippy::print_stdout, reason = "a program to watch")]
 #![expect(clippy::disallowed_methods, reason = "a stopwatch asks the clock")]
 
@@ -65,10 +67,10 @@ async fn start(agent: &mut LightAgent, number: usize) {
 }
 
 impl Bench {
-    async fn new(servers: Servers, count: usize) -> Result<Self> {
+    async fn new(servers: Servers, count: usize, gossips: bool) -> Result<Self> {
         let requests = stream::iter(0..count).map(|number| servers.token(Fleet::name(number), service_of(number)));
         let tokens: Vec<String> = requests.buffered(CONCURRENT_REQUESTS).try_collect().await?;
-        let fleet = Fleet::new(&servers.client_config(), count, servers.members().await?).await?;
+        let fleet = Fleet::new(&servers.client_config(gossips), count, servers.members().await?).await?;
         let agents = tokens.iter().enumerate().map(|(number, token)| fleet.agent(number, token));
         let agents = agents.collect::<Result<_>>()?;
         Ok(Self { servers, fleet, tokens, agents, is_passing: true })
@@ -245,6 +247,23 @@ impl Bench {
         show("  to an even spread, s", self.evenly_spread(returned).await?);
         Ok(())
     }
+
+    async fn kill_agents(&mut self) -> Result<()> {
+        let count = self.agents.len() / 10;
+        let killed = Instant::now();
+        self.agents.truncate(self.agents.len() - count);
+        let have_failed = async || self.servers.agent_checks("critical").await.is_ok_and(|all| all.len() >= count);
+        let seconds = Self::time_until(killed, "the failures", Duration::from_millis(500), have_failed).await?;
+        show("a tenth of the agents is killed: to all of them critical, s", seconds);
+        self.show_false_failures().await
+    }
+
+    async fn show_false_failures(&self) -> Result<()> {
+        let checks = self.servers.agent_checks("passing").await?;
+        let steady = checks.iter().filter(|check| check["ModifyIndex"] == check["CreateIndex"]).count();
+        show("  live agents that have been critical since the start", self.agents.len().saturating_sub(steady) as f64);
+        Ok(())
+    }
 }
 
 /// The CPU time that the servers use during `work`, and their memory afterwards.
@@ -274,12 +293,15 @@ async fn main() -> Result<()> {
     sleep(DETECTION).await;
     let idle = measure(&servers, sleep(SPAN / 3)).await?;
     show("without agents: CPU of the three servers, ms a second", per_second(idle.cpu));
-    let mut bench = Bench::new(servers, count).await?;
+    let gossips = std::env::var_os("GOSSIP").is_some();
+    let mut bench = Bench::new(servers, count, gossips).await?;
     bench.observed(0, Bench::cold_start).await?;
     bench.rest(idle).await?;
     bench.observed(0, Bench::restart_agents).await?;
     bench.restart_servers().await?;
     let (leader, _) = bench.servers.leader().await?;
     bench.observed((leader + 1) % 3, async |bench| bench.kill_leader(leader).await).await?;
-    bench.outage(outage).await
+    bench.show_false_failures().await?;
+    bench.outage(outage).await?;
+    if gossips { Ok(()) } else { bench.kill_agents().await }
 }

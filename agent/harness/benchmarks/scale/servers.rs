@@ -70,10 +70,15 @@ impl Servers {
         Ok(servers)
     }
 
-    pub(crate) fn client_config(&self) -> String {
+    pub(crate) fn client_config(&self, gossips: bool) -> String {
         let address = self.cluster.ip(RESPONDER_HOST);
         let common = security(&self.cluster, "client");
-        format!(r#"{common} bind_addr = "{address}" data_dir = "/" acl {{ tokens {{ dns = "{DNS_TOKEN}" }} }}"#)
+        let servers = json!(Vec::from_iter(self.agents.iter().map(|server| server.ip)));
+        format!(
+            r#"{common} bind_addr = "{address}" data_dir = "/" acl {{ tokens {{ dns = "{DNS_TOKEN}" }} }}
+            retry_join = {servers} disable_gossip = {}"#,
+            !gossips
+        )
     }
 
     /// Creates the token of one agent: for its node, and for its service.
@@ -134,6 +139,12 @@ impl Servers {
         let is_web = |service: &&Value| service["Name"].as_str().is_some_and(|name| name.starts_with("web"));
         let checks = services.as_array().into_iter().flatten().filter(is_web);
         Ok(checks.filter_map(|service| service["ChecksPassing"].as_u64()).sum::<u64>() / 2)
+    }
+
+    /// The checks `serfHealth` of the light agents that are in this state.
+    pub(crate) async fn agent_checks(&self, state: &str) -> Result<Vec<Value>> {
+        let path = format!(r#"/v1/health/state/{state}?filter=CheckID == serfHealth and Node matches "^light""#);
+        Ok(serde_json::from_value(self.get(self.leader().await?.0, &path).await?)?)
     }
 
     pub(crate) fn usage(&self, leader: usize) -> Result<Usage> {
