@@ -282,7 +282,9 @@ fn agents_wait_for_the_feature_level() {
         world.crash(0, false);
         world.nodes[0].level = None;
         world.start(0);
-        expect(&mut world, &AGENTS, Some(Status::Passing), 90 * SECOND);
+        world.run(15 * SECOND);
+        put(&mut world, 0, "/v1/operator/upgrade/finish");
+        expect(&mut world, &AGENTS, Some(Status::Passing), 10 * SECOND);
     });
 }
 
