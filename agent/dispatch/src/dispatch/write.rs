@@ -12,7 +12,8 @@ use lictor_api::acl::{self, Caller};
 use lictor_api::call::{AgentAction, Call, Reply, WriteAnswer};
 use lictor_api::http::{self, answer, keyring};
 use lictor_catalog::mesh::IntentionChange;
-use lictor_catalog::{Command, MeshCommand, Outcome};
+use lictor_catalog::model::NO_GOSSIP_META;
+use lictor_catalog::{Command, MeshCommand, Node, Outcome, TxnOp, TxnPut};
 use lictor_config::facts::Facts;
 use lictor_core::effect::Answer;
 use lictor_core::unserved::Unserved;
@@ -93,6 +94,7 @@ pub(super) async fn write<H: Host>(
     if let Command::Mesh(MeshCommand::Intention(IntentionChange::Create(intention))) = &mut command {
         intention.id = host.secret().to_string();
     }
+    keep_gossip_marks(host, &mut command);
     let pretty = http::pretty(host.facts(), request.call);
     let follow_up = FollowUp::prepare(host, &mut command);
     // A config entry is needed again after the write, to warn about fields that are not supported.
@@ -126,6 +128,27 @@ pub(super) async fn write<H: Host>(
         _ => {}
     }
     not_applied(&answer)
+}
+
+/// A client's write of a node replaces its metadata. Without the mark, the leader would take the agent for a lost member.
+fn keep_gossip_marks<H: Host>(host: &H, command: &mut Command) {
+    let keep = |node: &mut Node| {
+        if host.view().store.node(&node.name).is_some_and(|stored| stored.is_without_gossip()) {
+            let (key, value) = NO_GOSSIP_META;
+            node.meta.insert(key.to_owned(), value.to_owned());
+        }
+    };
+    match command {
+        Command::Register(register) => keep(&mut register.node),
+        Command::Txn(txn) => {
+            for op in &mut txn.ops {
+                if let TxnOp::Put(TxnPut::Node(node), _) = op {
+                    keep(node);
+                }
+            }
+        }
+        _ => {}
+    }
 }
 
 fn disk_failure<H: Host>(host: &H) -> String {

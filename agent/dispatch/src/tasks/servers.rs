@@ -46,7 +46,9 @@ enum SearchError {
     NoEntries,
     #[error("{0}")]
     Lookup(String),
-    #[error("disable_gossip needs feature level {LEVEL}: upgrade all servers, and run `lictor operator upgrade finish`")]
+    #[error(
+        "disable_gossip needs feature level {LEVEL}: upgrade all servers, and run `lictor operator upgrade finish`"
+    )]
     Level,
     #[error(
         "the servers are of cluster {theirs}, and this agent of cluster {ours}: correct their addresses, or restore a \

@@ -10,7 +10,7 @@ use lictor_catalog::{Index, Status, Store};
 use lictor_consensus::Algorithm;
 use lictor_core::archive::{Meta, Source};
 use lictor_dispatch::port::restore;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
@@ -311,4 +311,15 @@ fn a_failed_lookup_keeps_the_addresses_and_a_provider_runs_only_without_servers(
         world.run(2 * DETECTION);
         expect(&mut world, &AGENTS, Some(Status::Passing), 0);
     });
+}
+
+#[test]
+fn a_write_of_the_node_by_a_client_keeps_its_mark() {
+    let mut world = cluster(Algorithm::Raft, 1);
+    let node = json!({"Node": world.nodes[AGENT].name, "Address": "10.9.9.9"});
+    let transaction = json!([{"Node": {"Verb": "set", "Node": node}}]);
+    for (path, body) in [("/v1/catalog/register", node), ("/v1/txn", transaction)] {
+        assert_eq!(world.answer(AGENT, Method::Put, path, &body.to_string(), 10 * SECOND).unwrap().status, 200);
+        assert_eq!(store(&world).unwrap().nodes_without_gossip().count(), AGENTS.len(), "{path}");
+    }
 }
