@@ -89,8 +89,11 @@ async fn candidates<H: ClusterMember>(host: &H, client: &impl RefreshClient) -> 
     let port = host.facts().config.ports.server;
     let mut servers = client.configured_servers().await;
     servers.extend(host.view().servers.iter().filter_map(|server| server.address.parse::<SocketAddr>().ok()));
-    servers
-        .extend(host.state().servers().history().server_addresses().map(|gossip| SocketAddr::new(gossip.ip(), port)));
+    if host.facts().config.gossips() {
+        servers.extend(
+            host.state().servers().history().server_addresses().map(|gossip| SocketAddr::new(gossip.ip(), port)),
+        );
+    }
     servers.sort_unstable();
     servers.dedup();
     let live = servers::addresses(host);

@@ -121,7 +121,13 @@ async fn search<H: Host>(host: &H, lookup: &impl ServerLookup, entries: &mut Ent
         return Err(entries.error.clone().map_or(SearchError::NoEntries, SearchError::Lookup));
     }
     servers::table(host).set_configured(addresses, host.facts().node_id);
-    let ServerList { cluster, feature_level, servers, size, .. } = request_list(host).await?;
+    let ours = host.state().servers().lock().lineage();
+    let mut list = request_list(host, ours, Urgency::Background).await?;
+    // Background work may have skipped servers of the agent's own cluster.
+    if ours.is_some_and(|ours| ours != list.cluster) {
+        list = request_list(host, ours, Urgency::Caller).await?;
+    }
+    let ServerList { cluster, feature_level, servers, size, .. } = list;
     match feature_level {
         // A new cluster is about to set its level.
         0 | 1 => return Err(SearchError::Request(Unserved::NotCaughtUp.into())),
@@ -137,8 +143,7 @@ async fn search<H: Host>(host: &H, lookup: &impl ServerLookup, entries: &mut Ent
 }
 
 /// The list of the agent's own cluster or, if no address leads there, that of a cluster which replaces it.
-async fn request_list<H: Host>(host: &H) -> Result<ServerList, SearchError> {
-    let ours = host.state().servers().lock().lineage();
+async fn request_list<H: Host>(host: &H, ours: Option<Lineage>, urgency: Urgency) -> Result<ServerList, SearchError> {
     let mut foreign = Vec::new();
     let judge = |body: Bytes| match rpc::decode::<ServerList>(&body) {
         Ok(list) if ours.is_none_or(|ours| ours == list.cluster) => Verdict::Accept(list),
@@ -148,7 +153,7 @@ async fn request_list<H: Host>(host: &H) -> Result<ServerList, SearchError> {
         }
     };
     let request = EncodedRequest(SERVERS, Bytes::new());
-    let error = match servers::request(host, Policy::read(Urgency::Background), &request, READ_TIMEOUT, judge).await {
+    let error = match servers::request(host, Policy::read(urgency), &request, READ_TIMEOUT, judge).await {
         Ok(list) => return Ok(list),
         Err(RpcError::Unsupported { .. }) => SearchError::Level,
         Err(error) => SearchError::Request(error),
@@ -168,7 +173,7 @@ fn replaces<H: Host>(host: &H, list: &ServerList, ours: Lineage) -> bool {
     let history = host.state().servers().history();
     let was_own = |cluster| cluster == ours || history.has_lost(cluster);
     let is_restored = list.servers.iter().any(|server| Member::from(server).predecessors().any(was_own));
-    is_restored || was_own(list.cluster) || list.has_enrolled_caller || history.is_retry_join_new()
+    is_restored || list.has_enrolled_caller || history.is_retry_join_new()
 }
 
 /// The configured names of the servers.

@@ -10,6 +10,7 @@ use lictor_catalog::{Index, Status, Store};
 use lictor_consensus::Algorithm;
 use lictor_core::archive::{Meta, Source};
 use lictor_dispatch::port::restore;
+use lictor_gossip::Lineage;
 use serde_json::{Value, json};
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -321,5 +322,24 @@ fn a_write_of_the_node_by_a_client_keeps_its_mark() {
     for (path, body) in [("/v1/catalog/register", node), ("/v1/txn", transaction)] {
         assert_eq!(world.answer(AGENT, Method::Put, path, &body.to_string(), 10 * SECOND).unwrap().status, 200);
         assert_eq!(store(&world).unwrap().nodes_without_gossip().count(), AGENTS.len(), "{path}");
+    }
+}
+
+#[test]
+fn only_changed_names_move_an_agent_to_an_unrelated_cluster() {
+    let mut world = World::new(Setup::new(Algorithm::Raft, 1, 2, 1));
+    for server in &mut world.nodes[..2] {
+        server.expect = 1;
+        server.retry_join = Some(Vec::new());
+    }
+    world.nodes[2].gossips = false;
+    for (name, server, cluster) in [("a", 0, 0), ("a", 1, 0), ("b", 1, 1), ("b", 0, 1)] {
+        world.hosts.insert(name.to_owned(), vec![world.nodes[server].rpc_address()]);
+        world.crash(2, false);
+        world.nodes[2].retry_join = Some(vec![name.to_owned()]);
+        world.start_all();
+        world.run(15 * SECOND);
+        let expected = world.process(cluster).unwrap().hello.cluster.map(Lineage::of);
+        assert_eq!(world.nodes[2].lineage, expected, "{name} leads to server {server}");
     }
 }
