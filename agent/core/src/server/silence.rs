@@ -11,6 +11,7 @@ use crate::contacts::SilenceReport;
 use lictor_base::time::Instant;
 use lictor_catalog::{Index, Node, Store};
 use std::collections::BTreeMap;
+use std::time::Duration;
 use uuid::Uuid;
 
 /// Not replicated: a new leader begins anew.
@@ -24,7 +25,7 @@ pub(super) struct SilenceDetector {
 
 #[derive(Clone, Copy, Debug)]
 struct Observation {
-    /// The last contact, or the start of the observation if that is later.
+    /// The last contact, or the start of the observation if that is later. Time without observation is added.
     silent_since: Instant,
     verdict: Verdict,
 }
@@ -33,7 +34,9 @@ impl SilenceDetector {
     /// Returns the agents whose verdict has changed.
     pub(super) fn update(&mut self, report: &SilenceReport, store: &Store) -> Vec<Uuid> {
         let now = report.collected_at;
-        if now.since(self.collected_at) > REPORT_GAP_MAX || self.last_restore != store.last_restore() {
+        let elapsed = now.since(self.collected_at);
+        let unobserved = if report.limit.is_some() { Duration::ZERO } else { elapsed };
+        if elapsed > REPORT_GAP_MAX || self.last_restore != store.last_restore() {
             self.nodes.clear();
         }
         self.collected_at = now;
@@ -46,7 +49,7 @@ impl SilenceDetector {
             let key = (id, node.create_index);
             let first = Observation { silent_since: now, verdict: Verdict::Undecided };
             let old = self.nodes.get(&key).copied().unwrap_or(first);
-            let silent_since = contact.map_or(old.silent_since, |contact| contact.max(old.silent_since));
+            let silent_since = now.min(old.silent_since + unobserved).max(contact.unwrap_or_default());
             // An older contact, as from a server that was cut off, may be that of an agent which has died since.
             let verdict = if contact.is_some_and(|contact| now.since(contact) <= REPORT_GAP_MAX) {
                 Verdict::Alive
@@ -77,7 +80,6 @@ mod tests {
     use super::*;
     use std::ops::RangeInclusive;
     use std::sync::Arc;
-    use std::time::Duration;
 
     const LIMIT: Option<Duration> = Some(Duration::from_secs(30));
 
@@ -104,9 +106,10 @@ mod tests {
     fn only_observed_silence_fails_an_agent() {
         let detector = &mut SilenceDetector::default();
         assert_eq!(observe(detector, 100..=129, Some(80), LIMIT), Verdict::Undecided);
-        assert_eq!(observe(detector, 140..=169, None, LIMIT), Verdict::Undecided, "the leader was paused");
-        assert_eq!(observe(detector, 170..=200, None, None), Verdict::Undecided, "a server's contacts are missing");
-        assert_eq!(observe(detector, 201..=201, None, LIMIT), Verdict::Failed);
+        assert_eq!(observe(detector, 140..=159, None, LIMIT), Verdict::Undecided, "the leader was paused");
+        assert_eq!(observe(detector, 160..=200, None, None), Verdict::Undecided, "a server's contacts are missing");
+        assert_eq!(observe(detector, 201..=210, None, LIMIT), Verdict::Undecided);
+        assert_eq!(observe(detector, 211..=211, None, LIMIT), Verdict::Failed);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The leader collects when agents have last talked to any server: those without gossip, and those that the brake on mass
 //! failures doubts.
 
+use super::LOG;
 use crate::host::Host;
 use crate::servers::request::EncodedRequest;
 use crate::servers::{self, Link};
@@ -23,6 +24,8 @@ const SHORT_INTERVAL: Duration = Duration::from_millis(250);
 /// How often old contacts are removed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 const TIMEOUT: Duration = Duration::from_secs(1);
+/// The number of incomplete collections in a row for each warning.
+const WARN_EVERY: u64 = 30;
 /// Maximum number of nodes in one request, with room for their encoding.
 const BATCH_MAX: usize = CONTACTS_MAX / (2 * size_of::<Uuid>());
 
@@ -52,6 +55,7 @@ async fn report_doubted<H: Host>(host: &H, state: &State) {
 
 async fn report_silence<H: Host>(host: &H, state: &State) {
     let mut next_sweep = host.now();
+    let mut failures = 0_u64;
     loop {
         let leadership = host.leadership();
         let collected_at = host.now();
@@ -63,9 +67,15 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
         state.servers().lock().assume_members(host.local().members.len() + nodes.len());
         if host.view().leading && !nodes.is_empty() {
             let ids = Vec::from_iter(nodes.iter().filter_map(|node| node.id));
-            let Collection { contacts, is_complete } = collect(host, &ids).await;
+            let Collection { contacts, missing } = collect(host, &ids).await;
+            failures = if missing.is_some() { failures + 1 } else { 0 };
+            if let Some(server) = &missing
+                && failures.is_multiple_of(WARN_EVERY)
+            {
+                tracing::warn!(target: LOG, "no agent without gossip can fail, since {server} does not report its contacts");
+            }
             let contacts = nodes.into_iter().zip(ids.iter().map(|id| contacts.get(id).copied())).collect();
-            let limit = is_complete.then(|| servers::timing(host).silence_limit());
+            let limit = missing.is_none().then(|| servers::timing(host).silence_limit());
             let report = SilenceReport::new(collected_at, contacts, limit);
             host.act(AgentAction::ReportSilence(report), host.now() + TIMEOUT).await;
         }
@@ -76,8 +86,8 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
 struct Collection {
     /// The latest of each node.
     contacts: BTreeMap<Uuid, Instant>,
-    /// Whether all servers have responded that follow the log. Agents leave the others.
-    is_complete: bool,
+    /// The address of a server that follows the log, and so may have agents, but has not responded.
+    missing: Option<String>,
 }
 
 async fn collect<H: Host>(host: &H, nodes: &[Uuid]) -> Collection {
@@ -92,16 +102,19 @@ async fn collect<H: Host>(host: &H, nodes: &[Uuid]) -> Collection {
     let others = servers.iter().filter(|server| server.id != host.facts().node_id);
     let batches = Vec::from_iter(others.flat_map(|server| nodes.chunks(BATCH_MAX).map(move |batch| (server, batch))));
     let responses = join_all(batches.iter().map(|(server, batch)| request_ages(host, server, batch))).await;
-    let mut is_complete = true;
+    let mut missing = None;
     for ((server, _), response) in batches.iter().zip(responses) {
         match response {
             Some(response) => ages.extend(response),
-            None => is_complete &= log_contact(server).is_none_or(|age| age >= OUTDATED_AFTER),
+            None if log_contact(server).is_some_and(|age| age < OUTDATED_AFTER) => {
+                missing = Some(server.address.clone())
+            }
+            None => {}
         }
     }
     ages.sort_unstable();
     ages.dedup_by_key(|(node, _)| *node);
-    Collection { contacts: ages.into_iter().map(|(node, age)| (node, start - age)).collect(), is_complete }
+    Collection { contacts: ages.into_iter().map(|(node, age)| (node, start - age)).collect(), missing }
 }
 
 async fn request_ages<H: Host>(host: &H, server: &Server, nodes: &[Uuid]) -> Option<Vec<(Uuid, Duration)>> {
