@@ -140,7 +140,6 @@ impl Reconciler {
             self.worklist.add_node(Arc::clone(name));
         }
         let slice = self.worklist.next_slice(&self.roster, store);
-        self.is_unfinished = !self.worklist.is_empty();
         let repeated = std::mem::take(&mut self.written);
         let members = slice.members.union(&repeated).filter_map(|id| self.roster.get(*id));
         let mut members = Vec::from_iter(members.cloned());
@@ -156,6 +155,7 @@ impl Reconciler {
         for name in slice.nodes {
             commands.extend(self.unknown_node_write(now, name, store, reap_after));
         }
+        self.is_unfinished = !self.worklist.is_empty();
         self.due = self.unknown.values().filter_map(|node| node.due).min();
         commands
     }
@@ -323,7 +323,12 @@ impl Reconciler {
         let since = self.unknown.remove(&name).map_or(now, |node| node.since);
         let node = store.node(&name)?;
         let status = serf_health(store, &node.name);
-        let (verdict, grace) = if node.is_without_gossip() {
+        let is_server = |id| self.roster.get(id).is_some_and(|member| member.is_live() && member.is_server());
+        let (verdict, grace) = if node.is_without_gossip() && !node.id.is_some_and(is_server) {
+            if let Some(removal) = former_server_write(store, &node.name) {
+                self.worklist.add_node(name);
+                return Some(removal);
+            }
             match self.silence.verdict(node, store) {
                 Verdict::Failed => (Verdict::Failed, Duration::ZERO),
                 Verdict::Alive if status != Some(Status::Passing) => {
@@ -403,11 +408,11 @@ fn live_member_write(member: &Member, store: &Store, roster: &Roster) -> Option<
     let node_fits = same_node.is_some_and(|node| node.address == address);
     let healthy = same_node.is_some() && serf_health(store, &member.name) == Some(Status::Passing);
     let service = consul_service(member);
-    // A client agent may have registered a service of its own with this ID.
-    let was_server = same_node.is_some()
-        && store.service(&member.name, SERVERS_SERVICE).is_some_and(|found| found.meta.contains_key(RAFT_VERSION_META));
-    if was_server && !member.is_server() {
-        return Some(Command::Deregister(Deregister::Service(member.name.clone(), SERVERS_SERVICE.into())));
+    if same_node.is_some()
+        && !member.is_server()
+        && let Some(removal) = former_server_write(store, &member.name)
+    {
+        return Some(removal);
     }
     let service_fits = service.as_ref().is_none_or(|desired| {
         same_node.is_some()
@@ -443,6 +448,13 @@ fn live_member_write(member: &Member, store: &Store, roster: &Roster) -> Option<
     ops.extend(service.map(|service| TxnOp::Put(TxnPut::Service(Box::new(service)), None)));
     ops.push(TxnOp::Put(TxnPut::Check(Box::new(health)), None));
     Some(Command::Txn(Txn { fence: None, ops }))
+}
+
+/// Removes the instance of `consul` that a client agent has from its time as a server. It may also have registered a
+/// service of its own with this ID.
+fn former_server_write(store: &Store, node: &NodeName) -> Option<Command> {
+    let was_server = store.service(node, SERVERS_SERVICE)?.meta.contains_key(RAFT_VERSION_META);
+    was_server.then(|| Command::Deregister(Deregister::Service(node.clone(), SERVERS_SERVICE.into())))
 }
 
 /// Every server is an instance of the service `consul`, its name in DNS.

@@ -343,3 +343,16 @@ fn only_changed_names_move_an_agent_to_an_unrelated_cluster() {
         assert_eq!(world.nodes[2].lineage, expected, "{name} leads to server {server}");
     }
 }
+
+#[test]
+fn a_former_server_is_no_instance_of_the_servers() {
+    let mut world = World::started(Setup::new(Algorithm::Raft, 1, 3, 0));
+    expect(&mut world, &SERVERS, Some(Status::Passing), 15 * SECOND);
+    world.crash(0, false);
+    world.run(20 * SECOND);
+    world.nodes[0].server = false;
+    world.nodes[0].gossips = false;
+    world.start(0);
+    expect(&mut world, &SERVERS, Some(Status::Passing), 5 * SECOND);
+    assert_eq!(store(&world).unwrap().services_of(&world.nodes[0].name).count(), 0);
+}
