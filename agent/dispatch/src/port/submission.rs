@@ -3,6 +3,7 @@
 
 use super::{PeerConnection, PortError};
 use crate::admission;
+use crate::admission::state::Class;
 use crate::host::{Host, Operation, sleep};
 use crate::sync::submit_forwarded;
 use lictor_api::http::registration;
@@ -40,7 +41,9 @@ pub(super) async fn submit<H: Host>(
         return Submitted::Unserved(Unserved::Busy);
     }
     let node = admission::node_of(&command).map(|node| node.as_str());
-    if let Err(reason) = admission::start(host, admission::class_of_command(&command), node).await {
+    // The only transaction here is a leave, which withdraws instances.
+    let class = if matches!(command, Command::Txn(_)) { Class::Health } else { admission::class_of_command(&command) };
+    if let Err(reason) = admission::start(host, class, node).await {
         return Submitted::Unserved(reason);
     }
     // The agent may have sent newer writes to another server since. One that still waits repeats the command.

@@ -30,7 +30,7 @@ impl Sync {
     #[doc(hidden)]
     pub fn is_removal_pending(&self, node: &Node) -> bool {
         let is_listed = self.remote.as_ref().is_some_and(|remote| remote.own_node(node).is_some());
-        self.leader_known && !self.denied.contains_key(&Unit::Node) && (is_listed || !self.is_remote_current())
+        !self.denied.contains_key(&Unit::Node) && (is_listed || !self.is_remote_current())
     }
 
     /// The index keeps it from removing the node of another agent that has taken the name meanwhile.

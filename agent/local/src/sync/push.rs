@@ -159,7 +159,9 @@ impl Sync {
                     Refusal::NameTaken { holder, .. } => {
                         format!("{unit}: the agent with ID {holder} has its name, and has not failed")
                     }
-                    Refusal::IdTaken { holder, .. } => format!("{unit}: {holder} has its ID, and has not failed"),
+                    Refusal::IdTaken { holder, .. } => {
+                        format!("{unit}: {holder} has its ID; after a rename, that node fails within a minute")
+                    }
                     _ => format!("{unit}: {error}"),
                 };
                 let holder = self.remote.as_ref().and_then(|remote| remote.node.as_deref());
