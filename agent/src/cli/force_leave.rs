@@ -1,21 +1,27 @@
 //! `force-leave`: declares that a failed member has left.
 
 use super::args::is_on;
-use super::client;
 use super::verb::{CommandError, Environment, Output};
+use super::{client, nodes};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use client::{Client, ClientError};
 use lictor_base::nearest::nearest;
+use lictor_catalog::Status;
 use lictor_client::Request;
 use lictor_config::flags::switch;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 pub(crate) fn arguments(command: Command) -> Command {
-    client::options(command.args([
-        switch("prune", "Remove the member from the member list, even if it has already left"),
-        switch("wan", "NODE is a server of another datacenter, written as name.datacenter"),
-        Arg::new("node").value_name("NODE").help("Name of the member").action(ArgAction::Append),
-    ]))
+    client::options(
+        command.args([
+            switch("prune", "Remove the member from the member list, even if it has already left"),
+            switch("wan", "NODE is a server of another datacenter, written as name.datacenter"),
+            Arg::new("node")
+                .value_name("NODE")
+                .help("Name of the member, or of a failed node without gossip")
+                .action(ArgAction::Append),
+        ]),
+    )
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
@@ -27,36 +33,42 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let query: Vec<(&str, String)> = flags.map(|name| (name, String::new())).collect();
     let client = environment.client(matches)?;
     let path = format!("/v1/agent/force-leave/{}", client::escape(node));
-    let Err(error) = client.send_ok(Request::put(&path).queries(query)) else { return Ok(Output::default()) };
+    let response = client.send_ok(Request::put(&path).queries(query));
     let wan = is_on(matches, "wan");
+    let has_responded = matches!(response, Ok(_) | Err(ClientError::Status { .. }));
+    // No member changes such a node, although a former one may still have its name.
+    if has_responded && !wan && nodes::is_without_gossip(&client, node) {
+        let status = nodes::agent_status(&client, node).map_err(CommandError::context("Error reading the node"))?;
+        if let Some(status) = status
+            && (status == Status::Critical || response.is_err())
+        {
+            return deregister(&client, node, status);
+        }
+    }
+    let Err(error) = response else { return Ok(Output::default()) };
     let mut hint = None;
-    if matches!(error, ClientError::Status { .. })
+    if has_responded
+        && !nodes::lacks_members(&client)
         && let Some(members) = member_names(&client, wan)
         && !members.iter().any(|name| name.eq_ignore_ascii_case(node))
     {
-        if !wan && let Some(health) = agent_health(&client, node) {
-            return deregister(&client, node, &health);
+        if !wan && let Ok(Some(status)) = nodes::agent_status(&client, node) {
+            return deregister(&client, node, status);
         }
         hint = nearest(node, members.iter().map(String::as_str)).map(str::to_owned);
     }
     Err(CommandError::context("Error force leaving")(error).hint(hint))
 }
 
-/// The status of the node's agent in the catalog, if it has one.
-fn agent_health(client: &Client, node: &str) -> Option<Value> {
-    let checks: Vec<Value> = client.get(&format!("/v1/health/node/{}", client::escape(node)), &[]).ok()?;
-    checks.into_iter().find(|check| check["CheckID"] == "serfHealth").map(|check| check["Status"].clone())
-}
-
 /// Removes a failed node that only the catalog knows, such as a server from a backup.
-fn deregister(client: &Client, node: &str, health: &Value) -> Result<Output, CommandError> {
-    if health != "critical" {
+fn deregister(client: &Client, node: &str, status: Status) -> Result<Output, CommandError> {
+    if status != Status::Critical {
         return Err(CommandError::Refused(format!(
             "{node} is no member, but has not failed in the catalog. If its agent is gone, repeat this in a minute"
         )));
     }
-    let response = client.send_ok(Request::put("/v1/catalog/deregister").json(&json!({"Node": node})));
-    response.map(|_| Output::default()).map_err(CommandError::context("Error deregistering the node"))
+    nodes::deregister(client, node).map_err(CommandError::context("Error deregistering the node"))?;
+    Ok(Output::default())
 }
 
 fn member_names(client: &Client, wan: bool) -> Option<Vec<String>> {

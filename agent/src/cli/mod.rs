@@ -44,6 +44,7 @@ pub mod manual;
 mod members;
 mod migrate;
 mod monitor;
+mod nodes;
 mod operator;
 mod os;
 mod progress;

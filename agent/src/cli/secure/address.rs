@@ -1,5 +1,6 @@
 //! The address of a server: an IP address, or a DNS name for one whose address changes.
 
+use lictor_config::dial::split;
 use rustls::pki_types::DnsName;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -16,6 +17,15 @@ impl Address {
     pub(super) fn parse(text: &str) -> Option<Self> {
         let name = || DnsName::try_from(text).ok().map(|_| Self::Name(text.trim_end_matches('.').to_lowercase()));
         text.parse().ok().map(Self::Ip).or_else(name)
+    }
+
+    /// Only for an invitation, whose addresses no certificate names.
+    pub(super) fn parse_with_port(text: &str) -> Option<Self> {
+        match split(text)? {
+            (host, None) => Self::parse(host),
+            (_, Some(0)) => None,
+            (host, Some(port)) => Some(Self::Name(Self::parse(host)?.with_port(port))),
+        }
     }
 
     pub(super) fn with_port(&self, port: u16) -> String {

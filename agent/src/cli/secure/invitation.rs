@@ -19,6 +19,8 @@ pub(crate) struct Invitation {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) node: Option<String>,
     pub(super) token: String,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) no_gossip: bool,
     pub(super) cluster: Cluster,
 }
 
@@ -42,7 +44,7 @@ impl Invitation {
 
     /// Its settings, for an agent whose files are in `dir`.
     pub(super) fn settings(&self, dir: &Path) -> Value {
-        let Self { node, token, cluster } = self;
+        let Self { node, token, no_gossip, cluster } = self;
         let mut settings = json!({
             "datacenter": cluster.datacenter, "domain": cluster.domain,
             "tls": {"defaults": {"ca_file": dir.join(CA).display().to_string()}, "internal_rpc": {"verify_server_hostname": true}},
@@ -50,6 +52,9 @@ impl Invitation {
         });
         if let Some(node) = node {
             settings["node_name"] = node.as_str().into();
+        }
+        if *no_gossip {
+            settings["disable_gossip"] = true.into();
         }
         settings
     }

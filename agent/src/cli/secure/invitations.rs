@@ -34,18 +34,20 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         Format::Json => format::json(&invitations),
         Format::Pretty if invitations.is_empty() => Output::stderr_line("No invitations are stored", 0),
         Format::Pretty => {
-            let heads = ["ID", "For", "Services", "Status", "Machines", "Created", "Expires"];
+            let heads = ["ID", "For", "Services", "Gossip", "Status", "Machines", "Created", "Expires"];
             Output::table(table::render(&heads, &Vec::from_iter(invitations.into_iter().map(row)), environment.bold))
         }
     })
 }
 
 fn row(invitation: WireInvitation) -> Vec<String> {
-    let WireInvitation { id, group, node, services, status, machines, create_time, expiration_time, .. } = invitation;
+    let WireInvitation { id, group, node, services, no_gossip, status, machines, create_time, expiration_time } =
+        invitation;
     let invitee = if group.is_empty() { format!("node {node}") } else { format!("group {group}") };
     let services = if services.is_empty() { "-".to_owned() } else { services.join(",") };
     let expiry = expiration_time.unwrap_or_else(|| "never".to_owned());
-    vec![id.to_string(), invitee, services, status, machines.to_string(), create_time, expiry]
+    let gossip = if no_gossip { "no" } else { "yes" }.to_owned();
+    vec![id.to_string(), invitee, services, gossip, status, machines.to_string(), create_time, expiry]
 }
 
 /// As [`CommandError::context`], for a route that earlier releases lack.
@@ -79,6 +81,10 @@ impl Inventory {
         let live = members.iter().filter(|member| member["Status"] == MemberStatus::Alive.code());
         let mut levels = live.filter_map(|member| member["Tags"]["level"].as_str()?.parse::<u32>().ok());
         Ok(levels.any(|level| level < ENROLMENT_LEVEL).then(Self::default))
+    }
+
+    pub(super) fn is_without_gossip(&self, machine: &WireMachine) -> bool {
+        self.invitations.iter().any(|invitation| invitation.id == machine.invitation && invitation.no_gossip)
     }
 
     /// The invitations of the node's group. It may have any of them, not only the one with which it has enrolled.

@@ -22,7 +22,7 @@ const IMAGE_WARNING: &str =
 
 pub(crate) fn arguments(command: Command) -> Command {
     let invitation = text("invitation", "TEXT", "Invitation printed by secure join-token [env: LICTOR_INVITATION]");
-    let replace = switch("replace", "Also replace an invitation for another node, group or cluster");
+    let replace = switch("replace", "Also replace an invitation for another node, group, cluster or gossip setting");
     command.args([invitation, replace, config_dir_flag()]).after_help(
         "Writes the configuration of a client agent, which gets its certificate, key and tokens at its first start. An \
          agent that has enrolled uses a new invitation only if the servers refuse its token, or if its name changes.",
@@ -75,6 +75,7 @@ fn update(invitation: &Invitation, dir: &Path, may_differ: bool) -> Result<Outpu
         Some(_) if may_differ => {
             if let Some(settings) = new.as_object_mut() {
                 settings.remove("node_name");
+                settings.remove("disable_gossip");
             }
             merge(&mut new, invitation.settings(dir));
             files::write(dir, CA, PUBLIC, &invitation.cluster.authority)?;
@@ -104,8 +105,12 @@ fn difference(invitation: &Invitation, config: &Value, dir: &Path) -> Option<&'s
         Some("CA")
     } else if config["datacenter"] != invitation.cluster.datacenter {
         Some("datacenter")
+    } else if is_same_invitee {
+        // The operator may have added the setting to the same invitation.
+        let is_new = config["auto_config"]["intro_token"] != invitation.token;
+        (is_new && (config["disable_gossip"] == true) != invitation.no_gossip).then_some("gossip setting")
     } else {
-        (!is_same_invitee).then_some("node or group")
+        Some("node or group")
     }
 }
 

@@ -3,8 +3,8 @@
 use super::address::Address;
 use super::folder::{self, Cluster, Folder, INVITATION_KEY};
 use super::invitation::Invitation;
-use super::{addresses, certificates, connection, files, invitations, no_randomness, random_uuid};
-use crate::cli::args::{flag_value, flag_values, text, texts};
+use super::{certificates, connection, files, invitations, no_randomness, random_uuid};
+use crate::cli::args::{flag_value, flag_values, is_on, text, texts};
 use crate::cli::client::{self, Client};
 use crate::cli::tls::now;
 use crate::cli::verb::{CommandError, Environment, Output};
@@ -16,13 +16,12 @@ use lictor_api::http::acl::invitations::is_plain_name;
 use lictor_api::http::wire::enrolment::NewInvitation;
 use lictor_base::time::{NOTATION, format_duration, parse_duration};
 use lictor_client::Request;
+use lictor_config::flags::switch;
 use serde_json::json;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 /// How long an invitation for one node is valid by default.
 const NODE_VALIDITY: Duration = Duration::from_secs(3600);
-const SERVER_PORT: u16 = 8300;
 /// An invitation is one argument of a command, and must fit into a cloud's user data.
 const AUTHORITY_MAX: usize = 8 << 10;
 const FIXED_ADDRESSES: &str = "Warning: the invitation has the addresses of the current servers, and fails once all of them \
@@ -33,7 +32,8 @@ pub(crate) fn arguments(command: Command) -> Command {
         text("node", "NAME", "Invite one machine under this name"),
         text("group", "NAME", "Invite any number of machines, which get names that begin with this"),
         texts("service", "NAME", "A service that the machines may register; once for each"),
-        texts("server", "ADDRESS", "IP address or DNS name by which the machines reach the servers; once for each"),
+        texts("server", "ADDRESS", "Host or host:port by which the machines reach the servers; once for each"),
+        switch("no-gossip", "The machines run with disable_gossip, and never get the gossip key"),
         text("valid", "DURATION", "How long the invitation is valid [default: 1h for a node, no limit for a group]"),
         folder::datacenter_flag(),
         folder::flag(),
@@ -41,12 +41,17 @@ pub(crate) fn arguments(command: Command) -> Command {
     client::options(command).after_help(
         "Prints a command to run on each new machine. The servers store the invitation, which needs acl:write and their \
          CA. If the folder exists, it provides the defaults of the HTTP API options, and signs an invitation for one node \
-         without -service by itself.",
+         without -service or -no-gossip by itself.",
     )
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    let servers = addresses(matches)?;
+    let address = |server: &String| {
+        Address::parse_with_port(server).ok_or_else(|| {
+            CommandError::Usage(format!("-server={server}: give an IP address or a DNS name, with an optional port"))
+        })
+    };
+    let servers = flag_values(matches, "server").iter().map(address).collect::<Result<_, _>>()?;
     let parse = |valid: String| {
         parse_duration(&valid).map_err(|bad| CommandError::Usage(format!("-valid={valid}: {bad}; {NOTATION}")))
     };
@@ -57,7 +62,8 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         _ => return Err(CommandError::Usage("Give either -node for one machine, or -group for many".to_owned())),
     };
     let validity = validity.unwrap_or(NODE_VALIDITY);
-    if connection::has_folder(matches) && flag_values(matches, "service").is_empty() {
+    // Earlier servers would ignore a signed claim, and give out the gossip key.
+    if connection::has_folder(matches) && flag_values(matches, "service").is_empty() && !is_on(matches, "no-gossip") {
         let folder = connection::selected(matches, environment)?;
         if folder.operator().join(INVITATION_KEY).exists() {
             return sign(folder, node, validity, servers);
@@ -84,8 +90,12 @@ fn sign(folder: Folder, node: String, validity: Duration, mut servers: Vec<Addre
         );
     }
     let Cluster { datacenter, domain, authority, .. } = folder.cluster;
-    let invitation =
-        Invitation { node: Some(node), token, cluster: Cluster::new(datacenter, domain, servers, authority) };
+    let invitation = Invitation {
+        node: Some(node),
+        token,
+        no_gossip: false,
+        cluster: Cluster::new(datacenter, domain, servers, authority),
+    };
     Ok(Output { stderr, ..Output::line(invitation.command()) })
 }
 
@@ -98,21 +108,24 @@ fn store(
     let client = connection::open(matches, environment)?;
     let authority = authority(&client)?;
     let node = flag_value(matches, "node");
+    let no_gossip = is_on(matches, "no-gossip");
     let definition = json!({
         "Group": flag_value(matches, "group").unwrap_or_default(), "Node": node.as_deref().unwrap_or_default(),
         "Services": flag_values(matches, "service"), "ExpirationTTL": validity.map(format_duration).unwrap_or_default(),
+        "NoGossip": no_gossip,
     });
     let response = client.send_ok(Request::put(invitations::PATH).json(&definition));
     let created: NewInvitation = response.map_err(invitations::context("Error storing the invitation"))?.json()?;
     let mut stderr = format!("==> Stored the invitation {}\n", created.id);
     if servers.is_empty() {
-        servers = created.servers.into_iter().map(without_default_port).collect();
-        if node.is_none() {
+        servers = created.servers.into_iter().map(Address::Name).collect();
+        // An agent without gossip never learns other addresses.
+        if node.is_none() || no_gossip {
             stderr += FIXED_ADDRESSES;
         }
     }
     let cluster = Cluster::new(created.datacenter, created.domain, servers, authority);
-    Ok(Output { stderr, ..Output::line(Invitation { node, token: created.secret, cluster }.command()) })
+    Ok(Output { stderr, ..Output::line(Invitation { node, token: created.secret, no_gossip, cluster }.command()) })
 }
 
 /// The CAs that the operator trusts. Only the certificates are copied, since their files may also hold a key.
@@ -128,11 +141,4 @@ fn authority(client: &Client) -> Result<String, CommandError> {
         ));
     }
     Ok(authority)
-}
-
-fn without_default_port(server: String) -> Address {
-    match server.parse::<SocketAddr>() {
-        Ok(address) if address.port() == SERVER_PORT => Address::Ip(address.ip()),
-        _ => Address::Name(server),
-    }
 }

@@ -4,6 +4,7 @@ use super::invitations::{self, Inventory};
 use super::{connection, folder};
 use crate::cli::args::{flag_value, is_on, text};
 use crate::cli::client::{self, Client};
+use crate::cli::nodes;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
 use lictor_api::http::wire::read_rfc3339;
@@ -15,22 +16,24 @@ use lictor_dispatch::authorize::DNS_TOKEN;
 use lictor_dispatch::port::enrol::AGENT_TOKEN;
 use lictor_gossip::MemberStatus;
 use lictor_runtime::os::clock;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a machine may take from its enrolment to its join.
 const JOIN_TIME_MS: u64 = 60_000;
-const REMAINING: &str = "\
-==> The machine still knows the gossip key: cut it off the network, then replace the key with lictor keyring
-==> If you gave it tokens for its services, replace them, and remove them with lictor acl token delete
-";
+const KNOWS_KEY: &str =
+    "==> The machine still knows the gossip key: cut it off the network, then replace the key with lictor keyring\n";
+const GROUP_KNOWS_KEY: &str =
+    "==> The others still know the gossip key: cut them off the network, then replace the key with lictor keyring\n";
+const NO_KEY: &str = "==> The invitation gave no gossip key\n";
+const REMAINING: &str =
+    "==> If you gave it tokens for its services, replace them, and remove them with lictor acl token delete\n";
 const REMAINING_OF_GROUP: &str = "\
-==> Those that were restarted with another valid invitation enrol again
-==> The others still know the gossip key: cut them off the network, then replace the key with lictor keyring
 ==> Check the remaining instances and the config entries of their services, which they could change
 ==> Their certificates for the mesh are valid until they expire, by default after three days
 ";
 const EARLIER_AGENT: &str = "This agent's release cannot list stored invitations: name a server with -http-addr";
+const NO_MEMBERS: &str = "This agent has disable_gossip, and does not know the members: name a server with -http-addr";
 const SHARED_DNS_TOKEN: &str = "\
 ==> It had no DNS token of its own, so it may know the servers': replace acl.tokens.dns. If an earlier release issued its
     certificate, that is accepted until it expires
@@ -40,7 +43,7 @@ pub(crate) fn arguments(command: Command) -> Command {
     let node = Arg::new("node").value_name("NODE").help("Name of the client agent");
     let command = command.args([
         node,
-        switch("gone", "Instead of one node: all machines outside groups that neither the catalog nor gossip knows"),
+        switch("gone", "Instead of one node: all machines that neither the catalog nor gossip knows, unless invited with -group or -no-gossip"),
         switch("dry-run", "With -gone: only list them"),
         text("invitation", "ID", "Instead of one node: let no further machine use this invitation"),
         switch("machines", "With -invitation: also delete the tokens and nodes of its machines"),
@@ -91,7 +94,11 @@ fn revoke_invitation(client: &Client, id: &str, machines: bool) -> Result<Output
     let consequence = match invitation.machines {
         0 => String::new(),
         count if machines => {
-            format!("==> Deleted the tokens and nodes of its {count} machine(s)\n{REMAINING_OF_GROUP}")
+            let key = if invitation.no_gossip { NO_KEY } else { GROUP_KNOWS_KEY };
+            format!(
+                "==> Deleted the tokens and nodes of its {count} machine(s)\n\
+                 ==> Those that were restarted with another valid invitation enrol again\n{key}{REMAINING_OF_GROUP}"
+            )
         }
         count => format!("==> Its {count} machine(s) keep their access. To end that, repeat this with -machines\n"),
     };
@@ -145,7 +152,8 @@ fn revoke_node(client: &Client, datacenter: &str, node: &str) -> Result<Output, 
         tokens.iter().filter(|token| is_described(token, AGENT_TOKEN) || is_stored(token)).collect();
     let dns_tokens: Vec<_> = tokens.iter().filter(|token| is_described(token, DNS_TOKEN)).collect();
     let registration: Value = client.get(&format!("/v1/catalog/node/{}", client::escape(node)), &[])?;
-    let members: Vec<Value> = client.get("/v1/agent/members", &[])?;
+    let lacks_members = nodes::lacks_members(client);
+    let members: Vec<Value> = if lacks_members { Vec::new() } else { client.get("/v1/agent/members", &[])? };
     let member = members.iter().find(|member| is(&member["Name"], node));
     if agent_tokens.is_empty() && dns_tokens.is_empty() {
         if registration.is_null() && member.is_none() {
@@ -176,6 +184,14 @@ fn revoke_node(client: &Client, datacenter: &str, node: &str) -> Result<Output, 
             report += &format!("==> Token {} also has its node identity, and was not deleted\n", accessor(token));
         }
     }
+    // An earlier token, or another invitation of its group, may have given it the key.
+    let lacks_key = machine.is_some_and(|machine| inventory.is_without_gossip(machine))
+        && agent_tokens.iter().copied().all(is_stored)
+        && inventory.of_group(node).all(|invitation| invitation.no_gossip);
+    if lacks_members && !lacks_key {
+        report += &format!("==> It may still be a member. {NO_MEMBERS}\n");
+    }
+    report += if lacks_key { NO_KEY } else { KNOWS_KEY };
     report += REMAINING;
     report += &warning;
     if machine.is_none() && dns_tokens.len() < agent_tokens.len() {
@@ -194,12 +210,19 @@ fn delete(client: &Client, token: &Value) -> Result<(), CommandError> {
 }
 
 fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Output, CommandError> {
+    if nodes::lacks_members(client) {
+        return Err(CommandError::Refused(NO_MEMBERS.to_owned()));
+    }
     let tokens: Vec<Value> =
         client.get("/v1/acl/tokens", &[]).map_err(CommandError::context("Error listing tokens"))?;
-    // A group's machines are forgotten by the servers, and may return.
+    // A group's machines are forgotten by the servers, and may return. One without gossip has neither node nor member
+    // while it reboots.
     let inventory = Inventory::read(client)?.ok_or_else(|| CommandError::Refused(EARLIER_AGENT.to_owned()))?;
-    let in_groups = inventory.machines.iter().filter(|machine| inventory.of_group(&machine.node).next().is_some());
-    let mut present: BTreeSet<_> = in_groups.map(|machine| format!("{:?}", machine.node)).collect();
+    let skipped = inventory
+        .machines
+        .iter()
+        .filter(|machine| inventory.is_without_gossip(machine) || inventory.of_group(&machine.node).next().is_some());
+    let mut present: BTreeSet<_> = skipped.map(|machine| format!("{:?}", machine.node).to_lowercase()).collect();
     for (path, field) in [("/v1/catalog/nodes", "Node"), ("/v1/agent/members", "Name")] {
         let response = client.send_ok(Request::get(path).query("consistent", ""))?;
         if response.is_filtered() {
@@ -229,8 +252,8 @@ fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Outpu
 fn repeated_enrolments(tokens: &[Value], present: &BTreeSet<String>) -> String {
     let local = tokens.iter().filter(|token| token["Local"] == true);
     let mut counts = BTreeMap::<_, usize>::new();
-    for node in local.filter_map(|token| token["Description"].as_str()?.strip_prefix(AGENT_TOKEN)) {
-        *counts.entry(node.trim_start().to_lowercase()).or_default() += 1;
+    for node in local.filter_map(|token| described_node(token, AGENT_TOKEN)) {
+        *counts.entry(node).or_default() += 1;
     }
     let mut report = String::new();
     for (node, count) in counts.iter().filter(|(node, count)| **count > 1 && present.contains(*node)) {
@@ -254,9 +277,7 @@ fn gone<'a>(
         token["Local"] == true || (token["NodeIdentities"].is_array() && !is_foreign(token, datacenter))
     };
     for token in tokens.iter().filter(is_own) {
-        let description = token["Description"].as_str().unwrap_or_default();
-        let node = [AGENT_TOKEN, DNS_TOKEN].iter().find_map(|kind| description.strip_prefix(kind)?.strip_prefix(' '));
-        let node = node.filter(|node| node.starts_with('"') && node.ends_with('"')).map(str::to_lowercase);
+        let node = [AGENT_TOKEN, DNS_TOKEN].iter().find_map(|kind| described_node(token, kind));
         let is_settled = token["CreateTime"]
             .as_str()
             .and_then(read_rfc3339)
@@ -268,6 +289,12 @@ fn gone<'a>(
     gone
 }
 
+/// The quoted name in the unedited description of a token of this kind, in lower case.
+fn described_node(token: &Value, kind: &str) -> Option<String> {
+    let node = token["Description"].as_str()?.strip_prefix(kind)?.strip_prefix(' ')?;
+    (node.starts_with('"') && node.ends_with('"')).then(|| node.to_lowercase())
+}
+
 /// Removes the node from the members and the catalog, and reports the result.
 fn remove(client: &Client, node: &str, member: Option<&Value>) -> Result<String, CommandError> {
     if member.is_some() {
@@ -275,14 +302,16 @@ fn remove(client: &Client, node: &str, member: Option<&Value>) -> Result<String,
         let response = client.send_ok(Request::put(&path).query("prune", ""));
         response.map_err(CommandError::context("Error removing the member, after its tokens were deleted"))?;
     }
-    let response = client.send_ok(Request::put("/v1/catalog/deregister").json(&json!({"Node": node})));
-    response.map_err(CommandError::context("Error deregistering the node, after its tokens were deleted"))?;
+    nodes::deregister(client, node)
+        .map_err(CommandError::context("Error deregistering the node, after its tokens were deleted"))?;
     Ok(if member.is_some_and(|member| member["Status"] == MemberStatus::Alive.code()) {
         format!(
             "==> Removed {node} from the catalog. It is a member while it gossips: run this again once it has failed\n"
         )
-    } else {
+    } else if member.is_some() {
         format!("==> Removed {node} from the catalog and the members\n")
+    } else {
+        format!("==> Removed {node} from the catalog\n")
     })
 }
 
@@ -305,6 +334,7 @@ fn is_foreign(token: &Value, datacenter: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::json;
 
     #[test]
     fn only_unedited_tokens_of_absent_machines_of_this_datacenter_are_gone() {
