@@ -1,7 +1,7 @@
 //! `rtt`: the estimated round-trip time between two nodes.
 
-use super::client;
 use super::verb::{CommandError, Environment, Output};
+use super::{client, nodes};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use client::Client;
 use lictor_catalog::Coordinate;
@@ -62,7 +62,13 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let to = to.cloned().map_or_else(|| own_name(&client, wan), Ok)?;
     let placed = if wan { servers(&client) } else { client.get("/v1/coordinate/nodes", &[]) };
     let placed = placed.map_err(CommandError::context("Error getting coordinates"))?;
-    let ms = coordinate_of(&placed, from)?.distance(&coordinate_of(&placed, &to)?) * 1000.0;
+    let locate = |node: &str| {
+        coordinate_of(&placed, node).ok_or_else(|| {
+            let cause = if nodes::is_without_gossip(&client, node) { ": its agent has disable_gossip" } else { "" };
+            CommandError::Refused(format!("Could not find a coordinate for node {node:?}{cause}"))
+        })
+    };
+    let ms = locate(from)?.distance(&locate(&to)?) * 1000.0;
     let pool = if wan { "WAN" } else { "LAN" };
     Ok(Output::line(format_args!("Estimated {from} <-> {to} rtt: {ms:.3} ms (using {pool} coordinates)")))
 }
@@ -85,12 +91,11 @@ fn own_name(client: &Client, wan: bool) -> Result<String, CommandError> {
 }
 
 /// The coordinate of a node. Names are compared without regard to case, as in the agent.
-fn coordinate_of(placed: &[NodeCoordinate], node: &str) -> Result<Coordinate, CommandError> {
+fn coordinate_of(placed: &[NodeCoordinate], node: &str) -> Option<Coordinate> {
     let found = placed.iter().find(|placed| placed.node.eq_ignore_ascii_case(node));
     let numbers = found.map(|placed| {
         let WireCoordinate { vec, error, adjustment, height } = placed.coord;
         (vec, height, error, adjustment)
     });
-    let coordinate = numbers.and_then(|numbers| Coordinate::try_from(numbers).ok());
-    coordinate.ok_or_else(|| CommandError::Refused(format!("Could not find a coordinate for node {node:?}")))
+    Coordinate::try_from(numbers?).ok()
 }

@@ -2,10 +2,12 @@
 
 use super::report::{Finding, Report};
 use crate::cli::client::{Client, ClientError, needs_tls_option};
+use crate::cli::nodes;
 use crate::cli::visibility::may_read;
 use lictor_api::http::wire::WireTrouble;
 use lictor_catalog::Status;
 use serde::Deserialize;
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -17,6 +19,8 @@ const OTHER_PROGRAM: &str =
     "Another program may use this port; `ss -ltnp` names it. Then stop it, or give the agent's address in -http-addr.";
 /// The name of the check that reflects a node's gossip status.
 const GOSSIP_CHECK: &str = "Serf Health Status";
+const SILENT: &str =
+    ": it has disable_gossip, and has stopped, or lost its path to the server port, such as a load balancer";
 
 /// `None` if the agent accepts the connection, but does not respond.
 pub(super) type Troubles = Option<Result<Vec<WireTrouble>, ClientError>>;
@@ -45,8 +49,9 @@ pub(super) fn examine(client: &Client, troubles: Troubles, report: &mut Report) 
     };
     let has_catalog = !troubles.iter().any(|trouble| trouble.condition == WireTrouble::NO_CATALOG);
     let down = services_down(client, &troubles, report);
+    let without_gossip = LazyCell::new(|| nodes::without_gossip(client).unwrap_or_default());
     let mut checks = 0;
-    for trouble in troubles {
+    for mut trouble in troubles {
         match trouble.kind.as_str() {
             WireTrouble::VISIBILITY if trouble.condition == WireTrouble::NO_CATALOG => {
                 report.unexamined(trouble.output)
@@ -55,6 +60,9 @@ pub(super) fn examine(client: &Client, troubles: Troubles, report: &mut Report) 
             WireTrouble::AGENT | WireTrouble::CLUSTER => report.add(trouble),
             WireTrouble::SERVER => report.add(of_member("server-unhealthy", "Server unhealthy", trouble)),
             WireTrouble::NODE if trouble.check == GOSSIP_CHECK => {
+                if without_gossip.contains(&trouble.node.to_lowercase()) {
+                    trouble.output += SILENT;
+                }
                 report.add(of_member("agent-failed", "Agent failed", trouble));
             }
             WireTrouble::SERVICE if trouble.condition == WireTrouble::BELOW_MINIMUM => {

@@ -3,6 +3,7 @@
 
 use super::agent::NO_AGENT;
 use super::report::{Finding, Report};
+use super::target::is_own;
 use crate::cli::os::{self, host};
 use crate::cli::{agent, watches};
 use lictor_api::http::wire::WireTrouble;
@@ -96,7 +97,7 @@ pub(super) async fn examine(config: &Resolved, is_running: bool, report: &mut Re
     }
     advertised_address(config, report);
     agent_tokens(config, report);
-    let members = members(config, report).await;
+    let members = if config.gossips() { members(config, report).await } else { Vec::new() };
     if let Some(tls) = tls {
         servers(config, &tls, members, report).await;
     }
@@ -162,12 +163,12 @@ fn ports(config: &Resolved, report: &mut Report) {
 fn advertised_address(config: &Resolved, report: &mut Report) {
     let address = config.addresses.advertise;
     let bind = config.addresses.serf_lan.ip();
-    let problem = match std::net::UdpSocket::bind((address, 0)) {
-        Err(_) => format!("{address} is not an address of this machine"),
-        Ok(_) if !bind.is_unspecified() && bind != address => {
-            format!("the agent advertises {address}, but listens on {bind}")
-        }
-        Ok(_) => return,
+    let problem = if !is_own(address) {
+        format!("{address} is not an address of this machine")
+    } else if config.gossips() && !bind.is_unspecified() && bind != address {
+        format!("the agent advertises {address}, but listens on {bind}")
+    } else {
+        return;
     };
     let kind = ConditionKind::Unreachable;
     let remedy = "Correct `advertise_addr`, unless NAT forwards that address here.";
@@ -199,11 +200,7 @@ fn agent_tokens(config: &Resolved, report: &mut Report) {
 
 /// Tests the gossip key and the datacenter at the members in `retry_join`, and returns those that accept both.
 async fn members(config: &Resolved, report: &mut Report) -> Vec<SocketAddr> {
-    let entries = config.join.names().into_iter();
-    let (dynamic, names): (Vec<_>, Vec<_>) = entries.partition(|entry| entry.contains('='));
-    if !dynamic.is_empty() {
-        report.unexamined("The members that cloud auto-join or a program would name.");
-    }
+    let names = static_names(config.join.names(), report);
     if names.is_empty() {
         return Vec::new();
     }
@@ -240,6 +237,14 @@ async fn members(config: &Resolved, report: &mut Report) -> Vec<SocketAddr> {
     results.into_iter().filter_map(|(member, result)| result.ok().map(|()| member)).collect()
 }
 
+fn static_names(entries: Vec<String>, report: &mut Report) -> Vec<String> {
+    let (dynamic, names): (Vec<_>, Vec<_>) = entries.into_iter().partition(|entry| entry.contains('='));
+    if !dynamic.is_empty() {
+        report.unexamined("The members that cloud auto-join or a program would name.");
+    }
+    names
+}
+
 fn inquiry(config: &Resolved) -> Result<CompatibilityProbe, String> {
     let seed = datadir::random().map_err(|error| cause(&error))?;
     let keys = if config.gossip_plaintext().outgoing {
@@ -250,12 +255,15 @@ fn inquiry(config: &Resolved) -> Result<CompatibilityProbe, String> {
     CompatibilityProbe::new(&keys, &config.datacenter, seed).map_err(|error| error.to_string())
 }
 
-/// Connects to the server port of these members, and of the servers that an agent with `auto_config` enrols with.
+/// Connects to the server port of these members, or to the addresses that an agent uses before or without gossip.
 async fn servers(config: &Resolved, tls: &Tls, members: Vec<SocketAddr>, report: &mut Report) {
     let port = config.ports.server;
     let mut servers: Vec<_> = members.iter().map(|member| SocketAddr::new(member.ip(), port)).collect();
-    if let Some(introduction) = config.auto_config.introduction.as_ref().filter(|_| config.join.retry_join.is_empty()) {
-        match join::resolve(&introduction.servers, port).await {
+    let is_direct =
+        !config.gossips() || (config.auto_config.introduction.is_some() && config.join.retry_join.is_empty());
+    let names = if is_direct { static_names(config.server_names(), report) } else { Vec::new() };
+    if !names.is_empty() {
+        match join::resolve(&names, port).await {
             Ok(addresses) => servers = addresses,
             Err(error) => return report.confirm(Condition::new(ConditionKind::NoServers, error.to_string())),
         }

@@ -1,8 +1,9 @@
 //! The agent that `doctor` examines: its settings, and whether it runs on this machine.
 
 use crate::cli::client::Client;
+use crate::cli::os::host;
 use serde::Deserialize;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -69,7 +70,10 @@ impl Target {
     }
 }
 
-/// Whether this machine has the address.
+/// Whether this machine has the address. Binding it would prove nothing, since `ip_nonlocal_bind` allows any.
 pub(super) fn is_own(address: IpAddr) -> bool {
-    address.is_loopback() || UdpSocket::bind((address, 0)).is_ok()
+    let address = address.to_canonical();
+    address.is_loopback()
+        || address.is_unspecified()
+        || host::gather().interfaces.iter().any(|interface| interface.network.addr() == address)
 }
