@@ -27,7 +27,7 @@ async fn renew(secure: &Secure, flag: &str) {
     secure.admin_request("PUT", "/v1/agent/reload", Value::Null).await;
 }
 
-fn agent_token(agent: &Agent) -> String {
+pub fn agent_token(agent: &Agent) -> String {
     let saved: Value = serde_json::from_slice(&fs::read(agent.dir.join("auto-config.json")).unwrap()).unwrap();
     saved["acl"]["tokens"]["agent"].as_str().unwrap().to_owned()
 }
@@ -204,13 +204,18 @@ async fn a_replaced_invitation_removes_only_its_own_enrolment() {
     agent.stop().await;
     let command = succeed(&secure.folder, &["join-token", "-node=web2"]);
     let invitation = command.split_whitespace().last().unwrap();
+    let cas = agent.dir.join("server-cas.json");
+    write(&cas, "{}");
     for (dir, stays) in [(secure.invited("other"), true), (secure.config_dir("web1"), false)] {
         let mut config: Value = serde_json::from_slice(&fs::read(dir.join("agent.json")).unwrap()).unwrap();
         config["data_dir"] = json!(agent.dir);
         write(&dir.join("agent.json"), &config.to_string());
         succeed(&dir, &["join", "-replace", invitation]);
-        assert_eq!(agent.dir.join("auto-config.json").exists(), stays);
+        assert_eq!([agent.dir.join("auto-config.json").exists(), cas.exists()], [stays; 2]);
     }
+    write(&cas, "{}");
+    let report = succeed(&secure.config_dir("web1"), &["join", "-replace", invitation]);
+    assert!(report.contains("Nothing has changed") && cas.exists(), "{report}");
 }
 
 /// The complete backups of all clusters, the oldest first.

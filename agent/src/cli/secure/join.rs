@@ -54,9 +54,7 @@ fn update(invitation: &Invitation, dir: &Path, may_differ: bool) -> Result<Outpu
             path.display()
         )));
     };
-    if may_differ {
-        files::remove(&data_dir(&old).join(ServerCas::FILE))?;
-    }
+    let enrolment = enrolment_files(&data_dir(&old), old_token);
     let mut new = old.clone();
     let report = match difference(invitation, &old, dir) {
         None => {
@@ -80,14 +78,18 @@ fn update(invitation: &Invitation, dir: &Path, may_differ: bool) -> Result<Outpu
             merge(&mut new, invitation.settings(dir));
             files::write(dir, CA, PUBLIC, &invitation.cluster.authority)?;
             // With these, the agent would first join its former cluster, which a thief may control.
-            for file in enrolment_files(&data_dir(&old), old_token) {
-                files::remove(&file)?;
+            for file in &enrolment {
+                files::remove(file)?;
             }
             "==> Replaced the invitation. Restart the agent, which then enrols with it.\n\
              ==> Its former tokens stay valid until you run: lictor secure revoke FORMER_NAME"
         }
         Some(subject) => return Err(conflict(&path, subject)),
     };
+    // Without an enrolment of this invitation, the directory may be another agent's.
+    if may_differ && !enrolment.is_empty() {
+        files::remove(&data_dir(&old).join(ServerCas::FILE))?;
+    }
     files::write(dir, CONFIG, PRIVATE, &files::json(&new))?;
     Ok(Output::line(report))
 }
