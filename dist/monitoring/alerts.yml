@@ -64,7 +64,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'Failed members: {{ $value }}. `lictor members -status=failed` lists them, and `lictor force-leave` removes one that is gone.'
+          summary: 'Failed agents: {{ $value }}. `lictor troubles` lists them, and `lictor force-leave` removes one that is gone.'
       - alert: LictorTrouble
         expr: |
           (max by (job, namespace, cluster, datacenter, kind) (consul_lictor_troubles{status="critical"})

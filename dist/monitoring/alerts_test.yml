@@ -123,7 +123,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, cluster: b }
             exp_annotations:
-              summary: 'Failed members: 1. `lictor members -status=failed` lists them, and `lictor force-leave` removes one that is gone.'
+              summary: 'Failed agents: 1. `lictor troubles` lists them, and `lictor force-leave` removes one that is gone.'
       - alertname: LictorTrouble
         eval_time: 17m
         exp_alerts:

@@ -8,6 +8,7 @@ use lictor_api::http::Context;
 use lictor_api::http::wire::WireTrouble;
 use lictor_base::metrics::Row;
 use lictor_base::sync::lock;
+use lictor_catalog::model::SERF_HEALTH;
 use lictor_catalog::{AllowAll, Index, Query, Rows, Status, Store};
 use lictor_dispatch::dispatch::troubles;
 use lictor_gossip::{Member, MemberStatus};
@@ -34,7 +35,7 @@ fn compute(context: &Context<'_>, active: &[Active]) -> Vec<Row<f64>> {
     let mut gauges = vec![Row::new("lictor.services.unavailable", store.unavailable_count() as f64)];
     gauges.extend(trouble_gauges(&troubles::at_leader(context, active)));
     gauges.extend(check_gauges(store));
-    gauges.extend(member_gauges(&context.local.members));
+    gauges.extend(member_gauges(&context.local.members, store));
     gauges
 }
 
@@ -68,14 +69,20 @@ fn check_gauges(store: &Store) -> [Row<f64>; 4] {
     counts.map(|(status, count)| Row::new("lictor.health.checks", count as f64).with("status", status))
 }
 
-fn member_gauges(members: &[Member]) -> [Row<f64>; 3] {
+/// Includes the agents without gossip, so that one alert covers all. Their former members are ignored.
+fn member_gauges(members: &[Member], store: &Store) -> [Row<f64>; 3] {
     let status_of = |member: &Member| match member.status {
         MemberStatus::Alive | MemberStatus::Suspect => "alive",
         MemberStatus::Dead => "failed",
         MemberStatus::Left => "left",
     };
+    let is_former = |member: &Member| store.node(&member.name).is_some_and(|node| node.is_without_gossip());
+    let mut statuses: Vec<_> =
+        members.iter().filter(|member| !member.is_foreign() && !is_former(member)).map(status_of).collect();
+    let checks = store.nodes_without_gossip().filter_map(|node| store.check(&node.name, SERF_HEALTH));
+    statuses.extend(checks.map(|check| if check.status == Status::Critical { "failed" } else { "alive" }));
     ["alive", "failed", "left"].map(|status| {
-        let count = members.iter().filter(|member| !member.is_foreign() && status_of(member) == status).count();
+        let count = statuses.iter().filter(|own| **own == status).count();
         Row::new("lictor.members", count as f64).with("status", status)
     })
 }
