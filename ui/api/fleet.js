@@ -1,11 +1,50 @@
 // The properties by which nodes are grouped: their metadata, and the version of their agent.
 
+import { agent, isRemote, store } from '../store.js';
 import { queryMembers } from './queries.js';
 
-/** @import { CatalogNode } from './types.js' */
+/** @import { CatalogNode, Member } from './types.js' */
 
 /** Used like a key of the metadata. */
 export const VERSION_KEY = 'lictor-version';
+export const MEMBER_ALIVE = 1;
+const MEMBER_LEFT = 3;
+const MEMBER_FAILED = 4;
+
+/** @param {CatalogNode | undefined} node */
+export function isWithoutGossip(node) {
+  return node?.Meta?.['lictor-gossip'] === 'off';
+}
+
+/**
+ * Whether only the catalog knows the node's agent. An agent without gossip lists just itself and the servers as members.
+ * @param {CatalogNode} node
+ */
+function isUnlisted(node) {
+  if (isRemote || node.Node === agent.node || store.cluster.Servers?.some((server) => server.Node === node.Node)) {
+    return false;
+  }
+  return isWithoutGossip(node) || (isWithoutGossip(store.nodes.get(agent.node)) && !!node.Meta?.['consul-version']);
+}
+
+/**
+ * The agents that have not left, with or without gossip.
+ * @returns {Member[]}
+ */
+export function queryAgents() {
+  const members = queryMembers();
+  if (!members) {
+    return [];
+  }
+  const agents = new Map(members.map((member) => [member.Name, member]));
+  const failed = new Set(
+    store.troubles.filter((trouble) => trouble.Check === 'Serf Health Status').map((trouble) => trouble.Node),
+  );
+  for (const { Node: name } of [...store.nodes.values()].filter(isUnlisted)) {
+    agents.set(name, { Name: name, Status: failed.has(name) ? MEMBER_FAILED : MEMBER_ALIVE, Tags: { role: 'node' } });
+  }
+  return [...agents.values()].filter((member) => member.Status !== MEMBER_LEFT);
+}
 
 /**
  * Returns a function that gives a node's value, or the empty string.
@@ -18,7 +57,7 @@ export function nodeProperty(key) {
   }
   // A node's meta has the Consul version that its agent implements; gossip has lictor's own.
   const versions = new Map(queryMembers()?.map((member) => [member.Name, member.Tags.lictor]));
-  return (node) => versions.get(node.Node) ?? node.Meta?.['consul-version'] ?? '';
+  return (node) => (isUnlisted(node) ? '' : (versions.get(node.Node) ?? node.Meta?.['consul-version'] ?? ''));
 }
 
 /**

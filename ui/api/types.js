@@ -91,6 +91,7 @@
  * @property {string} Group Empty if it is for one node.
  * @property {string} Node Empty if it is for a group.
  * @property {string[]} Services
+ * @property {boolean} NoGossip
  * @property {string} Status `valid`, `used`, `expired` or `revoked`.
  * @property {number} Machines The number of its machines that have tokens.
  * @property {string} CreateTime
@@ -166,6 +167,7 @@
  * @property {number} SupportedLevel
  * @property {boolean} Held
  * @property {number | null} RisesInSeconds
+ * @property {{Level: number | null}[]} Servers
  */
 
 /**

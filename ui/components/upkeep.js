@@ -152,9 +152,16 @@ function versionCounts(members, role) {
 }
 
 /** @param {Upgrade} upgrade */
-function featureLevel({ FeatureLevel: level, SupportedLevel: next, Held: isHeld, RisesInSeconds: seconds }) {
+function featureLevel({
+  FeatureLevel: level,
+  SupportedLevel: next,
+  Held: isHeld,
+  RisesInSeconds: seconds,
+  Servers: servers,
+}) {
   if (level >= next) {
-    return `${level}, the highest of this release`;
+    const isLeaderEarlier = servers.some((server) => (server.Level ?? 0) > next);
+    return `${level}, ${isLeaderEarlier ? 'can rise only once the leader is upgraded too' : 'the highest of this release'}`;
   }
   if (isHeld) {
     const command = `lictor operator upgrade finish${isRemote ? ` -datacenter=${shellQuote(datacenter)}` : ''}`;

@@ -195,7 +195,7 @@ function inviteeLink(invitation) {
   const href = invitation.Group
     ? withQuery(pageUrl('nodes'), new URLSearchParams({ q: `${invitation.Group}-` }))
     : pageUrl('nodes', invitation.Node);
-  return rowLink(href, inviteeOf(invitation));
+  return [rowLink(href, inviteeOf(invitation)), invitation.NoGossip && [' ', html('span.tag', 'no gossip')]];
 }
 
 /**

@@ -1,8 +1,9 @@
 // The servers: leader, failure tolerance, what is due, replication lag and leadership transfer.
 
 import { request } from '../api/client.js';
+import { MEMBER_ALIVE, queryAgents } from '../api/fleet.js';
 import { writePermission } from '../api/permissions.js';
-import { queryChanges, queryMembers } from '../api/queries.js';
+import { queryChanges } from '../api/queries.js';
 import { changeList } from '../components/change-list.js';
 import { confirmButton, disabledReason, reportWrite } from '../components/controls.js';
 import { elapsedTime, mutedParagraph, nodeName, rowLink, section } from '../components/elements.js';
@@ -17,15 +18,12 @@ import { isRemote, mayBeHidden, shortNodeName, store } from '../store.js';
 /** @import { Change, Member, Server } from '../api/types.js' */
 /** @import { Content } from '../dom.js' */
 
-const MEMBER_ALIVE = 1;
-const MEMBER_LEFT = 3;
 /** In log entries. Keeps a small lag from filling the whole chart. */
 const MIN_LAG_SCALE = 100;
 
 export function clusterView() {
   const { Leader: leader, Servers: servers = [], LeaderlessSince: leaderlessSince } = store.cluster;
-  // A member that has left is not missing.
-  const members = queryMembers()?.filter((member) => member.Status !== MEMBER_LEFT) ?? [];
+  const members = queryAgents();
   const changes = queryChanges({ kind: 'server', limit: 50 });
   if (!servers.length) {
     return [

@@ -1,5 +1,6 @@
 // One node: its troubles, instances, checks, sessions, metadata, maintenance and changes.
 
+import { isWithoutGossip } from '../api/fleet.js';
 import { queryNode, queryNodeSessions } from '../api/queries.js';
 import { recentChanges } from '../components/change-list.js';
 import { checkList } from '../components/checks.js';
@@ -46,6 +47,7 @@ export function nodeView(name) {
       copyButton(node.Address),
       copyButton(`${name}.node.${dnsSuffix}`),
       hostName && html('span', mutedText('host name '), copyButton(hostName)),
+      isWithoutGossip(node) && mutedText('agent without gossip'),
       details && !hasAgent(checks) && mutedText('external node, without an agent'),
     ),
     troubleList,

@@ -13,7 +13,7 @@ const MOCK: &str = "
             { Name: 'consul.host.lictor.tls.ca.expiry', Value: 30 * 86400 },
             { Name: 'consul.host.lictor.backup.age', Value: 600 },
         ] },
-        '/v1/agent/members': ['0.2.0', '0.3.0', '0.3.0'].map(lictor => ({ Status: 1, Tags: { role: 'node', lictor } })),
+        '/v1/agent/members': ['0.2.0', '0.3.0', '0.3.0'].map((lictor, n) => ({ Name: `n${n}`, Status: 1, Tags: { role: 'node', lictor } })),
         '/v1/operator/upgrade': { FeatureLevel: 14, SupportedLevel: 15, Held: true, RisesInSeconds: null },
     };
     window.fetch = async (url, options) => {
@@ -55,4 +55,15 @@ async fn what_is_due_is_shown_or_said_to_be_unknown() {
         browser.shows(text);
     }
     inspect(&mut browser, "upkeep", "Held at 14");
+
+    let node = json!({"Node": "far", "Address": "127.0.0.1", "NodeMeta": {"lictor-gossip": "off"}});
+    site.put("catalog/register", node).await;
+    browser.shows("1 on an unknown version");
+    browser.shows("4 of 4\nmembers alive");
+    let earlier_leader = MOCK.replace("SupportedLevel: 15", "SupportedLevel: 14, Servers: [{ Level: 15 }]");
+    browser.inject(&format!("{{ {earlier_leader} }}"));
+    site.open(&mut browser, "nodes");
+    browser.shows("no gossip");
+    site.open(&mut browser, "cluster");
+    browser.shows("once the leader is upgraded");
 }
