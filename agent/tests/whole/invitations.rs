@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 use std::fs;
 
 /// An operator with `acl:write` and the CA's certificate.
-struct Operator {
-    secure: Secure,
+pub struct Operator {
+    pub secure: Secure,
     token: String,
 }
 
 impl Operator {
-    async fn new(servers: u8) -> Self {
+    pub async fn new(servers: u8) -> Self {
         let secure = Secure::new(servers).await;
         Self { token: secure.token("inviter", r#"acl = "write""#).await, secure }
     }
@@ -27,7 +27,7 @@ impl Operator {
     }
 
     #[track_caller]
-    fn manage(&self, command: &str) -> String {
+    pub fn manage(&self, command: &str) -> String {
         let (code, out, err) = self.run_with(&self.secure.root, command);
         assert_eq!(code, 0, "{command}: {err}");
         out
@@ -35,7 +35,7 @@ impl Operator {
 
     /// The flag for `secure join`, and the invitation's ID.
     #[track_caller]
-    fn invite(&self, flags: &str) -> (String, String) {
+    pub fn invite(&self, flags: &str) -> (String, String) {
         let (code, out, err) = self.run_with(&self.token, &format!("secure join-token {flags}"));
         assert_eq!(code, 0, "{err}");
         let last_word = |text: &str| text.lines().next().unwrap().rsplit(' ').next().unwrap().to_owned();
@@ -43,7 +43,7 @@ impl Operator {
     }
 
     /// Starts a machine that defines the services `web` and `db`.
-    fn machine(&self, host: u8, invitation: &str) -> Agent {
+    pub fn machine(&self, host: u8, invitation: &str) -> Agent {
         let name = format!("machine{host}");
         let dir = self.secure.config_dir(&name);
         succeed(&dir, &["join", invitation]);
@@ -60,12 +60,12 @@ impl Operator {
         agent.start();
     }
 
-    async fn get(&self, path: &str) -> Vec<Value> {
+    pub async fn get(&self, path: &str) -> Vec<Value> {
         serde_json::from_str(&self.secure.admin_request("GET", path, Value::Null).await).unwrap()
     }
 
     /// Waits until the agent reaches its servers and has registered `web`, and returns its node.
-    async fn serving(&self, agent: &Agent) -> Value {
+    pub async fn serving(&self, agent: &Agent) -> Value {
         until("the machine's instance", async || {
             let request = self.secure.cluster.http.get(agent.url("/v1/health/service/web?passing&consistent"));
             let response = request.header("x-consul-token", &self.secure.root).send().await.ok()?;

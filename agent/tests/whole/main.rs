@@ -61,6 +61,7 @@ mod migrate;
 mod monitors;
 mod narrow_tokens;
 mod neighbours;
+mod no_gossip;
 mod openapi;
 mod operate;
 mod overload;

@@ -215,14 +215,8 @@ fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Outpu
     }
     let tokens: Vec<Value> =
         client.get("/v1/acl/tokens", &[]).map_err(CommandError::context("Error listing tokens"))?;
-    // A group's machines are forgotten by the servers, and may return. One without gossip has neither node nor member
-    // while it reboots.
     let inventory = Inventory::read(client)?.ok_or_else(|| CommandError::Refused(EARLIER_AGENT.to_owned()))?;
-    let skipped = inventory
-        .machines
-        .iter()
-        .filter(|machine| inventory.is_without_gossip(machine) || inventory.of_group(&machine.node).next().is_some());
-    let mut present: BTreeSet<_> = skipped.map(|machine| format!("{:?}", machine.node).to_lowercase()).collect();
+    let mut present = expected_back(&inventory);
     for (path, field) in [("/v1/catalog/nodes", "Node"), ("/v1/agent/members", "Name")] {
         let response = client.send_ok(Request::get(path).query("consistent", ""))?;
         if response.is_filtered() {
@@ -246,6 +240,17 @@ fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Outpu
     report += &repeated_enrolments(&tokens, &present);
     let done = if dry_run { "Would revoke" } else { "Revoked" };
     Ok(Output::text(format!("{report}==> {done} the tokens of {} machine(s)\n", gone.len())))
+}
+
+/// The quoted names of the machines whose absence proves nothing. A group's are forgotten by the servers, and may return.
+/// One without gossip has neither node nor member while it reboots.
+fn expected_back(inventory: &Inventory) -> BTreeSet<String> {
+    inventory
+        .machines
+        .iter()
+        .filter(|machine| inventory.is_without_gossip(machine) || inventory.of_group(&machine.node).next().is_some())
+        .map(|machine| format!("{:?}", machine.node).to_lowercase())
+        .collect()
 }
 
 /// Names the present nodes with several agent tokens. Nothing shows which of those is in use.
@@ -349,6 +354,20 @@ mod tests {
         ];
         let gone = gone(&tokens, &[r#""here""#.to_owned()].into(), "dc1", 310_000);
         assert_eq!(gone, [(r#""a""#.to_owned(), vec![&tokens[0], &tokens[1]])].into());
+    }
+
+    #[test]
+    fn a_machine_without_gossip_is_never_gone() {
+        let mut inventory = Inventory::default();
+        for (id, node, no_gossip) in [(uuid::Uuid::nil(), "a", false), (uuid::Uuid::max(), "B", true)] {
+            let row = json!({
+                "ID": id, "Group": "", "Node": node, "Services": [], "NoGossip": no_gossip, "Status": "used",
+                "Machines": 1, "CreateTime": "", "InvitationID": id, "AccessorIDs": [],
+            });
+            inventory.invitations.push(serde_json::from_value(row.clone()).unwrap());
+            inventory.machines.push(serde_json::from_value(row).unwrap());
+        }
+        assert_eq!(expected_back(&inventory), [r#""b""#.to_owned()].into());
     }
 
     #[test]
