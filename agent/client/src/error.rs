@@ -15,7 +15,12 @@ pub enum ClientError {
     )]
     NoTls { address: String },
     #[error("the certificate of {address} is not trusted: {reason}")]
-    Untrusted { address: String, reason: String },
+    Untrusted {
+        address: String,
+        reason: String,
+        /// Another CA or server name in the client's options could verify it.
+        needs_option: bool,
+    },
     #[error("the agent at {address} did not answer within {}s", TIMEOUT.as_secs())]
     Timeout { address: String },
     #[error("Unexpected response code: {status} ({body})")]

@@ -10,20 +10,22 @@ const UNKNOWN_ISSUER: &str = "no trusted CA signed it; name the one that did wit
 const OTHER_NAME: &str = "it is for another name; say which with -tls-server-name or CONSUL_TLS_SERVER_NAME";
 
 /// Whether the command's own TLS options keep it from the agent.
-pub(crate) fn needs_tls_option(error: &ClientError) -> bool {
-    match error {
-        ClientError::Untrusted { reason, .. } => [UNKNOWN_ISSUER, OTHER_NAME].contains(&reason.as_str()),
-        other => matches!(other, ClientError::NoTls { .. } | ClientError::Option { .. }),
-    }
+pub(crate) const fn needs_tls_option(error: &ClientError) -> bool {
+    matches!(
+        error,
+        ClientError::Untrusted { needs_option: true, .. } | ClientError::NoTls { .. } | ClientError::Option { .. }
+    )
 }
 
-/// Why a certificate is not trusted, and the remedy.
-fn explain_certificate_error(error: &CertificateError) -> String {
-    match error {
-        CertificateError::UnknownIssuer => UNKNOWN_ISSUER.to_owned(),
-        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => OTHER_NAME.to_owned(),
-        other => describe(&other.clone().into()),
-    }
+fn untrusted(address: String, error: &CertificateError) -> ClientError {
+    let (reason, needs_option) = match error {
+        CertificateError::UnknownIssuer => (UNKNOWN_ISSUER.to_owned(), true),
+        CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. } => {
+            (OTHER_NAME.to_owned(), true)
+        }
+        other => (describe(&other.clone().into()), false),
+    };
+    ClientError::Untrusted { address, reason, needs_option }
 }
 
 fn names_no_port(address: &str) -> bool {
@@ -38,7 +40,7 @@ pub(super) fn failure(address: &str, error: &reqwest::Error) -> ClientError {
     if let Some(rustls::Error::InvalidMessage(_)) = fault {
         ClientError::NoTls { address }
     } else if let Some(rustls::Error::InvalidCertificate(fault)) = fault {
-        ClientError::Untrusted { address, reason: explain_certificate_error(fault) }
+        untrusted(address, fault)
     } else if let Some(rustls::Error::AlertReceived(rustls::AlertDescription::CertificateRequired)) = fault {
         ClientError::Option { option: "-client-cert", problem: format!("{address} requires one, with -client-key") }
     } else if error.is_connect() {

@@ -1,12 +1,12 @@
 //! Replaces the CA in the folder in two steps. Agents need none, since the old CA signs the new one.
 
 use super::address::Address;
-use super::certificates;
 use super::files::{self, PRIVATE, PUBLIC};
 use super::folder::{CROSS_SIGNED, Folder};
+use super::{certificates, to_pem};
 use crate::cli::tls::{authority_files, now, refused};
 use crate::cli::verb::CommandError;
-use lictor_api::ca::{agents, pem};
+use lictor_api::ca::agents;
 
 pub(super) const CA_DAYS: u32 = 3650;
 /// Verifiers limit the length of a chain.
@@ -23,13 +23,13 @@ pub(super) fn add(folder: &Folder) -> Result<String, CommandError> {
         )));
     }
     let (new, cross_signed) = agents::generate_successor(&old, CA_DAYS, now()).map_err(refused)?;
-    let chain = certificates(&(cross_signed + &folder.cross_signed()?));
-    let chain: String = chain.iter().take(CROSS_SIGNED_MAX).map(|certificate| pem::certificate(certificate)).collect();
+    let mut chain = certificates(&(cross_signed + &folder.cross_signed()?));
+    chain.truncate(CROSS_SIGNED_MAX);
     let [ca_name, key_name] = authority_files(&folder.cluster.domain);
     folder.keep_copy(&ca_file, &ca_name)?;
     folder.keep_copy(&key_file, &key_name)?;
     // The key comes last, so that the old CA still signs after an interruption.
-    files::write(&folder.operator(), CROSS_SIGNED, PUBLIC, &chain)?;
+    files::write(&folder.operator(), CROSS_SIGNED, PUBLIC, &to_pem(&chain))?;
     files::write(&folder.operator(), &ca_name, PUBLIC, &(new.certificate + &old.certificate))?;
     files::write(&folder.operator(), &key_name, PRIVATE, &new.key)?;
     Ok("==> A new CA has signed them. Once every server has its files, run: lictor secure renew -drop-old-ca\n"

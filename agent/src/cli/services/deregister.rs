@@ -1,16 +1,14 @@
 //! `services deregister`: by id, or by the definitions in files, at this agent or on any node.
 
 use crate::cli::args::text;
-use crate::cli::client::{self, Client};
-use crate::cli::maint;
 use crate::cli::verb::{CommandError, Environment, Output};
+use crate::cli::{client, maint, nodes};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgMatches, Command};
 use lictor_api::http::meta::OTHER_NODES;
-use lictor_catalog::model::SERF_HEALTH;
+use lictor_catalog::Status;
 use lictor_client::Request;
 use reqwest::Method;
-use serde_json::Value;
 use std::path::PathBuf;
 
 pub(crate) fn arguments(command: Command) -> Command {
@@ -59,16 +57,10 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         }
         lines.push_str(&format!("Deregistered service: {id}\n"));
     }
-    if let Some(node) = node.filter(|node| has_failed_agent(&client, node)) {
+    if let Some(node) = node.filter(|node| matches!(nodes::agent_status(&client, node), Ok(Some(Status::Critical)))) {
         stderr.push_str(&format!(
             "Warning: the agent of node {node:?} has failed. If it returns, it registers its services again.\n"
         ));
     }
     Ok(Output { stderr, ..Output::text(lines) })
-}
-
-/// Also false if the token may not read the node.
-fn has_failed_agent(client: &Client, node: &str) -> bool {
-    let checks = client.get::<Vec<Value>>(&format!("/v1/health/node/{}", client::escape(node)), &[]);
-    checks.unwrap_or_default().iter().any(|check| check["CheckID"] == SERF_HEALTH && check["Status"] == "critical")
 }
