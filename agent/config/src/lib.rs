@@ -93,8 +93,17 @@ const DEV: &str = r#"
 "#;
 const DEV_SOURCE: &str = "-dev";
 /// The settings that servers may give to an agent, and what they are called in messages.
-const GIVEN: [&str; 8] =
-    ["acl", "auto_encrypt", "encrypt", "node_meta", "node_name", "primary_datacenter", "retry_join", "tls"];
+const GIVEN: [&str; 9] = [
+    "acl",
+    "auto_encrypt",
+    "disable_gossip",
+    "encrypt",
+    "node_meta",
+    "node_name",
+    "primary_datacenter",
+    "retry_join",
+    "tls",
+];
 const GIVEN_SOURCE: &str = "auto_config";
 
 /// The agent's complete configuration: defaults, `-dev`, files, `-hcl` fragments and flags, merged and checked. Later
