@@ -373,8 +373,11 @@ fn connection_failure(servers: &[SocketAddr], responses: &[Response], gossips: b
     let condition = match failure {
         Failed::Refused(reason) => Condition::new(ConditionKind::ServerRefused, reason),
         Failed::NotSent | Failed::Lost => {
-            let evidence = if gossips { "is alive in gossip" } else { "is configured" };
-            let detail = format!("the server at {server} {evidence}, but does not respond");
+            let detail = if gossips {
+                format!("the server at {server} is alive in gossip, but does not respond")
+            } else {
+                format!("the server at {server} does not respond; if the cluster was rebuilt, restore its backup")
+            };
             Condition::new(ConditionKind::ServerConnection, detail)
         }
     };

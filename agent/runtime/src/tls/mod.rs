@@ -382,8 +382,9 @@ pub enum ConnectError {
     #[error("the server at {to} cannot be verified: set tls.internal_rpc.ca_file")]
     NoAuthority { to: SocketAddr },
     #[error(
-        "no TLS with the server at {to}: {}; see tls.internal_rpc of both agents: is TLS on there, and the authority the same?",
-        explain(cause)
+        "no TLS with the server at {to}: {}; see tls.internal_rpc of both agents: is TLS on there, and the authority the same?{}",
+        explain(cause),
+        if cause.kind() == io::ErrorKind::UnexpectedEof { " A load balancer at that address may also lack a working server" } else { "" }
     )]
     Handshake { to: SocketAddr, cause: io::Error },
 }
