@@ -40,8 +40,9 @@ export function queryAgents() {
   const failed = new Set(
     store.troubles.filter((trouble) => trouble.Check === 'Serf Health Status').map((trouble) => trouble.Node),
   );
-  for (const { Node: name } of [...store.nodes.values()].filter(isUnlisted)) {
-    agents.set(name, { Name: name, Status: failed.has(name) ? MEMBER_FAILED : MEMBER_ALIVE, Tags: { role: 'node' } });
+  for (const { Node: name, Meta: meta } of [...store.nodes.values()].filter(isUnlisted)) {
+    const tags = { role: 'node', lictor: meta?.[VERSION_KEY] ?? '' };
+    agents.set(name, { Name: name, Status: failed.has(name) ? MEMBER_FAILED : MEMBER_ALIVE, Tags: tags });
   }
   return [...agents.values()].filter((member) => member.Status !== MEMBER_LEFT);
 }
@@ -57,7 +58,8 @@ export function nodeProperty(key) {
   }
   // A node's meta has the Consul version that its agent implements; gossip has lictor's own.
   const versions = new Map(queryMembers()?.map((member) => [member.Name, member.Tags.lictor]));
-  return (node) => (isUnlisted(node) ? '' : (versions.get(node.Node) ?? node.Meta?.['consul-version'] ?? ''));
+  return (node) =>
+    (isUnlisted(node) ? node.Meta?.[VERSION_KEY] : (versions.get(node.Node) ?? node.Meta?.['consul-version'])) ?? '';
 }
 
 /**

@@ -8,7 +8,7 @@ use lictor_consensus::{self as consensus, Algorithm};
 use lictor_core::owned::Settings;
 use lictor_core::server::reconcile::VERSION_META;
 use lictor_core::server::role::RoleConfig;
-use lictor_core::view::CONSUL_LEVEL;
+use lictor_core::view::{CONSUL_LEVEL, VERSION};
 use lictor_local::{LocalOptions, SyncOptions};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -51,6 +51,10 @@ fn own_node(config: &Resolved, id: Uuid) -> Node {
     let mut meta = config.node_meta.clone();
     meta.insert("consul-network-segment".to_owned(), String::new());
     meta.insert(VERSION_META.to_owned(), CONSUL_LEVEL.to_owned());
+    // A member has it in its tags.
+    if !config.gossips() {
+        meta.insert("lictor-version".to_owned(), VERSION.to_owned());
+    }
     Node {
         id: Some(id),
         name: NodeName::from(config.node_name.as_str()),
