@@ -57,8 +57,9 @@ impl<'a> PartialAnswer<'a> {
         rng: &mut impl FnMut(u64) -> u64,
     ) -> Self {
         let aliases = RefCell::default();
-        let mut answer =
-            Context { row_origin, ..question.context(rows, settings, now_unix, &aliases) }.answer(&question.asked, rng);
+        let pool = question.slot.as_ref().map(|slot| &slot.pool);
+        let context = Context { row_origin, pool, ..question.context(rows, settings, now_unix, &aliases) };
+        let mut answer = context.answer(&question.asked, rng);
         if row_origin.is_incomplete {
             answer.forbid_caching();
         }

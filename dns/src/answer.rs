@@ -3,6 +3,7 @@
 use crate::alias::Alias;
 use crate::message::ExtendedError;
 use crate::name::{Asked, Subject};
+use crate::pool::Pool;
 use crate::rows::{Key, RowOrigin};
 use crate::settings::Settings;
 use crate::visible::VisibleRows;
@@ -14,6 +15,7 @@ use lictor_catalog::Store;
 use lictor_catalog::query::Origin;
 use std::cell::RefCell;
 use std::net::IpAddr;
+use std::sync::OnceLock;
 
 /// Maximum number of CNAMEs that are followed in a row, all into our own domain, as Consul does.
 const CNAME_DEPTH_MAX: u8 = 3;
@@ -77,6 +79,8 @@ pub(crate) struct Context<'a> {
     pub(crate) port: Option<&'a str>,
     /// Set if the name has that form.
     pub(crate) port_form: Option<service::PortForm<'a>>,
+    /// Where the instances for this question are kept, if they are.
+    pub(crate) pool: Option<&'a OnceLock<Pool>>,
     /// The address of the client.
     pub(crate) client_address: Option<IpAddr>,
     pub(crate) limits: AnswerLimits,
@@ -129,6 +133,7 @@ impl<'a> Context<'a> {
             query_type,
             port: None,
             port_form: None,
+            pool: None,
             client_address: None,
             limits,
             now_unix,
@@ -266,6 +271,7 @@ impl<'a> Context<'a> {
             query_type: RecordType::ANY,
             port: None,
             port_form: None,
+            pool: None,
             depth: self.depth + 1,
             ..*self
         };

@@ -16,6 +16,7 @@ pub mod message;
 pub mod name;
 mod node;
 mod os;
+mod pool;
 mod record;
 pub mod recursion;
 mod reverse;

@@ -4,6 +4,7 @@
 use crate::alias::{Alias, PartialAnswer};
 use crate::answer::{Answer, Context};
 use crate::name::{Asked, Subject};
+use crate::pool::{self, Pools, Slot};
 use crate::recursion::Recursion;
 use crate::rows::{Key, Loaded, RowOrigin};
 use crate::settings::Settings;
@@ -20,6 +21,7 @@ use lictor_catalog::store::Scope;
 use std::cell::RefCell;
 use std::hash::BuildHasher as _;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 /// Minimum size of a question and of a record in a message: a root name and the fixed fields.
 const QUESTION_MIN: usize = 5;
@@ -109,6 +111,8 @@ pub struct Question {
     pub(crate) stale: bool,
     /// Whether it is answered by a task, since the answer visits very many rows.
     pub(crate) is_large: bool,
+    /// Set for a repeated question about a large service.
+    pub(crate) slot: Option<Arc<Slot>>,
 }
 
 /// The result of [`respond`].
@@ -141,7 +145,7 @@ pub fn respond<S: Source>(
     out: &mut Vec<u8>,
 ) -> Outcome {
     let decoded = read(message, client, settings);
-    let (outcome, _) = respond_with_dependencies(decoded, false, settings, source, rng, out);
+    let (outcome, _) = respond_with_dependencies(decoded, None, settings, source, rng, out);
     outcome
 }
 
@@ -154,11 +158,11 @@ pub(crate) enum Dependencies {
     Aliases,
 }
 
-/// As [`respond`] for a decoded message. Also returns what the response depends on. With `defers_large`, a query for a very
-/// large service waits, so that it leaves the calling thread.
+/// As [`respond`] for a decoded message. Also returns what the response depends on. With `pools`, a query for a very
+/// large service that has no pool waits, so that it leaves the calling thread.
 pub(crate) fn respond_with_dependencies<S: Source>(
     message: Read,
-    defers_large: bool,
+    pools: Option<&mut Pools>,
     settings: &Settings,
     source: &S,
     rng: &mut impl FnMut(u64) -> u64,
@@ -185,7 +189,18 @@ pub(crate) fn respond_with_dependencies<S: Source>(
             // An empty store yields the negative answer.
             Ok(Loaded::UnknownDatacenter) => finish(&question, Ok(&Store::default()), settings, now_unix, rng, out),
             Ok(Loaded::Rows(store)) => {
-                question.is_large = defers_large && key.visible(source, &store).is_large(&key.scope);
+                if let Some(pools) = pools {
+                    let rows = key.visible(source, &store);
+                    if let Key { datacenter: None, scope: Scope::Service(name) } = &key
+                        && rows.instance_count(name) >= pool::INSTANCES_MIN
+                        && let Some(version) = source.version(&store)
+                    {
+                        let answers_max = question.size_limits(settings).answer_limits.answers_max;
+                        question.slot = pools.slot(&question.query, answers_max, version);
+                    }
+                    let has_pool = question.slot.as_ref().is_some_and(|slot| slot.pool.get().is_some());
+                    question.is_large = !has_pool && rows.is_large(&key.scope);
+                }
                 if question.is_large {
                     return (Outcome::Waits(question, Needs::Part(key.scope)), dependencies);
                 }
@@ -242,6 +257,8 @@ pub async fn resolve<S: Source>(
     if let Ok(rows) = rows {
         let Some(rows) = rows else { return finish(question, Ok(&Store::default()), settings, now_unix, rng, out) };
         question.record_lookup(source, &key, &rows);
+        // The rows may have changed while the question waited.
+        question.slot.take_if(|slot| source.version(&rows) != Some(slot.version));
         let mut partial = PartialAnswer::new(
             question,
             key.visible(source, &rows),
@@ -356,6 +373,7 @@ pub(crate) fn read_decoded(
         client,
         stale: false,
         is_large: false,
+        slot: None,
     }))
 }
 

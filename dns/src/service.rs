@@ -2,7 +2,8 @@
 
 use crate::answer::{Answer, Context};
 use crate::message::ExtendedError;
-use crate::selection::{Selection, port};
+use crate::pool::{self, Member, Pool};
+use crate::selection::{self, Selection, port};
 use crate::settings::{self, Near, Settings, Unhealthy};
 use crate::{node, record};
 use hickory_proto::op::ResponseCode;
@@ -14,6 +15,7 @@ use lictor_catalog::query::{Candidate, Origin};
 use lictor_catalog::{Execution, Node, Service, Status};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+use std::sync::OnceLock;
 
 /// `prefix` has the labels before the service's name.
 pub(crate) fn service(
@@ -22,6 +24,14 @@ pub(crate) fn service(
     prefix: Option<&str>,
     rng: &mut impl FnMut(u64) -> u64,
 ) -> Answer {
+    if let Some(pool) = context.pool.and_then(OnceLock::get) {
+        let port_form = if pool.has_port_form { prefix.and_then(PortForm::of) } else { None };
+        let drawn = pool.draw(rng).filter_map(|member| Instance::of_member(context, member));
+        return Answer {
+            remark: pool.remark,
+            ..records(&Context { port_form, ..*context }, drawn, ttl(context, name))
+        };
+    }
     let has_port = |instance: &Candidate<'_>| port(instance.service(), context.port, None).is_some();
     let instances = || context.rows.instances(name).filter(has_port);
     let selection = Selection::of(prefix, instances().map(|instance| &**instance.service()));
@@ -29,7 +39,7 @@ pub(crate) fn service(
     let candidates = instances().filter(|instance| selection.includes(instance.service(), is_strict));
     let Some(prefix) = prefix else { return answer_with_healthy(context, name, candidates, rng) };
 
-    let port_form = selection.port.map(|port| PortForm { port, prefix_labels: prefix.split('.').count() });
+    let port_form = selection.port.and(PortForm::of(prefix));
     let answer = answer_with_healthy(&Context { port_form, ..*context }, name, candidates, rng);
     if answer.code == ResponseCode::NoError {
         return answer;
@@ -57,6 +67,12 @@ pub(crate) struct PortForm<'a> {
     port: &'a str,
     /// The number of labels before the service's name.
     prefix_labels: usize,
+}
+
+impl<'a> PortForm<'a> {
+    fn of(prefix: &'a str) -> Option<Self> {
+        selection::port_form(prefix).map(|(port, _)| Self { port, prefix_labels: prefix.split('.').count() })
+    }
 }
 
 /// The instances through which a service is reached in the mesh, or from outside it.
@@ -105,13 +121,23 @@ fn answer_with_healthy<'a>(
             context.nx_domain()
         };
     }
-    let ttl = ttl(context, name);
-    let answer = if sort_by_preference(context, &mut chosen, rng) {
-        // An RNG that always returns 0 preserves the order.
-        answer(context, &mut chosen, ttl, &mut |_| 0)
-    } else {
-        answer(context, &mut chosen, ttl, rng)
-    };
+    let order = sort_by_preference(context, &mut chosen, rng);
+    let has_port_form = context.port_form.is_some();
+    let pool =
+        context.pool.map(|slot| (slot, Pool::new(&chosen, order.tiers(context, &chosen), has_port_form, remark)));
+
+    // An RNG that always returns 0 preserves the order.
+    let rng = &mut |bound| if order == Order::Unsorted { rng(bound) } else { 0 };
+    let mut draws = 0;
+    let answer = records(context, shuffled(context, &mut chosen, rng).inspect(|_| draws += 1), ttl(context, name));
+    if let Some((slot, pool)) = pool {
+        if answer.answers.is_empty() {
+            // No instance has a record of this type, as with AAAA in most networks.
+            slot.get_or_init(|| Pool::new(&[], None, has_port_form, remark));
+        } else if draws <= pool::DRAWS_MAX {
+            slot.get_or_init(|| pool);
+        }
+    }
     Answer { remark, ..answer }
 }
 
@@ -125,23 +151,47 @@ fn ttl(context: &Context<'_>, service: &str) -> u32 {
     ttl.min(context.settings.ages.of(service, context.rows.service_index(service), context.now_unix))
 }
 
-/// Sorts instances by weight and proximity. Returns `false`, and does nothing, if neither applies.
+/// How instances have been sorted. Equally near ones are shuffled by weight.
+#[derive(Clone, Copy, PartialEq)]
+enum Order {
+    Unsorted,
+    Weighted,
+    NearestFirst,
+    /// With the number of instances that are preferred.
+    ZoneFirst(usize),
+}
+
+impl Order {
+    /// The lengths of the runs of equally near instances.
+    fn tiers(self, context: &Context<'_>, instances: &[Candidate<'_>]) -> Option<Vec<usize>> {
+        match self {
+            Self::Unsorted => None,
+            Self::Weighted => Some(vec![instances.len()]),
+            Self::NearestFirst => Some(context.rows.equally_near(instances, &context.settings.node)),
+            Self::ZoneFirst(count) => Some(vec![count, instances.len() - count]),
+        }
+    }
+}
+
+/// Sorts instances by weight and proximity, if either applies.
 fn sort_by_preference(
     context: &Context<'_>,
     instances: &mut [Candidate<'_>],
     rng: &mut impl FnMut(u64) -> u64,
-) -> bool {
+) -> Order {
     let near = &context.settings.near;
     if *near == Near::Any && !Candidate::are_weighted(instances) {
-        return false;
+        return Order::Unsorted;
     }
     Candidate::shuffle(instances, rng);
     match near {
-        Near::Any => {}
-        Near::Agent => context.rows.bring_near(instances, &context.settings.node),
-        Near::Zone(zone) => Candidate::bring_zone(instances, zone),
+        Near::Any => Order::Weighted,
+        Near::Agent => {
+            context.rows.bring_near(instances, &context.settings.node);
+            Order::NearestFirst
+        }
+        Near::Zone(zone) => Order::ZoneFirst(Candidate::bring_zone(instances, zone)),
     }
-    true
 }
 
 /// The instances that a prepared query finds, in its order.
@@ -172,10 +222,15 @@ fn answer(
     if instances.is_empty() {
         return context.nx_domain();
     }
+    records(context, shuffled(context, instances, rng), ttl)
+}
+
+/// Takes instances only until the answer is full.
+fn records<'a>(context: &Context<'_>, instances: impl Iterator<Item = Instance<'a>>, ttl: u32) -> Answer {
     let answer = if context.query_type == RecordType::SRV {
-        srv_records(context, instances, ttl, rng)
+        srv_records(context, instances, ttl)
     } else {
-        address_records(context, instances, ttl, rng)
+        address_records(context, instances, ttl)
     };
     if answer.answers.is_empty() { context.no_data() } else { answer }
 }
@@ -193,6 +248,18 @@ impl<'a> Instance<'a> {
         let service = candidate.service();
         Some(Self { node: context.rows.node(&service.node)?, service, weight: candidate.weight() })
     }
+
+    fn of_member(context: &Context<'a>, Member { service, weight, .. }: &'a Member) -> Option<Self> {
+        Some(Self { node: context.rows.node(&service.node)?, service, weight: *weight })
+    }
+}
+
+fn shuffled<'a, 'c: 'a>(
+    context: &Context<'a>,
+    mut instances: &mut [Candidate<'c>],
+    rng: &mut impl FnMut(u64) -> u64,
+) -> impl Iterator<Item = Instance<'a>> {
+    std::iter::from_fn(move || take_random(context, &mut instances, rng))
 }
 
 /// Takes a random instance out of `rest`: one step of a Fisher-Yates shuffle, which can so stop when the answer is
@@ -248,12 +315,7 @@ fn endpoint<'a>(context: &Context<'_>, instance: Instance<'a>) -> Endpoint<'a> {
 
 /// A and AAAA records, without duplicates. A CNAME must be the only record of its name, so it is used only if no
 /// instance has an IP address.
-fn address_records(
-    context: &Context<'_>,
-    instances: &mut [Candidate<'_>],
-    ttl: u32,
-    rng: &mut impl FnMut(u64) -> u64,
-) -> Answer {
+fn address_records<'a>(context: &Context<'_>, mut instances: impl Iterator<Item = Instance<'a>>, ttl: u32) -> Answer {
     let limit = match context.settings.a_record_limit {
         0 => context.limits.answers_max,
         limit => limit.min(context.limits.answers_max),
@@ -261,9 +323,8 @@ fn address_records(
     let mut answer = context.no_error();
     let mut alias = Vec::new();
     let mut seen = BTreeSet::new();
-    let mut rest = instances;
     while answer.answers.len() < limit
-        && let Some(instance) = take_random(context, &mut rest, rng)
+        && let Some(instance) = instances.next()
     {
         match endpoint(context, instance) {
             Endpoint::Node(address) | Endpoint::Other(address) => {
@@ -282,18 +343,12 @@ fn address_records(
 }
 
 /// SRV records, with the addresses of their targets and the metadata of their nodes in the additional section.
-fn srv_records(
-    context: &Context<'_>,
-    instances: &mut [Candidate<'_>],
-    ttl: u32,
-    rng: &mut impl FnMut(u64) -> u64,
-) -> Answer {
+fn srv_records<'a>(context: &Context<'_>, mut instances: impl Iterator<Item = Instance<'a>>, ttl: u32) -> Answer {
     let mut answer = context.no_error();
     let mut seen = BTreeSet::new();
     let mut added = Additionals::default();
-    let mut rest = instances;
     while answer.answers.len() < context.limits.answers_max
-        && let Some(instance) = take_random(context, &mut rest, rng)
+        && let Some(instance) = instances.next()
     {
         let service = instance.service;
         let Some(port) = port(service, context.port, context.port_form.map(|form| form.port)) else { continue };

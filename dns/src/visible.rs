@@ -38,6 +38,11 @@ impl<'a> VisibleRows<'a> {
         scope.visits_many_rows(self.store, self.permissions)
     }
 
+    /// Includes those that may not be read.
+    pub(crate) fn instance_count(self, service: &str) -> usize {
+        query::instance_count(self.store, service)
+    }
+
     pub(crate) fn node(self, name: &str) -> Option<&'a Arc<Node>> {
         self.store.node(name).filter(|node| self.permissions.node_read(&node.name))
     }
@@ -69,6 +74,10 @@ impl<'a> VisibleRows<'a> {
 
     pub(crate) fn bring_near(self, instances: &mut [Candidate<'_>], node: &str) {
         Candidate::bring_near(self.store, instances, node);
+    }
+
+    pub(crate) fn equally_near(self, instances: &[Candidate<'_>], node: &str) -> Vec<usize> {
+        Candidate::equally_near(self.store, instances, node)
     }
 
     pub(crate) fn execute(self, execution: &Execution) -> Option<(PreparedQuery, Vec<Candidate<'a>>)> {

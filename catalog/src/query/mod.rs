@@ -454,6 +454,7 @@ pub use endpoints::{EndpointQuery, Origin, endpoints};
 pub use mesh::{MeshQuery, MeshRows, bare_name, qualified_name};
 pub use prepared::{Executed, Execution, execute, failover, finds_healthy, resolve, select};
 pub use scan::{NodeKey, RowFilter};
+pub use size::instance_count;
 pub use standing::{Standing, Standings};
 pub use summary::{Summary, SummaryQuery};
 pub use troubles::{Cause, Trouble};

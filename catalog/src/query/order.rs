@@ -8,6 +8,7 @@ use super::{Instance, coordinates};
 use crate::model::{Locality, Service, folded};
 use crate::store::Store;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 /// Replaces a weight of 0, so that such an instance nearly always comes last.
 const MIN_WEIGHT: f64 = 1e-9;
@@ -42,27 +43,37 @@ pub trait Ranked: Sized {
     /// Puts the instances on this node first, then the others by their estimated round-trip time.
     fn bring_near(store: &Store, instances: &mut [Self], node: &str) {
         let from = folded(node);
-        // The node itself comes first, even if its estimated distance to another node is smaller than to itself: heights count
-        // twice there.
-        instances.sort_by_cached_key(|instance| {
-            let node = &instance.row().node;
-            (folded(node) != from, coordinates::round_trip(store, &from, node))
-        });
+        instances.sort_by_cached_key(|instance| distance(store, &from, instance.row()));
+    }
+
+    /// After [`Self::bring_near`], the lengths of the runs of equally near instances.
+    fn equally_near(store: &Store, instances: &[Self], node: &str) -> Vec<usize> {
+        let from = folded(node);
+        let distances = Vec::from_iter(instances.iter().map(|instance| distance(store, &from, instance.row())));
+        distances.chunk_by(PartialEq::eq).map(<[_]>::len).collect()
     }
 
     /// Puts the instances of a zone first if they can serve its clients alone, assuming that all zones have equally many
-    /// clients.
-    fn bring_zone(instances: &mut [Self], own: &Locality) {
+    /// clients. Returns how many it has put first.
+    fn bring_zone(instances: &mut [Self], own: &Locality) -> usize {
         let is_own = |instance: &Self| instance.row().extension.locality.as_ref().is_some_and(|at| at.is_in(own));
         let zone = |instance: &Self| (!is_own(instance)).then(|| instance.row().extension.locality.clone());
         let weight = |instance: &Self| u64::from(instance.weight());
         let zones = instances.iter().map(zone).collect::<BTreeSet<_>>().len() as u64;
         let near: u64 = instances.iter().filter(|instance| is_own(instance)).map(weight).sum();
         let all: u64 = instances.iter().map(weight).sum();
-        if near * zones * (100 + OVERLOAD_PERCENT) >= all * 100 {
-            instances.sort_by_key(|instance| !is_own(instance));
+        if near * zones * (100 + OVERLOAD_PERCENT) < all * 100 {
+            return 0;
         }
+        instances.sort_by_key(|instance| !is_own(instance));
+        instances.partition_point(is_own)
     }
+}
+
+/// The node itself is nearest, even if its estimated distance to another node is smaller than to itself: heights count twice
+/// there. `from` is folded.
+fn distance(store: &Store, from: &str, instance: &Service) -> (bool, Duration) {
+    (folded(&instance.node) != from, coordinates::round_trip(store, from, &instance.node))
 }
 
 impl Ranked for Instance {

@@ -156,7 +156,8 @@ fn service(store: &Store, name: &str) -> usize {
     instance_count(store, name) * rows * ROW
 }
 
-fn instance_count(store: &Store, name: &str) -> usize {
+#[doc(hidden)]
+pub fn instance_count(store: &Store, name: &str) -> usize {
     store.services.name(&folded(name)).map_or(0, |row| row.instances as usize)
 }
 

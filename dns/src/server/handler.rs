@@ -68,7 +68,7 @@ impl<S: Source, F: CurrentSettings> Handler<S, F> {
         let mut response = Vec::new();
         let random = &mut |bound| rng.below(bound);
         let (outcome, _) =
-            message::respond_with_dependencies(read, false, &settings, &*shared.source, random, &mut response);
+            message::respond_with_dependencies(read, None, &settings, &*shared.source, random, &mut response);
         if let Outcome::Waits(question, needs) = outcome {
             match shared.try_permit(&question, &needs) {
                 // Boxed, so that the future that is allocated for every request stays small.

@@ -4,6 +4,7 @@
 //! that *n* cached replies put each of *n* instances first once.
 
 use crate::message::{self, Client, Dependencies, Outcome, Read};
+use crate::pool::Pools;
 use crate::rows::Key;
 use crate::settings::Settings;
 use crate::source::Source;
@@ -31,6 +32,8 @@ pub(crate) struct ReplyCache {
     settings: Option<Arc<Settings>>,
     second: u32,
     replies: HashMap<Box<[u8]>, Replies>,
+    /// For questions with too many possible replies.
+    pools: Pools,
 }
 
 /// The replies to one question: in each, another instance comes first.
@@ -60,12 +63,12 @@ impl ReplyCache {
         rng: &mut impl FnMut(u64) -> u64,
         out: &mut Vec<u8>,
     ) -> Outcome {
+        self.expire(settings, source.now_unix());
         // A cached reply might exceed the size that the rate limiter allows this client.
         if client.answer_max.is_some() || !is_cacheable(message) {
             let read = message::read(message, client, settings);
-            return message::respond_with_dependencies(read, true, settings, source, rng, out).0;
+            return message::respond_with_dependencies(read, Some(&mut self.pools), settings, source, rng, out).0;
         }
-        self.expire(settings, source.now_unix());
         let (id, key) = message.split_at(ID_LEN);
         let cached =
             self.replies.get_mut(key).filter(|cached| version(source, cached.scope.as_ref()) == Some(cached.version));
@@ -105,7 +108,7 @@ impl ReplyCache {
         };
         let read = message::read(message, client, settings);
         let (outcome, dependencies) =
-            message::respond_with_dependencies(read, true, settings, source, &mut random, out);
+            message::respond_with_dependencies(read, Some(&mut self.pools), settings, source, &mut random, out);
         if dependencies == Dependencies::Aliases {
             // The version of the question's own scope would not show a change of the other names.
             self.replies.remove(key);
@@ -130,6 +133,7 @@ impl ReplyCache {
         let same = self.settings.as_ref().is_some_and(|cached| Arc::ptr_eq(cached, settings));
         if !same || self.second != second {
             self.replies.clear();
+            self.pools = Pools::default();
             self.settings = Some(Arc::clone(settings));
             self.second = second;
         }

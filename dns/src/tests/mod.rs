@@ -7,6 +7,7 @@ mod edns;
 pub(crate) mod fixture;
 mod handler;
 mod hostile;
+mod pools;
 mod prepared;
 mod selection;
 mod sizes;

@@ -1,0 +1,132 @@
+//! Keeps the instances that a question selects from a large service, so that further answers cost only what they contain.
+//!
+//! The first answer from one version of the rows reserves a slot, and the second fills it. So no pool is built for rows
+//! that change more often than they are queried.
+
+use crate::message::ExtendedError;
+use hickory_proto::op::Query;
+use lictor_catalog::Service;
+use lictor_catalog::query::Candidate;
+use lictor_catalog::query::order::Ranked as _;
+use std::collections::HashMap;
+use std::ops::Range;
+use std::sync::{Arc, OnceLock};
+
+/// Minimum number of instances of a service that gets pools.
+pub(crate) const INSTANCES_MIN: usize = 64;
+/// No pool is kept if an answer has visited more instances: each draw passes over the earlier ones.
+pub(crate) const DRAWS_MAX: usize = 512;
+/// Maximum number of slots for one thread.
+const SLOTS_MAX: usize = 64;
+/// Tickets for each unit of weight. A weight of 0 gets one ticket, so that it nearly always comes last.
+const TICKETS_PER_WEIGHT: u64 = 1 << 24;
+
+/// The slots by question and maximum number of answers. They must be dropped when the settings change.
+#[derive(Debug, Default)]
+pub(crate) struct Pools(HashMap<(Query, usize), Arc<Slot>>);
+
+/// Shared with the task that answers for a very large service.
+#[derive(Debug)]
+pub(crate) struct Slot {
+    /// See [`Source::version`](crate::Source::version).
+    pub(crate) version: u64,
+    pub(crate) pool: OnceLock<Pool>,
+}
+
+impl Pools {
+    /// The slot of a question, if it has been asked of this version before.
+    pub(crate) fn slot(&mut self, query: &Query, answers_max: usize, version: u64) -> Option<Arc<Slot>> {
+        let key = (query.clone(), answers_max);
+        match self.0.get(&key) {
+            Some(slot) if slot.version == version => return Some(Arc::clone(slot)),
+            None if self.0.len() >= SLOTS_MAX => return None,
+            _ => {}
+        }
+        self.0.insert(key, Arc::new(Slot { version, pool: OnceLock::new() }));
+        None
+    }
+}
+
+/// Instances from which answers are drawn by lot.
+#[derive(Debug)]
+pub(crate) struct Pool {
+    members: Vec<Member>,
+    /// The numbers of equally near members, the nearest first.
+    tiers: Vec<usize>,
+    /// Whether the name has the form `_<port>._tcp.<service>`.
+    pub(crate) has_port_form: bool,
+    pub(crate) remark: Option<ExtendedError>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Member {
+    pub(crate) service: Arc<Service>,
+    pub(crate) weight: u16,
+    /// They follow those of the previous member.
+    tickets: Range<u64>,
+}
+
+impl Pool {
+    /// Without `tiers`, each instance has one ticket. The first random number is then the position of the first instance,
+    /// as the reply cache expects.
+    pub(crate) fn new(
+        instances: &[Candidate<'_>],
+        tiers: Option<Vec<usize>>,
+        has_port_form: bool,
+        remark: Option<ExtendedError>,
+    ) -> Self {
+        let mut end = 0;
+        let members = Vec::from_iter(instances.iter().map(|instance| {
+            let (start, weight) = (end, instance.weight());
+            end += if tiers.is_some() { (u64::from(weight) * TICKETS_PER_WEIGHT).max(1) } else { 1 };
+            Member { service: Arc::clone(instance.service()), weight, tickets: start..end }
+        }));
+        Self { members, tiers: tiers.unwrap_or_else(|| vec![instances.len()]), has_port_form, remark }
+    }
+
+    /// Yields each member once: tier by tier, and within a tier with a chance that is proportional to its tickets.
+    pub(crate) fn draw(&self, rng: &mut impl FnMut(u64) -> u64) -> impl Iterator<Item = &Member> {
+        let mut tiers = self.tiers.iter();
+        let mut rest = self.members.as_slice();
+        let mut lottery = Lottery::new(&[]);
+        std::iter::from_fn(move || {
+            while lottery.remaining == 0 {
+                lottery = Lottery::new(rest.split_off(..*tiers.next()?)?);
+            }
+            lottery.take(rng(lottery.remaining))
+        })
+    }
+}
+
+/// Draws from one tier without replacement.
+struct Lottery<'a> {
+    members: &'a [Member],
+    /// The number of tickets of the members that have not been drawn.
+    remaining: u64,
+    /// The tickets of the others, in ascending order.
+    drawn: Vec<Range<u64>>,
+}
+
+impl<'a> Lottery<'a> {
+    fn new(members: &'a [Member]) -> Self {
+        let ends = members.first().zip(members.last());
+        let remaining = ends.map_or(0, |(first, last)| last.tickets.end - first.tickets.start);
+        Self { members, remaining, drawn: Vec::new() }
+    }
+
+    /// Takes the member that holds the `n`th of the remaining tickets.
+    fn take(&mut self, n: u64) -> Option<&'a Member> {
+        let mut ticket = self.members.first()?.tickets.start + n;
+        let mut skipped = 0;
+        while let Some(drawn) = self.drawn.get(skipped)
+            && drawn.start <= ticket
+        {
+            ticket += drawn.end - drawn.start;
+            skipped += 1;
+        }
+        let member = self.members.get(self.members.partition_point(|member| member.tickets.end <= ticket))?;
+        self.drawn.insert(skipped, member.tickets.clone());
+        self.remaining -= member.tickets.end - member.tickets.start;
+        Some(member)
+    }
+}
