@@ -8,6 +8,9 @@ use crate::store::{NodeRange, Store};
 use std::net::IpAddr;
 use std::sync::Arc;
 
+/// The look-up of a node costs as much as a comparison of this many tags.
+const TAGS_PER_LOOKUP: usize = 64;
+
 /// Judges an instance with its node and its checks.
 type HealthFilter<'a> = &'a dyn Fn(&Node, &Service, &[Arc<Check>]) -> bool;
 
@@ -84,6 +87,8 @@ pub enum NodeKey<'a> {
     Meta(&'a str, &'a str),
     /// Those with an instance of it.
     Service(&'a str),
+    /// Those with an instance that has it. The search may cost as much as its limit, even if it finds none.
+    Tag(&'a str),
     /// Those with a check that does not pass.
     Failing,
 }
@@ -97,6 +102,13 @@ impl NodeKey<'_> {
             Self::Address(address) => &mut store.nodes.at_address(address).map(|node| node.name.folded()),
             Self::Meta(key, value) => &mut store.nodes_with_meta(key, value)?.cloned(),
             Self::Service(name) => &mut store.services.of_name(&folded(name)).map(|service| service.node.folded()),
+            Self::Tag(_) if store.services.tags().len() / TAGS_PER_LOOKUP >= limit => return None,
+            Self::Tag(tag) => &mut store
+                .services
+                .tags()
+                .filter(move |[.., own]| *own == tag)
+                .flat_map(|[name, ..]| store.services.of_name(name))
+                .map(|service| service.node.folded()),
             Self::Failing => &mut store.checks.failing().map(|check| check.node.folded()),
         };
         let found = names.take(limit).collect();

@@ -128,7 +128,7 @@ impl Services {
     }
 
     /// The folded name, a spelling of it, and a tag of instances with that spelling or the empty one; in this order.
-    pub(crate) fn tags(&self) -> impl Iterator<Item = [&str; 3]> {
+    pub(crate) fn tags(&self) -> impl ExactSizeIterator<Item = [&str; 3]> {
         self.tags.keys().map(Parts::parts)
     }
 

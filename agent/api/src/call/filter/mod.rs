@@ -92,6 +92,8 @@ enum Node {
 #[derive(Clone, Debug)]
 struct Match {
     path: Vec<Step>,
+    /// Whether the path ends at a list of texts.
+    is_list: bool,
     /// `!=`, `not in`, `is not empty`, …
     negated: bool,
     predicate: Predicate,
@@ -152,7 +154,7 @@ impl Filter {
     }
 
     /// Where all rows are that the filter keeps, given an `index` that may know that for a selector and the text that it
-    /// equals. `None` if they can be anywhere.
+    /// equals, or has as an element. `None` if they can be anywhere.
     pub(crate) fn look_up<T>(&self, mut index: impl FnMut(&[&str], &str) -> Option<Vec<T>>) -> Option<Vec<T>> {
         self.root.look_up(&mut index)
     }
@@ -172,6 +174,7 @@ fn compile_node(parsed: Expr, fields: Fields, budget: &mut usize) -> Result<Node
                 .map_err(|cause| CompileError::Selector { selector: selector.clone(), cause })?;
             Node::Match(Match {
                 path,
+                is_list: matches!(shape, Shape::Texts),
                 negated,
                 predicate: compile_predicate(operator, value, shape, selector, budget)?,
             })
@@ -253,9 +256,10 @@ impl Node {
                 Some(each.into_iter().flatten().collect())
             }
             // The empty text also equals a field that is omitted.
-            Self::Match(Match { path, negated: false, predicate: Predicate::Text(text) }) if !text.is_empty() => {
-                index(&Vec::from_iter(path.iter().map(|step| &*step.name)), text)
-            }
+            Self::Match(
+                Match { path, negated: false, predicate: Predicate::Text(text), .. }
+                | Match { path, negated: false, predicate: Predicate::Contains(text), is_list: true },
+            ) if !text.is_empty() => index(&Vec::from_iter(path.iter().map(|step| &*step.name)), text),
             Self::Not(_) | Self::Match(_) => None,
         }
     }

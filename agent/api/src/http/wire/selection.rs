@@ -52,10 +52,11 @@ impl Selection<'_> {
             // A look-up that finds too many leaves as much again for the other comparisons.
             let limit = budget.div_ceil(2);
             let found = key.find(store, limit);
-            budget -= found.as_ref().map_or(limit, Vec::len);
+            budget -= if matches!(key, NodeKey::Tag(_)) { limit } else { found.as_ref().map_or(limit, Vec::len) };
             found
         };
-        let by_filter = filter.and_then(|filter| filter.look_up(|selector, text| find(node_key(selector, text)?)));
+        let by_filter =
+            filter.and_then(|filter| filter.look_up(|selector, text| find(node_key(&encoding.form, selector, text)?)));
         let by_meta = meta.iter().filter_map(|(key, value)| find(NodeKey::Meta(key, value)));
         let mut nodes = by_meta.chain(by_filter).min_by_key(Vec::len)?;
         nodes.sort_unstable();
@@ -120,12 +121,14 @@ impl Selection<'_> {
 }
 
 /// The index for the comparison of a selector with a text.
-fn node_key<'a>(selector: &[&'a str], text: &'a str) -> Option<NodeKey<'a>> {
+fn node_key<'a>(form: &Form, selector: &[&'a str], text: &'a str) -> Option<NodeKey<'a>> {
     Some(match selector {
         ["Node"] | ["Node", "Node"] => NodeKey::Name(text),
         ["Address"] | ["Node", "Address"] => NodeKey::Address(text.parse().ok()?),
         ["Meta" | "NodeMeta", key] | ["Node", "Meta", key] => NodeKey::Meta(key, text),
         ["ServiceName"] | ["Service" | "Services", "Service"] => NodeKey::Service(text),
+        // A check has the same selector, for its own copy of the tags.
+        ["ServiceTags"] if matches!(form, Form::Names { .. }) => NodeKey::Tag(text),
         ["Status"] | ["Checks", "Status"] if text != "passing" => NodeKey::Failing,
         _ => return None,
     })

@@ -253,6 +253,37 @@ fn node_meta_finds_the_same_rows_by_its_index() {
 }
 
 #[test]
+fn a_tag_finds_the_same_services_by_its_index() {
+    let query = &Query::Dump { node: None };
+    let tag = |rng: &mut Rng| format!("{}{}", pick(rng, &["t", "T"]), rng.below(100));
+    let mut indexed = 0;
+    for (seed, ref permissions) in readers(4) {
+        let rng = &mut Rng::new(seed);
+        let view = view_of((0..300).map(|number| {
+            let mut register = registration(rng);
+            register.node.name = format!("n{}", number % 100).into();
+            let service = register.service.as_mut().unwrap();
+            (service.name, service.tags) = (tag(rng).into(), some(rng, tag));
+            Command::Register(Box::new(register))
+        }));
+        for _ in 0..60 {
+            let rest = pick(rng, &["", "or t1 in ServiceTags", "and t1 not in ServiceTags", "or t in ServiceName"]);
+            let filter =
+                Filter::compile(&format!("{} in ServiceTags {rest}", tag(rng)), shape::CATALOG_SERVICE).unwrap();
+            let encoding = &Encoding {
+                form: Form::Names { meta: Vec::new() },
+                filter: Some(Arc::new(filter)),
+                ..Encoding::default()
+            };
+            assert_equals_full_scan(&view, query, encoding, permissions);
+            let selection = wire::Selection { store: &view.store, query, encoding, permissions };
+            indexed += usize::from(selection.indexed_nodes().is_some_and(|nodes| !nodes.is_empty()));
+        }
+    }
+    assert!(indexed > 20, "only {indexed} reads have found nodes in the index");
+}
+
+#[test]
 fn the_connections_of_a_service_need_only_its_neighbours() {
     let name = |rng: &mut Rng| format!("{}{}", pick(rng, &["s", "S", "db", "q\"", "ǅ"]), rng.below(10));
     for (seed, ref permissions) in readers(16) {
@@ -351,7 +382,7 @@ fn rejected_rows_cost_no_allocation() {
         }))
     });
     let filtered = reads().into_iter().map(|(query, form, fields)| {
-        let sources = ["b in Meta.a", "b in ServiceTags", "Checks.Name == b or b in Service.Tags"];
+        let sources = ["b in Meta.a", "b in ServiceTags or b in Node", "Checks.Name == b or b in Service.Tags"];
         let filter = sources.into_iter().find_map(|source| Filter::compile(source, fields).ok()).unwrap();
         (query, Encoding { form, filter: Some(Arc::new(filter)), ..Encoding::default() })
     });
