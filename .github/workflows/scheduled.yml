@@ -52,6 +52,12 @@ jobs:
             binary: true
           - script: mesh-limits
             binary: true
+          - script: no-gossip
+            binary: true
+            packages: haproxy
+            # The last release below feature level 15.
+            prepare: ln -s "$(.ci/support/released-binary.sh 9b0f7030)" released-lictor
+            arguments: released-lictor
           - script: orchestrators
             binary: true
             packages: containernetworking-plugins iptables
