@@ -12,9 +12,11 @@ use std::time::Duration;
 pub const MONITOR: &str = "/monitor/2";
 /// [`Report`], with a [`Response`].
 pub const LEGACY_MONITOR: &str = "/monitor";
+/// As [`MONITOR`], from a follower: the name of a monitor without gossip, and its encoded report.
+pub const RELAYED_MONITOR: &str = "/monitor/relayed";
 /// No request. The response has the IDs of the caller's instances whose service is below its minimum.
 pub const PROTECTED: &str = "/protected";
-pub(super) const PATHS: [&str; 3] = [MONITOR, LEGACY_MONITOR, PROTECTED];
+pub(super) const PATHS: [&str; 4] = [MONITOR, LEGACY_MONITOR, RELAYED_MONITOR, PROTECTED];
 /// Maximum size of a report, in bytes.
 pub const REPORT_MAX: usize = 2 << 20;
 /// Maximum number of votes or assignments in a message.

@@ -2,11 +2,15 @@
 
 use crate::authorize;
 use crate::host::Host;
+use crate::servers::Link;
+use crate::servers::request::EncodedRequest;
+use crate::servers::state::READ_TIMEOUT;
 use lictor_api::acl::Caller;
 use lictor_api::call::{Call, Reply};
 use lictor_api::http;
 use lictor_api::http::acl::FILTERED;
-use lictor_api::rpc::monitor::{Report, Response};
+use lictor_api::rpc;
+use lictor_api::rpc::monitor::{RELAYED_MONITOR, Report, Response};
 use lictor_catalog::acl::Noting;
 use lictor_catalog::command::HEALTH_LEVEL;
 use lictor_catalog::model::{SERF_HEALTH, ServiceId, folded};
@@ -43,6 +47,19 @@ pub(crate) fn receive<H: Host>(host: &H, node: Option<&str>, report: Report) -> 
             Response::TokenError(error.to_string())
         }
     }
+}
+
+/// As [`receive`]. A follower passes the report on if its monitor has no gossip, and so may have no address of the leader.
+pub(crate) async fn receive_or_relay<H: Host>(host: &H, node: Option<&str>, report: Report) -> Response {
+    let view = host.view();
+    let leader = view.leader.as_ref().map(|leader| leader.rpc);
+    let row = node.and_then(|node| view.store.node(node));
+    let is_relayed = !view.leading && row.is_some_and(|node| node.is_without_gossip());
+    drop(view);
+    let (Some(node), Some(leader), true) = (node, leader, is_relayed) else { return receive(host, node, report) };
+    let request = EncodedRequest(RELAYED_MONITOR, rpc::encode(&(node, report.encode(false))));
+    let response = Link::background(host, leader).send(&request, READ_TIMEOUT).await;
+    response.ok().and_then(|body| Response::decode(&body, false).ok()).unwrap_or(Response::NotLeader)
 }
 
 /// The instances on a node whose service is below its minimum; `None` if this server may be behind, or lacks the node.

@@ -96,6 +96,7 @@ pub enum Unary {
     Echo,
     Monitor,
     LegacyMonitor,
+    RelayedMonitor,
     Protected,
     /// When some agents have last talked to this server.
     Contacts,
@@ -141,6 +142,7 @@ impl Endpoint {
             rpc::ECHO => Self::Unary(Unary::Echo),
             rpc::monitor::MONITOR => Self::Unary(Unary::Monitor),
             rpc::monitor::LEGACY_MONITOR => Self::Unary(Unary::LegacyMonitor),
+            rpc::monitor::RELAYED_MONITOR => Self::Unary(Unary::RelayedMonitor),
             rpc::monitor::PROTECTED => Self::Unary(Unary::Protected),
             rpc::leader::CONTACTS => Self::Unary(Unary::Contacts),
             rpc::leader::PROMPTNESS => Self::Unary(Unary::Promptness),
@@ -171,6 +173,7 @@ impl Unary {
         match self {
             Self::Call | Self::Submit { .. } | Self::Remote { .. } => COMMAND_BYTES_MAX,
             Self::Monitor | Self::LegacyMonitor => rpc::monitor::REPORT_MAX,
+            Self::RelayedMonitor => rpc::monitor::REPORT_MAX + MESSAGE_MAX,
             Self::Contacts => rpc::leader::CONTACTS_MAX,
             _ => MESSAGE_MAX,
         }
@@ -185,7 +188,7 @@ impl Unary {
             Self::Part(_) | Self::View(_) | Self::RelayPart { .. } => Some(Class::Subscription),
             Self::Call | Self::BatchedCall | Self::Submit { .. } | Self::Remote { .. } => None,
             Self::Registration | Self::Status | Self::Echo | Self::Monitor | Self::Protected => None,
-            Self::LegacyMonitor | Self::Contacts | Self::Promptness | Self::Servers => None,
+            Self::LegacyMonitor | Self::RelayedMonitor | Self::Contacts | Self::Promptness | Self::Servers => None,
         }
     }
 
@@ -267,7 +270,7 @@ pub fn admit<H: ClusterMember>(host: &H, connection: &PeerConnection, path: &str
         | Endpoint::State
         | Endpoint::Bootstrap
         | Endpoint::Replica
-        | Endpoint::Unary(Unary::Contacts | Unary::Promptness) => {
+        | Endpoint::Unary(Unary::Contacts | Unary::Promptness | Unary::RelayedMonitor) => {
             if connection.peer != Peer::Server {
                 return Err(PortError::NotServer);
             }
@@ -349,7 +352,12 @@ pub async fn serve<H: ClusterMember>(
         Unary::Monitor | Unary::LegacyMonitor => {
             let is_legacy = request == Unary::LegacyMonitor;
             let report = rpc::monitor::Report::decode(&body, is_legacy)?;
-            leader::receive(host, connection.node(&host.view().store), report).encode(is_legacy)
+            let node = connection.node(&host.view().store);
+            Box::pin(leader::receive_or_relay(host, node, report)).await.encode(is_legacy)
+        }
+        Unary::RelayedMonitor => {
+            let (node, report): (String, Bytes) = rpc::decode(&body)?;
+            leader::receive(host, Some(&node), rpc::monitor::Report::decode(&report, false)?).encode(false)
         }
         Unary::Protected => rpc::encode(&leader::protected(host, connection.node(&host.view().store))),
         Unary::Status => rpc::encode(&status::of(host, connection.node(&host.view().store))),

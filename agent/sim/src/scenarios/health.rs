@@ -227,3 +227,22 @@ fn monitors_leave_an_instance_alone_while_it_has_a_mysql_check() {
     world.answer(8, Method::Put, "/v1/agent/check/deregister/login", "", 10 * SECOND).unwrap();
     assert!(world.run_until(30 * SECOND, has_verdict));
 }
+
+#[test]
+fn a_monitor_without_gossip_votes_through_a_follower() {
+    each_seed(1, |algorithm, seed| {
+        let mut world = cluster(algorithm, seed, true);
+        let monitor = CLIENTS.start;
+        let follower = (world.leader().unwrap() + 1) % 3;
+        world.crash(monitor, false);
+        world.nodes[monitor].gossips = false;
+        world.nodes[monitor].retry_join = Some(vec![world.nodes[follower].rpc_address().to_string()]);
+        world.start(monitor);
+        world.monitor(monitor, |_| true);
+        world.run(30 * SECOND);
+        assert_eq!(world.offered().len(), CLIENTS.len());
+        let lost = address(monitor + 1);
+        world.monitor(monitor, |target| target != lost);
+        assert!(world.run_until(60 * SECOND, |world| !world.offered().contains(&lost)));
+    });
+}

@@ -24,7 +24,7 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 41] = [
+const TABLE: [(&str, &str); 42] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
     ("/calls", "--ooooY"),
@@ -56,6 +56,7 @@ const TABLE: [(&str, &str); 41] = [
     ("/state", "-----Y-"),
     ("/bootstrap", "-----Y-"),
     ("/replica", "-----Y-"),
+    ("/monitor/relayed", "-----Y-"),
     ("/contacts", "-----Y-"),
     ("/promptness", "-----Y-"),
     ("/certificate", "------Y"),
@@ -136,7 +137,7 @@ async fn verdict(port: &Port, path: &str, token: &str) -> char {
     let served = match (status, path) {
         (403, _) => return '-',
         // The empty message has reached its decoder.
-        (400, "/letters" | "/state" | "/bootstrap" | "/replica" | "/contacts") => true,
+        (400, "/letters" | "/state" | "/bootstrap" | "/replica" | "/contacts" | "/monitor/relayed") => true,
         (200, "/hello" | "/wan/hello" | "/save" | "/save/2" | "/wan/save" | "/certificate" | "/settings") => true,
         (200, "/submit" | "/submit/2") => decode(&body) == Ok(Submitted::Applied(Outcome::Done)),
         (200, "/identify") => decode::<Told>(&body).unwrap().unwrap().rights.service_read(SECRET),
