@@ -102,12 +102,11 @@ kinds! {
         "Open the gossip port for UDP in both directions. Until then, failures are detected more slowly.";
     NoServers "no-servers" Critical "No server known"
         "A client agent knows no live server (*local*)."
-        "Start the servers, and check `retry_join` and that their gossip port is open for TCP and UDP. If the \
-         servers were rebuilt, run `lictor join ADDRESS` on the affected agent with a server's address. With \
-         `disable_gossip`, check that the servers' names resolve.";
+        "Start the servers, and check `retry_join`. Unless the agent has `disable_gossip`, check that their gossip port is \
+         open for TCP and UDP, and if the servers were rebuilt, run `lictor join ADDRESS` on it with a server's address.";
     ServerConnection "server-connection" Critical "No connection to a server"
         "A live server does not respond on its server port (*local* while it is a warning). It is a warning if another server responds."
-        "Open the server port of all servers to this agent. If it is open, check the MTU between them.";
+        "Open the server port of all servers to this agent. If it is open, check the MTU and any load balancer between them.";
     ServerRefused "server-refused" Critical "Connection to a server refused"
         "TLS with a server fails, or it refuses this agent (*local* while it is a warning). It is a warning if another server responds."
         "Check `datacenter` and `tls.internal_rpc`. If the agent's certificate is revoked, invite it again with `lictor secure join-token -node=NODE`, and restart it.";

@@ -41,7 +41,7 @@ fn file(data_dir: &Path) -> PathBuf {
 pub(crate) fn discard_outdated(config: &Resolved, primary: &str) {
     let Some(dir) = &config.data_dir else { return };
     let is_outdated = |keys: Vec<Key>| keys.first().is_some_and(|key| STANDARD.encode(key.reveal()) != primary);
-    if (!primary.is_empty() || !config.gossips())
+    if !primary.is_empty()
         && read(dir).is_ok_and(is_outdated)
         && let Err(error) = std::fs::remove_file(file(dir))
     {

@@ -17,6 +17,7 @@ use rustls::pki_types::CertificateDer;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
+const GOSSIP_SETTING: &str = "gossip setting";
 const IMAGE_WARNING: &str =
     "==> For an image, leave the agent's data directory empty: copies of one count as one machine\n";
 
@@ -70,7 +71,7 @@ fn update(invitation: &Invitation, dir: &Path, may_differ: bool) -> Result<Outpu
             }
             "==> Replaced the invitation. After a restart, the agent uses it if it has no valid token."
         }
-        Some(_) if may_differ => {
+        Some(subject) if may_differ => {
             if let Some(settings) = new.as_object_mut() {
                 settings.remove("node_name");
                 settings.remove("disable_gossip");
@@ -81,8 +82,13 @@ fn update(invitation: &Invitation, dir: &Path, may_differ: bool) -> Result<Outpu
             for file in &enrolment {
                 files::remove(file)?;
             }
-            "==> Replaced the invitation. Restart the agent, which then enrols with it.\n\
-             ==> Its former tokens stay valid until you run: lictor secure revoke FORMER_NAME"
+            if subject == GOSSIP_SETTING {
+                "==> Replaced the invitation. Restart the agent.\n\
+                 ==> It may keep its former tokens, unless you revoked it before you made this invitation."
+            } else {
+                "==> Replaced the invitation. Restart the agent, which then enrols with it.\n\
+                 ==> Its former tokens stay valid until you run: lictor secure revoke FORMER_NAME"
+            }
         }
         Some(subject) => return Err(conflict(&path, subject)),
     };
@@ -110,7 +116,7 @@ fn difference(invitation: &Invitation, config: &Value, dir: &Path) -> Option<&'s
     } else if is_same_invitee {
         // The operator may have added the setting to the same invitation.
         let is_new = config["auto_config"]["intro_token"] != invitation.token;
-        (is_new && (config["disable_gossip"] == true) != invitation.no_gossip).then_some("gossip setting")
+        (is_new && (config["disable_gossip"] == true) != invitation.no_gossip).then_some(GOSSIP_SETTING)
     } else {
         Some("node or group")
     }

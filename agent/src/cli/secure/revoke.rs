@@ -311,7 +311,8 @@ fn remove(client: &Client, node: &str, member: Option<&Value>) -> Result<String,
         .map_err(CommandError::context("Error deregistering the node, after its tokens were deleted"))?;
     Ok(if member.is_some_and(|member| member["Status"] == MemberStatus::Alive.code()) {
         format!(
-            "==> Removed {node} from the catalog. It is a member while it gossips: run this again once it has failed\n"
+            "==> Removed {node} from the catalog. It is a member while it gossips: run this again once it has failed, \
+             unless you invite it again\n"
         )
     } else if member.is_some() {
         format!("==> Removed {node} from the catalog and the members\n")
