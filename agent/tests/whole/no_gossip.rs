@@ -92,6 +92,7 @@ async fn neither_its_configuration_nor_its_meta_gets_a_machine_the_key() {
         assert!(!fs::read_to_string(&settings).unwrap().contains(&key));
 
         let node = json!({"ID": node["ID"], "Node": node["Node"], "Address": node["Address"]});
+        secure.admin_request("PUT", "/v1/catalog/deregister", json!({"Node": node["Node"]})).await;
         secure.admin_request("PUT", "/v1/catalog/register", node).await;
         assert!(operator.get("/v1/catalog/nodes?node-meta=lictor-gossip:off").await.is_empty());
         write(&secure.config_dir(&agent.name).join("more.hcl"), "disable_gossip = false");
