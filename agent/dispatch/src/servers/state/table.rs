@@ -68,6 +68,8 @@ pub struct ServerTable {
     /// The timing is that of at least so many members.
     members_min: usize,
     is_server: bool,
+    /// The addresses are from the configuration, and stay listed during an outage.
+    is_configured: bool,
     /// The servers that gossip lists as alive, in an order of this agent's own. Without gossip, the configured
     /// addresses, each of which may lead to any server.
     live: Vec<SocketAddr>,
@@ -98,6 +100,7 @@ impl Default for ServerTable {
             members: None,
             members_min: 0,
             is_server: false,
+            is_configured: false,
             live: Vec::new(),
             responding: Vec::new(),
             records: BTreeMap::new(),
@@ -139,6 +142,7 @@ impl ServerTable {
 
     /// Sets the addresses of an agent without gossip. It knows no other agents, so its ID stands for its rank.
     pub(crate) fn set_configured(&mut self, addresses: Vec<SocketAddr>, node: Uuid) {
+        self.is_configured = true;
         if self.differs_from(&addresses) {
             let (high, low) = node.as_u64_pair();
             self.set_live(addresses, Rng::new(high ^ low).number() as usize);
@@ -423,6 +427,13 @@ impl ServerTable {
 
     /// Whether background work may connect to other servers than the home server. The first call begins the wait.
     pub(crate) fn may_fail_over(&mut self, now: Instant) -> bool {
+        // Without gossip, no change of the list begins the wait after an outage. So only the subscription searches until then.
+        if self.is_configured
+            && self.home.subscription == SubscriptionState::Failed
+            && self.servers().all(|server| self.get(server).dial_failure.is_some())
+        {
+            self.next_failover = None;
+        }
         let spread = self.timing().failover_spread();
         now >= *self.next_failover.get_or_insert_with(|| now + self.rng.span(spread))
     }

@@ -168,3 +168,19 @@ fn a_silent_connection_is_avoided_while_another_to_its_server_works() {
         assert_eq!((choice.key.kind, choice.problem), (other, None));
     }
 }
+
+#[test]
+fn an_outage_does_not_use_up_the_wait_for_a_failover_without_gossip() {
+    let addresses = [1, 2, 3].map(|host| SocketAddr::from(([10, 0, 0, host], 8300)));
+    let after = |minutes: u64| Instant::BOOT + Duration::from_secs(60 * minutes);
+    let mut table = ServerTable::default();
+    table.assume_members(10_000);
+    table.set_configured(addresses.to_vec(), Uuid::nil());
+    table.home.subscription = SubscriptionState::Failed;
+    for address in addresses {
+        table.record(address, Observation::DialFailure, after(0));
+    }
+    assert!((0..10).all(|minute| !table.may_fail_over(after(minute))));
+    table.record(table.home_server().unwrap(), Observation::Connection, after(10));
+    assert!(!table.may_fail_over(after(10)) && table.may_fail_over(after(11)));
+}
