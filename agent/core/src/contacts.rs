@@ -11,16 +11,19 @@ pub struct SilenceReport {
     pub(crate) collected_at: Instant,
     pub(crate) contacts: Vec<(Arc<Node>, Option<Instant>)>,
     pub(crate) limit: Option<Duration>,
+    pub(crate) reconnection_delay: Duration,
 }
 
 impl SilenceReport {
     /// `contacts` has every node without gossip, and its last contact that a server remembers. An agent fails after a
-    /// silence of `limit`, which is `None` if the contacts of a working server are missing.
+    /// silence of `limit`, which is `None` if the contacts of a working server are missing. One that this leader
+    /// has not heard yet may be waiting for up to `reconnection_delay`, which is added.
     pub const fn new(
         collected_at: Instant,
         contacts: Vec<(Arc<Node>, Option<Instant>)>,
         limit: Option<Duration>,
+        reconnection_delay: Duration,
     ) -> Self {
-        Self { collected_at, contacts, limit }
+        Self { collected_at, contacts, limit, reconnection_delay }
     }
 }

@@ -50,10 +50,11 @@ impl SilenceDetector {
             let first = Observation { silent_since: now, verdict: Verdict::Undecided };
             let old = self.nodes.get(&key).copied().unwrap_or(first);
             let silent_since = now.min(old.silent_since + unobserved).max(contact.unwrap_or_default());
+            let delay = if old.verdict == Verdict::Undecided { report.reconnection_delay } else { Duration::ZERO };
             // An older contact, as from a server that was cut off, may be that of an agent which has died since.
             let verdict = if contact.is_some_and(|contact| now.since(contact) <= REPORT_GAP_MAX) {
                 Verdict::Alive
-            } else if report.limit.is_some_and(|limit| now.since(silent_since) >= limit) {
+            } else if report.limit.is_some_and(|limit| now.since(silent_since) >= limit + delay) {
                 Verdict::Failed
             } else {
                 old.verdict
@@ -97,7 +98,8 @@ mod tests {
         let at = |second| Instant::BOOT + Duration::from_secs(second);
         let store = Store::default();
         for second in seconds {
-            detector.update(&SilenceReport::new(at(second), vec![(Arc::new(node()), contact.map(at))], limit), &store);
+            let contacts = vec![(Arc::new(node()), contact.map(at))];
+            detector.update(&SilenceReport::new(at(second), contacts, limit, Duration::from_secs(2)), &store);
         }
         detector.verdict(&node(), &store)
     }
@@ -108,8 +110,8 @@ mod tests {
         assert_eq!(observe(detector, 100..=129, Some(80), LIMIT), Verdict::Undecided);
         assert_eq!(observe(detector, 140..=159, None, LIMIT), Verdict::Undecided, "the leader was paused");
         assert_eq!(observe(detector, 160..=200, None, None), Verdict::Undecided, "a server's contacts are missing");
-        assert_eq!(observe(detector, 201..=210, None, LIMIT), Verdict::Undecided);
-        assert_eq!(observe(detector, 211..=211, None, LIMIT), Verdict::Failed);
+        assert_eq!(observe(detector, 201..=212, None, LIMIT), Verdict::Undecided);
+        assert_eq!(observe(detector, 213..=213, None, LIMIT), Verdict::Failed);
     }
 
     #[test]

@@ -75,8 +75,9 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
                 tracing::warn!(target: LOG, "no agent without gossip can fail, since {server} does not report its contacts");
             }
             let contacts = nodes.into_iter().zip(ids.iter().map(|id| contacts.get(id).copied())).collect();
-            let limit = missing.is_none().then(|| servers::timing(host).silence_limit());
-            let report = SilenceReport::new(collected_at, contacts, limit);
+            let timing = servers::timing(host);
+            let limit = missing.is_none().then(|| timing.silence_limit());
+            let report = SilenceReport::new(collected_at, contacts, limit, timing.reconnection_delay());
             host.act(AgentAction::ReportSilence(report), host.now() + TIMEOUT).await;
         }
         host.pause((collected_at + collected_at.until_tick(INTERVAL)).since(host.now()), leadership).await;

@@ -73,6 +73,11 @@ impl Timing {
         Duration::from_secs(30) + Self::new(self.members, false).failover_spread()
     }
 
+    /// What the [`Self::dial_spread`] of two attempts adds to that after an outage: the first server may still be down.
+    pub(crate) fn reconnection_delay(self) -> Duration {
+        Self::new(self.members, false).dial_spread(u32::MAX) * 2
+    }
+
     /// After the end of a subscription, since all subscribers of a failed server lose theirs at once.
     pub(crate) fn resubscribe_spread(self) -> Duration {
         times(self.peers, Duration::from_micros(500)).max(Duration::from_millis(250))
