@@ -3,8 +3,8 @@
 
 use super::LOG;
 use crate::host::Host;
+use crate::servers::Link;
 use crate::servers::request::EncodedRequest;
-use crate::servers::{self, Link};
 use crate::state::State;
 use futures_util::future::{join, join_all};
 use lictor_api::call::AgentAction;
@@ -65,6 +65,7 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
         }
         let nodes = Vec::from_iter(host.view().store.nodes_without_gossip().cloned());
         state.servers().lock().assume_members(host.local().members.len() + nodes.len());
+        let timing = state.servers().lock().timing();
         if host.view().leading && !nodes.is_empty() {
             let ids = Vec::from_iter(nodes.iter().filter_map(|node| node.id));
             let Collection { contacts, missing } = collect(host, &ids).await;
@@ -75,12 +76,15 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
                 tracing::warn!(target: LOG, "no agent without gossip can fail, since {server} does not report its contacts");
             }
             let contacts = nodes.into_iter().zip(ids.iter().map(|id| contacts.get(id).copied())).collect();
-            let timing = servers::timing(host);
             let limit = missing.is_none().then(|| timing.silence_limit());
             let report = SilenceReport::new(collected_at, contacts, limit, timing.reconnection_delay());
             host.act(AgentAction::ReportSilence(report), host.now() + TIMEOUT).await;
         }
-        host.pause((collected_at + collected_at.until_tick(INTERVAL)).since(host.now()), leadership).await;
+        host.pause(
+            (collected_at + collected_at.until_tick(timing.collection_interval())).since(host.now()),
+            leadership,
+        )
+        .await;
     }
 }
 

@@ -98,6 +98,11 @@ impl Timing {
         times(self.members, Duration::from_millis(60)).clamp(BEAT, Duration::from_secs(4))
     }
 
+    /// Between two collections of the contacts of all agents without gossip. Twice as long would count as a pause.
+    pub(crate) fn collection_interval(self) -> Duration {
+        times(self.members, Duration::from_micros(500)).clamp(Duration::from_secs(1), Duration::from_millis(2500))
+    }
+
     /// Between two polls of the registration, without heartbeats. All agents together poll at most 500 times a second.
     pub(crate) fn poll_interval(self) -> Duration {
         times(self.peers, Duration::from_millis(2)).max(BEAT)
