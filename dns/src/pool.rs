@@ -77,7 +77,8 @@ impl Pool {
     ) -> Self {
         let mut end = 0;
         let members = Vec::from_iter(instances.iter().map(|instance| {
-            let (start, weight) = (end, instance.weight());
+            let start = end;
+            let weight = instance.weight();
             end += if tiers.is_some() { (u64::from(weight) * TICKETS_PER_WEIGHT).max(1) } else { 1 };
             Member { service: Arc::clone(instance.service()), weight, tickets: start..end }
         }));

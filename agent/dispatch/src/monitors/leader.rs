@@ -15,7 +15,8 @@ use lictor_catalog::acl::Noting;
 use lictor_catalog::command::HEALTH_LEVEL;
 use lictor_catalog::model::{SERF_HEALTH, ServiceId, folded};
 use lictor_catalog::{Authorizer as _, Check, Status, Store};
-use lictor_core::view::LocalView;
+use lictor_core::view::{LocalView, View};
+use std::net::SocketAddr;
 
 pub(crate) fn is_live(local: &LocalView, store: &Store, node: &str) -> bool {
     if store.node(node).is_some_and(|node| node.is_without_gossip()) {
@@ -51,15 +52,16 @@ pub(crate) fn receive<H: Host>(host: &H, node: Option<&str>, report: Report) -> 
 
 /// As [`receive`]. A follower passes the report on if its monitor has no gossip, and so may have no address of the leader.
 pub(crate) async fn receive_or_relay<H: Host>(host: &H, node: Option<&str>, report: Report) -> Response {
-    let view = host.view();
-    let leader = view.leader.as_ref().map(|leader| leader.rpc);
-    let row = node.and_then(|node| view.store.node(node));
-    let is_relayed = !view.leading && row.is_some_and(|node| node.is_without_gossip());
-    drop(view);
-    let (Some(node), Some(leader), true) = (node, leader, is_relayed) else { return receive(host, node, report) };
+    let Some(node) = node else { return receive(host, None, report) };
+    let Some(leader) = relay_target(&host.view(), node) else { return receive(host, Some(node), report) };
     let request = EncodedRequest(RELAYED_MONITOR, rpc::encode(&(node, report.encode(false))));
     let response = Link::background(host, leader).send(&request, READ_TIMEOUT).await;
     response.ok().and_then(|body| Response::decode(&body, false).ok()).unwrap_or(Response::NotLeader)
+}
+
+fn relay_target(view: &View, node: &str) -> Option<SocketAddr> {
+    let is_relayed = !view.leading && view.store.node(node)?.is_without_gossip();
+    is_relayed.then_some(view.leader.as_ref()?.rpc)
 }
 
 /// The instances on a node whose service is below its minimum; `None` if this server may be behind, or lacks the node.

@@ -111,8 +111,8 @@ impl Role {
     }
 
     pub(crate) fn report_silence(&mut self, report: &SilenceReport, now: Instant) {
-        let (Some(replica), Some(_)) = (&self.replica, &self.leadership) else { return };
-        if self.reconciler.update_silence(report, replica.store()) {
+        let Some(replica) = &self.replica else { return };
+        if self.leadership.is_some() && self.reconciler.update_silence(report, replica.store()) {
             self.next_pass = now;
         }
     }
