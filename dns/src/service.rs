@@ -39,7 +39,7 @@ pub(crate) fn service(
     let candidates = instances().filter(|instance| selection.includes(instance.service(), is_strict));
     let Some(prefix) = prefix else { return answer_with_healthy(context, name, candidates, rng) };
 
-    let port_form = selection.port.and(PortForm::of(prefix));
+    let port_form = if selection.port.is_some() { PortForm::of(prefix) } else { None };
     let answer = answer_with_healthy(&Context { port_form, ..*context }, name, candidates, rng);
     if answer.code == ResponseCode::NoError {
         return answer;
