@@ -100,8 +100,7 @@ async fn stay_subscribed<H: Subscriber>(
 ) -> Option<SocketAddr> {
     let better_server = loop {
         let server = connection.server;
-        servers::table(host).home.current = Some(server);
-        servers::table(host).home.subscription = SubscriptionState::Open;
+        servers::table(host).set_subscribed(server);
         // Boxed, since both are large.
         let updates = Box::pin(receive_updates(host, cache, connection));
         match select(updates, Box::pin(return_home(host, cache, server))).await {

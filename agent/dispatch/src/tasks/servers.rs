@@ -7,7 +7,7 @@ use super::{LOG, join};
 use crate::forward::{self, CALL_TIMEOUT};
 use crate::host::{Host, sleep, with_timeout};
 use crate::servers::request::EncodedRequest;
-use crate::servers::state::{Connectivity, READ_TIMEOUT};
+use crate::servers::state::READ_TIMEOUT;
 use crate::servers::{self, Policy, Urgency, Verdict};
 use bytes::Bytes;
 use futures_util::future::join_all;
@@ -121,10 +121,6 @@ async fn search<H: Host>(host: &H, lookup: &impl ServerLookup, entries: &mut Ent
         return Err(entries.error.clone().map_or(SearchError::NoEntries, SearchError::Lookup));
     }
     servers::table(host).set_configured(addresses, host.facts().node_id);
-    // The subscription keeps dialling, and more handshakes would slow the recovery from an outage.
-    if host.connections().is_empty() && servers::table(host).connectivity() == Connectivity::Offline {
-        return Err(SearchError::Request(RpcError::NotSent));
-    }
     let ours = host.state().servers().lock().lineage();
     let mut list = request_list(host, ours, Urgency::Background).await?;
     // Background work may have skipped servers of the agent's own cluster.

@@ -1,5 +1,6 @@
 //! What an agent knows of its servers.
 
+mod dial_limiter;
 mod home;
 mod policy;
 mod record;

@@ -1,5 +1,6 @@
 //! The servers of this datacenter: what is known of each, and which connection a request takes next.
 
+use super::dial_limiter::DialLimiter;
 use super::home::{Connectivity, Heartbeat, Home, SubscriptionState};
 use super::policy::{Operation, Policy, Prefer, Traffic, Urgency};
 use super::record::{Problem, ServerRecord};
@@ -68,8 +69,6 @@ pub struct ServerTable {
     /// The timing is that of at least so many members.
     members_min: usize,
     is_server: bool,
-    /// The addresses are from the configuration, and stay listed during an outage.
-    is_configured: bool,
     /// The servers that gossip lists as alive, in an order of this agent's own. Without gossip, the configured
     /// addresses, each of which may lead to any server.
     live: Vec<SocketAddr>,
@@ -81,11 +80,8 @@ pub struct ServerTable {
     has_seen_leader: bool,
     pub(crate) home: Home,
     lineage: Option<Lineage>,
-    /// The connections to any server that have failed since one has last responded.
-    dial_failures: u32,
-    /// Background work opens no connection before then.
-    next_dial: Instant,
-    /// Nor one to another server than the home server before then. `None` until it needs one.
+    dial_limiter: DialLimiter,
+    /// Background work opens no connection to another server than the home server before then. `None` until it needs one.
     next_failover: Option<Instant>,
     /// The delay that an overloaded server has set, and when.
     retry_after: Option<(Duration, Instant)>,
@@ -100,7 +96,6 @@ impl Default for ServerTable {
             members: None,
             members_min: 0,
             is_server: false,
-            is_configured: false,
             live: Vec::new(),
             responding: Vec::new(),
             records: BTreeMap::new(),
@@ -108,8 +103,7 @@ impl Default for ServerTable {
             has_seen_leader: false,
             home: Home::default(),
             lineage: None,
-            dial_failures: 0,
-            next_dial: Instant(0),
+            dial_limiter: DialLimiter::default(),
             next_failover: None,
             retry_after: None,
             round_trips: [None; 3],
@@ -142,7 +136,6 @@ impl ServerTable {
 
     /// Sets the addresses of an agent without gossip. It knows no other agents, so its ID stands for its rank.
     pub(crate) fn set_configured(&mut self, addresses: Vec<SocketAddr>, node: Uuid) {
-        self.is_configured = true;
         if self.differs_from(&addresses) {
             let (high, low) = node.as_u64_pair();
             self.set_live(addresses, Rng::new(high ^ low).number() as usize);
@@ -227,19 +220,14 @@ impl ServerTable {
             Observation::Request(kind) => record.note_request(kind, now),
             Observation::Connection => {
                 record.dial_failure = None;
-                self.dial_failures = 0;
-                self.next_dial = now;
+                self.dial_limiter.finish(server);
                 if is_home {
                     self.next_failover = None;
                 }
             }
             Observation::DialFailure => {
-                // The attempts of callers must not postpone background work again and again.
-                if record.fail_dial(now, &mut self.rng) && now >= self.next_dial {
-                    self.dial_failures = self.dial_failures.saturating_add(1);
-                    let spread = self.timing().dial_spread(self.dial_failures);
-                    self.next_dial = now + self.rng.span(spread);
-                }
+                record.fail_dial(now, &mut self.rng);
+                self.dial_limiter.finish(server);
             }
             Observation::Response { leader } => {
                 record.problem = if leader.is_some() { None } else { Some((Problem::NotServing, now)) };
@@ -251,8 +239,6 @@ impl ServerTable {
                     self.leader = leader;
                 }
                 self.has_seen_leader |= leader.is_some();
-                self.dial_failures = 0;
-                self.next_dial = now;
             }
             Observation::Arrival(kind) => record.note_arrival(kind, now),
             Observation::Move => record.last_move = Some(now),
@@ -265,6 +251,12 @@ impl ServerTable {
             Observation::RetryAfter(delay) => self.retry_after = Some((delay.min(RETRY_AFTER_MAX), now)),
             Observation::Problem(problem) => record.problem = Some((problem, now)),
         }
+    }
+
+    pub(crate) fn set_subscribed(&mut self, server: SocketAddr) {
+        self.home.current = Some(server);
+        self.home.subscription = SubscriptionState::Open;
+        self.dial_limiter = DialLimiter::default();
     }
 
     /// A home server that sends heartbeats needs no failover, so the next wait for one begins anew.
@@ -427,26 +419,21 @@ impl ServerTable {
 
     /// Whether background work may connect to other servers than the home server. The first call begins the wait.
     pub(crate) fn may_fail_over(&mut self, now: Instant) -> bool {
-        // Without gossip, no change of the list begins the wait after an outage. So only the subscription searches until then.
-        if self.is_configured
-            && self.home.subscription == SubscriptionState::Failed
-            && self.servers().all(|server| self.get(server).dial_failure.is_some())
-        {
-            self.next_failover = None;
-        }
         let spread = self.timing().failover_spread();
         now >= *self.next_failover.get_or_insert_with(|| now + self.rng.span(spread))
     }
 
-    /// Whether a connection may be opened now. All requests of a client agent share one backoff for each server.
-    pub(crate) fn may_dial(&self, server: SocketAddr, urgency: Urgency, now: Instant) -> bool {
+    /// Whether a connection may be opened now, which then counts as begun. All requests of a client agent share one
+    /// backoff for each server.
+    pub(crate) fn try_dial(&mut self, server: SocketAddr, urgency: Urgency, now: Instant) -> bool {
         let failure = self.get(server).dial_failure;
+        let timing = self.timing();
         match urgency {
             _ if self.is_server => true,
             Urgency::Caller => failure.is_none_or(|failure| now >= failure.at + failure.delay),
+            _ if failure.is_some_and(|failure| now < failure.at + timing.stretched(failure.delay)) => false,
             Urgency::Background => {
-                now >= self.next_dial
-                    && failure.is_none_or(|failure| now >= failure.at + self.timing().stretched(failure.delay))
+                self.subscribed_server().is_some() || self.dial_limiter.try_begin(server, timing, &mut self.rng, now)
             }
         }
     }

@@ -83,11 +83,11 @@ fn a_server_that_is_down_is_dialled_about_once_a_second_for_any_number_of_caller
     let mut attempts = 0;
     for ms in 0..10_000 {
         let now = START + Duration::from_millis(ms);
-        if table.may_dial(server(1), Urgency::Caller, now) {
+        if table.try_dial(server(1), Urgency::Caller, now) {
             attempts += 1;
             (0..50).for_each(|_| table.record(server(1), Observation::DialFailure, now));
         }
-        assert!(table.may_dial(server(2), Urgency::Caller, now));
+        assert!(table.try_dial(server(2), Urgency::Caller, now));
     }
     assert!((14..=25).contains(&attempts), "{attempts}");
 }
@@ -117,9 +117,10 @@ fn a_large_cluster_spreads_its_dials_after_an_outage() {
             let mut now = START;
             for _ in 0..failures {
                 now = now + Duration::from_secs(60);
+                assert!(table.try_dial(server(1), Urgency::Background, now));
                 table.record(server(1), Observation::DialFailure, now);
             }
-            table.may_dial(server(2), Urgency::Background, now + Duration::from_secs(seconds))
+            table.try_dial(server(2), Urgency::Background, now + Duration::from_secs(seconds))
         };
         (0..100).filter(may_dial).count()
     };
@@ -170,17 +171,25 @@ fn a_silent_connection_is_avoided_while_another_to_its_server_works() {
 }
 
 #[test]
-fn an_outage_does_not_use_up_the_wait_for_a_failover_without_gossip() {
-    let addresses = [1, 2, 3].map(|host| SocketAddr::from(([10, 0, 0, host], 8300)));
-    let after = |minutes: u64| Instant::BOOT + Duration::from_secs(60 * minutes);
-    let mut table = ServerTable::default();
-    table.assume_members(10_000);
-    table.set_configured(addresses.to_vec(), Uuid::nil());
-    table.home.subscription = SubscriptionState::Failed;
-    for address in addresses {
-        table.record(address, Observation::DialFailure, after(0));
-    }
-    assert!((0..10).all(|minute| !table.may_fail_over(after(minute))));
-    table.record(table.home_server().unwrap(), Observation::Connection, after(10));
-    assert!(!table.may_fail_over(after(10)) && table.may_fail_over(after(11)));
+fn only_a_subscription_ends_the_backoff_of_background_dials() {
+    let mut table = table(10_000, 1);
+    let dials_in_ten_minutes = |table: &mut ServerTable, start: Instant| {
+        let mut dials = 0;
+        for second in 0..600 {
+            let now = start + Duration::from_secs(second);
+            for server in [1, 2, 3].map(server) {
+                if table.try_dial(server, Urgency::Background, now) {
+                    dials += 1;
+                    assert!(table.try_dial(server, Urgency::Background, now), "requests share a handshake");
+                    table.record(server, Observation::Connection, now);
+                    table.record(server, Observation::Response { leader: Some(server) }, now);
+                }
+            }
+        }
+        dials
+    };
+    let dials = dials_in_ten_minutes(&mut table, START);
+    assert!((25..50).contains(&dials), "{dials}");
+    table.set_subscribed(server(1));
+    assert_eq!(dials_in_ten_minutes(&mut table, START + Duration::from_secs(600)), 1800);
 }

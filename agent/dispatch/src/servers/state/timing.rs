@@ -57,9 +57,9 @@ impl Timing {
         }
     }
 
-    /// Before the next connection, after so many have failed in a row. After an outage, all agents connect again.
-    pub(crate) fn dial_spread(self, failures: u32) -> Duration {
-        self.beyond(BURST, Duration::from_millis(1)) * failures.saturating_sub(1).min(4)
+    /// Before the next connection, after so many without a subscription. After an outage, all agents connect again.
+    pub(crate) fn dial_spread(self, attempts: u32) -> Duration {
+        self.beyond(BURST, Duration::from_millis(1)) * attempts.saturating_sub(1).min(4)
     }
 
     /// Before a connection to another server than the home server. If all agents of a slow server turned to the others

@@ -1,0 +1,36 @@
+//! Limits the connections that the background work of a client agent opens while it has no subscription.
+//!
+//! Every attempt counts, whatever its result. An overloaded server may complete handshakes and serve nothing, so only a
+//! subscription shows that the agents together are within what the servers can do.
+
+use super::timing::Timing;
+use lictor_base::rng::Rng;
+use lictor_base::time::Instant;
+use std::net::SocketAddr;
+
+#[derive(Debug, Default)]
+pub(super) struct DialLimiter {
+    attempts: u32,
+    next_attempt: Instant,
+    /// The server of the attempt in progress, whose handshake other requests may share.
+    pending: Option<SocketAddr>,
+}
+
+impl DialLimiter {
+    pub(super) fn try_begin(&mut self, server: SocketAddr, timing: Timing, rng: &mut Rng, now: Instant) -> bool {
+        if self.pending == Some(server) {
+            return true;
+        }
+        if now < self.next_attempt {
+            return false;
+        }
+        self.attempts = self.attempts.saturating_add(1);
+        self.next_attempt = now + rng.span(timing.dial_spread(self.attempts));
+        self.pending = Some(server);
+        true
+    }
+
+    pub(super) fn finish(&mut self, server: SocketAddr) {
+        self.pending.take_if(|pending| *pending == server);
+    }
+}
