@@ -301,7 +301,7 @@ impl Agent {
                 effects.push(done);
             }
             AgentAction::SetServers { cluster, servers, size } => {
-                self.gossip.assume_cluster(now, cluster);
+                self.gossip.assume_cluster(now, cluster, &servers);
                 self.set_servers(now, servers, size);
                 self.answers.push(done);
             }

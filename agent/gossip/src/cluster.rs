@@ -8,7 +8,7 @@ use super::exchange::DialPurpose;
 use super::history::ClusterHistory;
 use super::identity::Identity;
 use super::lineage::{CLUSTER_TAG, LINEAGE_TAG, Lineage, PREDECESSORS_TAG};
-use super::member::is_server;
+use super::member::{Member, is_server};
 use super::output::Output;
 use super::table::{MemberUpdate, Table};
 use super::user_event::Events;
@@ -56,13 +56,12 @@ impl Gossip {
 
     /// Sets the cluster of an agent that never joins, and finds its servers itself.
     #[doc(hidden)]
-    pub fn assume_cluster(&mut self, now: Instant, lineage: Lineage) {
+    pub fn assume_cluster(&mut self, now: Instant, lineage: Lineage, servers: &[Member]) {
         if self.is_foreign(Some(lineage)) {
             self.change_cluster(now, lineage);
         }
         self.adopt(now, Some(lineage));
-        // It must not dial the addresses that the servers advertise, so it records none.
-        if self.cluster.history.update(std::iter::empty()) {
+        if self.cluster.history.update(servers.iter()) {
             self.out.push(Output::History(self.cluster.history.clone()));
         }
     }
@@ -77,8 +76,8 @@ impl Gossip {
     /// The clusters whose backups were restored into this one, as its live servers say.
     pub(super) fn predecessors(&self) -> Vec<Lineage> {
         let others = self.table.servers().filter(|member| member.is_live()).map(|member| &member.tags);
-        let list = std::iter::once(&self.meta.tags).chain(others).find_map(|tags| tags.get(PREDECESSORS_TAG));
-        list.into_iter().flat_map(|list| list.split(',')).filter_map(Lineage::parse).collect()
+        let tags = std::iter::once(&self.meta.tags).chain(others).find(|tags| tags.contains_key(PREDECESSORS_TAG));
+        tags.into_iter().flat_map(|tags| Lineage::predecessors(tags)).collect()
     }
 
     /// Whether this agent belongs to a cluster other than `lineage` that has live servers.

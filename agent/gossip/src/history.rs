@@ -66,7 +66,8 @@ impl ClusterHistory {
     }
 
     /// Whether a predecessor is a lost cluster of this agent. An older backup names its servers instead of its cluster.
-    pub(crate) fn is_own_predecessor(&self, predecessor: Lineage) -> bool {
+    #[doc(hidden)]
+    pub fn is_own_predecessor(&self, predecessor: Lineage) -> bool {
         self.has_lost(predecessor) || self.servers.iter().any(|(_, id)| Lineage::of(*id) == predecessor)
     }
 

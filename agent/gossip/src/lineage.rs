@@ -22,6 +22,10 @@ impl Lineage {
         Self(cluster.as_u64_pair().0.to_be_bytes())
     }
 
+    pub(crate) fn predecessors(tags: &BTreeMap<String, String>) -> impl Iterator<Item = Self> {
+        tags.get(PREDECESSORS_TAG).into_iter().flat_map(|list| list.split(',')).filter_map(Self::parse)
+    }
+
     /// Reads what [`fmt::Display`] writes, or a whole cluster ID.
     pub fn parse(text: &str) -> Option<Self> {
         let mut digits = text.get(..TEXT_LENGTH)?.chars().filter(|digit| *digit != '-');

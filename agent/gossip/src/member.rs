@@ -1,6 +1,6 @@
 //! A member as the others see it.
 
-use super::lineage::{Lineage, PREDECESSORS_TAG};
+use super::lineage::Lineage;
 use lictor_catalog::model::NodeName;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -36,7 +36,7 @@ impl Member {
     /// The clusters whose backups were restored into that of this server.
     #[doc(hidden)]
     pub fn predecessors(&self) -> impl Iterator<Item = Lineage> {
-        self.tags.get(PREDECESSORS_TAG).into_iter().flat_map(|list| list.split(',')).filter_map(Lineage::parse)
+        Lineage::predecessors(&self.tags)
     }
 
     /// Whether it belongs to another cluster, and is only listed.

@@ -171,7 +171,7 @@ async fn request_list<H: Host>(host: &H, ours: Option<Lineage>, urgency: Urgency
 /// Whether a restore, an enrolment or a change of the configuration shows that the agent belongs in this cluster.
 fn replaces<H: Host>(host: &H, list: &ServerList, ours: Lineage) -> bool {
     let history = host.state().servers().history();
-    let was_own = |cluster| cluster == ours || history.has_lost(cluster);
+    let was_own = |cluster| cluster == ours || history.is_own_predecessor(cluster);
     let is_restored = list.servers.iter().any(|server| Member::from(server).predecessors().any(was_own));
     is_restored || list.has_enrolled_caller || history.is_retry_join_new()
 }
