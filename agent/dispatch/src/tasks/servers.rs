@@ -21,6 +21,7 @@ use lictor_base::time::Instant;
 use lictor_catalog::command::ENROLMENT_LEVEL;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_core::effect::Answer;
+use lictor_core::server::tags::ServerTags;
 use lictor_core::unserved::Unserved;
 use lictor_gossip::{Lineage, Member};
 use std::collections::BTreeSet;
@@ -128,14 +129,16 @@ async fn search<H: Host>(host: &H, lookup: &impl ServerLookup, entries: &mut Ent
         list = request_list(host, ours, Urgency::Caller).await?;
     }
     let ServerList { cluster, feature_level, servers, size, .. } = list;
+    let servers = Vec::from_iter(servers.iter().map(Member::from));
+    let all_offer_level = servers.iter().filter_map(ServerTags::of).all(|server| server.level >= LEVEL);
     match feature_level {
         // A new cluster is about to set its level.
-        0 | 1 => return Err(SearchError::Request(Unserved::NotCaughtUp.into())),
-        2..LEVEL => return Err(SearchError::Level),
+        0 | 1 if all_offer_level => return Err(SearchError::Request(Unserved::NotCaughtUp.into())),
+        ..LEVEL => return Err(SearchError::Level),
         _ => {}
     }
     servers::table(host).assume_members(size);
-    let action = AgentAction::SetServers { cluster, servers: servers.iter().map(Member::from).collect(), size };
+    let action = AgentAction::SetServers { cluster, servers, size };
     match host.act(action, host.now() + CALL_TIMEOUT).await {
         Answer::Done => Ok(()),
         _ => Err(SearchError::Request(Unserved::Busy.into())),
