@@ -65,6 +65,13 @@ impl Store {
         let rows = self.nodes_with_meta(key, value).into_iter().flatten().filter_map(|name| self.nodes.get(name));
         rows.map(|row| &row.node).filter(|node| node.is_without_gossip())
     }
+
+    /// An upper bound of their number, which reads no rows.
+    #[doc(hidden)]
+    pub fn estimate_nodes_without_gossip(&self) -> usize {
+        let (key, value) = NO_GOSSIP_META;
+        self.nodes_with_meta(key, value).map_or(0, Iterator::count)
+    }
 }
 
 impl Nodes {

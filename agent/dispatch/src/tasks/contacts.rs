@@ -34,8 +34,11 @@ pub async fn run<H: Host>(host: &H, state: &State) {
 }
 
 async fn report_doubted<H: Host>(host: &H, state: &State) {
+    if !state.options().mass_failure_brake() {
+        return;
+    }
     let mut doubted = Vec::new();
-    while state.options().mass_failure_brake() {
+    loop {
         let leadership = host.leadership();
         let collected_at = host.now();
         // A follower reports too, which switches its brake on before it leads.
@@ -63,10 +66,13 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
             state.contacts.remove_expired(collected_at);
             next_sweep = collected_at + SWEEP_INTERVAL;
         }
-        let nodes = Vec::from_iter(host.view().store.nodes_without_gossip().cloned());
-        state.servers().lock().assume_members(host.local().members.len() + nodes.len());
+        let count = host.view().store.estimate_nodes_without_gossip();
+        state.servers().lock().assume_members(host.local().members.len() + count);
         let timing = state.servers().lock().timing();
-        if host.view().leading && !nodes.is_empty() {
+        if host.view().leading && count > 0 {
+            let mut nodes = Vec::from_iter(host.view().store.nodes_without_gossip().cloned());
+            // Each later step looks them up by ID, which is faster in order.
+            nodes.sort_by_cached_key(|node| node.id);
             let ids = Vec::from_iter(nodes.iter().filter_map(|node| node.id));
             let Collection { contacts, missing } = collect(host, &ids).await;
             failures = if missing.is_some() { failures + 1 } else { 0 };
