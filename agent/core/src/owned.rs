@@ -11,7 +11,7 @@
 use crate::effect::{Answer, Effect, PushResult, Ticket};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-use lictor_catalog::model::{CheckId, NO_GOSSIP_META, ServiceId};
+use lictor_catalog::model::{CheckId, ServiceId};
 use lictor_catalog::{Check, Command, Coordinate, Node, Outcome as Applied, Refusal, Service, Store, TxnFault};
 use lictor_local::checks::{CheckSpec, Outcome, Run};
 use lictor_local::{
@@ -167,12 +167,7 @@ impl LocalRegistry {
     pub fn configure(&mut self, now: Instant, settings: Settings) {
         let Settings { mut node, local, sync, services, checks } = settings;
         // A change of `disable_gossip` needs a restart.
-        let (key, value) = NO_GOSSIP_META;
-        if self.local.node().is_without_gossip() {
-            node.meta.insert(key.to_owned(), value.to_owned());
-        } else if node.is_without_gossip() {
-            node.meta.remove(key);
-        }
+        node.set_without_gossip(self.local.node().is_without_gossip());
         if self.local.configure(node, local) {
             self.sync.node_changed();
         }

@@ -35,4 +35,14 @@ impl Node {
         let (key, value) = NO_GOSSIP_META;
         self.id.is_some() && self.meta.get(key).is_some_and(|own| own == value)
     }
+
+    #[doc(hidden)]
+    pub fn set_without_gossip(&mut self, is_without: bool) {
+        let (key, value) = NO_GOSSIP_META;
+        if is_without {
+            self.meta.insert(key.to_owned(), value.to_owned());
+        } else if self.is_without_gossip() {
+            self.meta.remove(key);
+        }
+    }
 }

@@ -21,8 +21,7 @@ pub(super) struct PendingLeave {
     pub(super) deadline: Instant,
     /// When leadership is offered next; an offer that was not taken is repeated.
     next_transfer: Instant,
-    tags_deadline: Instant,
-    removal_deadline: Instant,
+    started: Instant,
     /// The agent stops even if the other voters need it.
     is_unconditional: bool,
 }
@@ -46,8 +45,7 @@ impl Agent {
         let leaving = self.leaving.get_or_insert(PendingLeave {
             tickets: Vec::new(),
             deadline: now + LEAVE_TIMEOUT,
-            tags_deadline: now + TAGS_TIMEOUT,
-            removal_deadline: now + GOSSIP_LEAVE_TIME,
+            started: now,
             next_transfer: now,
             is_unconditional,
         });
@@ -74,11 +72,11 @@ impl Agent {
             return;
         }
         // The leader is about to remove this node from the catalog, and its tags with it.
-        if now < leaving.tags_deadline && self.registry.awaits_tags() {
+        if now < leaving.started + TAGS_TIMEOUT && self.registry.awaits_tags() {
             return;
         }
         if !self.facts.config.gossips() && self.registry.remove_node(now) {
-            if now < leaving.removal_deadline {
+            if now < leaving.started + GOSSIP_LEAVE_TIME {
                 return;
             }
             tracing::warn!("no server has confirmed the leave, so this node may stay in the catalog as failed");

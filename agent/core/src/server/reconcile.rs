@@ -153,7 +153,7 @@ impl Reconciler {
             }
         }
         for name in slice.nodes {
-            commands.extend(self.unknown_node_write(now, name, store, reap_after));
+            commands.extend(self.node_write(now, name, store, reap_after));
         }
         self.is_unfinished = !self.worklist.is_empty();
         self.due = self.unknown.values().filter_map(|node| node.due).min();
@@ -167,10 +167,11 @@ impl Reconciler {
 
     fn member_write(&mut self, member: &Member, store: &Store, me: Uuid) -> Option<Command> {
         self.unregistered.remove(&member.id);
-        let mut nodes = store.node_by_id(member.id).into_iter().chain(store.node(&member.name));
         if !member.is_live() {
-            self.dead_member_write(member, store, me)
-        } else if !member.is_server() && nodes.any(|node| node.is_without_gossip()) {
+            return self.dead_member_write(member, store, me);
+        }
+        let mut nodes = store.node_by_id(member.id).into_iter().chain(store.node(&member.name));
+        if !member.is_server() && nodes.any(|node| node.is_without_gossip()) {
             // An agent that has returned to gossip removes the mark by its own registration.
             None
         } else if self.trust == GossipTrust::Full || member.id == me {
@@ -312,47 +313,42 @@ impl Reconciler {
         }
     }
 
-    /// The write for the node with this folded name, if gossip does not know it.
-    fn unknown_node_write(
-        &mut self,
-        now: Instant,
-        name: Arc<str>,
-        store: &Store,
-        reap_after: Duration,
-    ) -> Option<Command> {
+    /// The write for the node with this folded name, if no member of gossip speaks for it.
+    fn node_write(&mut self, now: Instant, name: Arc<str>, store: &Store, reap_after: Duration) -> Option<Command> {
         let since = self.unknown.remove(&name).map_or(now, |node| node.since);
         let node = store.node(&name)?;
         let status = serf_health(store, &node.name);
         let is_server = |id| self.roster.get(id).is_some_and(|member| member.is_live() && member.is_server());
-        let (verdict, grace) = if node.is_without_gossip() && !node.id.is_some_and(is_server) {
+        let grace = if node.is_without_gossip() && !node.id.is_some_and(is_server) {
             if let Some(removal) = former_server_write(store, &node.name) {
                 self.worklist.add_node(name);
                 return Some(removal);
             }
-            match self.silence.verdict(node, store) {
-                Verdict::Failed => (Verdict::Failed, Duration::ZERO),
-                Verdict::Alive if status != Some(Status::Passing) => {
-                    return Some(health_write(&node.name, Status::Passing));
-                }
-                Verdict::Alive | Verdict::Undecided => return None,
+            let verdict = self.silence.verdict(node, store);
+            if verdict != Verdict::Failed {
+                let has_recovered = verdict == Verdict::Alive && status != Some(Status::Passing);
+                return has_recovered.then(|| health_write(&node.name, Status::Passing));
             }
+            Duration::ZERO
         } else if self.is_known(node) || status.is_none() {
             return None;
         } else {
-            (node.id.map_or(Verdict::Failed, |id| self.brake.verdict(id)), UNKNOWN_GRACE.min(reap_after))
+            let verdict = node.id.map_or(Verdict::Failed, |id| self.brake.verdict(id));
+            if verdict != Verdict::Failed {
+                self.unknown.insert(name, UnknownNode { since, due: None });
+                return if verdict == Verdict::Alive { recovery_write(store, &node.name) } else { None };
+            }
+            UNKNOWN_GRACE.min(reap_after)
         };
         let is_critical = status == Some(Status::Critical);
-        let due = match verdict {
-            Verdict::Failed if is_critical => Some(self.removal_time(now, node, store, since, reap_after)),
-            Verdict::Failed => Some(since + grace),
-            Verdict::Undecided | Verdict::Alive => None,
-        };
-        self.unknown.insert(name, UnknownNode { since, due });
-        match due {
-            None => recovery_write(store, &node.name).filter(|_| verdict == Verdict::Alive),
-            Some(due) if now < due => None,
-            Some(_) if is_critical => Some(self.remove(node)),
-            Some(_) => Some(health_write(&node.name, Status::Critical)),
+        let due = if is_critical { self.removal_time(now, node, store, since, reap_after) } else { since + grace };
+        self.unknown.insert(name, UnknownNode { since, due: Some(due) });
+        if now < due {
+            None
+        } else if is_critical {
+            Some(self.remove(node))
+        } else {
+            Some(health_write(&node.name, Status::Critical))
         }
     }
 

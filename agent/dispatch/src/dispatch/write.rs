@@ -12,7 +12,6 @@ use lictor_api::acl::{self, Caller};
 use lictor_api::call::{AgentAction, Call, Reply, WriteAnswer};
 use lictor_api::http::{self, answer, keyring};
 use lictor_catalog::mesh::IntentionChange;
-use lictor_catalog::model::NO_GOSSIP_META;
 use lictor_catalog::{Command, MeshCommand, Node, Outcome, TxnOp, TxnPut};
 use lictor_config::facts::Facts;
 use lictor_core::effect::Answer;
@@ -134,8 +133,7 @@ pub(super) async fn write<H: Host>(
 fn keep_gossip_marks<H: Host>(host: &H, command: &mut Command) {
     let keep = |node: &mut Node| {
         if host.view().store.node(&node.name).is_some_and(|stored| stored.is_without_gossip()) {
-            let (key, value) = NO_GOSSIP_META;
-            node.meta.insert(key.to_owned(), value.to_owned());
+            node.set_without_gossip(true);
         }
     };
     match command {
