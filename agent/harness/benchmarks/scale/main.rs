@@ -3,12 +3,13 @@
 //! death of a tenth of the agents.
 //!
 //! ```text
-//! cargo build --release && cargo run --release --example scale -- [AGENTS [OUTAGE_SECONDS]]
+//! cargo build --release && cargo run --release --example scale -- [AGENTS [OUTAGE_SECONDS [SCENARIO...]]]
 //! ```
 //!
 //! The defaults are 10,000 agents and 600 s. Each agent has a token, a connection and an instance of its own, and needs
 //! an open file here. `lictor_runtime::light` says what a light agent lacks. `LICTOR` names another build for the servers.
 //! The agents have `disable_gossip`. With `GOSSIP=1` they are members instead, which never fail.
+//! After the cold start, the named [`SCENARIOS`] run in the given order; by default, all of them.
 #![expect(clippy::print_stdout, reason = "a program to watch")]
 #![expect(clippy::disallowed_methods, reason = "a stopwatch asks the clock")]
 
@@ -26,6 +27,7 @@ use std::time::{Duration, Instant};
 use tokio::time::sleep;
 use writer::Writer;
 
+const SCENARIOS: [&str; 6] = ["rest", "restart-agents", "restart-servers", "kill-leader", "outage", "kill-agents"];
 /// The service that all agents watch. The first agent has its only instance.
 const WATCHED: &str = "db";
 const INSTANCES_PER_SERVICE: usize = 100;
@@ -255,7 +257,7 @@ impl Bench {
         let have_failed = async || self.servers.agent_checks("critical").await.is_ok_and(|all| all.len() >= count);
         let seconds = Self::time_until(killed, "the failures", Duration::from_millis(500), have_failed).await?;
         show("a tenth of the agents is killed: to all of them critical, s", seconds);
-        self.show_false_failures().await
+        Ok(())
     }
 
     async fn show_false_failures(&self) -> Result<()> {
@@ -288,6 +290,13 @@ async fn main() -> Result<()> {
     let mut numbers = std::env::args().skip(1).map(|word| word.parse::<usize>());
     let count = numbers.next().transpose()?.unwrap_or(10_000).max(INSTANCES_PER_SERVICE);
     let outage = Duration::from_secs(numbers.next().transpose()?.unwrap_or(600) as u64);
+    let mut scenarios = Vec::from_iter(std::env::args().skip(3));
+    if scenarios.is_empty() {
+        scenarios.extend(SCENARIOS.map(str::to_owned));
+    }
+    if let Some(unknown) = scenarios.iter().find(|name| !SCENARIOS.contains(&name.as_str())) {
+        return Err(format!("no scenario is named {unknown:?}; there are {}", SCENARIOS.join(", ")).into());
+    }
     lictor_runtime::os::open_files::OpenFiles::raise();
     let servers = Servers::start().await?;
     sleep(DETECTION).await;
@@ -296,12 +305,20 @@ async fn main() -> Result<()> {
     let gossips = std::env::var_os("GOSSIP").is_some();
     let mut bench = Bench::new(servers, count, gossips).await?;
     bench.observed(0, Bench::cold_start).await?;
-    bench.rest(idle).await?;
-    bench.observed(0, Bench::restart_agents).await?;
-    bench.restart_servers().await?;
-    let (leader, _) = bench.servers.leader().await?;
-    bench.observed((leader + 1) % 3, async |bench| bench.kill_leader(leader).await).await?;
-    bench.show_false_failures().await?;
-    bench.outage(outage).await?;
-    if gossips { Ok(()) } else { bench.kill_agents().await }
+    for scenario in scenarios {
+        match scenario.as_str() {
+            "rest" => bench.rest(idle).await?,
+            "restart-agents" => bench.observed(0, Bench::restart_agents).await?,
+            "restart-servers" => bench.restart_servers().await?,
+            "kill-leader" => {
+                let (leader, _) = bench.servers.leader().await?;
+                bench.observed((leader + 1) % 3, async |bench| bench.kill_leader(leader).await).await?;
+            }
+            "outage" => bench.outage(outage).await?,
+            "kill-agents" if !gossips => bench.kill_agents().await?,
+            _ => continue,
+        }
+        bench.show_false_failures().await?;
+    }
+    Ok(())
 }
