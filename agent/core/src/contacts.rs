@@ -16,8 +16,8 @@ pub struct SilenceReport {
 
 impl SilenceReport {
     /// `contacts` has every node without gossip, and its last contact that a server remembers. An agent fails after a
-    /// silence of `limit`, which is `None` if the contacts of a working server are missing. One that this leader
-    /// has not heard yet may be waiting for up to `reconnection_delay`, which is added.
+    /// silence of `limit`, which is `None` if the contacts of a working server are missing. After an outage, agents
+    /// wait for up to `reconnection_delay`, so a new leader's first verdict comes that much later.
     pub const fn new(
         collected_at: Instant,
         contacts: Vec<(Arc<Node>, Option<Instant>)>,

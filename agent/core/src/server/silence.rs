@@ -19,6 +19,8 @@ use uuid::Uuid;
 pub(super) struct SilenceDetector {
     /// By ID and creation, so that a node which is registered anew inherits no verdict.
     nodes: BTreeMap<(Uuid, Index), Observation>,
+    /// The first of the collections that have followed each other without a gap.
+    started: Instant,
     collected_at: Instant,
     last_restore: Option<u64>,
 }
@@ -39,8 +41,12 @@ impl SilenceDetector {
         if elapsed > REPORT_GAP_MAX || self.last_restore != store.last_restore() {
             self.nodes.clear();
         }
+        if self.nodes.is_empty() {
+            self.started = now;
+        }
         self.collected_at = now;
         self.last_restore = store.last_restore();
+        let limit = report.limit.filter(|limit| now.since(self.started) >= *limit + report.reconnection_delay);
 
         let mut rejudged = Vec::new();
         let mut nodes = Vec::with_capacity(report.contacts.len());
@@ -50,11 +56,10 @@ impl SilenceDetector {
             let first = Observation { silent_since: now, verdict: Verdict::Undecided };
             let old = self.nodes.get(&key).copied().unwrap_or(first);
             let silent_since = now.min(old.silent_since + unobserved).max(contact.unwrap_or_default());
-            let delay = if old.verdict == Verdict::Undecided { report.reconnection_delay } else { Duration::ZERO };
             // An older contact, as from a server that was cut off, may be that of an agent which has died since.
             let verdict = if contact.is_some_and(|contact| now.since(contact) <= REPORT_GAP_MAX) {
                 Verdict::Alive
-            } else if report.limit.is_some_and(|limit| now.since(silent_since) >= limit + delay) {
+            } else if limit.is_some_and(|limit| now.since(silent_since) >= limit) {
                 Verdict::Failed
             } else {
                 old.verdict
@@ -110,13 +115,21 @@ mod tests {
         assert_eq!(observe(detector, 100..=129, Some(80), LIMIT), Verdict::Undecided);
         assert_eq!(observe(detector, 140..=159, None, LIMIT), Verdict::Undecided, "the leader was paused");
         assert_eq!(observe(detector, 160..=200, None, None), Verdict::Undecided, "a server's contacts are missing");
-        assert_eq!(observe(detector, 201..=212, None, LIMIT), Verdict::Undecided);
-        assert_eq!(observe(detector, 213..=213, None, LIMIT), Verdict::Failed);
+        assert_eq!(observe(detector, 201..=210, None, LIMIT), Verdict::Undecided);
+        assert_eq!(observe(detector, 211..=211, None, LIMIT), Verdict::Failed);
+    }
+
+    #[test]
+    fn one_contact_does_not_end_the_time_for_reconnecting() {
+        let detector = &mut SilenceDetector::default();
+        assert_eq!(observe(detector, 100..=131, Some(100), LIMIT), Verdict::Alive);
+        assert_eq!(observe(detector, 132..=132, None, LIMIT), Verdict::Failed);
     }
 
     #[test]
     fn only_a_new_contact_revives_an_agent() {
         let detector = &mut SilenceDetector::default();
+        assert_eq!(observe(detector, 90..=99, None, LIMIT), Verdict::Undecided);
         assert_eq!(observe(detector, 100..=129, Some(100), LIMIT), Verdict::Alive);
         assert_eq!(observe(detector, 130..=130, None, LIMIT), Verdict::Failed);
         assert_eq!(observe(detector, 131..=131, Some(120), LIMIT), Verdict::Failed);
