@@ -100,7 +100,7 @@ impl<'a, H: Host> Link<'a, H> {
         let is_blocking = to.kind == ConnectionKind::Blocking;
         // After an outage, the watchers of all agents return at once.
         let urgency = if is_blocking { Urgency::Background } else { self.urgency };
-        if !is_open && !table.try_dial(to.server, urgency, now) {
+        if !is_open && !table.try_dial(to, urgency, now) {
             return Err(RpcError::NotSent);
         }
         if is_open && !is_blocking {

@@ -123,11 +123,12 @@ async fn search<H: Host>(host: &H, lookup: &impl ServerLookup, entries: &mut Ent
     }
     servers::table(host).set_configured(addresses, host.facts().node_id);
     let ours = host.state().servers().lock().lineage();
-    let mut list = request_list(host, ours, Urgency::Background).await?;
-    // Background work may have skipped servers of the agent's own cluster.
-    if ours.is_some_and(|ours| ours != list.cluster) {
-        list = request_list(host, ours, Urgency::Caller).await?;
-    }
+    let list = match request_list(host, ours, Urgency::Background).await {
+        Ok(list) if ours.is_none_or(|ours| ours == list.cluster) => list,
+        // Background work may have skipped servers, and a change of cluster is decided by all of them.
+        Ok(_) | Err(SearchError::OtherCluster { .. }) => request_list(host, ours, Urgency::Caller).await?,
+        Err(error) => return Err(error),
+    };
     let ServerList { cluster, feature_level, servers, size, .. } = list;
     let servers = Vec::from_iter(servers.iter().map(Member::from));
     let all_offer_level = servers.iter().filter_map(ServerTags::of).all(|server| server.level >= LEVEL);

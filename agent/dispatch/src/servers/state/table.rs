@@ -80,7 +80,9 @@ pub struct ServerTable {
     has_seen_leader: bool,
     pub(crate) home: Home,
     lineage: Option<Lineage>,
-    dial_limiter: DialLimiter,
+    /// The connection of the subscription has its own, or the quicker retries of watchers would starve it.
+    shared_dials: DialLimiter,
+    other_dials: DialLimiter,
     /// Background work opens no connection to another server than the home server before then. `None` until it needs one.
     next_failover: Option<Instant>,
     /// The delay that an overloaded server has set, and when.
@@ -103,7 +105,8 @@ impl Default for ServerTable {
             has_seen_leader: false,
             home: Home::default(),
             lineage: None,
-            dial_limiter: DialLimiter::default(),
+            shared_dials: DialLimiter::default(),
+            other_dials: DialLimiter::default(),
             next_failover: None,
             retry_after: None,
             round_trips: [None; 3],
@@ -220,14 +223,16 @@ impl ServerTable {
             Observation::Request(kind) => record.note_request(kind, now),
             Observation::Connection => {
                 record.dial_failure = None;
-                self.dial_limiter.finish(server);
+                self.shared_dials.finish(server);
+                self.other_dials.finish(server);
                 if is_home {
                     self.next_failover = None;
                 }
             }
             Observation::DialFailure => {
                 record.fail_dial(now, &mut self.rng);
-                self.dial_limiter.finish(server);
+                self.shared_dials.finish(server);
+                self.other_dials.finish(server);
             }
             Observation::Response { leader } => {
                 record.problem = if leader.is_some() { None } else { Some((Problem::NotServing, now)) };
@@ -256,7 +261,8 @@ impl ServerTable {
     pub(crate) fn set_subscribed(&mut self, server: SocketAddr) {
         self.home.current = Some(server);
         self.home.subscription = SubscriptionState::Open;
-        self.dial_limiter = DialLimiter::default();
+        self.shared_dials = DialLimiter::default();
+        self.other_dials = DialLimiter::default();
     }
 
     /// A home server that sends heartbeats needs no failover, so the next wait for one begins anew.
@@ -425,17 +431,24 @@ impl ServerTable {
 
     /// Whether a connection may be opened now, which then counts as begun. All requests of a client agent share one
     /// backoff for each server.
-    pub(crate) fn try_dial(&mut self, server: SocketAddr, urgency: Urgency, now: Instant) -> bool {
+    pub(crate) fn try_dial(&mut self, to: ConnectionKey, urgency: Urgency, now: Instant) -> bool {
+        let ConnectionKey { server, kind } = to;
         let failure = self.get(server).dial_failure;
         let timing = self.timing();
         match urgency {
             _ if self.is_server => true,
             Urgency::Caller => failure.is_none_or(|failure| now >= failure.at + failure.delay),
             _ if failure.is_some_and(|failure| now < failure.at + timing.stretched(failure.delay)) => false,
-            Urgency::Background => {
-                self.subscribed_server().is_some() || self.dial_limiter.try_begin(server, timing, &mut self.rng, now)
-            }
+            _ if self.subscribed_server().is_some() => true,
+            _ if kind == ConnectionKind::Shared => self.shared_dials.try_begin(server, timing, &mut self.rng, now),
+            _ => self.other_dials.try_begin(server, timing, &mut self.rng, now),
         }
+    }
+
+    /// Whether background work may connect to all servers at once.
+    pub(crate) fn may_dial_all(&mut self, now: Instant) -> bool {
+        let is_limited = self.subscribed_server().is_none() && !self.timing().dial_spread(u32::MAX).is_zero();
+        self.may_fail_over(now) && !is_limited
     }
 }
 

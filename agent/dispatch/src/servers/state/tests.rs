@@ -14,6 +14,10 @@ fn server(port: u16) -> SocketAddr {
     ([127, 0, 0, 1], port).into()
 }
 
+const fn shared(server: SocketAddr) -> ConnectionKey {
+    ConnectionKey { server, kind: Shared }
+}
+
 /// Three servers, of which 1 is the home server and 3 leads.
 fn table(members: usize, seed: u64) -> ServerTable {
     let mut table = ServerTable { rng: Rng::new(seed), members_min: members, ..ServerTable::default() };
@@ -83,11 +87,11 @@ fn a_server_that_is_down_is_dialled_about_once_a_second_for_any_number_of_caller
     let mut attempts = 0;
     for ms in 0..10_000 {
         let now = START + Duration::from_millis(ms);
-        if table.try_dial(server(1), Urgency::Caller, now) {
+        if table.try_dial(shared(server(1)), Urgency::Caller, now) {
             attempts += 1;
             (0..50).for_each(|_| table.record(server(1), Observation::DialFailure, now));
         }
-        assert!(table.try_dial(server(2), Urgency::Caller, now));
+        assert!(table.try_dial(shared(server(2)), Urgency::Caller, now));
     }
     assert!((14..=25).contains(&attempts), "{attempts}");
 }
@@ -117,10 +121,10 @@ fn a_large_cluster_spreads_its_dials_after_an_outage() {
             let mut now = START;
             for _ in 0..failures {
                 now = now + Duration::from_secs(60);
-                assert!(table.try_dial(server(1), Urgency::Background, now));
+                assert!(table.try_dial(shared(server(1)), Urgency::Background, now));
                 table.record(server(1), Observation::DialFailure, now);
             }
-            table.try_dial(server(2), Urgency::Background, now + Duration::from_secs(seconds))
+            table.try_dial(shared(server(2)), Urgency::Background, now + Duration::from_secs(seconds))
         };
         (0..100).filter(may_dial).count()
     };
@@ -178,9 +182,9 @@ fn only_a_subscription_ends_the_backoff_of_background_dials() {
         for second in 0..600 {
             let now = start + Duration::from_secs(second);
             for server in [1, 2, 3].map(server) {
-                if table.try_dial(server, Urgency::Background, now) {
+                if table.try_dial(shared(server), Urgency::Background, now) {
                     dials += 1;
-                    assert!(table.try_dial(server, Urgency::Background, now), "requests share a handshake");
+                    assert!(table.try_dial(shared(server), Urgency::Background, now), "requests share a handshake");
                     table.record(server, Observation::Connection, now);
                     table.record(server, Observation::Response { leader: Some(server) }, now);
                 }
@@ -192,4 +196,13 @@ fn only_a_subscription_ends_the_backoff_of_background_dials() {
     assert!((25..50).contains(&dials), "{dials}");
     table.set_subscribed(server(1));
     assert_eq!(dials_in_ten_minutes(&mut table, START + Duration::from_secs(600)), 1800);
+}
+
+#[test]
+fn watchers_do_not_use_up_the_dials_of_the_subscription() {
+    let mut table = table(10_000, 1);
+    let dials = [1, 2, 3]
+        .map(|port| table.try_dial(ConnectionKey { server: server(port), kind: Blocking }, Urgency::Background, START));
+    assert_eq!(dials, [true, true, false]);
+    assert!(table.try_dial(shared(server(3)), Urgency::Background, START));
 }

@@ -42,7 +42,7 @@ impl Schedule {
     pub(super) fn servers_to_examine<H: Host>(&mut self, host: &H) -> Vec<SocketAddr> {
         let needs_all =
             heartbeat(host).is_some_and(|heartbeat| self.has_other_problem || self.is_due(host, &heartbeat));
-        self.is_partial = !needs_all && !servers::table(host).may_fail_over(host.now());
+        self.is_partial = !needs_all && !servers::table(host).may_dial_all(host.now());
         if self.is_partial { Vec::from_iter(servers::table(host).home_server()) } else { servers::addresses(host) }
     }
 
