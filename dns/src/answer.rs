@@ -80,7 +80,7 @@ pub(crate) struct Context<'a> {
     /// Set if the name has that form.
     pub(crate) port_form: Option<service::PortForm<'a>>,
     /// Where the instances for this question are kept, if they are.
-    pub(crate) pool: Option<&'a OnceLock<Pool>>,
+    pub(crate) pool: Option<&'a OnceLock<Option<Pool>>>,
     /// The address of the client.
     pub(crate) client_address: Option<IpAddr>,
     pub(crate) limits: AnswerLimits,

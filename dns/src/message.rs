@@ -198,7 +198,7 @@ pub(crate) fn respond_with_dependencies<S: Source>(
                         let answers_max = question.size_limits(settings).answer_limits.answers_max;
                         question.slot = pools.slot(&question.query, answers_max, version);
                     }
-                    let has_pool = question.slot.as_ref().is_some_and(|slot| slot.pool.get().is_some());
+                    let has_pool = question.slot.as_ref().is_some_and(|slot| matches!(slot.pool.get(), Some(Some(_))));
                     question.is_large = !has_pool && rows.is_large(&key.scope);
                 }
                 if question.is_large {

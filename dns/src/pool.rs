@@ -30,7 +30,8 @@ pub(crate) struct Pools(HashMap<(Query, usize), Arc<Slot>>);
 pub(crate) struct Slot {
     /// See [`Source::version`](crate::Source::version).
     pub(crate) version: u64,
-    pub(crate) pool: OnceLock<Pool>,
+    /// `None` if an answer needs more than [`DRAWS_MAX`] draws.
+    pub(crate) pool: OnceLock<Option<Pool>>,
 }
 
 impl Pools {

@@ -24,7 +24,7 @@ pub(crate) fn service(
     prefix: Option<&str>,
     rng: &mut impl FnMut(u64) -> u64,
 ) -> Answer {
-    if let Some(pool) = context.pool.and_then(OnceLock::get) {
+    if let Some(Some(pool)) = context.pool.and_then(OnceLock::get) {
         let port_form = if pool.has_port_form { prefix.and_then(PortForm::of) } else { None };
         let drawn = pool.draw(rng).filter_map(|member| Instance::of_member(context, member));
         return Answer {
@@ -123,8 +123,8 @@ fn answer_with_healthy<'a>(
     }
     let order = sort_by_preference(context, &mut chosen, rng);
     let has_port_form = context.port_form.is_some();
-    let pool =
-        context.pool.map(|slot| (slot, Pool::new(&chosen, order.tiers(context, &chosen), has_port_form, remark)));
+    let empty_slot = context.pool.filter(|slot| slot.get().is_none());
+    let pool = empty_slot.map(|slot| (slot, Pool::new(&chosen, order.tiers(context, &chosen), has_port_form, remark)));
 
     // An RNG that always returns 0 preserves the order.
     let rng = &mut |bound| if order == Order::Unsorted { rng(bound) } else { 0 };
@@ -133,9 +133,9 @@ fn answer_with_healthy<'a>(
     if let Some((slot, pool)) = pool {
         if answer.answers.is_empty() {
             // No instance has a record of this type, as with AAAA in most networks.
-            slot.get_or_init(|| Pool::new(&[], None, has_port_form, remark));
-        } else if draws <= pool::DRAWS_MAX {
-            slot.get_or_init(|| pool);
+            slot.get_or_init(|| Some(Pool::new(&[], None, has_port_form, remark)));
+        } else {
+            slot.get_or_init(|| (draws <= pool::DRAWS_MAX).then_some(pool));
         }
     }
     Answer { remark, ..answer }
