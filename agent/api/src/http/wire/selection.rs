@@ -48,17 +48,23 @@ impl Selection<'_> {
             return None;
         }
         let mut budget = INDEXED_NODES_MAX.min(query.estimate_size(store) / BYTES_PER_LOOKUP);
-        let mut find = |key: NodeKey<'_>| {
+        let find = |key: NodeKey<'_>, budget: &mut usize| {
             // A look-up that finds too many leaves as much again for the other comparisons.
             let limit = budget.div_ceil(2);
             let found = key.find(store, limit);
-            budget -= if matches!(key, NodeKey::Tag(_)) { limit } else { found.as_ref().map_or(limit, Vec::len) };
+            *budget -= if matches!(key, NodeKey::Tag(_)) { limit } else { found.as_ref().map_or(limit, Vec::len) };
             found
         };
-        let by_filter =
-            filter.and_then(|filter| filter.look_up(|selector, text| find(node_key(&encoding.form, selector, text)?)));
-        let by_meta = meta.iter().filter_map(|(key, value)| find(NodeKey::Meta(key, value)));
-        let mut nodes = by_meta.chain(by_filter).min_by_key(Vec::len)?;
+        let by_meta =
+            meta.iter().filter_map(|(key, value)| find(NodeKey::Meta(key, value), &mut budget)).min_by_key(Vec::len);
+        if let Some(nodes) = &by_meta {
+            // The filter's look-up must not cost more than it can save.
+            budget = budget.min(2 * nodes.len());
+        }
+        let by_filter = filter.and_then(|filter| {
+            filter.look_up(|selector, text| find(node_key(&encoding.form, selector, text)?, &mut budget))
+        });
+        let mut nodes = by_meta.into_iter().chain(by_filter).min_by_key(Vec::len)?;
         nodes.sort_unstable();
         nodes.dedup();
         Some(nodes)
