@@ -44,6 +44,8 @@ pub enum Fault {
     /// A third of the client agents cannot gossip with the others for a while. The brake on mass failures must keep all
     /// services and sessions.
     GossipLoss,
+    /// As [`Self::ServerOutage`], but the client agents have `disable_gossip`.
+    ServerOutageWithoutGossip,
 }
 
 /// What a fault did to a cluster.
@@ -78,7 +80,7 @@ struct Trial {
 /// # Errors
 /// When the cluster is not well before the fault.
 pub fn run(algorithm: Algorithm, seed: u64, agents: usize, fault: Fault) -> Result<Report, String> {
-    let mut trial = Trial::start(algorithm, seed, agents, matches!(fault, Fault::GossipLoss))?;
+    let mut trial = Trial::start(algorithm, seed, agents, fault)?;
     let percent_needed = LOAD * SAMPLE / trial.busiest_time().max(1);
     let cost_percent = percent_needed.min(COST_PERCENT_MAX);
     let other_load = LOAD - LOAD * cost_percent / percent_needed.max(1);
@@ -108,12 +110,14 @@ pub fn run(algorithm: Algorithm, seed: u64, agents: usize, fault: Fault) -> Resu
 
 impl Trial {
     /// A steady cluster at the measured unit costs.
-    fn start(algorithm: Algorithm, seed: u64, agents: usize, has_brake: bool) -> Result<Self, String> {
+    fn start(algorithm: Algorithm, seed: u64, agents: usize, fault: Fault) -> Result<Self, String> {
         let mut world = Cluster::world(algorithm, seed, agents.saturating_sub(SERVERS));
         // The start is not under test, so the servers are fast until it is over.
         world.costs = Some(Costs { percent: 10, ..Costs::MEASURED });
-        world.mass_failure_brake = has_brake;
-        if agents > GOSSIPING_MAX {
+        world.mass_failure_brake = fault == Fault::GossipLoss;
+        if fault == Fault::ServerOutageWithoutGossip {
+            world.nodes.iter_mut().for_each(|node| node.gossips = node.server);
+        } else if agents > GOSSIPING_MAX {
             world.use_roster();
         }
         let mut trial = Self { cluster: Cluster::start(world)?, applications: Vec::new(), instances_lost: 0 };
@@ -142,7 +146,7 @@ impl Trial {
         let world = &mut self.cluster.world;
         match fault {
             Fault::LeaderDeath => self.cluster.kill_leader()?,
-            Fault::ServerOutage => {
+            Fault::ServerOutage | Fault::ServerOutageWithoutGossip => {
                 (0..SERVERS).for_each(|server| world.crash(server, false));
                 world.run(OUTAGE);
                 (0..SERVERS).for_each(|server| world.start(server));

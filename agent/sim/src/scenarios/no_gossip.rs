@@ -8,7 +8,7 @@ use lictor_api::call::Method;
 use lictor_catalog::model::{ConditionKind, SERF_HEALTH};
 use lictor_catalog::{Index, Status, Store};
 use lictor_consensus::Algorithm;
-use lictor_core::archive::{Meta, Source};
+use lictor_core::archive::{Meta, Server, Source};
 use lictor_dispatch::port::restore;
 use lictor_gossip::Lineage;
 use serde_json::{Value, json};
@@ -187,13 +187,19 @@ fn agents_follow_servers_that_are_replaced_behind_their_name() {
 fn a_new_cluster_is_followed_only_after_the_restore() {
     each_seed(1, |algorithm, seed| {
         // Without certificates, only the agents' own judgement keeps them out.
-        let mut open = World::new(Setup::new(algorithm, seed, SERVERS.len(), AGENTS.len()));
-        open.nodes.iter_mut().for_each(|node| node.gossips = node.server);
-        open.start_all();
-        open.run(15 * SECOND);
-        for mut world in [open, cluster(algorithm, seed)] {
+        let open = || {
+            let mut world = World::new(Setup::new(algorithm, seed, SERVERS.len(), AGENTS.len()));
+            world.nodes.iter_mut().for_each(|node| node.gossips = node.server);
+            world.start_all();
+            world.run(15 * SECOND);
+            world
+        };
+        for (mut world, names_cluster) in [(open(), true), (open(), false), (cluster(algorithm, seed), true)] {
             let backup = store(&world).unwrap().to_backup();
-            let source = Source { datacenter: None, cluster: world.process(0).unwrap().hello.cluster };
+            let cluster = if names_cluster { world.process(0).unwrap().hello.cluster } else { None };
+            let mut meta = Meta::default();
+            meta.configuration.servers =
+                SERVERS.map(|at| Server { id: world.nodes[at].id, ..Server::default() }).into();
             rebuild(&mut world);
             world.crash(AGENT, false);
             world.start(AGENT);
@@ -201,7 +207,7 @@ fn a_new_cluster_is_followed_only_after_the_restore() {
             expect(&mut world, &AGENTS, None, 0);
             assert!(world.production || conditions(&world, AGENT).contains(&ConditionKind::JoinRefused));
 
-            let origin = restore::Origin::new(source, &Meta::default());
+            let origin = restore::Origin::new(Source { datacenter: None, cluster }, &meta);
             let token = Token::Management.secret();
             assert!(
                 world.finish(0, async move |host| restore::restore(&*host, &backup, &origin, &token).await.is_ok())
@@ -287,6 +293,16 @@ fn agents_wait_for_the_feature_level() {
         put(&mut world, 0, "/v1/operator/upgrade/finish");
         expect(&mut world, &AGENTS, Some(Status::Passing), 10 * SECOND);
     });
+}
+
+#[test]
+fn a_cluster_that_stays_at_the_first_level_is_reported() {
+    let mut world = World::new(Setup::new(Algorithm::Raft, 1, SERVERS.len(), 1));
+    world.nodes[AGENT].gossips = false;
+    world.nodes[0].level = Some(1);
+    world.start_all();
+    world.run(30 * SECOND);
+    assert_eq!(conditions(&world, AGENT), [ConditionKind::JoinRefused]);
 }
 
 #[test]

@@ -29,6 +29,11 @@ fn from_ten_minutes_without_servers() {
 }
 
 #[test]
+fn from_ten_minutes_without_servers_and_without_gossip() {
+    check(Fault::ServerOutageWithoutGossip, |report| assert_eq!(report.instances_lost, 0));
+}
+
+#[test]
 fn from_a_third_of_the_fleet_losing_gossip() {
     check(Fault::GossipLoss, |report| assert_eq!((report.instances_lost, report.sessions_lost), (0, 0)));
 }
