@@ -7,11 +7,14 @@ use super::timing::Timing;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use std::net::SocketAddr;
+use std::time::Duration;
 
 #[derive(Debug, Default)]
 pub(super) struct DialLimiter {
     attempts: u32,
-    next_attempt: Instant,
+    /// The end of the last attempt, so that slow servers get fewer. Its start while it is in progress.
+    last_attempt: Instant,
+    delay: Duration,
     /// The server of the attempt in progress, whose handshake other requests may share.
     pending: Option<SocketAddr>,
 }
@@ -21,16 +24,20 @@ impl DialLimiter {
         if self.pending == Some(server) {
             return true;
         }
-        if now < self.next_attempt {
+        if now.since(self.last_attempt) < self.delay {
             return false;
         }
         self.attempts = self.attempts.saturating_add(1);
-        self.next_attempt = now + rng.span(timing.dial_spread(self.attempts));
+        self.last_attempt = now;
+        self.delay = rng.span(timing.dial_spread(self.attempts));
         self.pending = Some(server);
         true
     }
 
-    pub(super) fn finish(&mut self, server: SocketAddr) {
-        self.pending.take_if(|pending| *pending == server);
+    pub(super) fn finish(&mut self, server: SocketAddr, now: Instant) {
+        if self.pending == Some(server) {
+            self.pending = None;
+            self.last_attempt = now;
+        }
     }
 }

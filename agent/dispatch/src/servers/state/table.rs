@@ -223,16 +223,16 @@ impl ServerTable {
             Observation::Request(kind) => record.note_request(kind, now),
             Observation::Connection => {
                 record.dial_failure = None;
-                self.shared_dials.finish(server);
-                self.other_dials.finish(server);
+                self.shared_dials.finish(server, now);
+                self.other_dials.finish(server, now);
                 if is_home {
                     self.next_failover = None;
                 }
             }
             Observation::DialFailure => {
                 record.fail_dial(now, &mut self.rng);
-                self.shared_dials.finish(server);
-                self.other_dials.finish(server);
+                self.shared_dials.finish(server, now);
+                self.other_dials.finish(server, now);
             }
             Observation::Response { leader } => {
                 record.problem = if leader.is_some() { None } else { Some((Problem::NotServing, now)) };

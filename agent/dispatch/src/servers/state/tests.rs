@@ -120,8 +120,8 @@ fn a_large_cluster_spreads_its_dials_after_an_outage() {
             let mut table = table(10_000, *seed);
             let mut now = START;
             for _ in 0..failures {
+                assert!(table.try_dial(shared(server(1)), Urgency::Background, now + Duration::from_secs(45)));
                 now = now + Duration::from_secs(60);
-                assert!(table.try_dial(shared(server(1)), Urgency::Background, now));
                 table.record(server(1), Observation::DialFailure, now);
             }
             table.try_dial(shared(server(2)), Urgency::Background, now + Duration::from_secs(seconds))
