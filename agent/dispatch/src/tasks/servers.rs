@@ -104,8 +104,10 @@ pub async fn run<H: Host>(host: &H, lookup: &impl ServerLookup, ready: impl FnOn
             let interval = timing.stretched(config.retry_interval);
             let loss = join::until(host, Duration::ZERO, || !has_leader(host));
             with_timeout(host, interval - host.rng().span(interval / 4), loss).await;
+            // All agents notice the loss of the leader at once.
+            sleep(host, host.rng().span(timing.failover_spread())).await;
             backoff = SEARCH;
-            entries.restart_discovery(host.now() + host.rng().span(timing.failover_spread()));
+            entries.restart_discovery(host.now());
         }
     }
 }
