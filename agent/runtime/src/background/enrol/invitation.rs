@@ -120,7 +120,12 @@ impl AgentInvitation for ConfiguredInvitation<'_> {
                 let reason = "its new invitation is without gossip: restart it, and then replace the gossip key";
                 Err(Failed::Refused(reason.to_owned()))
             }
-            _ => Ok(SettingsChange::new(old, new)),
+            _ => {
+                if old["disable_gossip"] == true && new["disable_gossip"] != true {
+                    tracing::warn!("the new invitation allows gossip: restart the agent to use it");
+                }
+                Ok(SettingsChange::new(old, new))
+            }
         }
     }
 }
