@@ -32,6 +32,7 @@ use lictor_dispatch::state::State;
 use lictor_dispatch::wan::state::SILENCE_MAX;
 use std::collections::HashMap;
 use std::convert::Infallible;
+use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -271,8 +272,15 @@ impl Client {
             ConnectionKind::Shared => (CONNECT_TIMEOUT + self.timeout_extension(kind), pacing::SLICE),
             _ => (CONNECT_TIMEOUT, SLICE_MAX),
         };
+        let is_proxy = |address| self.state.get().is_some_and(|state| state.servers().lock().is_proxy(address));
         let stream = match tokio::time::timeout(timeout, connect).await {
             Ok(Ok(stream)) => stream,
+            // Without a working server, it accepts connections and closes them.
+            Ok(Err(ConnectError::Handshake { to, cause }))
+                if cause.kind() != ErrorKind::InvalidData && is_proxy(to) =>
+            {
+                return Err(Failed::NotSent);
+            }
             Ok(Err(ConnectError::Unreachable(_))) | Err(_) => return Err(Failed::NotSent),
             Ok(Err(error)) => return Err(Failed::Refused(error.to_string())),
         };

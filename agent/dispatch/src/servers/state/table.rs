@@ -9,6 +9,7 @@ use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_config::facts::Facts;
+use lictor_core::server::tags::ServerTags;
 use lictor_core::view::OUTDATED_AFTER;
 use lictor_gossip::{Lineage, Member};
 use std::collections::BTreeMap;
@@ -321,6 +322,12 @@ impl ServerTable {
 
     pub(crate) fn is_confirmed_since(&self, server: SocketAddr, since: Instant) -> bool {
         self.get(server).confirmed >= Some(since)
+    }
+
+    /// Whether this address has led to a server, but is not that of any server, as with a load balancer.
+    pub fn is_proxy(&self, address: SocketAddr) -> bool {
+        let mut servers = self.members.iter().flat_map(|members| members.iter()).filter_map(ServerTags::of);
+        self.get(address).confirmed.is_some() && servers.all(|server| server.rpc != address)
     }
 
     /// Whether the last connection to any live server has failed.
