@@ -18,6 +18,7 @@ use lictor_api::rpc::wan::WanError;
 use lictor_catalog::{Authorizer, Scope, Store};
 use lictor_core::view::View;
 use lictor_dns::{NoDatacenter, Provenance, Unavailable};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::ops::Deref;
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
@@ -241,13 +242,16 @@ impl<'a, H: Host> DnsLookup<'a, H> {
     fn replica_rows(&self, view: Arc<View>, scope: &Scope, age: Duration) -> Result<DnsRows, Unavailable> {
         let host = self.host;
         let mut restriction = None;
+        let mut version = view.applied.0;
         if host.resolver().enabled() {
             let token = host.resolver().secret_for_dns();
+            // Another token sees other rows.
+            version ^= BuildHasherDefault::<DefaultHasher>::new().hash_one(&token);
             let permissions = permissions_for_scope(host, &view, scope, &token).or(Err(Unavailable))?;
             restriction = Some(Restriction { scope: scope.clone(), permissions, part: OnceLock::new() });
         }
-        let version = Some(view.applied.0);
-        let rows = DnsRows { origin: Origin::Replica(view), restriction, age, version, is_incomplete: false };
+        let rows =
+            DnsRows { origin: Origin::Replica(view), restriction, age, version: Some(version), is_incomplete: false };
         Ok(self.with_own_rows(scope, rows))
     }
 

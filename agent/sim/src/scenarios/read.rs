@@ -301,6 +301,21 @@ fn the_certificate_of_a_service_is_replaced_after_a_rotation() {
 }
 
 #[test]
+fn a_new_dns_token_changes_the_version_of_the_rows_at_a_server() {
+    let mut world = World::production(Setup::new(Algorithm::Raft, 1, 1, 0));
+    let version = |world: &mut World| {
+        world.finish(0, async |host| {
+            let lookup = DnsLookup::new(&*host, &host.state, Duration::MAX);
+            lookup.fetch(&Scope::Service("consul".into())).await.unwrap().fresh_version().unwrap()
+        })
+    };
+    let first = version(&mut world);
+    assert_eq!(version(&mut world), first);
+    world.process(0).unwrap().host.resolver().set_tokens(|tokens| tokens.dns = Token::Servers.secret().into());
+    assert_ne!(version(&mut world), first);
+}
+
+#[test]
 fn rows_of_another_datacenter_keep_the_age_of_their_server() {
     let mut world = World::federated(Setup::new(Algorithm::Raft, 1, 3, 1), 2);
     let is_fresh = |world: &mut World, node, max_age| {
