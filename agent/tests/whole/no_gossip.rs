@@ -73,7 +73,7 @@ async fn an_invited_node_serves_refuses_what_needs_gossip_and_leaves() {
     agent.start();
     operator.serving(&agent).await;
     let report = operator.manage("secure revoke web1");
-    assert!(!report.contains("keyring") && !has_node(&operator, "web1").await, "{report}");
+    assert!(!report.contains("still knows the gossip key") && !has_node(&operator, "web1").await, "{report}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -151,7 +151,7 @@ async fn a_new_invitation_converts_an_agent_in_both_directions() {
     write(&dir.join("web.hcl"), r#"service { name = "web" }"#);
     for no_gossip in [true, false] {
         agent.stop().await;
-        assert_eq!(operator.manage("secure revoke web1").contains("keyring"), no_gossip);
+        assert_eq!(operator.manage("secure revoke web1").contains("still knows the gossip key"), no_gossip);
         let (invitation, _) = operator.invite(&format!("-node=web1 -service=web -no-gossip={no_gossip}"));
         refuse(&dir, &["join", &invitation], "gossip setting");
         succeed(&dir, &["join", &invitation, "-replace"]);

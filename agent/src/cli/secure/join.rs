@@ -84,7 +84,8 @@ fn update(invitation: &Invitation, dir: &Path, may_differ: bool) -> Result<Outpu
             }
             if subject == GOSSIP_SETTING {
                 "==> Replaced the invitation. Restart the agent.\n\
-                 ==> It may keep its former tokens, unless you revoked it before you made this invitation."
+                 ==> It may keep its former tokens, unless you revoked it before you made this invitation.\n\
+                 ==> To withdraw a gossip key that it had, replace the key with lictor keyring."
             } else {
                 "==> Replaced the invitation. Restart the agent, which then enrols with it.\n\
                  ==> Its former tokens stay valid until you run: lictor secure revoke FORMER_NAME"

@@ -25,7 +25,8 @@ const KNOWS_KEY: &str =
     "==> The machine still knows the gossip key: cut it off the network, then replace the key with lictor keyring\n";
 const GROUP_KNOWS_KEY: &str =
     "==> The others still know the gossip key: cut them off the network, then replace the key with lictor keyring\n";
-const NO_KEY: &str = "==> The invitation gave no gossip key\n";
+const NO_KEY: &str =
+    "==> The invitation gave no gossip key. If the machine gossiped before, replace the key with lictor keyring\n";
 const REMAINING: &str =
     "==> If you gave it tokens for its services, replace them, and remove them with lictor acl token delete\n";
 const REMAINING_OF_GROUP: &str = "\
