@@ -31,7 +31,7 @@ jobs:
         run: |
           apt-get update -q
           apt-get install -qy build-essential ca-certificates curl dnsutils gcc-aarch64-linux-gnu git libc6-dev-arm64-cross lintian \
-            musl-tools qemu-user-static
+            musl-tools python3 qemu-user-static
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
         with:
@@ -43,6 +43,7 @@ jobs:
           grep -Fx "appVersion: ${GITHUB_REF_NAME#v}" dist/chart/Chart.yaml
       - uses: dtolnay/rust-toolchain@stable
         with:
+          components: llvm-tools
           targets: x86_64-unknown-linux-musl, aarch64-unknown-linux-gnu
       - uses: azure/setup-helm@v4
       - run: LICTOR_IMAGE=ghcr.io/${GITHUB_REPOSITORY,,} dist/build x86_64 aarch64
