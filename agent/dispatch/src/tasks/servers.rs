@@ -107,7 +107,7 @@ pub async fn run<H: Host>(host: &H, lookup: &impl ServerLookup, ready: impl FnOn
             // All agents notice the loss of the leader at once.
             sleep(host, host.rng().span(timing.failover_spread())).await;
             backoff = SEARCH;
-            entries.restart_discovery(host.now());
+            entries.restart_discovery();
         }
     }
 }
@@ -203,8 +203,8 @@ impl Entries {
         Vec::from_iter(distinct)
     }
 
-    const fn restart_discovery(&mut self, earliest: Instant) {
-        self.next_discovery = earliest;
+    fn restart_discovery(&mut self) {
+        self.next_discovery = Instant::default();
         self.discovery_backoff = DISCOVERY;
     }
 
