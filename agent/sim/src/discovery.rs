@@ -18,6 +18,7 @@ use lictor_api::call::{Call, Method};
 use lictor_base::rng::Rng;
 use lictor_catalog::{Index, Store};
 use lictor_config::DownPolicy;
+use lictor_core::view::View;
 use lictor_dispatch::cache::lookup::Staleness;
 use lictor_dispatch::dispatch;
 use lictor_gossip::MemberStatus;
@@ -106,6 +107,8 @@ impl Differences {
 pub(super) struct Discovery {
     /// Each published catalog, and when it was first published.
     pub(super) states: BTreeMap<Index, (u64, Store)>,
+    /// When a leader first published each. One with a slow disk trails its followers.
+    acknowledgements: BTreeMap<Index, u64>,
     pub(super) probes: Vec<Probe>,
     pub(super) watchers: Watchers,
     pub(super) deployers: Vec<Deployer>,
@@ -125,6 +128,7 @@ impl Discovery {
         let rng = Rng::new(seed ^ 0xd15c_0e41);
         Self {
             states: BTreeMap::new(),
+            acknowledgements: BTreeMap::new(),
             probes: Vec::new(),
             watchers: Watchers::default(),
             deployers: Vec::new(),
@@ -137,13 +141,23 @@ impl Discovery {
         }
     }
 
-    pub(super) fn published(&mut self, now: u64, store: &Store) {
+    pub(super) fn published(&mut self, now: u64, view: &View) {
+        let store = &view.store;
         if self.next_tick.is_some() {
             if self.states.last_key_value().is_none_or(|(index, _)| *index < store.index()) {
                 self.watchers.published(now, store);
             }
             self.states.entry(store.index()).or_insert_with(|| (now, store.clone()));
+            if view.leading {
+                self.acknowledgements.entry(store.index()).or_insert(now);
+            }
         }
+    }
+
+    /// When a leader first had everything that any server had published by `time`.
+    pub(super) fn acknowledged_at(&self, time: u64) -> Option<u64> {
+        let (index, _) = self.states.iter().rfind(|(_, (published, _))| *published <= time)?;
+        self.acknowledgements.range(index..).map(|(_, at)| *at).min()
     }
 
     pub(super) fn has_restored(&self) -> bool {
@@ -183,7 +197,7 @@ impl World {
     pub(super) fn start_discovery(&mut self) {
         self.discovery.next_tick = Some(self.now);
         for process in self.nodes.iter().filter(|node| node.server).filter_map(|node| node.process.as_ref()) {
-            self.discovery.published(self.now, &process.view.store);
+            self.discovery.published(self.now, &process.view);
         }
     }
 
@@ -302,6 +316,10 @@ impl World {
         })
     }
 
+    pub(super) fn subscribed_server(&self, client: usize) -> Option<usize> {
+        self.node_at(self.process(client)?.host.state.servers().lock().subscribed_server()?.ip())
+    }
+
     /// Updates the conditions of all agents.
     fn observe_conditions(&mut self) {
         let leader = self.leader().filter(|leader| {
@@ -329,7 +347,10 @@ impl World {
             let reaches_leader = since(connected && self.trusts(leader, at), before.reaches_leader);
             // After a start, a server may have to be added and sent a snapshot.
             let starting = node.server && self.process(at).is_some_and(|process| !process.view.caught_up);
-            let faultless = since(connected && is_faultless && !starting && self.sees(leader, at), before.faultless);
+            // A server that leaves gets no more entries, and keeps its subscribers until it exits.
+            let is_home_leaving = self.subscribed_server(at).is_some_and(|home| !self.nodes[home].wanted);
+            let is_settled = !starting && !is_home_leaving && self.sees(leader, at);
+            let faultless = since(connected && is_faultless && is_settled, before.faultless);
             ((at, node.life), Conditions { reaches_leader, faultless })
         });
         self.discovery.conditions = conditions.collect();

@@ -420,7 +420,7 @@ impl World {
     /// The hub first: a client that has seen the new view must find the hub at least as new.
     fn publish(&mut self, node: usize, view: Arc<View>, touched: Touched) {
         self.send_to_hub(node, Message::Published(Arc::clone(&view), touched));
-        self.discovery.published(self.now, &view.store);
+        self.discovery.published(self.now, &view);
         let every = self.setup.hash_every;
         let Some(process) = self.process_mut(node) else { return };
         let old = std::mem::replace(&mut process.view, Arc::clone(&view));

@@ -1,5 +1,5 @@
 //! A token that was deleted, or removed by a restore, is refused after its TTL by every agent that reaches a leader.
-//! One that has existed for that long is accepted.
+//! The TTL counts from when the leader could acknowledge that. A token that has existed for that long is accepted.
 
 use crate::discovery::ProbeResult;
 use crate::production::TOKEN_TTL;
@@ -24,7 +24,8 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
             continue;
         };
         let held = |since: Option<u64>| since.is_some_and(|since| since <= cached_at);
-        if !exists.value && *status == 200 && held(probe.conditions.reaches_leader) {
+        let is_revoked = || !exists.value && held(discovery.acknowledged_at(exists.from));
+        if *status == 200 && held(probe.conditions.reaches_leader) && is_revoked() {
             return Err(format!("{target} accepts a token that is gone since {} ms: {probe:?}", exists.from / MS));
         }
         if exists.value && *status == 403 && held(probe.conditions.faultless) {

@@ -17,12 +17,8 @@ fn cluster(seed: u64) -> World {
     world
 }
 
-pub(super) fn home(world: &World, client: usize) -> Option<usize> {
-    world.node_at(world.process(client)?.host.state.servers().lock().subscribed_server()?.ip())
-}
-
 fn subscribers(world: &World, server: usize) -> usize {
-    CLIENTS.filter(|client| home(world, *client) == Some(server)).count()
+    CLIENTS.filter(|client| world.subscribed_server(*client) == Some(server)).count()
 }
 
 #[test]
@@ -70,8 +66,8 @@ fn a_change_of_health_does_not_wait_for_a_frozen_home_server() {
     for seed in 0..4 {
         let mut world = cluster(seed);
         let leader = world.leader().unwrap();
-        let client = CLIENTS.clone().find(|client| home(&world, *client) != Some(leader)).unwrap();
-        world.pause(home(&world, client).unwrap(), 20 * SECOND);
+        let client = CLIENTS.clone().find(|client| world.subscribed_server(*client) != Some(leader)).unwrap();
+        world.pause(world.subscribed_server(client).unwrap(), 20 * SECOND);
         world.run(300 * MS);
         world.put_as("db", client, "/v1/agent/check/fail/service:db:1", "");
         let node = world.nodes[client].name.clone();

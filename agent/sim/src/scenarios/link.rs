@@ -3,7 +3,6 @@
 
 use crate::production::{TOKEN_TTL, Token};
 use crate::rpc::PortFault;
-use crate::scenarios::home::home;
 use crate::scenarios::network::each_seed;
 use crate::{MS, SECOND, Setup, World};
 use lictor_api::call::Method;
@@ -66,7 +65,7 @@ impl Trial {
     /// A client agent whose only connection is that to a follower, and that follower.
     fn agent_at_rest(&mut self) -> (usize, usize) {
         let find = |world: &World| {
-            CLIENTS.filter_map(|client| Some((client, home(world, client)?))).find(|(client, home)| {
+            CLIENTS.filter_map(|client| Some((client, world.subscribed_server(client)?))).find(|(client, home)| {
                 world.leader() != Some(*home) && world.process(*client).unwrap().host.connections().len() == 1
             })
         };
@@ -278,7 +277,11 @@ fn a_subscription_leaves_a_server_that_responds_to_probes_but_is_overloaded() {
         // A new DNS token ends the subscription.
         let resolver = trial.world.process(client).unwrap().host.resolver();
         resolver.set_tokens(|tokens| tokens.dns = Token::Management.secret().into());
-        assert!(trial.world.run_until(40 * SECOND, |world| home(world, client).is_some_and(|home| home != server)));
+        assert!(
+            trial
+                .world
+                .run_until(40 * SECOND, |world| world.subscribed_server(client).is_some_and(|home| home != server))
+        );
     });
 }
 

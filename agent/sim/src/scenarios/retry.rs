@@ -19,24 +19,20 @@ fn cluster(seed: u64) -> (World, usize) {
     (world, leader)
 }
 
-fn subscribed_server(world: &World) -> Option<usize> {
-    world.node_at(world.process(CLIENT)?.host.state.servers().lock().subscribed_server()?.ip())
-}
-
 #[test]
 fn without_a_leader_a_watcher_sends_less_than_one_request_a_second_and_the_subscription_stays() {
     for seed in 0..2 {
         let (mut world, _) = cluster(seed);
         world.net.partition(&[&[0], &[1], &[2]]);
         world.run(5 * SECOND);
-        let subscribed = subscribed_server(&world);
+        let subscribed = world.subscribed_server(CLIENT);
         let mut requests = |watchers| {
             let begun = world.now / SECOND;
             for _ in 0..3 {
                 let ops: Vec<_> = (0..watchers).map(|_| world.wait(CLIENT, "key", 1, 60_000)).collect();
                 world.run(10 * SECOND);
                 assert!(ops.iter().all(|op| world.history[*op].reply.as_ref().unwrap().status == 500));
-                assert_eq!(subscribed_server(&world), subscribed);
+                assert_eq!(world.subscribed_server(CLIENT), subscribed);
             }
             world.traffic.range(begun..).map(|(_, load)| load.requests).sum::<u64>()
         };
@@ -76,9 +72,13 @@ fn a_held_write_is_served_as_soon_as_there_is_a_leader() {
 fn a_server_that_is_cut_off_holds_no_further_requests_and_loses_its_subscriber() {
     for seed in 0..4 {
         let (mut world, _) = cluster(seed);
-        let isolated = subscribed_server(&world).unwrap();
+        let isolated = world.subscribed_server(CLIENT).unwrap();
         world.net.partition(&[&[isolated], &[(isolated + 1) % 3, (isolated + 2) % 3]]);
-        assert!(world.run_until(6 * SECOND, |world| subscribed_server(world).is_some_and(|server| server != isolated)));
+        assert!(
+            world.run_until(6 * SECOND, |world| world
+                .subscribed_server(CLIENT)
+                .is_some_and(|server| server != isolated))
+        );
         for _ in 0..20 {
             let reply = world.answer(CLIENT, Method::Get, "/v1/catalog/nodes?index=1", "", 100 * MS);
             assert_eq!(reply.map(|reply| reply.status), Some(200), "seed {seed}");
