@@ -1,7 +1,8 @@
-//! Limits the connections that the background work of a client agent opens while it has no subscription.
+//! Limits the connections that the background work of a client agent opens.
 //!
-//! Every attempt counts, whatever its result. An overloaded server may complete handshakes and serve nothing, so only a
-//! subscription shows that the agents together are within what the servers can do.
+//! With gossip, failed attempts count until any server responds, which gives the quickest recovery. Without gossip,
+//! every attempt counts until there is a subscription: an overloaded server may complete handshakes and serve nothing,
+//! and the leader would then mark its agents as failed.
 
 use super::timing::Timing;
 use lictor_base::rng::Rng;
@@ -20,16 +21,24 @@ pub(super) struct DialLimiter {
 }
 
 impl DialLimiter {
+    pub(super) fn is_due(&self, now: Instant) -> bool {
+        now.since(self.last_attempt) >= self.delay
+    }
+
+    pub(super) fn count_attempt(&mut self, timing: Timing, rng: &mut Rng, now: Instant) {
+        self.attempts = self.attempts.saturating_add(1);
+        self.last_attempt = now;
+        self.delay = rng.span(timing.dial_spread(self.attempts));
+    }
+
     pub(super) fn try_begin(&mut self, server: SocketAddr, timing: Timing, rng: &mut Rng, now: Instant) -> bool {
         if self.pending == Some(server) {
             return true;
         }
-        if now.since(self.last_attempt) < self.delay {
+        if !self.is_due(now) {
             return false;
         }
-        self.attempts = self.attempts.saturating_add(1);
-        self.last_attempt = now;
-        self.delay = rng.span(timing.dial_spread(self.attempts));
+        self.count_attempt(timing, rng, now);
         self.pending = Some(server);
         true
     }

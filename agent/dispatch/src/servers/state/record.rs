@@ -112,12 +112,13 @@ impl ServerRecord {
         self.dial_failure.map(|failure| failure.at).filter(|at| now.since(*at) < PROBLEM_TTL)
     }
 
-    /// Ignores a failure that is known already: all requests that have waited for one connection report it.
-    pub(super) fn fail_dial(&mut self, now: Instant, rng: &mut Rng) {
+    /// Returns `false` if the failure is known already: all requests that have waited for one connection report it.
+    pub(super) fn fail_dial(&mut self, now: Instant, rng: &mut Rng) -> bool {
         if self.dial_failure.is_some_and(|failure| now < failure.at + failure.delay) {
-            return;
+            return false;
         }
         let mut backoff = self.dial_failure.map_or(RECONNECT, |failure| failure.backoff);
         self.dial_failure = Some(DialFailure { at: now, delay: backoff.delay(rng), backoff });
+        true
     }
 }

@@ -70,6 +70,7 @@ pub struct ServerTable {
     /// The timing is that of at least so many members.
     members_min: usize,
     is_server: bool,
+    gossips: bool,
     /// The servers that gossip lists as alive, in an order of this agent's own. Without gossip, the configured
     /// addresses, each of which may lead to any server.
     live: Vec<SocketAddr>,
@@ -81,8 +82,8 @@ pub struct ServerTable {
     has_seen_leader: bool,
     pub(crate) home: Home,
     lineage: Option<Lineage>,
-    /// The connection of the subscription has its own, or the quicker retries of watchers would starve it.
     shared_dials: DialLimiter,
+    /// Used only without gossip, where the quicker retries of watchers would starve the subscription.
     other_dials: DialLimiter,
     /// Background work opens no connection to another server than the home server before then. `None` until it needs one.
     next_failover: Option<Instant>,
@@ -99,6 +100,7 @@ impl Default for ServerTable {
             members: None,
             members_min: 0,
             is_server: false,
+            gossips: true,
             live: Vec::new(),
             responding: Vec::new(),
             records: BTreeMap::new(),
@@ -127,7 +129,8 @@ impl ServerTable {
         }
         self.members = Some(Arc::clone(members));
         self.is_server = facts.config.server;
-        if !facts.config.gossips() {
+        self.gossips = facts.config.gossips();
+        if !self.gossips {
             return;
         }
         let live = lictor_core::server::rpc_addresses(members, &facts.config.datacenter);
@@ -218,6 +221,9 @@ impl ServerTable {
 /// What is known of them.
 impl ServerTable {
     pub(crate) fn record(&mut self, server: SocketAddr, observation: Observation, now: Instant) {
+        if self.gossips && matches!(observation, Observation::Connection | Observation::Response { .. }) {
+            self.reset_dial_limiters();
+        }
         let is_home = self.home_server() == Some(server);
         let record = self.records.entry(server).or_default();
         match observation {
@@ -231,7 +237,11 @@ impl ServerTable {
                 }
             }
             Observation::DialFailure => {
-                record.fail_dial(now, &mut self.rng);
+                // The attempts of callers must not postpone background work again and again.
+                if record.fail_dial(now, &mut self.rng) && self.gossips && self.shared_dials.is_due(now) {
+                    let timing = self.timing();
+                    self.shared_dials.count_attempt(timing, &mut self.rng, now);
+                }
                 self.shared_dials.finish(server, now);
                 self.other_dials.finish(server, now);
             }
@@ -262,6 +272,10 @@ impl ServerTable {
     pub(crate) fn set_subscribed(&mut self, server: SocketAddr) {
         self.home.current = Some(server);
         self.home.subscription = SubscriptionState::Open;
+        self.reset_dial_limiters();
+    }
+
+    fn reset_dial_limiters(&mut self) {
         self.shared_dials = DialLimiter::default();
         self.other_dials = DialLimiter::default();
     }
@@ -446,6 +460,7 @@ impl ServerTable {
             _ if self.is_server => true,
             Urgency::Caller => failure.is_none_or(|failure| now >= failure.at + failure.delay),
             _ if failure.is_some_and(|failure| now < failure.at + timing.stretched(failure.delay)) => false,
+            _ if self.gossips => self.shared_dials.is_due(now),
             _ if self.subscribed_server().is_some() => true,
             _ if kind == ConnectionKind::Shared => self.shared_dials.try_begin(server, timing, &mut self.rng, now),
             _ => self.other_dials.try_begin(server, timing, &mut self.rng, now),
@@ -455,7 +470,7 @@ impl ServerTable {
     /// Whether background work may connect to all servers at once.
     pub(crate) fn may_dial_all(&mut self, now: Instant) -> bool {
         let is_limited = self.subscribed_server().is_none() && !self.timing().dial_spread(u32::MAX).is_zero();
-        self.may_fail_over(now) && !is_limited
+        self.may_fail_over(now) && (self.gossips || !is_limited)
     }
 }
 

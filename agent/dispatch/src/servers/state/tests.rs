@@ -175,7 +175,7 @@ fn a_silent_connection_is_avoided_while_another_to_its_server_works() {
 }
 
 #[test]
-fn only_a_subscription_ends_the_backoff_of_background_dials() {
+fn without_gossip_only_a_subscription_ends_the_backoff_of_background_dials() {
     let mut table = table(10_000, 1);
     let dials_in_ten_minutes = |table: &mut ServerTable, start: Instant| {
         let mut dials = 0;
@@ -192,6 +192,8 @@ fn only_a_subscription_ends_the_backoff_of_background_dials() {
         }
         dials
     };
+    assert_eq!(dials_in_ten_minutes(&mut table, START - Duration::from_secs(600)), 1800);
+    table.gossips = false;
     let dials = dials_in_ten_minutes(&mut table, START);
     assert!((25..50).contains(&dials), "{dials}");
     table.set_subscribed(server(1));
@@ -199,8 +201,14 @@ fn only_a_subscription_ends_the_backoff_of_background_dials() {
 }
 
 #[test]
-fn watchers_do_not_use_up_the_dials_of_the_subscription() {
+fn with_gossip_all_servers_can_be_dialled_at_once() {
     let mut table = table(10_000, 1);
+    assert_eq!([1, 2, 3].map(|port| table.try_dial(shared(server(port)), Urgency::Background, START)), [true; 3]);
+}
+
+#[test]
+fn watchers_do_not_use_up_the_dials_of_the_subscription() {
+    let mut table = ServerTable { gossips: false, ..table(10_000, 1) };
     let dials = [1, 2, 3]
         .map(|port| table.try_dial(ConnectionKey { server: server(port), kind: Blocking }, Urgency::Background, START));
     assert_eq!(dials, [true, true, false]);
