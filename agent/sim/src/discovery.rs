@@ -348,7 +348,8 @@ impl World {
             // After a start, a server may have to be added and sent a snapshot.
             let starting = node.server && self.process(at).is_some_and(|process| !process.view.caught_up);
             // A server that leaves gets no more entries, and keeps its subscribers until it exits.
-            let is_home_leaving = self.subscribed_server(at).is_some_and(|home| !self.nodes[home].wanted);
+            let is_home_leaving =
+                self.subscribed_server(at).is_some_and(|home| !self.nodes[home].wanted && self.process(home).is_some());
             let is_settled = !starting && !is_home_leaving && self.sees(leader, at);
             let faultless = since(connected && is_faultless && is_settled, before.faultless);
             ((at, node.life), Conditions { reaches_leader, faultless })
