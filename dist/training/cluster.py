@@ -14,6 +14,8 @@ from typing import Any
 
 SERVERS = (1, 2, 3)
 CLIENTS = (4, 5)
+CLIENT_WITHOUT_GOSSIP = 5
+RECURSOR = 6
 # Not the defaults, on which an agent of this machine may listen.
 PORTS = {"server": 18300, "serf_lan": 18301, "serf_wan": 18302, "http": 18500, "dns": 18600, "grpc_tls": -1}
 MANAGEMENT_TOKEN = str(uuid.uuid4())
@@ -107,6 +109,7 @@ class Cluster:
             "client_addr": address(host),
             "ports": PORTS,
             "retry_join": [address(server) for server in SERVERS],
+            "recursors": [f"{address(RECURSOR)}:{PORTS['dns']}"],
             "encrypt": self.gossip_key,
             "tls": {"internal_rpc": tls},
             "acl": {"enabled": True, "default_policy": "deny", "tokens": tokens},
@@ -114,6 +117,10 @@ class Cluster:
         }
         if host in SERVERS:
             config |= {"server": True, "bootstrap_expect": len(SERVERS), "consensus": self.consensus}
+        if host == CLIENT_WITHOUT_GOSSIP:
+            del config["encrypt"]
+            config["disable_gossip"] = True
+            config["retry_join"] = [f"{address(server)}:{PORTS['server']}" for server in SERVERS]
         return config
 
     def start_agent(self, host: int) -> None:

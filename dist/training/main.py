@@ -9,6 +9,7 @@ import functools
 import http.server
 import json
 import shutil
+import socketserver
 import sys
 import tempfile
 import threading
@@ -19,7 +20,7 @@ from random import Random
 from typing import TypeVar
 
 import workload
-from cluster import APPLICATION_TOKEN, CLIENTS, MANAGEMENT_TOKEN, PORTS, SERVERS, Client, Cluster, address, retry
+from cluster import APPLICATION_TOKEN, CLIENTS, MANAGEMENT_TOKEN, PORTS, RECURSOR, SERVERS, Client, Cluster, address, retry
 
 Target = TypeVar("Target")
 # Most requests go through client agents.
@@ -73,7 +74,14 @@ def train_writes(cluster: Cluster) -> None:
 
 
 def train_reads() -> None:
-    with background(workload.change_health, operator()), background(workload.watch, Client(CLIENTS[0])):
+    recursor = socketserver.UDPServer((address(RECURSOR), PORTS["dns"]), workload.Recursor)
+    threading.Thread(target=recursor.serve_forever, daemon=True).start()
+    with contextlib.ExitStack() as tasks:
+        for change in (workload.change_health, workload.change_settings):
+            tasks.enter_context(background(change, operator()))
+        for path in workload.WATCHES:
+            for host in CLIENTS:
+                tasks.enter_context(background(functools.partial(workload.watch, path), Client(host)))
         repeat(workload.refresh, clients(), 3000)
         repeat(workload.read, clients(), 20000)
         repeat(workload.read_lists, clients(), 600)
@@ -107,10 +115,11 @@ def train_proxies(cluster: Cluster) -> None:
     mesh_sidecar("orders", callee, application.server_port, check)
     mesh_sidecar("shop", caller, 19000, "-check=none", "-upstream=orders:19001")
     sidecar("stock", callee, "-address=127.0.0.1", f"-port={application.server_port}")
-    sidecar("admin", caller, "-upstream=stock:19002", "-http-upstream=stock:19003")
+    sidecar("admin", caller, "-upstream=stock:19002", "-http-upstream=stock:19003", f"-http-proxy={address(caller)}:19004")
     for port, count in ((19001, 6000), (19002, 6000), (19003, 20000)):
         retry(functools.partial(call_once, port))
         repeat(workload.call, [Client(caller, port=port) for _ in range(4)], count)
+    repeat(workload.call_by_name, [Client(caller, port=19004) for _ in range(4)], 4000)
     for name in ("admin", "shop", "stock", "orders"):
         cluster.stop(name)
 

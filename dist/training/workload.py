@@ -5,6 +5,7 @@ import contextlib
 import http.server
 import json
 import socket
+import socketserver
 import struct
 from random import Random
 from urllib.parse import quote
@@ -18,6 +19,12 @@ SERVICES = [f"{team}-{part}" for team in TEAMS for part in ("api", "worker", "db
 JOBS = [f"report-{number}" for number in range(100)]
 EXPORTER = "node-exporter"
 LOCAL_INSTANCES = 40
+WATCHES = (
+    f"/v1/health/service/{EXPORTER}?passing",
+    "/v1/health/state/warning?stale",
+    "/v1/catalog/services?stale",
+    "/v1/kv/settings/billing?recurse",
+)
 RECORD_TYPES = {"A": 1, "PTR": 12, "TXT": 16, "AAAA": 28, "SRV": 33}
 
 
@@ -118,8 +125,12 @@ def read_lists(client: Client, rng: Random) -> None:
     client.get(rng.choice(paths))
 
 
-def watch(client: Client, _rng: Random) -> None:
-    client.get(f"/v1/health/service/{EXPORTER}?passing&wait=200ms&index={client.index}")
+def watch(path: str, client: Client, _rng: Random) -> None:
+    client.get(f"{path}&wait=200ms&index={client.index}")
+
+
+def change_settings(client: Client, rng: Random) -> None:
+    write_settings(client, rng.choice(SERVICES), rng)
 
 
 def deploy(client: Client, rng: Random) -> None:
@@ -156,6 +167,7 @@ def dns_query(rng: Random) -> bytes:
         (f"_{service}._tcp.service.consul", "SRV"),
         (f"stable.{service}.service.consul", "A"),
         (f"{EXPORTER}.service.consul", rng.choice(("A", "SRV"))),
+        (f"{service}.example.test", "A"),
         (f"old-{service}.service.consul", "A"),
         (f"{node_name(node)}.node.consul", rng.choice(("A", "A", "TXT"))),
         (f"{rng.choice(('any', 'closest'))}-{service}.query.consul", "SRV"),
@@ -194,6 +206,22 @@ def call(client: Client, rng: Random) -> None:
         client.get(f"/orders/{rng.randrange(10**6)}?fields=state")
     if rng.random() < 0.02:
         client.connection.close()
+
+
+def call_by_name(client: Client, rng: Random) -> None:
+    client.get(f"http://stock.service.consul/items/{rng.randrange(1000)}")
+
+
+class Recursor(socketserver.DatagramRequestHandler):
+    """Has one address for every name, with a TTL of 2 s, and no other records."""
+
+    def handle(self) -> None:
+        query = self.rfile.read()
+        name_end = query.index(0, 12) + 1
+        has_answer = struct.unpack_from("!H", query, name_end)[0] == RECORD_TYPES["A"]
+        self.wfile.write(query[:2] + struct.pack("!5H", 0x8180, 1, has_answer, 0, 0) + query[12 : name_end + 4])
+        if has_answer:
+            self.wfile.write(struct.pack("!HHHIH", 0xC00C, 1, 1, 2, 4) + socket.inet_aton("127.0.0.1"))
 
 
 class Application(http.server.BaseHTTPRequestHandler):
