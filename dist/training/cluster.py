@@ -102,7 +102,7 @@ class Cluster:
             "verify_outgoing": True,
             "verify_server_hostname": True,
         }
-        config = {
+        config: dict[str, Any] = {
             "node_name": f"{role}-{host}",
             "data_dir": f"data-{host}",
             "bind_addr": address(host),
