@@ -21,7 +21,9 @@ fn server(secure: &Secure, agent_flags: &str, host: u8) -> Sidecar {
     let flags =
         format!("{agent_flags} -token-file=token -name=web -address={ip} -port=8080 -drain=3s -check=http://{ip}:8080");
     if host.is_multiple_of(2) {
-        return Sidecar::start(cluster, &flags, &["gunicorn", "--threads=4", &format!("--bind={ip}:8080"), "web"]);
+        // On a busy machine, the balancer can stall for longer than the default of 2 s.
+        let command = ["gunicorn", "--threads=4", "--keep-alive=30", &format!("--bind={ip}:8080"), "web"];
+        return Sidecar::start(cluster, &flags, &command);
     }
     let paths =
         ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map(|name| format!("{name}_temp_path nginx;")).concat();
