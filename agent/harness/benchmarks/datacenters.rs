@@ -47,8 +47,8 @@ async fn main() -> Result<()> {
     all.latencies(&near, &far).await?;
     all.failover(&near, &far).await?;
 
-    for pid in secondary.iter().filter_map(Agent::pid) {
-        nix::sys::signal::kill(nix::unistd::Pid::from_raw(i32::try_from(pid)?), nix::sys::signal::SIGSTOP)?;
+    for server in &secondary {
+        server.signal(nix::sys::signal::SIGSTOP)?;
     }
     for what in ["a request when dc2 freezes", "the next one"] {
         let begun = Instant::now();

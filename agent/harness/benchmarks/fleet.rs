@@ -10,8 +10,7 @@ mod secure;
 mod traffic;
 
 use lictor_harness::cluster::{Agent, Cluster, Result, until};
-use nix::sys::signal::{SIGKILL, SIGSTOP, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::{SIGKILL, SIGSTOP};
 use reqwest::Method;
 use secure::SecureCluster;
 use serde_json::{Value, json};
@@ -145,8 +144,8 @@ impl SecureCluster {
     async fn failures(&self, server: &Agent, clients: &[Agent], count: usize) -> Result<()> {
         for (round, (signal, victims)) in [SIGKILL, SIGSTOP].into_iter().zip(clients.chunks(count)).enumerate() {
             let start = Instant::now();
-            for pid in victims.iter().filter_map(Agent::pid) {
-                kill(Pid::from_raw(pid.try_into()?), signal)?;
+            for agent in victims {
+                agent.signal(signal)?;
             }
             self.await_critical(server, (round + 1) * count).await?;
             println!("{signal} for {count} agents, to all critical: {:.1?}", start.elapsed());

@@ -2,16 +2,9 @@
 
 use lictor_agent::rng::Rng;
 use lictor_harness::cluster::{Agent, Cluster, Result};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use nix::sys::signal::Signal;
 use std::time::Duration;
 use tokio::time::sleep;
-
-/// Sends a signal to a running agent.
-pub fn signal(agent: &Agent, signal: Signal) -> Result<()> {
-    let pid = agent.pid().ok_or_else(|| format!("{} does not run", agent.name))?;
-    Ok(kill(Pid::from_raw(i32::try_from(pid)?), signal)?)
-}
 
 fn between(rng: &mut Rng, least_ms: u64, most_ms: u64) -> Duration {
     Duration::from_millis(least_ms + rng.below(most_ms - least_ms + 1))
@@ -43,9 +36,9 @@ pub async fn torment(cluster: &Cluster, servers: &mut [Agent], rng: &mut Rng, la
             }
             4..9 => {
                 descriptions.push(format!("{name} is paused for {fault:?}"));
-                signal(&servers[victim], Signal::SIGSTOP)?;
+                servers[victim].signal(Signal::SIGSTOP)?;
                 sleep(fault).await;
-                signal(&servers[victim], Signal::SIGCONT)?;
+                servers[victim].signal(Signal::SIGCONT)?;
             }
             _ => {
                 descriptions.push(format!("all are killed, and back after {fault:?}"));

@@ -3,7 +3,6 @@
 
 #![expect(clippy::disallowed_methods, reason = "a stopwatch asks the clock")]
 
-use crate::nemesis::signal;
 use lictor_harness::cluster::{Agent, Cluster, Result, until};
 use nix::sys::signal::Signal;
 use reqwest::{Client, StatusCode};
@@ -50,11 +49,11 @@ async fn one(cluster: &Cluster, servers: &[Agent], round: u32, seen: &mut Seen) 
     };
     write(&servers[before], &old).await?;
     let paused = &servers[before];
-    signal(paused, Signal::SIGSTOP)?;
+    paused.signal(Signal::SIGSTOP)?;
     let other = &servers[(before + 1) % servers.len()];
     let written = write(other, &new).await;
     let Err(error) = written else { return wake(paused, &new, Instant::now(), seen).await };
-    signal(paused, Signal::SIGCONT)?;
+    paused.signal(Signal::SIGCONT)?;
     Err(error)
 }
 
@@ -71,7 +70,7 @@ async fn wake(paused: &Agent, new: &str, written: Instant, seen: &mut Seen) -> R
     tokio::time::sleep(Duration::from_millis(20)).await;
     // Every answer is sent after this point, so a value older than the write is at least this old.
     let age = written.elapsed();
-    signal(paused, Signal::SIGCONT)?;
+    paused.signal(Signal::SIGCONT)?;
     reads.extend(queries.map(ask));
     for read in reads {
         let (query, answer) = read.await?;

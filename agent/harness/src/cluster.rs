@@ -305,10 +305,18 @@ impl Agent {
         Some(status)
     }
 
-    /// SIGSTOP and SIGCONT pause the agent, as if its machine was suspended.
+    /// SIGSTOP and SIGCONT pause the agent, as if its machine was suspended. On Linux, SIGSTOP returns once it has stopped.
     pub fn signal(&self, signal: Signal) -> Result<()> {
         let pid = self.pid().ok_or_else(|| format!("{} does not run", self.name))?;
-        Ok(kill(Pid::from_raw(i32::try_from(pid)?), signal)?)
+        let pid = Pid::from_raw(i32::try_from(pid)?);
+        kill(pid, signal)?;
+        // The kernel signals one thread, and the others serve requests until that one is scheduled.
+        #[cfg(target_os = "linux")]
+        if signal == Signal::SIGSTOP {
+            use nix::sys::wait::{Id, WaitPidFlag, waitid};
+            waitid(Id::Pid(pid), WaitPidFlag::WSTOPPED | WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT)?;
+        }
+        Ok(())
     }
 
     /// SIGTERM: a client agent leaves the cluster, a server stays a member.
