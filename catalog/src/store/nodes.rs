@@ -4,6 +4,7 @@ use super::secondary::{SecondaryIndex, parse_ip};
 use super::{NodeRange, Store};
 use crate::model::{Index, NO_GOSSIP_META, Node};
 use imbl::OrdMap;
+use imbl::ordmap::DiffItem;
 use std::net::IpAddr;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -51,6 +52,21 @@ impl Store {
     /// Puts a row in place of whatever had its name.
     pub(super) fn insert_node(&mut self, row: NodeRow) {
         self.nodes.insert(row, self.scope.is_none());
+    }
+
+    /// Runs `apply`, and undoes its changes if it fails.
+    pub(super) fn atomically<T, E>(&mut self, apply: impl FnOnce(&mut Self) -> Result<T, E>) -> Result<T, E> {
+        let mut before = self.clone();
+        // Sharing this index would copy a path of its tree for each pair that is written. A repair after a failure is cheaper.
+        before.nodes.by_meta = SecondaryIndex::default();
+        let result = apply(self);
+        if result.is_err() {
+            let failed = std::mem::replace(self, before);
+            if self.scope.is_none() {
+                self.nodes.repair_meta_index(failed.nodes);
+            }
+        }
+        result
     }
 
     /// The folded names of the nodes whose metadata has this pair, and perhaps a few others. `None` in a partial store.
@@ -120,9 +136,8 @@ impl Nodes {
             Some(old) => self.forget(old, &key),
             None => {}
         }
-        if indexes_meta && old.as_ref().is_none_or(|old| old.meta != node.meta) {
-            self.by_meta.remove(old.as_deref().into_iter().flat_map(pair_hashes), &key);
-            self.by_meta.insert(pair_hashes(&node), &key, &());
+        if indexes_meta {
+            self.index_meta(&key, old.as_deref(), Some(&node));
         }
         self.by_address.insert(parse_ip(&node.address), &key, &node);
         self.by_domain.extend(domain_key(&node).map(|name| (name, Arc::clone(&node))));
@@ -134,8 +149,29 @@ impl Nodes {
     pub(crate) fn remove(&mut self, key: &str) -> Option<NodeRow> {
         let (key, row) = self.rows.remove_with_key(key)?;
         self.forget(&row.node, &key);
-        self.by_meta.remove(pair_hashes(&row.node), &key);
+        self.index_meta(&key, Some(&row.node), None);
         Some(row)
+    }
+
+    fn index_meta(&mut self, key: &Arc<str>, old: Option<&Node>, new: Option<&Node>) {
+        if old.map(|node| &node.meta) != new.map(|node| &node.meta) {
+            self.by_meta.remove(old.into_iter().flat_map(pair_hashes), key);
+            self.by_meta.insert(new.into_iter().flat_map(pair_hashes), key, &());
+        }
+    }
+
+    /// Takes the index of another version of this table, and updates it for the rows that differ.
+    fn repair_meta_index(&mut self, other: Self) {
+        self.by_meta = other.by_meta;
+        for item in other.rows.diff(&self.rows.clone()) {
+            match item {
+                DiffItem::Add(key, new) => self.index_meta(key, None, Some(&new.node)),
+                DiffItem::Update { old: (_, old), new: (key, new) } => {
+                    self.index_meta(key, Some(&old.node), Some(&new.node));
+                }
+                DiffItem::Remove(key, old) => self.index_meta(key, Some(&old.node), None),
+            }
+        }
     }
 
     /// Something on the node changed.

@@ -12,10 +12,8 @@ impl Store {
         if let Some(Err(refusal)) = txn.fence.as_ref().map(|sequencer| self.check_fence(sequencer)) {
             return Outcome::Refused(refusal);
         }
-        let before = self.clone();
-        let result = each(&txn.ops, |op| self.apply_op(op, change));
+        let result = self.atomically(|store| each(&txn.ops, |op| store.apply_op(op, change)));
         if result.is_err() {
-            *self = before;
             change.forget();
         }
         Outcome::Txn(result)

@@ -7,6 +7,7 @@ use lictor_catalog::model::is_below;
 use lictor_catalog::query::{self, Candidate, Rows};
 use lictor_catalog::store::{NodeRange, PartHistory};
 use lictor_catalog::{AllowAll, Authorizer, Command, Entry, Index, Node, Query, Register, Scope, Store};
+use lictor_catalog::{Deregister, Outcome, Txn, TxnLook, TxnOp, TxnPut};
 use proptest::prelude::*;
 use std::net::IpAddr;
 
@@ -92,6 +93,31 @@ proptest! {
             version = delta.version;
             assert_indexes_equal_scans(&part, &may);
         }
+    }
+
+    /// With enough nodes that the trees split and merge.
+    #[test]
+    fn a_failed_transaction_leaves_the_indexes_unchanged(
+        nodes in 0u32..600,
+        changes in prop::collection::vec((0u32..700, 1u32..30, prop::option::of(0u32..4)), 1..6),
+    ) {
+        let op = |number: u32, zone: Option<u32>| {
+            let name = format!("Node{number:03}").into();
+            let Some(zone) = zone else { return TxnOp::Remove(Deregister::Node(name), None) };
+            let meta = [("zone", zone), ("host", number)].map(|(key, value)| (key.to_owned(), value.to_string()));
+            TxnOp::Put(TxnPut::Node(Box::new(Node { name, meta: meta.into_iter().collect(), ..Node::default() })), None)
+        };
+        let entry = |ops| Entry { time_ms: 0, id: 0, command: Command::Txn(Txn { fence: None, ops }) };
+        let failure = TxnOp::Look(TxnLook::Key("missing".to_owned()));
+        let mut store = Store::default();
+        store.apply(Index(1), &entry((0..nodes).map(|number| op(number, Some(number % 3))).collect()));
+        prop_assert_eq!(store.nodes().count(), nodes as usize);
+
+        let ops = changes.iter().flat_map(|&(first, count, zone)| (first..first + count).map(move |number| op(number, zone)));
+        let applied = store.apply(Index(2), &entry(ops.chain([failure]).collect()));
+        prop_assert!(matches!(applied.outcome, Outcome::Txn(Err(_))));
+        prop_assert_eq!(store.nodes().count(), nodes as usize);
+        prop_assert!(store == restored(&store), "a restore builds the indexes anew");
     }
 
     /// A reader that asks after every `lag` entries has the rows of a new part each time, deletions included.
