@@ -1,17 +1,87 @@
 //! Limits the connections that the background work of a client agent opens.
-//!
-//! With gossip, failed attempts count until any server responds, which gives the quickest recovery. Without gossip,
-//! every attempt counts until there is a subscription: an overloaded server may complete handshakes and serve nothing,
-//! and the leader would then mark its agents as failed.
 
 use super::timing::Timing;
+use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+#[derive(Debug)]
+pub(super) enum DialLimiter {
+    /// With gossip, failed attempts count until any server responds, which gives the quickest recovery.
+    Failures(DialBackoff),
+    /// Without gossip, every attempt counts until there is a subscription: an overloaded server may complete handshakes
+    /// and serve nothing, and the leader would then mark its agents as failed. With one backoff for all connections, the
+    /// quicker retries of watchers would starve the subscription.
+    Attempts { shared: DialBackoff, other: DialBackoff },
+}
+
+impl DialLimiter {
+    pub(super) fn with_gossip() -> Self {
+        Self::Failures(DialBackoff::default())
+    }
+
+    pub(super) fn without_gossip() -> Self {
+        Self::Attempts { shared: DialBackoff::default(), other: DialBackoff::default() }
+    }
+
+    /// Whether background work may dial now. Where attempts are limited, this counts as one.
+    pub(super) fn try_begin(
+        &mut self,
+        to: ConnectionKey,
+        is_subscribed: bool,
+        timing: Timing,
+        rng: &mut Rng,
+        now: Instant,
+    ) -> bool {
+        match self {
+            Self::Failures(backoff) => backoff.is_due(now),
+            Self::Attempts { shared, other } => {
+                let backoff = if to.kind == ConnectionKind::Shared { shared } else { other };
+                is_subscribed || backoff.try_begin(to.server, timing, rng, now)
+            }
+        }
+    }
+
+    /// Whether an attempt may have to wait for the one before it, even if that succeeds.
+    pub(super) fn spaces_attempts(&self, is_subscribed: bool, timing: Timing) -> bool {
+        matches!(self, Self::Attempts { .. }) && !is_subscribed && !timing.dial_spread(u32::MAX).is_zero()
+    }
+
+    /// An attempt has ended, with any result.
+    pub(super) fn finish(&mut self, server: SocketAddr, now: Instant) {
+        if let Self::Attempts { shared, other } = self {
+            shared.finish(server, now);
+            other.finish(server, now);
+        }
+    }
+
+    pub(super) fn note_failure(&mut self, timing: Timing, rng: &mut Rng, now: Instant) {
+        // The attempts of callers must not postpone background work again and again.
+        if let Self::Failures(backoff) = self
+            && backoff.is_due(now)
+        {
+            backoff.count_attempt(timing, rng, now);
+        }
+    }
+
+    pub(super) fn note_contact(&mut self) {
+        if let Self::Failures(_) = self {
+            self.reset();
+        }
+    }
+
+    pub(super) fn reset(&mut self) {
+        *self = match self {
+            Self::Failures(_) => Self::with_gossip(),
+            Self::Attempts { .. } => Self::without_gossip(),
+        };
+    }
+}
+
 #[derive(Debug, Default)]
-pub(super) struct DialLimiter {
+pub(super) struct DialBackoff {
     attempts: u32,
     /// The end of the last attempt, so that slow servers get fewer. Its start while it is in progress.
     last_attempt: Instant,
@@ -20,18 +90,18 @@ pub(super) struct DialLimiter {
     pending: Option<SocketAddr>,
 }
 
-impl DialLimiter {
-    pub(super) fn is_due(&self, now: Instant) -> bool {
+impl DialBackoff {
+    fn is_due(&self, now: Instant) -> bool {
         now.since(self.last_attempt) >= self.delay
     }
 
-    pub(super) fn count_attempt(&mut self, timing: Timing, rng: &mut Rng, now: Instant) {
+    fn count_attempt(&mut self, timing: Timing, rng: &mut Rng, now: Instant) {
         self.attempts = self.attempts.saturating_add(1);
         self.last_attempt = now;
         self.delay = rng.span(timing.dial_spread(self.attempts));
     }
 
-    pub(super) fn try_begin(&mut self, server: SocketAddr, timing: Timing, rng: &mut Rng, now: Instant) -> bool {
+    fn try_begin(&mut self, server: SocketAddr, timing: Timing, rng: &mut Rng, now: Instant) -> bool {
         if self.pending == Some(server) {
             return true;
         }
@@ -43,7 +113,7 @@ impl DialLimiter {
         true
     }
 
-    pub(super) fn finish(&mut self, server: SocketAddr, now: Instant) {
+    fn finish(&mut self, server: SocketAddr, now: Instant) {
         if self.pending == Some(server) {
             self.pending = None;
             self.last_attempt = now;

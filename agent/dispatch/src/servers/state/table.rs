@@ -70,7 +70,6 @@ pub struct ServerTable {
     /// The timing is that of at least so many members.
     members_min: usize,
     is_server: bool,
-    gossips: bool,
     /// The servers that gossip lists as alive, in an order of this agent's own. Without gossip, the configured
     /// addresses, each of which may lead to any server.
     live: Vec<SocketAddr>,
@@ -82,9 +81,7 @@ pub struct ServerTable {
     has_seen_leader: bool,
     pub(crate) home: Home,
     lineage: Option<Lineage>,
-    shared_dials: DialLimiter,
-    /// Used only without gossip, where the quicker retries of watchers would starve the subscription.
-    other_dials: DialLimiter,
+    dials: DialLimiter,
     /// Background work opens no connection to another server than the home server before then. `None` until it needs one.
     next_failover: Option<Instant>,
     /// The delay that an overloaded server has set, and when.
@@ -100,7 +97,6 @@ impl Default for ServerTable {
             members: None,
             members_min: 0,
             is_server: false,
-            gossips: true,
             live: Vec::new(),
             responding: Vec::new(),
             records: BTreeMap::new(),
@@ -108,8 +104,7 @@ impl Default for ServerTable {
             has_seen_leader: false,
             home: Home::default(),
             lineage: None,
-            shared_dials: DialLimiter::default(),
-            other_dials: DialLimiter::default(),
+            dials: DialLimiter::with_gossip(),
             next_failover: None,
             retry_after: None,
             round_trips: [None; 3],
@@ -125,12 +120,16 @@ impl ServerTable {
         match &self.members {
             Some(known) if Arc::ptr_eq(known, members) => return,
             Some(_) => {}
-            None => self.rng = rng(),
+            None => {
+                self.rng = rng();
+                if !facts.config.gossips() {
+                    self.dials = DialLimiter::without_gossip();
+                }
+            }
         }
         self.members = Some(Arc::clone(members));
         self.is_server = facts.config.server;
-        self.gossips = facts.config.gossips();
-        if !self.gossips {
+        if !facts.config.gossips() {
             return;
         }
         let live = lictor_core::server::rpc_addresses(members, &facts.config.datacenter);
@@ -221,31 +220,26 @@ impl ServerTable {
 /// What is known of them.
 impl ServerTable {
     pub(crate) fn record(&mut self, server: SocketAddr, observation: Observation, now: Instant) {
-        if self.gossips && matches!(observation, Observation::Connection | Observation::Response { .. }) {
-            self.reset_dial_limiters();
-        }
         let is_home = self.home_server() == Some(server);
         let record = self.records.entry(server).or_default();
         match observation {
             Observation::Request(kind) => record.note_request(kind, now),
             Observation::Connection => {
                 record.dial_failure = None;
-                self.shared_dials.finish(server, now);
-                self.other_dials.finish(server, now);
+                self.dials.finish(server, now);
+                self.dials.note_contact();
                 if is_home {
                     self.next_failover = None;
                 }
             }
             Observation::DialFailure => {
-                // The attempts of callers must not postpone background work again and again.
-                if record.fail_dial(now, &mut self.rng) && self.gossips && self.shared_dials.is_due(now) {
-                    let timing = self.timing();
-                    self.shared_dials.count_attempt(timing, &mut self.rng, now);
+                if record.fail_dial(now, &mut self.rng) {
+                    self.dials.note_failure(self.timing(), &mut self.rng, now);
                 }
-                self.shared_dials.finish(server, now);
-                self.other_dials.finish(server, now);
+                self.dials.finish(server, now);
             }
             Observation::Response { leader } => {
+                self.dials.note_contact();
                 record.problem = if leader.is_some() { None } else { Some((Problem::NotServing, now)) };
                 if leader == Some(server) {
                     record.confirmed = Some(now);
@@ -272,12 +266,7 @@ impl ServerTable {
     pub(crate) fn set_subscribed(&mut self, server: SocketAddr) {
         self.home.current = Some(server);
         self.home.subscription = SubscriptionState::Open;
-        self.reset_dial_limiters();
-    }
-
-    fn reset_dial_limiters(&mut self) {
-        self.shared_dials = DialLimiter::default();
-        self.other_dials = DialLimiter::default();
+        self.dials.reset();
     }
 
     /// A home server that sends heartbeats needs no failover, so the next wait for one begins anew.
@@ -453,24 +442,19 @@ impl ServerTable {
     /// Whether a connection may be opened now, which then counts as begun. All requests of a client agent share one
     /// backoff for each server.
     pub(crate) fn try_dial(&mut self, to: ConnectionKey, urgency: Urgency, now: Instant) -> bool {
-        let ConnectionKey { server, kind } = to;
-        let failure = self.get(server).dial_failure;
+        let failure = self.get(to.server).dial_failure;
         let timing = self.timing();
         match urgency {
             _ if self.is_server => true,
             Urgency::Caller => failure.is_none_or(|failure| now >= failure.at + failure.delay),
             _ if failure.is_some_and(|failure| now < failure.at + timing.stretched(failure.delay)) => false,
-            _ if self.gossips => self.shared_dials.is_due(now),
-            _ if self.subscribed_server().is_some() => true,
-            _ if kind == ConnectionKind::Shared => self.shared_dials.try_begin(server, timing, &mut self.rng, now),
-            _ => self.other_dials.try_begin(server, timing, &mut self.rng, now),
+            _ => self.dials.try_begin(to, self.subscribed_server().is_some(), timing, &mut self.rng, now),
         }
     }
 
     /// Whether background work may connect to all servers at once.
     pub(crate) fn may_dial_all(&mut self, now: Instant) -> bool {
-        let is_limited = self.subscribed_server().is_none() && !self.timing().dial_spread(u32::MAX).is_zero();
-        self.may_fail_over(now) && (self.gossips || !is_limited)
+        self.may_fail_over(now) && !self.dials.spaces_attempts(self.subscribed_server().is_some(), self.timing())
     }
 }
 

@@ -193,7 +193,7 @@ fn without_gossip_only_a_subscription_ends_the_backoff_of_background_dials() {
         dials
     };
     assert_eq!(dials_in_ten_minutes(&mut table, START - Duration::from_secs(600)), 1800);
-    table.gossips = false;
+    table.dials = DialLimiter::without_gossip();
     let dials = dials_in_ten_minutes(&mut table, START);
     assert!((25..50).contains(&dials), "{dials}");
     table.set_subscribed(server(1));
@@ -208,7 +208,7 @@ fn with_gossip_all_servers_can_be_dialled_at_once() {
 
 #[test]
 fn watchers_do_not_use_up_the_dials_of_the_subscription() {
-    let mut table = ServerTable { gossips: false, ..table(10_000, 1) };
+    let mut table = ServerTable { dials: DialLimiter::without_gossip(), ..table(10_000, 1) };
     let dials = [1, 2, 3]
         .map(|port| table.try_dial(ConnectionKey { server: server(port), kind: Blocking }, Urgency::Background, START));
     assert_eq!(dials, [true, true, false]);
