@@ -184,6 +184,7 @@ fn is_value(word: &str) -> bool {
 struct Parser {
     tokens: Vec<(usize, Token)>,
     at: usize,
+    /// The number of enclosing parentheses and `not`s.
     depth: usize,
     end: usize,
 }
@@ -227,10 +228,10 @@ impl Parser {
     }
 
     fn not_expr(&mut self) -> Result<Expr, SyntaxError> {
-        self.depth += 1;
         if self.depth > DEPTH_MAX {
             return Err(self.error(format!("more than {DEPTH_MAX} levels of parentheses and not")));
         }
+        self.depth += 1;
         let parsed = if self.eat_keyword("not") {
             Expr::Not(Box::new(self.not_expr()?))
         } else if self.eat_punctuation("(") {

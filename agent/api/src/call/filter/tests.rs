@@ -144,6 +144,8 @@ fn mistakes_say_where_and_what() {
 fn what_is_too_large_is_refused() {
     let deep = "(".repeat(5_000) + "Port == 1" + &")".repeat(5_000);
     assert!(Filter::compile(&deep, SERVICE).expect_err("deep").to_string().contains("more than 64 levels"));
+    let compiles = |levels| Filter::compile(&("not ".repeat(levels) + "Port == 1"), SERVICE).is_ok();
+    assert_eq!([64, 65].map(compiles), [true, false]);
     let nots = "not ".repeat(3_000) + "Port == 1";
     assert!(Filter::compile(&nots, SERVICE).expect_err("deep").to_string().contains("more than 64 levels"));
     let long = "Port == 1 and ".repeat(2_000) + "Port == 1";
