@@ -15,6 +15,7 @@ pub mod acl;
 pub mod bridge;
 pub mod command;
 mod cost;
+mod diff;
 #[doc(hidden)]
 pub mod enrolment;
 #[doc(hidden)]

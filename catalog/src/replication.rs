@@ -5,12 +5,11 @@
 //! them as a [`ReplicationCommand`]. While a store has a [`Replication`], it refuses all other writes to these rows.
 
 use crate::command::{AclCommand, AclKey, AclRow, Command};
+use crate::diff::differences;
 use crate::mesh::{ConfigEntries, ConfigEntry, ConfigRow, Kind};
 use crate::model::{AclPolicy, Authority, Grants, Index, Rotation, Token};
 use crate::store::{Acl, Store};
 use bytes::Bytes;
-use imbl::OrdMap;
-use imbl::ordmap::DiffItem;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use uuid::Uuid;
@@ -117,18 +116,6 @@ impl std::fmt::Debug for SharedRows {
     }
 }
 
-/// The old and the new value of each key that differs.
-fn differences<'a, K: Ord + Clone, V: PartialEq + Clone>(
-    old: &'a OrdMap<K, V>,
-    new: &'a OrdMap<K, V>,
-) -> impl Iterator<Item = (Option<&'a V>, Option<&'a V>)> {
-    old.diff(new).map(|item| match item {
-        DiffItem::Add(_, new) => (None, Some(new)),
-        DiffItem::Update { old: (_, old), new: (_, new) } => (Some(old), Some(new)),
-        DiffItem::Remove(_, old) => (Some(old), None),
-    })
-}
-
 impl SharedRows {
     /// The rows that these changes put.
     pub fn from_changes(changes: &[SharedChange]) -> Self {
@@ -160,11 +147,11 @@ impl SharedRows {
             token.filter(|token| !token.local).map(|token| acl.token_row(Arc::clone(token)))
         };
         let policies = differences(&before.policies, &after.policies)
-            .map(|(old, new)| [old, new].map(|row| row.cloned().map(AclRow::Policy)));
+            .map(|(_, old, new)| [old, new].map(|row| row.cloned().map(AclRow::Policy)));
         let roles = differences(&before.roles, &after.roles)
-            .map(|(old, new)| [old, new].map(|row| row.cloned().map(AclRow::Role)));
+            .map(|(_, old, new)| [old, new].map(|row| row.cloned().map(AclRow::Role)));
         let tokens =
-            differences(&before.tokens, &after.tokens).map(|(old, new)| [global(before, old), global(after, new)]);
+            differences(&before.tokens, &after.tokens).map(|(_, old, new)| [global(before, old), global(after, new)]);
         let acl = policies.chain(roles).chain(tokens).filter_map(|rows| {
             match rows.map(|row| row.map(|row| row.at(Index(0), Index(0)))) {
                 [old, new] if old == new => None,
@@ -173,9 +160,9 @@ impl SharedRows {
             }
         });
         let entries = differences(old.entries.rows(), self.entries.rows()).filter_map(|rows| match rows {
-            (Some(old), Some(new)) if old.entry == new.entry => None,
-            (_, Some(new)) => Some(SharedChange::PutEntry(Arc::clone(&new.entry))),
-            (old, None) => old.map(|old| SharedChange::DeleteEntry(old.entry.kind(), old.entry.name().to_owned())),
+            (_, Some(old), Some(new)) if old.entry == new.entry => None,
+            (_, _, Some(new)) => Some(SharedChange::PutEntry(Arc::clone(&new.entry))),
+            (_, old, None) => old.map(|old| SharedChange::DeleteEntry(old.entry.kind(), old.entry.name().to_owned())),
         });
         let mut changes: Vec<_> = acl.chain(entries).collect();
         changes.sort_by_key(|change| !matches!(change, SharedChange::DeleteAcl(_)));

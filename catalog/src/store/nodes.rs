@@ -2,9 +2,9 @@
 
 use super::secondary::{SecondaryIndex, parse_ip};
 use super::{NodeRange, Store};
+use crate::diff::differences;
 use crate::model::{Index, NO_GOSSIP_META, Node};
 use imbl::OrdMap;
-use imbl::ordmap::DiffItem;
 use std::net::IpAddr;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -163,14 +163,8 @@ impl Nodes {
     /// Takes the index of another version of this table, and updates it for the rows that differ.
     fn repair_meta_index(&mut self, other: Self) {
         self.by_meta = other.by_meta;
-        for item in other.rows.diff(&self.rows.clone()) {
-            match item {
-                DiffItem::Add(key, new) => self.index_meta(key, None, Some(&new.node)),
-                DiffItem::Update { old: (_, old), new: (key, new) } => {
-                    self.index_meta(key, Some(&old.node), Some(&new.node));
-                }
-                DiffItem::Remove(key, old) => self.index_meta(key, Some(&old.node), None),
-            }
+        for (key, old, new) in differences(&other.rows, &self.rows.clone()) {
+            self.index_meta(key, old.map(|row| &*row.node), new.map(|row| &*row.node));
         }
     }
 

@@ -2,8 +2,8 @@
 
 use super::Store;
 use super::nodes::NodeRow;
+use crate::diff::differences;
 use imbl::OrdMap;
-use imbl::ordmap::DiffItem;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -65,12 +65,8 @@ impl Store {
     /// was taken from a store of the same log. `None` if a restore lies between the two. Parts of the table that both
     /// share are skipped, so this costs what has changed.
     pub fn changed_nodes(&self, other: &NodeVersions) -> Option<Vec<Arc<str>>> {
-        let name = |item| match item {
-            DiffItem::Add(name, _) | DiffItem::Remove(name, _) | DiffItem::Update { new: (name, _), .. } => {
-                Arc::clone(name)
-            }
-        };
-        (self.restored == other.restored).then(|| other.rows.diff(self.nodes.rows()).map(name).collect())
+        let names = differences(&other.rows, self.nodes.rows()).map(|(name, ..)| Arc::clone(name));
+        (self.restored == other.restored).then(|| names.collect())
     }
 
     /// The folded names of the nodes in a range, in order.
