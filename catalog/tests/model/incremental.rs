@@ -10,6 +10,7 @@ use lictor_catalog::{AllowAll, Authorizer, Command, Entry, Index, Node, Query, R
 use lictor_catalog::{Deregister, Outcome, Txn, TxnLook, TxnOp, TxnPut};
 use proptest::prelude::*;
 use std::net::IpAddr;
+use uuid::Uuid;
 
 /// Sees everything but the nodes and services with these spellings.
 #[derive(Clone, Copy, Debug)]
@@ -95,27 +96,29 @@ proptest! {
         }
     }
 
-    /// With enough nodes that the trees split and merge.
+    /// With enough nodes that the trees split and merge. Another prefix renames a node, or only changes its case.
     #[test]
     fn a_failed_transaction_leaves_the_indexes_unchanged(
         nodes in 0u32..600,
         changes in prop::collection::vec((0u32..700, 1u32..30, prop::option::of(0u32..4)), 1..6),
+        prefix in prop::sample::select(&["Node", "NODE", "renamed"]),
     ) {
-        let op = |number: u32, zone: Option<u32>| {
-            let name = format!("Node{number:03}").into();
+        let op = |prefix: &str, number: u32, zone: Option<u32>| {
+            let name = format!("{prefix}{number:03}").into();
+            let id = Some(Uuid::from_u64_pair(1, number.into()));
             let Some(zone) = zone else { return TxnOp::Remove(Deregister::Node(name), None) };
             let meta = [("zone", zone), ("host", number)].map(|(key, value)| (key.to_owned(), value.to_string()));
-            TxnOp::Put(TxnPut::Node(Box::new(Node { name, meta: meta.into_iter().collect(), ..Node::default() })), None)
+            TxnOp::Put(TxnPut::Node(Box::new(Node { id, name, meta: meta.into_iter().collect(), ..Node::default() })), None)
         };
         let entry = |ops| Entry { time_ms: 0, id: 0, command: Command::Txn(Txn { fence: None, ops }) };
         let failure = TxnOp::Look(TxnLook::Key("missing".to_owned()));
         let mut store = Store::default();
-        store.apply(Index(1), &entry((0..nodes).map(|number| op(number, Some(number % 3))).collect()));
+        store.apply(Index(1), &entry((0..nodes).map(|number| op("Node", number, Some(number % 3))).collect()));
         prop_assert_eq!(store.nodes().count(), nodes as usize);
 
-        let ops = changes.iter().flat_map(|&(first, count, zone)| (first..first + count).map(move |number| op(number, zone)));
+        let ops = changes.iter().flat_map(|&(first, count, zone)| (first..first + count).map(move |number| op(prefix, number, zone)));
         let applied = store.apply(Index(2), &entry(ops.chain([failure]).collect()));
-        prop_assert!(matches!(applied.outcome, Outcome::Txn(Err(_))));
+        prop_assert!(matches!(applied.outcome, Outcome::Txn(Err(failures)) if failures.len() == 1));
         prop_assert_eq!(store.nodes().count(), nodes as usize);
         prop_assert!(store == restored(&store), "a restore builds the indexes anew");
     }
