@@ -57,7 +57,7 @@ impl Store {
     /// Runs `apply`, and undoes its changes if it fails.
     pub(super) fn atomically<T, E>(&mut self, apply: impl FnOnce(&mut Self) -> Result<T, E>) -> Result<T, E> {
         let mut before = self.clone();
-        // Sharing this index would copy a path of its tree for each pair that is written. A repair after a failure is cheaper.
+        // Writes to a shared index copy paths of its tree. Failures are rare, so it is repaired after one instead.
         before.nodes.by_meta = SecondaryIndex::default();
         let result = apply(self);
         if result.is_err() {

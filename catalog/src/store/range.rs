@@ -65,8 +65,8 @@ impl Store {
     /// was taken from a store of the same log. `None` if a restore lies between the two. Parts of the table that both
     /// share are skipped, so this costs what has changed.
     pub fn changed_nodes(&self, other: &NodeVersions) -> Option<Vec<Arc<str>>> {
-        let names = differences(&other.rows, self.nodes.rows()).map(|(name, ..)| Arc::clone(name));
-        (self.restored == other.restored).then(|| names.collect())
+        let names = || differences(&other.rows, self.nodes.rows()).map(|(name, ..)| Arc::clone(name)).collect();
+        (self.restored == other.restored).then(names)
     }
 
     /// The folded names of the nodes in a range, in order.
