@@ -94,7 +94,7 @@ impl Vault {
         if settings.root_path.is_empty() {
             return Err(VaultError::NoPath);
         }
-        let session = |token| Session { environment: &*self.environment, settings, token, token_life: None };
+        let session = |token| Session { vault: self, settings, token, token_life: None };
         let (mount, parameters, files) = match credentials {
             Credentials::Token(token) => return session(token.clone()).renewed().await,
             Credentials::Login { mount, parameters, files } => (mount, parameters, files),
@@ -127,7 +127,7 @@ impl Vault {
 
 /// Requests with a valid token.
 pub struct Session<'a> {
-    environment: &'a dyn CaEnvironment,
+    vault: &'a Vault,
     settings: &'a VaultSettings,
     token: Secret,
     /// `None` if it does not expire.
@@ -140,7 +140,7 @@ impl Session<'_> {
         let server = &self.settings.server;
         let request =
             VaultRequest { path: &path, namespace: or(namespace, &server.namespace), token: self.token.reveal(), body };
-        let response = self.environment.send(server, request).await;
+        let response = self.vault.environment.send(server, request).await;
         let (status, body) =
             response.map_err(|cause| VaultError::Transport { address: server.address.clone(), cause })?;
         let body: Value = serde_json::from_slice(&body).unwrap_or_else(|_| String::from_utf8_lossy(&body).into());
@@ -155,8 +155,21 @@ impl Session<'_> {
         self.send("", format!("auth/{path}"), body).await
     }
 
+    /// Sends a request in the root's namespace. The token may have expired since it was checked, so a denied request is
+    /// repeated once in a new session.
+    async fn send_with_retry(&self, path: String, body: Option<Value>) -> Result<Value, VaultError> {
+        let namespace = &self.settings.root_namespace;
+        match self.send(namespace, path, body.clone()).await {
+            Err(VaultError::Status { status: 403, path, .. }) => {
+                let session = Box::pin(self.vault.session(self.settings)).await?;
+                session.send(namespace, path, body).await
+            }
+            result => result,
+        }
+    }
+
     async fn pki(&self, path: &str, body: Option<Value>) -> Result<Value, VaultError> {
-        self.send(&self.settings.root_namespace, format!("{}/{path}", self.settings.root_path), body).await
+        self.send_with_retry(format!("{}/{path}", self.settings.root_path), body).await
     }
 
     async fn renewed(self) -> Result<Self, VaultError> {
@@ -192,12 +205,7 @@ impl Session<'_> {
             Ok(None) => {}
             Err(VaultError::Status { status: 404, .. }) => {
                 let mount = json!({"type": "pki", "config": {"max_lease_ttl": life, "default_lease_ttl": life}});
-                self.send(
-                    &self.settings.root_namespace,
-                    format!("sys/mounts/{}", self.settings.root_path),
-                    Some(mount),
-                )
-                .await?;
+                self.send_with_retry(format!("sys/mounts/{}", self.settings.root_path), Some(mount)).await?;
             }
             Err(error) => return Err(error),
         }
@@ -250,4 +258,72 @@ fn subject(trust_domain: Uuid, unit: &str) -> Value {
         "common_name": format!("{ROOT_NAME}{trust_domain}"), "exclude_cn_from_sans": true, "ou": unit,
         "uri_sans": format!("spiffe://{}", authority::trust_domain(trust_domain)),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures_util::FutureExt as _;
+    use std::sync::Arc;
+
+    #[derive(Debug, Default)]
+    struct MockState {
+        logins: u32,
+        valid_token: Option<String>,
+    }
+
+    impl CaEnvironment for Arc<Mutex<MockState>> {
+        fn send<'a>(
+            &'a self,
+            _: &'a VaultServer,
+            request: VaultRequest<'a>,
+        ) -> BoxFuture<'a, Result<(u16, Bytes), String>> {
+            let mut state = self.lock().unwrap();
+            let status = match request.path {
+                "auth/approle/login" => {
+                    state.logins += 1;
+                    state.valid_token = Some(state.logins.to_string());
+                    200
+                }
+                "auth/token/lookup-self" | "pki/allowed" if state.valid_token.as_deref() == Some(request.token) => 200,
+                _ => 403,
+            };
+            let body = json!({"auth": {"client_token": state.valid_token}});
+            Box::pin(std::future::ready(Ok((status, body.to_string().into()))))
+        }
+
+        fn read_file(&self, path: &str) -> Result<String, String> {
+            Err(format!("{path} does not exist"))
+        }
+
+        fn compute(&self, work: &mut dyn FnMut()) {
+            work();
+        }
+    }
+
+    #[test]
+    fn a_session_logs_in_again_only_after_its_token_has_expired() {
+        let settings = json!({
+            "server": {
+                "address": "", "namespace": "", "ca_file": "", "ca_path": "", "cert_file": "", "key_file": "",
+                "server_name": "", "skip_verify": false,
+            },
+            "credentials": {"Login": {"mount": "approle", "parameters": {}, "files": {}}},
+            "root_path": "pki", "root_namespace": "",
+        });
+        let settings: VaultSettings = serde_json::from_value(settings).unwrap();
+        let state = Arc::new(Mutex::new(MockState::default()));
+        let vault = Vault::new(Arc::clone(&state));
+        let session = vault.session(&settings).now_or_never().unwrap().unwrap();
+        let request = |path: &str| session.pki(path, None).now_or_never().unwrap();
+
+        assert!(matches!(request("denied"), Err(VaultError::Status { status: 403, path, .. }) if path == "pki/denied"));
+        assert_eq!(state.lock().unwrap().logins, 1);
+
+        state.lock().unwrap().valid_token = None;
+        for _ in 0..2 {
+            request("allowed").unwrap();
+            assert_eq!(state.lock().unwrap().logins, 2);
+        }
+    }
 }
