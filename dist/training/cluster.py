@@ -154,6 +154,9 @@ class Cluster:
             raise TrainingError(f"lictor {command} has failed: see {command}.log")
 
     def stop(self, name: str) -> None:
+        # The status cannot show a failure, since a server also exits with 1 after SIGTERM.
+        if self.processes[name].poll() is not None:
+            raise TrainingError(f"{name} has exited during the training: see {name}.log")
         self.processes[name].terminate()
         if self.wait(name) < 0:
             raise TrainingError(f"{name} was ended by a signal, so it has written no profile")
