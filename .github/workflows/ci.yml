@@ -31,4 +31,4 @@ jobs:
         with:
           python-version: "3.12"
       - run: cargo build --profile quick --locked --package lictor-agent
-      - run: python .ci/support/dev_agent.py target/quick/lictor
+      - run: python .ci/support/lib/dev_agent.py target/quick/lictor

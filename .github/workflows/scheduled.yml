@@ -56,7 +56,7 @@ jobs:
             binary: true
             packages: haproxy
             # The last release below feature level 15.
-            prepare: ln -s "$(.ci/support/released-binary.sh 9b0f7030)" released-lictor
+            prepare: ln -s "$(.ci/support/lib/released-binary.sh 9b0f7030)" released-lictor
             arguments: released-lictor
           - script: orchestrators
             binary: true
@@ -78,7 +78,7 @@ jobs:
           - script: runbooks
             binary: true
             packages: prometheus
-            prepare: ln -s "$(.ci/support/released-binary.sh)" released-lictor
+            prepare: ln -s "$(.ci/support/lib/released-binary.sh)" released-lictor
             arguments: $RANDOM released-lictor
           - script: arm64
             packages: gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static

@@ -1,6 +1,6 @@
 """Fills moto for .ci/clouds, and stands in for what moto lacks: AWS's metadata services, and Google Cloud.
 
-usage: cloud_stand_ins.py MOTO_URL PORT SERVER_IP
+usage: stand_ins.py MOTO_URL PORT SERVER_IP
 
 Writes the credentials to user.json and google.json in the current directory, then serves on 127.0.0.1.
 """

@@ -1,6 +1,6 @@
 """Lists what a program that uses a released Rust API would miss in a later version.
 
-Usage: api.py RELEASED CURRENT CRATE..., where the first two are directories that describe-api.sh has written.
+Usage: compare.py RELEASED CURRENT CRATE..., where the first two are directories that describe.sh has written.
 
 An item is known by the paths at which the named crates export it, so it may move to any module or crate. Each version is
 reduced to facts about these paths, and every released fact must still hold. Signatures are compared as they are written,

@@ -90,7 +90,7 @@ debian() {
 # block PAGE HEADING [NUMBER]: prints that fenced block below a heading of the manual, by default the first.
 block() {
   awk -v heading="$2" -v number="${3:-1}" '/^#+ / && substr($0, index($0, " ") + 1) == heading { found = 1 }
-    found && /^```/ { fences++; next } fences == 2 * number - 1' "$(dirname "${BASH_SOURCE[0]}")/../../docs/$1" | grep .
+    found && /^```/ { fences++; next } fences == 2 * number - 1' "$(dirname "${BASH_SOURCE[0]}")/../../../docs/$1" | grep .
 }
 
 # expect WHAT COMMAND...: runs a command once, and fails if it does.

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# describe-api.sh WORKSPACE TARGET: writes rustdoc's JSON for each library of a workspace to TARGET/api/all-features and
+# describe.sh WORKSPACE TARGET: writes rustdoc's JSON for each library of a workspace to TARGET/api/all-features and
 # TARGET/api/no-default-features.
 set -euo pipefail
 # Stable Rust has no JSON output yet. Private and hidden items are needed to follow re-exports, and to count fields.

@@ -6,8 +6,8 @@ import os
 import signal
 import time
 
-from bridge_fleet import ROOT, Agent, Programs, run, until
-from bridge_programs import Job, Vault, Watchers
+from fleet import ROOT, Agent, Programs, run, until
+from programs import Job, Vault, Watchers
 
 RULES = """node_prefix "" { policy = "read" } node_prefix "m" { policy = "write" } session_prefix "m" { policy = "write" }
     service_prefix "" { policy = "read" } service_prefix "web" { policy = "write" } key_prefix "app/" { policy = "write" }

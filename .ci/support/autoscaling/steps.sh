@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# autoscaling.sh SIZE: the steps of .ci/autoscaling, in the namespaces of engine.sh.
+# steps.sh SIZE: the steps of .ci/autoscaling, in the namespaces of engine.sh.
 # shellcheck disable=SC2029 # The commands for ssh are meant to be expanded here.
 set -euo pipefail
-# shellcheck source=.ci/support/isolated.sh
-. "$(dirname "$0")/isolated.sh"
-# shellcheck source=.ci/support/machines.sh
-. "$(dirname "$0")/machines.sh"
+# shellcheck source=.ci/support/lib/isolated.sh
+. "$(dirname "$0")/../lib/isolated.sh"
+# shellcheck source=.ci/support/lib/machines.sh
+. "$(dirname "$0")/../lib/machines.sh"
 [[ -n ${TEST_CGROUP-} ]] || fail "run .ci/autoscaling instead"
 size=$1
 work=$PWD

@@ -10,7 +10,7 @@ import threading
 import time
 from pathlib import Path
 
-from bridge_fleet import ROOT, run, until
+from fleet import ROOT, run, until
 
 
 def spawn(name, *command, **variables):

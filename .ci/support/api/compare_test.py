@@ -1,4 +1,4 @@
-"""Tests api.py on a workspace whose crate `top` re-exports from the crates `first` and `second`."""
+"""Tests compare.py on a workspace whose crate `top` re-exports from the crates `first` and `second`."""
 
 import subprocess
 import sys
@@ -55,7 +55,7 @@ def describe(root, first, second):
         (root / name / "Cargo.toml").write_text(manifest)
     (root / "Cargo.toml").write_text('[workspace]\nresolver = "3"\nmembers = ["first", "second", "top"]')
     subprocess.run(["cargo", "generate-lockfile", "--quiet", "--offline"], cwd=root, check=True)
-    subprocess.run([HERE / "describe-api.sh", root, root / "target"], check=True)
+    subprocess.run([HERE / "describe.sh", root, root / "target"], check=True)
     return root / "target/api"
 
 
@@ -64,7 +64,7 @@ class ApiTest(unittest.TestCase):
         with tempfile.TemporaryDirectory() as directory:
             released = describe(Path(directory, "released"), [case[0] for case in CASES], [])
             current = describe(Path(directory, "current"), [], [case[1] for case in CASES])
-            command = [sys.executable, HERE / "api.py", released, current, "top"]
+            command = [sys.executable, HERE / "compare.py", released, current, "top"]
             result = subprocess.run(command, capture_output=True, text=True, check=False)
         expected = sorted(f"top::api::{case[2]}" for case in CASES if case[2])
         reported = result.stdout.splitlines()[:-1]

@@ -10,13 +10,13 @@ import time
 import urllib.parse
 from pathlib import Path
 
-from docker_host import NODE, api, catalog, run, spawn, start_cluster, sync_command, within
+from host import NODE, api, catalog, run, spawn, start_cluster, sync_command, within
 
 COUNT = 500
 SECONDS = 60
 # Docker's default.
 HEALTHCHECK_SECONDS = 30
-RECORDINGS = Path(__file__).parents[2] / "agent/tests/malformed/corpus/docker_response/good"
+RECORDINGS = Path(__file__).parents[3] / "agent/tests/malformed/corpus/docker_response/good"
 IDS = [f"{number:064x}" for number in range(COUNT)]
 # As many bytes as Compose's own labels have.
 LABELS = {"SERVICE_NAME": "web"} | {f"com.docker.compose.label-{number}": "x" * 32 for number in range(10)}
