@@ -1,4 +1,4 @@
-//! Files that openssl writes are tested against the binary, in `agent/tests/whole/certificates.rs`.
+//! Files that openssl writes are tested against the binary, in `agent/tests/whole/security/certificates.rs`.
 
 use super::*;
 use rcgen::{

@@ -1,4 +1,4 @@
-//! What resources mean, as Envoy would evaluate them. Real Envoys run in `agent/tests/whole/envoy/`.
+//! What resources mean, as Envoy would evaluate them. Real Envoys run in `agent/tests/whole/mesh/envoy/`.
 
 use crate::proto::cluster::{Cluster, ClusterLoadAssignment};
 use crate::proto::core::StringMatcher;

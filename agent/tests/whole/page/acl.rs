@@ -1,8 +1,8 @@
 //! Creating, editing, searching and deleting tokens, policies and roles.
 
+use super::browser::Browser;
 use super::{MANAGEMENT, READ_ONLY, Site, browser, disabled, inspect, rows_begin_with};
-use crate::browser::Browser;
-use crate::cluster::Cluster;
+use crate::support::cluster::Cluster;
 use serde_json::{Value, json};
 
 const RULES: &str = "service \"web\" {\n  policy = \"read\"\n}";

@@ -1,8 +1,8 @@
 //! Finding causes and addresses, and what the UI shows when the cluster itself fails.
 
+use super::browser::Browser;
 use super::{Site, browser, disabled, inspect, rows_begin_with};
-use crate::browser::Browser;
-use crate::cluster::Cluster;
+use crate::support::cluster::Cluster;
 use lictor_harness::checkout;
 use nix::sys::signal::Signal;
 use serde_json::json;

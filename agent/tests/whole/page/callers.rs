@@ -1,7 +1,7 @@
 //! The callers of a service: the failures that they report, and those that are only inferred.
 
 use super::{Site, browser, inspect};
-use crate::cluster::Cluster;
+use crate::support::cluster::Cluster;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]

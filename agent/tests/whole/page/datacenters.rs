@@ -1,8 +1,8 @@
 //! Switching between datacenters.
 
+use super::browser::Browser;
 use super::{Site, browser, inspect, rows_begin_with};
-use crate::browser::Browser;
-use crate::cluster::{Cluster, until};
+use crate::support::cluster::{Cluster, until};
 use serde_json::{Value, json};
 
 const SELECTOR: &str = "document.querySelector('select[aria-label=Datacenter]')";

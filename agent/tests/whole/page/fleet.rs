@@ -1,8 +1,8 @@
 //! A fleet with the host names of EC2 and the IDs of Nomad: short names, dense tables and the map.
 
+use super::browser::Browser;
 use super::{Site, browser, inspect, rows_begin_with};
-use crate::browser::Browser;
-use crate::cluster::Cluster;
+use crate::support::cluster::Cluster;
 use serde_json::{Value, json};
 
 const LAPTOP_SIZE: (u32, u32) = (1366, 850);

@@ -1,7 +1,7 @@
 //! Browsing keys by folder: what that transfers, and what a token for one prefix can do.
 
 use super::{MANAGEMENT, Site, browser, inspect, rows_begin_with};
-use crate::cluster::Cluster;
+use crate::support::cluster::Cluster;
 use serde_json::{Value, json};
 
 /// The uncompressed size of all completed responses of the API.

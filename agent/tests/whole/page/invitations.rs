@@ -1,7 +1,7 @@
 //! Stored invitations, and the host names of a group's machines.
 
 use super::{Site, browser, inspect, rows_begin_with};
-use crate::production::Secure;
+use crate::support::production::Secure;
 use serde_json::json;
 
 const NODE: &str = "web-k3vq7tzm2xw5hd4a";

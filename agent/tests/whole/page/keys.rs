@@ -1,8 +1,8 @@
 //! Writes to keys, and ending the sessions that lock them.
 
+use super::browser::Browser;
 use super::{MANAGEMENT, READ_ONLY, Site, browser, disabled, inspect};
-use crate::browser::Browser;
-use crate::cluster::Cluster;
+use crate::support::cluster::Cluster;
 use serde_json::{Value, json};
 
 /// The flags of a lock, which no number of JavaScript holds.

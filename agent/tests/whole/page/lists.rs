@@ -1,8 +1,8 @@
 //! Long lists: pages, sorting and filters, all in the URL.
 
+use super::browser::Browser;
 use super::{Site, browser, inspect, rows_begin_with};
-use crate::browser::Browser;
-use crate::cluster::Cluster;
+use crate::support::cluster::Cluster;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 

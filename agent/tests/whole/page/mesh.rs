@@ -1,8 +1,8 @@
 //! Intentions, and the routes of a service.
 
+use super::browser::Browser;
 use super::{MANAGEMENT, READ_ONLY, Site, browser, disabled, inspect, rows_begin_with};
-use crate::browser::Browser;
-use crate::cluster::Cluster;
+use crate::support::cluster::Cluster;
 use serde_json::{Value, json};
 
 const EXACT: &str = "connect/intentions/exact?source=web&destination=api";

@@ -2,6 +2,7 @@
 
 mod acl;
 mod browse;
+mod browser;
 mod callers;
 mod datacenters;
 mod fleet;
@@ -15,8 +16,8 @@ mod sign_in;
 mod troubles;
 mod upkeep;
 
-use crate::browser::Browser;
-use crate::cluster::{Agent, Cluster, until};
+use crate::support::cluster::{Agent, Cluster, until};
+use browser::Browser;
 use serde_json::{Value, json};
 use std::path::Path;
 

@@ -1,8 +1,8 @@
 //! Drains, maintenance, deregistration and the transfer of leadership.
 
+use super::browser::Browser;
 use super::{MANAGEMENT, READ_ONLY, Site, browser, disabled, inspect, rows_begin_with};
-use crate::browser::Browser;
-use crate::cluster::{Cluster, until};
+use crate::support::cluster::{Cluster, until};
 use serde_json::json;
 
 const LOCAL: &str = "services/web/instances/atlas/web%201";

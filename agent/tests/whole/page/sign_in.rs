@@ -1,7 +1,7 @@
 //! What a tab sees without a token, with a narrow one and with a wrong one, and how it gets another.
 
 use super::{MANAGEMENT, Site, browser, inspect, submit_token};
-use crate::cluster::Cluster;
+use crate::support::cluster::Cluster;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]

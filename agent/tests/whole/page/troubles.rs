@@ -1,9 +1,9 @@
 //! Every kind of trouble, and when the UI may say that all is well. The watch stream is a mock, so that it can carry
 //! kinds of a later release.
 
+use super::browser::Browser;
 use super::{Site, browser, inspect};
-use crate::browser::Browser;
-use crate::cluster::Cluster;
+use crate::support::cluster::Cluster;
 use serde_json::{Value, json};
 
 /// `send` writes to the stream. While `state` is set, it is sent as the heartbeat.

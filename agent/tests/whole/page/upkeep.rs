@@ -1,7 +1,7 @@
 //! What is due: certificates, backups and upgrades.
 
 use super::{MANAGEMENT, Site, browser, inspect};
-use crate::cluster::Cluster;
+use crate::support::cluster::Cluster;
 use serde_json::json;
 
 /// An agent in an old cluster, in the middle of an upgrade.

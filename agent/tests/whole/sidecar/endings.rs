@@ -2,7 +2,7 @@
 
 use super::traffic::at;
 use super::{Sidecar, states};
-use crate::cluster::{Agent, Cluster, until};
+use crate::support::cluster::{Agent, Cluster, until};
 use lictor_base::rng::Rng;
 use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
 use serde_json::json;

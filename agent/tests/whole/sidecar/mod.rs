@@ -7,7 +7,7 @@ mod servers;
 mod supervision;
 mod traffic;
 
-use crate::cluster::{Agent, Cluster, LICTOR, send_request, until};
+use crate::support::cluster::{Agent, Cluster, LICTOR, send_request, until};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;

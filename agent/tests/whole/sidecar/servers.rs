@@ -2,8 +2,8 @@
 
 use super::Sidecar;
 use super::traffic::{Load, RULES, at, web_becomes};
-use crate::cluster::{require, write};
-use crate::production::Secure;
+use crate::support::cluster::{require, write};
+use crate::support::production::Secure;
 use nix::sys::signal::Signal::SIGTERM;
 use serde_json::{Value, json};
 

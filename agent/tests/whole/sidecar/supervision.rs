@@ -1,7 +1,7 @@
 //! The program's life and its registration, beside one agent.
 
 use super::{Sidecar, states};
-use crate::cluster::{Agent, Cluster, LICTOR, lictor, until, write};
+use crate::support::cluster::{Agent, Cluster, LICTOR, lictor, until, write};
 use nix::sys::signal::Signal::{SIGHUP, SIGINT, SIGKILL, SIGPROF, SIGTERM, SIGTTIN};
 use std::net::TcpListener;
 use std::process::{Command, Stdio};

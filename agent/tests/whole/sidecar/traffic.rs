@@ -1,8 +1,8 @@
 //! Requests through a sidecar in a production cluster, while instances and servers come and go.
 
 use super::{Sidecar, states};
-use crate::cluster::{Agent, LICTOR, lictor, until};
-use crate::production::Secure;
+use crate::support::cluster::{Agent, LICTOR, lictor, until};
+use crate::support::production::Secure;
 use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
 use nix::sys::signal::kill;
 use serde_json::json;
@@ -197,7 +197,7 @@ async fn an_embedded_agent_joins_by_invitation_and_leaves_with_the_program() {
 
 #[tokio::test]
 async fn a_plain_balancer_prefers_the_zone_of_its_agent() {
-    let cluster = crate::cluster::Cluster::new();
+    let cluster = crate::support::cluster::Cluster::new();
     let agents: Vec<Agent> = (1..=3).map(|host| cluster.agent(host, &format!("n{host}"), &["-dev"])).collect();
     for agent in &agents {
         cluster.up(agent).await;

@@ -1,4 +1,4 @@
-//! Checks that the document is complete and consistent. `tests/whole/openapi` checks an agent against it.
+//! Checks that the document is complete and consistent. `tests/whole/api/openapi` checks an agent against it.
 
 use super::document::document;
 use super::{Content, param};

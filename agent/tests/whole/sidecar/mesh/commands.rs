@@ -1,8 +1,8 @@
 //! Proxies that flags or registrations describe, and intentions from what was observed.
 
 use super::{CLIENT, Mesh, echo_server, http_server};
-use crate::cluster::until;
 use crate::sidecar::states;
+use crate::support::cluster::until;
 use nix::sys::signal::Signal::SIGTERM;
 use serde_json::{Value, json};
 

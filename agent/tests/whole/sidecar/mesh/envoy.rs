@@ -1,10 +1,10 @@
 //! The built-in proxy with real Envoys, in both directions. `ENVOY` names the program.
 
 use super::{CLIENT, Mesh, echo_server, echoed, header, http_server, http2_client, large_payload};
-use crate::cluster::{Agent, LICTOR};
-use crate::envoy::program;
+use crate::mesh::envoy::program;
 use crate::sidecar::Sidecar;
 use crate::sidecar::traffic::at;
+use crate::support::cluster::{Agent, LICTOR};
 use serde_json::{Value, json};
 use std::process::Command;
 

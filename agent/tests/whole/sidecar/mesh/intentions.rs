@@ -1,7 +1,7 @@
 //! Who may connect, and what is denied because it cannot be enforced.
 
 use super::{CLIENT, Mesh, echo_server, echoed, header, large_payload};
-use crate::cluster::{raw, until};
+use crate::support::cluster::{raw, until};
 use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;

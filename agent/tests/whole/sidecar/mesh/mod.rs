@@ -9,8 +9,8 @@ mod routes;
 
 use super::Sidecar;
 use super::traffic::at;
-use crate::cluster::{Agent, LICTOR, lictor, until};
-use crate::production::Secure;
+use crate::support::cluster::{Agent, LICTOR, lictor, until};
+use crate::support::production::Secure;
 use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};

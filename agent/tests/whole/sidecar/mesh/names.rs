@@ -1,10 +1,10 @@
 //! `-http-proxy` with `-connect`.
 
 use super::{CLIENT, Mesh, echo_server, echoed, header, http_server};
-use crate::cluster::{LICTOR, until};
 use crate::sidecar::Sidecar;
 use crate::sidecar::names::{client, responds};
 use crate::sidecar::traffic::at;
+use crate::support::cluster::{LICTOR, until};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::process::Command;

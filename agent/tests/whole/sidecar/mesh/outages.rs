@@ -1,9 +1,9 @@
 //! Requests while certificates change and agents fail.
 
 use super::{CLIENT, Mesh, echo_server};
-use crate::cluster::{Agent, until, write};
 use crate::sidecar::Sidecar;
 use crate::sidecar::traffic::Load;
+use crate::support::cluster::{Agent, until, write};
 use nix::sys::signal::Signal::SIGTERM;
 use serde_json::{Value, json};
 use std::net::SocketAddr;

@@ -1,7 +1,7 @@
 //! Routers, splitters and resolvers.
 
 use super::{CLIENT, Mesh, header, http2_client};
-use crate::cluster::until;
+use crate::support::cluster::until;
 use nix::sys::signal::Signal::SIGTERM;
 use serde_json::json;
 

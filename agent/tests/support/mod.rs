@@ -1,0 +1,8 @@
+//! Clusters, clients and stand-ins for the tests of the binary, `smoke` and `whole`.
+
+pub mod cluster;
+pub mod dig;
+pub mod endpoint;
+pub mod production;
+pub mod relay;
+pub mod stand_in;

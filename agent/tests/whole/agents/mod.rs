@@ -1,0 +1,8 @@
+//! One agent and its machine: files, limits, logs and reloads.
+
+mod full_disk;
+mod host;
+mod json_log;
+mod limits;
+mod reload;
+mod sockets_and_files;

@@ -1,0 +1,5 @@
+//! Federated datacenters.
+
+mod mesh_wan;
+mod secure_wan;
+mod wan;

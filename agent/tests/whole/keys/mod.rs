@@ -1,0 +1,5 @@
+//! Transactions and locks.
+
+mod lock_command;
+mod locks;
+mod txn;

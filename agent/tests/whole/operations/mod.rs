@@ -1,0 +1,9 @@
+//! The commands and metrics with which an operator observes a cluster.
+
+mod cli;
+mod dashboard;
+mod debug;
+mod disruptions;
+mod doctor;
+mod operate;
+mod troubles;

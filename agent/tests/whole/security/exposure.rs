@@ -1,0 +1,126 @@
+//! What must not reach logs, terminals, other sites and callers without permission.
+
+use crate::support::cluster::{Agent, Cluster, LICTOR, lictor, until};
+use crate::support::production::Secure;
+use serde_json::{Value, json};
+use std::io::Read as _;
+use std::process::Command;
+
+const FORGERY: &str = "x\u{1b}[2J\u{9b}\r\nforged";
+
+async fn dev(cluster: &Cluster, args: &[&str]) -> Agent {
+    let agent = cluster.agent(1, "dev1", &[&["-dev"], args].concat());
+    cluster.leader(std::slice::from_ref(&agent)).await;
+    agent
+}
+
+fn on_terminal(agent: &Agent, args: &[&str]) -> String {
+    let pty = nix::pty::openpty(None, None).unwrap();
+    let address = format!("{}:8500", agent.ip);
+    let stdout = pty.slave.try_clone().unwrap();
+    let stderr = pty.slave;
+    Command::new(LICTOR)
+        .args(args)
+        .env("CONSUL_HTTP_ADDR", address)
+        .env_remove("NO_COLOR")
+        .stdout(stdout)
+        .stderr(stderr)
+        .status()
+        .unwrap();
+    let mut shown = [0; 4096];
+    let length = std::fs::File::from(pty.master).read(&mut shown).unwrap();
+    String::from_utf8_lossy(&shown[..length]).into_owned()
+}
+
+#[tokio::test]
+async fn control_characters_reach_pipes_but_no_log_or_terminal() {
+    let cluster = Cluster::new();
+    let agent = dev(&cluster, &[]).await;
+    cluster.put(&agent, "/v1/kv/a", FORGERY).await.unwrap();
+    cluster.put(&agent, "/v1/agent/service/register", json!({"Name": FORGERY}).to_string()).await.unwrap();
+    until("the escaped name", async || agent.log().contains(r"x\u001b[2J\u009b\r\nforged").then_some(())).await;
+    assert!(!agent.log().contains(['\u{1b}', '\u{9b}', '\r']));
+    for args in
+        [&["kv", "get", "a"][..], &["kv", "get", "-recurse"], &["watch", "-type=services"], &["validate", FORGERY]]
+    {
+        let shown = on_terminal(&agent, args);
+        assert!(!shown.is_empty() && !shown.contains(['\u{1b}', '\u{9b}']), "{args:?}: {shown:?}");
+    }
+    assert!(on_terminal(&agent, &["members"]).starts_with("\u{1b}[1m"));
+    assert_eq!(lictor(Some(&agent), &["kv", "get", "a"]).1, format!("{FORGERY}\n"));
+}
+
+#[tokio::test]
+async fn credentials_in_urls_and_join_entries_are_not_shown() {
+    let cluster = Cluster::new();
+    let url = |port| format!("http://user:swordfish@{}:{port}/v1/status/leader", cluster.ip(1));
+    let open = url(8500);
+    let closed = url(9);
+    // The entry for AWS is malformed, so that its provider never runs. `cloud.rs` covers errors of providers.
+    let config = format!(
+        r#"-hcl=retry_join = ["provider=aws secret_access_key=swordfish==", "exec=false swordfish"]
+        start_join = ["provider=os password=swordfish"]
+        retry_join_wan = ["provider=os password=swordfish"]
+        checks = [{{ name = "a" http = "{open}" interval = "1s" }}, {{ name = "b" http = "{closed}" interval = "1s" }}]
+        watches = [{{ type = "nodes" handler_type = "http" http_handler_config {{ path = "{closed}" }} }}]"#
+    );
+    let agent = dev(&cluster, &[&config]).await;
+    let get = async |path| cluster.get(&agent, path).await.unwrap().1;
+    until("both outputs", async || (get("/v1/agent/checks").await.matches("user:***@").count() == 2).then_some(()))
+        .await;
+    let logged = || ["join failed", "watch handler"].iter().all(|line| agent.log().contains(line));
+    until("both failures", async || logged().then_some(())).await;
+    let error = lictor(None, &["members", &format!("-http-addr={closed}")]).2;
+    for text in [get("/v1/agent/self").await, get("/v1/health/state/any").await, agent.log(), error] {
+        assert!(!text.contains("swordfish"), "{text}");
+    }
+}
+
+#[tokio::test]
+async fn a_blocked_path_is_blocked_in_every_spelling_and_in_streams() {
+    let cluster = Cluster::new();
+    let blocked = r#"-hcl=http_config { block_endpoints = ["/v1/kv/vault/", "/v1/kv/a%20b", "/v1/catalog/node/"] }"#;
+    let agent = dev(&cluster, &[blocked]).await;
+    let status = async |path| cluster.http.get(agent.url(&format!("/v1/{path}"))).send().await.unwrap().status();
+    for path in ["kv/%76ault/a", "kv/vault%2fa", "kv/%61%20b", "catalog/node", "watch?kv=vault/", "watch?key=vault/a"] {
+        assert_eq!(status(path).await, 403, "{path}");
+    }
+    assert_eq!(status("watch?kv=app/").await, 200);
+}
+
+#[tokio::test]
+async fn browsers_are_refused_at_foreign_hosts_with_dev_or_on_request() {
+    let cluster = Cluster::new();
+    let key = |on| format!("-hcl=http_config {{ verify_browser_host = {on} }}");
+    let on = key(true);
+    let off = key(false);
+    for (host, args, foreign) in [(1, &["-dev"][..], 403), (2, &["-dev", &off], 200), (3, &[], 200), (4, &[&on], 403)] {
+        let args = [args, &[r#"-hcl=ui_config { hosts = ["own.example"] }"#]].concat();
+        let agent = cluster.agent(host, &format!("n{host}"), &args);
+        cluster.up(&agent).await;
+        for (name, header, value, status) in [
+            ("other.example", "user-agent", "Mozilla/5.0", foreign),
+            ("other.example", "accept-language", "en", foreign),
+            ("other.example", "user-agent", "curl/8", 200),
+            ("own.example", "user-agent", "Mozilla/5.0", 200),
+            ("localhost:8500", "user-agent", "Mozilla/5.0", 200),
+        ] {
+            let request = cluster.http.get(agent.url("/v1/agent/members")).header("host", name).header(header, value);
+            assert_eq!(request.send().await.unwrap().status(), status, "{args:?} {name} {value}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn intention_checks_need_permission_and_follow_the_default_policy() {
+    let secure = Secure::new(1).await;
+    let agent = secure.client(5, "client").await;
+    let token = secure.service_token("db").await;
+    for (path, body) in
+        [("check?source=web&destination=db", r#"{"Allowed":false}"#), ("match?by=destination&name=db", r#"{"db":[]}"#)]
+    {
+        let path = format!("/v1/connect/intentions/{path}");
+        assert_eq!(secure.send_request(&agent, "", "GET", &path, Value::Null).await.0, 403);
+        assert_eq!(secure.send_request(&agent, &token, "GET", &path, Value::Null).await, (200, body.to_owned()));
+    }
+}

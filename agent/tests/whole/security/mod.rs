@@ -1,0 +1,13 @@
+//! Access control, TLS, and what must not leak.
+
+mod access;
+mod advisories;
+mod audit;
+mod certificates;
+#[cfg(target_os = "linux")]
+mod cost;
+mod exposure;
+mod login;
+mod narrow_tokens;
+pub mod port;
+mod tls;

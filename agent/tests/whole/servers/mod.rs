@@ -1,0 +1,9 @@
+//! Consensus, backups, and servers under faults.
+
+mod autopilot;
+pub mod backups;
+mod consensus;
+mod damage;
+mod faults;
+mod overload;
+mod snapshot;

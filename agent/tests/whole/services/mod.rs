@@ -1,0 +1,12 @@
+//! Health checks and lookups.
+
+mod checks;
+mod client_cache;
+mod discovery;
+mod drain;
+mod gateways;
+mod health;
+mod large;
+mod monitors;
+mod prepared;
+mod service_settings;
