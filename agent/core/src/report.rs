@@ -61,14 +61,14 @@ mod tests {
 
     /// Entries as earlier releases stored them, one on each line.
     const LOG: [&str; 8] = [
-        include_str!("../../../catalog/tests/entries.1.hex"),
-        include_str!("../../../catalog/tests/entries.2.hex"),
-        include_str!("../../../catalog/tests/entries.3.hex"),
-        include_str!("../../../catalog/tests/entries.4.hex"),
-        include_str!("../../../catalog/tests/entries.6.hex"),
-        include_str!("../../../catalog/tests/entries.9.hex"),
-        include_str!("../../../catalog/tests/entries.13.hex"),
-        include_str!("../../../catalog/tests/entries.10.hex"),
+        include_str!("../../../catalog/tests/stored/entries.1.hex"),
+        include_str!("../../../catalog/tests/stored/entries.2.hex"),
+        include_str!("../../../catalog/tests/stored/entries.3.hex"),
+        include_str!("../../../catalog/tests/stored/entries.4.hex"),
+        include_str!("../../../catalog/tests/stored/entries.6.hex"),
+        include_str!("../../../catalog/tests/stored/entries.9.hex"),
+        include_str!("../../../catalog/tests/stored/entries.13.hex"),
+        include_str!("../../../catalog/tests/stored/entries.10.hex"),
     ];
 
     fn decode(line: &str) -> Entry {

@@ -396,7 +396,10 @@ fn the_formats_of_level_13_stay() {
     mesh.apply(command.clone());
     let found =
         [hex(&Entry { time_ms: 1, id: 2, command }.encode()), hex(&mesh.0.chunks().flatten().collect::<Vec<_>>())];
-    assert_eq!(found, [include_str!("../entries.13.hex").trim(), include_str!("../snapshot.10.hex").trim()]);
+    assert_eq!(
+        found,
+        [include_str!("../../stored/entries.13.hex").trim(), include_str!("../../stored/snapshot.10.hex").trim()]
+    );
 }
 
 proptest! {

@@ -309,7 +309,7 @@ fn store_of(entries: &[Entry]) -> Store {
 /// both, rather than changing the stored bytes.
 #[test]
 fn format_1_of_entries_is_pinned() {
-    let stored: Vec<_> = include_str!("entries.1.hex").lines().map(unhex).collect();
+    let stored: Vec<_> = include_str!("../stored/entries.1.hex").lines().map(unhex).collect();
     let written: Vec<_> = sample().iter().map(Entry::encode).collect();
     assert_eq!(written.iter().map(|b| hex(b)).collect::<Vec<_>>(), stored.iter().map(|b| hex(b)).collect::<Vec<_>>());
     let read: Vec<_> = stored.iter().map(|bytes| Entry::decode(bytes).expect("stored by an earlier release")).collect();
@@ -318,7 +318,7 @@ fn format_1_of_entries_is_pinned() {
 
 #[test]
 fn format_1_of_snapshots_is_pinned() {
-    let stored = unhex(include_str!("snapshot.1.hex"));
+    let stored = unhex(include_str!("../stored/snapshot.1.hex"));
     assert_eq!(hex(&encoded(&sample_store())), hex(&stored));
     assert!(restore(&stored, 7).expect("stored by an earlier release") == sample_store());
 }
@@ -364,10 +364,10 @@ fn sample_4() -> Vec<Entry> {
 
 #[test]
 fn feature_level_2_is_pinned() {
-    let stored: Vec<_> = include_str!("entries.2.hex").lines().map(unhex).collect();
+    let stored: Vec<_> = include_str!("../stored/entries.2.hex").lines().map(unhex).collect();
     let written: Vec<_> = sample_2().iter().map(|entry| entry.encode().to_vec()).collect();
     assert_eq!(written.iter().map(|b| hex(b)).collect::<Vec<_>>(), stored.iter().map(|b| hex(b)).collect::<Vec<_>>());
-    let stored = unhex(include_str!("snapshot.2.hex"));
+    let stored = unhex(include_str!("../stored/snapshot.2.hex"));
     let store = store_of(&sample_2());
     assert_eq!(hex(&encoded(&store)), hex(&stored));
     assert!(restore(&stored, 7).expect("stored by an earlier release") == store);
@@ -376,10 +376,10 @@ fn feature_level_2_is_pinned() {
 
 #[test]
 fn feature_level_3_is_pinned() {
-    let stored: Vec<_> = include_str!("entries.3.hex").lines().map(unhex).collect();
+    let stored: Vec<_> = include_str!("../stored/entries.3.hex").lines().map(unhex).collect();
     let written: Vec<_> = sample_3().iter().map(|entry| entry.encode().to_vec()).collect();
     assert_eq!(written.iter().map(|b| hex(b)).collect::<Vec<_>>(), stored.iter().map(|b| hex(b)).collect::<Vec<_>>());
-    let stored = unhex(include_str!("snapshot.3.hex"));
+    let stored = unhex(include_str!("../stored/snapshot.3.hex"));
     let store = store_of(&sample_3());
     assert_eq!(hex(&encoded(&store)), hex(&stored));
     assert!(restore(&stored, 7).expect("stored by an earlier release") == store);
@@ -388,10 +388,10 @@ fn feature_level_3_is_pinned() {
 
 #[test]
 fn feature_level_4_is_pinned() {
-    let stored: Vec<_> = include_str!("entries.4.hex").lines().map(unhex).collect();
+    let stored: Vec<_> = include_str!("../stored/entries.4.hex").lines().map(unhex).collect();
     let written: Vec<_> = sample_4().iter().map(|entry| entry.encode().to_vec()).collect();
     assert_eq!(written.iter().map(|b| hex(b)).collect::<Vec<_>>(), stored.iter().map(|b| hex(b)).collect::<Vec<_>>());
-    let stored = unhex(include_str!("snapshot.4.hex"));
+    let stored = unhex(include_str!("../stored/snapshot.4.hex"));
     let store = store_of(&sample_4());
     assert_eq!(hex(&encoded(&store)), hex(&stored));
     assert!(restore(&stored, 7).expect("stored by an earlier release") == store);
@@ -418,11 +418,11 @@ fn feature_level_6_is_pinned() {
     let spelling = TokenSpelling { accessor: "A".to_owned(), creation: "C".to_owned(), expiry: "E".to_owned() };
     let command = Command::Acl(AclCommand::Create(AclRow::spelled(token, spelling)));
     let entry = Entry { time_ms: 2000, id: 7, command };
-    let stored = unhex(include_str!("entries.6.hex"));
+    let stored = unhex(include_str!("../stored/entries.6.hex"));
     assert_eq!(hex(&entry.encode()), hex(&stored));
     assert_eq!((Entry::decode(&stored), entry.command.level()), (Ok(entry.clone()), 6));
     let store = store_of(&[Entry { time_ms: 2000, id: 0, command: Command::FeatureLevel(6) }, entry]);
-    let stored = unhex(include_str!("snapshot.5.hex"));
+    let stored = unhex(include_str!("../stored/snapshot.5.hex"));
     assert_eq!(hex(&encoded(&store)), hex(&stored));
     assert!(stored[8] == 5 && restore(&stored, 7).expect("sound") == store);
 }
@@ -437,7 +437,7 @@ fn feature_level_8_is_pinned() {
     assert_eq!((Entry::decode(&stored), entry.command.level()), (Ok(entry.clone()), 8));
     let level = Entry { time_ms: 2000, id: 0, command: Command::FeatureLevel(8) };
     let store = store_of(&[sample_4(), vec![level, entry]].concat());
-    let stored = unhex(include_str!("snapshot.6.hex"));
+    let stored = unhex(include_str!("../stored/snapshot.6.hex"));
     assert_eq!(hex(&encoded(&store)), hex(&stored));
     assert!(stored[8] == 6 && restore(&stored, 7).expect("sound") == store);
 }
@@ -484,11 +484,11 @@ fn sample_9() -> Vec<Entry> {
 
 #[test]
 fn feature_level_9_is_pinned() {
-    let stored: Vec<_> = include_str!("entries.9.hex").lines().map(unhex).collect();
+    let stored: Vec<_> = include_str!("../stored/entries.9.hex").lines().map(unhex).collect();
     let read: Vec<_> = stored.iter().map(|bytes| Entry::decode(bytes).expect("stored earlier")).collect();
     assert_eq!(read, sample_9());
     assert!(read[2..].iter().all(|entry| entry.command.level() == 9));
-    let stored = unhex(include_str!("snapshot.7.hex"));
+    let stored = unhex(include_str!("../stored/snapshot.7.hex"));
     let store = store_of(&read);
     assert_eq!(hex(&encoded(&store)), hex(&stored));
     assert!(stored[8] == 7 && restore(&stored, 7).expect("sound") == store);
@@ -526,11 +526,11 @@ fn sample_10() -> Vec<Entry> {
 
 #[test]
 fn feature_level_10_is_pinned() {
-    let stored: Vec<_> = include_str!("entries.10.hex").lines().map(unhex).collect();
+    let stored: Vec<_> = include_str!("../stored/entries.10.hex").lines().map(unhex).collect();
     let read: Vec<_> = stored.iter().map(|bytes| Entry::decode(bytes).expect("stored earlier")).collect();
     assert_eq!(read, sample_10());
     assert!(read[1..].iter().all(|entry| entry.command.level() == 10));
-    let stored = unhex(include_str!("snapshot.8.hex"));
+    let stored = unhex(include_str!("../stored/snapshot.8.hex"));
     let store = store_of(&read);
     assert_eq!(hex(&encoded(&store)), hex(&stored));
     assert!(stored[8] == 8 && restore(&stored, 7).expect("sound") == store);

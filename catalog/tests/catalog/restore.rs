@@ -298,7 +298,7 @@ fn only_the_state_after_a_restore_has_format_9_and_its_backup_does_not() {
     server.take_over(1, &Store::default());
     let bytes: Vec<u8> = server.store.chunks().flatten().collect();
     let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!(hex, include_str!("snapshot.9.hex").trim());
+    assert_eq!(hex, include_str!("../stored/snapshot.9.hex").trim());
     assert_eq!(Restore::whole(&bytes).expect("sound").restore_index(), Index(4));
     let backup = server.store.without_staging();
     assert!(backup.chunks().next().expect("a prologue")[8] < 9);
@@ -340,5 +340,5 @@ fn a_successor_keeps_its_predecessors_out_of_backups_and_across_restores() {
     assert!(Restore::whole(&bytes).expect("sound") == server.store);
     let commit = RestoreCommand::CommitAsSuccessor { id: 5, count: 1, predecessors: vec![first] };
     let entry = Entry { time_ms: 0, id: 0, command: Command::Restore(commit) }.encode();
-    assert_eq!([hex(&bytes), hex(&entry)].join("\n"), include_str!("successor.13.hex").trim());
+    assert_eq!([hex(&bytes), hex(&entry)].join("\n"), include_str!("../stored/successor.13.hex").trim());
 }

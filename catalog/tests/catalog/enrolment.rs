@@ -261,7 +261,7 @@ fn the_formats_of_level_15_stay() {
     let log = sample();
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>() + "\n";
     let text = hex(&log.snapshot()) + &log.entries.iter().map(|entry| hex(&entry.encode())).collect::<String>();
-    assert_eq!(text, include_str!("enrolment.14.hex"));
+    assert_eq!(text, include_str!("../stored/enrolment.14.hex"));
     let rows = log.store.to_backup().tables().map(Into::into).collect();
     assert_eq!(Command::Restore(RestoreCommand::Stage { id: 1, number: 0, rows }).level(), 15);
 }

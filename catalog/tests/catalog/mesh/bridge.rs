@@ -46,7 +46,7 @@ fn the_formats_stay() {
     assert!(lictor.0.without_staging().bridge().is_none(), "a backup has no bridge");
     assert!(Restore::whole(&stored[2]) == Ok(lictor.0));
     let found = stored.map(|bytes| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()).join(" ");
-    assert_eq!(found, include_str!("../bridge.12.hex").trim());
+    assert_eq!(found, include_str!("../../stored/bridge.12.hex").trim());
 }
 
 #[test]

@@ -33,7 +33,7 @@ fn the_formats_stay() {
     ];
     assert!(Restore::whole(&stored[1]) == Ok(mesh.0));
     let found = stored.map(|bytes| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()).join(" ");
-    assert_eq!(found, include_str!("../provider.11.hex").trim());
+    assert_eq!(found, include_str!("../../stored/provider.11.hex").trim());
 }
 
 #[test]

@@ -1,0 +1,15 @@
+//! The store through its public interface. `../stored` has the bytes of each released format.
+
+mod acl;
+mod bytes;
+mod coordinates;
+mod drain;
+mod enrolment;
+mod mesh;
+mod model;
+mod prepared;
+mod purity;
+mod replication;
+mod restore;
+mod rules;
+mod state;
