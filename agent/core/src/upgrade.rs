@@ -5,8 +5,15 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 /// The releases before this one, and the highest feature level of each.
-const EARLIER_RELEASES: [(&str, u32); 6] =
-    [("93c3a3f", 1), ("3a70198", 4), ("2df3f55", 10), ("985e917", 13), ("aa29353", 14), ("9b0f703", 14)];
+const EARLIER_RELEASES: [(&str, u32); 7] = [
+    ("93c3a3f", 1),
+    ("3a70198", 4),
+    ("2df3f55", 10),
+    ("985e917", 13),
+    ("aa29353", 14),
+    ("9b0f703", 14),
+    ("ea232a6", 15),
+];
 
 /// What an operator asks of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -148,6 +148,18 @@ fn the_top_level_holds_only_what_was_agreed() {
     check("these do not belong at the top (see ARCHITECTURE.md):", &unexpected);
 }
 
+/// Otherwise `lictor members` and the web UI cannot show that a cluster is mixed.
+#[test]
+fn the_version_is_not_that_of_a_release() {
+    let version = env!("CARGO_PKG_VERSION");
+    let is_released = checkout::read("agent/tests/released/versions").lines().any(|released| released == version);
+    assert!(!is_released, "{version} is released: set the next version (see .github/CONTRIBUTING.md)");
+    let chart = checkout::read("dist/chart/Chart.yaml");
+    for key in ["version", "appVersion"] {
+        assert!(chart.contains(&format!("\n{key}: {version}\n")), "set the chart's {key} to {version}");
+    }
+}
+
 #[test]
 fn nothing_is_left_undone() {
     // Put together here, so that this file does not accuse itself.

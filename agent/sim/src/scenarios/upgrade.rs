@@ -74,7 +74,7 @@ fn the_level_rises_a_day_after_the_last_upgrade() {
         let status = request(&mut world, Method::Get, "").unwrap();
         assert_eq!(
             [&status["FeatureLevel"], &status["EarlierReleases"]],
-            [&json!(PREVIOUS), &json!(["aa29353", "9b0f703"])]
+            [&json!(PREVIOUS), &json!(["aa29353", "9b0f703", "ea232a6"])]
         );
         assert!((3000..3600).contains(&status["RisesInSeconds"].as_u64().unwrap()), "{status}");
         wait(&mut world, HOUR);
