@@ -79,7 +79,8 @@ pub struct Agent {
     pub program: PathBuf,
     /// A command that replaces itself with its arguments, through which the program is started.
     wrapper: Vec<String>,
-    args: Vec<String>,
+    /// The arguments of its next start.
+    pub args: Vec<String>,
     child: Option<Child>,
 }
 

@@ -1,6 +1,6 @@
 //! What each release stored opens in this version. `agent/tests/released/README.md` describes the data.
 
-use crate::support::cluster::{Agent, Cluster, lictor, until, write};
+use crate::support::cluster::{Agent, Cluster, lictor, write};
 use crate::support::dig;
 use flate2::read::GzDecoder;
 use lictor_harness::checkout;
@@ -11,9 +11,12 @@ use serde_json::Value;
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::PathBuf;
+use std::slice;
 use std::time::Duration;
 
 const COMMITS: &str = include_str!("../released/commits");
+/// The first release with whole clusters among its data.
+const FIRST_WITH_CLUSTERS: &str = "ea232a65";
 const SERVER_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 31);
 const CLIENT_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 21);
 const SERVER_FLAGS: &[&str] = &[
@@ -28,6 +31,10 @@ const SERVER_FLAGS: &[&str] = &[
 /// A request, and how the release responded to it.
 #[derive(Deserialize)]
 struct Read {
+    /// The name of the agent, if there are several.
+    at: Option<String>,
+    #[serde(default)]
+    token: String,
     #[serde(flatten)]
     request: Request,
     #[serde(flatten)]
@@ -53,35 +60,58 @@ enum Expected {
     Sha256(String),
     /// The least `X-Consul-Index`.
     Index(u64),
+    Status(u16),
+}
+
+/// How the release started an agent of a cluster.
+#[derive(Deserialize)]
+struct StoredAgent {
+    name: String,
+    address: Ipv4Addr,
+    args: Vec<String>,
+}
+
+struct Response {
+    status: u16,
+    index: Option<u64>,
+    body: Value,
 }
 
 impl Request {
-    /// Returns the response and its index.
-    async fn send(&self, cluster: &Cluster, agent: &Agent) -> Option<(Value, Option<u64>)> {
+    async fn send(&self, cluster: &Cluster, agent: &Agent, token: &str) -> Option<Response> {
         match self {
             Self::Get(path) => {
-                let response = cluster.http.get(agent.url(path)).send().await.ok()?.error_for_status().ok()?;
+                let response = cluster.http.get(agent.url(path)).header("x-consul-token", token).send().await.ok()?;
+                let status = response.status().as_u16();
                 let index =
                     response.headers().get("x-consul-index").and_then(|index| index.to_str().ok()?.parse().ok());
-                Some((response.json().await.ok()?, index))
+                let body = if status == 200 { response.json().await.ok()? } else { response.text().await.ok()?.into() };
+                Some(Response { status, index, body })
             }
-            Self::Dig(name, kind) => Some((dig::resolve(agent.ip, name, kind.parse().unwrap()).await?.1.into(), None)),
+            Self::Dig(name, kind) => {
+                let (_, records) = dig::resolve(agent.ip, name, kind.parse().unwrap()).await?;
+                Some(Response { status: 200, index: None, body: records.into() })
+            }
         }
     }
 }
 
 impl Expected {
-    fn compare(&self, found: &Value, index: Option<u64>) -> Result<(), String> {
-        let rows = found.as_array().map_or(&[][..], Vec::as_slice);
+    fn compare(&self, Response { status, index, body }: Response) -> Result<(), String> {
+        let expected_status = if let Self::Status(status) = self { *status } else { 200 };
+        if status != expected_status {
+            return Err(format!("the status is {status}: {body}"));
+        }
+        let rows = body.as_array().map_or(&[][..], Vec::as_slice);
         match self {
-            Self::Answer(expected) => compare(expected, found, ""),
+            Self::Answer(expected) => compare(expected, &body, ""),
             Self::Holds(expected) => {
                 let lost = expected.iter().find(|old| rows.iter().all(|row| compare(old, row, "").is_err()));
                 lost.map_or(Ok(()), |row| Err(format!("{row} is lost")))
             }
             Self::Sha256(expected) if key_digest(rows) != *expected => Err(format!("the {} keys differ", rows.len())),
             Self::Index(least) if index < Some(*least) => Err(format!("the index fell from {least} to {index:?}")),
-            Self::Sha256(_) | Self::Index(_) => Ok(()),
+            Self::Sha256(_) | Self::Index(_) | Self::Status(_) => Ok(()),
         }
     }
 }
@@ -115,23 +145,25 @@ fn stored(commit: &str, name: &str) -> PathBuf {
 
 fn unpack(commit: &str, name: &str) -> Cluster {
     let mut cluster = Cluster::new();
-    // The data was written with the default engine.
+    // The data decides the engine.
     cluster.consensus = None;
     tar::Archive::new(GzDecoder::new(File::open(stored(commit, name)).unwrap())).unpack(&cluster.dir).unwrap();
     cluster
 }
 
-/// The data names the address of its agent, also as the target of checks. Test runs on one machine take turns at it.
+/// The data names the address of its agent, also as the target of checks. Tests on one machine take turns at it.
 async fn claim(ip: Ipv4Addr) -> TcpListener {
-    until(&format!("a turn at {ip}"), async || TcpListener::bind((ip, 8299)).ok()).await
+    let bind = async || TcpListener::bind((ip, 8299)).ok();
+    poll(&format!("a turn at {ip}"), Duration::from_millis(50), Duration::from_secs(900), bind).await.unwrap()
 }
 
 /// Waits for each response in a file of reads, since checks and elections take a moment.
-async fn check(cluster: &Cluster, agent: &mut Agent, commit: &str, name: &str) {
+async fn check(cluster: &Cluster, agents: &mut [Agent], commit: &str, name: &str) {
     let reads = fs::read_to_string(stored(commit, name)).unwrap();
     assert!(!reads.is_empty(), "{commit}/{name} has no reads");
     for line in reads.lines() {
-        let Read { request, expected } = serde_json::from_str(line).unwrap();
+        let Read { at, token, request, expected } = serde_json::from_str(line).unwrap();
+        let agent = agents.iter_mut().find(|agent| at.as_ref().is_none_or(|name| *name == agent.name)).unwrap();
         let mut problem = "the request fails".to_owned();
         let outcome = poll(name, Duration::from_millis(50), Duration::from_secs(60), async || {
             assert!(
@@ -139,8 +171,8 @@ async fn check(cluster: &Cluster, agent: &mut Agent, commit: &str, name: &str) {
                 "the agent has ended on the data of {commit}:\n{}",
                 agent.log()
             );
-            let (found, index) = request.send(cluster, agent).await?;
-            expected.compare(&found, index).map_err(|difference| problem = difference).ok()
+            let response = request.send(cluster, agent, &token).await?;
+            expected.compare(response).map_err(|difference| problem = difference).ok()
         })
         .await;
         assert!(outcome.is_ok(), "{commit}/{name}: {request:?}: {problem}");
@@ -154,13 +186,13 @@ async fn a_server_opens_the_directory_of_each_release() {
         let cluster = unpack(commit, "server.tar.gz");
         let mut server = cluster.unstarted(&[], 1, "single", SERVER_FLAGS);
         server.start_at(SERVER_IP, &[]);
-        check(&cluster, &mut server, commit, "server.jsonl").await;
+        check(&cluster, slice::from_mut(&mut server), commit, "server.jsonl").await;
 
         // The result of a migration must last too.
         cluster.write(&server, "after", "migrated").await.unwrap();
         server.stop().await;
         server.start();
-        check(&cluster, &mut server, commit, "server.jsonl").await;
+        check(&cluster, slice::from_mut(&mut server), commit, "server.jsonl").await;
         assert_eq!(cluster.get(&server, "/v1/kv/after?raw").await.unwrap().1, "migrated", "{commit}");
     }
 }
@@ -179,7 +211,7 @@ async fn a_client_agent_without_servers_opens_the_directory_of_each_release() {
         // The second run opens what the first has migrated.
         for _ in 0..2 {
             client.start_at(CLIENT_IP, &[]);
-            check(&cluster, &mut client, commit, "client.jsonl").await;
+            check(&cluster, slice::from_mut(&mut client), commit, "client.jsonl").await;
             client.stop().await;
         }
     }
@@ -196,6 +228,46 @@ async fn the_backup_of_each_release_is_restored() {
             let (code, _, error) = lictor(Some(&server), &["snapshot", command, backup.to_str().unwrap()]);
             assert_eq!(code, 0, "{commit}: {command}: {error}");
         }
-        check(&cluster, &mut server, commit, "backup.jsonl").await;
+        check(&cluster, slice::from_mut(&mut server), commit, "backup.jsonl").await;
     }
+}
+
+async fn open_cluster(name: &str) {
+    // Every stored cluster has an agent at this address, so the claim covers the others.
+    let _claim = claim(CLIENT_IP).await;
+    let (_, later) = COMMITS.split_at(COMMITS.find(FIRST_WITH_CLUSTERS).unwrap());
+    for commit in later.lines() {
+        let cluster = unpack(commit, &format!("{name}.tar.gz"));
+        let description = fs::read(stored(commit, &format!("{name}.json"))).unwrap();
+        // The arguments and the configuration have relative paths.
+        let in_directory = ["sh", "-c", r#"cd "$0" && exec "$@""#, cluster.dir.to_str().unwrap()];
+        let mut agents = Vec::new();
+        for StoredAgent { name, address, args } in serde_json::from_slice::<Vec<_>>(&description).unwrap() {
+            let mut agent = cluster.unstarted(&in_directory, 1, &name, &[]);
+            agent.ip = address;
+            agent.args = args;
+            agents.push(agent);
+        }
+        // The second run opens what the first has migrated.
+        for _ in 0..2 {
+            agents.iter_mut().for_each(Agent::start);
+            check(&cluster, &mut agents, commit, &format!("{name}.jsonl")).await;
+            agents.iter_mut().for_each(Agent::kill);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_secure_cluster_keeps_its_tokens_and_their_permissions() {
+    open_cluster("secure").await;
+}
+
+#[tokio::test]
+async fn invitations_and_their_machines_stay() {
+    open_cluster("groups").await;
+}
+
+#[tokio::test]
+async fn servers_that_were_killed_open_their_paxos_logs() {
+    open_cluster("paxos").await;
 }
