@@ -9,7 +9,6 @@ mod ages;
 mod alias;
 pub mod answer;
 mod authority;
-#[cfg(any(test, feature = "malformed"))]
 #[doc(hidden)]
 pub mod fixture;
 pub mod message;

@@ -12,7 +12,7 @@ mod tcp;
 mod udp;
 
 pub use handler::Handler;
-#[cfg(feature = "malformed")]
+#[doc(hidden)]
 pub use resolver::exchange::relayed;
 #[cfg(test)]
 pub(crate) use tcp::TCP_MAX;

@@ -10,7 +10,7 @@ pub mod cause;
 pub mod cursor;
 pub mod escape;
 pub mod json;
-#[cfg(feature = "malformed")]
+#[doc(hidden)]
 pub mod malformed;
 pub mod metrics;
 pub mod nearest;

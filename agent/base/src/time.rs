@@ -69,7 +69,7 @@ pub fn median(times: impl Iterator<Item = Instant>) -> Instant {
 pub const NOTATION: &str = "write a number and a unit, such as \"10s\" or \"1h30m\"";
 
 /// See `lictor_agent::malformed`.
-#[cfg(feature = "malformed")]
+#[doc(hidden)]
 pub mod malformed {
     use super::{format_duration, parse_duration};
     use crate::malformed::{Verdict, assert_round_trip};

@@ -22,7 +22,7 @@ pub mod file;
 pub mod flags;
 mod grpc;
 mod hcl;
-#[cfg(feature = "malformed")]
+#[doc(hidden)]
 pub mod malformed;
 mod monitor;
 mod no_gossip;

@@ -34,7 +34,7 @@ pub mod bootstrap;
 mod config;
 pub mod file;
 pub mod lease;
-#[cfg(feature = "malformed")]
+#[doc(hidden)]
 pub mod malformed;
 mod os;
 pub mod paxos;

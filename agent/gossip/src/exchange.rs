@@ -371,7 +371,6 @@ impl Gossip {
     }
 
     /// [`Self::full_state`] as its receiver decodes it.
-    #[cfg(any(test, feature = "malformed"))]
     pub(super) fn local_state(&self, now: Instant) -> PushPull {
         let mut state = PushPull { adds_list: false, ..self.full_state() };
         let entries = self.table.entries.values().filter(|entry| !self.is_excluded(&entry.identity));

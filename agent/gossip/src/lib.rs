@@ -37,7 +37,7 @@ mod join;
 mod keyring;
 mod lineage;
 mod link;
-#[cfg(feature = "malformed")]
+#[doc(hidden)]
 pub mod malformed;
 mod member;
 mod merge;

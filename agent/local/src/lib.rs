@@ -15,7 +15,7 @@ mod effect;
 mod expose;
 pub mod extension;
 mod maintenance;
-#[cfg(feature = "malformed")]
+#[doc(hidden)]
 pub mod malformed;
 pub mod meta;
 mod os;

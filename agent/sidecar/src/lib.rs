@@ -46,7 +46,7 @@ use supervisor::{Events, Supervisor};
 use tokio::sync::watch;
 
 /// Malformed requests: see `lictor_agent::malformed`.
-#[cfg(feature = "malformed")]
+#[doc(hidden)]
 pub mod malformed {
     pub use crate::mesh::malformed::path;
     pub use crate::proxy::names::malformed::target;

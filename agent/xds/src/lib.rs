@@ -15,7 +15,7 @@ mod ext_authz;
 mod generator;
 mod ingress;
 mod listeners;
-#[cfg(feature = "malformed")]
+#[doc(hidden)]
 pub mod malformed;
 mod mesh_gateway;
 mod overrides;

@@ -47,7 +47,7 @@ mod election;
 mod instance;
 mod learner;
 mod log;
-#[cfg(feature = "malformed")]
+#[doc(hidden)]
 pub mod malformed;
 mod proposer;
 mod start;

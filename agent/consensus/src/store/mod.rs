@@ -71,7 +71,7 @@ mod directory;
 mod failure;
 mod frame;
 mod integrity;
-#[cfg(feature = "malformed")]
+#[doc(hidden)]
 pub mod malformed;
 mod open;
 mod overlay;

@@ -8,7 +8,7 @@ mod dialogue;
 mod docker;
 mod http;
 mod http2;
-#[cfg(feature = "malformed")]
+#[doc(hidden)]
 pub mod malformed;
 mod matching;
 mod ping;

@@ -10,7 +10,6 @@ mod fixtures;
 mod inbound;
 mod intentions;
 mod listeners;
-#[cfg(feature = "malformed")]
 pub(crate) mod malformed;
 mod matcher;
 pub(crate) mod names;

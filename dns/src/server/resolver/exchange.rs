@@ -82,7 +82,6 @@ fn parse(bytes: &[u8]) -> Option<Message> {
 }
 
 /// A recursor's response, decoded and encoded again for a client.
-#[cfg(feature = "malformed")]
 pub fn relayed(response: &[u8], request: &Message) -> Option<Vec<u8>> {
     let mut encoded = Vec::new();
     crate::wire::write(&decode(&mut response.to_vec(), request)?, true, &mut encoded);

@@ -8,7 +8,6 @@
 
 pub(super) mod gateway;
 mod hosts;
-#[cfg(feature = "malformed")]
 pub(crate) mod malformed;
 mod next_hop;
 mod port;
