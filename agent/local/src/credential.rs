@@ -13,6 +13,9 @@ pub enum Credential {
     Given(Secret),
     /// The token for definitions in configuration files.
     Files,
+    /// The agent's token, for the health of an instance whose own is denied. Servers of earlier releases deny this use,
+    /// but not the others.
+    HealthReport,
 }
 
 impl Credential {
@@ -23,7 +26,7 @@ impl Credential {
     /// Where an operator sets this token.
     pub(super) fn source(&self) -> &'static str {
         match self {
-            Self::Agent => "acl.tokens.agent",
+            Self::Agent | Self::HealthReport => "acl.tokens.agent",
             Self::Given(secret) if secret.reveal().is_empty() => "the registration, or else acl.tokens.default",
             Self::Given(_) => "the registration",
             Self::Files => "`token` in the definition, or else acl.tokens.config_file_service_registration",

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The services whose present state the servers have refused for lack of permission. The empty key stands for the
+/// The services whose tokens the servers have denied, and not accepted since. The empty key stands for the
 /// node's own checks.
 pub type DeniedServices = Arc<BTreeSet<Key>>;
 

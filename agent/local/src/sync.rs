@@ -22,7 +22,8 @@
 //! 3. **A write with an unknown outcome stays in doubt** until a later write of its rows is acknowledged (`remote.rs`). A read
 //!    proves nothing, since the write may still be queued.
 //! 4. **A withdrawal depends on as little as possible.** It needs no disk (`state.rs`), and applies to this agent's DNS before
-//!    the catalog has it. If the update of a critical instance is denied, the agent's token removes the instance (`diff.rs`).
+//!    the catalog has it. If an instance's token is denied, the agent's token reports its health, or as a last resort
+//!    removes it (`diff.rs`). Its registration is then repeated until the servers accept the token again.
 
 mod compare;
 mod coordinate;

@@ -38,6 +38,8 @@ struct Bench {
     read_only: bool,
     /// The agent may not read its node.
     blind: bool,
+    /// The servers deny reports of health.
+    has_earlier_servers: bool,
 }
 
 impl Bench {
@@ -60,6 +62,7 @@ impl Bench {
             overloaded: false,
             read_only: false,
             blind: false,
+            has_earlier_servers: false,
         }
     }
 

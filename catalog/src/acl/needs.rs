@@ -95,6 +95,28 @@ impl Command {
     }
 }
 
+impl Command {
+    /// Whether this only reports the health of existing instances on a node that the caller may write. That is enough in
+    /// an agent's own sync, since the caller could also remove their checks, or the instances.
+    #[doc(hidden)]
+    pub fn is_permitted_health_report(&self, store: &Store, permissions: &dyn Authorizer) -> bool {
+        let Self::Register(register) = self else { return false };
+        let Register { node, skip_node_update: true, service: None, checks } = &**register else { return false };
+        !checks.is_empty()
+            && write_node(&node.name, store, permissions).is_ok()
+            && checks.iter().all(|check| changes_only_health(&node.name, check, store))
+    }
+}
+
+fn changes_only_health(node: &str, check: &Check, store: &Store) -> bool {
+    let allowed = match store.check(node, &check.id) {
+        Some(stored) => stored.with_result_of(check),
+        None if store.service(node, &check.service_id).is_some() => Check::maintenance(&check.service_id, &check.notes),
+        None => return false,
+    };
+    folded(&allowed.id) == folded(&check.id) && allowed.equals_except_output(check)
+}
+
 fn mesh(command: &MeshCommand, store: &Store, permissions: &dyn Authorizer) -> Result<(), Denied> {
     match command {
         MeshCommand::Put { entry, .. } => {

@@ -78,6 +78,45 @@ pub struct Check {
 }
 
 impl Check {
+    /// This check with the status, the output and the typed result of another.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_result_of(&self, other: &Self) -> Self {
+        Self { status: other.status, output: other.output.clone(), ..self.clone() }.with_contact(other.typed_contact())
+    }
+
+    /// Compares two versions of one check, apart from the output and what the store fills in.
+    #[doc(hidden)]
+    pub fn equals_except_output(&self, other: &Self) -> bool {
+        let Self {
+            node: _,
+            id: _,
+            name,
+            status,
+            notes,
+            output: _,
+            service_id,
+            service_name: _,
+            service_tags: _,
+            kind,
+            interval,
+            timeout,
+            exposed_port,
+            definition,
+            create_index: _,
+            modify_index: _,
+        } = self;
+        *name == other.name
+            && *status == other.status
+            && *notes == other.notes
+            && folded(service_id) == folded(&other.service_id)
+            && *kind == other.kind
+            && *interval == other.interval
+            && *timeout == other.timeout
+            && *exposed_port == other.exposed_port
+            && *definition == other.definition
+    }
+
     /// The critical check that puts an instance into maintenance, or the node if the id is empty.
     #[must_use]
     pub fn maintenance(service_id: &ServiceId, reason: &str) -> Self {

@@ -154,7 +154,7 @@ impl TokenResolver {
             given.next().unwrap_or_default().to_owned()
         };
         match credential {
-            Credential::Agent => tokens.for_agent().reveal().to_owned(),
+            Credential::Agent | Credential::HealthReport => tokens.for_agent().reveal().to_owned(),
             Credential::Given(secret) => first(&[secret, &tokens.default]),
             Credential::Files => first(&[&tokens.files, &tokens.default]),
         }

@@ -17,6 +17,8 @@ use std::cell::Cell;
 pub(crate) enum Grant {
     /// The rules of the caller's token.
     Token,
+    /// The same for a command of an agent, where `node:write` is also enough to report health.
+    AgentSync,
     /// A credential that the handler has verified, as in a login.
     Handler,
 }
@@ -58,7 +60,10 @@ pub(crate) async fn execute<H: Host>(
 fn authorize(store: &Store, command: &Command, caller: &Caller, grant: Grant) -> Result<bool, Outcome> {
     // `Anyone` may write everything. A verified credential needs no permission, and uses none.
     if grant == Grant::Handler || caller.who == Principal::Anyone {
-        return Ok(grant == Grant::Token);
+        return Ok(grant != Grant::Handler);
+    }
+    if grant == Grant::AgentSync && command.is_permitted_health_report(store, &caller.may) {
+        return Ok(true);
     }
     let recorder = WriteRecorder { permissions: &caller.may, used: Cell::new(false) };
     command.permit(store, &recorder).map_err(|denied| acl::denied_outcome(denied, caller))?;

@@ -132,7 +132,7 @@ async fn execute_here<H: Host>(
     };
     match caller {
         Ok(caller) => match worth_writing(host, command.clone(), &caller.may) {
-            Some(command) => execute(host, command, &caller, Grant::Token, None, deadline)
+            Some(command) => execute(host, command, &caller, Grant::AgentSync, None, deadline)
                 .await
                 .map_or_else(|answer| not_applied(&answer), Attempt::Done),
             None => Attempt::Done(Filtered::outcome(Outcome::Done, &caller.may)),

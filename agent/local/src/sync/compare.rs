@@ -2,7 +2,7 @@
 
 use super::diff::ServiceDiff;
 use super::node::node_registration;
-use super::remote::{RemoteState, is_coordinate_outdated, same_check_but_output, same_service};
+use super::remote::{RemoteState, is_coordinate_outdated, same_service};
 use super::{Sync, Unit};
 use crate::credential::Credential;
 use crate::state::{Key, Local};
@@ -80,7 +80,7 @@ impl Sync {
         }
         let denied = self.denied.get(unit).map(Vec::as_slice).unwrap_or_default();
         let diff = ServiceDiff { key, local, remote, changed_checks: &changed_checks, denied };
-        let Some(write) = diff.next_write() else {
+        let Some((command, credential)) = diff.next_write() else {
             let denied_write = diff.denied_write();
             local.set_denied(key, matches!(denied_write, Some(Command::Register(_))));
             if (denied_write.is_none() || !local.is_withdrawn(key)) && self.withdrawn.contains(key) {
@@ -89,7 +89,14 @@ impl Sync {
             self.order.finish(key);
             return None;
         };
-        diff.withdraws_from().is_none_or(|name| self.order.try_withdraw(name, key, self.last_ticket)).then_some(write)
+        let withdraws_from = diff.withdraws_from();
+        if credential == Credential::HealthReport {
+            // Once the report is applied, no difference is left to show the denial.
+            local.set_denied(key, true);
+        }
+        withdraws_from
+            .is_none_or(|name| self.order.try_withdraw(name, key, self.last_ticket))
+            .then_some((command, credential))
     }
 
     /// Whether a check must be pushed now. If only its output has changed, that may wait.
@@ -103,7 +110,7 @@ impl Sync {
         rng: &mut Rng,
     ) -> bool {
         let key = (Arc::clone(service), Arc::clone(check));
-        let Some(remote_row) = remote_row.filter(|remote_row| same_check_but_output(local_row, remote_row)) else {
+        let Some(remote_row) = remote_row.filter(|remote_row| local_row.equals_except_output(remote_row)) else {
             return true;
         };
         if local_row.output == remote_row.output {

@@ -32,7 +32,8 @@ impl ServiceDiff<'_> {
     /// `None` if nothing differs, or if no token is left to try.
     pub(super) fn next_write(&self) -> Option<Write> {
         if self.key.is_empty() {
-            return self.update_checks().or_else(|| self.remove_moved_check()).or_else(|| self.remove_extra_check());
+            let write = self.update_checks().or_else(|| self.remove_moved_check());
+            return write.or_else(|| self.report_health()).or_else(|| self.remove_extra_check());
         }
         let Some(entry) = self.local.services.get(self.key) else { return self.remove_service() };
         let local_row = self.remote.supported_subset(&entry.row);
@@ -45,6 +46,7 @@ impl ServiceDiff<'_> {
             Some(remote_row)
                 if !same_service(&local_row, remote_row)
                     || self.remote.unconfirmed_services.contains(self.key)
+                    || self.local.denied().contains(self.key)
                     || entry.has_pending_tags() =>
             {
                 self.register_service(local_row).or_else(|| self.update_checks())
@@ -52,7 +54,7 @@ impl ServiceDiff<'_> {
             Some(_) if self.changed_checks.is_empty() => self.remove_extra_check(),
             Some(_) => self.update_checks(),
         };
-        write.or_else(|| self.remove_moved_check()).or_else(|| self.remove_denied_service())
+        write.or_else(|| self.remove_moved_check()).or_else(|| self.update_denied_service(&entry.row))
     }
 
     /// The write that would be next if no token had been denied; `None` if none has.
@@ -106,18 +108,64 @@ impl ServiceDiff<'_> {
         Some((Command::Deregister(removal), self.usable([Credential::Agent])?))
     }
 
-    /// Removes a critical instance that its own tokens cannot update, since the catalog would go on serving it.
-    fn remove_denied_service(&self) -> Option<Write> {
-        let is_outdated = matches!(self.denied_write(), Some(Command::Register(_)));
-        if is_outdated && self.local.status_of(self.key) == Status::Critical { self.remove_service() } else { None }
+    /// Uses the agent's token for an instance that its own tokens cannot update. If the failure of the instance cannot be
+    /// reported, it is removed, since the catalog would go on serving it.
+    fn update_denied_service(&self, service: &Service) -> Option<Write> {
+        if !matches!(self.denied_write(), Some(Command::Register(_))) {
+            return None;
+        }
+        let listed = self.remote.services.get(self.key)?;
+        let mut failures = self.changed_checks.iter().filter(|check| check.row.status == Status::Critical);
+        let can_report = same_endpoint(service, listed)
+            && !self.denied.contains(&Credential::HealthReport)
+            && failures
+                .all(|check| self.is_maintenance(&check.row) || self.listed_check(&check.row.id.folded()).is_some());
+        if can_report {
+            self.report_health().or_else(|| self.remove_extra_check())
+        } else if self.local.status_of(self.key) == Status::Critical {
+            self.remove_service()
+        } else {
+            None
+        }
+    }
+
+    /// Writes the results of the changed checks, and leaves their definitions as the catalog has them.
+    fn report_health(&self) -> Option<Write> {
+        let credential = self.usable([Credential::HealthReport])?;
+        let reports = self.changed_checks.iter().filter_map(|check| self.report_of(&check.row));
+        let checks: Vec<Check> = reports.take(CHECKS_MAX).collect();
+        (!checks.is_empty()).then(|| (self.register(None, checks), credential))
+    }
+
+    /// `None` if the agent's token cannot write this check, or the catalog has its result.
+    fn report_of(&self, check: &Check) -> Option<Check> {
+        let key = check.id.folded();
+        let Some(listed) = self.listed_check(&key) else { return self.is_maintenance(check).then(|| check.clone()) };
+        let report = listed.with_result_of(check);
+        // A check with a denied definition always counts as changed, so its output alone is no reason to write.
+        let is_due = check.equals_except_output(listed)
+            || !report.equals_except_output(listed)
+            || self.remote.unconfirmed_checks.contains(&key);
+        is_due.then_some(report)
+    }
+
+    fn listed_check(&self, check: &Key) -> Option<&Arc<Check>> {
+        self.remote.checks.get(&(Arc::clone(self.key), Arc::clone(check)))
+    }
+
+    fn is_maintenance(&self, check: &Check) -> bool {
+        self.local.is_maintenance(&check.id.folded())
     }
 
     /// Removes a check that only the catalog has. One that moved to another service is left to that service. One
     /// that waits for the disk stays: the servers write the check of a drain before the agent does.
     fn remove_extra_check(&self) -> Option<Write> {
         let is_extra = |key: &Key| !self.local.checks.contains_key(key) && !self.local.check_expected(key);
-        let mut checks = self.remote.checks_of(self.key).filter(|(key, _)| is_extra(key));
-        checks.find_map(|(key, check)| {
+        let checks = self.remote.checks_of(self.key).filter(|(key, _)| is_extra(key));
+        // A check stays while its replacement is denied. Those of the node and maintenance have no replacement.
+        let is_complete =
+            || self.key.is_empty() || self.local.checks_of(self.key).all(|key| self.listed_check(key).is_some());
+        checks.filter(|(_, check)| check.id.is_maintenance() || is_complete()).find_map(|(key, check)| {
             let mut candidates = [self.local.credential_of(self.key), Credential::Agent];
             // Only the agent's token may remove a check that does not exist yet.
             if self.remote.unconfirmed_checks.contains(key) {
@@ -143,4 +191,12 @@ impl ServiceDiff<'_> {
         let removal = Deregister::Check(self.local.node().name.clone(), check.id.clone());
         Some((Command::Deregister(removal), self.usable(candidates)?))
     }
+}
+
+/// Whether the checks of one version of an instance also apply to the other.
+fn same_endpoint(local_row: &Service, remote_row: &Service) -> bool {
+    local_row.name == remote_row.name
+        && local_row.address == remote_row.address
+        && local_row.port == remote_row.port
+        && local_row.socket_path == remote_row.socket_path
 }

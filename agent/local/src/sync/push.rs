@@ -108,6 +108,7 @@ impl Sync {
         if let Command::Register(register) = &command {
             if let Some(service) = &register.service {
                 local.confirm_tags(service);
+                local.set_denied(&service.id.folded(), false);
             }
             for check in &register.checks {
                 self.delayed_outputs.remove(&(check.service_id.folded(), check.id.folded()));
@@ -184,13 +185,16 @@ impl Sync {
                     let withdrawal = Command::Deregister(Deregister::Check(request.node.clone(), request.id.clone()));
                     self.submit(now, request.service_id.folded(), withdrawal, Credential::Agent);
                 }
-                // Another token may be able to write some of it.
-                self.denied.entry(unit.clone()).or_default().push(credential);
                 let kind = match unit {
                     Unit::Service(_) => ConditionKind::RegistrationRefused,
                     Unit::Node | Unit::Coordinate => ConditionKind::AgentToken,
                 };
-                self.note_refusal(unit.clone(), kind, &message);
+                // The token to correct is that of the registration.
+                if credential != Credential::HealthReport {
+                    self.note_refusal(unit.clone(), kind, &message);
+                }
+                // Another token may be able to write some of it.
+                self.denied.entry(unit.clone()).or_default().push(credential);
                 self.dirty.insert(unit);
                 self.push_refused(now, rng);
                 message

@@ -5,7 +5,7 @@
 
 use crate::state::Key;
 use lictor_catalog::command::{Command, Deregister, Register};
-use lictor_catalog::model::{CheckId, Extension, ServiceId, folded};
+use lictor_catalog::model::{CheckId, Extension, folded};
 use lictor_catalog::{Check, Coordinate, Node, Service, Status, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -224,41 +224,6 @@ pub(crate) fn same_service(local_row: &Service, remote_row: &Service) -> bool {
         && *proxy == remote_row.proxy
         && *connect == remote_row.connect
         && *extension == remote_row.extension
-}
-
-/// Compares everything but the output, which is compared separately because it may wait.
-pub(super) fn same_check_but_output(local_row: &Check, remote_row: &Check) -> bool {
-    let Check {
-        node: _,
-        id: _,
-        name,
-        status,
-        notes,
-        output: _,
-        service_id,
-        service_name: _,
-        service_tags: _,
-        kind,
-        interval,
-        timeout,
-        exposed_port,
-        definition,
-        create_index: _,
-        modify_index: _,
-    } = local_row;
-    *name == remote_row.name
-        && *status == remote_row.status
-        && *notes == remote_row.notes
-        && same_id(service_id, &remote_row.service_id)
-        && *kind == remote_row.kind
-        && *interval == remote_row.interval
-        && *timeout == remote_row.timeout
-        && *exposed_port == remote_row.exposed_port
-        && *definition == remote_row.definition
-}
-
-fn same_id(local_row: &ServiceId, remote_row: &ServiceId) -> bool {
-    folded(local_row) == folded(remote_row)
 }
 
 /// Whether the catalog's coordinate of this node is misleading: it is off by more than a quarter of the distance to the

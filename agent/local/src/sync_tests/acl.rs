@@ -3,6 +3,7 @@
 use super::*;
 use crate::checks::CheckSpec;
 use lictor_catalog::acl::{Access, Denied, Resource};
+use lictor_catalog::health::Contact;
 use lictor_catalog::{Authorizer, Refusal};
 
 /// The tokens that exist. Each secret is the name of the node or service that it may write.
@@ -24,11 +25,14 @@ impl Bench {
     pub(super) fn authorize(&self, command: &Command, credential: &Credential) -> Result<(), SyncError> {
         let Some(tokens) = &self.tokens else { return Ok(()) };
         let secret = match credential {
-            Credential::Agent => "n1",
+            Credential::Agent | Credential::HealthReport => "n1",
             Credential::Given(secret) => secret.reveal(),
             Credential::Files => "",
         };
         let identity = Identity(if tokens.contains(&secret) { secret } else { "" });
+        if !self.has_earlier_servers && command.is_permitted_health_report(&self.store, &identity) {
+            return Ok(());
+        }
         command.permit(&self.store, &identity).map_err(|denied| match denied {
             Denied::Unknown(row) => SyncError::Refused(Refusal::Unknown(row)),
             denied => SyncError::Denied(format!("{denied:?}")),
@@ -155,14 +159,10 @@ fn a_service_whose_token_was_deleted_keeps_its_checks_until_it_is_removed() {
 }
 
 #[test]
-fn a_critical_instance_is_out_of_the_catalog_while_its_token_is_denied() {
+fn a_critical_instance_is_removed_if_the_servers_deny_its_token_and_the_report() {
     let failure = Change::UpdateCheck { id: "web".into(), status: Status::Critical, output: String::new() };
     for withdrawal in [failure, Change::ServiceMaintenance("web".into(), Some(String::new()))] {
-        let mut bench = Bench::with_tokens(&["n1", "web"]);
-        bench.register(&service("web", "web"));
-        bench.leader();
-        bench.report("web", Status::Passing, "");
-        bench.tokens = Some(vec!["n1"]);
+        let mut bench = Bench { has_earlier_servers: true, ..with_deleted_token() };
         bench.report("web", Status::Warning, "");
         bench.after(SECOND * 10);
         assert_eq!(bench.of_catalog().0, ["web"], "it still serves");
@@ -175,6 +175,106 @@ fn a_critical_instance_is_out_of_the_catalog_while_its_token_is_denied() {
         bench.tokens = Some(vec!["n1", "web"]);
         bench.after(SECOND * 3);
         assert!(bench.store.checks_of("n1").any(|check| check.status == Status::Critical));
+    }
+}
+
+/// A passing instance of `web`, whose token has been deleted.
+fn with_deleted_token() -> Bench {
+    let mut bench = Bench::with_tokens(&["n1", "web"]);
+    bench.register(&service("web", "web"));
+    bench.leader();
+    bench.report("web", Status::Passing, "");
+    bench.tokens = Some(vec!["n1"]);
+    bench
+}
+
+#[test]
+fn the_agent_reports_the_health_of_an_instance_whose_token_is_denied() {
+    // The other changes of a registration stay denied.
+    for change in
+        [json!({}), json!({"Tags": ["new"]}), json!({"Check": {"CheckID": "web", "TTL": "1h", "Notes": "new"}})]
+    {
+        let mut bench = with_deleted_token();
+        let mut definition = service("web", "web");
+        definition.as_object_mut().unwrap().extend(change.as_object().unwrap().clone());
+        bench.register(&definition);
+        for status in [Status::Critical, Status::Warning, Status::Passing] {
+            bench.report("web", status, &status.to_string());
+            let check = bench.store.check("n1", "web").unwrap();
+            assert_eq!((check.status, &check.output), (status, &status.to_string()));
+            assert!(check.notes.is_empty() && check.service_tags.is_empty(), "{check:?}");
+        }
+        for (reason, checks) in [(Some("repair".to_owned()), 2), (None, 1)] {
+            bench.change(Change::ServiceMaintenance("web".into(), reason));
+            bench.answer();
+            assert_eq!(bench.of_catalog().1.len(), checks, "{change}");
+        }
+        let index = bench.index;
+        bench.after(SECOND * 200);
+        assert_eq!((bench.index, bench.sync.conditions().len()), (index, 1));
+        assert_eq!(bench.local.registered_credentials(&"web".into()), []);
+        bench.tokens = Some(vec!["n1", "web"]);
+        bench.after(SECOND * 3);
+        assert!(bench.sync.conditions().is_empty() && bench.local.denied().is_empty());
+    }
+}
+
+#[test]
+fn a_failure_that_the_listed_instance_cannot_show_removes_it() {
+    for (field, value) in [("Port", json!(81)), ("Check", json!({"CheckID": "new", "TTL": "1h"}))] {
+        let mut bench = with_deleted_token();
+        let mut definition = service("web", "web");
+        definition[field] = value;
+        bench.register(&definition);
+        bench.report(definition["Check"]["CheckID"].as_str().unwrap(), Status::Critical, "");
+        assert_eq!(bench.of_catalog().0, [""; 0], "{field}");
+    }
+}
+
+#[test]
+fn the_agent_reports_a_check_of_the_node_whose_token_is_denied() {
+    let mut bench = Bench::with_tokens(&["n1"]);
+    bench.leader();
+    for token in ["n1", "deleted"] {
+        bench.register_check(&json!({"Name": "disk", "TTL": "1h", "Token": token}));
+    }
+    for status in [Status::Passing, Status::Critical] {
+        bench.report("disk", status, "");
+        assert_eq!(bench.store.check("n1", "disk").unwrap().status, status);
+    }
+}
+
+#[test]
+fn a_health_report_changes_nothing_else() {
+    let mut bench = with_deleted_token();
+    let service = Service::clone(bench.store.service("n1", "web").unwrap());
+    let failed = Check { status: Status::Critical, ..Check::clone(bench.store.check("n1", "web").unwrap()) };
+    let maintenance = Check::maintenance(&service.id, "repair");
+    let report = |node: &str, check: Check| Register {
+        node: Node { name: node.into(), ..Node::default() },
+        skip_node_update: true,
+        service: None,
+        checks: vec![Check { node: node.into(), ..check }],
+    };
+    let with_service = |node, service| Register { service: Some(service), ..report(node, failed.clone()) };
+    assert_eq!(bench.write(Command::Register(Box::new(with_service("n2", service.clone())))), Outcome::Done);
+    let is_allowed =
+        |register| bench.authorize(&Command::Register(Box::new(register)), &Credential::HealthReport).is_ok();
+    for check in [failed.clone(), failed.clone().with_contact(Some(Contact::Closed)), maintenance.clone()] {
+        assert!(is_allowed(report("n1", check.clone())), "{check:?}");
+        assert!(!is_allowed(report("n2", check)));
+    }
+    for register in [
+        with_service("n1", Service { address: "192.0.2.1".into(), ..service.clone() }),
+        with_service("n1", Service { tags: vec!["primary".into()], ..service }),
+        report("n1", Check { id: "new".into(), ..failed.clone() }),
+        report("n1", Check { service_id: "".into(), ..failed.clone() }),
+        report("n1", Check { kind: "http".into(), ..failed.clone() }),
+        report("n1", Check { definition: Some(Box::default()), ..failed.clone() }),
+        report("n1", Check { id: "new".into(), ..maintenance.clone() }),
+        report("n1", Check { status: Status::Passing, ..maintenance }),
+    ] {
+        assert!(!is_allowed(register.clone()), "{register:?}");
     }
 }
 
