@@ -52,6 +52,8 @@ pub enum Source {
     XdsTokens,
     /// The backups in a server's data directory.
     AutomaticBackups,
+    /// The examination of the registrations' tokens.
+    Registrations,
 }
 
 /// An active condition.
@@ -217,11 +219,11 @@ pub fn of_member(member: &Member) -> impl Iterator<Item = Condition> {
     announced.map(move |kind| Condition::new(*kind, detail))
 }
 
-/// Names tokens in a message of bounded length.
-pub fn accessors<'a>(all: impl ExactSizeIterator<Item = &'a uuid::Uuid>) -> String {
+/// A list for a message, of bounded length.
+pub fn short_list(all: impl ExactSizeIterator<Item = impl ToString>) -> String {
     const LISTED_MAX: usize = 20;
     let more = all.len().checked_sub(LISTED_MAX).filter(|more| *more > 0).map(|more| format!("and {more} more"));
-    Vec::from_iter(all.take(LISTED_MAX).map(ToString::to_string).chain(more)).join(", ")
+    Vec::from_iter(all.take(LISTED_MAX).map(|item| item.to_string()).chain(more)).join(", ")
 }
 
 /// The condition of a cluster without a leader. `failed`: the servers that are missing.

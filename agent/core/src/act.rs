@@ -88,6 +88,9 @@ pub enum AgentAction {
     /// Returns the token with which a service was registered.
     #[doc(hidden)]
     ListServiceCredentials(lictor_catalog::model::ServiceId),
+    /// Returns the tokens of all registrations.
+    #[doc(hidden)]
+    ListRegistrationTokens,
     /// Returns this agent's gossip keys.
     #[doc(hidden)]
     ListOwnKeys,

@@ -312,6 +312,9 @@ impl Agent {
                 let answer = Answer::Credentials(self.registry.service_credentials(&service));
                 effects.push(Effect::Answer { ticket, answer });
             }
+            AgentAction::ListRegistrationTokens => {
+                effects.push(Effect::Answer { ticket, answer: Answer::RegistrationTokens(self.registry.tokens()) });
+            }
             AgentAction::CheckPromptness => {
                 let answer = Answer::Prompt(self.role.as_ref().is_some_and(Role::is_prompt));
                 effects.push(Effect::Answer { ticket, answer });

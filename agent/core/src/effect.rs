@@ -234,6 +234,8 @@ pub enum Answer {
     Credentials(Vec<Credential>),
     #[doc(hidden)]
     OwnKeys(Vec<Key>),
+    #[doc(hidden)]
+    RegistrationTokens(Vec<lictor_local::RegistrationToken>),
 }
 
 /// A member's response to a keyring operation.

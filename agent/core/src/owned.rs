@@ -202,6 +202,10 @@ impl LocalRegistry {
         Vec::from_iter(self.local.service_credential(&service.folded()))
     }
 
+    pub(crate) fn tokens(&self) -> Vec<lictor_local::RegistrationToken> {
+        self.local.registration_tokens()
+    }
+
     pub fn node(&self) -> Arc<Node> {
         Arc::clone(self.local.node())
     }

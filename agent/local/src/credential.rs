@@ -2,6 +2,9 @@
 
 use super::maintenance;
 use super::state::{Key, Local, LocalCheck};
+use lictor_catalog::Authorizer;
+use lictor_catalog::acl::{Access, Resource, Right};
+use lictor_catalog::mesh::Proxy;
 use lictor_catalog::model::Secret;
 
 /// A token, by where it comes from: the agent's own may change at any time.
@@ -34,7 +37,60 @@ impl Credential {
     }
 }
 
+/// The token of a service, or of a check of the node, with the permissions that it needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RegistrationToken {
+    subject: String,
+    credential: Credential,
+    resource: Resource,
+    names: Vec<String>,
+}
+
+impl RegistrationToken {
+    /// What was registered, for messages.
+    pub fn subject(&self) -> &str {
+        &self.subject
+    }
+
+    pub const fn credential(&self) -> &Credential {
+        &self.credential
+    }
+
+    /// Returns the first permission that the registration needs and lacks.
+    pub fn permit(&self, permissions: &dyn Authorizer) -> Result<(), Right> {
+        self.names.iter().try_for_each(|name| permissions.ask(Access::Write, self.resource, name))
+    }
+}
+
 impl Local {
+    /// The tokens that the agent would need to register everything again.
+    #[doc(hidden)]
+    pub fn registration_tokens(&self) -> Vec<RegistrationToken> {
+        let services = self.services.iter().map(|(key, entry)| RegistrationToken {
+            subject: self.describe_service(key),
+            credential: self.credential_of(key),
+            resource: Resource::Service,
+            names: [entry.row.name.to_string()].into_iter().chain(Proxy::destination_of(&entry.row)).collect(),
+        });
+        let node_checks = self.checks.values().filter(|check| check.row.service_id.is_empty()).filter_map(|check| {
+            Some(RegistrationToken {
+                subject: format!("check {:?}", &*check.row.id),
+                credential: check.credential()?,
+                resource: Resource::Node,
+                names: vec![self.node.name.to_string()],
+            })
+        });
+        services.chain(node_checks).collect()
+    }
+
+    /// Names an instance in messages. A scheduler's ID may not show its service.
+    pub(super) fn describe_service(&self, key: &Key) -> String {
+        match self.services.get(key) {
+            Some(entry) if *entry.row.name != **key => format!("service {key:?} of {:?}", &*entry.row.name),
+            _ => format!("service {key:?}"),
+        }
+    }
+
     /// The token with which a service is written.
     pub(super) fn credential_of(&self, service: &Key) -> Credential {
         let entry = self.services.get(service);

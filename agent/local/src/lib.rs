@@ -39,7 +39,7 @@ mod state_tests;
 mod sync_tests;
 
 pub use change::{Change, Refused};
-pub use credential::Credential;
+pub use credential::{Credential, RegistrationToken};
 pub use effect::{Effect, Ticket, Write};
 pub use maintenance::Drain;
 pub use ports::PortRanges;

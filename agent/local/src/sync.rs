@@ -48,7 +48,6 @@ use remote::RemoteState;
 pub(super) use remote::same_service;
 use retry::{FailedPushes, FailureLog, Retries};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -484,15 +483,13 @@ impl Unit {
             Self::Service(key) => Some(Arc::clone(key)),
         }
     }
-}
 
-impl fmt::Display for Unit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+    fn describe(&self, local: &Local) -> String {
         match self {
-            Self::Node => f.write_str("the node"),
-            Self::Service(key) if key.is_empty() => f.write_str("the node's checks"),
-            Self::Service(key) => write!(f, "service {key:?}"),
-            Self::Coordinate => f.write_str("the node's coordinate"),
+            Self::Node => "the node".to_owned(),
+            Self::Service(key) if key.is_empty() => "the node's checks".to_owned(),
+            Self::Service(key) => local.describe_service(key),
+            Self::Coordinate => "the node's coordinate".to_owned(),
         }
     }
 }

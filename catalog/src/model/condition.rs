@@ -140,8 +140,8 @@ kinds! {
         "`acl.tokens.dns` or `acl.tokens.default` does not exist."
         "Create the token again, or set another one in the configuration and run `lictor reload`.";
     RegistrationRefused "registration-refused" Critical "Registration refused"
-        "The catalog refuses a service or check of this agent."
-        "Register the service or check with a token of its own that has the missing permission. The agent retries \
+        "The catalog refuses a service or check of this agent, or would refuse its token."
+        "Register the service or check with a valid token of its own that has the permission. The agent retries \
          automatically.";
     ClockSkew "clock-skew" Warning "Clock skew"
         "The clock differs from most servers' by more than 10 s."

@@ -371,6 +371,7 @@ pub(crate) fn act<H: Host>(host: &H, act: &AgentAction, caller: &Caller, permiss
         | AgentAction::CheckPromptness
         | AgentAction::ListCredentials(_)
         | AgentAction::ListServiceCredentials(_)
+        | AgentAction::ListRegistrationTokens
         | AgentAction::AnnounceConditions(_)
         | AgentAction::EndSearch
         | AgentAction::Turn => Ok(()),

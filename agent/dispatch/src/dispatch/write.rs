@@ -55,9 +55,12 @@ pub fn action_response(answer: Answer, facts: &Facts, call: &Call) -> Attempt<Re
         Answer::Joined(result) => answer::act_reply(result.map(drop)),
         Answer::Reloaded { reloaded, report } => answer::reloaded(&reloaded, report, pretty),
         Answer::Fired(result) => answer::fired(result, pretty),
-        Answer::Done | Answer::Doubted(_) | Answer::Prompt(_) | Answer::Credentials(_) | Answer::OwnKeys(_) => {
-            Reply::empty(200)
-        }
+        Answer::Done
+        | Answer::Doubted(_)
+        | Answer::Prompt(_)
+        | Answer::Credentials(_)
+        | Answer::OwnKeys(_)
+        | Answer::RegistrationTokens(_) => Reply::empty(200),
         Answer::Transferred => Reply::json(r#"{"Success":true}"#),
         Answer::CannotOperate(reason) => Reply::text(500, reason.to_string()),
         Answer::Recovery(Ok(prospect)) => answer::recovery(&prospect, pretty),

@@ -7,7 +7,7 @@ use crate::wan::shared::FOREIGN_ID;
 use crate::{authorize, dispatch};
 use lictor_api::acl::digest;
 use lictor_api::call::{Call, Method, Params, Reply};
-use lictor_api::conditions::accessors;
+use lictor_api::conditions::short_list;
 use lictor_api::http::wire::enrolment::WireInvitation;
 use lictor_api::http::{refusal, wan};
 use lictor_catalog::acl::{Access, Resource};
@@ -87,7 +87,7 @@ async fn added_tokens<H: Host>(host: &H, store: &Store, origin: &Origin, token: 
         added.retain(|token| !secrets.contains(&token.digest) && manages(token));
         "the snapshot has added management tokens (after a theft, restore it with -without-credentials)"
     };
-    (!added.is_empty()).then(|| format!("{subject}: {}", accessors(added.iter().map(|token| &token.accessor))))
+    (!added.is_empty()).then(|| format!("{subject}: {}", short_list(added.iter().map(|token| &token.accessor))))
 }
 
 async fn added_invitations<H: Host>(host: &H, store: &Store, token: &str) -> Option<String> {
@@ -103,7 +103,7 @@ async fn added_invitations<H: Host>(host: &H, store: &Store, token: &str) -> Opt
             added.remove(&present.id);
         }
     }
-    (!added.is_empty()).then(|| format!("the snapshot has added valid invitations: {}", accessors(added.iter())))
+    (!added.is_empty()).then(|| format!("the snapshot has added valid invitations: {}", short_list(added.iter())))
 }
 
 /// Where a backup comes from.

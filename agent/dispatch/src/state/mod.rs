@@ -42,6 +42,8 @@ pub struct State {
     pub(crate) pause: pause::PauseMonitor,
     /// Whether this agent has lost the leader or its rows since it last examined the servers.
     pub(crate) is_examination_due: AtomicBool,
+    /// Whether the configuration was reloaded since the registrations' tokens were last examined.
+    pub(crate) has_reloaded: AtomicBool,
     denied_services: Mutex<DeniedServices>,
     withdrawn_services: Mutex<WithdrawnServices>,
     /// Spares DNS queries that lock.
@@ -70,6 +72,7 @@ impl State {
             vault: None,
             bridge: None,
             is_examination_due: AtomicBool::new(false),
+            has_reloaded: AtomicBool::new(false),
             leaves: LeafCache::default(),
             contacts: contacts::Contacts::default(),
             hub_index: AtomicU64::new(0),
@@ -102,6 +105,11 @@ impl State {
     /// The delay for an agent's retries: this server's own, or else that of a leader to which it forwards.
     pub fn retry_after(&self, now: Instant) -> Option<Duration> {
         self.admission.retry_after(now).or_else(|| self.servers.lock().retry_after(now))
+    }
+
+    /// Has the tokens of the registrations examined soon, since a reload may have changed them.
+    pub fn note_reload(&self) {
+        self.has_reloaded.store(true, Ordering::Relaxed);
     }
 
     /// When the agent began to join. A request that precedes that task sets it.

@@ -4,6 +4,7 @@
 //! The servers' status includes a digest of what the catalog has, so that nothing is written unless it differs, and so
 //! that a restore or a restart needs no special case.
 
+mod registrations;
 mod schedule;
 
 use self::schedule::Schedule;
@@ -14,7 +15,7 @@ use crate::forward::status;
 use crate::host::{Host, sleep};
 use crate::servers::{self, Urgency};
 use crate::sync::{self, Submitter};
-use futures_util::future::{join, join_all};
+use futures_util::future::{join_all, join3};
 use lictor_api::acl::TokenError;
 use lictor_api::conditions::{self, BackupSchedule, Conditions, SYNC_PREFIX, Source, isolates, no_leader};
 use lictor_api::http::mesh::support::unsupported_extensions;
@@ -87,7 +88,7 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
             sleep(host, host.now().until_tick(INTERVAL)).await;
         }
     };
-    join(local, examine_and_report(host, conditions)).await;
+    join3(local, examine_and_report(host, conditions), registrations::examine(host, conditions)).await;
 }
 
 /// The leader watches the schedule of backups, since a saver's own checks vanish when its agent leaves.
@@ -154,7 +155,7 @@ fn of_federation<H: Host>(host: &H) -> Vec<Condition> {
     let federation = host.state().federation();
     let WanStatus { datacenters, mut replication, view, ambiguous, .. } = federation.status(host.now());
     let returned = (!replication.returned.is_empty())
-        .then(|| Condition::new(ConditionKind::TokensReturned, conditions::accessors(replication.returned.keys())));
+        .then(|| Condition::new(ConditionKind::TokensReturned, conditions::short_list(replication.returned.keys())));
     let mut lost: Vec<_> = datacenters.into_iter().filter_map(|(_, error)| error).collect();
     lost.sort_unstable();
     lost.extend(federation.has_lost_peers().then(|| LOST_PEERS.to_owned()));

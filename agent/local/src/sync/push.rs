@@ -150,6 +150,7 @@ impl Sync {
     /// Schedules the retry of a push, and returns the message for the log.
     fn push_failed(&mut self, now: Instant, push: Push, error: &SyncError, local: &Local, rng: &mut Rng) -> String {
         let Push { unit, command, credential, .. } = push;
+        let subject = unit.describe(local);
         let message = match error {
             SyncError::Failed(_) => {
                 self.push_unanswered(now, unit, command, local, rng);
@@ -158,12 +159,12 @@ impl Sync {
             SyncError::Refused(refusal) => {
                 let message = match refusal {
                     Refusal::NameTaken { holder, .. } => {
-                        format!("{unit}: the agent with ID {holder} has its name, and has not failed")
+                        format!("{subject}: the agent with ID {holder} has its name, and has not failed")
                     }
                     Refusal::IdTaken { holder, .. } => {
-                        format!("{unit}: {holder} has its ID; after a rename, that node fails within a minute")
+                        format!("{subject}: {holder} has its ID; after a rename, that node fails within a minute")
                     }
-                    _ => format!("{unit}: {error}"),
+                    _ => format!("{subject}: {error}"),
                 };
                 let holder = self.remote.as_ref().and_then(|remote| remote.node.as_deref());
                 if let Unit::Service(key) = &unit {
@@ -177,7 +178,7 @@ impl Sync {
                 message
             }
             SyncError::Denied(_) => {
-                let message = format!("{unit}: {error}; the token is set by {}", credential.source());
+                let message = format!("{subject}: {error}; the token is set by {}", credential.source());
                 // The sender of a removal request waits for this refusal. The agent's token can only withdraw the request.
                 if let Command::Register(register) = &command
                     && let Some(request) = register.checks.iter().find(|check| check.is_removal_request())

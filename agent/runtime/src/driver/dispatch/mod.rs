@@ -291,6 +291,7 @@ impl Dispatcher {
             self.speakers.set_tokens(|tokens| file.apply(tokens));
         }
         self.followed.want(|entries| entries.heed(&self.speakers.secret_for_dns()));
+        self.state.note_reload();
         let new = self.speakers.tokens();
         if (old.agent, old.default, old.files) != (new.agent, new.default, new.files) {
             self.handle.act(AgentAction::Resync, deadline).await;
