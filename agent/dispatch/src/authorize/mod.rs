@@ -10,12 +10,13 @@
 
 mod execute;
 mod filtered;
+mod unresolved;
 
 pub(crate) use execute::{Grant, execute};
 pub(crate) use filtered::Filtered;
 
 use crate::bridge::consul;
-use crate::forward::{CALL_TIMEOUT, RequestContext, Target, confirmed_view, place_write};
+use crate::forward::{RequestContext, Target, confirmed_view, place_write};
 use crate::host::{Attempt, Host, with_timeout};
 use crate::servers::request::TokenLookup;
 use crate::servers::state::READ_TIMEOUT;
@@ -29,19 +30,13 @@ use lictor_api::rpc::Told;
 use lictor_catalog::acl::{Access, Denied, PolicyTemplate, Resource, Right};
 use lictor_catalog::model::{Grants, TemplatedPolicy};
 use lictor_catalog::{AclCommand, Authorizer as _, Index, Query, Scope, Store, query};
-use lictor_config::DownPolicy;
-use lictor_core::effect::Answer;
-use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
-use lictor_local::{Change, Drain};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The description of an enrolled agent's DNS token, before its quoted node name.
 pub const DNS_TOKEN: &str = "Auto Config DNS Token for Node";
-/// For how long after its start a client agent holds requests whose token it cannot resolve yet.
-const START_HOLD: Duration = Duration::from_secs(5);
 
 /// The grants of the DNS token that the leader creates.
 pub(crate) fn dns_grants() -> Grants {
@@ -107,7 +102,8 @@ pub(crate) async fn resolve_with<H: Host>(
     if host.facts().config.server {
         if let Some(ahead) = servers_ahead(host, view)
             && let policy = (Policy { among: Some(&ahead), ..Policy::read(urgency) })
-            && let Some((response, Duration::ZERO)) = Box::pin(freshest_identity(host, policy, secret)).await
+            && let Some((response, Duration::ZERO)) =
+                Box::pin(freshest_identity(host, policy, secret, READ_TIMEOUT)).await
         {
             return Ok(Some(Arc::new(response?.into())));
         }
@@ -121,17 +117,18 @@ pub(crate) async fn resolve_with<H: Host>(
         return Ok(Some(caller));
     }
     // Boxed, so that a cache miss does not make every waiting query larger.
-    Box::pin(refresh(host, secret, urgency)).await.transpose()
+    Box::pin(refresh(host, secret, urgency, READ_TIMEOUT)).await.transpose()
 }
 
-/// On a client agent: resolves a token at a server, and caches the result.
+/// On a client agent: resolves a token at a server, and caches the result. Each server may take `timeout`.
 pub(crate) async fn refresh<H: Host>(
     host: &H,
     secret: &str,
     urgency: Urgency,
+    timeout: Duration,
 ) -> Option<Result<Arc<Caller>, TokenError>> {
     let requested = host.now();
-    let (response, age) = freshest_identity(host, Policy::read(urgency), secret).await?;
+    let (response, age) = freshest_identity(host, Policy::read(urgency), secret, timeout).await?;
     host.resolver().admit(secret, response, requested, age, host.unix_ms())
 }
 
@@ -143,7 +140,8 @@ pub async fn identify_at_leader<H: Host>(host: &H, secret: &str) -> Option<Calle
         return None;
     }
     let policy = Policy { prefer: Prefer::Leader, among: target.servers(), ..Policy::read(Urgency::Caller) };
-    let (response, _age) = with_timeout(host, READ_TIMEOUT, freshest_identity(host, policy, secret)).await??;
+    let (response, _age) =
+        with_timeout(host, READ_TIMEOUT, freshest_identity(host, policy, secret, READ_TIMEOUT)).await??;
     response.ok().map(Caller::from)
 }
 
@@ -163,7 +161,12 @@ fn servers_ahead<H: Host>(host: &H, view: &View) -> Option<Vec<SocketAddr>> {
 }
 
 /// Resolves a token at the first server that a quorum confirms, else at the one with the lowest age.
-async fn freshest_identity<H: Host>(host: &H, policy: Policy<'_>, secret: &str) -> Option<(Told, Duration)> {
+async fn freshest_identity<H: Host>(
+    host: &H,
+    policy: Policy<'_>,
+    secret: &str,
+    timeout: Duration,
+) -> Option<(Told, Duration)> {
     let mut unconfirmed = Vec::new();
     let judge = |(token, age): (Told, Duration)| {
         if age.is_zero() {
@@ -172,7 +175,7 @@ async fn freshest_identity<H: Host>(host: &H, policy: Policy<'_>, secret: &str) 
         unconfirmed.push((token, age));
         Verdict::Outdated
     };
-    let confirmed = servers::request(host, policy, &TokenLookup(secret), READ_TIMEOUT, judge).await;
+    let confirmed = servers::request(host, policy, &TokenLookup(secret), timeout, judge).await;
     confirmed.ok().or_else(|| unconfirmed.into_iter().min_by_key(|(_, age)| *age))
 }
 
@@ -213,14 +216,19 @@ pub(crate) async fn route<H: Host>(
     // A follower may lag, so it confirms its state with a quorum once before it refuses.
     let mut is_confirmed = !host.facts().config.server || view.leading;
     loop {
-        let refused = match identify(host, &view, &request.secret).await {
+        let identity = match resolve(host, &view, &request.secret).await.transpose() {
+            Some(identity) => identity,
+            // Boxed, so that this rare case does not make every waiting query larger.
+            None => Box::pin(unresolved::identify(host, &view, request)).await,
+        };
+        let refused = match identity {
             Ok(caller) => {
                 let node = &host.facts().node_name;
                 match request.route.permission.permit(&caller.may, node, &request.rest) {
                     // The token may have been copied from Consul meanwhile.
                     Ok(()) if view.store.defers_to_consul() => return Ok((caller, host.view())),
                     Ok(()) => return Ok((caller, view)),
-                    Err(right) => refuse(host, &request.secret, denied(&caller, &right, request.route.permission)),
+                    Err(right) => Attempt::Done(denied(&caller, &right, request.route.permission)),
                 }
             }
             // Without a valid token of its own, the bridge cannot copy the one that is to replace it.
@@ -244,21 +252,6 @@ pub(crate) async fn route<H: Host>(
             Err(reason) => return Err(Attempt::Unserved(reason)),
         }
     }
-}
-
-/// Refuses a request, or has it retried if that may only be because this agent has not reached its servers yet.
-pub(crate) fn refuse<H: Host>(host: &H, secret: &str, refusal: Reply) -> Attempt<Reply> {
-    if is_unresolved(host, secret) && host.now() < host.state().mark_start(host.now()) + START_HOLD {
-        return Attempt::Unserved(Unserved::Unreachable);
-    }
-    Attempt::Done(refusal)
-}
-
-/// Whether this is a client agent, and no server has told it about this token.
-fn is_unresolved<H: Host>(host: &H, secret: &str) -> bool {
-    let resolver = host.resolver();
-    let needs_server = || matches!(resolver.without_catalog(secret), Ok(None));
-    !secret.is_empty() && !host.facts().config.server && needs_server() && !resolver.knows(secret)
 }
 
 /// Checks that the caller may make this read, and sets the permissions by which its result is filtered.
@@ -377,32 +370,4 @@ pub(crate) fn act<H: Host>(host: &H, act: &AgentAction, caller: &Caller, permiss
         | AgentAction::Turn => Ok(()),
     };
     permitted.map_err(|right| denied(caller, &right, permission))
-}
-
-/// Whether a request updates a TTL check or takes an instance out with the token of the registration,
-/// which no server could resolve. A restart empties the cache of tokens, and must not freeze the instances.
-pub(crate) async fn is_own_update_without_servers<H: Host>(
-    host: &H,
-    actions: &[AgentAction],
-    request: &RequestContext<'_>,
-) -> bool {
-    let [AgentAction::Local(change)] = actions else { return false };
-    let list_credentials = match &**change {
-        Change::UpdateCheck { id, .. } => AgentAction::ListCredentials(id.clone()),
-        // The token may have been deleted, so it must not end what an operator has begun.
-        Change::DeregisterService(id)
-        | Change::ServiceMaintenance(id, Some(_))
-        | Change::Drain(Drain { service_id: id, duration: None, .. }) => {
-            AgentAction::ListServiceCredentials(id.clone())
-        }
-        _ => return false,
-    };
-    let resolver = host.resolver();
-    let secret = &request.secret;
-    if !is_unresolved(host, secret) || resolver.config().down == DownPolicy::Deny {
-        return false;
-    }
-    let answer = host.act(list_credentials, host.now() + CALL_TIMEOUT).await;
-    let Answer::Credentials(credentials) = answer else { return false };
-    credentials.iter().any(|credential| acl::digest(&resolver.credential(credential)) == acl::digest(secret))
 }

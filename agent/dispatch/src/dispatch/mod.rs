@@ -31,7 +31,7 @@ use lictor_api::call::{Call, Method, Plan, Reply};
 use lictor_api::http::properties::Property;
 use lictor_api::http::route::{Body, Route, ServedBy};
 use lictor_api::http::routes::{self, Found};
-use lictor_api::http::{self, Context, answer};
+use lictor_api::http::{self, answer};
 use lictor_api::rpc::{Answered, Forwarded};
 use lictor_base::time::format_duration;
 use lictor_core::unserved::Unserved;
@@ -216,15 +216,7 @@ pub(crate) async fn execute<H: Host>(host: &H, view: Arc<View>, request: &Reques
         Ok(authorized) => authorized,
         Err(result) => return result,
     };
-    let plan = {
-        let local = host.local();
-        let facts = host.facts();
-        let now = host.now();
-        let unix_ms = host.unix_ms();
-        let context = Context { view: &view, local: &local, facts, now, unix_ms, speaker: &caller };
-        let plan = (request.route.handler)(&context, request.call, &request.rest).unwrap_or_else(Plan::Answer);
-        composite::with_options(host, plan)
-    };
+    let plan = composite::with_options(host, request.plan(host, &view, &caller));
     match place(&plan, &view) {
         Placement::Here => {}
         Placement::There(leader) => return forward_to_leader(host, request, leader).await,

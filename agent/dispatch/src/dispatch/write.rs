@@ -30,9 +30,8 @@ pub(super) async fn act<H: Host>(
     request: &RequestContext<'_>,
 ) -> Attempt<Reply> {
     if let Err(refusal) = actions.iter().try_for_each(|act| authorize::act(host, act, caller, request.route.permission))
-        && !authorize::is_own_update_without_servers(host, &actions, request).await
     {
-        return authorize::refuse(host, &request.secret, refusal);
+        return Attempt::Done(refusal);
     }
     let mut result = Attempt::Done(Reply::empty(200));
     for act in actions {

@@ -2,13 +2,16 @@
 
 use crate::host::{Host, Operation};
 use crate::servers::{Policy, Prefer, Traffic, Urgency};
-use lictor_api::call::{Call, Reply};
+use lictor_api::acl::Caller;
+use lictor_api::call::{Call, Plan, Reply};
+use lictor_api::http::Context;
 use lictor_api::http::meta::ResponseMeta;
 use lictor_api::http::options;
 use lictor_api::http::properties::Property;
 use lictor_api::http::route::{Route, ServedBy};
 use lictor_api::rpc::SHARED_BODY_MAX;
 use lictor_base::time::Instant;
+use lictor_core::view::View;
 use std::borrow::Cow;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -43,6 +46,20 @@ impl<'a> RequestContext<'a> {
         let secret = host.resolver().secret_for(call.secret());
         let begun = host.now();
         Self { call, route, rest, secret, hops: 0, begun, deadline: begun + CALL_TIMEOUT, batched: false }
+    }
+
+    /// Runs the route's handler, which has no effects.
+    pub(crate) fn plan<H: Host>(&self, host: &H, view: &View, caller: &Caller) -> Plan {
+        let local = host.local();
+        let context = Context {
+            view,
+            local: &local,
+            facts: host.facts(),
+            now: host.now(),
+            unix_ms: host.unix_ms(),
+            speaker: caller,
+        };
+        (self.route.handler)(&context, self.call, &self.rest).unwrap_or_else(Plan::Answer)
     }
 
     /// Whether this request may be repeated if its response is lost.

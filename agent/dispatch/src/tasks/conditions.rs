@@ -13,6 +13,7 @@ use super::{LOG, date};
 use crate::authorize;
 use crate::forward::status;
 use crate::host::{Host, sleep};
+use crate::servers::state::READ_TIMEOUT;
 use crate::servers::{self, Urgency};
 use crate::sync::{self, Submitter};
 use futures_util::future::{join_all, join3};
@@ -226,7 +227,7 @@ async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
     // In an outage, outdated permissions would bring back an instance that the servers have hidden.
     let is_suspect = std::mem::take(&mut host.state().cache().lock().may_have_lost_permission);
     if is_suspect && !config.server {
-        authorize::refresh(host, &secret, Urgency::Background).await;
+        authorize::refresh(host, &secret, Urgency::Background, READ_TIMEOUT).await;
     }
     let caller = authorize::resolve_with(host, &view, &secret, Urgency::Background).await.transpose()?.ok();
     host.state().cache().lock().set_permissions(&secret, caller.as_ref().map(|caller| caller.may.clone()));

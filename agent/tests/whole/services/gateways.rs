@@ -115,10 +115,6 @@ async fn a_scraper_leaves_room_for_heartbeats_until_a_limit_is_configured() {
         .await;
     secure.admin_request("PUT", "/v1/catalog/deregister", json!({"Node": "a"})).await;
     let current = index(&secure, &client, &reader, "/v1/health/service/s0?stale").await;
-    // On a busy machine, the look-up of a token may time out behind the watchers, so the agent caches these beforehand.
-    for token in [&secure.root, &writer] {
-        assert_eq!(secure.send_request(&client, token, "GET", "/v1/agent/services", Value::Null).await.0, 200);
-    }
     let mut watchers = Vec::new();
     for service in 0..2000 {
         let mut stream = TcpStream::connect((client.ip, 8500)).await.unwrap();
