@@ -18,7 +18,7 @@ pub(crate) const DEREGISTER_AFTER_MIN: Duration = Duration::from_secs(60);
 const OUTPUT_MAX: usize = 4096;
 
 /// A check definition from the API or a configuration file, validated.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct CheckSpec {
     pub id: CheckId,
     pub name: String,
@@ -42,6 +42,43 @@ pub struct CheckSpec {
     /// Corrections made while reading.
     #[serde(skip)]
     pub warnings: Vec<String>,
+}
+
+/// Compares what is stored, so that a definition still equals itself after a restart.
+impl PartialEq for CheckSpec {
+    fn eq(&self, other: &Self) -> bool {
+        let Self {
+            id,
+            name,
+            notes,
+            service_id,
+            status,
+            token,
+            kind,
+            interval,
+            timeout,
+            success_before_passing,
+            failures_before_warning,
+            failures_before_critical,
+            output_max,
+            deregister_after,
+            warnings: _,
+        } = self;
+        *id == other.id
+            && *name == other.name
+            && *notes == other.notes
+            && *service_id == other.service_id
+            && *status == other.status
+            && *token == other.token
+            && *kind == other.kind
+            && *interval == other.interval
+            && *timeout == other.timeout
+            && *success_before_passing == other.success_before_passing
+            && *failures_before_warning == other.failures_before_warning
+            && *failures_before_critical == other.failures_before_critical
+            && *output_max == other.output_max
+            && *deregister_after == other.deregister_after
+    }
 }
 
 /// Why a definition was refused, in Consul's words.

@@ -160,6 +160,27 @@ fn adopted_tags_stay_until_a_registration_sets_others() {
 }
 
 #[test]
+fn a_repetition_is_recognized_after_a_restart_although_the_agent_has_corrected_it() {
+    for check in [
+        json!({"TTL": "1h", "DeregisterCriticalServiceAfter": "30s"}),
+        json!({"TCP": "db:1", "Interval": "100ms"}),
+        json!({"TCP": "amqp://db", "Interval": "1s"}),
+        json!({"TCP": "redis://:secret@db?role=primary", "Interval": "1s"}),
+        json!({"HTTP": "http://db", "Interval": "1s", "Timeout": "1h", "Expect": "^ok", "Header": {"a": ["b"]}}),
+    ] {
+        let mut definition = with_role("primary");
+        definition["Check"] = check;
+        let mut bench = Bench::new();
+        bench.apply(service(&definition)).unwrap();
+        bench.confirm();
+        bench.demote();
+        let mut bench = bench.restart_after(1, &[]);
+        bench.apply(service(&definition)).unwrap();
+        assert_eq!(bench.tags(), "replica", "{definition}");
+    }
+}
+
+#[test]
 fn a_file_replaces_adopted_tags_only_by_changing_its_own() {
     for (field, value, expected) in [
         ("Port", json!(81), "replica"),
