@@ -45,6 +45,9 @@ pub(super) struct DefinedTags {
     pub(super) tags: Vec<String>,
     /// A request has stated them, or a file has changed them. Until their write is acknowledged, the catalog's are outdated.
     is_pending: bool,
+    /// The instance lost some when the catalog lacked it, and has got no others since. The next request states them again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    are_lost: bool,
 }
 
 impl LocalService {
@@ -81,27 +84,21 @@ impl Local {
             self.unsaved_services.insert(Arc::clone(key));
         }
         let is_pending = old.is_some_and(|old| old.row.tags != service.tags);
-        service.enable_tag_override.then(|| DefinedTags { tags: service.tags.clone(), is_pending })
+        service.enable_tag_override.then(|| DefinedTags { tags: service.tags.clone(), is_pending, are_lost: false })
     }
 
     /// The state that a request gives to a service with `enable_tag_override`, unless it repeats the last definition.
     pub(super) fn requested_state(&self, spec: &ServiceSpec, replace_checks: bool) -> Option<ServiceState> {
-        if !spec.service.enable_tag_override || self.is_repetition(spec, replace_checks) {
-            return None;
-        }
-        let key = spec.service.id.folded();
-        let tags = spec.service.tags.clone();
-        let defined = Some(DefinedTags { tags: tags.clone(), is_pending: true });
-        Some(ServiceState {
-            is_denied: self.denied.contains(&key),
-            key,
-            tags,
-            defined,
-            boot: self.options.boot.clone(),
-        })
+        let states_tags = spec.service.enable_tag_override && !self.is_repetition(spec, replace_checks);
+        states_tags.then(|| self.pending_state(spec.service.id.folded(), spec.service.tags.clone()))
     }
 
-    /// Whether a request equals the last definition in everything but its token.
+    fn pending_state(&self, key: Key, tags: Vec<String>) -> ServiceState {
+        let defined = Some(DefinedTags { tags: tags.clone(), is_pending: true, are_lost: false });
+        ServiceState { is_denied: self.denied.contains(&key), key, tags, defined, boot: self.options.boot.clone() }
+    }
+
+    /// Whether a request equals the last definition in everything but its token, and that is still in effect.
     fn is_repetition(&self, spec: &ServiceSpec, replace_checks: bool) -> bool {
         let key = spec.service.id.folded();
         let Some(LocalService { row, defined: Some(defined), .. }) = self.services.get(&key) else { return false };
@@ -113,7 +110,7 @@ impl Local {
         let existing = self.checks_of(&key).filter_map(|check| self.checks.get(check));
         let embedded = existing.filter(|check| check.spec.is_some() && Placement::of(&check.row).is_embedded());
         let drops_checks = replace_checks && embedded.count() > spec.checks.len();
-        last == spec.service && spec.checks.iter().all(has_check) && !drops_checks
+        last == spec.service && spec.checks.iter().all(has_check) && !drops_checks && !defined.are_lost
     }
 
     /// Applies the result of [`Local::requested_state`] to the service, once that is put.
@@ -141,7 +138,32 @@ impl Local {
     pub(super) fn drop_added_tags(&mut self, key: &Key) {
         if let Some(LocalService { row, defined: Some(defined), .. }) = self.services.get(key) {
             let shared: Vec<String> = row.tags.iter().filter(|tag| defined.tags.contains(tag)).cloned().collect();
+            let are_lost = shared != defined.tags;
             self.adopt_tags(key, &shared);
+            self.set_tags_lost(key, are_lost);
+        }
+    }
+
+    /// Called when the agent first sees its services in the catalog. A program that starts with its agent may have
+    /// repeated its registration before the agent could know that the catalog has lost it.
+    pub(super) fn state_repeated_tags(&mut self, is_listed: impl Fn(&Key) -> bool) {
+        let repeated = self
+            .services
+            .iter()
+            .filter(|(key, entry)| entry.repeated_at.is_some() && !entry.from_file && !is_listed(key));
+        let states =
+            repeated.filter_map(|(key, entry)| Some(self.pending_state(Arc::clone(key), entry.defined.clone()?.tags)));
+        for state in Vec::from_iter(states) {
+            self.state_tags(state);
+        }
+    }
+
+    fn set_tags_lost(&mut self, key: &Key, are_lost: bool) {
+        if let Some(LocalService { defined: Some(defined), .. }) = self.services.get_mut(key)
+            && defined.are_lost != are_lost
+        {
+            defined.are_lost = are_lost;
+            self.unsaved_services.insert(Arc::clone(key));
         }
     }
 
@@ -149,6 +171,7 @@ impl Local {
     pub(super) fn adopt_tags(&mut self, key: &Key, tags: &[String]) {
         if self.services.get(key).is_some_and(|entry| entry.follows_catalog() && entry.row.tags != tags) {
             self.set_tags(key, tags.to_vec());
+            self.set_tags_lost(key, false);
         }
     }
 
@@ -209,7 +232,9 @@ impl Local {
             && let Some(LocalService { defined: Some(defined), .. }) = self.services.get_mut(&key)
         {
             defined.is_pending = stored.is_pending || stored.tags != defined.tags;
+            let are_lost = stored.are_lost && !defined.is_pending;
             self.adopt_tags(&key, &tags);
+            self.set_tags_lost(&key, are_lost);
         }
         // Parts of the record may no longer apply.
         self.unsaved_services.insert(key);

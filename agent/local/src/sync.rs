@@ -15,7 +15,7 @@
 //!
 //! 1. **A request states the tags that apply now**, unless it repeats the last definition in everything but its token. Tags
 //!    that were adopted from the catalog survive reloads and restarts. Once the catalog lacks the instance, it keeps only
-//!    those that definition and catalog shared (`service_state.rs`).
+//!    those that definition and catalog shared, until the next request (`service_state.rs`).
 //! 2. **Within one service, a withdrawal never overtakes an earlier addition** (`order.rs`). An *addition* is a new instance,
 //!    or a change that leaves one available. A *withdrawal* leaves a listed instance critical, or takes its name or a
 //!    tag from it. An addition that is denied, refused or not on disk yet delays nothing, and one service delays no other.
@@ -180,6 +180,8 @@ pub struct Sync {
     /// Until when an agent that cannot read its rows trusts its own writes: see [`Sync::is_node_hidden`].
     trust_writes_until: Instant,
     leader_known: bool,
+    /// Whether this process has ever known which of its services the catalog has.
+    has_seen_node: bool,
     /// The only write that is left is the removal of the node.
     is_removing_node: bool,
     /// Outputs whose push is delayed.
@@ -239,6 +241,7 @@ impl Sync {
             next_full_sync: None,
             trust_writes_until: Instant(0),
             leader_known: false,
+            has_seen_node: false,
             is_removing_node: false,
             delayed_outputs: DelayedOutputs::default(),
             denied: BTreeMap::new(),

@@ -234,6 +234,26 @@ fn an_instance_that_the_catalog_lacks_gets_neither_a_removed_tag_nor_an_added_on
 }
 
 #[test]
+fn only_a_request_restores_the_tags_of_an_instance_that_the_catalog_has_lost() {
+    for (mut bench, files) in from_each_source(&with_role("primary")) {
+        bench.confirm();
+        bench.demote();
+        bench.local.drop_added_tags(&"web".into());
+        bench.reload(files.clone());
+        for (has_new_role, expected) in [(false, "primary"), (true, "replica")] {
+            let mut next = bench.restart_after(1, &files);
+            next.local.adopt_tags(&"web".into(), &[]);
+            assert_eq!(next.tags(), "");
+            if has_new_role {
+                next.demote();
+            }
+            next.apply(service(&with_role("primary"))).unwrap();
+            assert_eq!(next.tags(), expected);
+        }
+    }
+}
+
+#[test]
 fn the_tags_of_a_request_are_stored_with_its_definition() {
     let mut definition = with_role("primary");
     let mut bench = Bench::new();

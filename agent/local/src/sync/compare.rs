@@ -63,8 +63,13 @@ impl Sync {
             self.level_delay = LEVEL_INTERVAL;
         }
         // An agent that cannot see its node does not know what the catalog lacks.
-        if remote.node.is_some() && !remote.services.contains_key(key) {
-            local.drop_added_tags(key);
+        if remote.node.is_some() {
+            if !std::mem::replace(&mut self.has_seen_node, true) {
+                local.state_repeated_tags(|key| remote.services.contains_key(key));
+            }
+            if !remote.services.contains_key(key) {
+                local.drop_added_tags(key);
+            }
         }
         if self.needs_read && !self.denied.contains_key(unit) && would_write_tags(key, local, remote) {
             return None;

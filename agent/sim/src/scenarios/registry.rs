@@ -216,6 +216,32 @@ fn a_request_states_the_tags_unless_only_its_token_has_changed() {
 }
 
 #[test]
+fn a_request_states_the_tags_again_after_its_agent_has_left() {
+    // Before and after the agent has read the catalog.
+    for delay in [0, 15 * SECOND] {
+        let mut world = World::started(Setup::new(Algorithm::Raft, 0, 3, 1));
+        world.run(10 * SECOND);
+        let [_, mut instance] = world.add_instances(CLIENT, TTL, &mut Rng::new(0));
+        let definition = instance.definition(TTL).to_string();
+        world.set_role(CLIENT, &mut instance, "promoted");
+        world.run(10 * SECOND);
+        world.stop_cleanly(CLIENT);
+        world.run(5 * SECOND);
+        world.net.partition(&[&[0, 1, 2], &[CLIENT]]);
+        world.start(CLIENT);
+        if delay > 0 {
+            world.net.heal();
+            world.run(delay);
+        }
+        assert_eq!(world.put_with(Token::Management, CLIENT, "/v1/agent/service/register", &definition), 200);
+        world.net.heal();
+        world.run(40 * SECOND);
+        let row = world.process(0).unwrap().view.store.service(&world.nodes[CLIENT].name, "http").unwrap();
+        assert_eq!(row.tags, [instance.defined_role], "after {delay} ns");
+    }
+}
+
+#[test]
 fn a_demotion_outlasts_a_leave_without_a_quorum() {
     let mut world = cluster(Algorithm::Raft, 0);
     let mut instances = world.add_instances(CLIENT, TTL, &mut Rng::new(0));
