@@ -218,7 +218,8 @@ impl Cluster {
             consecutive_gateway_failure: failures.consecutive_gateway_failure,
             interval: check.interval.get().map(Into::into),
             base_ejection_time: check.base_ejection_time.and_then(|time| time.get()).map(Into::into),
-            max_ejection_percent: check.max_ejection_percent,
+            // Envoy's default of 10 % ejects nothing from fewer than ten instances.
+            max_ejection_percent: check.max_ejection_percent.or(Some(50)),
             enforcing_consecutive_5xx: check.enforcing_consecutive_5xx,
             enforcing_consecutive_gateway_failure: failures.enforcing_consecutive_gateway_failure,
             ..OutlierDetection::default()

@@ -205,8 +205,8 @@ fn the_last_instance_is_ejected_briefly_and_only_while_another_datacenter_can_se
         (detection.max_ejection_percent, detection.base_ejection_time.map(|time| time.seconds))
     };
     assert_eq!(ejection("dc2", Health::Passing, json!({})), (Some(100), Some(2)));
-    assert_eq!(ejection("dc2", Health::Critical, json!({})), (None, None));
-    assert_eq!(ejection("dc1", Health::Passing, json!({})), (None, None));
+    assert_eq!(ejection("dc2", Health::Critical, json!({})), (Some(50), None));
+    assert_eq!(ejection("dc1", Health::Passing, json!({})), (Some(50), None));
     let own_rule = json!({"PassiveHealthCheck": {"MaxEjectionPercent": 30}});
     assert_eq!(ejection("dc2", Health::Passing, own_rule), (Some(30), None));
 }
