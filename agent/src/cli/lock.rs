@@ -130,7 +130,9 @@ async fn hold(client: &Client, settings: &Settings) -> Result<Output, CommandErr
         acquired = within(settings.timeout, lock.acquire(|_| ())) => acquired,
     };
     let outcome = match acquired {
-        Some(Ok(sequencer)) => hold_for(settings, &sequencer, &mut signals, lock.lost(|_| ())).await,
+        Some(Ok(sequencer)) => {
+            hold_for(settings, &sequencer.unwrap_or_default(), &mut signals, lock.lost(|_| ())).await
+        }
         Some(Err(error)) => Err(failed("Lock acquisition failed")(error)),
         None => Err(CommandError::Refused("Shutdown triggered or timeout during lock acquisition".to_owned())),
     };

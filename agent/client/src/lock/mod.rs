@@ -115,7 +115,7 @@ impl<'a, A: Agent> Lock<'a, A> {
     pub async fn hold<T, E: From<LockError>>(
         &self,
         observe: impl Fn(&[u8]),
-        work: impl AsyncFnOnce(String) -> Result<T, E>,
+        work: impl AsyncFnOnce(Option<String>) -> Result<T, E>,
     ) -> Result<T, E> {
         let sequencer = self.acquire(&observe).await?;
         tracing::info!("acquired the lock");
@@ -149,13 +149,13 @@ impl<'a, A: Agent> Lock<'a, A> {
         }
     }
 
-    /// Waits for a slot and takes it. Returns the sequencer that proves it. `observe` is given the lock's value
-    /// each time that it is read.
-    pub async fn acquire(&self, observe: impl Fn(&[u8])) -> Result<String, LockError> {
+    /// Waits for a slot and takes it. Returns the sequencer that proves it, which Consul's agents lack. `observe` is given
+    /// the lock's value each time that it is read.
+    pub async fn acquire(&self, observe: impl Fn(&[u8])) -> Result<Option<String>, LockError> {
         race(self.keep_alive().map(Err), self.take_slot(observe)).await
     }
 
-    async fn take_slot(&self, observe: impl Fn(&[u8])) -> Result<String, LockError> {
+    async fn take_slot(&self, observe: impl Fn(&[u8])) -> Result<Option<String>, LockError> {
         if let Some(enter) = self.slots.enter()
             && !self.write(enter).await?
         {
@@ -179,7 +179,7 @@ impl<'a, A: Agent> Lock<'a, A> {
         }
     }
 
-    async fn sequencer(&self) -> Result<String, LockError> {
+    async fn sequencer(&self) -> Result<Option<String>, LockError> {
         #[derive(Deserialize)]
         #[serde(rename_all = "PascalCase")]
         struct Held {
@@ -187,14 +187,16 @@ impl<'a, A: Agent> Lock<'a, A> {
             session: String,
         }
         let key = self.slots.own_key();
-        let response = self.send(Request::get("/v1/lock/sequencer/").key(&key).query("consistent", "")).await?;
-        if response.status == 200 {
-            let held: Held = response.json()?;
-            if held.session == self.slots.session() {
-                return Ok(held.sequencer);
+        let response = self.send(Request::get("/v1/lock/sequencer/").key(&key).query("consistent", "")).await;
+        let Held { sequencer, session } = match response.and_then(Response::success) {
+            // Either the slot is lost, or the agent does not have this route.
+            Err(error) if error.is_not_found() => {
+                let state = self.read_state(&mut Watch::new(self.agent, WAIT, NO_BACKOFF)).await?;
+                return if self.slots.is_held(&state) { Ok(None) } else { Err(LockError::Taken(key)) };
             }
-        }
-        Err(LockError::Taken(key))
+            response => response?.json()?,
+        };
+        if session == self.slots.session() { Ok(Some(sequencer)) } else { Err(LockError::Taken(key)) }
     }
 
     /// Replaces the value of a lock of [`Slots::with_value`] that this session holds.

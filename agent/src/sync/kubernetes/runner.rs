@@ -54,6 +54,8 @@ pub(crate) enum SyncError {
     Catalog(#[from] CatalogError),
     #[error("cannot hold the lock: {}", .0.message_with_missing_rule())]
     Lock(#[from] LockError),
+    #[error("the agent cannot fence writes, so it may be Consul's; give -http-addr an agent of lictor")]
+    NoSequencer,
 }
 
 impl SyncError {
@@ -112,7 +114,7 @@ impl<'a, A: Agent> Runner<'a, A> {
         let result = tokio::select! {
             biased;
             _ = stop.next() => Ok(()),
-            Err(error) = lock.hold(observe, async |sequencer| self.sync(&lock, &sequencer).await) => Err(error),
+            Err(error) = lock.hold(observe, async |sequencer| self.sync(&lock, sequencer).await) => Err(error),
         };
         lock.stop_retrying();
         if let Err(error) = lock.release().await {
@@ -137,7 +139,8 @@ impl<'a, A: Agent> Runner<'a, A> {
             .map_err(LockError::from)?)
     }
 
-    async fn sync(&self, lock: &Lock<'_, A>, sequencer: &str) -> Result<Infallible, SyncError> {
+    async fn sync(&self, lock: &Lock<'_, A>, sequencer: Option<String>) -> Result<Infallible, SyncError> {
+        let sequencer = &sequencer.ok_or(SyncError::NoSequencer)?;
         self.status.active.set(true);
         let scopes = cluster::scopes(&self.cluster, self.catalog.settings).await?;
         let source = Source::new(scopes.clone(), cluster::may_read_nodes(&self.cluster).await);

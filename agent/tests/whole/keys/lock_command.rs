@@ -1,9 +1,11 @@
 //! `lictor lock`: programs that run while a lock is held, and are stopped when it is lost.
 
 use crate::support::cluster::{Agent, Cluster, LICTOR, lictor, until};
+use crate::support::stand_in::StandIn;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use serde_json::Value;
+use serde_json::{Value, json};
+use std::cell::Cell;
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader, Lines};
@@ -234,4 +236,37 @@ async fn a_server_that_comes_back_takes_no_lock_away() {
     patient.done();
     assert_eq!(patient.ended().await, (0, String::new()));
     assert_eq!(cluster.get(&server, "/v1/kv/patient/.lock").await.unwrap().0, 404);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_program_runs_without_a_sequencer_only_if_the_key_has_its_session() {
+    const LOCK_FLAGS: u64 = 0x2ddc_cbc0_58a5_0c18;
+    let cluster = Cluster::new();
+    let consul = StandIn::start(cluster.ip(1), None).await;
+    // Later versions of Consul explain an unknown route.
+    for (holder, not_found, expected) in
+        [("own", "", "ran[]\n"), ("own", "Invalid URL path", "ran[]\n"), ("other", "", "")]
+    {
+        let is_held = Cell::new(false);
+        consul.serve(move |request| match &*request.path {
+            "/v1/session/create" => (200, json!({"ID": "own"}).to_string()),
+            "/v1/session/destroy/own" => (200, "true".to_owned()),
+            "/v1/lock/sequencer/job/.lock" => (404, not_found.to_owned()),
+            _ if request.query.contains("=own") => {
+                is_held.set(request.parameter("acquire") == "own");
+                (200, "true".to_owned())
+            }
+            _ if is_held.get() => {
+                let row = json!({
+                    "Key": "job/.lock", "Value": null, "Flags": LOCK_FLAGS, "Session": holder,
+                    "LockIndex": 1, "CreateIndex": 1, "ModifyIndex": 1,
+                });
+                (200, json!([row]).to_string())
+            }
+            _ => (404, String::new()),
+        });
+        let (code, output, error) =
+            lictor(None, &["lock", "-http-addr", &consul.url, "job", r#"echo "ran[$LICTOR_LOCK_SEQUENCER]""#]);
+        assert_eq!((code == 0, &*output), (holder == "own", expected), "{error}");
+    }
 }
