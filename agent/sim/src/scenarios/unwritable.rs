@@ -113,3 +113,17 @@ fn a_renewed_session_lasts_and_one_with_denied_renewals_ends() {
         }
     });
 }
+
+#[test]
+fn the_logs_time_of_day_is_corrected_after_short_pauses() {
+    let mut world = World::started(Setup::new(lictor_consensus::Algorithm::Raft, 1, 1, 0));
+    for _ in 0..3 {
+        world.run(10 * SECOND);
+        world.pause(0, 3 * SECOND);
+    }
+    world.run(5 * SECOND);
+    world.manage(lictor_api::call::Method::Put, "/v1/kv/key", "");
+    let store = &world.process(0).unwrap().view.store;
+    let error_ms = (store.clock() + store.time_ms()).abs_diff(crate::node::unix_ms(world.now));
+    assert!(error_ms <= 1100, "{error_ms} ms");
+}

@@ -19,7 +19,7 @@ use uuid::Uuid;
 /// Pause between two slices of one pass.
 const SLICE_DELAY: Duration = Duration::from_millis(1);
 /// How far the time of day in the log may be off, in ms.
-const CLOCK_SKEW_MAX_MS: u64 = 10_000;
+const CLOCK_SKEW_MAX_MS: u64 = 1_000;
 
 /// The state that ends when this server loses the lead.
 pub(super) struct Leadership {
@@ -181,7 +181,7 @@ fn autopilot_command(store: &Store, configured: &Autopilot) -> Option<Command> {
     (unset && *configured != Autopilot::default()).then(command)
 }
 
-/// Corrects the log's wall clock if it is far off, as happens because log time stops while no leader can write.
+/// Corrects the log's wall clock if it is off, as happens because log time stops while no leader can write.
 fn clock_command(store: &Store, log_ms: u64, unix_ms: u64) -> Option<Command> {
     let zero_ms = unix_ms.saturating_sub(log_ms);
     (store.clock().abs_diff(zero_ms) > CLOCK_SKEW_MAX_MS).then_some(Command::Clock(zero_ms))
