@@ -4,10 +4,12 @@ use crate::cli::client;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use lictor_client::Request;
-use serde_json::json;
+use serde_json::{Value, json};
 
 const KINDS: [&str; 6] =
     ["agent", "agent_recovery", "config_file_service_registration", "default", "dns", "replication"];
+const NOT_PERSISTED: &str = "Warning: at its next start, the agent loses this token and its saved DNS cache. \
+                             Also set acl.tokens.dns in its configuration.";
 
 pub(crate) fn arguments(command: Command) -> Command {
     let help = format!("Token type and secret ID. Types: {}", KINDS.join(", "));
@@ -33,9 +35,20 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if !KINDS.contains(&path) {
         return Err(usage("Unknown token type"));
     }
-    environment
-        .client(matches)?
+    let client = environment.client(matches)?;
+    client
         .send_ok(Request::put(&format!("/v1/agent/token/{path}")).json(&json!({ "Token": secret })))
         .map_err(CommandError::context(format!("Failed to set ACL token {kind:?}")))?;
-    Ok(Output::line(format_args!("ACL token {kind:?} set successfully")))
+    let output = Output::line(format_args!("ACL token {kind:?} set successfully"));
+    if path == "dns" && !secret.is_empty() && loses_cache_at_restart(&client) {
+        return Ok(Output { stdout: output.stdout, ..Output::stderr_line(NOT_PERSISTED, 0) });
+    }
+    Ok(output)
+}
+
+/// Whether this is known to be a client agent that does not persist its tokens.
+fn loses_cache_at_restart(client: &client::Client) -> bool {
+    client.get::<Value>("/v1/agent/self", &[]).is_ok_and(|agent| {
+        agent["Config"]["Server"] == false && agent["DebugConfig"]["ACLTokens"]["EnablePersistence"] == false
+    })
 }

@@ -14,6 +14,7 @@ use lictor_client::Request;
 use lictor_config::encoding::base64;
 use lictor_config::encoding::decode;
 use serde_json::{Value, json};
+use std::path::Path;
 
 /// Maximum number of keys in one batch: the limit of a transaction on any agent.
 const BATCH_KEYS: usize = 64;
@@ -34,9 +35,16 @@ pub(crate) fn arguments(command: Command) -> Command {
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let words = super::positional_args(matches, 1)?;
-    let data = super::argument(words.first().map_or("-", String::as_str))?;
+    let argument = words.first().map_or("-", String::as_str);
+    let data = super::argument(argument)?;
     let prefix = matches.get_one::<String>("prefix").map_or("", String::as_str);
-    let entries = entries(&data, prefix)?;
+    let entries = entries(&data, prefix).map_err(|error| {
+        if Path::new(argument).is_file() {
+            CommandError::Usage(format!("{error}; to import the file, write @{argument}"))
+        } else {
+            error
+        }
+    })?;
     let client = environment.client(matches)?;
     let progress = Progress::of("importing", entries.iter().map(size).sum::<usize>() as u64);
     let mut report = String::new();

@@ -1,6 +1,7 @@
 //! The command line with a running agent.
 
 use crate::support::cluster::{Cluster, lictor, until};
+use crate::support::production::Secure;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use std::time::Duration;
@@ -30,6 +31,8 @@ async fn every_verb_speaks_to_an_agent() {
         |n: usize, size: usize| serde_json::json!({"key": format!("n/{n}"), "flags": n, "value": "AAAA".repeat(size)});
     let entries = (0..200).map(|n| entry(n, if n == 70 { 100_000 } else { 1 }));
     std::fs::write(&many, serde_json::Value::from_iter(entries).to_string()).unwrap();
+    let (code, _, error) = lictor(None, &["kv", "import", many.to_str().unwrap()]);
+    assert!(code == 1 && error.contains(&format!("write @{}", many.display())), "{error}");
     let imported = run(&["kv", "import", &format!("@{}", many.display())]);
     assert!(imported.lines().count() == 200 && imported.ends_with("Imported: n/199\n"), "{imported}");
     let listed: Vec<serde_json::Value> = serde_json::from_str(&run(&["kv", "export", "n/"])).unwrap();
@@ -170,4 +173,17 @@ async fn leaving_is_graceful() {
         (!out.contains("client4")).then_some(())
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_dns_token_that_is_not_persisted_comes_with_a_warning() {
+    let secure = Secure::new(1).await;
+    for (host, name, persists) in [(4, "plain", false), (5, "persisting", true)] {
+        let setting = format!("-hcl=acl {{ enable_token_persistence = {persists} }}");
+        let agent = secure.agent(host, name, &secure.invited(name), &[&setting]);
+        secure.joined(&agent).await;
+        let (code, _, warning) =
+            lictor(Some(&agent), &["acl", "set-agent-token", "-token", &secure.root, "dns", &secure.root]);
+        assert_eq!((code, warning.contains("DNS cache")), (0, !persists), "{warning}");
+    }
 }
