@@ -12,7 +12,7 @@ use crate::trim::points_to;
 use crate::visible::VisibleRows;
 use futures_util::future::{Either, join_all, select};
 use hickory_proto::op::ResponseCode;
-use hickory_proto::rr::{Name, RData};
+use hickory_proto::rr::{Name, RData, RecordType};
 use std::cell::RefCell;
 use std::collections::HashMap;
 use std::pin::pin;
@@ -134,12 +134,13 @@ impl<'a> PartialAnswer<'a> {
         self.stale = self.stale || source.is_stale(rows);
         let nested = RefCell::default();
         let context = self.question.context(alias.key.visible(source, rows), self.settings, self.now_unix, &nested);
-        let records = Context { depth: alias.depth, row_origin: alias.key.row_origin(source, rows), ..context }
-            .follow(&alias.target, if source.is_incomplete(rows) { 0 } else { alias.ttl });
+        let context = Context { depth: alias.depth, row_origin: alias.key.row_origin(source, rows), ..context };
+        let records = context.follow(&alias.target, if source.is_incomplete(rows) { 0 } else { alias.ttl });
         let is_used = |alias: &Alias| records.iter().any(|record| points_to(&record.data) == Some(&alias.target));
-        self.aliases.extend(nested.into_inner().into_iter().filter(is_used).map(|alias| (alias, section)));
+        self.aliases.extend(nested.take().into_iter().filter(is_used).map(|alias| (alias, section)));
+        let has_address = || !Context { query_type: RecordType::ANY, ..context }.follow(&alias.target, 0).is_empty();
         match section {
-            Section::Answer if records.is_empty() && source.is_incomplete(rows) => {
+            Section::Answer if source.is_incomplete(rows) && !has_address() => {
                 self.answer = Answer::empty(ResponseCode::ServFail, false);
             }
             Section::Answer => self.answer.answers.extend(records),

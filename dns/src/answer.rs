@@ -174,12 +174,14 @@ impl<'a> Context<'a> {
         }
     }
 
-    /// As in Consul, the address is the answer whatever type was asked for, and every name exists.
+    /// As in Consul, every name exists.
     fn virtual_address(&self, service: &str, asked: &Asked) -> Answer {
         let address = self.rows.virtual_address(service).filter(|_| asked.elsewhere.is_none());
-        let record =
-            |address| record::address_record(self.owner.clone(), self.settings.node_ttl(), IpAddr::V4(address));
-        Answer { answers: address.map(record).into_iter().collect(), ..self.no_error() }
+        match address.map(IpAddr::V4) {
+            Some(address) if record::wants(self.query_type, address) => self.address(address),
+            Some(_) => self.no_data(),
+            None => self.no_error(),
+        }
     }
 
     /// The datacenter that the rows are from.
@@ -268,7 +270,7 @@ impl<'a> Context<'a> {
         let inner = Context {
             domain: asked.domain(self.settings),
             owner: target,
-            query_type: RecordType::ANY,
+            query_type: record::type_at_target(self.query_type),
             port: None,
             port_form: None,
             pool: None,

@@ -86,6 +86,15 @@ pub(crate) fn wants(kind: RecordType, address: IpAddr) -> bool {
     }
 }
 
+/// The type to look up at a name that an answer points to. Clients discard a response whose CNAME leads to another type
+/// than they asked for, but additional records may have any.
+pub(crate) const fn type_at_target(query_type: RecordType) -> RecordType {
+    match query_type {
+        RecordType::CNAME | RecordType::SRV | RecordType::NS | RecordType::SOA => RecordType::ANY,
+        other => other,
+    }
+}
+
 /// One TXT record for each pair of a node's metadata.
 pub(crate) fn meta_records(owner: &Name, ttl: u32, meta: &BTreeMap<String, String>) -> impl Iterator<Item = Record> {
     meta.iter().map(move |(key, value)| Record::from_rdata(owner.clone(), ttl, RData::TXT(text(key, value))))

@@ -203,11 +203,11 @@ impl Resolver {
         settings: &settings::Recursors,
         now: u32,
     ) -> Vec<Record> {
-        let families: &[RecordType] = match query_type {
+        let families: &[RecordType] = match crate::record::type_at_target(query_type) {
             RecordType::A => &[RecordType::A],
-            // Consul gives the IPv4 addresses for every type.
-            RecordType::AAAA => &[RecordType::AAAA, RecordType::A],
-            _ => &[RecordType::A, RecordType::AAAA],
+            RecordType::AAAA => &[RecordType::AAAA],
+            RecordType::ANY => &[RecordType::A, RecordType::AAAA],
+            _ => &[],
         };
         let mut records = Vec::new();
         for &family in families {

@@ -5,7 +5,7 @@ pub(crate) use crate::fixture::Whole;
 use crate::message::{Outcome, Transport, respond};
 use hickory_proto::op::{Message, MessageType, OpCode, ResponseCode};
 use hickory_proto::rr::{RData, Record};
-use lictor_catalog::model::{Extension, Locality, ServicePort, ServiceQuery, Template, Ttl, Weights};
+use lictor_catalog::model::{Connect, Extension, Locality, ServicePort, ServiceQuery, Template, Ttl, Weights};
 use lictor_catalog::{
     Check, Command, Entry, Index, Node, Outcome as Applied, PreparedCommand, PreparedQuery, Register, Service, Status,
     Store,
@@ -15,9 +15,9 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Lines: `node NAME ADDRESS [meta=KEY:VALUE]… [tagged=NETWORK:ADDRESS]…`, `check NODE STATUS`, and
+/// Lines: `level FEATURE_LEVEL`, `node NAME ADDRESS [meta=KEY:VALUE]… [tagged=NETWORK:ADDRESS]…`, `check NODE STATUS`, and
 /// `service NODE ID NAME PORT [addr=…] [tags=a,b] [check=STATUS] [weights=PASSING/WARNING]
-/// [zone=ZONE] [port=NAME:PORT]…`, and
+/// [zone=ZONE] [port=NAME:PORT]… [connect=native]`, and
 /// `query NAME SERVICE [tags=a,!b] [near=NODE] [ttl=SECONDS] [template=REGEXP]`.
 pub(crate) fn catalog(text: &str) -> Store {
     let mut store = Store::default();
@@ -28,6 +28,7 @@ pub(crate) fn catalog(text: &str) -> Store {
             ["query", name, service, ..] => {
                 Command::Prepared(PreparedCommand::Create(Box::new(query(index, name, service, &words))))
             }
+            ["level", level] => Command::FeatureLevel(level.parse().expect("a level")),
             words => Command::Register(Box::new(register(words))),
         };
         let applied = store.apply(index, &Entry { time_ms: 0, id: 0, command });
@@ -101,6 +102,7 @@ fn register(words: &[&str]) -> Register {
                 address: option("addr"),
                 tags: tags(words),
                 weights,
+                connect: Connect { native: option("connect") == "native" },
                 extension: Extension { locality, ports: ports.collect() },
                 ..Service::default()
             };

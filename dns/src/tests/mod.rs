@@ -12,4 +12,5 @@ mod prepared;
 mod selection;
 mod sizes;
 mod sockets;
+mod types;
 mod visible;

@@ -212,6 +212,8 @@ fn recursors_are_asked_for_what_is_outside_the_domain() {
                     "db.service.consul. SRV",
                     "NOERROR aa\ndb.service.consul. 7 SRV 1 1 5432 db.example.com.\nad db.example.com. 7 A 192.0.2.1",
                 ),
+                ("db.service.consul. AAAA", "NOERROR aa\ndb.service.consul. 7 CNAME db.example.com."),
+                ("db.service.consul. MX", "NOERROR aa\ndb.service.consul. 7 CNAME db.example.com."),
                 (
                     "db.service.consul. A",
                     "NOERROR aa\ndb.service.consul. 7 CNAME db.example.com.\ndb.example.com. 7 A 192.0.2.1",

@@ -173,6 +173,8 @@ fn an_answer_that_may_lack_instances_has_no_ttl() {
     let mut world = cluster(0);
     world.register_at(CLIENT, "web");
     world.register_at(CLIENT, "extra");
+    let alias = json!({"Name": "alias", "Address": "extra.service.consul"}).to_string();
+    world.put_with(Token::Management, CLIENT, "/v1/agent/service/register", &alias);
     assert_eq!(world.addresses(CLIENT, "web.service"), Ok(2));
     world.stop_servers();
     for (service, expected) in [("web", vec![30; 2]), ("extra", vec![0])] {
@@ -182,6 +184,7 @@ fn an_answer_that_may_lack_instances_has_no_ttl() {
     }
     assert_eq!(world.addresses(CLIENT, "v1.extra.service"), Err(ResponseCode::ServFail));
     assert_eq!(world.dig(CLIENT, "extra.service.consul.", RecordType::AAAA), Ok(0));
+    assert_eq!(world.dig(CLIENT, "alias.service.consul.", RecordType::AAAA), Ok(1), "only the CNAME");
 }
 
 #[test]
