@@ -8,6 +8,7 @@ use super::deploys::{self, Deployer};
 use super::dns::{self, Basis, Resolution};
 use super::node::Process;
 use super::production::Token;
+use super::revocation::{self, Revocation};
 use super::task::{Origin, TaskOutput};
 use super::watchers::Watchers;
 use super::world::{MS, World};
@@ -28,7 +29,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The services that agents register, each with its number of checks.
-pub(super) const SERVICES: [(&str, usize); 4] = [("web", 1), ("extra", 0), ("db", 2), (deploys::SERVICE, 1)];
+pub(super) const SERVICES: [(&str, usize); 4] =
+    [("web", 1), ("extra", 0), (revocation::SERVICE, 2), (deploys::SERVICE, 1)];
 const INTERVAL: u64 = 50 * MS;
 /// Of so many probes, few look up the targets of a current answer.
 const TARGETS_EVERY: usize = 16;
@@ -112,7 +114,8 @@ pub(super) struct Discovery {
     pub(super) probes: Vec<Probe>,
     pub(super) watchers: Watchers,
     pub(super) deployers: Vec<Deployer>,
-    /// Instances that only their agent has.
+    pub(super) revocation: Option<Revocation>,
+    /// Instances that only their agent has, or that are available only there.
     pub(super) missing: Differences,
     /// Instances that the catalog serves, although their agent has taken them out.
     pub(super) withdrawn: Differences,
@@ -132,6 +135,7 @@ impl Discovery {
             probes: Vec::new(),
             watchers: Watchers::default(),
             deployers: Vec::new(),
+            revocation: None,
             missing: Differences::default(),
             withdrawn: Differences::default(),
             conditions: BTreeMap::new(),
@@ -210,6 +214,7 @@ impl World {
         self.observe_conditions();
         self.observe_differences();
         self.tick_deploys();
+        self.tick_revocation();
         for ((node, _), conditions) in self.discovery.conditions.clone() {
             self.observe_watchers(node, conditions.faultless);
         }
@@ -234,7 +239,7 @@ impl World {
         node.process.is_some() && node.paused_until <= self.now
     }
 
-    fn administer(&mut self, node: usize, request: Call) {
+    pub(super) fn administer(&mut self, node: usize, request: Call) {
         if self.is_awake(&self.nodes[node]) {
             let request = Call { token: Token::Management.secret(), ..request };
             self.spawn_own(node, async move |host| dispatch::serve(&*host, &request).await);
@@ -364,10 +369,16 @@ impl World {
         let mut withdrawn = Vec::new();
         for (&(node, _), _) in discovery.conditions.iter().filter(|(_, conditions)| conditions.faultless.is_some()) {
             let Node { name, process: Some(process), .. } = &self.nodes[node] else { continue };
-            let unlisted = process.local.services.keys().filter(|id| catalog.service(name, id).is_none());
-            missing.extend(unlisted.map(|id| (node, id.to_string())));
-            let served = deploys::available(catalog, name).map(|service| &*service.id);
-            let extra = served.filter(|id| *id != "consul" && !deploys::is_available_locally(&process.local, id));
+            let served = Vec::from_iter(deploys::available(catalog, name).map(|service| &*service.id));
+            let is_excused =
+                discovery.revocation.as_mut().is_some_and(|revocation| revocation.excuses_absence(catalog, name));
+            let is_missing = |id: &str| match catalog.service(name, id) {
+                Some(_) => !served.contains(&id) && deploys::is_available_locally(&process.local, id),
+                None => !(is_excused && id == revocation::SERVICE),
+            };
+            missing.extend(process.local.services.keys().filter(|id| is_missing(id)).map(|id| (node, id.to_string())));
+            let extra =
+                served.into_iter().filter(|id| *id != "consul" && !deploys::is_available_locally(&process.local, id));
             withdrawn.extend(extra.map(|id| (node, id.to_owned())));
         }
         discovery.missing.observe(self.now, missing);

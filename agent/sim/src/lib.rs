@@ -37,6 +37,7 @@ mod logs;
 mod net;
 mod node;
 mod production;
+mod revocation;
 mod roster;
 mod rpc;
 #[cfg(test)]

@@ -6,6 +6,7 @@ use super::fault::FAULTS;
 use super::history::{Observation, OpKind, OpResult, ReadMode, Seen};
 use super::invariant;
 use super::node::Node;
+use super::revocation::Revocation;
 use super::world::{MS, SECOND, Setup, World};
 use lictor_api::call::Method;
 use lictor_base::rng::Rng;
@@ -21,6 +22,8 @@ const RECOVERY_MAX: u64 = 180 * SECOND;
 const RECOVERY_MIN: u64 = 35 * SECOND;
 /// Maximum time until a node that a fault has stopped is restarted, in ns.
 const RESTART_DELAY_MAX: u64 = 10 * SECOND;
+/// For how long tokens are still revoked after the other faults, in ns. Some invariants apply only without those.
+const REVOCATION_EXTENSION: u64 = 15 * SECOND;
 /// Maximum size of the log. It is small, so that servers that lag behind are sent a snapshot.
 const LOG_BYTES_MAX: usize = 8 << 10;
 /// Maximum time to install a snapshot, in ns: as long as for a large one on a busy disk.
@@ -84,6 +87,10 @@ impl Plan {
             sim.register(node);
         }
         sim.world.run(2 * SECOND);
+        if sim.world.production {
+            let end = sim.world.now + self.rage + REVOCATION_EXTENSION;
+            sim.world.discovery.revocation = Some(Revocation::new(self.seed, end));
+        }
         sim.run_faults(self.rage);
         sim.run_recovery();
         sim

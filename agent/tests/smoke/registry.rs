@@ -2,6 +2,7 @@
 
 use crate::support::cluster::{Agent, until};
 use crate::support::dig;
+use crate::support::endpoint::Endpoint;
 use crate::support::production::Secure;
 use serde_json::{Value, json};
 
@@ -98,4 +99,43 @@ async fn writes_of_earlier_releases_are_accepted_within_a_team() {
         let (status, text) = secure.send_request(&client, token, "PUT", path, body.clone()).await;
         assert_eq!(status, expected, "{path} {body}: {text}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_instance_whose_token_is_deleted_leaves_dns_and_returns() {
+    let secure = Secure::new(1).await;
+    let server = &secure.servers[0];
+    let client = secure.client(4, "app").await;
+    let token =
+        secure.admin_request("PUT", "/v1/acl/token", json!({"ServiceIdentities": [{"ServiceName": "web"}]})).await;
+    let token: Value = serde_json::from_str(&token).unwrap();
+    let endpoint = Endpoint::start(client.ip).await;
+    let check = json!({"HTTP": format!("http://{}", endpoint.address), "Interval": "1s"});
+    secure
+        .put(&client, token["SecretID"].as_str().unwrap(), REGISTER, json!({"Name": "web", "Port": 1, "Check": check}))
+        .await;
+    wait_for_ports(server, "web", &[1]).await;
+
+    secure
+        .admin_request("DELETE", &format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap()), Value::Null)
+        .await;
+    for (status, ports) in [(503, &[][..]), (200, &[1])] {
+        endpoint.answers(status);
+        wait_for_ports(server, "web", ports).await;
+        wait_for_ports(&client, "web", ports).await;
+    }
+    until("the trouble", async || {
+        secure
+            .admin_request("GET", "/v1/health/troubles", Value::Null)
+            .await
+            .contains("registration-refused")
+            .then_some(())
+    })
+    .await;
+
+    // Only an agent's sync may do this with the permission for its node.
+    let node_token = secure.token("node", r#"node "app" { policy = "write" }"#).await;
+    let check = json!({"CheckID": "_service_maintenance:web", "Name": "Service Maintenance Mode", "Type": "maintenance", "ServiceID": "web"});
+    let body = json!({"Node": "app", "SkipNodeUpdate": true, "Check": check});
+    assert_eq!(secure.send_request(&client, &node_token, "PUT", "/v1/catalog/register", body).await.0, 403);
 }

@@ -1,4 +1,4 @@
-//! Once faults end, every local service is in the catalog within 5 s.
+//! Once faults end, every local service is in the catalog within 5 s, and is served there if it is healthy.
 
 use crate::discovery::Difference;
 use crate::{MS, SECOND, Simulation};

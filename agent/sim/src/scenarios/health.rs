@@ -246,3 +246,24 @@ fn a_monitor_without_gossip_votes_through_a_follower() {
         assert!(world.run_until(60 * SECOND, |world| !world.offered().contains(&lost)));
     });
 }
+
+#[test]
+fn a_minimum_applies_to_instances_whose_token_is_deleted() {
+    each_seed(1, |algorithm, seed| {
+        let mut world = with_minimum(algorithm, seed, false);
+        for node in CLIENTS {
+            let check = json!({"HTTP": format!("http://{}", address(node)), "Interval": "1s"});
+            let body = json!({"Name": "web", "Address": format!("10.9.0.{node}"), "Port": 80, "Check": check});
+            world.put_as("web", node, "/v1/agent/service/register", &body.to_string());
+        }
+        world.run(10 * SECOND);
+        world.delete_token(Token::of_service("web"));
+        for (endpoint, offered) in
+            [(Endpoint::Open, 6), (Endpoint::Status(503), 3), (Endpoint::Refuses, 0), (Endpoint::Open, 6)]
+        {
+            CLIENTS.for_each(|node| world.serve_web(node, endpoint));
+            world.run(15 * SECOND);
+            assert_eq!(world.resolve(CLIENTS.start, "web").0, Some(offered), "{endpoint:?}");
+        }
+    });
+}

@@ -14,5 +14,6 @@ mod read;
 mod registry;
 mod removal;
 mod retry;
+mod tokens;
 mod unwritable;
 mod upgrade;
