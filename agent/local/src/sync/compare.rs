@@ -78,7 +78,7 @@ impl Sync {
         for check in local.checks_of(key) {
             let local_row = &local.checks[check];
             let remote_row = remote.checks.get(&(Arc::clone(key), Arc::clone(check)));
-            let remote_row = remote_row.filter(|_| !remote.unconfirmed_checks.contains(check));
+            let remote_row = remote_row.filter(|_| !remote.unconfirmed_checks.contains_key(check));
             if self.is_check_due(now, key, check, &local_row.row, remote_row, rng) {
                 changed_checks.push(local_row);
             }
@@ -150,5 +150,7 @@ impl Sync {
 pub(super) fn would_write_tags(key: &Key, local: &Local, remote: &RemoteState) -> bool {
     let entry = local.services.get(key).filter(|entry| entry.follows_catalog());
     let rows = entry.zip(remote.services.get(key));
-    rows.is_some_and(|(entry, listed)| remote.unconfirmed_services.contains(key) || !same_service(&entry.row, listed))
+    rows.is_some_and(|(entry, listed)| {
+        remote.unconfirmed_services.contains_key(key) || !same_service(&entry.row, listed)
+    })
 }

@@ -45,7 +45,7 @@ impl ServiceDiff<'_> {
             }
             Some(remote_row)
                 if !same_service(&local_row, remote_row)
-                    || self.remote.unconfirmed_services.contains(self.key)
+                    || self.remote.unconfirmed_services.contains_key(self.key)
                     || self.local.denied().contains(self.key)
                     || entry.has_pending_tags() =>
             {
@@ -114,19 +114,34 @@ impl ServiceDiff<'_> {
         if !matches!(self.denied_write(), Some(Command::Register(_))) {
             return None;
         }
-        let listed = self.remote.services.get(self.key)?;
-        let mut failures = self.changed_checks.iter().filter(|check| check.row.status == Status::Critical);
-        let can_report = same_endpoint(service, listed)
-            && !self.denied.contains(&Credential::HealthReport)
-            && failures
-                .all(|check| self.is_maintenance(&check.row) || self.listed_check(&check.row.id.folded()).is_some());
-        if can_report {
-            self.report_health().or_else(|| self.remove_extra_check())
-        } else if self.local.status_of(self.key) == Status::Critical {
-            self.remove_service()
-        } else {
-            None
+        let is_same_instance =
+            self.remote.confirmed_service(self.key).is_some_and(|listed| same_endpoint(service, listed));
+        if !is_same_instance || self.denied.contains(&Credential::HealthReport) {
+            return if self.local.status_of(self.key) == Status::Critical { self.remove_service() } else { None };
         }
+        let is_unlisted =
+            |check: &Check| !self.is_maintenance(check) && self.listed_check(&check.id.folded()).is_none();
+        let mut changed = self.changed_checks.iter().map(|check| &*check.row);
+        if let Some(failure) = changed.find(|check| check.status == Status::Critical && is_unlisted(check)) {
+            return self.report_unlisted_failure(failure).or_else(|| self.report_health());
+        }
+        self.report_health().or_else(|| self.remove_extra_check())
+    }
+
+    /// Shows the failure of a check that the catalog lacks as maintenance, which the agent's token may add and remove.
+    fn report_unlisted_failure(&self, failure: &Check) -> Option<Write> {
+        let reason = format!(
+            "The check {:?} is critical, and cannot be registered. To end this, repair it or replace the instance's token.",
+            &*failure.id
+        );
+        let check = Check { node: failure.node.clone(), ..Check::maintenance(&failure.service_id, &reason) };
+        let key = check.id.folded();
+        let check = match self.listed_check(&key) {
+            Some(listed) if self.remote.unconfirmed_checks.contains_key(&key) => Check::clone(listed),
+            Some(_) => return None,
+            None => check,
+        };
+        Some((self.register(None, vec![check]), Credential::HealthReport))
     }
 
     /// Writes the results of the changed checks, and leaves their definitions as the catalog has them.
@@ -145,12 +160,12 @@ impl ServiceDiff<'_> {
         // A check with a denied definition always counts as changed, so its output alone is no reason to write.
         let is_due = check.equals_except_output(listed)
             || !report.equals_except_output(listed)
-            || self.remote.unconfirmed_checks.contains(&key);
+            || self.remote.unconfirmed_checks.contains_key(&key);
         is_due.then_some(report)
     }
 
     fn listed_check(&self, check: &Key) -> Option<&Arc<Check>> {
-        self.remote.checks.get(&(Arc::clone(self.key), Arc::clone(check)))
+        self.remote.confirmed_check(check).filter(|listed| listed.service_id.folded() == *self.key)
     }
 
     fn is_maintenance(&self, check: &Check) -> bool {
@@ -162,13 +177,13 @@ impl ServiceDiff<'_> {
     fn remove_extra_check(&self) -> Option<Write> {
         let is_extra = |key: &Key| !self.local.checks.contains_key(key) && !self.local.check_expected(key);
         let checks = self.remote.checks_of(self.key).filter(|(key, _)| is_extra(key));
-        // A check stays while its replacement is denied. Those of the node and maintenance have no replacement.
+        // An instance keeps a check while its replacement is denied, unless that would keep it out of DNS for good.
         let is_complete =
             || self.key.is_empty() || self.local.checks_of(self.key).all(|key| self.listed_check(key).is_some());
-        checks.filter(|(_, check)| check.id.is_maintenance() || is_complete()).find_map(|(key, check)| {
+        checks.filter(|(_, check)| check.status == Status::Critical || is_complete()).find_map(|(key, check)| {
             let mut candidates = [self.local.credential_of(self.key), Credential::Agent];
             // Only the agent's token may remove a check that does not exist yet.
-            if self.remote.unconfirmed_checks.contains(key) {
+            if self.remote.unconfirmed_checks.contains_key(key) {
                 candidates.reverse();
             }
             self.remove_check(check, candidates)

@@ -89,11 +89,12 @@ impl Sync {
 
     /// A fresh read replaces the believed state, and everything is compared with it.
     fn replace_remote(&mut self, mut fresh: RemoteState, local: &mut Local) {
-        for (key, remote_row) in fresh.services.iter().filter(|(key, _)| !fresh.unconfirmed_services.contains(*key)) {
+        for (key, remote_row) in fresh.services.iter().filter(|(key, _)| !fresh.unconfirmed_services.contains_key(*key))
+        {
             local.adopt_tags(key, &remote_row.tags);
         }
         if let Some(former) = &self.remote {
-            for key in former.unconfirmed_services.iter().filter(|key| !fresh.services.contains_key(*key)) {
+            for key in former.unconfirmed_services.keys().filter(|key| !fresh.services.contains_key(*key)) {
                 local.drop_added_tags(key);
             }
             fresh.keep_unconfirmed(former);

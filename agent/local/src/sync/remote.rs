@@ -7,7 +7,7 @@ use crate::state::Key;
 use lictor_catalog::command::{Command, Deregister, Register};
 use lictor_catalog::model::{CheckId, Extension, folded};
 use lictor_catalog::{Check, Coordinate, Node, Service, Status, Store};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The rows of one node.
@@ -19,9 +19,10 @@ pub(super) struct RemoteState {
     pub(super) checks: BTreeMap<(Key, Key), Arc<Check>>,
     /// The service of each check.
     owners: BTreeMap<Key, Key>,
-    /// Rows that a write without a result may have changed. They are written or removed again.
-    pub(super) unconfirmed_services: BTreeSet<Key>,
-    pub(super) unconfirmed_checks: BTreeSet<Key>,
+    /// Rows that a write without a result may have changed, each as it was last read or acknowledged. They are written
+    /// or removed again.
+    pub(super) unconfirmed_services: BTreeMap<Key, Option<Arc<Service>>>,
+    pub(super) unconfirmed_checks: BTreeMap<Key, Option<Arc<Check>>>,
     pub(super) coordinate: Option<Coordinate>,
     /// Whether the catalog takes services with named ports.
     supports_ports: bool,
@@ -37,8 +38,8 @@ impl RemoteState {
                 .map(|row| ((row.service_id.folded(), row.id.folded()), Arc::clone(row)))
                 .collect(),
             owners: store.checks_of(node).map(|row| (row.id.folded(), row.service_id.folded())).collect(),
-            unconfirmed_services: BTreeSet::new(),
-            unconfirmed_checks: BTreeSet::new(),
+            unconfirmed_services: BTreeMap::new(),
+            unconfirmed_checks: BTreeMap::new(),
             coordinate: store.coordinate(node).map(|row| row.coordinate),
             supports_ports: store.feature_level() >= 2,
         }
@@ -67,8 +68,21 @@ impl RemoteState {
     pub(super) fn is_available(&self, service: &Key) -> bool {
         let mut checks = self.checks_of(service);
         self.services.contains_key(service)
-            && !self.unconfirmed_services.contains(service)
-            && checks.all(|(key, check)| check.status != Status::Critical && !self.unconfirmed_checks.contains(key))
+            && !self.unconfirmed_services.contains_key(service)
+            && checks.all(|(key, check)| check.status != Status::Critical && !self.unconfirmed_checks.contains_key(key))
+    }
+
+    /// A service as it was last read or acknowledged.
+    pub(super) fn confirmed_service(&self, key: &Key) -> Option<&Arc<Service>> {
+        self.unconfirmed_services.get(key).map_or_else(|| self.services.get(key), Option::as_ref)
+    }
+
+    /// A check as it was last read or acknowledged.
+    pub(super) fn confirmed_check(&self, key: &Key) -> Option<&Arc<Check>> {
+        match self.unconfirmed_checks.get(key) {
+            Some(confirmed) => confirmed.as_ref(),
+            None => self.checks.get(&(Arc::clone(self.owner_of(key)?), Arc::clone(key))),
+        }
     }
 
     pub(super) fn owner_of(&self, check: &Key) -> Option<&Key> {
@@ -124,44 +138,45 @@ impl RemoteState {
 
     /// Records a write of a service or its checks that the catalog may have applied. Its rows may exist either way.
     pub(super) fn apply_unconfirmed(&mut self, command: Command) {
-        match command {
+        let (service, checks) = match &command {
             Command::Register(register) => {
-                let service = register.service.as_ref().map(|service| service.id.folded());
-                let checks: Vec<Key> = register.checks.iter().map(|check| check.id.folded()).collect();
-                self.apply(Command::Register(register));
-                self.unconfirmed_services.extend(service);
-                self.unconfirmed_checks.extend(checks);
+                let checks = register.checks.iter().map(|check| check.id.folded()).collect();
+                (register.service.as_ref().map(|service| service.id.folded()), checks)
             }
-            Command::Deregister(Deregister::Service(_, id)) => self.unconfirmed_services.extend([id.folded()]),
-            Command::Deregister(Deregister::Check(_, id)) => self.unconfirmed_checks.extend([id.folded()]),
-            Command::Drain { ref service_id, .. } => {
-                let check = CheckId::maintenance_of(service_id).folded();
-                self.apply(command);
-                self.unconfirmed_checks.insert(check);
-            }
-            _ => {}
+            Command::Deregister(Deregister::Service(_, id)) => (Some(id.folded()), Vec::new()),
+            Command::Deregister(Deregister::Check(_, id)) => (None, vec![id.folded()]),
+            Command::Drain { service_id, .. } => (None, vec![CheckId::maintenance_of(service_id).folded()]),
+            _ => return,
+        };
+        let service = service.map(|key| (Arc::clone(&key), self.confirmed_service(&key).cloned()));
+        let checks = Vec::from_iter(checks.iter().map(|key| (Arc::clone(key), self.confirmed_check(key).cloned())));
+        if !matches!(command, Command::Deregister(_)) {
+            self.apply(command);
         }
+        self.unconfirmed_services.extend(service);
+        self.unconfirmed_checks.extend(checks);
     }
 
     /// Takes over the rows that were in doubt before this read, since their writes may still be applied.
     pub(super) fn keep_unconfirmed(&mut self, former: &Self) {
-        for key in &former.unconfirmed_services {
+        for key in former.unconfirmed_services.keys() {
             if let Some(row) = former.services.get(key) {
+                self.unconfirmed_services.insert(Arc::clone(key), self.confirmed_service(key).cloned());
                 self.services.entry(Arc::clone(key)).or_insert_with(|| Arc::clone(row));
-                self.unconfirmed_services.insert(Arc::clone(key));
             }
         }
         for ((service, key), row) in
-            former.checks.iter().filter(|((_, key), _)| former.unconfirmed_checks.contains(key))
+            former.checks.iter().filter(|((_, key), _)| former.unconfirmed_checks.contains_key(key))
         {
             // The catalog refuses a check without its service, and only a read ends a removal request.
             if row.is_removal_request() || !(service.is_empty() || self.services.contains_key(service)) {
                 continue;
             }
+            let confirmed = self.confirmed_check(key).cloned();
             if self.owner_of(key).is_none() {
                 self.put_check(Check::clone(row));
             }
-            self.unconfirmed_checks.insert(Arc::clone(key));
+            self.unconfirmed_checks.insert(Arc::clone(key), confirmed);
         }
     }
 

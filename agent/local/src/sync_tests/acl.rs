@@ -142,6 +142,7 @@ fn a_service_whose_token_was_deleted_keeps_its_checks_until_it_is_removed() {
     let mut bench = Bench::with_tokens(&["n1", "web"]);
     bench.register(&service("web", "web"));
     bench.leader();
+    bench.report("web", Status::Passing, "");
     bench.register_check(&json!({"Name": "extra", "ServiceID": "web", "TTL": "1h"}));
     bench.tokens = Some(vec!["n1"]);
     bench.change(Change::DeregisterCheck("extra".into()));
@@ -220,14 +221,36 @@ fn the_agent_reports_the_health_of_an_instance_whose_token_is_denied() {
 }
 
 #[test]
-fn a_failure_that_the_listed_instance_cannot_show_removes_it() {
-    for (field, value) in [("Port", json!(81)), ("Check", json!({"CheckID": "new", "TTL": "1h"}))] {
+fn an_instance_that_has_moved_to_another_port_is_removed_when_it_fails() {
+    let mut bench = with_deleted_token();
+    let mut definition = service("web", "web");
+    definition["Port"] = 81.into();
+    bench.register(&definition);
+    bench.report("web", Status::Critical, "");
+    assert_eq!(bench.of_catalog().0, [""; 0]);
+}
+
+#[test]
+fn an_instance_follows_a_check_whose_definition_is_denied_also_after_lost_writes() {
+    for id in ["web", "added"] {
         let mut bench = with_deleted_token();
-        let mut definition = service("web", "web");
-        definition[field] = value;
-        bench.register(&definition);
-        bench.report(definition["Check"]["CheckID"].as_str().unwrap(), Status::Critical, "");
-        assert_eq!(bench.of_catalog().0, [""; 0], "{field}");
+        bench.register_check(&json!({"Name": id, "ServiceID": "web", "TTL": "1h", "Notes": "new"}));
+        for status in [Status::Passing, Status::Critical].repeat(2) {
+            let tokens = bench.tokens.take();
+            bench.down = true;
+            bench.report(id, status, "");
+            bench.tokens = tokens;
+            bench.down = false;
+            // The write is repeated before a read succeeds.
+            for overloaded in [true, false] {
+                bench.overloaded = overloaded;
+                bench.after(SECOND * 10);
+                assert_eq!(bench.store.checks_of("n1").map(|check| check.status).max(), Some(status), "{id}");
+            }
+        }
+        bench.tokens = Some(vec!["n1", "web"]);
+        bench.after(SECOND * 3);
+        assert!(bench.store.checks_of("n1").all(|check| !check.id.is_maintenance()));
     }
 }
 
