@@ -56,9 +56,14 @@ impl<'a> AuditRecord<'a> {
 
 impl Drop for AuditRecord<'_> {
     fn drop(&mut self) {
-        if let Some(secret) = self.unresolved.as_ref().filter(|_| self.host.facts().config.server)
-            && let Ok(caller) = authorize::identify_locally(self.host, &self.host.view(), secret)
-        {
+        let Some(secret) = &self.unresolved else { return };
+        let host = self.host;
+        let caller = if host.facts().config.server {
+            authorize::identify_locally(host, &host.view(), secret).ok()
+        } else {
+            host.resolver().told(secret, host.now(), host.unix_ms()).map(|(caller, _)| caller)
+        };
+        if let Some(caller) = caller {
             self.line.identify(&caller);
         }
     }

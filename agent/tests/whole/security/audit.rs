@@ -86,3 +86,24 @@ async fn each_request_is_a_line_without_secrets() {
     assert_eq!(of("/v1/kv/mine", true).last().map(String::len), Some(36), "an accessor: {text}");
     assert!(!text.contains(SECRET) && !text.contains("a private value"), "{text}");
 }
+
+#[tokio::test]
+async fn a_request_that_waited_for_its_token_at_a_client_agent_has_its_accessor() {
+    let cluster = Cluster::new();
+    let server = cluster.agent(1, "s1", &["-server", "-bootstrap", &acl()]);
+    let client = cluster.agent(2, "c1", &[&acl(), &audit(&cluster)]);
+    cluster.up(&client).await;
+    let token = until("the token", async || {
+        let (_, body) = cluster.get(&server, &format!("/v1/acl/token/self?token={SECRET}")).await.ok()?;
+        serde_json::from_str::<serde_json::Value>(&body).ok()
+    })
+    .await;
+    let join = format!("/v1/agent/join/{}", client.ip);
+    let body = json!({"Name": "web"});
+    let (registered, joined) = tokio::join!(
+        send_request(&cluster, &client, SECRET, "PUT", "/v1/agent/service/register", &body),
+        send_request(&cluster, &server, SECRET, "PUT", &join, &body)
+    );
+    assert_eq!((registered.0, joined.0), (200, 200), "{registered:?}");
+    assert!(log(&cluster).contains(token["AccessorID"].as_str().unwrap()), "{}", log(&cluster));
+}
