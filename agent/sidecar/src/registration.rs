@@ -4,7 +4,7 @@ use crate::agent::Retry;
 use crate::definition::{Definition, HEARTBEAT_NOTES};
 use lictor_catalog::model::{CheckId, Status};
 use lictor_client::rows::{Check, HealthEntry};
-use lictor_client::{Agent, ClientError, Request, check_update};
+use lictor_client::{Agent, ClientError, Request, check_update, race};
 use lictor_local::Refused;
 use std::cell::Cell;
 use std::net::SocketAddr;
@@ -123,7 +123,8 @@ impl<'a, A: Agent> Registration<'a, A> {
                     self.heartbeat().await?;
                 }
                 // The heartbeat may have found a new token.
-                self.register().await?;
+                let sender = Self::new(self.agent, self.service, self.is_reachable);
+                race(self.register(), sender.send_heartbeats()).await?;
                 match self.log_health().await {
                     Err(error) if error.is_denied() => Ok(()),
                     result => result,
@@ -146,13 +147,19 @@ impl<'a, A: Agent> Registration<'a, A> {
         if !self.was_sent || self.is_replaced().await? {
             return Ok(());
         }
-        // With a deleted token, the agent would not write the maintenance to the catalog.
-        if self.is_current {
-            self.register().await?;
-        }
         let request = Request::put("/v1/agent/service/maintenance/").name(&self.service.id);
         self.agent.send(request.query("enable", true).query("reason", DRAIN_REASON)).await?.found()?;
-        self.heartbeat().await.map(drop)
+        self.is_current &= self.heartbeat().await?;
+        // With a deleted token, agents of earlier releases would not write the maintenance to the catalog.
+        if self.is_current { self.register().await } else { Ok(()) }
+    }
+
+    /// Returns only with an error. Without servers, another request can take longer than the heartbeat's TTL.
+    async fn send_heartbeats(&self) -> Result<(), ClientError> {
+        loop {
+            sleep(HEARTBEAT_INTERVAL).await;
+            self.heartbeat().await?;
+        }
     }
 
     pub(crate) async fn register(&mut self) -> Result<(), ClientError> {

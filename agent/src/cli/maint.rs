@@ -9,7 +9,7 @@ use clap::{ArgMatches, Command};
 use client::Client;
 use lictor_base::nearest::nearest;
 use lictor_catalog::model::NODE_MAINTENANCE;
-use lictor_client::rows::Check;
+use lictor_client::rows::{Check, HealthEntry};
 use lictor_client::{Request, Response};
 use lictor_config::flags::switch;
 use serde::Serialize;
@@ -54,7 +54,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             Format::Json => Output { stderr, ..format::json(&found) },
         });
     }
-    let current = || list_maintenance(&client).map(|listing| already_enabled(listing.found, text("service")));
+    let current = || maintenance_of(&client, text("service")).map(|found| already_enabled(found, text("service")));
     let before = if enable { current()? } else { None };
     // Also sent if there is maintenance: it may be a drain, which this replaces.
     let output = set_maintenance(&client, enable, text("service"), text("reason"))?;
@@ -137,6 +137,16 @@ fn list_maintenance(client: &Client) -> Result<Listing, CommandError> {
     };
     let response = client.send_ok(Request::get("/v1/agent/checks"));
     response.and_then(read).map_err(CommandError::context("Error querying Consul agent"))
+}
+
+/// Includes the maintenance of this instance, or else of the node.
+fn maintenance_of(client: &Client, service: Option<&str>) -> Result<Vec<Maintenance>, CommandError> {
+    let Some(id) = service else { return Ok(list_maintenance(client)?.found) };
+    // With the instance's own token, this route does not wait for servers that are away.
+    let response = client.send_blocking(Request::get("/v1/agent/health/service/id/").name(id));
+    let health = response.map_err(CommandError::context("Error querying Consul agent"))?.json::<HealthEntry>();
+    // The write that follows reports an unknown instance or a missing permission.
+    Ok(from_checks(health.into_iter().flat_map(|health| health.checks)))
 }
 
 /// The node first, then services by id.
