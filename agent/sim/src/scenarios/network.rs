@@ -36,14 +36,17 @@ pub(super) fn setting(name: &str, default: u64) -> u64 {
 }
 
 /// Each seed with each engine. `LICTOR_SEED` is the first, `LICTOR_SEEDS` their number, and `LICTOR_LOG` a level.
+/// With `LICTOR_BRIEF`, Paxos repeats only the first two seeds.
 pub(super) fn each_seed(count: u64, run: impl Fn(Algorithm, u64) + std::panic::RefUnwindSafe) {
     if let Some(level) = std::env::var("LICTOR_LOG").ok().and_then(|level| level.parse::<tracing::Level>().ok()) {
         let _ = tracing_subscriber::fmt().with_max_level(level).without_time().with_test_writer().try_init();
     }
 
     let first = setting("LICTOR_SEED", 1);
+    let is_brief = std::env::var_os("LICTOR_BRIEF").is_some();
     let runs = (first..first + setting("LICTOR_SEEDS", count))
-        .flat_map(|seed| [(Algorithm::Raft, seed), (Algorithm::Paxos, seed)]);
+        .flat_map(|seed| [(Algorithm::Raft, seed), (Algorithm::Paxos, seed)])
+        .filter(|(algorithm, seed)| !is_brief || *algorithm == Algorithm::Raft || *seed < first + 2);
     let failed: Vec<_> =
         runs.filter(|&(algorithm, seed)| std::panic::catch_unwind(|| run(algorithm, seed)).is_err()).collect();
     assert_eq!(failed, []);

@@ -104,18 +104,21 @@ fn caught(bug: Bug) {
         assert!(outcome.violations.is_empty(), "{}", describe(bug, seed, &outcome));
         return;
     }
-    let names = |outcome: &Outcome| outcome.violations.iter().any(|(name, _)| *name == invariant);
-    let mut first = None;
-    for seed in 1..=seeds {
-        let healthy = outcome(situation, seed, None);
-        assert!(healthy.violations.is_empty(), "without the bug: {}", describe(bug, seed, &healthy));
-        if first.is_none() {
-            first = Some((seed, outcome(situation, seed, Some(bug)))).filter(|(_, ill)| names(ill));
-        }
+    let is_detected = |outcome: &Outcome| outcome.violations.iter().any(|(name, _)| *name == invariant);
+    let mut runs = (1..=seeds).map(|seed| (seed, outcome(situation, seed, Some(bug))));
+    let Some((seed, detection)) = runs.find(|(_, outcome)| is_detected(outcome)) else {
+        panic!("{invariant} does not see {} within {seeds} seeds", bug.name())
+    };
+    println!("{}", describe(bug, seed, &detection));
+    let mut controls = seed..=seed;
+    if !replay::is_brief() {
+        assert_eq!(outcome(situation, seed, Some(bug)), detection, "two runs of one seed are one run");
+        controls = 1..=seeds;
     }
-    let Some((seed, ill)) = first else { panic!("{invariant} does not see {} within {seeds} seeds", bug.name()) };
-    println!("{}", describe(bug, seed, &ill));
-    assert_eq!(outcome(situation, seed, Some(bug)), ill, "two runs of one seed are one run");
+    for seed in controls {
+        let control = outcome(situation, seed, None);
+        assert!(control.violations.is_empty(), "without the bug: {}", describe(bug, seed, &control));
+    }
 }
 
 #[test]

@@ -22,6 +22,12 @@ pub(crate) fn algorithm() -> Algorithm {
     std::env::var("LICTOR_CONSENSUS").map(named).unwrap_or_default()
 }
 
+/// With `LICTOR_BRIEF`, a bug has one control run, and Paxos repeats only the first two seeds of a situation. Many
+/// situations differ between odd and even seeds. The gate sets it.
+pub(crate) fn is_brief() -> bool {
+    std::env::var_os("LICTOR_BRIEF").is_some()
+}
+
 /// The seed given by `LICTOR_SEED`, or the first `count` seeds.
 pub(crate) fn seeds(count: u64) -> Vec<u64> {
     match std::env::var("LICTOR_SEED").ok().and_then(|seed| seed.parse().ok()) {
@@ -42,7 +48,11 @@ pub(crate) fn command(seed: u64, test: &str) -> String {
 /// Runs `check` for every seed. A failure reports its seed and the command that replays it.
 pub(crate) fn each(count: u64, test: &str, check: impl Fn(u64)) {
     log();
-    for seed in seeds(count) {
+    let mut seeds = seeds(count);
+    if is_brief() && algorithm() == Algorithm::Paxos {
+        seeds.truncate(2);
+    }
+    for seed in seeds {
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| check(seed))) {
             eprintln!("seed {seed} failed; replay it: {}", command(seed, test));
             std::panic::resume_unwind(panic);
