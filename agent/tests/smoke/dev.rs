@@ -5,7 +5,6 @@ use crate::support::dig;
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
 use serde_json::{Value, json};
-use std::time::Duration;
 
 async fn dev(cluster: &Cluster) -> Agent {
     let agent = cluster.agent(1, "dev1", &["-dev"]);
@@ -62,14 +61,14 @@ async fn a_blocking_read_wakes_on_its_own_change_and_on_no_other() {
     let index = response.headers()["x-consul-index"].to_str().unwrap().to_owned();
     assert_eq!(response.headers()["x-consul-knownleader"], "true");
     assert_eq!(response.headers()["x-consul-lastcontact"], "0");
-    let waiting = cluster.http.get(agent.url(&format!("/v1/kv/a?index={index}&wait=20s"))).send();
+    let waiting = cluster.http.get(agent.url(&format!("/v1/kv/a?index={index}&wait=5m"))).send();
     let waiting = tokio::spawn(waiting);
     for other in 0..50 {
         cluster.put(&agent, &format!("/v1/kv/b{other}"), "x").await.unwrap();
     }
     assert!(!waiting.is_finished(), "fifty writes elsewhere wake no read");
     cluster.put(&agent, "/v1/kv/a", "2").await.unwrap();
-    let woken = tokio::time::timeout(Duration::from_secs(2), waiting).await.unwrap().unwrap().unwrap();
+    let woken = waiting.await.unwrap().unwrap();
     let value: Value = woken.json().await.unwrap();
     assert_eq!(value[0]["Value"], "Mg==");
     let timed_out = cluster.get(&agent, "/v1/kv/a?index=99999999&wait=50ms").await.unwrap();

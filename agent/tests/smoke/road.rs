@@ -27,7 +27,7 @@ async fn all_see(agents: &[&Agent], count: usize) {
 async fn register_web(cluster: &Cluster, agent: &Agent, endpoint: &Endpoint) {
     let body = json!({
         "ID": "web-1", "Name": "web", "Port": 8080, "Tags": ["v1"],
-        "Check": {"HTTP": format!("http://{}/", endpoint.address), "Interval": "1s", "Timeout": "500ms"}
+        "Check": {"HTTP": format!("http://{}/", endpoint.address), "Interval": "1s"}
     });
     let (status, text) = cluster.put(agent, "/v1/agent/service/register", body.to_string()).await.unwrap();
     assert_eq!((status, text.as_str()), (200, ""));

@@ -1,6 +1,7 @@
 //! Real agents with real sockets and disks: `agent/harness/src/cluster.rs`, with panics in place of errors. Each
 //! test gets its own network 127.a.b.0/24, in which default ports are free.
 
+use super::schedule;
 use lictor_harness::cluster as harness;
 use lictor_harness::namespace::unshare;
 use nix::sys::signal::Signal;
@@ -45,10 +46,11 @@ wraps!(Agent);
 
 /// Maximum time for any expected state, even on a busy machine. Speed is measured by the simulator and by
 /// `agent/harness/benchmarks/figures.rs`.
-const TIMEOUT: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Cluster {
     pub fn new() -> Self {
+        schedule::share_machine();
         let program = std::env::var_os("LICTOR_AGENT_BINARY").unwrap_or_else(|| LICTOR.into());
         Self(harness::Cluster::of(program.into()).unwrap())
     }
@@ -67,6 +69,9 @@ impl Cluster {
 
     /// As [`Cluster::agent_within`], but not started yet.
     pub fn unstarted(&self, wrapper: &[&str], host: u8, name: &str, args: &[&str]) -> Agent {
+        if args.iter().any(|arg| arg.strip_prefix("-bootstrap-expect=").is_some_and(|count| count != "1")) {
+            schedule::note_several_servers();
+        }
         let owned = |words: &[&str]| words.iter().map(|&word| word.to_owned()).collect::<Vec<_>>();
         let args = [&["-log-level=debug"], args].concat();
         Agent(self.describe(&owned(wrapper), host, name, &owned(&args)))
@@ -245,6 +250,7 @@ pub fn is_in_namespaces(flags: &[&str], setup: &str) -> bool {
     if std::env::var_os(MARK).is_some() {
         return true;
     }
+    schedule::share_machine();
     let mut command = unshare(flags).unwrap();
     command.args(["sh", "-c", &format!(r#"{setup} && exec "$@""#), "sh"]).env(MARK, "1");
     let test = std::thread::current().name().unwrap().to_owned();

@@ -37,11 +37,12 @@ pub async fn edns(server: Ipv4Addr, name: &str, kind: RecordType) -> Option<Mess
 
 async fn send(server: Ipv4Addr, question: &[u8]) -> Option<Message> {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a socket");
-    let to = SocketAddr::from((server, 8600));
-    socket.send_to(question, to).await.ok()?;
+    // A connected socket reports a closed port at once, so the timeout can allow for a busy machine.
+    socket.connect((server, 8600)).await.ok()?;
+    socket.send(question).await.ok()?;
     let mut buffer = vec![0; 65_536];
-    let answer = tokio::time::timeout(Duration::from_secs(2), socket.recv_from(&mut buffer)).await;
-    let (length, _) = answer.ok()?.ok()?;
+    let answer = tokio::time::timeout(Duration::from_secs(15), socket.recv(&mut buffer)).await;
+    let length = answer.ok()?.ok()?;
     Message::from_vec(&buffer[..length]).ok()
 }
 

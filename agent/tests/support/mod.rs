@@ -5,4 +5,5 @@ pub mod dig;
 pub mod endpoint;
 pub mod production;
 pub mod relay;
+pub mod schedule;
 pub mod stand_in;

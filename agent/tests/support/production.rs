@@ -3,7 +3,8 @@
 //! Start with [`Secure::new`], add client agents with [`Secure::client`], and give each service its own
 //! [`Secure::service_token`].
 
-use crate::support::cluster::{Agent, Cluster, LICTOR, lictor, send_request, until, write};
+use super::cluster::{Agent, Cluster, LICTOR, lictor, send_request, until, write};
+use super::schedule;
 use lictor_harness::production::{self, Folder};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
@@ -22,6 +23,9 @@ pub struct Secure {
 impl Secure {
     /// Servers from one command, with their leader.
     pub async fn new(count: u8) -> Self {
+        if count > 1 {
+            schedule::note_several_servers();
+        }
         let cluster = Cluster::new();
         let Folder { path: folder, root } = Folder::init(&cluster, count).unwrap();
         let again = Folder::init(&cluster, count).err().expect("nothing is replaced").to_string();

@@ -1,6 +1,6 @@
 //! The command line with a running agent.
 
-use crate::support::cluster::{Cluster, lictor, until};
+use crate::support::cluster::{Cluster, TIMEOUT, lictor, until};
 use crate::support::production::Secure;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -117,7 +117,7 @@ async fn a_watch_can_be_ended_between_two_runs_of_its_program_and_during_one() {
             .spawn()
             .unwrap();
         let mut lines = tokio::io::BufReader::new(watch.stdout.take().unwrap()).lines();
-        let run = tokio::time::timeout(Duration::from_secs(5), lines.next_line()).await;
+        let run = tokio::time::timeout(TIMEOUT, lines.next_line()).await;
         assert_eq!(run.expect("soon").unwrap().as_deref(), Some("run"), "{script}");
         let pid = watch.id().unwrap();
         let children = || std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap();
@@ -125,7 +125,7 @@ async fn a_watch_can_be_ended_between_two_runs_of_its_program_and_during_one() {
             until("its program's end", async || children().is_empty().then_some(())).await;
         }
         kill(Pid::from_raw(pid.try_into().unwrap()), signal).unwrap();
-        let ended = tokio::time::timeout(Duration::from_secs(5), watch.wait()).await;
+        let ended = tokio::time::timeout(TIMEOUT, watch.wait()).await;
         assert_eq!(ended.expect("soon").unwrap().code(), Some(0), "{script}, {signal}");
     }
 }

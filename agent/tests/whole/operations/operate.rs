@@ -1,6 +1,6 @@
 //! An operator's tools with a running agent: metrics, log, machine, maintenance, force-leave.
 
-use crate::support::cluster::{Agent, Cluster, LICTOR, lictor, until, write};
+use crate::support::cluster::{Agent, Cluster, LICTOR, TIMEOUT, lictor, until, write};
 use serde_json::{Value, json};
 use std::process::Stdio;
 use std::time::Duration;
@@ -146,10 +146,10 @@ async fn monitor_ends_cleanly_by_a_signal_and_says_when_the_agent_ended() {
     let [interrupted, left_alone] = followers;
     let pid = nix::unistd::Pid::from_raw(i32::try_from(interrupted.id().unwrap()).unwrap());
     nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).unwrap();
-    let output = tokio::time::timeout(Duration::from_secs(5), interrupted.wait_with_output()).await.unwrap().unwrap();
+    let output = tokio::time::timeout(TIMEOUT, interrupted.wait_with_output()).await.unwrap().unwrap();
     assert_eq!((output.status.code(), output.stderr.as_slice()), (Some(0), &b""[..]));
     agent.kill();
-    let output = tokio::time::timeout(Duration::from_secs(5), left_alone.wait_with_output()).await.unwrap().unwrap();
+    let output = tokio::time::timeout(TIMEOUT, left_alone.wait_with_output()).await.unwrap().unwrap();
     assert_eq!(output.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&output.stderr).starts_with("Remote side ended the monitor!"));
 }

@@ -3,6 +3,7 @@
 use super::browser::Browser;
 use super::{Site, browser, inspect, rows_begin_with};
 use crate::support::cluster::Cluster;
+use crate::support::schedule::run_alone;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -46,6 +47,7 @@ fn count_rows(browser: &mut Browser, total: usize) -> usize {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
 async fn every_row_of_a_long_list_is_reachable() {
+    run_alone();
     let cluster = Cluster::new();
     let mut browser = browser(&cluster);
     let site = Site::new(&cluster, 1, &[]).await;

@@ -3,6 +3,7 @@
 use crate::support::cluster::{Agent, lictor, until};
 use crate::support::dig;
 use crate::support::production::Secure;
+use crate::support::schedule::run_alone;
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::RecordType;
 use serde_json::{Value, json};
@@ -104,6 +105,7 @@ async fn each_gateway_and_scraper_is_woken_by_the_changes_that_it_acts_on() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_scraper_leaves_room_for_heartbeats_until_a_limit_is_configured() {
+    run_alone();
     lictor_runtime::os::open_files::OpenFiles::raise();
     let secure = Secure::new(1).await;
     let client = secure.client(4, "client").await;

@@ -4,6 +4,7 @@ use super::Sidecar;
 use super::traffic::{Load, RULES, at, web_becomes};
 use crate::support::cluster::{require, write};
 use crate::support::production::Secure;
+use crate::support::schedule::run_alone;
 use nix::sys::signal::Signal::SIGTERM;
 use serde_json::{Value, json};
 
@@ -36,6 +37,7 @@ fn server(secure: &Secure, agent_flags: &str, host: u8) -> Sidecar {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs nginx and gunicorn: install them, and pass --ignored"]
 async fn no_get_or_post_fails_while_nginx_gunicorn_and_their_token_are_replaced() {
+    run_alone();
     require("nginx");
     require("gunicorn");
     let secure = Secure::new(3).await;

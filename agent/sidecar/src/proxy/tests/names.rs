@@ -297,7 +297,10 @@ async fn a_name_has_one_lookup_and_outlasts_any_number_of_unknown_ones() {
 
         let names = proxy.registry.names.as_ref().unwrap();
         let unknown = Vec::from_iter((0..1000).map(|number| format!("unknown{number}")));
-        assert!(!join_all(unknown.iter().map(|name| proxy.registry.has_instance(name))).await.contains(&true));
+        // The timeout of a lookup includes its wait for the others.
+        for batch in unknown.chunks(100) {
+            assert!(!join_all(batch.iter().map(|name| proxy.registry.has_instance(name))).await.contains(&true));
+        }
         assert_eq!(proxy.registry.upstreams().len(), 1 + 96);
         names.sweep(clock::now() + Duration::from_secs(60));
         assert_eq!(proxy.registry.upstreams().len(), 1);
