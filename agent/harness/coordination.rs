@@ -26,6 +26,8 @@ mod line;
 mod queue;
 
 use lictor_harness::cluster::{self, Cluster, Result, TIMEOUT, lictor, until};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -381,6 +383,10 @@ impl Handover {
                 return Err(format!("{} instead of {expected} for {sequencer}", answer.status()).into());
             }
         }
+        // SIGKILL would leave its program behind.
+        let holder = self.second.0.id().ok_or("the second holder has ended")?;
+        kill(Pid::from_raw(holder.cast_signed()), Signal::SIGTERM)?;
+        tokio::time::timeout(TIMEOUT, self.second.0.wait()).await??;
         Ok(took)
     }
 }
