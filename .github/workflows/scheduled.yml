@@ -13,6 +13,7 @@ jobs:
       matrix:
         include:
           - script: api
+          - script: oldest-rust
           - script: seeds
           - script: drills
           - script: diagrams
@@ -30,6 +31,11 @@ jobs:
             binary: true
             go: true
             packages: default-jdk-headless maven nginx-light npm tinyproxy-bin
+          # The gate omits the Rust client.
+          - script: clients/run
+            binary: true
+            go: true
+            packages: npm
           - script: clouds
             binary: true
           - script: decade

@@ -3,6 +3,7 @@
 
 mod layers;
 mod page;
+mod tiers;
 mod words;
 
 use lictor_harness::checkout::{self, root};
