@@ -281,16 +281,18 @@ fn an_own_instance_stays_hidden_after_the_dns_token_has_lost_it() {
     let mut world = cluster(0);
     world.register_at(CLIENT, "extra");
     assert_eq!(world.resolve(CLIENT, "extra").0, Some(1));
-    // Renews the cached token, so that the outage begins before `acl.token_ttl` has passed.
-    let acl = world.process(0).unwrap().view.store.acl().clone();
-    let accessor = world.finish(CLIENT, async move |host| {
-        let secret = Token::Dns.secret();
-        let token = host.resolver().look_up(&acl, &secret, 0).unwrap();
-        host.resolver().learn(&secret, Ok(token.clone()), host.now()).unwrap();
-        token.accessor.unwrap()
+    let process = world.process(0).unwrap();
+    let token = process.host.resolver().look_up(process.view.store.acl(), &Token::Dns.secret(), 0).unwrap();
+    world.manage(Method::Put, &format!("/v1/acl/token/{}", token.accessor.unwrap()), "{}");
+    // The server notices that at the next heartbeat.
+    let is_hidden = (0..1000).any(|_| {
+        // Renews the cached token, so that the outage begins before `acl.token_ttl` has passed.
+        let token = Ok(token.clone());
+        world.finish(CLIENT, async move |host| host.resolver().learn(&Token::Dns.secret(), token, host.now()).unwrap());
+        world.run(10 * crate::MS);
+        world.resolve(CLIENT, "extra").0 == Some(0)
     });
-    let target = format!("/v1/acl/token/{accessor}");
-    world.manage(Method::Put, &target, "{}");
+    assert!(is_hidden);
     world.run(2200 * crate::MS);
     world.stop_servers();
     assert_eq!(world.resolve(CLIENT, "extra").0, Some(0));
