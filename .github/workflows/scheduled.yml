@@ -16,6 +16,10 @@ jobs:
           - script: oldest-rust
           - script: seeds
           - script: drills
+          # An upgrade that raises the feature level.
+          - script: drills
+            prepare: ln -s "$(.ci/support/lib/released-binary.sh 9b0f7030)" released-lictor
+            arguments: released-lictor
           - script: diagrams
             packages: chromium npm
           - script: windows
@@ -84,7 +88,8 @@ jobs:
           - script: runbooks
             binary: true
             packages: prometheus
-            prepare: ln -s "$(.ci/support/lib/released-binary.sh)" released-lictor
+            # The last release whose secure clusters need an update.
+            prepare: ln -s "$(.ci/support/lib/released-binary.sh 9b0f7030)" released-lictor
             arguments: $RANDOM released-lictor
           - script: arm64
             packages: gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static
