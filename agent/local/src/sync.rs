@@ -148,6 +148,7 @@ struct Push {
 #[derive(Debug)]
 struct LastRefusal {
     kind: ConditionKind,
+    subject: String,
     message: String,
     /// It has happened again since the catalog was last read.
     has_recurred: bool,

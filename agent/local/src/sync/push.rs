@@ -14,6 +14,8 @@ use std::time::Duration;
 
 /// Maximum backoff after a refusal, which may last until an operator acts; longer in large clusters.
 const REFUSED_BACKOFF_MAX: Duration = Duration::from_secs(3);
+/// How many further services a condition names.
+const NAMED_REFUSALS_MAX: usize = 20;
 
 impl Sync {
     /// Queues a client's write to a service (the empty key: the node's checks) for the next turn. As a push, it cannot
@@ -169,10 +171,10 @@ impl Sync {
                 let holder = self.remote.as_ref().and_then(|remote| remote.node.as_deref());
                 if let Unit::Service(key) = &unit {
                     self.order.finish(key);
-                    self.note_refusal(unit, ConditionKind::RegistrationRefused, &message);
+                    self.note_refusal(unit, ConditionKind::RegistrationRefused, subject, &message);
                 } else if local.node().is_without_gossip() || holder.is_some_and(Node::is_without_gossip) {
                     // The node is only refused for its name or id. Between two members, gossip reports that.
-                    self.note_refusal(unit, ConditionKind::NameConflict, &message);
+                    self.note_refusal(unit, ConditionKind::NameConflict, subject, &message);
                 }
                 self.push_refused(now, rng);
                 message
@@ -192,7 +194,7 @@ impl Sync {
                 };
                 // The token to correct is that of the registration.
                 if credential != Credential::HealthReport {
-                    self.note_refusal(unit.clone(), kind, &message);
+                    self.note_refusal(unit.clone(), kind, subject, &message);
                 }
                 // Another token may be able to write some of it.
                 self.denied.entry(unit.clone()).or_default().push(credential);
@@ -204,8 +206,8 @@ impl Sync {
         format!("anti-entropy could not write {message}")
     }
 
-    fn note_refusal(&mut self, unit: Unit, kind: ConditionKind, message: &str) {
-        self.refusals.insert(unit, LastRefusal { kind, message: message.to_owned(), has_recurred: true });
+    fn note_refusal(&mut self, unit: Unit, kind: ConditionKind, subject: String, message: &str) {
+        self.refusals.insert(unit, LastRefusal { kind, subject, message: message.to_owned(), has_recurred: true });
     }
 
     /// The writes that the catalog keeps refusing.
@@ -220,7 +222,10 @@ impl Sync {
         if let Some(((_, refusal), others)) = of_services.split_first() {
             let detail = match others.len() {
                 0 => format!("cannot write {}", refusal.message),
-                count => format!("cannot write {} (and {count} more)", refusal.message),
+                count => {
+                    let named = others.iter().take(NAMED_REFUSALS_MAX).map(|(_, other)| &*other.subject);
+                    format!("cannot write {} (and {count} more: {})", refusal.message, Vec::from_iter(named).join(", "))
+                }
             };
             conditions.push(Condition::new(refusal.kind, detail));
         }

@@ -118,6 +118,8 @@ fn a_denied_service_is_logged_once_and_retried_until_its_token_works() {
     assert!(bench.fetches < 140, "{} fetches", bench.fetches);
     assert_eq!(bench.warnings.len(), 2, "{:?}", bench.warnings);
     assert!(bench.warnings.iter().all(|line| line.contains("resource: Service")), "{:?}", bench.warnings);
+    let detail = &bench.sync.conditions()[0].detail;
+    assert!(detail.contains(r#"service "db""#) && detail.contains(r#"service "web""#), "{detail}");
     bench.register(&service("db", "db"));
     bench.answer();
     assert_eq!(bench.of_catalog().0, ["db"], "at once with another token");
