@@ -149,7 +149,7 @@ fn the_top_level_holds_only_what_was_agreed() {
     check("these do not belong at the top (see ARCHITECTURE.md):", &unexpected);
 }
 
-/// Otherwise `lictor members` and the web UI cannot show that a cluster is mixed.
+/// Otherwise `lictor members -detailed` and the web UI cannot show that a cluster is mixed.
 #[test]
 fn the_version_is_not_that_of_a_release() {
     let version = env!("CARGO_PKG_VERSION");
