@@ -14,7 +14,7 @@ const BUILD_WARNING: &str = if cfg!(debug_assertions) {
 /// the runtime knows it.
 pub fn banner(resolved: &Resolved, node_id: Option<uuid::Uuid>) -> String {
     let mut out = format!(
-        "==> lictor v{} walks ahead (speaks Consul {})\n{BUILD_WARNING}",
+        "==> lictor v{} (compatible with Consul {})\n{BUILD_WARNING}",
         lictor_core::view::VERSION,
         lictor_core::view::CONSUL_LEVEL
     );
@@ -32,7 +32,7 @@ pub fn banner(resolved: &Resolved, node_id: Option<uuid::Uuid>) -> String {
         line("HTTPS", &list(&resolved.addresses.https));
     }
     if let Some(HttpAddr::Tcp(address)) = resolved.addresses.http.first().filter(|_| resolved.ui.enabled) {
-        line("Web page", &format!("http://{}{}", local(*address), resolved.ui.path));
+        line("Web UI", &format!("http://{}{}", local(*address), resolved.ui.path));
     }
     line("DNS", &list(&resolved.addresses.dns));
     line("Gossip", &gossip(resolved));
@@ -189,7 +189,7 @@ mod tests {
         let host = Host::new("box", &[("eth0", [10, 0, 0, 7].into())]);
         let version = lictor_core::view::VERSION;
         let expected =
-            format!("==> lictor v{version} walks ahead (speaks Consul 1.22.0)\n{BUILD_WARNING}{}", &expected[1..]);
+            format!("==> lictor v{version} (compatible with Consul 1.22.0)\n{BUILD_WARNING}{}", &expected[1..]);
         assert_eq!(banner(&config::load(&args, &host).expect("a configuration"), None), expected);
     }
 
@@ -202,7 +202,7 @@ mod tests {
       Datacenter: dc1
             Role: server, forms a cluster alone, everything in memory
             HTTP: 127.0.0.1:8500
-        Web page: http://127.0.0.1:8500/ui/
+          Web UI: http://127.0.0.1:8500/ui/
              DNS: 127.0.0.1:8600
           Gossip: 127.0.0.1:8301
              RPC: 127.0.0.1:8300

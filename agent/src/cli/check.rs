@@ -58,13 +58,27 @@ pub(crate) fn history(matches: &ArgMatches, environment: &Environment) -> Result
     let node = matches.get_one::<String>("node").filter(|node| !node.is_empty());
     let query: Vec<(&str, String)> = node.map(|node| ("node", node.clone())).into_iter().collect();
     let path = format!("/v1/agent/check/history/{}", client::escape(id));
-    let transitions: Vec<Transition> = client.get(&path, &query).map_err(refused(&client, id))?;
+    let transitions: Vec<Transition> =
+        client.get(&path, &query).map_err(|error| match history_of_service(&client, id, &error) {
+            Some(command) => CommandError::context(format!("Error querying check {id:?}"))(error).hint(Some(command)),
+            None => refused(&client, id)(error),
+        })?;
     if format == Format::Json {
         return Ok(format::json(&transitions));
     }
     let row = |Transition { time, status, output }| vec![time, status, output];
     let rows: Vec<Vec<String>> = transitions.into_iter().map(row).collect();
     Ok(Output::table(table::render(&["Time", "Status", "Output"], &rows, environment.bold)))
+}
+
+/// The command for the worst check of a service, if its name was given in place of an id.
+fn history_of_service(client: &Client, name: &str, error: &client::ClientError) -> Option<String> {
+    if !error.is_not_found() {
+        return None;
+    }
+    let checks: Vec<Check> = client.get(&format!("/v1/health/checks/{}", client::escape(name)), &[]).ok()?;
+    let Check { node, id, .. } = checks.iter().max_by_key(|check| check.status)?;
+    Some(format!("lictor check history -node={node} {id}"))
 }
 
 fn given(matches: &ArgMatches) -> &str {
@@ -76,7 +90,9 @@ fn refused(client: &Client, id: &str) -> impl FnOnce(client::ClientError) -> Com
     move |error| {
         let known = || client.get::<BTreeMap<String, Check>>("/v1/agent/checks", &[]).unwrap_or_default();
         let suggestion = if error.is_not_found() {
-            nearest(id, known().keys().map(String::as_str)).map(str::to_owned)
+            let known = known();
+            let of_instance = known.iter().find(|(_, check)| check.service == id).map(|(id, _)| id.as_str());
+            of_instance.or_else(|| nearest(id, known.keys().map(String::as_str))).map(str::to_owned)
         } else {
             None
         };

@@ -1,7 +1,7 @@
 //! Explains a command line that cannot be run, with what may have been meant.
 
 use super::absent;
-use super::help::respell;
+use super::help::{overview, respell};
 use super::verb::Output;
 use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -22,6 +22,9 @@ const EQUIVALENTS: [(&str, &str); 11] = [
     ("token", "lictor acl token"),
 ];
 
+/// Commands whose subject is a flag, although users expect an argument.
+const SUBJECT_FLAGS: [(&str, &str); 2] = [("lictor drain", "service"), ("lictor maint", "service")];
+
 /// The help, or what is wrong with the command line. Without a known command: the list of commands, and exit code 127.
 pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> Output {
     let quoting = quoting_hint(argv).map(|hint| format!(" {hint}")).unwrap_or_default();
@@ -30,10 +33,9 @@ pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> O
         _ => "",
     };
     match error.kind() {
+        ErrorKind::DisplayHelp if std::ptr::eq(named(root, argv).0, root) => Output::text(overview(root)),
         ErrorKind::DisplayHelp => Output::text(respell(error)),
-        ErrorKind::MissingSubcommand if argv.is_empty() => {
-            Output::stderr_line(respell(&root.clone().render_help()), 127)
-        }
+        ErrorKind::MissingSubcommand if argv.is_empty() => Output::stderr_line(overview(root), 127),
         ErrorKind::InvalidSubcommand => {
             let word = text(ContextKind::InvalidSubcommand);
             let (command, path) = named(root, argv);
@@ -67,7 +69,12 @@ pub(super) fn explain(root: &Command, argv: &[String], error: &clap::Error) -> O
                 None if word.starts_with('-') => {
                     format!("{path} takes no argument {word:?} here: flags go before arguments.")
                 }
-                None => format!("{path} takes no argument {word:?}.{quoting}"),
+                None => match SUBJECT_FLAGS.iter().find(|(command, _)| *command == path) {
+                    Some((_, flag)) if quoting.is_empty() => {
+                        format!("{path} takes no argument {word:?}; did you mean -{flag}={word}?")
+                    }
+                    _ => format!("{path} takes no argument {word:?}.{quoting}"),
+                },
             };
             Output::stderr_line(format!("{fault} All are listed by: {path} -h"), 1)
         }

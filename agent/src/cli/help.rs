@@ -6,6 +6,36 @@ use std::io::IsTerminal as _;
 
 const WIDTH_MAX: usize = 120;
 
+/// Every command of the first level, by task.
+const TASKS: [(&str, &[&str]); 8] = [
+    ("RUN", &["agent", "sidecar", "validate", "reload", "leave"]),
+    ("REGISTER AND FIND SERVICES", &["services", "catalog", "watch", "maint", "drain", "sync"]),
+    ("FIND OUT WHAT IS WRONG", &["troubles", "doctor", "health", "check", "changes", "monitor", "info", "debug"]),
+    ("STORE AND COORDINATE", &["kv", "lock", "event"]),
+    ("SECURE THE CLUSTER", &["secure", "acl", "login", "logout", "tls", "keygen", "keyring"]),
+    ("OPERATE THE CLUSTER", &["members", "join", "force-leave", "rtt", "operator", "snapshot", "migrate"]),
+    ("RUN A SERVICE MESH", &["connect", "intention", "config"]),
+    ("OTHER", &["completion", "version"]),
+];
+const COMMANDS: &str = "Commands:\n";
+
+/// The program's own help, with its commands grouped by task. Scripts take the indented lines below [`COMMANDS`] for the
+/// list, so the titles and the gaps are indented too.
+pub(super) fn overview(root: &Command) -> String {
+    let help = respell(&root.clone().render_help());
+    let Some((before, rest)) = help.split_once(COMMANDS) else { return help };
+    let (list, after) = rest.split_once("\n\n").unwrap_or((rest, ""));
+    let lines = Vec::from_iter(list.lines());
+    // A description may continue on further lines.
+    let entries = Vec::from_iter(lines.chunk_by(|_, next| next.starts_with("   ")));
+    let entry = |name: &&str| entries.iter().find(|entry| entry[0].split_whitespace().next() == Some(name));
+    let groups = TASKS.map(|(task, names)| {
+        let entries = Vec::from_iter(names.iter().filter_map(entry).map(|entry| entry.join("\n")));
+        format!("  {task}\n{}\n", entries.join("\n"))
+    });
+    format!("{before}{COMMANDS}{}\n{after}", groups.join("  \n"))
+}
+
 /// In a pipe, every description stays on the line of its flag, where `grep` finds it.
 pub(super) fn with_width(command: Command) -> Command {
     if std::io::stdout().is_terminal() || std::env::var_os("COLUMNS").is_some() {
@@ -39,6 +69,20 @@ mod tests {
             assert!(line.chars().count() <= 80 && !line.contains("<BOOL>") && !line.starts_with("      --"), "{line}");
         }
         command.get_subcommands().for_each(check);
+    }
+
+    #[test]
+    fn the_overview_lists_each_command_once() {
+        let root = crate::cli::root(|_| false).term_width(60);
+        let sorted = |text: &str| {
+            let mut lines = Vec::from_iter(text.lines().map(str::to_owned));
+            lines.retain(|line| line.chars().any(char::is_lowercase));
+            lines.sort();
+            lines
+        };
+        let grouped = overview(&root);
+        assert_eq!(sorted(&grouped), sorted(&respell(&root.clone().render_help())));
+        assert!(grouped.contains("Commands:\n  RUN\n  agent ") && grouped.contains("WRONG\n  troubles "), "{grouped}");
     }
 
     #[test]

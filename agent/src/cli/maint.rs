@@ -106,7 +106,8 @@ fn set_maintenance(
 /// The id of an existing service on this agent that may have been meant.
 pub(crate) fn nearest_service(client: &Client, id: &str) -> Option<String> {
     let services: BTreeMap<String, Value> = client.get("/v1/agent/services", &[]).ok()?;
-    nearest(id, services.keys().map(String::as_str)).map(str::to_owned)
+    let by_name = services.iter().find(|(_, instance)| instance["Service"] == id).map(|(id, _)| id.as_str());
+    by_name.or_else(|| nearest(id, services.keys().map(String::as_str))).map(str::to_owned)
 }
 
 /// What is in maintenance.

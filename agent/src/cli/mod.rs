@@ -458,10 +458,10 @@ fn leaf(
 /// memory.
 pub(crate) fn root(named: impl Fn(&str) -> bool) -> Command {
     help::with_width(Command::new("lictor"))
-        .about("Service discovery and health checks, speaking Consul's API")
+        .about("Service discovery and health checks, speaking Consul's API. Begin with: lictor agent -dev")
         .after_help(
             "Flags take one dash or two, as in -dev. All commands but agent, completion, keygen, secure, snapshot inspect, tls, validate and version \
-             call the agent at -http-addr or CONSUL_HTTP_ADDR, or else at 127.0.0.1:8500. Begin with: lictor agent -dev",
+             call the agent at -http-addr or CONSUL_HTTP_ADDR, or else at 127.0.0.1:8500.",
         )
         .subcommand_required(true)
         .disable_help_subcommand(true)

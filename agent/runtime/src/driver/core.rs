@@ -61,7 +61,7 @@ pub fn run(mut agent: Agent, handle: &Arc<Handle>, mut runner: EffectRunner) {
         }
         if took > SLOW_TURN {
             handle.meter.count(Metric::SlowTurn, 1);
-            tracing::debug!(?took, effects = effect_count, "a slow turn");
+            tracing::debug!(?took, effects = effect_count, "a step of the event loop was slow");
         }
     }
 }

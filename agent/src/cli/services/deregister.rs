@@ -35,7 +35,9 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         (Some(id), true) => (vec![id.clone()], String::new()),
         (None, false) => {
             let id = |definition| super::text(definition, "id").or_else(|| super::text(definition, "name"));
-            let (definitions, stderr) = super::read(&paths)?;
+            let missing = paths.iter().find(|path| path.extension().is_none() && !path.exists());
+            let hint = missing.map(|path| format!("-id={}", path.display()));
+            let (definitions, stderr) = super::read(&paths).map_err(|error| error.hint(hint))?;
             (definitions.iter().filter_map(|(_, definition)| id(definition)).collect(), stderr)
         }
     };
