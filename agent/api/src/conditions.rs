@@ -125,7 +125,15 @@ impl Conditions {
         let mut active: Vec<_> = lasting
             .map(|((kind, _), (condition, since))| Active { kind: *kind, condition: condition.clone(), since: *since })
             .collect();
-        active.dedup_by_key(|active| active.kind);
+        active.dedup_by(|later, first| {
+            let is_same = later.kind == first.kind;
+            // Each source may name other registrations.
+            if is_same && first.kind == ConditionKind::RegistrationRefused {
+                let detail = format!("{}; {}", first.condition.detail, later.condition.detail);
+                first.condition = Condition::new(first.kind, detail);
+            }
+            is_same
+        });
         if active.iter().any(|active| active.kind == ConditionKind::AddressLost) {
             // Its remedy would mislead.
             active.retain(|active| active.kind != ConditionKind::Unreachable);
@@ -154,6 +162,8 @@ impl Conditions {
 const fn delay(kind: ConditionKind) -> Duration {
     use ConditionKind as Kind;
     Duration::from_secs(match kind {
+        // A few changes, as during a repair, count as flapping too.
+        Kind::CheckFlapping => 30,
         // Time for a standby to take over.
         Kind::SyncStopped => 20,
         Kind::ServiceCertificate | Kind::DiskLow | Kind::ClockSkew | Kind::SecondaryStalled => 15,
@@ -219,13 +229,6 @@ pub fn of_member(member: &Member) -> impl Iterator<Item = Condition> {
     announced.map(move |kind| Condition::new(*kind, detail))
 }
 
-/// A list for a message, of bounded length.
-pub fn short_list(all: impl ExactSizeIterator<Item = impl ToString>) -> String {
-    const LISTED_MAX: usize = 20;
-    let more = all.len().checked_sub(LISTED_MAX).filter(|more| *more > 0).map(|more| format!("and {more} more"));
-    Vec::from_iter(all.take(LISTED_MAX).map(|item| item.to_string()).chain(more)).join(", ")
-}
-
 /// The condition of a cluster without a leader. `failed`: the servers that are missing.
 pub fn no_leader(failed: impl Iterator<Item = String>) -> Condition {
     let failed: Vec<_> = failed.collect();
@@ -257,6 +260,16 @@ mod tests {
         all.set(Source::Servers, [], at(9));
         all.set(Source::Servers, [Condition::new(NoLeader, "third")], at(10));
         assert_eq!(details(at(11)), ["no space"]);
+    }
+
+    #[test]
+    fn refused_registrations_are_named_from_all_sources() {
+        let all = Conditions::default();
+        for (source, detail) in [(Source::StateMachine, "web"), (Source::Registrations, "db")] {
+            all.set(source, [Condition::new(ConditionKind::RegistrationRefused, detail)], Instant(0));
+        }
+        let active = all.active(Instant(0) + Duration::from_secs(60));
+        assert_eq!(Vec::from_iter(active.iter().map(|active| &active.condition.detail)), ["web; db"]);
     }
 
     #[test]

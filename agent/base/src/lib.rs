@@ -10,6 +10,7 @@ pub mod cause;
 pub mod cursor;
 pub mod escape;
 pub mod json;
+pub mod list;
 #[doc(hidden)]
 pub mod malformed;
 pub mod metrics;

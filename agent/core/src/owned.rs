@@ -416,6 +416,7 @@ impl LocalRegistry {
             .into_iter()
             .chain(self.local.conditions())
             .chain(self.local.disk_condition(now))
+            .chain(self.local.flapping_condition(now))
             .collect()
     }
 

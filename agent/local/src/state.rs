@@ -17,6 +17,7 @@ use super::publisher::Publisher;
 use super::service_state::{DefinedTags, DeniedServices};
 use super::validate::ChangePlan;
 use crate::checks::{CheckResult, CheckSpec, Checks, Flaps, Kind, Outcome, Run, head};
+use lictor_base::list::short_list;
 use lictor_base::time::Instant;
 use lictor_catalog::health::{Contact, REFUSALS};
 use lictor_catalog::model::{CheckId, Condition, ConditionKind, ServiceId};
@@ -443,15 +444,14 @@ impl Local {
 
     /// The status and output that a result leads to: a check that is flapping may keep its worst recent status.
     fn damp_flapping(&mut self, now: Instant, key: &Key, status: Status, output: String) -> (Status, String) {
+        let half_life = self.flap_half_life();
         let Some(check) = self.checks.get_mut(key) else { return (status, output) };
-        let half_life = self.options.flap_half_life;
-        let counting_half_life = if half_life.is_zero() { FLAP_HALF_LIFE } else { half_life };
-        let Some(worst) = check.flaps.count(now, status, counting_half_life) else {
+        let Some(worst) = check.flaps.count(now, status, half_life) else {
             self.flapping.remove(key);
             return (status, output);
         };
         self.flapping.insert(Arc::clone(key));
-        if half_life.is_zero() {
+        if self.options.flap_half_life.is_zero() {
             return (status, output);
         }
         // A flapping check is not critical continuously, so the time until deregistration starts again.
@@ -462,6 +462,23 @@ impl Local {
         } else {
             (worst, FLAPPING_OUTPUT.to_owned())
         }
+    }
+
+    /// Flapping is recognized even if it is not damped.
+    const fn flap_half_life(&self) -> Duration {
+        if self.options.flap_half_life.is_zero() { FLAP_HALF_LIFE } else { self.options.flap_half_life }
+    }
+
+    /// Names the checks that are flapping. They pass in between, so their own status does not show it.
+    #[doc(hidden)]
+    pub fn flapping_condition(&self, now: Instant) -> Option<Condition> {
+        let checks = self.flapping.iter().filter_map(|key| self.checks.get(key));
+        let flapping = checks.filter(|check| check.flaps.is_flapping_at(now, self.flap_half_life()));
+        let names = Vec::from_iter(flapping.map(|check| match &*check.row.service_name {
+            "" => format!("check {:?}", &*check.row.id),
+            service => format!("check {:?} of {service:?}", &*check.row.id),
+        }));
+        (!names.is_empty()).then(|| Condition::new(ConditionKind::CheckFlapping, short_list(names.iter())))
     }
 
     /// Sets the services that are exempt from `deregister_critical_service_after`.

@@ -141,8 +141,8 @@ kinds! {
         "Create the token again, or set another one in the configuration and run `lictor reload`.";
     RegistrationRefused "registration-refused" Critical "Registration refused"
         "The catalog refuses a service or check of this agent, or would refuse its token."
-        "Register the service or check with a valid token of its own that has the permission. The agent retries \
-         automatically.";
+        "Register the service or check with a valid token of its own that has the permission. `ACL not found` means that \
+         its token has expired or was deleted. The agent retries automatically.";
     ClockSkew "clock-skew" Warning "Clock skew"
         "The clock differs from most servers' by more than 10 s."
         "Synchronize this machine's clock. Certificates and token expiry depend on it.";
@@ -271,6 +271,12 @@ kinds! {
     Enrolment "enrolment" Critical "Agent is not enrolled"
         "A starting client agent gets no settings or certificate from the servers; only `lictor doctor` on its machine shows this."
         "While it runs, the agent retries, and opens no port. If its invitation is used or has expired, run `lictor secure join-token -node=NODE` again, run the printed command here, and restart the agent.";
+    TooFewServers "too-few-servers" Critical "Too few servers"
+        "The cluster has fewer voters than `min_quorum`, or without that than `bootstrap_expect`."
+        "Add a server in place of each that is gone. To keep fewer servers on purpose, run `lictor operator autopilot set-config -min-quorum=COUNT`.";
+    CheckFlapping "check-flapping" Warning "Check is flapping"
+        "The status of a check [keeps changing](../services.md#damp-a-flapping-check)."
+        "`lictor check history -node=NODE ID` shows the changes. Repair the instance, or damp the check with `failures_before_critical` or `check_flap_half_life`.";
 }
 
 #[cfg(test)]

@@ -160,7 +160,7 @@ impl VoterPlanner {
     }
 
     fn remove_failed(&mut self, now: Instant, voters: &mut Vec<Voter>, gossip: &[Member], rules: &Autopilot) {
-        let size = intended_size(voters, gossip, rules);
+        let size = VOTERS_MIN.max(intended_size(voters, gossip, rules));
         let can_shrink = rules.cleanup_dead_servers && voters.len() > size;
         let has_failed = |voter: &Voter| {
             voter.node != self.me
@@ -193,8 +193,8 @@ fn track<'a>(since: &mut BTreeMap<EngineId, Instant>, servers: impl Iterator<Ite
     *since = servers.map(|server| (server.engine, since.get(&server.engine).copied().unwrap_or(now))).collect();
 }
 
-/// The number of voters below which no failed one is removed.
-fn intended_size(voters: &[Voter], gossip: &[Member], rules: &Autopilot) -> usize {
+/// The number of voters that the operator has declared; 0 if there is none.
+pub(super) fn intended_size(voters: &[Voter], gossip: &[Member], rules: &Autopilot) -> usize {
     // A server that was added later may have no `bootstrap_expect`, and one that was shut down for good an outdated one.
     // So the highest value counts, and those of live voters come first.
     let expected = gossip
@@ -204,5 +204,5 @@ fn intended_size(voters: &[Voter], gossip: &[Member], rules: &Autopilot) -> usiz
         .filter(|(_, expect)| *expect > 0)
         .max();
     let configured = if rules.min_quorum > 0 { rules.min_quorum } else { expected.map_or(0, |(_, expect)| expect) };
-    VOTERS_MIN.max(configured as usize)
+    configured as usize
 }

@@ -18,12 +18,13 @@ use crate::servers::{self, Urgency};
 use crate::sync::{self, Submitter};
 use futures_util::future::{join_all, join3};
 use lictor_api::acl::TokenError;
-use lictor_api::conditions::{self, BackupSchedule, Conditions, SYNC_PREFIX, Source, isolates, no_leader};
+use lictor_api::conditions::{BackupSchedule, Conditions, SYNC_PREFIX, Source, isolates, no_leader};
 use lictor_api::http::mesh::support::unsupported_extensions;
 use lictor_api::http::wan::WanStatus;
 use lictor_api::http::wire::rfc3339;
 use lictor_api::rpc::Failed;
 use lictor_api::rpc::status::{Digest, ServerStatus};
+use lictor_base::list::short_list;
 use lictor_catalog::acl::Resource;
 use lictor_catalog::mesh::Kind;
 use lictor_catalog::model::{Condition, ConditionKind, Status};
@@ -156,7 +157,7 @@ fn of_federation<H: Host>(host: &H) -> Vec<Condition> {
     let federation = host.state().federation();
     let WanStatus { datacenters, mut replication, view, ambiguous, .. } = federation.status(host.now());
     let returned = (!replication.returned.is_empty())
-        .then(|| Condition::new(ConditionKind::TokensReturned, conditions::short_list(replication.returned.keys())));
+        .then(|| Condition::new(ConditionKind::TokensReturned, short_list(replication.returned.keys())));
     let mut lost: Vec<_> = datacenters.into_iter().filter_map(|(_, error)| error).collect();
     lost.sort_unstable();
     lost.extend(federation.has_lost_peers().then(|| LOST_PEERS.to_owned()));

@@ -28,7 +28,7 @@ pub struct Flaps {
 impl Flaps {
     /// Counts a result. Returns the worst recent status if the check is flapping.
     pub fn count(&mut self, now: Instant, status: Status, half_life: Duration) -> Option<Status> {
-        self.penalty *= (-now.since(self.at).as_secs_f64() / half_life.as_secs_f64()).exp2();
+        self.penalty = self.penalty_at(now, half_life);
         self.at = now;
         if self.last.replace(status).is_some_and(|last| last != status) {
             self.penalty = (self.penalty + 1.0).min(PENALTY_MAX);
@@ -36,6 +36,15 @@ impl Flaps {
         self.flapping = self.penalty >= if self.flapping { STEADY_THRESHOLD } else { FLAPPING_THRESHOLD };
         self.worst = if self.penalty >= STEADY_THRESHOLD { self.worst.max(status) } else { status };
         self.flapping.then_some(self.worst)
+    }
+
+    /// Whether it is flapping, also long after its last result.
+    pub(crate) fn is_flapping_at(&self, now: Instant, half_life: Duration) -> bool {
+        self.flapping && self.penalty_at(now, half_life) >= STEADY_THRESHOLD
+    }
+
+    fn penalty_at(&self, now: Instant, half_life: Duration) -> f64 {
+        self.penalty * (-now.since(self.at).as_secs_f64() / half_life.as_secs_f64()).exp2()
     }
 }
 

@@ -5,6 +5,7 @@ use super::{IN_FLIGHT_MAX, LastRefusal, Push, Sync, SyncEffect, SyncError, SyncT
 use crate::credential::Credential;
 use crate::state::{Key, Local};
 use lictor_base::backoff::stretch;
+use lictor_base::list::short_list;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::command::{Command, Deregister};
@@ -14,8 +15,6 @@ use std::time::Duration;
 
 /// Maximum backoff after a refusal, which may last until an operator acts; longer in large clusters.
 const REFUSED_BACKOFF_MAX: Duration = Duration::from_secs(3);
-/// How many further services a condition names.
-const NAMED_REFUSALS_MAX: usize = 20;
 
 impl Sync {
     /// Queues a client's write to a service (the empty key: the node's checks) for the next turn. As a push, it cannot
@@ -223,8 +222,8 @@ impl Sync {
             let detail = match others.len() {
                 0 => format!("cannot write {}", refusal.message),
                 count => {
-                    let named = others.iter().take(NAMED_REFUSALS_MAX).map(|(_, other)| &*other.subject);
-                    format!("cannot write {} (and {count} more: {})", refusal.message, Vec::from_iter(named).join(", "))
+                    let named = short_list(others.iter().map(|(_, other)| &other.subject));
+                    format!("cannot write {} (and {count} more: {named})", refusal.message)
                 }
             };
             conditions.push(Condition::new(refusal.kind, detail));

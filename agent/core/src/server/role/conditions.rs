@@ -3,6 +3,7 @@
 use super::Role;
 use crate::server::standing::Standing;
 use crate::server::tags::ServerTags;
+use crate::server::voters::intended_size;
 use lictor_base::time::format_duration;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_catalog::{Autopilot, Index, Store};
@@ -16,6 +17,10 @@ impl Role {
         if replica.settled() {
             found.push((ConditionKind::ServerOutdated, self.outdated_servers(store.feature_level())));
             found.push((ConditionKind::VoterLost, self.lost_voters(store)));
+            let voters = &replica.status().members.voters;
+            let intended = intended_size(voters, &self.servers, store.autopilot());
+            let shortage = (voters.len() < intended).then(|| format!("{} of {intended} servers vote", voters.len()));
+            found.push((ConditionKind::TooFewServers, Vec::from_iter(shortage)));
         }
         found.retain(|(_, details)| !details.is_empty());
         found.into_iter().map(|(kind, details)| Condition::new(kind, details.join("; "))).collect()
