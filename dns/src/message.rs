@@ -16,8 +16,8 @@ use hickory_proto::op::{Edns, Header, HeaderCounts, Message, MessageType, Metada
 use hickory_proto::rr::rdata::opt::{EdnsCode, EdnsOption, NSIDPayload};
 use hickory_proto::rr::{Name, Record};
 use hickory_proto::serialize::binary::BinDecodable as _;
-use lictor_catalog::Store;
 use lictor_catalog::store::Scope;
+use lictor_catalog::{Status, Store};
 use std::cell::RefCell;
 use std::hash::BuildHasher as _;
 use std::net::IpAddr;
@@ -441,10 +441,14 @@ fn scope_to_subnet(edns: &mut Edns) {
     }
 }
 
-/// If `key` is that of a service, tells the source whether the client finds instances in these rows.
+/// Bounds the work of a lookup. A service with more instances than this is not about to have none.
+const EXAMINED_MAX: usize = 32;
+
+/// If `key` is that of a service, tells the source whether the client finds a healthy instance in these rows.
 pub(crate) fn report_lookup<S: Source>(source: &S, client: IpAddr, key: &Key, rows: &S::Held) {
     let (Scope::Service(name) | Scope::Connect(name)) = &key.scope else { return };
-    if key.visible(source, rows).instances(name).next().is_some() {
+    let mut instances = key.visible(source, rows).instances(name).enumerate();
+    if instances.any(|(position, instance)| instance.status() != Status::Critical || position == EXAMINED_MAX) {
         source.looked_up(client, name);
     } else if key.datacenter.is_none() && matches!(key.scope, Scope::Service(_)) {
         source.missed(client, name);

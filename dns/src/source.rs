@@ -94,7 +94,7 @@ pub trait Source: Send + Sync + 'static {
     /// Reports that a client asks for a service that there is. One that goes on asking is reported about once a second.
     fn looked_up(&self, _client: IpAddr, _service: &str) {}
 
-    /// As [`Source::looked_up`], for a service of this datacenter that has no instance.
+    /// As [`Source::looked_up`], for a service of this datacenter that has no healthy instance.
     #[doc(hidden)]
     fn missed(&self, _client: IpAddr, _service: &str) {}
 

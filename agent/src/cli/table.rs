@@ -30,6 +30,11 @@ pub(crate) fn printable(name: &str) -> String {
     name.replace(lictor_base::escape::is_control, " ")
 }
 
+/// The text, or its first characters and an ellipsis.
+pub(crate) fn clip(text: &str, characters: usize) -> String {
+    text.char_indices().nth(characters).map_or_else(|| text.to_owned(), |(end, _)| format!("{}…", &text[..end]))
+}
+
 /// A table with one header line, which is bold if `bold` is set.
 pub(crate) fn render(heads: &[&str], rows: &[Vec<String>], bold: bool) -> String {
     render_toned(heads, rows, bold, |_| Tone::Plain)

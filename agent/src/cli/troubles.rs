@@ -1,4 +1,4 @@
-//! `troubles` and `changes`: what is wrong, and what has changed, as the web page shows it.
+//! `troubles` and `changes`: what is wrong, and what has changed, as the web UI shows it.
 
 use super::client::{self, Client, ClientError};
 use super::format::{self, Format};
@@ -6,14 +6,18 @@ use super::table::{self, Tone};
 use super::verb::{CommandError, Environment, Output};
 use crate::cli::args::text;
 use clap::{ArgMatches, Command};
-use lictor_api::http::wire::WireTrouble;
+use lictor_api::http::wire::{ServiceHealth, WireTrouble};
+use lictor_base::list::examples;
 use lictor_client::{Agent as _, Request};
 use lictor_dispatch::dispatch::troubles::{COMPLETED, PATH};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
+/// Maximum number of characters in a cell that pads other rows.
+const CELL_MAX: usize = 60;
+
 pub(crate) fn arguments(command: Command) -> Command {
-    let command = command.after_help("The exit code is 2 if there is a problem, or if the list may be incomplete.");
+    let command = command.after_help("The exit code is 2 if there is a trouble, or if the list may be incomplete.");
     client::server_options(command.arg(format::flag()))
 }
 
@@ -31,25 +35,49 @@ pub(super) async fn read(client: &Client) -> Result<Vec<WireTrouble>, ClientErro
     Ok(troubles)
 }
 
+/// Whether it is the check by which the servers show that a node's agent has failed.
+pub(super) fn is_failed_agent(trouble: &WireTrouble) -> bool {
+    trouble.kind == WireTrouble::NODE && trouble.check == "Serf Health Status"
+}
+
 fn row(trouble: &WireTrouble) -> Vec<String> {
-    let (name, extent) = match trouble.kind.as_str() {
-        WireTrouble::SERVICE if trouble.of == 0 => (trouble.service.clone(), String::new()),
-        WireTrouble::SERVICE => (trouble.service.clone(), format!("{} of {}", trouble.instances.len(), trouble.of)),
-        WireTrouble::CLUSTER => (trouble.kind.clone(), String::new()),
-        _ => (trouble.node.clone(), trouble.touches.join(", ")),
+    let name = match trouble.kind.as_str() {
+        WireTrouble::SERVICE => &trouble.service,
+        WireTrouble::CLUSTER => &trouble.kind,
+        _ => &trouble.node,
     };
-    let why = first_line(&trouble.output);
-    vec![trouble.status.clone(), trouble.since.clone(), name, extent, trouble.check.clone(), why]
+    let check = if is_failed_agent(trouble) { "Agent failed" } else { &trouble.check };
+    vec![
+        trouble.status.clone(),
+        trouble.since.clone(),
+        name.clone(),
+        table::clip(&effect(trouble), CELL_MAX),
+        table::clip(check, CELL_MAX),
+        first_line(&trouble.output),
+    ]
+}
+
+/// How a service is and how many of its instances have the trouble, or the services on a node.
+fn effect(trouble: &WireTrouble) -> String {
+    if trouble.kind != WireTrouble::SERVICE {
+        return match trouble.touches.len() {
+            0..=3 => trouble.touches.join(", "),
+            count => format!("{count} services: {}", examples(trouble.touches.iter())),
+        };
+    }
+    let health = Some(trouble.health()).filter(|health| *health != ServiceHealth::Unknown);
+    let share = (!trouble.instances.is_empty()).then(|| format!("{} of {}", trouble.instances.len(), trouble.of));
+    Vec::from_iter(health.map(|health| health.as_str().to_owned()).into_iter().chain(share)).join(", ")
 }
 
 fn first_line(output: &str) -> String {
     output.lines().find(|line| !line.trim().is_empty()).unwrap_or_default().to_owned()
 }
 
-/// One line for each kind of trouble that has a remedy.
+/// One line for each remedy.
 fn remedies(troubles: &[WireTrouble]) -> String {
     let mut seen = BTreeSet::new();
-    let advised = troubles.iter().filter(|trouble| !trouble.remedy.is_empty() && seen.insert(&trouble.condition));
+    let advised = troubles.iter().filter(|trouble| !trouble.remedy.is_empty() && seen.insert(&trouble.remedy));
     let lines: Vec<_> = advised.map(|one| table::printable(&format!("{}: {}", one.check, one.remedy))).collect();
     if lines.is_empty() { String::new() } else { format!("\n{}\n", lines.join("\n")) }
 }
@@ -66,7 +94,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         return Ok(Output::line("All is well"));
     }
     let rows: Vec<Vec<String>> = troubles.iter().map(row).collect();
-    let heads = ["Status", "Since", "Name", "Extent", "Check", "Output"];
+    let heads = ["Status", "Since", "Name", "Effect", "Check", "Output"];
     Ok(Output {
         code,
         ..Output::table(table::render_toned(&heads, &rows, environment.bold, tone) + &remedies(&troubles))

@@ -35,6 +35,16 @@ impl Settings {
         Ok(Self { minimum, is_percent, is_probed })
     }
 
+    /// Whether the minimum is explicitly 0.
+    pub(crate) fn declares_optional(meta: &BTreeMap<String, String>) -> bool {
+        meta.contains_key(MINIMUM) && Self::parse(meta).is_ok_and(|settings| settings.minimum == 0)
+    }
+
+    /// The minimum if it is a count, and otherwise 0.
+    pub(crate) const fn minimum_count(self) -> usize {
+        if self.is_percent { 0 } else { self.minimum as usize }
+    }
+
     /// How many of these instances discovery should include.
     pub(crate) fn minimum(self, instances: usize) -> usize {
         let minimum = self.minimum as usize;

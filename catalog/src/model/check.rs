@@ -13,6 +13,9 @@ pub const SERF_HEALTH: &str = "serfHealth";
 pub const NODE_MAINTENANCE: &str = "_node_maintenance";
 /// Before the id of an instance, the check that says that it is in maintenance (Consul's `structs.ServiceMaintPrefix`).
 const SERVICE_MAINTENANCE: &str = "_service_maintenance:";
+/// The end of the reason by which an agent shows, as maintenance, the failure of a check that it may not register.
+const UNLISTED_FAILURE: &str =
+    "is critical, and cannot be registered. To end this, repair it or replace the instance's token.";
 
 impl CheckId {
     /// The check that says that this instance is in maintenance; that the node is, when the id is empty.
@@ -130,6 +133,24 @@ impl Check {
             kind: "maintenance".to_owned(),
             ..Self::default()
         }
+    }
+
+    /// Shows the failure of a check that its agent may not register. The agent's token may add only maintenance.
+    #[doc(hidden)]
+    pub fn unlisted_failure(failure: &Self) -> Self {
+        let reason = format!("The check {:?} {UNLISTED_FAILURE}", &*failure.id);
+        Self { node: failure.node.clone(), ..Self::maintenance(&failure.service_id, &reason) }
+    }
+
+    /// Whether it is maintenance, other than an [unlisted failure](Self::unlisted_failure).
+    pub(crate) fn is_planned_maintenance(&self) -> bool {
+        self.id.is_maintenance() && !self.notes.ends_with(UNLISTED_FAILURE)
+    }
+
+    /// Whether it is the check that shows whether a node's agent is alive.
+    #[doc(hidden)]
+    pub fn is_serf_health(&self) -> bool {
+        self.id.eq_ignore_ascii_case(SERF_HEALTH)
     }
 
     /// The check that shows whether a node's agent is alive.

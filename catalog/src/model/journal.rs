@@ -173,10 +173,14 @@ pub enum Attribution<'a> {
     Service(&'a str),
     /// The node's only other service.
     Probable(&'a str),
-    /// A caller that keeps finding no instance, as its own encoded attribution.
+    /// A caller that keeps finding no healthy instance, as its own encoded attribution.
     Miss(&'a str),
     /// No caller: the leader keeps the evidence that a lost service existed.
     Evidence,
+    /// No caller: the leader has seen the service down while callers missed it.
+    Outage,
+    /// No caller: the leader has seen the end of that outage.
+    Recovery,
 }
 
 impl<'a> Attribution<'a> {
@@ -184,6 +188,8 @@ impl<'a> Attribution<'a> {
     const PROBABLE: &'static str = "\0?";
     const MISS: &'static str = "\0!";
     const EVIDENCE: &'static str = "\0-";
+    const OUTAGE: &'static str = "\0<";
+    const RECOVERY: &'static str = "\0>";
 
     pub fn decode(by: &'a str) -> Self {
         match (by.strip_prefix(Self::SERVICE), by.strip_prefix(Self::PROBABLE)) {
@@ -191,6 +197,8 @@ impl<'a> Attribution<'a> {
             (_, Some(name)) => Self::Probable(name),
             _ if by.is_empty() => Self::Node,
             _ if by == Self::EVIDENCE => Self::Evidence,
+            _ if by == Self::OUTAGE => Self::Outage,
+            _ if by == Self::RECOVERY => Self::Recovery,
             _ => by.strip_prefix(Self::MISS).map_or(Self::Instance(by), Self::Miss),
         }
     }
@@ -203,6 +211,8 @@ impl<'a> Attribution<'a> {
             Self::Probable(name) => [Self::PROBABLE, name].concat().as_str().into(),
             Self::Miss(by) => [Self::MISS, by].concat().as_str().into(),
             Self::Evidence => Self::EVIDENCE.into(),
+            Self::Outage => Self::OUTAGE.into(),
+            Self::Recovery => Self::RECOVERY.into(),
         }
     }
 }

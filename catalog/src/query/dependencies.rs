@@ -63,7 +63,7 @@ pub(super) fn attribute<'a>(
 pub(super) fn consumer(store: &Store, node: &str, by: &str, service: &str) -> Option<ServiceConsumer> {
     let on_node = |name: &str| store.services.of_node(node).find(|row| folded(&row.name) == name);
     let identified = match Attribution::decode(by) {
-        Attribution::Miss(_) | Attribution::Evidence => return None,
+        Attribution::Miss(_) | Attribution::Evidence | Attribution::Outage | Attribution::Recovery => return None,
         Attribution::Node => None,
         Attribution::Instance(id) => Some(ServiceConsumer::Service(store.services.get(node, id)?.name.clone())),
         Attribution::Service(name) => on_node(name).map(|row| ServiceConsumer::Service(row.name.clone())),

@@ -19,6 +19,7 @@ mod mesh;
 mod neighbours;
 mod nodes;
 pub mod order;
+mod outages;
 mod prepared;
 mod scan;
 mod services;
@@ -427,7 +428,9 @@ impl Query {
             Self::HealthState { meta, .. } if meta.is_empty() => vec![Watch::Checks],
             Self::HealthState { .. } => vec![Watch::Nodes, Watch::Checks],
             Self::Standings { .. } => vec![Watch::AnyNode],
-            Self::Troubles => vec![Watch::AnyNode, Watch::Servers, Watch::Dependencies, Watch::Conditions],
+            Self::Troubles => {
+                vec![Watch::AnyNode, Watch::Servers, Watch::Dependencies, Watch::Conditions, Watch::ConfigEntries]
+            }
             Self::Journal(_) => vec![Watch::Journal],
             Self::Coordinates | Self::Coordinate { .. } => vec![Watch::Coordinates],
             Self::KvGet { key } => vec![Watch::Key(Arc::from(&**key))],

@@ -1,16 +1,15 @@
 //! Current problems, one for each cause: a full disk that affects four services is one trouble.
 
-use super::dependencies::{ServiceConsumer, attribute, consumers};
+use super::dependencies::{ServiceConsumer, attribute};
 use super::standing::{self, since_ms};
-use super::{may_read, may_read_instance};
+use super::{may_read, may_read_instance, outages};
 use crate::acl::{Access, Authorizer, Resource};
 use crate::mesh::or;
 use crate::model::{
-    Check, Condition, ConditionKind, EventKind, Index, Node, NodeName, SERF_HEALTH, ServerState, Service, ServiceName,
-    Status, folded,
+    Check, Condition, ConditionKind, EventKind, Index, Node, NodeName, ServerState, Service, ServiceName, Status,
+    folded,
 };
-use crate::store::{NodeRange, Store};
-use std::cell::LazyCell;
+use crate::store::{Misses, Store};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,10 +29,16 @@ pub struct Trouble {
     pub asked_by: BTreeSet<ServiceConsumer>,
 }
 
+impl Trouble {
+    pub(super) const fn new(cause: Cause, status: Status, since_ms: Option<u64>) -> Self {
+        Self { cause, status, since_ms, touches: BTreeSet::new(), asked_by: BTreeSet::new() }
+    }
+}
+
 /// Where a trouble comes from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// A check of a node. If it is [`SERF_HEALTH`], the node's other checks are not listed.
+    /// A check of a node. If it is [`SERF_HEALTH`](crate::model::SERF_HEALTH), the node's other checks are not listed.
     Node(Arc<Check>),
     /// Checks of one name in one service.
     Service {
@@ -92,10 +97,23 @@ pub enum Cause {
         /// Whether callers still look it up, even if the reader may see none of them.
         has_callers: bool,
     },
+    /// Every instance of a service is critical, whether or not it is retained.
+    Down {
+        /// The service.
+        service: ServiceName,
+        /// Whether all instances are in maintenance.
+        is_maintenance: bool,
+        /// Whether another trouble names the cause for all instances. The following lists are then empty.
+        is_explained: bool,
+        /// The instances.
+        instances: Vec<(Arc<Node>, Arc<Service>)>,
+        /// For each of them, the check that makes it critical.
+        checks: Vec<Arc<Check>>,
+    },
 }
 
 impl Cause {
-    fn name(&self) -> &str {
+    pub(super) fn name(&self) -> &str {
         match self {
             Self::Node(check) => &check.node,
             Self::Service { check, .. } => &check.service_name,
@@ -103,24 +121,15 @@ impl Cause {
             Self::Maintenance { service, .. }
             | Self::BelowMinimum { service, .. }
             | Self::NoInstances { service, .. }
-            | Self::SeveralPrimaries { service, .. } => service,
-        }
-    }
-
-    /// Whether it affects every instance of a service.
-    const fn is_outage(&self) -> bool {
-        match self {
-            Self::Service { failing, of, .. } => failing.len() == *of,
-            Self::Maintenance { .. } | Self::NoInstances { .. } => true,
-            Self::BelowMinimum { passing, .. } => *passing == 0,
-            Self::Node(_) | Self::Server(..) | Self::Agent(..) | Self::SeveralPrimaries { .. } => false,
+            | Self::SeveralPrimaries { service, .. }
+            | Self::Down { service, .. } => service,
         }
     }
 }
 
 /// Decides as the reader's authorizer does, without counting a row as left out. Only hidden troubles count, so that a
 /// response that is not marked as filtered is complete.
-struct Uncounted<'a>(&'a dyn Authorizer);
+pub(super) struct Uncounted<'a>(pub(super) &'a dyn Authorizer);
 
 impl Authorizer for Uncounted<'_> {
     fn allows(&self, access: Access, resource: Resource, name: &str) -> bool {
@@ -128,94 +137,110 @@ impl Authorizer for Uncounted<'_> {
     }
 }
 
-/// All that is wrong, the worst first, then outages, then the newest.
+/// All that is wrong: the worst first, then the services that are down, then the newest.
 pub(super) fn all(store: &Store, permissions: &dyn Authorizer) -> (Index, Vec<Trouble>) {
     let index = standing::index(store).max(store.dependencies.index).max(store.conditions.index);
-    let index = index.max(store.journal.index_of(EventKind::Server));
-    let with_status = |status| store.checks.with_status(Some(status), NodeRange::ALL);
+    let index = index.max(store.journal.index_of(EventKind::Server)).max(store.config_entries().index);
     let (maintenance, mut failing): (Vec<_>, Vec<_>) =
-        with_status(Status::Critical).chain(with_status(Status::Warning)).partition(|check| check.id.is_maintenance());
+        store.checks.failing().partition(|check| check.is_planned_maintenance());
     failing.retain(|check| may_read(permissions, check));
-    failing.sort_by_cached_key(|check| (check.node.folded(), check.id.folded()));
-    let uncounted = &Uncounted(permissions);
     let failed_nodes: BTreeSet<Arc<str>> =
-        failing.iter().filter(|check| is_serf_health(check)).map(|check| check.node.folded()).collect();
+        failing.iter().filter(|check| check.is_serf_health()).map(|check| check.node.folded()).collect();
+    // The other checks of a failed node are out of date.
+    failing.retain(|check| check.is_serf_health() || !failed_nodes.contains(&*folded(&check.node)));
+    let (of_nodes, of_instances): (Vec<_>, Vec<_>) = failing.into_iter().partition(|check| check.service_id.is_empty());
+
+    let mut of_services = of_checks(store, &of_instances, permissions);
+    of_services.extend(of_maintenance(store, &maintenance, permissions));
+    of_services.extend(of_minimums(store, permissions));
+    of_services.extend(of_primaries(store, permissions));
+    of_services.extend(outages::of_critical_services(store, &of_services, permissions));
+    let misses = store.misses();
+    add_consumers(store, &misses, &mut of_services, permissions);
+    of_services.extend(outages::of_empty_services(store, &misses, permissions));
+
+    let is_outage = |trouble: &&Trouble| matches!(trouble.cause, Cause::Down { .. } | Cause::NoInstances { .. });
+    let down: BTreeSet<String> =
+        of_services.iter().filter(is_outage).map(|trouble| folded(trouble.cause.name()).into_owned()).collect();
     let mut troubles = Vec::new();
-    let mut of_services: BTreeMap<(Arc<str>, &str), Vec<&Arc<Check>>> = BTreeMap::new();
-    for check in failing {
-        // The other checks of a failed node are out of date.
-        if !is_serf_health(check) && failed_nodes.contains(&*folded(&check.node)) {
-            continue;
-        }
-        if check.service_id.is_empty() {
-            troubles.push(of_node(store, check, uncounted));
-        } else {
-            of_services.entry((check.service_name.folded(), &check.name)).or_default().push(check);
-        }
+    for mut trouble in of_services {
+        let name = folded(trouble.cause.name());
+        let is_down = down.contains(&*name);
+        // The instances of a crash loop are younger than its outage.
+        let outage_ms = misses.get(&*name).and_then(Misses::down_since_ms).filter(|_| is_down);
+        trouble.since_ms = trouble.since_ms.into_iter().chain(outage_ms.map(|ms| store.clock() + ms)).min();
+        troubles.push((is_down, trouble));
     }
-    let mut sizes = BTreeMap::new();
-    let failing = of_services.iter().filter_map(|((name, _), checks)| {
-        of_service(store, checks, *sizes.entry(name).or_insert_with(|| visible_size(store, name, permissions)))
-    });
-    let mut of_services: Vec<_> = failing
-        .chain(of_maintenance(store, &maintenance, permissions))
-        .chain(of_minimums(store, permissions))
-        .chain(of_primaries(store, permissions))
-        .collect();
-    if !of_services.is_empty() {
-        let consumers = consumers(store, uncounted);
-        for trouble in &mut of_services {
-            trouble.asked_by = consumers.get(&*folded(trouble.cause.name())).cloned().unwrap_or_default();
-        }
-    }
-    troubles.append(&mut of_services);
-    troubles.extend(of_losses(store, permissions));
-    troubles.extend(of_servers(store, &failed_nodes, permissions));
-    troubles.extend(of_agents(store, &failed_nodes, permissions));
+    let others = of_nodes.iter().map(|check| of_node(store, check, &Uncounted(permissions)));
+    let others =
+        others.chain(of_servers(store, &failed_nodes, permissions)).chain(of_agents(store, &failed_nodes, permissions));
+    troubles.extend(others.map(|trouble| (false, trouble)));
     troubles.sort_by(|a, b| {
-        let rank = |trouble: &Trouble| Reverse((trouble.status, trouble.cause.is_outage(), trouble.since_ms));
-        rank(a).cmp(&rank(b)).then_with(|| a.cause.name().cmp(b.cause.name()))
+        let rank = |(is_down, trouble): &(bool, Trouble)| Reverse((trouble.status, *is_down, trouble.since_ms));
+        rank(a).cmp(&rank(b)).then_with(|| a.1.cause.name().cmp(b.1.cause.name()))
     });
-    (index, troubles)
+    (index, troubles.into_iter().map(|(_, trouble)| trouble).collect())
+}
+
+/// A caller that has never found a healthy instance is known only by its misses.
+fn add_consumers(
+    store: &Store,
+    misses: &BTreeMap<Arc<str>, Misses>,
+    troubles: &mut [Trouble],
+    permissions: &dyn Authorizer,
+) {
+    if troubles.is_empty() {
+        return;
+    }
+    let names: BTreeSet<_> = troubles.iter().map(|trouble| folded(trouble.cause.name())).collect();
+    let lookups = store.dependencies.iter(store.time_ms()).chain(misses.values().flat_map(|misses| &misses.lookups));
+    let consumers = attribute(store, lookups.filter(|[.., name]| names.contains(&**name)), &Uncounted(permissions));
+    for trouble in troubles {
+        trouble.asked_by = consumers.get(&*folded(trouble.cause.name())).cloned().unwrap_or_default();
+    }
 }
 
 /// How many instances of a service are on nodes that the reader may see.
 fn visible_size(store: &Store, name: &str, permissions: &dyn Authorizer) -> usize {
+    if permissions.shows_all(Resource::Node) {
+        return store.services.name(name).map_or(0, |row| row.instances as usize);
+    }
     store.services.of_name(name).filter(|instance| Uncounted(permissions).node_read(&instance.node)).count()
-}
-
-fn is_serf_health(check: &Check) -> bool {
-    *folded(&check.id) == *folded(SERF_HEALTH)
 }
 
 fn of_node(store: &Store, check: &Arc<Check>, permissions: &dyn Authorizer) -> Trouble {
     let services = store.services_of(&check.node).filter(|service| permissions.service_read(&service.name));
     Trouble {
-        cause: Cause::Node(Arc::clone(check)),
-        status: check.status,
-        since_ms: since_ms(store, check),
         touches: services.map(|service| service.name.clone()).filter(|name| **name != *"consul").collect(),
-        asked_by: BTreeSet::new(),
+        ..Trouble::new(Cause::Node(Arc::clone(check)), check.status, since_ms(store, check))
     }
+}
+
+/// One trouble for the checks of each name in each service.
+fn of_checks(store: &Store, checks: &[&Arc<Check>], permissions: &dyn Authorizer) -> Vec<Trouble> {
+    let mut groups: BTreeMap<_, Vec<&Arc<Check>>> = BTreeMap::new();
+    for check in checks {
+        groups.entry((folded(&check.service_name), &*check.name)).or_default().push(check);
+    }
+    let mut sizes = BTreeMap::new();
+    let troubles = groups.iter().filter_map(|((name, _), checks)| {
+        of_service(store, checks, *sizes.entry(name).or_insert_with(|| visible_size(store, name, permissions)))
+    });
+    troubles.collect()
 }
 
 fn of_service(store: &Store, checks: &[&Arc<Check>], of: usize) -> Option<Trouble> {
     let worst = checks.iter().max_by_key(|check| (check.status, Reverse(since_ms(store, check))))?;
-    let instance = |check: &&Arc<Check>| {
-        let service = store.service(&check.node, &check.service_id)?;
-        Some((Arc::clone(store.node(&check.node)?), Arc::clone(service)))
-    };
-    let mut failing: Vec<_> = checks.iter().filter_map(instance).collect();
-    // One instance may have several checks of one name.
-    let mut seen = BTreeSet::new();
-    failing.retain(|(node, service)| seen.insert((node.name.folded(), service.id.folded())));
-    Some(Trouble {
-        cause: Cause::Service { check: Arc::clone(worst), failing, of },
-        status: worst.status,
-        since_ms: since_ms(store, worst),
-        touches: BTreeSet::new(),
-        asked_by: BTreeSet::new(),
-    })
+    let mut failing = Vec::with_capacity(checks.len());
+    for on_node in checks.chunk_by(|a, b| folded(&a.node) == folded(&b.node)) {
+        let node = store.node(&on_node[0].node)?;
+        // One instance may have several checks of one name.
+        let ids = BTreeSet::from_iter(on_node.iter().map(|check| folded(&check.service_id)));
+        let instances = ids.iter().filter_map(|id| store.service(&node.name, id));
+        failing.extend(instances.map(|instance| (Arc::clone(node), Arc::clone(instance))));
+    }
+    let cause = Cause::Service { check: Arc::clone(worst), failing, of };
+    Some(Trouble::new(cause, worst.status, since_ms(store, worst)))
 }
 
 /// The unhealthy servers, except those whose node has failed, which is a trouble already.
@@ -223,13 +248,9 @@ fn of_servers(store: &Store, failed_nodes: &BTreeSet<Arc<str>>, permissions: &dy
     let servers = store.services.of_name("consul").filter(|server| !failed_nodes.contains(&*folded(&server.node)));
     let trouble = |server: &Arc<Service>| {
         let (state, since_ms) = store.server_state(&server.node).filter(|(state, _)| !state.is_well())?;
-        permissions.node_read(&server.node).then(|| Trouble {
-            cause: Cause::Server(server.node.clone(), state),
-            status: if state == ServerState::Silent { Status::Critical } else { Status::Warning },
-            since_ms: Some(since_ms),
-            touches: BTreeSet::new(),
-            asked_by: BTreeSet::new(),
-        })
+        let status = if state == ServerState::Silent { Status::Critical } else { Status::Warning };
+        let cause = Cause::Server(server.node.clone(), state);
+        permissions.node_read(&server.node).then(|| Trouble::new(cause, status, Some(since_ms)))
     };
     servers.filter_map(trouble).collect()
 }
@@ -244,9 +265,7 @@ fn of_maintenance(store: &Store, checks: &[&Arc<Check>], permissions: &dyn Autho
         }
     }
     let trouble = |(name, mut affected): (Arc<str>, Vec<(&Arc<Service>, &Check)>)| {
-        if store.services.of_name(&name).any(|instance| store.status_of(instance) != Status::Critical) {
-            return None;
-        }
+        store.outage(&name)?;
         affected.retain(|(instance, _)| may_read_instance(permissions, instance));
         let service = affected.first()?.0.name.clone();
         let reasons = affected.iter().map(|(_, check)| check.notes.clone()).collect();
@@ -258,7 +277,7 @@ fn of_maintenance(store: &Store, checks: &[&Arc<Check>], permissions: &dyn Autho
         let instances = affected.iter().filter_map(|(instance, _)| with_node(instance)).collect();
         let of = visible_size(store, &name, permissions);
         let cause = Cause::Maintenance { service, reasons, instances, of };
-        Some(Trouble { cause, status: Status::Critical, since_ms, touches: BTreeSet::new(), asked_by: BTreeSet::new() })
+        Some(Trouble::new(cause, Status::Critical, since_ms))
     };
     services.into_iter().filter_map(trouble).collect()
 }
@@ -266,7 +285,11 @@ fn of_maintenance(store: &Store, checks: &[&Arc<Check>], permissions: &dyn Autho
 fn of_minimums<'a>(store: &'a Store, permissions: &'a dyn Authorizer) -> impl Iterator<Item = Trouble> {
     let is_proxy = |instance: &&Arc<Service>| instance.kind == crate::model::ServiceKind::ConnectProxy;
     store.retention.pools.iter().filter_map(move |(key, pool)| {
-        let shortfall = Some(store.retention.shortfall(key)).filter(|shortfall| *shortfall > 0)?;
+        // Retention can make up only for the instances that exist.
+        let registered = store.services.name(&key.service).filter(|_| !key.of_proxies);
+        let count = store.retention.settings_of(key).minimum_count();
+        let absent = registered.map_or(0, |row| count.saturating_sub(row.instances as usize));
+        let shortfall = Some(store.retention.shortfall(key) + absent).filter(|shortfall| *shortfall > 0)?;
         let service = store.config_entries().get(crate::mesh::Kind::ServiceDefaults, &key.service)?.entry.name();
         let instance = |[node, id]: &[Arc<str>; 2]| store.node(node).cloned().zip(store.service(node, id).cloned());
         let members = store.services.of_name(&key.service).chain(store.services.in_mesh(&key.service).filter(is_proxy));
@@ -284,31 +307,8 @@ fn of_minimums<'a>(store: &'a Store, permissions: &'a dyn Authorizer) -> impl It
             minimum: passing + shortfall,
             of,
         };
-        Some(Trouble {
-            cause,
-            status: Status::Critical,
-            since_ms: None,
-            touches: BTreeSet::new(),
-            asked_by: BTreeSet::new(),
-        })
+        Some(Trouble::new(cause, Status::Critical, None))
     })
-}
-
-fn of_losses(store: &Store, permissions: &dyn Authorizer) -> Vec<Trouble> {
-    let removal_times = LazyCell::new(|| store.removal_times());
-    let readable = store.losses().into_iter().filter(|(name, _)| permissions.service_read(name));
-    let troubles = readable.map(|(name, loss)| Trouble {
-        cause: Cause::NoInstances {
-            service: ServiceName::from(&*name),
-            has_minimum: loss.has_minimum,
-            has_callers: !loss.lookups.is_empty(),
-        },
-        status: Status::Critical,
-        since_ms: removal_times.get(&name).copied(),
-        touches: BTreeSet::new(),
-        asked_by: attribute(store, loss.lookups.iter(), &Uncounted(permissions)).remove(&name).unwrap_or_default(),
-    });
-    troubles.collect()
 }
 
 fn of_primaries(store: &Store, permissions: &dyn Authorizer) -> Vec<Trouble> {
@@ -328,17 +328,10 @@ fn of_primaries(store: &Store, permissions: &dyn Authorizer) -> Vec<Trouble> {
         let instances =
             Vec::from_iter(primaries.values().map(|(node, instance, _)| (Arc::clone(node), Arc::clone(instance))));
         let [(_, first), _, ..] = &instances[..] else { continue };
-        troubles.push(Trouble {
-            cause: Cause::SeveralPrimaries {
-                service: first.name.clone(),
-                instances,
-                of: visible_size(store, &name, permissions),
-            },
-            status: Status::Critical,
-            since_ms: primaries.values().filter_map(|(.., check)| since_ms(store, check)).max(),
-            touches: BTreeSet::new(),
-            asked_by: BTreeSet::new(),
-        });
+        let of = visible_size(store, &name, permissions);
+        let cause = Cause::SeveralPrimaries { service: first.name.clone(), instances, of };
+        let since_ms = primaries.values().filter_map(|(.., check)| since_ms(store, check)).max();
+        troubles.push(Trouble::new(cause, Status::Critical, since_ms));
     }
     troubles
 }
@@ -348,13 +341,8 @@ fn of_agents(store: &Store, failed_nodes: &BTreeSet<Arc<str>>, permissions: &dyn
     let full = store.nodes_at_dependency_limit().into_iter().filter_map(|node| store.node(node));
     let trouble = |name: &NodeName| {
         let condition = Condition::new(ConditionKind::DependencyLimit, "not all look-ups from this node are recorded");
-        Trouble {
-            status: condition.status,
-            cause: Cause::Agent(name.clone(), condition),
-            since_ms: None,
-            touches: BTreeSet::new(),
-            asked_by: BTreeSet::new(),
-        }
+        let status = condition.status;
+        Trouble::new(Cause::Agent(name.clone(), condition), status, None)
     };
     let mut troubles: Vec<_> =
         full.filter(|node| permissions.node_read(&node.name)).map(|node| trouble(&node.name)).collect();
@@ -367,13 +355,8 @@ fn of_agents(store: &Store, failed_nodes: &BTreeSet<Arc<str>>, permissions: &dyn
                 continue;
             }
             let detail = if detailed { condition.detail.clone() } else { String::new() };
-            troubles.push(Trouble {
-                cause: Cause::Agent(node.name.clone(), Condition { detail, ..condition.clone() }),
-                status: condition.status,
-                since_ms: Some(*since_ms),
-                touches: BTreeSet::new(),
-                asked_by: BTreeSet::new(),
-            });
+            let cause = Cause::Agent(node.name.clone(), Condition { detail, ..condition.clone() });
+            troubles.push(Trouble::new(cause, condition.status, Some(*since_ms)));
         }
     }
     troubles

@@ -35,7 +35,13 @@ impl Dependencies {
 
     /// The keys of the dependencies that are valid at this log time.
     pub(crate) fn iter(&self, now_ms: u64) -> impl Iterator<Item = &[Arc<str>; 3]> {
-        self.rows.iter().filter(move |(_, reported_ms)| is_valid(**reported_ms, now_ms)).map(|(key, _)| &key.0)
+        self.reports(now_ms).map(|(key, _)| key)
+    }
+
+    /// As [`Self::iter`], each with the log time of its last report.
+    pub(super) fn reports(&self, now_ms: u64) -> impl Iterator<Item = (&[Arc<str>; 3], u64)> {
+        let valid = self.rows.iter().filter(move |(_, reported_ms)| is_valid(**reported_ms, now_ms));
+        valid.map(|(key, reported_ms)| (&key.0, *reported_ms))
     }
 
     /// As [`Self::iter`], of one node.
@@ -138,7 +144,7 @@ impl Store {
                 [name, &row[2]].iter().all(|name| self.services.of_name(name).next().is_some())
             }
             Attribution::Node | Attribution::Instance(_) => self.is_live_dependency(row),
-            Attribution::Miss(_) | Attribution::Evidence => false,
+            Attribution::Miss(_) | Attribution::Evidence | Attribution::Outage | Attribution::Recovery => false,
         };
         let drops_live =
             |rows: &&[&[Arc<str>; 3]]| self.feature_level < EVICTION_LEVEL || rows.iter().all(|row| is_live(row));

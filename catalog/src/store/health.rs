@@ -68,21 +68,6 @@ impl Store {
         self.retention.pools.values().map(|pool| pool.retained().len()).sum()
     }
 
-    /// The number of services whose instances are all critical, also through their nodes, or are gone although they are
-    /// needed. One that is wholly in maintenance is not counted, since that is intended.
-    #[doc(hidden)]
-    pub fn unavailable_count(&self) -> usize {
-        let is_critical = |instance: &Arc<Service>| self.status_of(instance) == Status::Critical;
-        let is_in_maintenance =
-            |instance: &Arc<Service>| self.checks_affecting(instance).any(|check| check.id.is_maintenance());
-        let is_unavailable = |name: &&Arc<str>| {
-            self.services.of_name(name).all(is_critical) && !self.services.of_name(name).all(is_in_maintenance)
-        };
-        let nodes = BTreeSet::from_iter(self.checks.failing().map(|check| check.node.folded()));
-        let affected = BTreeSet::from_iter(nodes.iter().flat_map(|node| self.services.names_of(node)));
-        affected.iter().filter(is_unavailable).count() + self.losses().len()
-    }
-
     /// The command that is due at this log time.
     pub fn retention_expiry(&self, now_ms: u64) -> Option<HealthCommand> {
         self.retention.next_expired(now_ms).map(|_| HealthCommand::Expire)
@@ -179,7 +164,7 @@ impl Store {
     }
 
     /// The checks of the instance that a proxy stands for. Its alias check does not show why they fail.
-    fn checks_behind(&self, proxy: &Service) -> &[Arc<Check>] {
+    pub(super) fn checks_behind(&self, proxy: &Service) -> &[Arc<Check>] {
         destination_of(proxy).map_or(&[], |id| self.checks.of_instance(&proxy.node.folded(), &id))
     }
 

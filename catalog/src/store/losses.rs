@@ -1,13 +1,16 @@
-//! The services that have lost their last instance, and are still needed.
+//! The services that callers cannot use: those that are down, and those that have lost their last instance.
 //!
 //! No table lists the names that once had instances. The journal, the dependencies and the retention table show it for a
-//! while, and a name without such evidence counts as one that never existed.
+//! while, and a name without such evidence counts as one that never existed. A removed instance leaves no status either, so
+//! the leader records among the dependencies when a service is down for its callers, and when it recovers.
 
 use super::Store;
 use super::key::Key;
 use super::retention::State;
 use crate::command::ENROLMENT_LEVEL;
-use crate::model::{Attribution, Dependency, Event, EventKind, Turn, folded};
+use crate::health::Settings;
+use crate::mesh::Kind;
+use crate::model::{Attribution, Dependency, Event, EventKind, Service, Status, Turn, folded};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -15,29 +18,80 @@ use std::sync::Arc;
 /// shorter than the delay of the alert, so that one report for one service fires none.
 const MISS_VALID_FOR_MS: u64 = 90_000;
 
-/// Why a service without instances is still needed.
+/// Why every instance of a service is critical.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Outage {
+    Failure,
+    /// All instances are in maintenance.
+    Maintenance,
+}
+
+/// The failed look-ups of one service.
 #[derive(Default)]
-pub(crate) struct Loss {
-    pub(crate) has_minimum: bool,
-    /// The look-ups that keep finding no instance, as keys of dependencies.
+pub(crate) struct Misses {
+    /// The look-ups that keep finding no healthy instance, as keys of dependencies.
     pub(crate) lookups: Vec<[Arc<str>; 3]>,
+    /// The log times of the leader's last records.
+    outage_ms: Option<u64>,
+    recovery_ms: Option<u64>,
+}
+
+impl Misses {
+    /// The log time from which the service was down for its callers, unless it has recovered.
+    pub(crate) fn down_since_ms(&self) -> Option<u64> {
+        self.outage_ms.filter(|outage_ms| Some(*outage_ms) > self.recovery_ms)
+    }
+}
+
+/// The services whose outage or recovery the leader may have to record, each with whether its outage is recorded.
+#[doc(hidden)]
+pub struct OutageWatch(Vec<(Arc<str>, bool)>);
+
+impl OutageWatch {
+    pub fn new(store: &Store) -> Self {
+        let services = store.misses().into_iter().filter_map(|(name, misses)| {
+            let is_recorded = misses.down_since_ms().is_some();
+            (is_recorded || !misses.lookups.is_empty()).then_some((name, is_recorded))
+        });
+        Self(services.collect())
+    }
+
+    pub const fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// The rows that a later state of the store calls for.
+    pub fn due_records(&self, store: &Store) -> Vec<Dependency> {
+        let record = |(name, is_recorded): &(Arc<str>, bool)| {
+            let by = match (store.outage(name), is_recorded) {
+                (Some(Outage::Failure), false) => Attribution::Outage,
+                (None, true) if !store.lacks_instances(name) => Attribution::Recovery,
+                _ => return None,
+            };
+            Some(Dependency { by: by.encode(), service: Arc::clone(name).into() })
+        };
+        self.0.iter().filter_map(record).collect()
+    }
 }
 
 #[doc(hidden)]
 impl Store {
-    /// Removes the misses of names that have instances or never had any, so that those cause no writes. All agents may
-    /// report a mistyped name, so only the dependencies of this node are searched.
+    /// Removes the misses that would change no trouble, so that they cause no writes. All agents may report a mistyped
+    /// name, so only the dependencies of this node are searched for evidence that it existed.
     pub fn discard_unfounded_misses(&self, node: &str, report: &mut Vec<Dependency>) {
         let is_miss = |row: &Dependency| matches!(Attribution::decode(&row.by), Attribution::Miss(_));
         let node = folded(node);
         let looked_up = self.dependencies.of_node(&node, self.time_ms).map(|[.., service]| &**service);
         let lost = self.lost_among(report.iter().filter(|row| is_miss(row)).map(|row| row.service.folded()), looked_up);
-        report.retain(|row| !is_miss(row) || lost.contains(&row.service.folded()));
+        let is_founded = |name: Arc<str>| {
+            (lost.contains(&name) || self.outage(&name) == Some(Outage::Failure)) && !self.is_optional(&name)
+        };
+        report.retain(|row| !is_miss(row) || is_founded(row.service.folded()));
     }
 
     /// Whether a trouble will end when the log's time advances, or an expired miss is to be removed.
     pub fn has_misses(&self) -> bool {
-        self.misses().next().is_some() || !self.removable_misses().is_empty()
+        self.misses().values().any(|misses| !misses.lookups.is_empty()) || !self.removable_misses().is_empty()
     }
 
     /// The folded names of the services that have a minimum, and have lost their last instance.
@@ -53,16 +107,55 @@ impl Store {
 }
 
 impl Store {
+    /// `None` if the service with this folded name has no instance, or one that is not critical. Retained instances count
+    /// with their true status.
+    pub(crate) fn outage(&self, name: &str) -> Option<Outage> {
+        let mut outage = None;
+        for instance in self.services.of_name(name) {
+            if self.status_of(instance) != Status::Critical {
+                return None;
+            }
+            if outage != Some(Outage::Failure) {
+                outage = Some(if self.is_in_maintenance(instance) { Outage::Maintenance } else { Outage::Failure });
+            }
+        }
+        outage
+    }
+
+    /// A proxy is critical during the maintenance of the instance that it stands for.
+    fn is_in_maintenance(&self, instance: &Service) -> bool {
+        self.checks_affecting(instance).chain(self.checks_behind(instance)).any(|check| check.is_planned_maintenance())
+    }
+
     /// By the folded name of the service.
-    pub(crate) fn losses(&self) -> BTreeMap<Arc<str>, Loss> {
-        let mut losses = BTreeMap::<_, Loss>::new();
-        for name in self.lost_with_minimum() {
-            losses.entry(name).or_default().has_minimum = true;
+    pub(crate) fn misses(&self) -> BTreeMap<Arc<str>, Misses> {
+        let mut services = BTreeMap::<_, Misses>::new();
+        for ([node, by, service], reported_ms) in self.dependencies.reports(self.time_ms) {
+            // An agent's report speaks only for its own node.
+            let is_of_server = || self.services.get(node, "consul").is_some();
+            match Attribution::decode(by) {
+                Attribution::Miss(by) if self.is_recent_miss(reported_ms) => {
+                    let lookup = [Arc::clone(node), by.into(), Arc::clone(service)];
+                    services.entry(Arc::clone(service)).or_default().lookups.push(lookup);
+                }
+                Attribution::Outage if is_of_server() => {
+                    let misses = services.entry(Arc::clone(service)).or_default();
+                    misses.outage_ms = misses.outage_ms.max(Some(reported_ms));
+                }
+                Attribution::Recovery if is_of_server() => {
+                    let misses = services.entry(Arc::clone(service)).or_default();
+                    misses.recovery_ms = misses.recovery_ms.max(Some(reported_ms));
+                }
+                _ => {}
+            }
         }
-        for lookup in self.misses() {
-            losses.entry(Arc::clone(&lookup[2])).or_default().lookups.push(lookup);
-        }
-        losses
+        services
+    }
+
+    /// Whether a minimum of 0 declares that the service with this folded name may have no instance.
+    pub(crate) fn is_optional(&self, name: &str) -> bool {
+        let entry = self.config_entries().get(Kind::ServiceDefaults, name);
+        entry.is_some_and(|row| Settings::declares_optional(row.entry.meta()))
     }
 
     /// When an instance of each service was last removed, by folded name and in ms since 1970, as far as the journal knows.
@@ -109,18 +202,8 @@ impl Store {
         self.time_ms.saturating_sub(reported_ms) < MISS_VALID_FOR_MS
     }
 
-    fn lacks_instances(&self, name: &str) -> bool {
+    pub(crate) fn lacks_instances(&self, name: &str) -> bool {
         self.services.name(name).is_none() && self.services.in_mesh(name).next().is_none()
-    }
-
-    /// The node, caller and service of each valid miss.
-    fn misses(&self) -> impl Iterator<Item = [Arc<str>; 3]> {
-        self.dependencies.rows().iter().filter_map(|(key, reported_ms)| {
-            let [node, by, service] = &key.0;
-            let Attribution::Miss(by) = Attribution::decode(by) else { return None };
-            let is_valid = self.is_recent_miss(*reported_ms);
-            (is_valid && self.lacks_instances(service)).then(|| [Arc::clone(node), by.into(), Arc::clone(service)])
-        })
     }
 
     /// Those of these folded names that had instances, and have none now. `evidence` adds to the names in the journal.

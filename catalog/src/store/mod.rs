@@ -48,6 +48,8 @@ pub use acl::{Acl, AclRefusal, written};
 pub(crate) use delta::mix;
 pub use delta::{Delta, PartHistory};
 pub use import::{Import, ImportRow};
+pub use losses::OutageWatch;
+pub(crate) use losses::{Misses, Outage};
 pub use part::Scope;
 pub use range::{NodeRange, NodeVersions};
 pub use restore::{Census, Damaged, Restore};

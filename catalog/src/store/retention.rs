@@ -181,7 +181,7 @@ impl Retention {
         }
     }
 
-    pub(super) fn settings_of(&self, pool: &PoolKey) -> Settings {
+    pub(crate) fn settings_of(&self, pool: &PoolKey) -> Settings {
         self.settings.get(&pool.service).copied().unwrap_or_default()
     }
 

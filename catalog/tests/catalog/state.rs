@@ -94,6 +94,10 @@ impl Scene {
             let what = match trouble.cause {
                 Cause::BelowMinimum { .. } => unreachable!("no minimum is set"),
                 Cause::NoInstances { service, .. } => format!("{service} is gone"),
+                Cause::Down { is_explained: true, .. } => return None,
+                Cause::Down { service, checks, .. } => {
+                    format!("{service} is down by {:?}", Vec::from_iter(checks.iter().map(|check| &check.name)))
+                }
                 Cause::SeveralPrimaries { service, instances, of } => {
                     format!("{service} has {} primaries of {of}", instances.len())
                 }
@@ -108,9 +112,9 @@ impl Scene {
                 }
             };
             let touches: Vec<&str> = trouble.touches.iter().map(|name| name.as_str()).collect();
-            format!("{what}: {} for {since} s {}", trouble.status, touches.join(" ")).trim_end().to_owned()
+            Some(format!("{what}: {} for {since} s {}", trouble.status, touches.join(" ")).trim_end().to_owned())
         };
-        self.troubles().into_iter().map(line).collect()
+        self.troubles().into_iter().filter_map(line).collect()
     }
 
     fn journal(&self, kind: Option<EventKind>, about: Option<&str>, since_ms: u64) -> Vec<String> {

@@ -94,7 +94,7 @@ pub fn at_leader(context: &Context<'_>, active: &[Active]) -> Vec<WireTrouble> {
     let Context { view, local, facts, .. } = context;
     let known = active.iter().map(|active| WireTrouble::of_agent(&facts.node_name, &active.condition)).collect();
     let stored = match Query::Troubles.run(&view.store, &AllowAll) {
-        (_, Rows::Troubles(troubles)) => troubles.iter().map(WireTrouble::from).collect(),
+        (_, Rows::Troubles(troubles)) => WireTrouble::list(&troubles),
         _ => Vec::new(),
     };
     merge(known, stored, of_members(local, facts.node_id, &AllowAll))
@@ -175,7 +175,8 @@ fn no_leader_trouble<H: Host>(
     if has_leader || active.iter().any(|active| active.kind == ConditionKind::NoCluster) {
         return None;
     }
-    let condition = no_leader(status::failed_servers(host).into_iter().filter(|server| permissions.node_read(server)));
+    let shown = |server: String| if permissions.node_read(&server) { server } else { "(hidden)".to_owned() };
+    let condition = no_leader(status::failed_servers(host).into_iter().map(shown));
     let since = known.map(|active| since(host, active)).unwrap_or_default();
     Some(WireTrouble { kind: WireTrouble::CLUSTER.to_owned(), since, ..WireTrouble::of_agent("", &condition) })
 }
@@ -188,7 +189,7 @@ fn of_this_agent<H: Host>(host: &H, active: &[Active], permissions: &Noting<'_>)
         let detail = if detailed { active.condition.detail.clone() } else { String::new() };
         let condition = Condition { detail, ..active.condition.clone() };
         let trouble = WireTrouble::of_agent(if is_named { name } else { "" }, &condition);
-        (is_named || is_public(active.kind)).then(|| WireTrouble { since: since(host, active), ..trouble })
+        (is_named || is_public(active.kind)).then(|| WireTrouble { since: since(host, active), local: true, ..trouble })
     };
     active.iter().filter(|active| active.kind != ConditionKind::NoLeader).filter_map(trouble).collect()
 }

@@ -3,10 +3,12 @@
 
 use super::LOG;
 use super::misses::{DELAY, Misses, OBSERVER_DELAY};
+use super::outages;
 use crate::authorize::identify_locally;
 use crate::forward::retry_delay;
 use crate::host::{Host, sleep};
 use crate::sync::{self, Submitter};
+use futures_util::future::join;
 use lictor_api::acl::Caller;
 use lictor_api::call::Call;
 use lictor_base::backoff::Backoff;
@@ -26,7 +28,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 /// How often to check for unreported dependencies.
-const INTERVAL: Duration = Duration::from_secs(2);
+pub(super) const INTERVAL: Duration = Duration::from_secs(2);
 /// Delay after a report was refused.
 const RETRY: Backoff = Backoff::new(INTERVAL, Duration::from_secs(30));
 /// Interval at which a dependency that is still in use is reported again. The catalog drops it after twice as long.
@@ -75,11 +77,11 @@ impl Dependencies {
     /// Records a client's look-up of a service. Clients that are not on this node are ignored.
     pub fn ask(&self, local: &LocalView, client: IpAddr, service: &str, now: Instant) {
         if let Some(by) = attribute(local, client, service) {
-            self.record(by, service, now);
+            self.record_hit(by, service, DELAY, now);
         }
     }
 
-    /// As [`Self::ask`], for a look-up that has found no instance. That of another machine counts as this node's.
+    /// As [`Self::ask`], for a look-up that has found no healthy instance. That of another machine counts as this node's.
     #[doc(hidden)]
     pub fn miss(&self, local: &LocalView, client: IpAddr, service: &str, now: Instant) {
         self.record_miss(attribute(local, client, service).unwrap_or(Attribution::Node), service, DELAY, now);
@@ -127,12 +129,12 @@ impl Dependencies {
         });
         let delay = if claimed.is_some() { DELAY } else { OBSERVER_DELAY };
         match identified.filter(|name| name.len() <= NAME_MAX) {
-            Some(name) if has_instances => self.record(Attribution::Service(name), service, host.now()),
+            Some(name) if has_instances => self.record_hit(Attribution::Service(name), service, delay, host.now()),
             Some(name) => self.record_miss(Attribution::Service(name), service, delay, host.now()),
             None if call.source.is_none() => {}
             None if !has_instances => self.record_miss(by_address, service, delay, host.now()),
             // A single read may come from an operator.
-            None if is_blocking => self.record(by_address, service, host.now()),
+            None if is_blocking => self.record_hit(by_address, service, delay, host.now()),
             None => {}
         }
     }
@@ -143,9 +145,9 @@ impl Dependencies {
         lock(&self.misses).record(dependency, was_resolved, delay, now);
     }
 
-    fn record(&self, by: Attribution<'_>, service: &str, now: Instant) {
+    fn record_hit(&self, by: Attribution<'_>, service: &str, delay: Duration, now: Instant) {
         let Some(dependency) = dependency(by, service) else { return };
-        lock(&self.misses).remove(&dependency);
+        lock(&self.misses).remove(&dependency, delay);
         let mut usage = self.usage();
         let full = usage.len() >= TRACKED_MAX;
         match usage.get_mut(&dependency) {
@@ -244,7 +246,7 @@ fn cached_caller<H: Host>(host: &H, given: &str) -> Option<Arc<Caller>> {
 async fn maintain_losses<H: Host>(host: &H, dependencies: &Dependencies) {
     // The journal will forget that they existed, but their troubles must last.
     for service in host.view().store.lost_with_minimum() {
-        dependencies.record(Attribution::Evidence, &service, host.now());
+        dependencies.record_hit(Attribution::Evidence, &service, DELAY, host.now());
     }
     // Misses expire by the log's time, which only a write advances.
     if host.view().store.has_misses() {
@@ -252,13 +254,17 @@ async fn maintain_losses<H: Host>(host: &H, dependencies: &Dependencies) {
     }
 }
 
-async fn report<H: Host>(host: &H, on: Vec<Dependency>, submitter: Submitter<'_>) -> PushResult {
+pub(super) async fn report<H: Host>(host: &H, on: Vec<Dependency>, submitter: Submitter<'_>) -> PushResult {
     let command = Command::Depend { node: host.facts().node_name.as_str().into(), on };
     sync::submit(host, command, submitter, || {}).await
 }
 
 /// Reports new dependencies and misses to the catalog. Never returns.
 pub async fn run<H: Host>(host: &H, dependencies: &Dependencies) {
+    join(report_lookups(host, dependencies), outages::run(host)).await;
+}
+
+async fn report_lookups<H: Host>(host: &H, dependencies: &Dependencies) {
     let facts = host.facts();
     let mut backoff = RETRY;
     let mut maintained = host.now();

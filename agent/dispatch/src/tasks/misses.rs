@@ -1,5 +1,5 @@
-//! The look-ups from this node that keep finding no instance. They are reported like dependencies, and make a service
-//! that has lost its last instance a trouble. The leader discards those of other names.
+//! The look-ups from this node that keep finding no healthy instance. They are reported like dependencies, and make a
+//! service that has lost its last instance a trouble. The leader discards those of names that never existed.
 
 use lictor_base::time::Instant;
 use lictor_catalog::model::{Attribution, Dependency, folded};
@@ -18,8 +18,9 @@ const IDLE_MAX: Duration = Duration::from_secs(600);
 /// Maximum number of misses in one report, and of those remembered for names that this agent has never resolved.
 const MISSES_MAX: usize = 256;
 
+/// By delay too, since a reader of the catalog finds critical instances, and must not end the miss of a DNS client.
 #[derive(Debug, Default)]
-pub(super) struct Misses(BTreeMap<Dependency, Miss>);
+pub(super) struct Misses(BTreeMap<Duration, BTreeMap<Dependency, Miss>>);
 
 #[derive(Debug)]
 struct Miss {
@@ -33,32 +34,38 @@ struct Miss {
 impl Misses {
     /// `was_resolved` exempts it from the limit, so that mistyped names cannot crowd it out.
     pub(super) fn record(&mut self, dependency: Dependency, was_resolved: bool, delay: Duration, now: Instant) {
-        if let Some(miss) = self.0.get_mut(&dependency) {
+        let misses = self.0.entry(delay).or_default();
+        if let Some(miss) = misses.get_mut(&dependency) {
             miss.last_asked = now;
-        } else if was_resolved || self.0.len() < MISSES_MAX {
-            self.0.insert(dependency, Miss { last_asked: now, due: now + delay, waiters: Arc::default() });
+        } else if was_resolved || misses.len() < MISSES_MAX {
+            misses.insert(dependency, Miss { last_asked: now, due: now + delay, waiters: Arc::default() });
         }
     }
 
-    pub(super) fn remove(&mut self, dependency: &Dependency) {
-        self.0.remove(dependency);
+    pub(super) fn remove(&mut self, dependency: &Dependency, delay: Duration) {
+        if let Some(misses) = self.0.get_mut(&delay) {
+            misses.remove(dependency);
+        }
     }
 
     /// Until the result is dropped, those who have missed this service count as asking.
     pub(super) fn hold(&self, service: &str) -> Vec<Arc<()>> {
         let service = folded(service);
-        let of_service = self.0.iter().filter(|(dependency, _)| *dependency.service == *service);
+        let of_service = self.0.values().flatten().filter(|(dependency, _)| *dependency.service == *service);
         of_service.map(|(_, miss)| Arc::clone(&miss.waiters)).collect()
     }
 
     /// The rows of the next report. If it is lost, the following one replaces it.
     pub(super) fn take_due(&mut self, now: Instant) -> Vec<Dependency> {
-        for miss in self.0.values_mut().filter(|miss| Arc::strong_count(&miss.waiters) > 1) {
-            miss.last_asked = now;
+        for misses in self.0.values_mut() {
+            for miss in misses.values_mut().filter(|miss| Arc::strong_count(&miss.waiters) > 1) {
+                miss.last_asked = now;
+            }
+            misses.retain(|_, miss| now.since(miss.last_asked) < IDLE_MAX);
         }
-        self.0.retain(|_, miss| now.since(miss.last_asked) < IDLE_MAX);
+        let due = self.0.values_mut().flatten().filter(|(_, miss)| miss.last_asked >= miss.due);
         let mut report = Vec::new();
-        for (dependency, miss) in self.0.iter_mut().filter(|(_, miss)| miss.last_asked >= miss.due).take(MISSES_MAX) {
+        for (dependency, miss) in due.take(MISSES_MAX) {
             miss.due = now + REPEAT;
             let by = Attribution::Miss(&dependency.by).encode();
             report.push(Dependency { by, service: dependency.service.clone() });

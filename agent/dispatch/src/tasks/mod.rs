@@ -17,6 +17,7 @@ mod leader;
 mod machines;
 pub mod mesh;
 mod misses;
+mod outages;
 pub mod reenrol;
 pub mod refresh;
 pub mod servers;

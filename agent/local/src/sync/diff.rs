@@ -7,7 +7,7 @@ use super::remote::{RemoteState, same_service};
 use crate::credential::Credential;
 use crate::state::{Key, Local, LocalCheck};
 use lictor_catalog::command::{Command, Deregister, Register};
-use lictor_catalog::model::{SERF_HEALTH, SERVERS_SERVICE, folded};
+use lictor_catalog::model::SERVERS_SERVICE;
 use lictor_catalog::{Check, Index, Service, Status};
 use std::sync::Arc;
 
@@ -130,11 +130,7 @@ impl ServiceDiff<'_> {
 
     /// Shows the failure of a check that the catalog lacks as maintenance, which the agent's token may add and remove.
     fn report_unlisted_failure(&self, failure: &Check) -> Option<Write> {
-        let reason = format!(
-            "The check {:?} is critical, and cannot be registered. To end this, repair it or replace the instance's token.",
-            &*failure.id
-        );
-        let check = Check { node: failure.node.clone(), ..Check::maintenance(&failure.service_id, &reason) };
+        let check = Check::unlisted_failure(failure);
         let key = check.id.folded();
         let check = match self.listed_check(&key) {
             Some(listed) if self.remote.unconfirmed_checks.contains_key(&key) => Check::clone(listed),
@@ -200,7 +196,7 @@ impl ServiceDiff<'_> {
     fn remove_check(&self, check: &Check, candidates: impl IntoIterator<Item = Credential>) -> Option<Write> {
         // The sender of a request waits for its answer. One that is still there at the next read has lost its sender.
         let is_awaited = check.is_removal_request() && (check.output.is_empty() || check.modify_index == Index(0));
-        if folded(&check.id) == folded(SERF_HEALTH) || check.is_verdict() || is_awaited {
+        if check.is_serf_health() || check.is_verdict() || is_awaited {
             return None;
         }
         let removal = Deregister::Check(self.local.node().name.clone(), check.id.clone());

@@ -1,47 +1,86 @@
 //! The leader's gauges of the whole datacenter.
 //!
-//! Labels come from fixed sets, and name no node or service: reading metrics needs only `agent:read`. Every combination is
-//! reported, also with 0, so that a missing series means that there is no leader.
+//! Labels come from fixed sets, except in [`super::subjects`]. Every combination is reported, also with 0, so that a missing
+//! series means that there is no leader.
 
+use super::subjects::Subjects;
 use lictor_api::conditions::Active;
 use lictor_api::http::Context;
 use lictor_api::http::wire::WireTrouble;
 use lictor_base::metrics::Row;
 use lictor_base::sync::lock;
 use lictor_catalog::model::SERF_HEALTH;
-use lictor_catalog::{AllowAll, Index, Query, Rows, Status, Store};
+use lictor_catalog::{AllowAll, Authorizer, Index, Query, Rows, Status, Store};
+use lictor_core::view::Server;
 use lictor_dispatch::dispatch::troubles;
 use lictor_gossip::{Member, MemberStatus};
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
 /// The gauges, computed once for each state, since finding all troubles visits every failing check.
 #[derive(Debug, Default)]
-pub(super) struct Gauges(Mutex<Option<(Version, Vec<Row<f64>>)>>);
+pub(super) struct Gauges(Mutex<Option<(Version, Arc<Values>)>>);
 
 /// The index of the catalog, the version of the local view, and the leader's own conditions.
 type Version = (Index, u64, Vec<Active>);
 
+#[derive(Debug)]
+struct Values {
+    counts: Vec<Row<f64>>,
+    subjects: Vec<Subjects>,
+}
+
 impl Gauges {
-    pub(super) fn read(&self, context: &Context<'_>, active: &[Active]) -> Vec<Row<f64>> {
+    pub(super) fn counts(&self, context: &Context<'_>, active: &[Active]) -> Vec<Row<f64>> {
+        self.values(context, active).counts.clone()
+    }
+
+    pub(super) fn named(
+        &self,
+        context: &Context<'_>,
+        active: &[Active],
+        permissions: &dyn Authorizer,
+    ) -> Vec<Row<f64>> {
+        let values = self.values(context, active);
+        // Their health changes without a new version.
+        let is_unhealthy = |server: &&Server| !server.health.is_some_and(|health| health.healthy);
+        let servers = context.view.servers.iter().filter(is_unhealthy);
+        let name =
+            |server: &Server| if server.name.is_empty() { server.id.to_string() } else { server.name.to_string() };
+        let servers = Subjects::of_nodes("unhealthy", WireTrouble::SERVER, servers.map(name));
+        values.subjects.iter().chain([&servers]).flat_map(|subjects| subjects.rows(permissions)).collect()
+    }
+
+    fn values(&self, context: &Context<'_>, active: &[Active]) -> Arc<Values> {
         let version = (context.view.applied, context.local.version, active.to_vec());
         let mut cached = lock(&self.0);
         cached.take_if(|(known, _)| *known != version);
-        cached.get_or_insert_with(|| (version, compute(context, active))).1.clone()
+        Arc::clone(&cached.get_or_insert_with(|| (version, Arc::new(compute(context, active)))).1)
     }
 }
 
-fn compute(context: &Context<'_>, active: &[Active]) -> Vec<Row<f64>> {
+fn compute(context: &Context<'_>, active: &[Active]) -> Values {
     let store = &context.view.store;
-    let mut gauges = vec![Row::new("lictor.services.unavailable", store.unavailable_count() as f64)];
-    gauges.extend(trouble_gauges(&troubles::at_leader(context, active)));
-    gauges.extend(check_gauges(store));
-    gauges.extend(member_gauges(&context.local.members, store));
-    gauges
+    let troubles = troubles::at_leader(context, active);
+    let unavailable = Subjects::unavailable(&troubles);
+    let agents = agents(&context.local.members, store);
+
+    let mut counts = vec![Row::new("lictor.services.unavailable", unavailable.count() as f64)];
+    counts.extend(trouble_gauges(&troubles));
+    counts.extend(check_gauges(store));
+    counts.extend(["alive", "failed", "left"].map(|status| {
+        let count = agents.iter().filter(|(_, own)| *own == status).count();
+        Row::new("lictor.members", count as f64).with("status", status)
+    }));
+
+    let failed = agents.iter().filter(|(_, status)| *status == "failed").map(|(name, _)| (*name).to_owned());
+    let mut subjects = vec![unavailable, Subjects::of_nodes("failed", WireTrouble::NODE, failed)];
+    subjects.extend(Subjects::of_troubles(&troubles));
+    Values { counts, subjects }
 }
 
 fn trouble_gauges(troubles: &[WireTrouble]) -> Vec<Row<f64>> {
     let mut gauges = Vec::new();
-    for kind in [WireTrouble::SERVICE, WireTrouble::NODE, WireTrouble::SERVER, WireTrouble::AGENT] {
+    for kind in WireTrouble::COUNTED_KINDS {
         for status in [Status::Warning.as_str(), Status::Critical.as_str()] {
             let count = troubles.iter().filter(|trouble| trouble.kind == kind && trouble.status == status).count();
             gauges.push(Row::new("lictor.troubles", count as f64).with("kind", kind).with("status", status));
@@ -69,20 +108,19 @@ fn check_gauges(store: &Store) -> [Row<f64>; 4] {
     counts.map(|(status, count)| Row::new("lictor.health.checks", count as f64).with("status", status))
 }
 
-/// Includes the agents without gossip, so that one alert covers all. Their former members are ignored.
-fn member_gauges(members: &[Member], store: &Store) -> [Row<f64>; 3] {
+/// The name and status of each agent. Includes those without gossip, so that one alert covers all. Their former members
+/// are ignored.
+fn agents<'a>(members: &'a [Member], store: &'a Store) -> Vec<(&'a str, &'static str)> {
     let status_of = |member: &Member| match member.status {
         MemberStatus::Alive | MemberStatus::Suspect => "alive",
         MemberStatus::Dead => "failed",
         MemberStatus::Left => "left",
     };
     let is_former = |member: &Member| store.node(&member.name).is_some_and(|node| node.is_without_gossip());
-    let mut statuses: Vec<_> =
-        members.iter().filter(|member| !member.is_foreign() && !is_former(member)).map(status_of).collect();
+    let members = members.iter().filter(|member| !member.is_foreign() && !is_former(member));
+    let mut agents: Vec<_> = members.map(|member| (&*member.name, status_of(member))).collect();
     let checks = store.nodes_without_gossip().filter_map(|node| store.check(&node.name, SERF_HEALTH));
-    statuses.extend(checks.map(|check| if check.status == Status::Critical { "failed" } else { "alive" }));
-    ["alive", "failed", "left"].map(|status| {
-        let count = statuses.iter().filter(|own| **own == status).count();
-        Row::new("lictor.members", count as f64).with("status", status)
-    })
+    agents
+        .extend(checks.map(|check| (&*check.node, if check.status == Status::Critical { "failed" } else { "alive" })));
+    agents
 }

@@ -1,12 +1,13 @@
 //! Counts events where they happen, in atomics without a lock, and reports them in intervals of ten seconds.
 //!
-//! Every metric is named in `METRICS`, `QUEUE_METRICS`, `rows`, `Meter::gauges` or the module `cluster`. What the agent counts itself arrives as [`Counts`].
+//! Every metric is named in `METRICS`, `QUEUE_METRICS`, `rows`, `Meter::gauges` or the modules `cluster` and `subjects`. What the agent counts itself arrives as [`Counts`].
 
 use super::clients::Clients;
 use super::cluster;
 use super::recorder::{Buckets, Recorder};
 use crate::os::{clock, machine};
 use crate::tls::Tls;
+use lictor_api::conditions::Active;
 use lictor_api::http::Context;
 use lictor_api::http::autopilot::HealthSummary;
 use lictor_api::http::route::Route;
@@ -15,6 +16,7 @@ use lictor_api::http::usage::Usage;
 use lictor_base::metrics::{Counts, Report, Row, Sample};
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
+use lictor_catalog::Authorizer;
 use lictor_core::view::{CONSUL_LEVEL, View};
 use lictor_dispatch::admission::state::{Class, ClassSamples};
 use lictor_gossip::MemberStatus;
@@ -381,6 +383,19 @@ impl Meter {
         Report { gauges: self.gauges(context), histograms: histograms.collect(), ..report }
     }
 
+    /// The leader's gauges that name services and nodes, as far as a reader may see them.
+    pub(crate) fn named_gauges(&self, context: &Context<'_>, permissions: &dyn Authorizer) -> Vec<Row<f64>> {
+        if !context.view.leading {
+            return Vec::new();
+        }
+        let rows = self.cluster.named(context, &self.conditions(context.now), permissions).into_iter();
+        rows.map(|row| row.with("datacenter", context.facts.config.datacenter.as_str())).collect()
+    }
+
+    fn conditions(&self, now: Instant) -> Vec<Active> {
+        self.state.get().map(|state| state.conditions().active(now)).unwrap_or_default()
+    }
+
     fn gauges(&self, context: &Context<'_>) -> Vec<Row<f64>> {
         let Context { view, local, facts, now, unix_ms: _, speaker: _ } = context;
         let datacenter = |row: Row<f64>| row.with("datacenter", facts.config.datacenter.as_str());
@@ -400,7 +415,7 @@ impl Meter {
         if let Some(state) = self.state.get() {
             gauges.extend(peer_gauges(state, *now));
         }
-        let active = self.state.get().map(|state| state.conditions().active(*now)).unwrap_or_default();
+        let active = self.conditions(*now);
         gauges.push(Row::new("lictor.conditions.active", active.len() as f64));
         gauges.extend(
             active.iter().map(|condition| Row::new("lictor.condition", 1.0).with("condition", condition.kind.name())),
@@ -424,7 +439,7 @@ impl Meter {
             let HealthSummary { healthy, failure_tolerance } = HealthSummary::of(&view.servers);
             gauges.push(Row::new("autopilot.healthy", f64::from(u8::from(healthy))));
             gauges.push(Row::new("autopilot.failure_tolerance", failure_tolerance as f64));
-            gauges.extend(self.cluster.read(context, &active).into_iter().map(datacenter));
+            gauges.extend(self.cluster.counts(context, &active).into_iter().map(datacenter));
         }
         if facts.config.server {
             let usage = Usage::from(&view.store);

@@ -9,4 +9,5 @@ pub mod meter;
 pub mod monitor;
 pub mod queue;
 pub(crate) mod recorder;
+mod subjects;
 pub mod syslog;

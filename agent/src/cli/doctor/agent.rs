@@ -3,22 +3,17 @@
 use super::report::{Finding, Report};
 use crate::cli::client::{Client, ClientError, needs_tls_option};
 use crate::cli::nodes;
-use crate::cli::visibility::may_read;
-use lictor_api::http::wire::WireTrouble;
-use lictor_catalog::Status;
-use serde::Deserialize;
+use crate::cli::troubles::is_failed_agent;
+use lictor_api::http::wire::{ServiceHealth, WireTrouble};
 use std::cell::LazyCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// Longer than an agent waits for its servers.
 const TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) const NO_AGENT: &str = "no-agent";
-pub(super) const SERVICE_DOWN: &str = "service-down";
 const OTHER_PROGRAM: &str =
     "Another program may use this port; `ss -ltnp` names it. Then stop it, or give the agent's address in -http-addr.";
-/// The name of the check that reflects a node's gossip status.
-const GOSSIP_CHECK: &str = "Serf Health Status";
 const SILENT: &str =
     ": it has disable_gossip, and has stopped, or lost its path to the server port, such as a load balancer";
 
@@ -48,7 +43,10 @@ pub(super) fn examine(client: &Client, troubles: Troubles, report: &mut Report) 
         }
     };
     let has_catalog = !troubles.iter().any(|trouble| trouble.condition == WireTrouble::NO_CATALOG);
-    let down = services_down(client, &troubles, report);
+    report.findings.extend(services_down(&troubles));
+    if troubles.iter().any(is_unjudged) {
+        report.unexamined("Whether services are down: upgrade this agent and the servers.");
+    }
     let without_gossip = LazyCell::new(|| nodes::without_gossip(client).unwrap_or_default());
     let mut checks = 0;
     for mut trouble in troubles {
@@ -59,32 +57,24 @@ pub(super) fn examine(client: &Client, troubles: Troubles, report: &mut Report) 
             WireTrouble::VISIBILITY => report.unexamined(format!("{} {}", trouble.output, trouble.remedy).trim_end()),
             WireTrouble::AGENT | WireTrouble::CLUSTER => report.add(trouble),
             WireTrouble::SERVER => report.add(of_member("server-unhealthy", "Server unhealthy", trouble)),
-            WireTrouble::NODE if trouble.check == GOSSIP_CHECK => {
+            WireTrouble::NODE if is_failed_agent(&trouble) => {
                 if without_gossip.contains(&trouble.node.to_lowercase()) {
                     trouble.output += SILENT;
                 }
                 report.add(of_member("agent-failed", "Agent failed", trouble));
             }
-            WireTrouble::SERVICE if trouble.condition == WireTrouble::BELOW_MINIMUM => {
-                let title = format!("{} is below its minimum", trouble.service);
-                report.add(Finding::critical(WireTrouble::BELOW_MINIMUM, &title, trouble.output, trouble.remedy));
-            }
-            WireTrouble::SERVICE if trouble.condition == WireTrouble::SEVERAL_PRIMARIES => {
-                let title = format!("{} has several primaries", trouble.service);
-                report.add(Finding::critical(WireTrouble::SEVERAL_PRIMARIES, &title, trouble.output, trouble.remedy));
-            }
-            WireTrouble::SERVICE if trouble.condition == WireTrouble::NO_INSTANCES => {
-                let title = format!("{} has no instance left", trouble.service);
-                let since = if trouble.since.is_empty() { String::new() } else { format!("since {}, ", trouble.since) };
-                report.add(Finding::critical(
-                    WireTrouble::NO_INSTANCES,
-                    &title,
-                    since + &trouble.output,
-                    trouble.remedy,
-                ));
-            }
-            WireTrouble::SERVICE if trouble.condition == WireTrouble::CALLER_REPORTS => report.add(of_callers(trouble)),
-            WireTrouble::SERVICE if down.contains(&trouble.service) => {}
+            WireTrouble::SERVICE => match &*trouble.condition {
+                WireTrouble::BELOW_MINIMUM => report.add(of_service("is below its minimum", trouble)),
+                WireTrouble::SEVERAL_PRIMARIES => report.add(of_service("has several primaries", trouble)),
+                WireTrouble::NO_INSTANCES => {
+                    if !trouble.since.is_empty() {
+                        trouble.output = format!("since {}, {}", trouble.since, trouble.output);
+                    }
+                    report.add(of_service("has no instance left", trouble));
+                }
+                WireTrouble::CALLER_REPORTS => report.add(of_callers(trouble)),
+                _ => checks += usize::from(!explains_outage(&trouble)),
+            },
             _ => checks += 1,
         }
     }
@@ -94,79 +84,52 @@ pub(super) fn examine(client: &Client, troubles: Troubles, report: &mut Report) 
     has_catalog
 }
 
-/// Reports the services that have no usable instance, and returns their names.
-fn services_down(client: &Client, troubles: &[WireTrouble], report: &mut Report) -> BTreeSet<String> {
-    let mut services: BTreeMap<&str, Vec<&WireTrouble>> = BTreeMap::new();
-    let listed_apart = [WireTrouble::SEVERAL_PRIMARIES, WireTrouble::NO_INSTANCES];
-    for trouble in
-        troubles.iter().filter(|trouble| trouble.is_critical() && !listed_apart.contains(&&*trouble.condition))
-    {
-        let own = (trouble.kind == WireTrouble::SERVICE).then_some(&trouble.service);
-        for service in own.into_iter().chain(&trouble.touches) {
-            services.entry(service).or_default().push(trouble);
-        }
+/// Whether an earlier release has reported it, and it may take a service down.
+fn is_unjudged(trouble: &WireTrouble) -> bool {
+    trouble.is_critical() && trouble.health() == ServiceHealth::Unknown && trouble.services().next().is_some()
+}
+
+/// Whether it says why all instances of its service are critical.
+fn explains_outage(trouble: &WireTrouble) -> bool {
+    matches!(trouble.health(), ServiceHealth::Down | ServiceHealth::Maintenance)
+        && matches!(&*trouble.condition, "" | WireTrouble::MAINTENANCE | WireTrouble::SERVICE_DOWN)
+}
+
+fn services_down(troubles: &[WireTrouble]) -> Vec<Finding> {
+    let mut services: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for trouble in troubles.iter().filter(|trouble| explains_outage(trouble)) {
+        services.entry(trouble.service.to_lowercase()).or_default().push(trouble);
     }
-    // The trouble of a node does not say whether its services have instances elsewhere.
-    let is_of_node = |trouble: &&WireTrouble| trouble.kind == WireTrouble::NODE;
-    let unusable =
-        if services.values().flatten().any(is_of_node) { unusable_services(client, report) } else { BTreeSet::new() };
-    services.retain(|service, troubles| {
-        let failing: BTreeSet<_> = troubles.iter().flat_map(|trouble| &trouble.instances).collect();
-        // Maintenance is listed only if no instance is left.
-        let is_outage = |trouble: &&WireTrouble| {
-            !is_of_node(trouble) && (trouble.of == failing.len() || trouble.condition == WireTrouble::MAINTENANCE)
-        };
-        let retains = |one: &&WireTrouble| one.condition == WireTrouble::BELOW_MINIMUM && !one.instances.is_empty();
-        !troubles.iter().any(retains) && (troubles.iter().any(is_outage) || unusable.contains(&service.to_lowercase()))
-    });
-    if !services.is_empty() && may_read(client, &[("node", "")]) == Some(false) {
-        report.unexamined("Whether failing services have other instances: the token needs node:read on all nodes.");
-        return BTreeSet::new();
-    }
-    for (service, troubles) in &services {
-        let causes: Vec<_> = troubles.iter().map(|trouble| cause(trouble)).collect();
-        let title = format!("No usable instance of {service}");
+    let finding = |troubles: Vec<&WireTrouble>| {
+        let service = &troubles[0].service;
+        let state = if troubles[0].health() == ServiceHealth::Down { "down" } else { "in maintenance" };
+        let summary = troubles.iter().find(|trouble| trouble.condition == WireTrouble::SERVICE_DOWN);
+        let cause = summary.map_or_else(|| causes(&troubles), |summary| summary.output.clone());
         let remedy = format!("Run `lictor doctor {service}`.");
-        report.add(Finding::critical(SERVICE_DOWN, &title, causes.join("\n"), remedy));
-    }
-    services.into_keys().map(str::to_owned).collect()
-}
-
-fn cause(WireTrouble { check, node, output, .. }: &WireTrouble) -> String {
-    let output = if output.is_empty() { "no output" } else { output };
-    if node.is_empty() { format!("{check}: {output}") } else { format!("{check} on {node}: {output}") }
-}
-
-/// An entry of `/v1/health/services`. Its status includes the checks of its node.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Instance {
-    service: String,
-    status: String,
-}
-
-/// The services whose instances are all critical, in lower case.
-fn unusable_services(client: &Client, report: &mut Report) -> BTreeSet<String> {
-    let instances = client.get::<Vec<Instance>>("/v1/health/services", &[("stale", String::new())]);
-    let instances = instances.unwrap_or_else(|error| {
-        report.unexamined(format!("Whether the services on failing nodes have other instances: {error}"));
-        Vec::new()
-    });
-    let names = |is_critical: bool| -> BTreeSet<String> {
-        let selected = instances.iter().filter(|one| (one.status == Status::Critical.as_str()) == is_critical);
-        selected.map(|one| one.service.to_lowercase()).collect()
+        Finding::critical(WireTrouble::SERVICE_DOWN, &format!("{service} is {state}"), cause, remedy).of(service)
     };
-    &names(true) - &names(false)
+    services.into_values().map(finding).collect()
+}
+
+fn causes(troubles: &[&WireTrouble]) -> String {
+    let lines = troubles.iter().map(|WireTrouble { check, output, .. }| {
+        format!("{check}: {}", if output.is_empty() { "no output" } else { output })
+    });
+    Vec::from_iter(lines).join("\n")
+}
+
+fn of_service(state: &str, trouble: WireTrouble) -> Finding {
+    Finding { title: format!("{} {state}", trouble.service), ..trouble.into() }
 }
 
 pub(super) fn of_callers(trouble: WireTrouble) -> Finding {
-    let title = format!("An instance of {} fails for its callers", trouble.service);
-    Finding::warning(WireTrouble::CALLER_REPORTS, &title, trouble.output, trouble.remedy)
+    Finding { title: format!("An instance of {} fails for its callers", trouble.service), ..trouble.into() }
 }
 
 fn of_member(name: &str, title: &str, trouble: WireTrouble) -> Finding {
     let finding = if trouble.is_critical() { Finding::critical } else { Finding::warning };
-    let remedy = "Run `lictor doctor` on that machine. If it is permanently gone, remove it with `lictor force-leave`.";
+    let remedy = "Run `lictor doctor` on that machine. If it is permanently gone, remove it with `lictor force-leave`, and \
+                  replace it if it was a server.";
     finding(name, title, trouble.output, remedy).on(trouble.node)
 }
 

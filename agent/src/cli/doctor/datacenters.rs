@@ -46,12 +46,8 @@ pub(super) fn examine_join(client: &Client, config: Option<&Resolved>, report: &
     }
 }
 
-/// The datacenter in a service's DNS name, unless it is the agent's own.
-pub(super) fn other_in_name(client: &Client, name: &str) -> Option<String> {
-    let name = name.to_lowercase();
-    let (label, domain) = name.trim_end_matches('.').split_once(".service.")?.1.split_once('.')?;
-    let known: Vec<String> = client.get("/v1/catalog/datacenters", &[]).ok()?;
-    // The label may also be the first of a longer domain.
-    let is_datacenter = matches!(domain, "consul" | "dc.consul") || known.iter().any(|known| known == label);
-    (is_datacenter && known.first()? != label).then(|| label.to_owned())
+/// Whether the agent is known to be in another datacenter than this one.
+pub(super) fn is_other(client: &Client, datacenter: &str) -> bool {
+    let known: Vec<String> = client.get("/v1/catalog/datacenters", &[]).unwrap_or_default();
+    known.first().is_some_and(|own| !own.eq_ignore_ascii_case(datacenter))
 }

@@ -21,6 +21,8 @@ pub(super) struct Listener {
     pub(super) address: Option<SocketAddr>,
     /// Without dots around it.
     pub(super) domain: String,
+    /// Empty if there is none.
+    pub(super) alt_domain: String,
     pub(super) only_passing: bool,
     /// Whether these are only the defaults.
     pub(super) is_guess: bool,
@@ -39,15 +41,18 @@ impl Listener {
     /// From the agent if the token has `agent:read`, else from the configuration, else the defaults.
     pub(super) fn find(target: &Target, config: Option<&Resolved>, given: Option<SocketAddr>) -> Self {
         let is_guess = target.settings.is_none() && config.is_none() && given.is_none();
-        let (listeners, domain, only_passing) = match (&target.settings, config) {
-            (Some(Settings { dns_addresses, domain, only_passing, .. }), _) => {
+        let (listeners, domain, alt_domain, only_passing) = match (&target.settings, config) {
+            (Some(Settings { dns_addresses, domain, alt_domain, only_passing, .. }), _) => {
                 let udp = dns_addresses.iter().flatten().filter_map(|url| url.strip_prefix("udp://")?.parse().ok());
-                (udp.collect(), domain.as_str(), *only_passing)
+                (udp.collect(), domain.as_str(), alt_domain.as_str(), *only_passing)
             }
-            (None, Some(Resolved { addresses, dns_config, .. })) => {
-                (addresses.dns.clone(), dns_config.domain.as_str(), dns_config.only_passing)
-            }
-            (None, None) => (vec![SocketAddr::from((Ipv4Addr::UNSPECIFIED, DEFAULT_PORT))], "consul", false),
+            (None, Some(Resolved { addresses, dns_config, .. })) => (
+                addresses.dns.clone(),
+                dns_config.domain.as_str(),
+                dns_config.alt_domain.as_str(),
+                dns_config.only_passing,
+            ),
+            (None, None) => (vec![SocketAddr::from((Ipv4Addr::UNSPECIFIED, DEFAULT_PORT))], "consul", "", false),
         };
         let reachable = |listener: SocketAddr| match target
             .addresses
@@ -60,7 +65,8 @@ impl Listener {
         let location = if given.is_some() { Location::Local } else { target.location() };
         let leads_to_agent = |address: &SocketAddr| location != Location::Remote || !is_own(address.ip());
         let address = given.or_else(|| listeners.into_iter().map(reachable).find(leads_to_agent));
-        Self { address, domain: domain.trim_matches('.').to_owned(), only_passing, is_guess, location }
+        let [domain, alt_domain] = [domain, alt_domain].map(|name| name.trim_matches('.').to_owned());
+        Self { address, domain, alt_domain, only_passing, is_guess, location }
     }
 }
 
@@ -90,11 +96,17 @@ pub(super) fn query(server: SocketAddr, name: &Name, kind: RecordType) -> Result
     Ok(Response { code: response.metadata.response_code, records })
 }
 
-fn over_udp(server: SocketAddr, request: &[u8]) -> io::Result<()> {
-    let any: IpAddr = if server.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+/// A socket that is connected to `peer`.
+pub(super) fn udp_socket(peer: SocketAddr, timeout: Duration) -> io::Result<UdpSocket> {
+    let any: IpAddr = if peer.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0))?;
-    socket.connect(server)?;
-    socket.set_read_timeout(Some(TIMEOUT))?;
+    socket.connect(peer)?;
+    socket.set_read_timeout(Some(timeout))?;
+    Ok(socket)
+}
+
+fn over_udp(server: SocketAddr, request: &[u8]) -> io::Result<()> {
+    let socket = udp_socket(server, TIMEOUT)?;
     socket.send(request)?;
     socket.recv(&mut [0; 512]).map(drop)
 }

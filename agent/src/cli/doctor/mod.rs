@@ -7,6 +7,9 @@ mod agent;
 mod datacenters;
 mod dns;
 mod machine;
+mod name;
+mod ports;
+mod related;
 mod report;
 mod service;
 mod target;
@@ -24,13 +27,15 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use target::{Location, Target};
 
 const AFTER_HELP: &str = "To examine the configuration, give the flags that the agent is started with: all of `lictor agent` are \
-accepted. Without them, /etc/lictor.d is examined if no agent responds on this machine.\n\nExit codes: 0 no problem, 1 wrong usage, 2 problems \
+accepted. Without them, /etc/lictor.d is examined, unless another agent is addressed.\n\nExit codes: 0 no problem, 1 wrong usage, 2 problems \
 found, 3 none found but something could not be examined.";
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::options(
         command.after_help(AFTER_HELP).args(agent_flags()).args([
-            Arg::new("service").value_name("SERVICE").help("Explain why this service's name does not resolve"),
+            Arg::new("service")
+                .value_name("SERVICE")
+                .help("Explain why this service, or this name in DNS, does not resolve"),
             text("dns-addr", "IP:PORT", "The agent's DNS address, if it cannot be found out")
                 .value_parser(clap::value_parser!(SocketAddr)),
             format::flag(),
@@ -47,12 +52,11 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let mut config = if is_given { machine::load(args, &mut report) } else { None };
     let mut client = connect(matches, environment, config.as_ref())?;
     let mut troubles = agent::troubles(&client);
-    if agent::is_absent(&troubles)
-        && !is_given
-        && installed_config_dir().is_dir()
-        && Target::find(&client, false).location() != Location::Remote
-    {
-        config = machine::load(AgentArgs { paths: vec![installed_config_dir()], ..AgentArgs::default() }, &mut report);
+    let examines_installed =
+        !is_given && installed_config_dir().is_dir() && Target::find(&client, false).location() != Location::Remote;
+    let was_absent = agent::is_absent(&troubles);
+    if examines_installed && was_absent {
+        config = load_installed(&mut report);
         client = connect(matches, environment, config.as_ref())?;
         troubles = agent::troubles(&client);
     }
@@ -66,6 +70,9 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             .unexamined("This machine's agent, since another one is addressed: unset -http-addr and CONSUL_HTTP_ADDR.");
     }
     let has_catalog = agent::examine(&client, troubles, &mut report);
+    if examines_installed && !was_absent && !is_remote {
+        config = installed_config_of(&target, &mut report);
+    }
     if has_catalog || refuses_token {
         datacenters::examine_replication(&client, &mut report);
         datacenters::examine_join(&client, config.as_ref(), &mut report);
@@ -79,22 +86,36 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         None => {}
     }
     if let Some(name) = matches.get_one::<String>("service") {
-        if !responds {
-            report.unexamined(format!("The service {name}: the agent cannot be queried."));
-        } else if let Some(datacenter) = datacenters::other_in_name(&client, name) {
-            report.unexamined(format!("The service in {datacenter}: run this command on an agent of that datacenter."));
-        } else {
+        if responds {
             let dns = dns::Listener::find(&target, config.as_ref(), matches.get_one("dns-addr").copied());
-            report = service::examine(
-                &client,
-                name,
-                &dns,
-                service::Access { has_catalog, may_have_acls: target.may_have_acls() },
-                report,
-            );
+            let access = service::Access { has_catalog, may_have_acls: target.may_have_acls() };
+            report = service::examine(&client, name, dns, access, report);
+        } else {
+            report.unexamined(format!("The service {name}: the agent cannot be queried."));
         }
     }
     Ok(report.output(format))
+}
+
+fn load_installed(report: &mut Report) -> Option<Resolved> {
+    machine::load(AgentArgs { paths: vec![installed_config_dir()], ..AgentArgs::default() }, report)
+}
+
+/// The installed configuration, if it is that of the running agent. Its data directory has the conditions that the API
+/// shows only to a token.
+fn installed_config_of(target: &Target, report: &mut Report) -> Option<Resolved> {
+    let mut loading = Report::default();
+    let config = load_installed(&mut loading);
+    if config.as_ref().is_some_and(|config| !target.has_config(config)) {
+        return None;
+    }
+    report.findings.append(&mut loading.findings);
+    report.notes.append(&mut loading.notes);
+    // A user who sees everything by a token needs no access to the files.
+    if !report.unexamined.is_empty() {
+        report.unexamined.append(&mut loading.unexamined);
+    }
+    config
 }
 
 /// The flags of `lictor agent`, of which the help shows only those for files. `-partition` is a client option too.

@@ -13,14 +13,20 @@ use std::fmt::Write as _;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Finding {
-    status: String,
+    pub(super) status: String,
     /// A stable name for programs.
     pub(super) name: String,
     pub(super) title: String,
     /// The node or server, if an agent has reported it.
     pub(super) node: String,
+    /// The service, for a finding about the cluster's services.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub(super) service: String,
     pub(super) cause: String,
-    remedy: String,
+    pub(super) remedy: String,
+    /// Whether the examined agent has found it in itself.
+    #[serde(skip)]
+    pub(super) is_local: bool,
 }
 
 impl Finding {
@@ -30,8 +36,10 @@ impl Finding {
             name: name.to_owned(),
             title: title.to_owned(),
             node: String::new(),
+            service: String::new(),
             cause: cause.to_string(),
             remedy: remedy.into(),
+            is_local: false,
         }
     }
 
@@ -43,14 +51,18 @@ impl Finding {
         Self { node, ..self }
     }
 
+    pub(super) fn of(self, service: &str) -> Self {
+        Self { service: service.to_owned(), ..self }
+    }
+
     pub(super) fn is_critical(&self) -> bool {
         self.status == Status::Critical.as_str()
     }
 }
 
 impl From<WireTrouble> for Finding {
-    fn from(WireTrouble { status, condition, check, node, output, remedy, .. }: WireTrouble) -> Self {
-        Self { status, name: condition, title: check, node, cause: output, remedy }
+    fn from(WireTrouble { status, condition, check, node, service, output, remedy, local, .. }: WireTrouble) -> Self {
+        Self { status, name: condition, title: check, node, service, cause: output, remedy, is_local: local }
     }
 }
 
@@ -106,7 +118,7 @@ impl Report {
 
     fn text(&self) -> String {
         let mut text = String::new();
-        for Finding { status, title, node, cause, remedy, name: _ } in &self.findings {
+        for Finding { status, title, node, cause, remedy, .. } in &self.findings {
             let place = if node.is_empty() { String::new() } else { format!(" ({node})") };
             let _ = writeln!(text, "{}", printable(&format!("{status}: {title}{place}")));
             for (label, value) in [("Cause: ", cause), ("Remedy:", remedy)] {

@@ -1,23 +1,25 @@
 //! `doctor SERVICE`: follows a service from its registration through the catalog and its checks to DNS.
 
-use super::agent::{SERVICE_DOWN, of_callers};
+use super::agent::of_callers;
 use super::dns::{self, Listener, Response};
+use super::name::{Lookup, NameError};
 use super::report::{Finding, Report};
 use super::target::Location;
+use super::{datacenters, ports, related};
 use crate::cli::client::{self, Client, ClientError};
 use crate::cli::visibility::may_read;
 use crate::cli::votes::{self, MonitoredCheck};
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::{Name, RecordType};
-use lictor_api::conditions::BLOCKING_WRITES;
 use lictor_api::http::wire::WireTrouble;
+use lictor_base::list::short_list;
 use lictor_base::nearest::nearest;
 use lictor_catalog::model::{ConditionKind, Status};
 use lictor_client::Request;
 use lictor_client::rows::{Check, HealthEntry, Service};
 use serde::de::IgnoredAny;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 /// Maximum number of failing instances that are listed.
@@ -56,8 +58,9 @@ struct Catalog {
 }
 
 impl Catalog {
-    fn read(client: &Client, name: &str) -> Result<Self, ClientError> {
-        let path = format!("/v1/health/service/{}", client::escape(name));
+    /// `endpoint`: `service` for its instances, or `connect` for its proxies.
+    fn read(client: &Client, endpoint: &str, name: &str) -> Result<Self, ClientError> {
+        let path = format!("/v1/health/{endpoint}/{}", client::escape(name));
         let response = client.send_ok(Request::get(&path).queries([("stale", String::new()), client::NO_CALLER]))?;
         Ok(Self {
             instances: response.json()?,
@@ -80,40 +83,47 @@ impl Catalog {
 }
 
 /// `machine`: what was found about the agent and its cluster. It is shown if it concerns the service.
-pub(super) fn examine(client: &Client, given: &str, dns: &Listener, access: Access, machine: Report) -> Report {
-    let name = given.split_once(".service.").map_or(given, |(name, _)| name);
-    let (mut report, mut nodes) = look_up(client, name, dns, access);
+pub(super) fn examine(client: &Client, given: &str, mut dns: Listener, access: Access, mut machine: Report) -> Report {
+    let parse =
+        |dns: &Listener| Lookup::parse(given, dns, |name| service_names(client).iter().any(|known| known == name));
+    let mut lookup = parse(&dns);
+    if let (Err(NameError::OtherDomain { .. }), Some((_, domain))) = (&lookup, given.split_once(".service."))
+        && dns.is_guess
+    {
+        domain.trim_end_matches('.').clone_into(&mut dns.domain);
+        lookup = parse(&dns);
+    }
+    let lookup = match lookup {
+        Ok(lookup) => lookup,
+        Err(error) => {
+            let remedy = format!("Give a service, or a name such as TAG.SERVICE.service.{}.", dns.domain);
+            let mut report = Report::default();
+            match error {
+                NameError::OtherDomain { .. } => {
+                    report.add(Finding::critical("dns-name", "Other domain", error, remedy))
+                }
+                NameError::NoService(_) => report.unexamined(format!("{error}. {remedy}")),
+            }
+            return report;
+        }
+    };
+    if let Some(datacenter) = lookup.datacenter.as_ref().filter(|name| datacenters::is_other(client, name)) {
+        machine.unexamined(format!("The service in {datacenter}: run this command on an agent of that datacenter."));
+        return machine;
+    }
+    let (mut report, mut nodes) = look_up(client, &lookup, &dns, access);
     if report.findings.iter().any(|finding| finding.name == "dns-differs") {
         client.block_on(async { tokio::time::sleep(SETTLE_TIME).await });
-        (report, nodes) = look_up(client, name, dns, access);
+        (report, nodes) = look_up(client, &lookup, &dns, access);
     }
-    let has_problem = !report.findings.is_empty();
-    // An agent that cannot write to the catalog leaves its instances there as they were.
-    let blocks_updates = |finding: &Finding| {
-        let is_refused = finding.name == ConditionKind::RegistrationRefused.name() && finding.cause.contains(name);
-        is_refused || (finding.is_critical() && BLOCKING_WRITES.iter().any(|kind| kind.name() == finding.name))
-    };
-    let is_of_service =
-        |finding: &Finding| finding.title.to_lowercase().starts_with(&format!("{} ", name.to_lowercase()));
-    let matters = |finding: &Finding| match &*finding.name {
-        WireTrouble::SEVERAL_PRIMARIES | WireTrouble::NO_INSTANCES => is_of_service(finding),
-        _ => has_problem || (nodes.contains(&finding.node) && blocks_updates(finding)),
-    };
-    let is_below_minimum = |finding: &Finding| finding.name == WireTrouble::BELOW_MINIMUM;
-    let lists_retained = report.findings.iter().any(is_below_minimum);
-    let is_redundant = |finding: &Finding| is_below_minimum(finding) && (lists_retained || !is_of_service(finding));
-    let (related, others): (Vec<_>, Vec<_>) = machine
-        .findings
-        .into_iter()
-        .filter(|finding| {
-            ![SERVICE_DOWN, WireTrouble::CALLER_REPORTS].contains(&&*finding.name) && !is_redundant(finding)
-        })
-        .partition(matters);
-    report.findings.extend(related);
-    if !others.is_empty() {
-        report.notes.push("Apart from this service, `lictor doctor` finds problems.".to_owned());
-    }
+    related::add(machine.findings, &lookup.service, &nodes, &mut report);
     report
+}
+
+fn service_names(client: &Client) -> Vec<String> {
+    let known: BTreeMap<String, IgnoredAny> =
+        client.get("/v1/catalog/services", &[("stale", String::new())]).unwrap_or_default();
+    known.into_keys().collect()
 }
 
 fn examine_votes(client: &Client, name: &str, report: &mut Report) {
@@ -131,9 +141,10 @@ fn examine_votes(client: &Client, name: &str, report: &mut Report) {
 }
 
 /// Also returns the nodes of the instances.
-fn look_up(client: &Client, name: &str, dns: &Listener, access: Access) -> (Report, BTreeSet<String>) {
+fn look_up(client: &Client, lookup: &Lookup, dns: &Listener, access: Access) -> (Report, BTreeSet<String>) {
+    let name = &*lookup.service;
     let mut report = Report::default();
-    let catalog = match access.has_catalog.then(|| Catalog::read(client, name)) {
+    let catalog = match access.has_catalog.then(|| Catalog::read(client, "service", name)) {
         Some(Ok(catalog)) => Some(catalog),
         Some(Err(error)) => {
             report.unexamined(format!("The catalog: {error}"));
@@ -163,7 +174,10 @@ fn look_up(client: &Client, name: &str, dns: &Listener, access: Access) -> (Repo
                 return (report, BTreeSet::new());
             }
         }
-        Some(catalog) => report.findings.extend(checks(catalog, dns.only_passing)),
+        Some(catalog) => {
+            report.findings.extend(checks(catalog, dns.only_passing));
+            examine_connections(client, name, catalog, dns, &mut report);
+        }
         None => {}
     }
     if catalog.as_ref().is_some_and(|catalog| catalog.has_leader && !catalog.instances.is_empty()) {
@@ -173,7 +187,7 @@ fn look_up(client: &Client, name: &str, dns: &Listener, access: Access) -> (Repo
             Err(error) => report.unexamined(format!("The reports of callers: {error}")),
         }
     }
-    resolve(name, dns, catalog.as_ref(), access, &mut report);
+    resolve(lookup, dns, catalog.as_ref(), access, &mut report);
     if let Some(finding) = catalog.as_ref().and_then(|catalog| invalid_addresses(catalog, dns.only_passing)) {
         // These are its symptoms.
         report.findings.retain(|other| !["dns-differs", "dns-no-address"].contains(&&*other.name));
@@ -181,6 +195,27 @@ fn look_up(client: &Client, name: &str, dns: &Listener, access: Access) -> (Repo
     }
     let instances = catalog.into_iter().flat_map(|catalog| catalog.instances);
     (report, instances.map(|instance| instance.node.name).collect())
+}
+
+/// Whether callers can connect to the usable instances: through their proxies, or else at their own ports.
+fn examine_connections(client: &Client, name: &str, catalog: &Catalog, dns: &Listener, report: &mut Report) {
+    if catalog.usable(dns.only_passing).next().is_none() {
+        return;
+    }
+    match Catalog::read(client, "connect", name) {
+        Ok(proxies) if proxies.is_filtered || proxies.usable(false).next().is_some() => {}
+        Ok(proxies) if proxies.instances.is_empty() => {
+            let healthy = catalog.usable(dns.only_passing).filter(|instance| instance.retained.is_none());
+            report.findings.extend(ports::closed(healthy, dns.location == Location::Local));
+        }
+        Ok(proxies) => {
+            let lines = proxies.instances.iter().filter_map(|proxy| Some(describe(proxy, obstacle(proxy, false)?)));
+            let cause = Vec::from_iter(lines.take(LISTED_MAX)).join("\n");
+            let remedy = "Callers in the mesh cannot reach the service. Start or repair its proxies.";
+            report.add(Finding::critical("proxies-failing", "No healthy proxy", cause, remedy));
+        }
+        Err(error) => report.unexamined(format!("The proxies: {error}")),
+    }
 }
 
 /// Why the catalog has no instance.
@@ -195,9 +230,8 @@ fn registration(client: &Client, name: &str, access: Access) -> Finding {
         };
         return Finding::critical("not-synced", "Not in the catalog", cause, remedy);
     }
-    let known: BTreeMap<String, IgnoredAny> =
-        client.get("/v1/catalog/services", &[("stale", String::new())]).unwrap_or_default();
-    let remedy = match nearest(name, known.keys().map(String::as_str)) {
+    let known = service_names(client);
+    let remedy = match nearest(name, known.iter().map(String::as_str)) {
         Some(suggestion) => {
             format!("Did you mean {suggestion:?}? Otherwise register it with `lictor services register`.")
         }
@@ -273,11 +307,12 @@ fn describe(instance: &HealthEntry, check: &Check) -> String {
 }
 
 /// Queries DNS, and compares the response with the catalog.
-fn resolve(service: &str, dns: &Listener, catalog: Option<&Catalog>, access: Access, report: &mut Report) {
+fn resolve(lookup: &Lookup, dns: &Listener, catalog: Option<&Catalog>, access: Access, report: &mut Report) {
+    let service = &lookup.service;
     let text = format!("{service}.service.{}", dns.domain);
     let Some(name) = Name::from_ascii(format!("{text}.")).ok().filter(|_| !service.contains('.')) else {
         let cause = format!("{service:?} is not one DNS label");
-        let remedy = "Name the service with at most 63 letters, digits and dashes. Give its name here without a tag.";
+        let remedy = "Name the service with at most 63 letters, digits and dashes.";
         return report.add(Finding::critical("dns-name", "Name not valid in DNS", cause, remedy));
     };
     let Some(server) = dns.address else {
@@ -296,12 +331,10 @@ fn resolve(service: &str, dns: &Listener, catalog: Option<&Catalog>, access: Acc
             let lacks_records = |kind| dns::query(server, &name, kind).is_ok_and(|response| response.records == 0);
             if response.records > 0 && [RecordType::A, RecordType::AAAA].into_iter().all(lacks_records) {
                 report.add(no_address(&text, catalog.map_or(&[], |catalog| &catalog.instances)));
+            } else if let Some(selection) = lookup.selection.as_ref().filter(|_| response.records > 0) {
+                resolve_selection(selection, server, dns, catalog, report);
             } else if response.records > 0 {
-                report.notes.push(format!(
-                    "{text} resolves at {server}. SRV records: {}. If a program does not find it, make the system's \
-                     resolver forward {} to that address.",
-                    response.records, dns.domain
-                ));
+                report.notes.push(resolves(&text, server, response, dns));
             }
         }
         Err(problem) if dns.location != Location::Local => report.unexamined(format!("DNS: {problem}. {ELSEWHERE}")),
@@ -311,6 +344,33 @@ fn resolve(service: &str, dns: &Listener, catalog: Option<&Catalog>, access: Acc
             report.add(Finding::critical("dns-unreachable", "DNS does not respond", problem, remedy));
         }
     }
+}
+
+/// Queries a name with a tag or a port, of a service whose plain name resolves.
+fn resolve_selection(text: &str, server: SocketAddr, dns: &Listener, catalog: Option<&Catalog>, report: &mut Report) {
+    let Some(name) = lictor_dns::domain(text) else { return };
+    match dns::query(server, &name, RecordType::SRV) {
+        Ok(response) if response.records > 0 => report.notes.push(resolves(text, server, response, dns)),
+        Ok(_) => {
+            let mut cause = format!("the service resolves, but no healthy instance matches {text}");
+            let usable = catalog.into_iter().flat_map(|catalog| catalog.usable(dns.only_passing));
+            let tags = BTreeSet::from_iter(usable.flat_map(|instance| &instance.service.tags));
+            if !tags.is_empty() {
+                cause += &format!("\nthe healthy instances have the tags {}", short_list(tags.iter()));
+            }
+            let remedy = "Correct the name, or give a healthy instance the tag, port or proxy that it asks for.";
+            report.add(Finding::critical("no-match", "No instance matches", cause, remedy));
+        }
+        Err(problem) => report.unexamined(format!("DNS: {problem}.")),
+    }
+}
+
+fn resolves(name: &str, server: SocketAddr, Response { records, .. }: Response, dns: &Listener) -> String {
+    format!(
+        "{name} resolves at {server}. SRV records: {records}. If a program does not find it, make the system's resolver \
+         forward {} to that address.",
+        dns.domain
+    )
 }
 
 /// Most programs ask for addresses, and not for SRV records.

@@ -2,6 +2,7 @@
 
 use crate::cli::client::Client;
 use crate::cli::os::host;
+use lictor_config::{HttpAddr, Resolved};
 use serde::Deserialize;
 use std::net::{IpAddr, SocketAddr};
 
@@ -17,6 +18,8 @@ pub(super) struct Settings {
     pub(super) dns_addresses: Option<Vec<String>>,
     #[serde(rename = "DNSDomain")]
     pub(super) domain: String,
+    #[serde(default, rename = "DNSAltDomain")]
+    pub(super) alt_domain: String,
     #[serde(rename = "DNSOnlyPassing")]
     pub(super) only_passing: bool,
     #[serde(rename = "ACLsEnabled")]
@@ -53,6 +56,19 @@ impl Target {
 
     pub(super) fn may_have_acls(&self) -> bool {
         self.settings.as_ref().is_none_or(|settings| settings.has_acls != Some(false))
+    }
+
+    /// Whether the agent of this configuration listens at its address.
+    pub(super) fn has_config(&self, config: &Resolved) -> bool {
+        let serves = |listener: &SocketAddr| {
+            let is_same_ip = |address: &SocketAddr| listener.ip().is_unspecified() || listener.ip() == address.ip();
+            self.addresses.iter().any(|address| address.port() == listener.port() && is_same_ip(address))
+        };
+        let serves_http = |listener: &HttpAddr| match listener {
+            HttpAddr::Tcp(listener) => serves(listener),
+            HttpAddr::Unix(_) => self.addresses.is_empty(),
+        };
+        config.addresses.http.iter().any(serves_http) || config.addresses.https.iter().any(serves)
     }
 
     pub(super) fn location(&self) -> Location {

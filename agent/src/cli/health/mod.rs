@@ -13,7 +13,7 @@ use crate::cli::votes::{self, MonitoredCheck};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
 use instance::Instance;
-use lictor_api::http::wire::WireTrouble;
+use lictor_api::http::wire::{ServiceHealth, WireTrouble};
 use lictor_base::cause::cause;
 use lictor_catalog::model::{Status, Token, folded};
 use lictor_client::rows::HealthEntry;
@@ -36,7 +36,7 @@ pub(crate) fn arguments(command: Command) -> Command {
         format::flag(),
     ]);
     client::leader_options(command).after_help(
-        "The exit code is 0 if all instances pass (with -passing: at least one), 2 if one does not or there is none, \
+        "The exit code is 0 if all instances pass (with -passing: at least one), 2 if one does not, there is none or a service is lost, \
          3 if ACLs may hide the instances that decide this, and 1 if the request fails.",
     )
 }
@@ -67,6 +67,15 @@ impl Selection {
         let read = votes::of_service(client, service)
             .inspect_err(|error| watch::warn(&format!("Warning: cannot read the votes of monitors: {error}")));
         read.into_iter().flatten().filter(|check| shown.contains(&(&check.node, &check.service_id))).collect()
+    }
+
+    /// The selected services that have lost their last instance, in lower case. They have no tags, and do not pass.
+    fn lost(&self, troubles: &[WireTrouble]) -> Vec<String> {
+        let lost = troubles.iter().filter(|trouble| trouble.condition == WireTrouble::NO_INSTANCES);
+        let is_selected = |name: &String| {
+            self.tags.is_empty() && !self.only_passing && self.service.as_ref().is_none_or(|own| folded(own) == **name)
+        };
+        lost.map(|trouble| trouble.service.clone()).filter(is_selected).collect()
     }
 
     /// The selected instances in a response from [`Self::path`].
@@ -132,7 +141,14 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let may_hide = || may_hide_silently(&client, flag_value(matches, "datacenter").is_some());
     let render = |body: &[u8], is_filtered: bool| -> Result<Output, CommandError> {
         let instances = selection.instances(&client, body)?;
+        let troubles = client
+            .block_on(troubles::read(&client))
+            .inspect_err(|error| watch::warn(&format!("Warning: cannot read the troubles: {error}")))
+            .ok()
+            .filter(|troubles| !troubles.iter().any(|trouble| trouble.condition == WireTrouble::NO_CATALOG));
         Ok(Report {
+            lost: selection.lost(troubles.as_deref().unwrap_or_default()),
+            health: troubles.as_deref().map(ServiceHealth::of_services),
             selection: &selection,
             votes: selection.votes(&client, &instances),
             reported: votes::reported(&client, selection.service.as_deref())

@@ -6,7 +6,8 @@ use crate::cli::format::{self, Format};
 use crate::cli::table::{self, Tone};
 use crate::cli::verb::Output;
 use crate::cli::votes::MonitoredCheck;
-use lictor_api::http::wire::WireTrouble;
+use lictor_api::http::wire::{ServiceHealth, WireTrouble};
+use lictor_base::list::examples;
 use lictor_catalog::Status;
 use lictor_catalog::model::folded;
 use serde::Serialize;
@@ -15,11 +16,17 @@ use std::collections::BTreeMap;
 
 /// Characters of a check's output below the table. JSON has all of it.
 const OUTPUT_MAX: usize = 200;
+/// Characters of the tags in the table.
+const TAGS_MAX: usize = 50;
 const INCOMPLETE: &str = "ACLs may hide instances: use a token with service:read and node:read for them\n";
 
 pub(super) struct Report<'a> {
     pub(super) selection: &'a Selection,
     pub(super) instances: Vec<Instance>,
+    /// The services that have lost their last instance, in lower case.
+    pub(super) lost: Vec<String>,
+    /// As [`ServiceHealth::of_services`]; `None` if the troubles cannot be read.
+    pub(super) health: Option<BTreeMap<String, ServiceHealth>>,
     pub(super) votes: Vec<MonitoredCheck>,
     /// The instances that fail for callers.
     pub(super) reported: Vec<WireTrouble>,
@@ -36,6 +43,7 @@ struct Counts<'a> {
     critical: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     retained: Option<usize>,
+    health: &'static str,
 }
 
 impl Report<'_> {
@@ -46,6 +54,9 @@ impl Report<'_> {
                     Some(_) => json!({"Complete": self.is_complete, "Instances": self.instances}),
                     None => json!({"Complete": self.is_complete, "Services": self.counts()}),
                 };
+                if let (Some(_), [counts]) = (service, &self.counts()[..]) {
+                    report["Health"] = json!(counts.health);
+                }
                 if !self.votes.is_empty() {
                     report["Votes"] = json!(self.votes);
                 }
@@ -54,10 +65,13 @@ impl Report<'_> {
                 }
                 format::json(&report)
             }
-            (Format::Pretty, _) if self.instances.is_empty() => {
+            (Format::Pretty, Some(service)) if self.instances.is_empty() && !self.lost.is_empty() => Output::line(
+                format_args!("{service} is {}: its last instance is gone", self.health_of(service).as_str()),
+            ),
+            (Format::Pretty, _) if self.instances.is_empty() && self.lost.is_empty() => {
                 Output::line(if self.is_complete { "No instance matches" } else { "No visible instance matches" })
             }
-            (Format::Pretty, Some(_)) => Output::table(self.instance_table(bold) + &self.reports()),
+            (Format::Pretty, Some(service)) => Output::table(self.instance_table(service, bold) + &self.reports()),
             (Format::Pretty, None) => Output::table(self.service_table(bold) + &self.reports()),
         };
         let stderr = if self.is_complete { "" } else { INCOMPLETE };
@@ -69,7 +83,16 @@ impl Report<'_> {
         if lines.is_empty() { lines } else { format!("\n{lines}") }
     }
 
+    fn health_of(&self, service: &str) -> ServiceHealth {
+        let known =
+            |health: &BTreeMap<String, _>| health.get(&*folded(service)).copied().unwrap_or(ServiceHealth::Healthy);
+        self.health.as_ref().map_or(ServiceHealth::Unknown, known)
+    }
+
     fn exit_code(&self) -> u8 {
+        if !self.lost.is_empty() {
+            return 2;
+        }
         match self.instances.iter().map(|instance| instance.status).max() {
             Some(Status::Passing) if self.is_complete || self.selection.only_passing => 0,
             Some(Status::Warning | Status::Critical) => 2,
@@ -79,9 +102,10 @@ impl Report<'_> {
     }
 
     fn counts(&self) -> Vec<Counts<'_>> {
-        let mut services = BTreeMap::new();
+        let empty = |service| Counts { service, health: self.health_of(service).as_str(), ..Counts::default() };
+        let mut services = BTreeMap::from_iter(self.lost.iter().map(|service| (folded(service), empty(service))));
         for Instance { service, status, retained, .. } in &self.instances {
-            let counts = services.entry(folded(service)).or_insert_with(|| Counts { service, ..Counts::default() });
+            let counts = services.entry(folded(service)).or_insert_with(|| empty(service));
             if *retained {
                 *counts.retained.get_or_insert(0) += 1;
             }
@@ -96,29 +120,60 @@ impl Report<'_> {
 
     fn service_table(&self, bold: bool) -> String {
         let columns = if self.instances.iter().any(|instance| instance.retained) { 5 } else { 4 };
-        let row = |Counts { service, passing, warning, critical, retained }| {
+        let row = |Counts { service, passing, warning, critical, retained, health }| {
             let counts = [passing, warning, critical, retained.unwrap_or(0)].map(|count| count.to_string());
-            [service.to_owned()].into_iter().chain(counts).take(columns).collect()
+            [service.to_owned()].into_iter().chain(counts).take(columns).chain([health.to_owned()]).collect()
         };
         let rows: Vec<Vec<_>> = self.counts().into_iter().map(row).collect();
-        table::render(&["Service", "Passing", "Warning", "Critical", "Retained"][..columns], &rows, bold)
+        let heads = [&["Service", "Passing", "Warning", "Critical", "Retained"][..columns], &["Health"]].concat();
+        table::render(&heads, &rows, bold)
     }
 
-    fn instance_table(&self, bold: bool) -> String {
+    fn instance_table(&self, service: &str, bold: bool) -> String {
         let rows: Vec<_> = self.instances.iter().map(row).collect();
         let table =
             table::render_toned(&["Status", "ID", "Node", "Address", "Port", "Tags", "Since"], &rows, bold, tone);
-        let mut reasons: String =
-            self.instances.iter().flat_map(|one| one.failing_checks.iter().map(|check| reason(one, check))).collect();
-        reasons.extend(self.votes.iter().map(|check| check.summary() + "\n"));
-        if reasons.is_empty() { table } else { format!("{table}\n{reasons}") }
+        let mut lines = match self.health_of(service) {
+            health @ (ServiceHealth::Down | ServiceHealth::Degraded) => {
+                vec![format!("{service} is {}.", health.as_str())]
+            }
+            _ => Vec::new(),
+        };
+        lines.extend(self.reasons());
+        lines.extend(self.votes.iter().map(MonitoredCheck::summary));
+        let lines: String = lines.iter().map(|line| table::printable(line) + "\n").collect();
+        if lines.is_empty() { table } else { format!("{table}\n{lines}") }
+    }
+
+    /// One line for each failure, with the instances that share it.
+    fn reasons(&self) -> Vec<String> {
+        let mut failures: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for instance in &self.instances {
+            for check in &instance.failing_checks {
+                failures.entry(reason(check)).or_default().push(format!("{} on {}", instance.id, instance.node));
+            }
+        }
+        let lines = failures.iter().map(|(reason, places)| match &places[..] {
+            [_] | [_, _] => format!("{}: {reason}", examples(places.iter())),
+            _ => format!("{} instances: {reason}", places.len()),
+        });
+        lines.collect()
     }
 }
 
 fn row(Instance { status, retained, id, node, address, port, tags, since, .. }: &Instance) -> Vec<String> {
     let cell = |text: &str| if text.is_empty() { "-" } else { text }.to_owned();
     let status = format!("{}{}", status.as_str(), if *retained { ", retained" } else { "" });
-    [status.as_str(), id, node, address, &port.to_string(), &tags.join(","), since].map(cell).to_vec()
+    [status.as_str(), id, node, address, &port.to_string(), &tag_cell(tags), since].map(cell).to_vec()
+}
+
+/// If not all fit, the shortest come first: long tags are settings for other programs.
+fn tag_cell(tags: &[String]) -> String {
+    let mut tags = tags.to_vec();
+    if tags.join(",").chars().count() > TAGS_MAX {
+        tags.sort_by_key(String::len);
+    }
+    table::clip(&tags.join(","), TAGS_MAX)
 }
 
 fn tone(row: &[String]) -> Tone {
@@ -129,12 +184,8 @@ fn tone(row: &[String]) -> Tone {
     }
 }
 
-fn reason(instance: &Instance, check: &FailingCheck) -> String {
+fn reason(check: &FailingCheck) -> String {
     // Maintenance has its reason in the notes.
     let text = [check.output.trim(), check.notes.trim()].into_iter().find(|text| !text.is_empty());
-    let mut text = text.unwrap_or("no output").to_owned();
-    if let Some((end, _)) = text.char_indices().nth(OUTPUT_MAX) {
-        text.replace_range(end.., "…");
-    }
-    table::printable(&format!("{} on {}: {}: {text}", instance.id, instance.node, check.name)) + "\n"
+    format!("{}: {}", check.name, table::clip(text.unwrap_or("no output"), OUTPUT_MAX))
 }

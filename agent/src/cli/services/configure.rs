@@ -33,7 +33,7 @@ struct Entry {
 pub(crate) fn arguments(command: Command) -> Command {
     client::leader_options(
         command.args([
-            text("min-available", "COUNT", "Instances to keep in discovery, such as 2 or 50%; 0 removes the minimum"),
+            text("min-available", "COUNT", "Instances that must pass, and are kept in discovery, such as 2 or 50%; 0 if it may be empty; none to remove this"),
             switch("probe", "Let monitors test that the instances are reachable"),
             text(
                 "reporters",
@@ -80,7 +80,7 @@ fn at_primary(client: Client) -> Client {
 
 fn settings(matches: &ArgMatches) -> Vec<Setting<'_>> {
     let value = |flag| matches.get_one::<String>(flag).map(String::as_str);
-    let minimum = value("min-available").map(|count| (MINIMUM, (count != "0").then_some(count)));
+    let minimum = value("min-available").map(|count| (MINIMUM, (count != "none").then_some(count)));
     let probe = matches.get_one::<bool>("probe").map(|is_on| (PROBE, is_on.then_some("true")));
     let reporters = value("reporters").map(|names| (REPORTERS, (!names.is_empty()).then_some(names)));
     [minimum, probe, reporters].into_iter().flatten().collect()

@@ -41,6 +41,8 @@ async fn concurrent_settings_keep_each_other_and_the_rest_of_the_entry() {
         let result = configure(args);
         assert!(result.0 == code && result.2.contains(message), "{args:?}: {result:?}");
     }
-    assert_eq!(configure(&["-min-available=0", "-probe=false", "-reporters=", "web"]).0, 0);
+    assert_eq!(configure(&["-min-available=0", "web"]).0, 0);
+    assert_eq!(read().await["Meta"]["lictor-min-available"], "0", "it declares the service optional");
+    assert_eq!(configure(&["-min-available=none", "-probe=false", "-reporters=", "web"]).0, 0);
     assert_eq!(read().await, original);
 }

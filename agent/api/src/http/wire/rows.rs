@@ -27,6 +27,9 @@ const ROW: usize = 512;
 /// The error for a missing prepared query.
 const QUERY: &str = "Query not found";
 
+/// The header of a response whose instances are all critical. By it, an agent knows that its client finds none to use.
+pub const ALL_CRITICAL: &str = "x-lictor-all-critical";
+
 /// Headers for a raw value, so that a browser does not treat it as a page of this agent.
 const RAW_HEADERS: &[(&str, &str)] = &[("x-content-type-options", "nosniff"), ("content-security-policy", "sandbox")];
 
@@ -70,7 +73,9 @@ pub(super) fn plain(query: &Query, rows: &Rows, encoding: &Encoding, datacenter:
             let capacity = instances.iter().map(|instance| (2 + instance.checks.len()) * ROW).sum();
             let shown =
                 Each(instances.iter().map(|instance| HealthEntry::new(instance, datacenter, query.selects_passing())));
-            go::to_vec(&shown, pretty, capacity)
+            let is_down = !instances.is_empty() && instances.iter().all(|one| one.status() == Status::Critical);
+            let headers: &[_] = if is_down { &[(ALL_CRITICAL, "true")] } else { &[] };
+            return Encoded { headers, ..Encoded::json(go::to_vec(&shown, pretty, capacity)) };
         }
         Rows::Instances(instances) => {
             let shown = Each(
@@ -82,7 +87,7 @@ pub(super) fn plain(query: &Query, rows: &Rows, encoding: &Encoding, datacenter:
         Rows::Transitions(None) => return Encoded::no("there is no such check on this node"),
         Rows::Transitions(Some(changes)) => go::to_vec(&Each(changes.iter().map(WireTransition::from)), pretty, ROW),
         Rows::Standings(standings) => return state::standings(standings, encoding),
-        Rows::Troubles(troubles) => go::to_vec(&Each(troubles.iter().map(super::WireTrouble::from)), pretty, ROW),
+        Rows::Troubles(troubles) => go::to_vec(&super::WireTrouble::list(troubles), pretty, ROW),
         Rows::Journal(entries) => state::journal(entries, pretty),
         Rows::Coordinates(rows) if rows.is_empty() && matches!(query, Query::Coordinate { .. }) => {
             return Encoded::not_found();

@@ -1,18 +1,20 @@
 //! The entries of `/v1/health/troubles`.
 
+use super::ServiceHealth;
 use super::date::rfc3339;
 use super::state::{address, truncate};
-use lictor_catalog::model::{Check, Condition, Node, ServerState, Service, Status};
+use lictor_base::list::examples;
+use lictor_catalog::model::{Check, Condition, Node, ServerState, Service, Status, folded};
 use lictor_catalog::query::{Cause, ServiceConsumer, Trouble};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Maximum length of an output, in bytes.
 const OUTPUT_MAX: usize = 2048;
-/// Maximum number of callers that an output names.
-const CALLERS_MAX: usize = 3;
+/// Maximum length of one check's output within another text, in bytes.
+const EXCERPT_MAX: usize = 200;
 
 /// A problem, with its cause and what it affects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
@@ -50,6 +52,13 @@ pub struct WireTrouble {
     /// What an operator can do; empty for checks.
     #[serde(default)]
     pub remedy: String,
+    /// How `Service` is: `down`, `degraded`, in `maintenance`, or `missing`. For a node it is `degraded`, and applies to the
+    /// services in `Touches` that have no worse trouble.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub health: String,
+    /// Whether it is a condition of the agent that responds.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub local: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize)]
@@ -69,6 +78,8 @@ impl WireTrouble {
     pub const AGENT: &str = "agent";
     pub const CLUSTER: &str = "cluster";
     pub const VISIBILITY: &str = "visibility";
+    /// The kinds that the leader's metrics count.
+    pub const COUNTED_KINDS: [&str; 4] = [Self::SERVICE, Self::NODE, Self::SERVER, Self::AGENT];
     /// The condition of a service that has no usable instance because of maintenance.
     pub const MAINTENANCE: &str = "maintenance";
     /// The condition of a service below `lictor-min-available`. Its instances are the retained ones.
@@ -80,7 +91,9 @@ impl WireTrouble {
     /// The condition of a database with more than one passing primary. Its instances are those.
     #[doc(hidden)]
     pub const SEVERAL_PRIMARIES: &str = "several-primaries";
-    /// The condition of a service that has lost its last instance, and is still needed.
+    /// The condition of a service that is down, unless the trouble of one check lists all its instances.
+    pub const SERVICE_DOWN: &str = "service-down";
+    /// The condition of a service that has lost its last instance, and has a minimum or callers.
     #[doc(hidden)]
     pub const NO_INSTANCES: &str = "no-instances";
     /// The condition of a list that has nothing from the catalog.
@@ -88,6 +101,19 @@ impl WireTrouble {
     /// The output of a condition whose detail the reader may not see.
     pub const DETAIL_HIDDEN: &str = "Details need a verified token with agent:read. On that machine, read the log or run `lictor doctor -config-dir=DIR`.";
     pub const END_MAINTENANCE: &str = "On each instance's agent, run `lictor maint -disable -service=ID`, or for a whole node `lictor maint -disable`.";
+
+    /// The catalog's troubles, each with the health of its service.
+    pub fn list(troubles: &[Trouble]) -> Vec<Self> {
+        let mut list = Vec::from_iter(troubles.iter().map(Self::of_trouble));
+        let services = ServiceHealth::of_services(&list);
+        for trouble in list.iter_mut().filter(|trouble| trouble.kind == Self::SERVICE) {
+            if let Some(health) = services.get(&*folded(&trouble.service)) {
+                health.as_str().clone_into(&mut trouble.health);
+            }
+        }
+        let is_listed = |trouble: &Trouble| !matches!(trouble.cause, Cause::Down { is_explained: true, .. });
+        list.into_iter().zip(troubles).filter(|(_, trouble)| is_listed(trouble)).map(|(listed, _)| listed).collect()
+    }
 
     /// A condition of the agent on `node`. An empty detail is one that the reader may not see.
     pub fn of_agent(node: &str, condition: &Condition) -> Self {
@@ -116,6 +142,7 @@ impl WireTrouble {
             instances: instances(&[(Arc::clone(node), Arc::clone(instance))]),
             of,
             condition: Self::CALLER_REPORTS.to_owned(),
+            health: ServiceHealth::Degraded.as_str().to_owned(),
             remedy: "`lictor check votes` shows what each caller sees. If the fault is the instance's, repair it, or take it out with `lictor maint -enable -service=ID`.".to_owned(),
             ..Self::default()
         }
@@ -138,12 +165,22 @@ impl WireTrouble {
         self.status == Status::Critical.as_str()
     }
 
+    /// The services that it affects.
+    pub fn services(&self) -> impl Iterator<Item = &String> {
+        (self.kind == Self::SERVICE).then_some(&self.service).into_iter().chain(&self.touches)
+    }
+
+    /// What it shows of [these services](Self::services).
+    pub fn health(&self) -> ServiceHealth {
+        ServiceHealth::parse(&self.health)
+    }
+
     fn of_check(kind: &str, check: &Check) -> Self {
-        let output = truncate(&check.output, OUTPUT_MAX).to_owned();
+        let output = truncate(explanation(check), OUTPUT_MAX).to_owned();
         Self { kind: kind.to_owned(), check: check.name.clone(), output, ..Self::default() }
     }
 
-    fn of_cause(cause: &Cause, consumers: &BTreeSet<ServiceConsumer>) -> Self {
+    fn of_cause(Trouble { cause, status, asked_by, .. }: &Trouble) -> Self {
         match cause {
             Cause::Node(check) => Self { node: check.node.to_string(), ..Self::of_check(Self::NODE, check) },
             Cause::Service { check, failing, of } => Self {
@@ -167,16 +204,27 @@ impl WireTrouble {
                 instances: instances(retained),
                 of: *of,
                 condition: Self::BELOW_MINIMUM.to_owned(),
-                remedy: "Repair the failing instances, and deregister those that are gone. One is not retained if it is in maintenance, has never passed and replaces no other, refuses connections, is unreachable, or has failed for 10 minutes without monitors.".to_owned(),
+                remedy: "Repair the failing instances and deregister those that are gone, or start more. One is not retained if it is in maintenance, has never passed and replaces no other, refuses connections, is unreachable, or has failed for 10 minutes without monitors.".to_owned(),
                 ..Self::default()
             },
             Cause::NoInstances { service, has_minimum, has_callers } => Self {
                 kind: Self::SERVICE.to_owned(),
                 service: service.to_string(),
                 check: "No instance left".to_owned(),
-                output: describe_loss(*has_minimum, has_callers.then_some(consumers)),
+                output: describe_loss(*status, *has_minimum, has_callers.then_some(asked_by)),
                 condition: Self::NO_INSTANCES.to_owned(),
-                remedy: remedy_of_loss(service, *has_minimum),
+                remedy: remedy_of_loss(service, *status),
+                ..Self::default()
+            },
+            Cause::Down { service, instances: critical, checks, .. } => Self {
+                kind: Self::SERVICE.to_owned(),
+                service: service.to_string(),
+                check: "Service down".to_owned(),
+                output: describe_outage(checks),
+                instances: instances(critical),
+                of: critical.len(),
+                condition: Self::SERVICE_DOWN.to_owned(),
+                remedy: "Repair an instance, or start one on another node.".to_owned(),
                 ..Self::default()
             },
             Cause::SeveralPrimaries { service, instances: primaries, of } => {
@@ -210,15 +258,14 @@ impl WireTrouble {
             }
         }
     }
-}
 
-impl From<&Trouble> for WireTrouble {
-    fn from(Trouble { cause, status, since_ms, touches, asked_by }: &Trouble) -> Self {
+    fn of_trouble(trouble @ Trouble { cause, status, since_ms, touches, asked_by }: &Trouble) -> Self {
         let mut shown = Self {
             status: status.as_str().to_owned(),
             since: since_ms.map(rfc3339).unwrap_or_default(),
             touches: touches.iter().map(ToString::to_string).collect(),
-            ..Self::of_cause(cause, asked_by)
+            health: ServiceHealth::of_cause(cause, *status).map_or("", ServiceHealth::as_str).to_owned(),
+            ..Self::of_cause(trouble)
         };
         for consumer in asked_by {
             match consumer {
@@ -244,34 +291,60 @@ fn instances(rows: &[(Arc<Node>, Arc<Service>)]) -> Vec<FailingInstance> {
     rows.iter().map(instance).collect()
 }
 
-fn remedy_of_loss(service: &str, has_minimum: bool) -> String {
-    const REMEDY: &str = "Start an instance. If the service is retired, stop its callers";
-    if !has_minimum {
-        return format!("{REMEDY}.");
+/// Maintenance has its reason in the notes.
+fn explanation(check: &Check) -> &str {
+    if check.id.is_maintenance() { &check.notes } else { &check.output }
+}
+
+/// `checks`: those of the instances that the reader may see.
+fn describe_outage(checks: &[Arc<Check>]) -> String {
+    let mut causes = BTreeMap::new();
+    for check in checks {
+        let node = if check.service_id.is_empty() { &*check.node } else { "" };
+        causes.entry((node, &check.name)).or_insert(check);
     }
-    // The command is pasted into a shell.
+    if causes.is_empty() {
+        return "every instance is critical".to_owned();
+    }
+    examples(causes.into_iter().map(|((node, name), check)| {
+        let line = explanation(check).lines().find(|line| !line.trim().is_empty());
+        let output = truncate(line.unwrap_or("no output"), EXCERPT_MAX);
+        match node {
+            "" => format!("{name}: {output}"),
+            node if check.is_serf_health() => format!("the agent on {node} has failed"),
+            node => format!("{name} on {node}: {output}"),
+        }
+    }))
+}
+
+fn remedy_of_loss(service: &str, status: Status) -> String {
+    // The commands are pasted into a shell.
     let is_plain = !service.starts_with('-') && service.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
     let name = if is_plain { service } else { "NAME" };
-    format!("{REMEDY}, and run `lictor services configure -min-available=0 {name}`.")
+    let optional = format!("If it may be empty, run `lictor services configure -min-available=0 {name}`.");
+    if status == Status::Critical {
+        return format!("Start an instance. {optional}");
+    }
+    format!(
+        "If it is needed, start an instance, and run `lictor services configure -min-available=1 {name}`, which makes its \
+         loss critical and retains one failing instance. {optional}"
+    )
 }
 
 /// `callers`: those that the reader may see, if there are any at all.
-fn describe_loss(has_minimum: bool, callers: Option<&BTreeSet<ServiceConsumer>>) -> String {
+fn describe_loss(status: Status, has_minimum: bool, callers: Option<&BTreeSet<ServiceConsumer>>) -> String {
     let name = |caller: &ServiceConsumer| match caller {
         ServiceConsumer::Service(name) => name.to_string(),
         ServiceConsumer::ProbableService(name) => format!("{name} (probably)"),
         ServiceConsumer::Node(name) => format!("node {name}"),
     };
-    let lookups = callers.map(|callers| {
-        let names = Vec::from_iter(callers.iter().take(CALLERS_MAX).map(name)).join(", ");
-        match callers.len() {
-            0 => "is still looked up".to_owned(),
-            1..=CALLERS_MAX => format!("is still looked up by {names}"),
-            count => format!("is still looked up by {names} and {} more", count - CALLERS_MAX),
-        }
+    let lookups = callers.map(|callers| match callers.len() {
+        0 => "is still looked up".to_owned(),
+        _ => format!("is still looked up by {}", examples(callers.iter().map(name))),
     });
     let reasons = Vec::from_iter(has_minimum.then(|| "has a minimum".to_owned()).into_iter().chain(lookups));
-    format!("its last instance is gone, but it {}", reasons.join(", and "))
+    let event = if status == Status::Critical && !has_minimum { "failed and is gone" } else { "is gone" };
+    format!("its last instance {event}, but it {}", reasons.join(", and "))
 }
 
 fn describe(state: ServerState) -> String {

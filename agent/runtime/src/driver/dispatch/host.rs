@@ -8,7 +8,7 @@ use crate::os::throttle::throttled;
 use crate::os::{machine, task};
 use crate::rpc::subscription;
 use crate::storage::datadir;
-use crate::telemetry::meter::{Meter, Metric};
+use crate::telemetry::meter::Metric;
 use lictor_api::acl::{ANYONE, TokenResolver};
 use lictor_api::ca::{authority, ingress, intermediate};
 use lictor_api::call::{AgentAction, Call, Certify, LeafRead, Read, Reply, Subject, Survey};
@@ -220,12 +220,9 @@ impl Host for Dispatcher {
             Context { view, local: &local, facts, now: clock::now(), unix_ms: clock::unix_ms(), speaker: &ANYONE };
         match survey {
             Survey::Metrics { prometheus } => {
-                let handle = Arc::clone(&self.handle);
-                let report = if prometheus { Meter::total } else { Meter::interval };
-                // A leader's gauges take a while when much of a large catalog fails.
-                let report =
-                    tokio::task::spawn_blocking(move || handle.survey(|context| report(&handle.meter, context)));
-                let Ok(report) = report.await else { return Reply::text(500, "the metrics cannot be collected") };
+                let Some(report) = self.metrics(prometheus, call, view).await else {
+                    return Reply::text(500, "the metrics cannot be collected");
+                };
                 let telemetry = self.handle.telemetry.load();
                 if prometheus {
                     Reply::empty(200)

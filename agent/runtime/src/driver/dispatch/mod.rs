@@ -19,13 +19,14 @@ use crate::storage::tokens::TokenFile;
 use crate::telemetry::audit::Audit;
 use crate::telemetry::meter::Metric;
 use crate::telemetry::monitor::Monitor;
-use lictor_api::acl::TokenResolver;
+use lictor_api::acl::{Permissions, TokenResolver};
 use lictor_api::call::{AgentAction, Call, Method, Read, Reply, Subject};
 use lictor_api::http::answer;
 use lictor_api::http::properties::Property;
 use lictor_api::http::route::{Route, ServedBy};
-use lictor_api::http::wire::buckets;
+use lictor_api::http::wire::{ALL_CRITICAL, buckets};
 use lictor_api::hub::{Recent, Unheard};
+use lictor_base::metrics::Report;
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
@@ -34,6 +35,7 @@ use lictor_catalog::{Command, NodeCoordinate};
 use lictor_config::{AgentToken, AgentTokens};
 use lictor_core::effect::{Answer, PushResult};
 use lictor_core::order::Reloaded;
+use lictor_core::view::View;
 use lictor_dispatch::cache::lookup;
 use lictor_dispatch::cache::state::ClientCache;
 use lictor_dispatch::host::Host;
@@ -235,6 +237,23 @@ impl Dispatcher {
         }
     }
 
+    /// The metrics since the start or of the last interval, with the names that the caller may read.
+    async fn metrics(&self, since_start: bool, call: &Call, view: &View) -> Option<Report> {
+        let caller = authorize::identify(self, view, &self.speakers.secret_for(call.secret())).await;
+        let permissions = caller.map_or_else(|_| Permissions::nothing(), |caller| caller.may.clone());
+        let handle = Arc::clone(&self.handle);
+        let collect = move || {
+            let meter = &handle.meter;
+            handle.survey(|context| {
+                let mut report = if since_start { meter.total(context) } else { meter.interval(context) };
+                report.gauges.extend(meter.named_gauges(context, &permissions));
+                report
+            })
+        };
+        // A leader's gauges take a while when much of a large catalog fails.
+        tokio::task::spawn_blocking(collect).await.ok()
+    }
+
     /// Has the process read its configuration again. The response is lost only when the agent stops.
     async fn reload(&self, report: bool) -> Answer {
         let (sender, reloaded) = oneshot::channel();
@@ -313,9 +332,12 @@ impl Dispatcher {
     }
 }
 
-/// Whether the response to a read of a service leaves its client with any instance.
+/// Whether the response to a read of a service leaves its client with any instance that it can use.
 fn has_instances(call: &Call, reply: &Reply) -> bool {
     const EMPTY_MAX: usize = b"[]\n".len();
+    if reply.header(ALL_CRITICAL).is_some() {
+        return false;
+    }
     if reply.header("content-encoding").is_some() {
         // A gzip stream ends with the length of its content.
         return reply.body.last_chunk().is_some_and(|length| u32::from_le_bytes(*length) as usize > EMPTY_MAX);

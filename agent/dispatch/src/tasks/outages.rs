@@ -1,0 +1,43 @@
+//! The leader records when a service is down for its callers, and when it recovers. The record outlasts the instances, so a
+//! crash loop stays critical between its starts.
+
+use super::dependencies::{INTERVAL, report};
+use crate::host::{Host, sleep};
+use crate::sync::Submitter;
+use lictor_base::time::Instant;
+use lictor_catalog::store::OutageWatch;
+use lictor_catalog::{Index, Outcome};
+use lictor_core::effect::PushResult;
+use std::time::Duration;
+
+/// Limits the work on a busy leader.
+const BATCH_DELAY: Duration = Duration::from_millis(50);
+
+/// Never returns.
+pub(super) async fn run<H: Host>(host: &H) {
+    loop {
+        let next_round = host.now() + host.now().until_tick(INTERVAL);
+        if !record_next(host, next_round).await {
+            sleep(host, next_round.since(host.now())).await;
+        }
+    }
+}
+
+/// Examines each new state until the deadline, since an instance may live for less than a second. Returns whether it has
+/// written a record.
+async fn record_next<H: Host>(host: &H, deadline: Instant) -> bool {
+    if !host.view().leading {
+        return false;
+    }
+    let watch = OutageWatch::new(&host.view().store);
+    while !watch.is_empty() && host.now() < deadline {
+        let examined = host.view().applied;
+        let records = watch.due_records(&host.view().store);
+        if !records.is_empty() {
+            return report(host, records, Submitter::Leader).await == PushResult::Applied(Outcome::Done);
+        }
+        sleep(host, BATCH_DELAY).await;
+        host.reach(Index(examined.0 + 1), deadline).await;
+    }
+    false
+}

@@ -1,0 +1,91 @@
+//! The troubles of whole services: those that are down, and those without instances.
+
+use super::dependencies::attribute;
+use super::may_read_instance;
+use super::standing::since_ms;
+use super::troubles::{Cause, Trouble, Uncounted};
+use crate::acl::Authorizer;
+use crate::model::{Check, Service, ServiceName, Status, folded};
+use crate::store::{Misses, Outage, Store};
+use std::borrow::Cow;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+/// One trouble for each service whose instances are all critical. `listed`: the troubles of services so far.
+pub(super) fn of_critical_services(store: &Store, listed: &[Trouble], permissions: &dyn Authorizer) -> Vec<Trouble> {
+    let explained: BTreeSet<_> =
+        listed.iter().filter(|trouble| lists_all_instances(trouble)).map(|one| folded(one.cause.name())).collect();
+    let trouble = |name: Cow<'_, str>| {
+        let is_maintenance = store.outage(&name)? == Outage::Maintenance;
+        let service = &store.services.of_name(&name).next()?.name;
+        if !permissions.service_read(service) {
+            return None;
+        }
+        let is_explained = is_maintenance || explained.contains(&name);
+        let mut instances = Vec::new();
+        let mut checks = Vec::new();
+        if !is_explained {
+            for instance in store.services.of_name(&name).filter(|instance| may_read_instance(permissions, instance)) {
+                instances.push((Arc::clone(store.node(&instance.node)?), Arc::clone(instance)));
+                checks.extend(deciding_check(store, instance).cloned());
+            }
+        }
+        let since_ms = checks.iter().filter_map(|check| since_ms(store, check)).max();
+        let cause = Cause::Down { service: service.clone(), is_maintenance, is_explained, instances, checks };
+        Some(Trouble::new(cause, Status::Critical, since_ms))
+    };
+    with_critical_instances(store).into_iter().filter_map(trouble).collect()
+}
+
+fn lists_all_instances(trouble: &Trouble) -> bool {
+    trouble.status == Status::Critical
+        && matches!(&trouble.cause, Cause::Service { failing, of, .. } if failing.len() == *of)
+}
+
+/// The folded names of the services that have a critical instance.
+fn with_critical_instances(store: &Store) -> BTreeSet<Cow<'_, str>> {
+    let mut names = BTreeSet::new();
+    for check in store.checks.failing().filter(|check| check.status == Status::Critical) {
+        if check.service_id.is_empty() {
+            names.extend(store.services_of(&check.node).map(|instance| folded(&instance.name)));
+        } else {
+            names.insert(folded(&check.service_name));
+        }
+    }
+    names
+}
+
+/// The check that best explains why an instance is critical. The other checks of a failed agent are out of date.
+fn deciding_check<'a>(store: &'a Store, instance: &Service) -> Option<&'a Arc<Check>> {
+    let critical = store.checks_affecting(instance).filter(|check| check.status == Status::Critical);
+    critical.min_by_key(|check| (!check.is_serf_health(), !check.is_planned_maintenance()))
+}
+
+/// A service without instances is critical if it has a minimum, or if it was down for its callers when the last instance
+/// went. That callers look it up only suggests that it is needed.
+pub(super) fn of_empty_services(
+    store: &Store,
+    misses: &BTreeMap<Arc<str>, Misses>,
+    permissions: &dyn Authorizer,
+) -> Vec<Trouble> {
+    let removal_times = LazyCell::new(|| store.removal_times());
+    let with_minimum = store.lost_with_minimum();
+    let missed = misses
+        .iter()
+        .filter(|(name, misses)| !misses.lookups.is_empty() && store.lacks_instances(name) && !store.is_optional(name));
+    let names: BTreeSet<_> = with_minimum.iter().chain(missed.map(|(name, _)| name)).collect();
+    let trouble = |name: &Arc<str>| {
+        let has_minimum = with_minimum.contains(name);
+        let lookups = misses.get(name).map_or(&[][..], |misses| &misses.lookups);
+        let was_down = misses.get(name).and_then(Misses::down_since_ms).is_some();
+        let status = if has_minimum || was_down { Status::Critical } else { Status::Warning };
+        let cause =
+            Cause::NoInstances { service: ServiceName::from(&**name), has_minimum, has_callers: !lookups.is_empty() };
+        Trouble {
+            asked_by: attribute(store, lookups.iter(), &Uncounted(permissions)).remove(name).unwrap_or_default(),
+            ..Trouble::new(cause, status, removal_times.get(name).copied())
+        }
+    };
+    names.into_iter().filter(|name| permissions.service_read(name)).map(trouble).collect()
+}
