@@ -16,6 +16,15 @@ groups:
           or 0 * max by (job, namespace, cluster, datacenter) (lictor:server:up)
           or 0 * max by (job, namespace, cluster, datacenter) (
             last_over_time(consul_server_isLeader[1h]) unless on (instance) consul_server_isLeader)
+      # The services and nodes that have a trouble. A series without a name counts those that the token may not read, or that
+      # exceed the limit. Only a leader has these gauges, so their last values bridge an election, and no alert begins anew.
+      - record: lictor:trouble
+        expr: |
+          max by (job, namespace, cluster, datacenter, cause, kind, service, node) (
+            label_replace(label_replace(consul_lictor_trouble, "service", "$1", "service_name", "(.*)"), "node", "$1", "node_name", "(.*)"))
+          or (lictor:trouble
+            unless on (job, namespace, cluster, datacenter) consul_lictor_trouble
+            and on (job, namespace, cluster, datacenter) last_over_time(consul_lictor_trouble[3m]))
 
       - alert: LictorNoLeader
         expr: lictor:cluster:leaders == 0
@@ -23,15 +32,29 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: No server that Prometheus reaches is the leader. Without one, nothing can be written.
-      # Only a leader has the gauges of the datacenter. Their last values bridge an election, so that no alert begins anew.
+      # The leader of an earlier release has only the counts, here and below.
       - alert: LictorServiceUnavailable
         expr: |
-          (max by (job, namespace, cluster, datacenter) (consul_lictor_services_unavailable)
+          max by (job, namespace, cluster, datacenter, service) (lictor:trouble{cause="unavailable"}) > 0
+          or (max by (job, namespace, cluster, datacenter) (consul_lictor_services_unavailable)
             or max by (job, namespace, cluster, datacenter) (last_over_time(consul_lictor_services_unavailable[3m]))) > 0
+          unless on (job, namespace, cluster, datacenter) lictor:trouble
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: 'Services without a healthy instance: {{ $value }}. `lictor troubles` lists them with the causes.'
+          summary: >-
+            {{ with $labels.service }}The service {{ . }} is down.{{ else }}Unnamed services that are down: {{ $value }}.{{ end }}
+            `lictor troubles` shows the causes.
+      - alert: LictorServiceBelowMinimum
+        expr: |
+          max by (job, namespace, cluster, datacenter, service) (lictor:trouble{cause="below-minimum"}) > 0
+          unless on (job, namespace, cluster, datacenter, service) ALERTS{alertname="LictorServiceUnavailable", alertstate="firing", service!=""}
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: >-
+            {{ with $labels.service }}The service {{ . }} is below its minimum.{{ else }}Unnamed services below their minimum: {{ $value }}.{{ end }}
+            `lictor troubles` shows the causes.
       - alert: LictorCertificateExpiring
         expr: consul_lictor_tls_expiring > 0
         for: 5m
@@ -39,6 +62,14 @@ groups:
         annotations:
           summary: 'A certificate or the CA of {{ $labels.instance }} expires within a week, or has expired. `lictor doctor` there names it.'
 
+      - alert: LictorServiceMissing
+        expr: max by (job, namespace, cluster, datacenter, service) (lictor:trouble{cause="missing"}) > 0
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: >-
+            {{ with $labels.service }}Callers look up {{ . }}, which has no instance.{{ else }}Unnamed services that callers miss: {{ $value }}.{{ end }}
+            `lictor troubles` shows how to declare a service needed or optional.
       - alert: LictorSeveralLeaders
         expr: lictor:cluster:leaders > 1
         for: 5m
@@ -59,34 +90,48 @@ groups:
           summary: 'Prometheus cannot scrape {{ $labels.instance }}.'
       - alert: LictorMemberFailed
         expr: |
-          (max by (job, namespace, cluster, datacenter) (consul_lictor_members{status="failed"})
+          max by (job, namespace, cluster, datacenter, node) (lictor:trouble{cause="failed"}) > 0
+          or (max by (job, namespace, cluster, datacenter) (consul_lictor_members{status="failed"})
             or max by (job, namespace, cluster, datacenter) (last_over_time(consul_lictor_members{status="failed"}[3m]))) > 0
+          unless on (job, namespace, cluster, datacenter) lictor:trouble
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'Failed agents: {{ $value }}. `lictor troubles` lists them, and `lictor force-leave` removes one that is gone.'
+          summary: >-
+            {{ with $labels.node }}The agent on {{ . }} has failed.{{ else }}Unnamed agents that have failed: {{ $value }}.{{ end }}
+            `lictor force-leave` removes one that is gone. A server then needs a replacement.
       - alert: LictorTrouble
         expr: |
-          (max by (job, namespace, cluster, datacenter, kind) (consul_lictor_troubles{status="critical"})
+          max by (job, namespace, cluster, datacenter, kind, service, node) (lictor:trouble{cause="critical"}) > 0
+          or (max by (job, namespace, cluster, datacenter, kind) (consul_lictor_troubles{status="critical"})
             or max by (job, namespace, cluster, datacenter, kind) (last_over_time(consul_lictor_troubles{status="critical"}[3m]))) > 0
+          unless on (job, namespace, cluster, datacenter) lictor:trouble
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: 'Critical troubles of the kind {{ $labels.kind }}: {{ $value }}. `lictor troubles` lists them.'
+          summary: >-
+            {{ with or $labels.service $labels.node }}The {{ $labels.kind }} {{ . }} has a critical trouble.{{ else }}Unnamed
+            critical troubles of the kind {{ $labels.kind }}: {{ $value }}.{{ end }} `lictor troubles` shows the details.
       - alert: LictorNoServerToSpare
         expr: |
           max by (job, namespace, cluster, datacenter) (consul_autopilot_failure_tolerance) == 0
-          and max by (job, namespace, cluster, datacenter) (consul_raft_peers) >= 3
+          and (max by (job, namespace, cluster, datacenter) (consul_raft_peers) >= 3
+            or max by (job, namespace, cluster, datacenter) (consul_lictor_condition{condition="too-few-servers"}))
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: If one more server fails, nothing can be written.
+          summary: If one more server fails, nothing can be written. Repair or replace the missing servers.
       - alert: LictorServerUnhealthy
-        expr: min by (job, namespace, cluster, datacenter) (consul_autopilot_healthy) == 0
+        expr: |
+          max by (job, namespace, cluster, datacenter, node) (lictor:trouble{cause="unhealthy"}) > 0
+          or min by (job, namespace, cluster, datacenter) (consul_autopilot_healthy) == 0
+          unless on (job, namespace, cluster, datacenter) lictor:trouble
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: A server is unhealthy. `lictor operator autopilot state` names it.
+          summary: >-
+            {{ with $labels.node }}The server {{ . }}{{ else }}A server{{ end }} is unhealthy.
+            `lictor operator autopilot state` shows the details.
       - alert: LictorElections
         expr: sum by (job, namespace, cluster, datacenter) (increase(consul_raft_state_leader[15m])) > 2.5
         labels: { severity: warning }
@@ -123,7 +168,7 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} is cut off from other members, or overloaded.'
       - alert: LictorAgentCondition
-        expr: consul_lictor_condition > 0
+        expr: consul_lictor_condition{condition!="check-flapping"} > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -133,4 +178,4 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: 'On {{ $labels.instance }} the status of checks keeps changing. `lictor check history` shows when.'
+          summary: 'On {{ $labels.instance }} the status of checks keeps changing. `lictor troubles` names them.'

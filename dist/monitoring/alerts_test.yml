@@ -98,7 +98,7 @@ tests:
             exp_annotations:
               summary: Prometheus has no metrics of any server. Check its token, and `telemetry` on the servers.
 
-  - name: a dead machine with the only instance of a service is reported across a change of the leader
+  - name: a dead machine with the only instance of a service is reported by an earlier release, across a change of the leader
     interval: 1m
     input_series:
       - { series: 'consul_lictor_services_unavailable{cluster="a", instance="1"}', values: 0x20 }
@@ -117,18 +117,96 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, cluster: b }
             exp_annotations:
-              summary: 'Services without a healthy instance: 1. `lictor troubles` lists them with the causes.'
+              summary: 'Unnamed services that are down: 1. `lictor troubles` shows the causes.'
       - alertname: LictorMemberFailed
         eval_time: 17m
         exp_alerts:
           - exp_labels: { severity: warning, cluster: b }
             exp_annotations:
-              summary: 'Failed agents: 1. `lictor troubles` lists them, and `lictor force-leave` removes one that is gone.'
+              summary: 'Unnamed agents that have failed: 1. `lictor force-leave` removes one that is gone. A server then needs a replacement.'
       - alertname: LictorTrouble
         eval_time: 17m
         exp_alerts:
           - exp_labels: { severity: warning, cluster: b, kind: node }
-            exp_annotations: { summary: 'Critical troubles of the kind node: 1. `lictor troubles` lists them.' }
+            exp_annotations: { summary: 'Unnamed critical troubles of the kind node: 1. `lictor troubles` shows the details.' }
+
+  - name: each outage has its own alert, which outlasts an election, whatever labels the targets have
+    interval: 1m
+    input_series:
+      - { series: 'consul_lictor_services_unavailable{instance="1", service="lictor"}', values: 1x4 2x5 stale }
+      - { series: 'consul_lictor_trouble{instance="1", service="lictor", cause="unavailable"}', values: 0x10 stale }
+      - { series: 'consul_lictor_trouble{instance="1", service="lictor", cause="unavailable", service_name="demo"}', values: 1x10 stale }
+      - { series: 'consul_lictor_trouble{instance="1", service="lictor", cause="unavailable", service_name="pay"}', values: _x5 1x5 stale }
+      - { series: 'consul_lictor_trouble{instance="1", service="lictor", cause="below-minimum", service_name="pay"}', values: _x5 1x5 stale }
+      - { series: 'consul_lictor_services_unavailable{instance="2", service="lictor"}', values: _x13 1x5 }
+      - { series: 'consul_lictor_trouble{instance="2", service="lictor", cause="unavailable"}', values: _x13 0x5 }
+      - { series: 'consul_lictor_trouble{instance="2", service="lictor", cause="unavailable", service_name="pay"}', values: _x13 1x5 }
+    alert_rule_test:
+      - alertname: LictorServiceUnavailable
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: { severity: critical, service: demo }
+            exp_annotations: { summary: The service demo is down. `lictor troubles` shows the causes. }
+          - &payments
+            exp_labels: { severity: critical, service: pay }
+            exp_annotations: { summary: The service pay is down. `lictor troubles` shows the causes. }
+      - { alertname: LictorServiceUnavailable, eval_time: 13m, exp_alerts: [*payments] }
+      - { alertname: LictorServiceBelowMinimum, eval_time: 7m, exp_alerts: [] }
+
+  - name: a short outage and a missing service do not page, and a minimum and hidden services do
+    interval: 1m
+    input_series:
+      - { series: 'consul_lictor_trouble{cause="unavailable", service_name="job"}', values: _x6 1 1 stale }
+      - { series: 'consul_lictor_trouble{cause="unavailable"}', values: 0x10 3x10 }
+      - { series: 'consul_lictor_trouble{cause="missing", service_name="blue"}', values: 1x20 }
+      - { series: 'consul_lictor_trouble{cause="below-minimum", service_name="web"}', values: _x10 1x10 }
+    promql_expr_test:
+      - { expr: 'count_over_time(ALERTS{alertstate="firing", severity="critical"}[15m])', eval_time: 11m, exp_samples: [] }
+    alert_rule_test:
+      - alertname: LictorServiceMissing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, service: blue }
+            exp_annotations:
+              summary: Callers look up blue, which has no instance. `lictor troubles` shows how to declare a service needed or optional.
+      - alertname: LictorServiceBelowMinimum
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: critical, service: web }
+            exp_annotations: { summary: The service web is below its minimum. `lictor troubles` shows the causes. }
+      - alertname: LictorServiceUnavailable
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: critical }
+            exp_annotations: { summary: 'Unnamed services that are down: 3. `lictor troubles` shows the causes.' }
+
+  - name: the alerts of a failed server name its node, and end with its cluster
+    interval: 1m
+    input_series:
+      - { series: 'consul_lictor_trouble{cause="failed", kind="node", node_name="s3"}', values: 1x20 stale }
+      - { series: 'consul_lictor_trouble{cause="critical", kind="node", node_name="s3"}', values: 1x20 stale }
+      - { series: 'consul_lictor_trouble{cause="unhealthy", kind="server", node_name="s3"}', values: 1x20 stale }
+      - { series: 'consul_lictor_members{status="failed"}', values: 1x20 stale }
+      - { series: 'consul_autopilot_healthy', values: 0x20 stale }
+    promql_expr_test:
+      - { expr: 'ALERTS{alertname!="LictorNoMetrics"}', eval_time: 25m, exp_samples: [] }
+    alert_rule_test:
+      - alertname: LictorMemberFailed
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, node: s3 }
+            exp_annotations:
+              summary: The agent on s3 has failed. `lictor force-leave` removes one that is gone. A server then needs a replacement.
+      - alertname: LictorTrouble
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, kind: node, node: s3 }
+            exp_annotations: { summary: The node s3 has a critical trouble. `lictor troubles` shows the details. }
+      - alertname: LictorServerUnhealthy
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, node: s3 }
+            exp_annotations: { summary: The server s3 is unhealthy. `lictor operator autopilot state` shows the details. }
 
   - name: a lost server is not hidden by a healthy cluster, and a single server has none to spare by design
     interval: 1m
@@ -141,17 +219,21 @@ tests:
       - { series: 'consul_autopilot_failure_tolerance{cluster="degraded"}', values: 0x10 }
       - { series: 'consul_autopilot_healthy{cluster="degraded"}', values: 0x10 }
       - { series: 'consul_raft_peers{cluster="degraded"}', values: 3x10 }
+      - { series: 'consul_autopilot_failure_tolerance{cluster="shrunk"}', values: 0x10 }
+      - { series: 'consul_raft_peers{cluster="shrunk"}', values: 2x10 }
+      - { series: 'consul_lictor_condition{cluster="shrunk", condition="too-few-servers"}', values: 1x10 }
     alert_rule_test:
       - alertname: LictorNoServerToSpare
         eval_time: 10m
         exp_alerts:
           - exp_labels: { severity: warning, cluster: degraded }
-            exp_annotations: { summary: 'If one more server fails, nothing can be written.' }
+            exp_annotations: &no_spare { summary: 'If one more server fails, nothing can be written. Repair or replace the missing servers.' }
+          - { exp_labels: { severity: warning, cluster: shrunk }, exp_annotations: *no_spare }
       - alertname: LictorServerUnhealthy
         eval_time: 10m
         exp_alerts:
           - exp_labels: { severity: warning, cluster: degraded }
-            exp_annotations: { summary: A server is unhealthy. `lictor operator autopilot state` names it. }
+            exp_annotations: { summary: A server is unhealthy. `lictor operator autopilot state` shows the details. }
 
   - name: elections of different clusters do not add up
     interval: 1m
@@ -244,4 +326,4 @@ tests:
         eval_time: 20m
         exp_alerts:
           - exp_labels: { severity: warning, instance: web1 }
-            exp_annotations: { summary: On web1 the status of checks keeps changing. `lictor check history` shows when. }
+            exp_annotations: { summary: On web1 the status of checks keeps changing. `lictor troubles` names them. }
