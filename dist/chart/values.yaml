@@ -127,7 +127,7 @@ networkPolicy:
 # For the Prometheus Operator. Enabling it restarts the agents.
 serviceMonitor:
   enabled: false
-  # A Secret whose key `token` has a token with agent:read.
+  # A Secret whose key `token` has a token with agent:read, and with service:read and node:read for the names in alerts.
   tokenSecret: ""
   # A name in the servers' certificate; by default RELEASE.NAMESPACE.svc.
   serverName: ""
