@@ -121,11 +121,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: If one more server fails, nothing can be written. Repair or replace the missing servers.
+      # Unlike the named series, the gauge of Autopilot has no label `datacenter` of its own.
       - alert: LictorServerUnhealthy
         expr: |
           max by (job, namespace, cluster, datacenter, node) (lictor:trouble{cause="unhealthy"}) > 0
           or min by (job, namespace, cluster, datacenter) (consul_autopilot_healthy) == 0
-          unless on (job, namespace, cluster, datacenter) lictor:trouble
+          unless on (job, namespace, cluster) lictor:trouble
         for: 5m
         labels: { severity: warning }
         annotations:

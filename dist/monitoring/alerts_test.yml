@@ -185,7 +185,7 @@ tests:
     input_series:
       - { series: 'consul_lictor_trouble{cause="failed", kind="node", node_name="s3"}', values: 1x20 stale }
       - { series: 'consul_lictor_trouble{cause="critical", kind="node", node_name="s3"}', values: 1x20 stale }
-      - { series: 'consul_lictor_trouble{cause="unhealthy", kind="server", node_name="s3"}', values: 1x20 stale }
+      - { series: 'consul_lictor_trouble{cause="unhealthy", kind="server", node_name="s3", datacenter="dc1"}', values: 1x20 stale }
       - { series: 'consul_lictor_members{status="failed"}', values: 1x20 stale }
       - { series: 'consul_autopilot_healthy', values: 0x20 stale }
     promql_expr_test:
@@ -205,7 +205,7 @@ tests:
       - alertname: LictorServerUnhealthy
         eval_time: 20m
         exp_alerts:
-          - exp_labels: { severity: warning, node: s3 }
+          - exp_labels: { severity: warning, node: s3, datacenter: dc1 }
             exp_annotations: { summary: The server s3 is unhealthy. `lictor operator autopilot state` shows the details. }
 
   - name: a lost server is not hidden by a healthy cluster, and a single server has none to spare by design

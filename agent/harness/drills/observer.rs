@@ -272,6 +272,8 @@ impl Site<'_> {
     }
 
     pub async fn all_is_well(&mut self) -> Result<()> {
+        // The steps may have removed servers on purpose.
+        self.declare_size().await?;
         for agent in self.agents() {
             eventually("an empty list of troubles", async || self.operator.run(agent, &["troubles"]).await).await?;
         }

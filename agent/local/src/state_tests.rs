@@ -485,7 +485,9 @@ fn a_check_that_flaps_counts_as_critical_if_that_is_wanted() {
             bench.now = bench.now + Duration::from_secs(10);
         }
         assert_eq!((changed, bench.local.flapping()), (changes, 1), "{flap_half_life:?}");
+        assert_eq!(bench.local.flapping_condition(bench.now).unwrap().detail, r#"check "a""#);
         bench.now = bench.now + half_life * 5;
+        assert_eq!(bench.local.flapping_condition(bench.now), None, "even without another result");
         bench.report("a", Status::Passing, "fine");
         assert_eq!((bench.check("a"), bench.local.flapping()), ((Status::Passing, "fine".to_owned()), 0));
     }

@@ -285,8 +285,10 @@ fn of_maintenance(store: &Store, checks: &[&Arc<Check>], permissions: &dyn Autho
 fn of_minimums<'a>(store: &'a Store, permissions: &'a dyn Authorizer) -> impl Iterator<Item = Trouble> {
     let is_proxy = |instance: &&Arc<Service>| instance.kind == crate::model::ServiceKind::ConnectProxy;
     store.retention.pools.iter().filter_map(move |(key, pool)| {
-        // Retention can make up only for the instances that exist.
-        let registered = store.services.name(&key.service).filter(|_| !key.of_proxies);
+        // Retention can make up only for the instances that exist. A secondary datacenter has the count of its primary, which
+        // may be larger.
+        let counts_absent = !key.of_proxies && store.replication().is_none();
+        let registered = if counts_absent { store.services.name(&key.service) } else { None };
         let count = store.retention.settings_of(key).minimum_count();
         let absent = registered.map_or(0, |row| count.saturating_sub(row.instances as usize));
         let shortfall = Some(store.retention.shortfall(key) + absent).filter(|shortfall| *shortfall > 0)?;

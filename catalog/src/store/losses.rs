@@ -10,7 +10,7 @@ use super::retention::State;
 use crate::command::ENROLMENT_LEVEL;
 use crate::health::Settings;
 use crate::mesh::Kind;
-use crate::model::{Attribution, Dependency, Event, EventKind, Service, Status, Turn, folded};
+use crate::model::{Attribution, Dependency, Event, EventKind, SERVERS_SERVICE, Service, Status, Turn, folded};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -31,7 +31,8 @@ pub(crate) enum Outage {
 pub(crate) struct Misses {
     /// The look-ups that keep finding no healthy instance, as keys of dependencies.
     pub(crate) lookups: Vec<[Arc<str>; 3]>,
-    /// The log times of the leader's last records.
+    /// The log time of their last report, and those of the leader's last records.
+    reported_ms: Option<u64>,
     outage_ms: Option<u64>,
     recovery_ms: Option<u64>,
 }
@@ -51,7 +52,9 @@ impl OutageWatch {
     pub fn new(store: &Store) -> Self {
         let services = store.misses().into_iter().filter_map(|(name, misses)| {
             let is_recorded = misses.down_since_ms().is_some();
-            (is_recorded || !misses.lookups.is_empty()).then_some((name, is_recorded))
+            // Earlier misses say nothing about the next failure, such as that of a job at its end.
+            let is_missed = misses.reported_ms > misses.recovery_ms;
+            (is_recorded || is_missed).then_some((name, is_recorded))
         });
         Self(services.collect())
     }
@@ -63,9 +66,9 @@ impl OutageWatch {
     /// The rows that a later state of the store calls for.
     pub fn due_records(&self, store: &Store) -> Vec<Dependency> {
         let record = |(name, is_recorded): &(Arc<str>, bool)| {
-            let by = match (store.outage(name), is_recorded) {
-                (Some(Outage::Failure), false) => Attribution::Outage,
-                (None, true) if !store.lacks_instances(name) => Attribution::Recovery,
+            let by = match store.outage(name) {
+                Some(Outage::Failure) if !is_recorded => Attribution::Outage,
+                None if !store.lacks_instances(name) => Attribution::Recovery,
                 _ => return None,
             };
             Some(Dependency { by: by.encode(), service: Arc::clone(name).into() })
@@ -132,11 +135,13 @@ impl Store {
         let mut services = BTreeMap::<_, Misses>::new();
         for ([node, by, service], reported_ms) in self.dependencies.reports(self.time_ms) {
             // An agent's report speaks only for its own node.
-            let is_of_server = || self.services.get(node, "consul").is_some();
+            let is_of_server = || self.services.get(node, SERVERS_SERVICE).is_some();
             match Attribution::decode(by) {
                 Attribution::Miss(by) if self.is_recent_miss(reported_ms) => {
                     let lookup = [Arc::clone(node), by.into(), Arc::clone(service)];
-                    services.entry(Arc::clone(service)).or_default().lookups.push(lookup);
+                    let misses = services.entry(Arc::clone(service)).or_default();
+                    misses.lookups.push(lookup);
+                    misses.reported_ms = misses.reported_ms.max(Some(reported_ms));
                 }
                 Attribution::Outage if is_of_server() => {
                     let misses = services.entry(Arc::clone(service)).or_default();

@@ -147,7 +147,7 @@ impl Dependencies {
 
     fn record_hit(&self, by: Attribution<'_>, service: &str, delay: Duration, now: Instant) {
         let Some(dependency) = dependency(by, service) else { return };
-        lock(&self.misses).remove(&dependency, delay);
+        lock(&self.misses).record_hit(&dependency, delay, now);
         let mut usage = self.usage();
         let full = usage.len() >= TRACKED_MAX;
         match usage.get_mut(&dependency) {

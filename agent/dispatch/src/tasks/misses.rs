@@ -27,6 +27,8 @@ struct Miss {
     last_asked: Instant,
     /// A look-up from then on is reported.
     due: Instant,
+    /// Since when the caller finds instances again.
+    recovered: Option<Instant>,
     /// Each blocking query for the service holds a clone.
     waiters: Arc<()>,
 }
@@ -37,14 +39,19 @@ impl Misses {
         let misses = self.0.entry(delay).or_default();
         if let Some(miss) = misses.get_mut(&dependency) {
             miss.last_asked = now;
+            miss.recovered = None;
         } else if was_resolved || misses.len() < MISSES_MAX {
-            misses.insert(dependency, Miss { last_asked: now, due: now + delay, waiters: Arc::default() });
+            misses.insert(
+                dependency,
+                Miss { last_asked: now, due: now + delay, recovered: None, waiters: Arc::default() },
+            );
         }
     }
 
-    pub(super) fn remove(&mut self, dependency: &Dependency, delay: Duration) {
-        if let Some(misses) = self.0.get_mut(&delay) {
-            misses.remove(dependency);
+    /// The miss ends once the caller has found instances for `delay`, since an instance in a crash loop may pass briefly.
+    pub(super) fn record_hit(&mut self, dependency: &Dependency, delay: Duration, now: Instant) {
+        if let Some(miss) = self.0.get_mut(&delay).and_then(|misses| misses.get_mut(dependency)) {
+            miss.recovered.get_or_insert(now);
         }
     }
 
@@ -57,13 +64,16 @@ impl Misses {
 
     /// The rows of the next report. If it is lost, the following one replaces it.
     pub(super) fn take_due(&mut self, now: Instant) -> Vec<Dependency> {
-        for misses in self.0.values_mut() {
+        for (delay, misses) in &mut self.0 {
             for miss in misses.values_mut().filter(|miss| Arc::strong_count(&miss.waiters) > 1) {
                 miss.last_asked = now;
             }
-            misses.retain(|_, miss| now.since(miss.last_asked) < IDLE_MAX);
+            misses.retain(|_, miss| {
+                now.since(miss.last_asked) < IDLE_MAX && miss.recovered.is_none_or(|since| now.since(since) < *delay)
+            });
         }
-        let due = self.0.values_mut().flatten().filter(|(_, miss)| miss.last_asked >= miss.due);
+        let is_due = |miss: &Miss| miss.recovered.is_none() && miss.last_asked >= miss.due;
+        let due = self.0.values_mut().flatten().filter(|(_, miss)| is_due(miss));
         let mut report = Vec::new();
         for (dependency, miss) in due.take(MISSES_MAX) {
             miss.due = now + REPEAT;

@@ -6,7 +6,7 @@ use crate::replay;
 use lictor_api::call::Method;
 use lictor_catalog::Command;
 use lictor_sim::{SECOND, Setup, World};
-use serde_json::json;
+use serde_json::{Value, json};
 
 const HOST: usize = 3;
 const CALLER: usize = 4;
@@ -32,6 +32,19 @@ fn keep_asking(world: &mut World, service: &str, seconds: u64) {
 
 fn losses(world: &mut World) -> usize {
     conditions(world, CALLER).iter().filter(|name| *name == "/no-instances").count()
+}
+
+/// The status and health of each trouble of a service.
+fn verdicts(world: &mut World) -> Vec<String> {
+    let reply = world.answer(CALLER, Method::Get, "/v1/health/troubles", "", 10 * SECOND).expect("a response");
+    let troubles: Vec<Value> = serde_json::from_slice(&reply.body).expect("a list");
+    let of_services = troubles.iter().filter(|trouble| trouble["Kind"] == "service");
+    of_services.map(|trouble| format!("{} {}", trouble["Status"], trouble["Health"]).replace('"', "")).collect()
+}
+
+fn set_minimum(world: &mut World, name: &str, minimum: &str) {
+    let entry = json!({"Kind": "service-defaults", "Name": name, "Meta": {"lictor-min-available": minimum}});
+    put(world, "/v1/config", &entry.to_string());
 }
 
 fn reports(world: &World) -> usize {
@@ -88,10 +101,6 @@ fn a_finished_job_and_a_mistyped_name_write_nothing() {
 fn a_loss_with_a_minimum_outlasts_the_journal() {
     replay::each(1, "losses::a_loss_with_a_minimum", |seed| {
         let mut world = with_db(seed);
-        let set_minimum = |world: &mut World, name: &str, minimum: &str| {
-            let entry = json!({"Kind": "service-defaults", "Name": name, "Meta": {"lictor-min-available": minimum}});
-            put(world, "/v1/config", &entry.to_string());
-        };
         set_minimum(&mut world, "db", "50%");
         set_minimum(&mut world, "planned", "1");
         assert_eq!(losses(&mut world), 0);
@@ -104,5 +113,87 @@ fn a_loss_with_a_minimum_outlasts_the_journal() {
         assert_eq!((losses(&mut world), reports(&world)), (1, 1));
         set_minimum(&mut world, "db", "0");
         assert_eq!(losses(&mut world), 0);
+    });
+}
+
+#[test]
+fn a_service_that_is_only_missed_warns_until_it_is_declared() {
+    replay::each(1, "losses::a_service_that_is_only_missed", |seed| {
+        let mut world = with_db(seed);
+        put(&mut world, "/v1/agent/service/maintenance/DB?enable=true", "");
+        keep_asking(&mut world, "db", 20);
+        assert_eq!(verdicts(&mut world), ["critical maintenance"]);
+        put(&mut world, "/v1/agent/service/deregister/DB", "");
+        keep_asking(&mut world, "db", 40);
+        assert_eq!(verdicts(&mut world), ["warning missing"]);
+        set_minimum(&mut world, "db", "1");
+        assert_eq!(verdicts(&mut world), ["critical down"]);
+        set_minimum(&mut world, "db", "0");
+        assert_eq!(verdicts(&mut world), [""; 0]);
+        keep_asking(&mut world, "db", 120);
+        let written = reports(&world);
+        keep_asking(&mut world, "db", 120);
+        assert_eq!(reports(&world), written, "its callers cause no writes");
+    });
+}
+
+#[test]
+fn a_crash_loop_is_critical_throughout_and_ends_with_a_recovery() {
+    replay::each(2, "losses::a_crash_loop", |seed| {
+        let mut world = with_db(seed);
+        put(&mut world, "/v1/agent/service/deregister/DB", "");
+        for round in 0..12 {
+            put(&mut world, "/v1/agent/service/register", r#"{"Name": "DB", "Check": {"TTL": "1h"}}"#);
+            world.run(SECOND / 4);
+            assert_eq!(verdicts(&mut world), ["critical down"]);
+            put(&mut world, "/v1/agent/service/deregister/DB", "");
+            assert!(round < 4 || verdicts(&mut world) == ["critical down"], "round {round}");
+            if round == 6 {
+                let leader = world.leader().unwrap();
+                world.crash(leader, false);
+                world.start(leader);
+            }
+            keep_asking(&mut world, "db", 6);
+        }
+        keep_asking(&mut world, "db", 200);
+        assert_eq!(verdicts(&mut world), ["critical down"], "its supervisor has given up");
+
+        put(&mut world, "/v1/agent/service/register", r#"{"Name": "DB", "Port": 5432}"#);
+        keep_asking(&mut world, "db", 4);
+        assert_eq!(verdicts(&mut world), [""; 0]);
+        put(&mut world, "/v1/agent/service/deregister/DB", "");
+        keep_asking(&mut world, "db", 20);
+        assert_eq!(verdicts(&mut world), ["warning missing"]);
+    });
+}
+
+#[test]
+fn a_count_is_a_minimum_even_if_no_instance_fails() {
+    replay::each(1, "losses::a_count_is_a_minimum", |seed| {
+        let mut world = with_db(seed);
+        set_minimum(&mut world, "db", "2");
+        assert_eq!(verdicts(&mut world), ["critical degraded"]);
+        put(&mut world, "/v1/agent/service/register", r#"{"Name": "DB", "ID": "second"}"#);
+        put(&mut world, "/v1/agent/service/maintenance/DB?enable=true", "");
+        assert_eq!(verdicts(&mut world), [""; 0]);
+    });
+}
+
+#[test]
+fn a_service_that_passes_only_briefly_is_missing_in_between_and_never_stays_down() {
+    replay::each(2, "losses::a_service_that_passes_only_briefly", |seed| {
+        let mut world = with_db(seed);
+        for round in 0..8 {
+            put(&mut world, "/v1/agent/service/deregister/DB", "");
+            keep_asking(&mut world, "db", 6);
+            assert!(round < 3 || verdicts(&mut world) == ["warning missing"], "round {round}");
+            put(&mut world, "/v1/agent/service/register", r#"{"Name": "DB", "Check": {"TTL": "1h"}}"#);
+            world.run(SECOND / 2);
+            put(&mut world, "/v1/agent/check/pass/service:DB", "");
+            keep_asking(&mut world, "db", 2);
+            // As a job's check does while its program exits.
+            put(&mut world, "/v1/agent/check/fail/service:DB", "");
+            world.run(SECOND / 2);
+        }
     });
 }

@@ -25,7 +25,7 @@ pub(super) fn add(findings: Vec<Finding>, service: &str, nodes: &BTreeSet<String
         let is_among = |kinds: &[ConditionKind]| kinds.iter().any(|kind| kind.name() == finding.name);
         let is_related = if !finding.service.is_empty() {
             finding.service.eq_ignore_ascii_case(service)
-        } else if is_among(&NAMING_SERVICES) {
+        } else if is_among(&NAMING_SERVICES) && finding.cause != WireTrouble::DETAIL_HIDDEN {
             finding.cause.to_lowercase().contains(&quoted)
         } else if nodes.contains(&finding.node) {
             // An agent that cannot write to the catalog leaves its instances there as they were.

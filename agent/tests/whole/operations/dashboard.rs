@@ -53,7 +53,9 @@ async fn gauges(secure: &Secure, agent: &Agent, token: &str) -> Vec<String> {
     let line = |gauge: &Value| {
         let name = gauge["Name"].as_str()?;
         let name = &name[name.find(".lictor.").or_else(|| name.find(".raft."))? + 1..];
-        let labels = ["kind", "status"].into_iter().filter_map(|label| gauge["Labels"][label].as_str());
+        let labels = ["cause", "kind", "status", "service_name", "node_name"]
+            .into_iter()
+            .filter_map(|label| gauge["Labels"][label].as_str());
         Some(format!("{name}{{{}}} {}", Vec::from_iter(labels).join(","), gauge["Value"].as_f64()?))
     };
     metrics["Gauges"].as_array().into_iter().flatten().filter_map(line).collect()
@@ -92,9 +94,16 @@ async fn the_leader_counts_troubles_checks_and_members_for_a_token_that_reads_on
 
     client.kill();
     shows(&["lictor.members{failed} 1", "lictor.troubles{node,critical} 1", "lictor.services.unavailable{} 3"]).await;
+    shows(&["lictor.trouble{unavailable,service} 3", "lictor.trouble{failed,node} 1"]).await;
+    let rules =
+        r#"agent_prefix "" { policy = "read" } service "db" { policy = "read" } node "client" { policy = "read" }"#;
+    let shown = gauges(&secure, leader, &secure.token("names", rules).await).await;
+    let named = Vec::from_iter(shown.iter().filter(|line| line.contains("{unavailable") || line.contains("{failed,")));
+    let expected = ["unavailable,service,db} 1", "unavailable,service} 2", "failed,node,client} 1", "failed,node} 0"];
+    assert!(named.len() == 4 && expected.iter().all(|end| named.iter().any(|line| line.ends_with(end))), "{named:?}");
 
     let follower = secure.servers.iter().find(|server| server.ip != leader.ip).unwrap();
     let shown = gauges(&secure, follower, &token).await;
     assert!(shown.iter().any(|line| line.starts_with("raft.last_index") && !line.ends_with(" 0")), "{shown:?}");
-    assert!(!shown.iter().any(|line| line.starts_with("lictor.troubles")), "{shown:?}");
+    assert!(!shown.iter().any(|line| line.starts_with("lictor.trouble")), "{shown:?}");
 }

@@ -260,6 +260,8 @@ async fn hidden_troubles_a_refused_file_and_a_lost_majority_are_named() {
         })
         .await;
     }
+    let out = lictor(Some(&client), &["troubles"]).1;
+    assert!(out.contains("failed servers: (hidden), (hidden)"), "{out}");
     site.secure.servers[0].kill();
     named(&client, &[&token], "no-servers").await;
     assert!(doctor(Some(&client), &[&token]).1["Unexamined"][0].as_str().unwrap().contains("No server has responded"));
@@ -309,7 +311,9 @@ async fn a_name_that_does_not_resolve_is_explained() {
     let client = secure.client(4, "client4").await;
     let web = secure.service_token("web").await;
     let args = |service| [site.token.as_str(), service];
-    let register = json!({"Name": "web", "Port": 80, "Check": {"TTL": "1h", "Name": "ready"}});
+    let program = TcpListener::bind((client.ip, 0)).await.unwrap();
+    let port = program.local_addr().unwrap().port();
+    let register = json!({"Name": "web", "Port": port, "Tags": ["v1"], "Check": {"TTL": "1h", "Name": "ready"}});
     secure.put(&client, &web, "/v1/agent/service/register", register).await;
     secure.put(&client, &web, "/v1/agent/check/fail/service:web?note=out+of+paper", Value::Null).await;
     until("the output", async || {
@@ -327,6 +331,20 @@ async fn a_name_that_does_not_resolve_is_explained() {
     healthy(&client, &args("web.service.consul")).await;
     let (code, report) = doctor(Some(&client), &["web"]);
     assert!(code == 3 && report["Notes"][0].as_str().unwrap().contains("resolves"), "{report}");
+    healthy(&client, &args("v1.web.service.dc1.consul")).await;
+    assert!(named(&client, &args("v2.web.service.consul"), "no-match").await.ends_with("have the tags v1"));
+    drop(program);
+    assert!(named(&client, &args("web"), "port-closed").await.contains(&port.to_string()));
+    let datagrams = std::net::UdpSocket::bind((client.ip, port));
+    healthy(&client, &args("web")).await;
+    drop(datagrams);
+
+    let destination = json!({"DestinationServiceName": "web"});
+    let proxy =
+        json!({"Name": "proxy", "Kind": "connect-proxy", "Port": 1, "Proxy": destination, "Check": {"TTL": "1h"}});
+    secure.put(&client, root, "/v1/agent/service/register", proxy).await;
+    assert!(named(&client, &args("web"), "proxies-failing").await.starts_with("proxy on client4"));
+    secure.put(&client, root, "/v1/agent/service/deregister/proxy", Value::Null).await;
 
     secure.put(&client, &web, "/v1/agent/service/maintenance/web?enable=true&reason=deploy+7", Value::Null).await;
     assert_eq!(named(&client, &args("web"), "maintenance").await, "web on client4: deploy 7");

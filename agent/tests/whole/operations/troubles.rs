@@ -192,6 +192,12 @@ async fn the_needed_services_of_a_machine_that_leaves_are_troubles() {
     ];
     assert_eq!(names(&troubles, "Output"), reasons.map(|reason| format!("its last instance is gone, but it {reason}")));
     assert!(names(&troubles, "Since").iter().all(|since| !since.is_empty()), "{troubles}");
+    assert_eq!(names(&troubles, "Health"), ["missing", "missing", "down", "missing"]);
+    assert_eq!(names(&troubles, "Status"), ["warning", "warning", "critical", "warning"]);
+    let listed = lictor(Some(&caller), &["troubles", &root]).1;
+    assert!(["=1 db`", "=0 db`", "=0 queue`"].iter().all(|command| listed.contains(command)), "{listed}");
+    let (code, out, _) = lictor(Some(&caller), &["health", &root]);
+    assert!(code == 2 && out.lines().any(|row| row.starts_with("mail ") && row.ends_with(" down")), "{out}");
     assert!(names(&troubles, "Remedy")[2].ends_with("-min-available=0 mail`."), "{troubles}");
     let narrow = secure.token("narrow", r#"service "db" { policy = "read" }"#).await;
     let visible = Value::from(losses(&secure, &caller, &narrow).await);
@@ -201,9 +207,65 @@ async fn the_needed_services_of_a_machine_that_leaves_are_troubles() {
     let metrics = secure.admin_request("GET", "/v1/agent/metrics", Value::Null).await;
     let metrics: Value = serde_json::from_str(&metrics).unwrap();
     let is_unavailable = |gauge: &&Value| gauge["Name"].as_str().unwrap().ends_with("services.unavailable");
-    assert_eq!(metrics["Gauges"].as_array().unwrap().iter().find(is_unavailable).unwrap()["Value"], 4.0);
+    assert_eq!(metrics["Gauges"].as_array().unwrap().iter().find(is_unavailable).unwrap()["Value"], 1.0);
 
     register(&caller, "db").await;
     assert_eq!(lictor(Some(&caller), &["services", "configure", &root, "-min-available=0", "mail"]).0, 0);
     until("the end of two", async || (losses(&secure, &caller, &secure.root).await.len() == 2).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn commands_agree_on_how_each_service_is() {
+    let cluster = Cluster::new();
+    let server = [cluster.agent(1, "first", &["-server", "-bootstrap-expect=1"])];
+    cluster.leader(&server).await;
+    let put = async |body: Value| {
+        assert_eq!(cluster.put(&server[0], "/v1/catalog/register", body.to_string()).await.unwrap().0, 200);
+    };
+    let instance = async |node: &str, service: Value, check: &str| {
+        let check = json!({"CheckID": check, "Name": "ready", "ServiceID": service["Service"], "Status": "critical"});
+        let checks = if check["CheckID"] == "" { json!([]) } else { json!([check]) };
+        put(json!({"Node": node, "Address": "127.0.0.9", "Service": service, "Checks": checks})).await;
+    };
+    for (node, name, check) in [
+        ("dead", "ledger", ""),
+        ("dead", "cache", ""),
+        ("live", "cache", ""),
+        ("dead", "mixed", ""),
+        ("live", "mixed", "mixed"),
+        ("live", "fine", ""),
+        ("live", "drained", "_service_maintenance:drained"),
+    ] {
+        instance(node, json!({"Service": name}), check).await;
+    }
+    let destination = json!({"DestinationServiceName": "drained", "DestinationServiceID": "drained"});
+    instance("live", json!({"Service": "proxy", "Kind": "connect-proxy", "Port": 1, "Proxy": destination}), "alias")
+        .await;
+    let failed = json!({"CheckID": "serfHealth", "Name": "Serf Health Status", "Status": "critical"});
+    put(json!({"Node": "dead", "Address": "127.0.0.9", "Check": failed})).await;
+
+    let (code, out, _) = lictor(Some(&server[0]), &["health", "-format=json"]);
+    let services = &serde_json::from_str::<Value>(&out).unwrap()["Services"];
+    let mut shown = Vec::from_iter(names(services, "Service").into_iter().zip(names(services, "Health")));
+    shown.retain(|(name, _)| name != "consul");
+    let shown = Vec::from_iter(shown.iter().map(|(name, health)| format!("{name} {health}"))).join(", ");
+    let expected = "cache degraded, drained maintenance, fine healthy, ledger down, mixed down, proxy maintenance";
+    assert_eq!((code, &*shown), (2, expected));
+
+    let troubles = cluster.json(&server[0], "/v1/health/troubles").await;
+    let down = troubles.as_array().unwrap().iter().filter(|trouble| trouble["Condition"] == "service-down");
+    let outputs = names(&Value::from_iter(down.cloned()), "Output");
+    assert_eq!(outputs, ["the agent on dead has failed", "ready: no output, the agent on dead has failed"]);
+    assert_eq!(names(&troubles, "Kind").last().unwrap(), "node", "after the services that are down");
+    let out = lictor(Some(&server[0]), &["doctor"]).1;
+    assert!(
+        out.contains("ledger is down") && out.contains("drained is in maintenance") && !out.contains("cache is"),
+        "{out}"
+    );
+    let metrics = cluster.json(&server[0], "/v1/agent/metrics").await;
+    let unavailable = metrics["Gauges"].as_array().unwrap().iter().map(|gauge| &gauge["Labels"]);
+    let unavailable = Value::from_iter(unavailable.filter(|labels| labels["cause"] == "unavailable").cloned());
+    let mut unavailable = names(&unavailable, "service_name");
+    unavailable.sort();
+    assert_eq!(unavailable, ["", "ledger", "mixed"]);
 }

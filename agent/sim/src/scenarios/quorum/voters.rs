@@ -175,6 +175,21 @@ fn a_configured_setting_that_a_stored_one_overrides_is_reported() {
 }
 
 #[test]
+fn a_cluster_that_has_shrunk_is_reported_until_its_size_is_stored() {
+    each_seed(1, |algorithm, seed| {
+        let mut world = cluster(algorithm, seed, 3);
+        assert!(!is_reported(&mut world, "too-few-servers"));
+        world.leave(world.leader().unwrap());
+        await_voters(&mut world, 2);
+        assert!(is_reported(&mut world, "2 of 3 servers vote"));
+        let path = "/v1/operator/autopilot/configuration";
+        let stored = world.answer(world.leader().unwrap(), Method::Put, path, r#"{"MinQuorum":2}"#, 20 * SECOND);
+        assert_eq!(stored.unwrap().status, 200);
+        assert!(!is_reported(&mut world, "too-few-servers"));
+    });
+}
+
+#[test]
 fn the_last_voter_leaves_only_after_a_new_server_votes() {
     each_seed(2, |algorithm, seed| {
         let mut world = cluster(algorithm, seed, 3);
