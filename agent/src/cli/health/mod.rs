@@ -18,7 +18,7 @@ use lictor_base::cause::cause;
 use lictor_catalog::model::{Status, Token, folded};
 use lictor_client::rows::HealthEntry;
 use lictor_config::flags::switch;
-use report::Report;
+use report::{Report, Verdicts};
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
@@ -69,13 +69,21 @@ impl Selection {
         read.into_iter().flatten().filter(|check| shown.contains(&(&check.node, &check.service_id))).collect()
     }
 
-    /// The selected services that have lost their last instance, in lower case. They have no tags, and do not pass.
-    fn lost(&self, troubles: &[WireTrouble]) -> Vec<String> {
+    /// The verdicts of the troubles are about whole services, so they apply only if no instance is left out.
+    fn verdicts(&self, client: &Client) -> Option<Verdicts> {
+        if self.only_passing || !self.tags.is_empty() {
+            return None;
+        }
+        let read = client.block_on(troubles::read(client));
+        let troubles =
+            read.inspect_err(|error| watch::warn(&format!("Warning: cannot read the troubles: {error}"))).ok()?;
+        if troubles.iter().any(|trouble| trouble.condition == WireTrouble::NO_CATALOG) {
+            return None;
+        }
         let lost = troubles.iter().filter(|trouble| trouble.condition == WireTrouble::NO_INSTANCES);
-        let is_selected = |name: &String| {
-            self.tags.is_empty() && !self.only_passing && self.service.as_ref().is_none_or(|own| folded(own) == **name)
-        };
-        lost.map(|trouble| trouble.service.clone()).filter(is_selected).collect()
+        let is_selected = |name: &String| self.service.as_ref().is_none_or(|own| folded(own) == **name);
+        let lost = lost.map(|trouble| trouble.service.clone()).filter(is_selected).collect();
+        Some(Verdicts { health: ServiceHealth::of_services(&troubles), lost })
     }
 
     /// The selected instances in a response from [`Self::path`].
@@ -141,14 +149,8 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let may_hide = || may_hide_silently(&client, flag_value(matches, "datacenter").is_some());
     let render = |body: &[u8], is_filtered: bool| -> Result<Output, CommandError> {
         let instances = selection.instances(&client, body)?;
-        let troubles = client
-            .block_on(troubles::read(&client))
-            .inspect_err(|error| watch::warn(&format!("Warning: cannot read the troubles: {error}")))
-            .ok()
-            .filter(|troubles| !troubles.iter().any(|trouble| trouble.condition == WireTrouble::NO_CATALOG));
         Ok(Report {
-            lost: selection.lost(troubles.as_deref().unwrap_or_default()),
-            health: troubles.as_deref().map(ServiceHealth::of_services),
+            verdicts: selection.verdicts(&client),
             selection: &selection,
             votes: selection.votes(&client, &instances),
             reported: votes::reported(&client, selection.service.as_deref())

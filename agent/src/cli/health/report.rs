@@ -23,15 +23,20 @@ const INCOMPLETE: &str = "ACLs may hide instances: use a token with service:read
 pub(super) struct Report<'a> {
     pub(super) selection: &'a Selection,
     pub(super) instances: Vec<Instance>,
-    /// The services that have lost their last instance, in lower case.
-    pub(super) lost: Vec<String>,
-    /// As [`ServiceHealth::of_services`]; `None` if the troubles cannot be read.
-    pub(super) health: Option<BTreeMap<String, ServiceHealth>>,
+    pub(super) verdicts: Option<Verdicts>,
     pub(super) votes: Vec<MonitoredCheck>,
     /// The instances that fail for callers.
     pub(super) reported: Vec<WireTrouble>,
     /// Whether it is certain that ACLs hide no instance.
     pub(super) is_complete: bool,
+}
+
+/// What the troubles say of the services, by their names in lower case.
+pub(super) struct Verdicts {
+    /// Of those that are not healthy.
+    pub(super) health: BTreeMap<String, ServiceHealth>,
+    /// The selected ones that have lost their last instance.
+    pub(super) lost: Vec<String>,
 }
 
 #[derive(Default, Serialize)]
@@ -43,7 +48,8 @@ struct Counts<'a> {
     critical: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     retained: Option<usize>,
-    health: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    health: Option<&'static str>,
 }
 
 impl Report<'_> {
@@ -54,8 +60,8 @@ impl Report<'_> {
                     Some(_) => json!({"Complete": self.is_complete, "Instances": self.instances}),
                     None => json!({"Complete": self.is_complete, "Services": self.counts()}),
                 };
-                if let (Some(_), [counts]) = (service, &self.counts()[..]) {
-                    report["Health"] = json!(counts.health);
+                if let (Some(_), [Counts { health: Some(health), .. }]) = (service, &self.counts()[..]) {
+                    report["Health"] = json!(health);
                 }
                 if !self.votes.is_empty() {
                     report["Votes"] = json!(self.votes);
@@ -65,10 +71,11 @@ impl Report<'_> {
                 }
                 format::json(&report)
             }
-            (Format::Pretty, Some(service)) if self.instances.is_empty() && !self.lost.is_empty() => Output::line(
-                format_args!("{service} is {}: its last instance is gone", self.health_of(service).as_str()),
-            ),
-            (Format::Pretty, _) if self.instances.is_empty() && self.lost.is_empty() => {
+            (Format::Pretty, Some(service)) if self.instances.is_empty() && !self.lost().is_empty() => {
+                let health = self.health_of(service).unwrap_or(ServiceHealth::Unknown).as_str();
+                Output::line(format_args!("{service} is {health}: its last instance is gone"))
+            }
+            (Format::Pretty, _) if self.instances.is_empty() && self.lost().is_empty() => {
                 Output::line(if self.is_complete { "No instance matches" } else { "No visible instance matches" })
             }
             (Format::Pretty, Some(service)) => Output::table(self.instance_table(service, bold) + &self.reports()),
@@ -83,14 +90,18 @@ impl Report<'_> {
         if lines.is_empty() { lines } else { format!("\n{lines}") }
     }
 
-    fn health_of(&self, service: &str) -> ServiceHealth {
-        let known =
-            |health: &BTreeMap<String, _>| health.get(&*folded(service)).copied().unwrap_or(ServiceHealth::Healthy);
-        self.health.as_ref().map_or(ServiceHealth::Unknown, known)
+    fn health_of(&self, service: &str) -> Option<ServiceHealth> {
+        // The trouble of a hidden instance is hidden too.
+        let without_trouble = if self.is_complete { ServiceHealth::Healthy } else { ServiceHealth::Unknown };
+        Some(self.verdicts.as_ref()?.health.get(&*folded(service)).copied().unwrap_or(without_trouble))
+    }
+
+    fn lost(&self) -> &[String] {
+        self.verdicts.as_ref().map_or(&[], |verdicts| &verdicts.lost)
     }
 
     fn exit_code(&self) -> u8 {
-        if !self.lost.is_empty() {
+        if !self.lost().is_empty() {
             return 2;
         }
         match self.instances.iter().map(|instance| instance.status).max() {
@@ -102,8 +113,12 @@ impl Report<'_> {
     }
 
     fn counts(&self) -> Vec<Counts<'_>> {
-        let empty = |service| Counts { service, health: self.health_of(service).as_str(), ..Counts::default() };
-        let mut services = BTreeMap::from_iter(self.lost.iter().map(|service| (folded(service), empty(service))));
+        let empty = |service| Counts {
+            service,
+            health: self.health_of(service).map(ServiceHealth::as_str),
+            ..Counts::default()
+        };
+        let mut services = BTreeMap::from_iter(self.lost().iter().map(|service| (folded(service), empty(service))));
         for Instance { service, status, retained, .. } in &self.instances {
             let counts = services.entry(folded(service)).or_insert_with(|| empty(service));
             if *retained {
@@ -122,10 +137,11 @@ impl Report<'_> {
         let columns = if self.instances.iter().any(|instance| instance.retained) { 5 } else { 4 };
         let row = |Counts { service, passing, warning, critical, retained, health }| {
             let counts = [passing, warning, critical, retained.unwrap_or(0)].map(|count| count.to_string());
-            [service.to_owned()].into_iter().chain(counts).take(columns).chain([health.to_owned()]).collect()
+            [service.to_owned()].into_iter().chain(counts).take(columns).chain(health.map(str::to_owned)).collect()
         };
         let rows: Vec<Vec<_>> = self.counts().into_iter().map(row).collect();
-        let heads = [&["Service", "Passing", "Warning", "Critical", "Retained"][..columns], &["Health"]].concat();
+        let mut heads = ["Service", "Passing", "Warning", "Critical", "Retained"][..columns].to_vec();
+        heads.extend(self.verdicts.is_some().then_some("Health"));
         table::render(&heads, &rows, bold)
     }
 
@@ -134,7 +150,7 @@ impl Report<'_> {
         let table =
             table::render_toned(&["Status", "ID", "Node", "Address", "Port", "Tags", "Since"], &rows, bold, tone);
         let mut lines = match self.health_of(service) {
-            health @ (ServiceHealth::Down | ServiceHealth::Degraded) => {
+            Some(health @ (ServiceHealth::Down | ServiceHealth::Degraded)) => {
                 vec![format!("{service} is {}.", health.as_str())]
             }
             _ => Vec::new(),

@@ -193,15 +193,15 @@ async fn a_service_in_place_of_an_id_or_a_flag_gets_the_right_form() {
     let cluster = Cluster::new();
     let server = [cluster.agent(1, "first", &["-server", "-bootstrap-expect=1"])];
     cluster.leader(&server).await;
-    let service = r#"{"Name": "api", "ID": "task-7", "Check": {"TTL": "1h"}}"#;
+    let service = r#"{"Name": "shop", "ID": "task-7", "Check": {"TTL": "1h"}}"#;
     assert_eq!(cluster.put(&server[0], "/v1/agent/service/register", service).await.unwrap().0, 200);
     for (command, form) in [
-        ("check history api", "lictor check history -node=first service:task-7"),
+        ("check history shop", "lictor check history -node=first service:task-7"),
         ("check run task-7", "service:task-7"),
-        ("drain api", "-service=api"),
-        ("drain -service=api", "task-7"),
-        ("services deregister api", "-id=api"),
-        ("services deregister -id=api", "task-7"),
+        ("drain shop", "-service=shop"),
+        ("drain -service=shop", "task-7"),
+        ("services deregister shop", "-id=shop"),
+        ("services deregister -id=shop", "task-7"),
     ] {
         let (code, _, error) = lictor(Some(&server[0]), &Vec::from_iter(command.split(' ')));
         assert!(code == 1 && error.contains("did you mean") && error.contains(form), "{command}: {error}");

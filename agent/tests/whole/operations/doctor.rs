@@ -428,7 +428,8 @@ async fn what_a_token_or_a_missing_ca_hides_is_not_judged() {
     let token = format!("-token={}", secure.token("one-node", rules).await);
     named(&client, &[&token, "web"], "checks-failing").await;
     assert_eq!(finding(&doctor(Some(&client), &[&token, "web"]).1, "checks-failing").unwrap()["Status"], "warning");
-    assert_eq!(doctor(Some(&client), &[&token]).0, 3);
+    let (code, report) = doctor(Some(&client), &[&token]);
+    assert_eq!((code, &report["Findings"]), (0, &json!([])), "the servers know that a hidden instance passes");
     let (code, report) = doctor(None, &[&format!("-http-addr=https://{}:8501", secure.servers[0].ip), "web"]);
     assert!(code == 3 && report["Unexamined"].to_string().contains("-ca-file"), "{report}");
 }

@@ -67,12 +67,15 @@ async fn instances_are_listed_with_their_failing_checks_as_text() {
     let update = json!({"Status": "warning", "Output": "nearly\nfull\u{1b}[2J"});
     secure.put(client, token, "/v1/agent/check/update/service:red", update).await;
     site.wait_for("web", "warning").await;
-    let red = "warning  red   app   10.0.0.2  0     -     TIME\n\nred on app: disk: nearly full [2J\n";
+    let red =
+        "warning  red   app   10.0.0.2  0     -     TIME\n\nweb is degraded.\nred on app: disk: nearly full [2J\n";
     site.check(token, "web", 2, &format!("{BLUE}{red}"), "");
     site.check(token, "-passing web", 0, BLUE, "");
     site.check(token, "-tag=v1 -datacenter=dc1 web", 0, BLUE, "");
     site.check(token, "-tag=v1 -tag=v2 web", 2, "No instance matches\n", "");
-    let counts = "Service  Passing  Warning  Critical\nconsul   1        0        0\nweb      1        1        0\n";
+    let counts = "Service  Passing  Warning  Critical  Health\n\
+                  consul   1        0        0         healthy\n\
+                  web      1        1        0         degraded\n";
     site.check(&secure.root, "", 2, counts, "");
 }
 
@@ -83,7 +86,8 @@ async fn what_is_hidden_or_unreachable_is_neither_healthy_nor_absent() {
     for token in ["", "anonymous", &without_nodes] {
         site.check(token, "web", 3, "No visible instance matches\n", HIDDEN);
     }
-    site.check(&site.token, "", 3, "Service  Passing  Warning  Critical\nweb      1        0        0\n", HIDDEN);
+    let counts = "Service  Passing  Warning  Critical  Health\nweb      1        0        0         unknown\n";
+    site.check(&site.token, "", 3, counts, HIDDEN);
     site.add_hidden_instance().await;
     site.check(&site.token, "web", 3, BLUE, HIDDEN);
     site.check(&site.token, "-passing web", 0, BLUE, HIDDEN);
