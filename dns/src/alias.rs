@@ -140,7 +140,7 @@ impl<'a> PartialAnswer<'a> {
         self.aliases.extend(nested.take().into_iter().filter(is_used).map(|alias| (alias, section)));
         let has_address = || !Context { query_type: RecordType::ANY, ..context }.follow(&alias.target, 0).is_empty();
         match section {
-            Section::Answer if source.is_incomplete(rows) && !has_address() => {
+            Section::Answer if records.is_empty() && source.is_incomplete(rows) && !has_address() => {
                 self.answer = Answer::empty(ResponseCode::ServFail, false);
             }
             Section::Answer => self.answer.answers.extend(records),

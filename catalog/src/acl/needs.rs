@@ -93,9 +93,7 @@ impl Command {
         }
         Ok(())
     }
-}
 
-impl Command {
     /// Whether this only reports the health of existing instances on a node that the caller may write. That is enough in
     /// an agent's own sync, since the caller could also remove their checks, or the instances.
     #[doc(hidden)]

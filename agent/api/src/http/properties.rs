@@ -37,6 +37,8 @@ pub enum Property {
     SameEverywhere,
     /// An agent serves it itself, unless `?dc` names another datacenter.
     FollowsDc,
+    /// The token of the instance may read it without a server. A sidecar does so before it takes its instance out.
+    InstanceHealth,
     /// A federated server serves it for other agents too.
     FromWan,
     /// The body of a write may name its datacenter.
@@ -104,7 +106,7 @@ pub(super) const TABLE: &[(&str, &[Property])] = &[
     ("/v1/agent/drain/node", &[]),
     ("/v1/agent/drain/service/{id}", &[]),
     ("/v1/agent/force-leave/{node}", &[NeedsGossip]),
-    ("/v1/agent/health/service/id/{id}", &[]),
+    ("/v1/agent/health/service/id/{id}", &[InstanceHealth]),
     ("/v1/agent/health/service/name/{service}", &[]),
     ("/v1/agent/host", &[]),
     ("/v1/agent/join/{address}", &[NeedsGossip]),

@@ -62,12 +62,12 @@ fn authorize(store: &Store, command: &Command, caller: &Caller, grant: Grant) ->
     if grant == Grant::Handler || caller.who == Principal::Anyone {
         return Ok(grant != Grant::Handler);
     }
-    if grant == Grant::AgentSync && command.is_permitted_health_report(store, &caller.may) {
-        return Ok(true);
-    }
     let recorder = WriteRecorder { permissions: &caller.may, used: Cell::new(false) };
-    command.permit(store, &recorder).map_err(|denied| acl::denied_outcome(denied, caller))?;
-    Ok(recorder.used.get())
+    match command.permit(store, &recorder) {
+        Ok(()) => Ok(recorder.used.get()),
+        Err(_) if grant == Grant::AgentSync && command.is_permitted_health_report(store, &caller.may) => Ok(true),
+        Err(denied) => Err(acl::denied_outcome(denied, caller)),
+    }
 }
 
 /// The outcome of a command that would change nothing.

@@ -10,15 +10,13 @@ use crate::servers::Urgency;
 use crate::servers::state::READ_TIMEOUT;
 use lictor_api::acl::{self, Caller, TokenError};
 use lictor_api::call::{AgentAction, Plan};
+use lictor_api::http::properties::Property;
 use lictor_config::DownPolicy;
 use lictor_core::effect::Answer;
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
 use lictor_local::{Change, Drain};
 use std::sync::Arc;
-
-/// A sidecar reads this between its heartbeats, and before it takes its instance out.
-const INSTANCE_HEALTH: &str = "/v1/agent/health/service/id/";
 
 type Identity = Result<Arc<Caller>, TokenError>;
 
@@ -60,7 +58,7 @@ async fn is_of_own_registration<H: Host>(host: &H, view: &View, request: &Reques
 /// The action that lists the tokens which may send this request without a server, if any may.
 fn list_credentials<H: Host>(host: &H, view: &View, request: &RequestContext<'_>) -> Option<AgentAction> {
     if request.route.only_reads() {
-        let is_instance_health = request.call.path.starts_with(INSTANCE_HEALTH);
+        let is_instance_health = request.route.has(Property::InstanceHealth);
         return is_instance_health.then(|| AgentAction::ListServiceCredentials((*request.rest).into()));
     }
     let actions = match request.plan(host, view, &host.resolver().anyone()) {
