@@ -5,6 +5,7 @@ use super::verb::{CommandError, Environment, Output};
 use super::{client, table};
 use clap::{Arg, ArgMatches, Command};
 use client::Client;
+use lictor_api::http::wire::argument;
 use lictor_base::nearest::nearest;
 use lictor_catalog::Status;
 use lictor_client::Request;
@@ -78,7 +79,7 @@ fn history_of_service(client: &Client, name: &str, error: &client::ClientError) 
     }
     let checks: Vec<Check> = client.get(&format!("/v1/health/checks/{}", client::escape(name)), &[]).ok()?;
     let Check { node, id, .. } = checks.iter().max_by_key(|check| check.status)?;
-    Some(format!("lictor check history -node={node} {id}"))
+    Some(format!("lictor check history -node={} {}", argument(node), argument(id)))
 }
 
 fn given(matches: &ArgMatches) -> &str {

@@ -57,7 +57,7 @@ fn row(trouble: &WireTrouble) -> Vec<String> {
     ]
 }
 
-/// How a service is and how many of its instances have the trouble, or the services on a node.
+/// How many instances have the trouble and how their service is, or the services on a node.
 fn effect(trouble: &WireTrouble) -> String {
     if trouble.kind != WireTrouble::SERVICE {
         return match trouble.touches.len() {
@@ -65,9 +65,13 @@ fn effect(trouble: &WireTrouble) -> String {
             count => format!("{count} services: {}", examples(trouble.touches.iter())),
         };
     }
-    let health = Some(trouble.health()).filter(|health| *health != ServiceHealth::Unknown);
     let share = (!trouble.instances.is_empty()).then(|| format!("{} of {}", trouble.instances.len(), trouble.of));
-    Vec::from_iter(health.map(|health| health.as_str().to_owned()).into_iter().chain(share)).join(", ")
+    let health = match trouble.health() {
+        ServiceHealth::Unknown => None,
+        ServiceHealth::Maintenance => Some("service in maintenance".to_owned()),
+        health => Some(format!("service {}", health.as_str())),
+    };
+    Vec::from_iter(share.into_iter().chain(health)).join("; ")
 }
 
 fn first_line(output: &str) -> String {

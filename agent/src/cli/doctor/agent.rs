@@ -4,7 +4,7 @@ use super::report::{Finding, Report};
 use crate::cli::client::{Client, ClientError, needs_tls_option};
 use crate::cli::nodes;
 use crate::cli::troubles::is_failed_agent;
-use lictor_api::http::wire::{ServiceHealth, WireTrouble};
+use lictor_api::http::wire::{ServiceHealth, WireTrouble, argument};
 use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -105,7 +105,7 @@ fn services_down(troubles: &[WireTrouble]) -> Vec<Finding> {
         let state = if troubles[0].health() == ServiceHealth::Down { "down" } else { "in maintenance" };
         let summary = troubles.iter().find(|trouble| trouble.condition == WireTrouble::SERVICE_DOWN);
         let cause = summary.map_or_else(|| causes(&troubles), |summary| summary.output.clone());
-        let remedy = format!("Run `lictor doctor {service}`.");
+        let remedy = format!("Run `lictor doctor {}`.", argument(service));
         Finding::critical(WireTrouble::SERVICE_DOWN, &format!("{service} is {state}"), cause, remedy).of(service)
     };
     services.into_values().map(finding).collect()

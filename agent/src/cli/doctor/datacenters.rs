@@ -46,8 +46,13 @@ pub(super) fn examine_join(client: &Client, config: Option<&Resolved>, report: &
     }
 }
 
-/// Whether the agent is known to be in another datacenter than this one.
-pub(super) fn is_other(client: &Client, datacenter: &str) -> bool {
-    let known: Vec<String> = client.get("/v1/catalog/datacenters", &[]).unwrap_or_default();
-    known.first().is_some_and(|own| !own.eq_ignore_ascii_case(datacenter))
+/// Why this agent cannot examine a service in this datacenter, if it is another one.
+pub(super) fn obstacle(client: &Client, datacenter: &str) -> Option<String> {
+    let known: Vec<String> = client.get("/v1/catalog/datacenters", &[]).ok()?;
+    let advice = match known.iter().position(|name| name.eq_ignore_ascii_case(datacenter)) {
+        Some(0) => return None,
+        Some(_) => "run this command on an agent of that datacenter".to_owned(),
+        None => format!("the servers know no such datacenter, only {}", known.join(", ")),
+    };
+    Some(format!("The service in {datacenter}: {advice}."))
 }

@@ -36,11 +36,15 @@ pub(super) fn add(findings: Vec<Finding>, service: &str, nodes: &BTreeSet<String
         if !is_related {
             has_others = true;
         } else if !repeats(&finding, report) {
+            if finding.name == WireTrouble::NO_INSTANCES {
+                // It has the same cause, and knows that the service existed.
+                report.findings.retain(|own| own.name != "not-registered");
+            }
             report.findings.push(finding);
         }
     }
     if has_others {
-        report.notes.push("Apart from this service, `lictor doctor` finds problems.".to_owned());
+        report.notes.push("Other parts of the cluster have troubles, which `lictor troubles` lists.".to_owned());
     }
 }
 

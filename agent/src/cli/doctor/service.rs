@@ -83,7 +83,7 @@ impl Catalog {
 }
 
 /// `machine`: what was found about the agent and its cluster. It is shown if it concerns the service.
-pub(super) fn examine(client: &Client, given: &str, mut dns: Listener, access: Access, mut machine: Report) -> Report {
+pub(super) fn examine(client: &Client, given: &str, mut dns: Listener, access: Access, machine: Report) -> Report {
     let parse =
         |dns: &Listener| Lookup::parse(given, dns, |name| service_names(client).iter().any(|known| known == name));
     let mut lookup = parse(&dns);
@@ -107,9 +107,12 @@ pub(super) fn examine(client: &Client, given: &str, mut dns: Listener, access: A
             return report;
         }
     };
-    if let Some(datacenter) = lookup.datacenter.as_ref().filter(|name| datacenters::is_other(client, name)) {
-        machine.unexamined(format!("The service in {datacenter}: run this command on an agent of that datacenter."));
-        return machine;
+    if let Some(obstacle) = lookup.datacenter.as_ref().and_then(|name| datacenters::obstacle(client, name)) {
+        let mut report = Report::default();
+        report.unexamined(obstacle);
+        let is_lost = |finding: &Finding| finding.name == ConditionKind::DatacenterLost.name();
+        report.findings.extend(machine.findings.into_iter().filter(is_lost));
+        return report;
     }
     let (mut report, mut nodes) = look_up(client, &lookup, &dns, access);
     if report.findings.iter().any(|finding| finding.name == "dns-differs") {

@@ -153,6 +153,7 @@ impl Report<'_> {
             Some(health @ (ServiceHealth::Down | ServiceHealth::Degraded)) => {
                 vec![format!("{service} is {}.", health.as_str())]
             }
+            Some(ServiceHealth::Maintenance) => vec![format!("{service} is in maintenance.")],
             _ => Vec::new(),
         };
         lines.extend(self.reasons());

@@ -269,3 +269,30 @@ async fn commands_agree_on_how_each_service_is() {
     unavailable.sort();
     assert_eq!(unavailable, ["", "ledger", "mixed"]);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sidecar_that_finds_only_critical_instances_keeps_their_service_down() {
+    let secure = Secure::new(1).await;
+    let client = secure.client(4, "client").await;
+    let register = async || {
+        let service = json!({"Name": "api", "Port": 80, "Check": {"TTL": "1h"}});
+        secure.put(&client, &secure.root, "/v1/agent/service/register", service).await;
+    };
+    register().await;
+    let buckets = secure.admin_request("GET", "/v1/health/service/api?lictor-buckets&caller=", Value::Null).await;
+    assert!(buckets.contains("critical"), "{buckets}");
+    let read = "/v1/health/service/api?caller=web&lictor-buckets";
+    until("the caller, which is known only by its misses", async || {
+        secure.send_request(&client, &secure.root, "GET", read, Value::Null).await;
+        let troubles = secure.admin_request("GET", "/v1/health/troubles", Value::Null).await;
+        troubles.contains(r#""AskedFrom":["client"]"#).then_some(())
+    })
+    .await;
+    until("a critical trouble without an instance", async || {
+        register().await;
+        secure.send_request(&client, &secure.root, "GET", read, Value::Null).await;
+        secure.put(&client, &secure.root, "/v1/agent/service/deregister/api", Value::Null).await;
+        losses(&secure, &client, &secure.root).await.into_iter().find(|trouble| trouble["Health"] == "down")
+    })
+    .await;
+}

@@ -4,6 +4,7 @@
 //! response has a row `Bucket` with the new tag of each one that differs, followed by its instances.
 
 use super::Encoded;
+use super::rows::{ALL_CRITICAL, are_all_critical};
 use crate::call::subscription::PARTIAL;
 use lictor_catalog::{Instance, Status};
 use lictor_local::checks::alias;
@@ -102,7 +103,9 @@ pub(super) fn encode(instances: &[Instance], tags: &str, datacenter: &str) -> En
             rows.extend(members.into_iter().map(|instance| row(instance, datacenter).to_string()));
         }
     }
-    Encoded { headers: &[(PARTIAL, "true")], ..Encoded::json(format!("[{}]", rows.join(",")).into_bytes()) }
+    let headers: &[_] =
+        if are_all_critical(instances) { &[(PARTIAL, "true"), (ALL_CRITICAL, "true")] } else { &[(PARTIAL, "true")] };
+    Encoded { headers, ..Encoded::json(format!("[{}]", rows.join(",")).into_bytes()) }
 }
 
 fn digest(hasher: &DefaultHasher) -> String {

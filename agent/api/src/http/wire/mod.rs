@@ -85,7 +85,7 @@ pub use service_health::ServiceHealth;
 pub use session::{WireId, WireSession};
 pub(super) use state::server_state;
 pub(super) use state::{WireChange, WireInstanceHealth};
-pub use trouble::WireTrouble;
+pub use trouble::{WireTrouble, argument};
 pub(super) use txn::WireTxn;
 pub use txn::{transaction, transaction_failed};
 pub(super) use ui::{Listed, Overview, Topology, WireNodeDump};

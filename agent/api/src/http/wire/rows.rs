@@ -73,8 +73,7 @@ pub(super) fn plain(query: &Query, rows: &Rows, encoding: &Encoding, datacenter:
             let capacity = instances.iter().map(|instance| (2 + instance.checks.len()) * ROW).sum();
             let shown =
                 Each(instances.iter().map(|instance| HealthEntry::new(instance, datacenter, query.selects_passing())));
-            let is_down = !instances.is_empty() && instances.iter().all(|one| one.status() == Status::Critical);
-            let headers: &[_] = if is_down { &[(ALL_CRITICAL, "true")] } else { &[] };
+            let headers: &[_] = if are_all_critical(instances) { &[(ALL_CRITICAL, "true")] } else { &[] };
             return Encoded { headers, ..Encoded::json(go::to_vec(&shown, pretty, capacity)) };
         }
         Rows::Instances(instances) => {
@@ -124,6 +123,10 @@ pub(super) fn plain(query: &Query, rows: &Rows, encoding: &Encoding, datacenter:
         }
     };
     Encoded::json(body)
+}
+
+pub(super) fn are_all_critical(instances: &[Instance]) -> bool {
+    !instances.is_empty() && instances.iter().all(|instance| instance.status() == Status::Critical)
 }
 
 fn node(found: Option<&(Arc<Node>, Vec<Arc<Service>>)>, encoding: &Encoding, datacenter: &str) -> Vec<u8> {

@@ -204,7 +204,7 @@ impl WireTrouble {
                 instances: instances(retained),
                 of: *of,
                 condition: Self::BELOW_MINIMUM.to_owned(),
-                remedy: "Repair the failing instances and deregister those that are gone, or start more. One is not retained if it is in maintenance, has never passed and replaces no other, refuses connections, is unreachable, or has failed for 10 minutes without monitors.".to_owned(),
+                remedy: "Repair or add instances, and deregister those that are gone. A failing one is not retained if it is in maintenance, has never passed and replaces no other, refuses connections, is unreachable, or has failed for 10 minutes without monitors.".to_owned(),
                 ..Self::default()
             },
             Cause::NoInstances { service, has_minimum, has_callers } => Self {
@@ -317,10 +317,14 @@ fn describe_outage(checks: &[Arc<Check>]) -> String {
     }))
 }
 
+/// A name as it stands in a command that is pasted into a shell: itself, or else a placeholder.
+pub fn argument(name: &str) -> &str {
+    let is_plain = !name.starts_with('-') && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-:".contains(c));
+    if is_plain { name } else { "NAME" }
+}
+
 fn remedy_of_loss(service: &str, status: Status) -> String {
-    // The commands are pasted into a shell.
-    let is_plain = !service.starts_with('-') && service.chars().all(|c| c.is_ascii_alphanumeric() || "._-".contains(c));
-    let name = if is_plain { service } else { "NAME" };
+    let name = argument(service);
     let optional = format!("If it may be empty, run `lictor services configure -min-available=0 {name}`.");
     if status == Status::Critical {
         return format!("Start an instance. {optional}");
