@@ -4,6 +4,9 @@ import { shortNodeName } from './store.js';
 
 /** @import { CatalogNode, InstanceAddress, Server } from './api/types.js' */
 
+/** The name of the check that fails with a node's agent. */
+export const AGENT_CHECK = 'Serf Health Status';
+
 const MAX_EXCERPT_LENGTH = 120;
 /** The stream truncates an output at the last character that fits into 200 bytes. */
 const MAYBE_TRUNCATED_BYTES = 196;
@@ -27,6 +30,19 @@ export function excerpt(text = '') {
   const line = text.trim().replace(/\s+/g, ' ');
   const isTruncated = line.length > MAX_EXCERPT_LENGTH || new TextEncoder().encode(text).length > MAYBE_TRUNCATED_BYTES;
   return isTruncated ? `${line.slice(0, MAX_EXCERPT_LENGTH)}…` : line;
+}
+
+/**
+ * Replaces the names of built-in checks that do not say what has happened.
+ * @param {string} name
+ * @param {string} status
+ */
+export function checkTitle(name, status) {
+  if (name === AGENT_CHECK) {
+    return status === 'critical' ? 'Agent failed' : 'Agent is alive';
+  }
+  // This check exists only while it fails.
+  return name === 'Serves its callers' ? 'Removed from discovery by its callers' : name;
 }
 
 /** @param {string} word */
@@ -88,7 +104,7 @@ export function formatClockTime(time) {
  * Returns nothing for a healthy server.
  * @param {Server} server
  */
-export function serverProblem(server) {
+export function serverTrouble(server) {
   if (server.State === 'trails') {
     return `${shortNodeName(server.Node)} is lagging`;
   }

@@ -117,7 +117,7 @@ export function isCutOff() {
 }
 
 /** The troubles without those that only say what is hidden. */
-export function problems() {
+export function actualTroubles() {
   return store.troubles.filter((trouble) => trouble.Kind !== 'visibility');
 }
 

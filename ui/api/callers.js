@@ -10,14 +10,6 @@ export function isCallerCheck(check) {
   return check.CheckID.startsWith(CHECK_PREFIX);
 }
 
-/**
- * The callers' check exists only while it fails, so its name would state the opposite of what has happened.
- * @param {string} name Of any check.
- */
-export function checkTitle(name) {
-  return name === 'Serves its callers' ? 'Removed from discovery by its callers' : name;
-}
-
 /** @param {Trouble} trouble */
 export function isCallerTrouble(trouble) {
   return trouble.Condition === 'caller-reports';

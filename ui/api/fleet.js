@@ -1,5 +1,6 @@
 // The properties by which nodes are grouped: their metadata, and the version of their agent.
 
+import { AGENT_CHECK } from '../format.js';
 import { agent, isRemote, store } from '../store.js';
 import { queryMembers } from './queries.js';
 
@@ -38,7 +39,7 @@ export function queryAgents() {
   }
   const agents = new Map(members.map((member) => [member.Name, member]));
   const failed = new Set(
-    store.troubles.filter((trouble) => trouble.Check === 'Serf Health Status').map((trouble) => trouble.Node),
+    store.troubles.filter((trouble) => trouble.Check === AGENT_CHECK).map((trouble) => trouble.Node),
   );
   for (const { Node: name, Meta: meta } of [...store.nodes.values()].filter(isUnlisted)) {
     const tags = { role: 'node', lictor: meta?.[VERSION_KEY] ?? '' };

@@ -3,7 +3,7 @@
 import { isMaintenanceCheck } from '../api/maintenance.js';
 import { queryChanges } from '../api/queries.js';
 import { html } from '../dom.js';
-import { excerpt } from '../format.js';
+import { AGENT_CHECK, checkTitle, excerpt } from '../format.js';
 import { abbreviate } from '../names.js';
 import { keyUrl, pageUrl, withQuery } from '../router.js';
 import {
@@ -78,17 +78,30 @@ export function changesUrl(name) {
 
 /** @param {Change} change */
 function changeItem(change) {
-  const keyLabel = change.To === 'deleted' ? 'was deleted' : 'was written';
-  const maintenanceLabel = change.To === 'passing' ? 'left maintenance' : 'entered maintenance';
-  const statusLabel = isMaintenance(change) ? maintenanceLabel : (CHANGE_LABELS[change.To] ?? change.To);
-  const label = change.Kind === 'key' ? keyLabel : statusLabel;
   const output = change.Output && change.To !== 'passing' && mutedText(': ', excerpt(change.Output));
   return html(
     'li',
     elapsedTime(change.Time),
     statusIcon(changeStatus(change), change.Kind),
-    html('span', changeSubject(change), ' ', label, output),
+    html('span', changeSubject(change), changePredicate(change), output),
   );
+}
+
+/** @param {Change} change */
+function changePredicate(change) {
+  const { Kind: kind, Name: name, To: outcome } = change;
+  if (kind === 'key') {
+    return outcome === 'deleted' ? ' was deleted' : ' was written';
+  }
+  if (isMaintenance(change)) {
+    return outcome === 'passing' ? ' left maintenance' : ' entered maintenance';
+  }
+  if (name === AGENT_CHECK) {
+    return `: ${checkTitle(name, outcome)}`;
+  }
+  const label = CHANGE_LABELS[outcome] ?? outcome;
+  // One check says nothing about the others of its instance.
+  return kind === 'check' ? `: check “${name}” ${label}` : ` ${label}`;
 }
 
 /** @param {Change} change */
@@ -112,5 +125,5 @@ function changeSubject(change) {
       node,
     ];
   }
-  return change.Kind === 'check' && !isMaintenance(change) ? [change.Name, ' of ', node] : node;
+  return node;
 }

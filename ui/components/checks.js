@@ -1,9 +1,9 @@
 // Health checks with everything that the catalog has about them.
 
-import { checkTitle, isCallerCheck } from '../api/callers.js';
+import { isCallerCheck } from '../api/callers.js';
 import { isMaintenanceCheck } from '../api/maintenance.js';
 import { html } from '../dom.js';
-import { compareNames } from '../format.js';
+import { checkTitle, compareNames } from '../format.js';
 import { copyButton } from './controls.js';
 import { mutedParagraph, outputBlock, propertyList } from './elements.js';
 import { compareStatus, statusBadge, statusIcon } from './status.js';
@@ -30,7 +30,7 @@ export function checkList(checks) {
 function checkCard(check) {
   const heading = [
     statusIcon(check.Status),
-    html('div.top', html('h3', checkTitle(check.Name)), statusBadge(check.Status)),
+    html('div.top', html('h3', checkTitle(check.Name, check.Status)), statusBadge(check.Status)),
   ];
   if (isCallerCheck(check)) {
     return html('li.check', heading, html('p', check.Output));
@@ -59,7 +59,7 @@ export function failingChecks(checks) {
     .map((check) =>
       html(
         'div.failure',
-        mutedParagraph(checkTitle(check.Name), !check.ServiceID && ' (node)'),
+        mutedParagraph(checkTitle(check.Name, check.Status), !check.ServiceID && ' (node)'),
         outputBlock(check.Status === 'maintenance' ? check.Notes : check.Output),
       ),
     );

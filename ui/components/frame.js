@@ -2,16 +2,16 @@
 
 import { aclToken } from '../api/token.js';
 import { byId, html, patch, svg } from '../dom.js';
-import { formatClockTime, pluralize, serverProblem } from '../format.js';
+import { formatClockTime, pluralize, serverTrouble } from '../format.js';
 import { currentPath, pageUrl } from '../router.js';
 import {
+  actualTroubles,
   agent,
   currentRefusal,
   failingWatches,
   isCutOff,
   isLive,
   isStale,
-  problems,
   shortNodeName,
   store,
 } from '../store.js';
@@ -52,7 +52,7 @@ const SHORTCUTS = [
 export function renderFrame() {
   const path = currentPath();
   const currentView = path.split('/')[0].replace('sessions', 'keys').replace('intentions', 'services') || 'overview';
-  const troubleCount = problems().length;
+  const troubleCount = actualTroubles().length;
   const links = NAVIGATION.map(({ view, label, href }) =>
     html(
       'a',
@@ -98,7 +98,7 @@ function serverSummary() {
     return 'No server';
   }
   return (
-    cluster.Servers?.map(serverProblem).find(Boolean) ??
+    cluster.Servers?.map(serverTrouble).find(Boolean) ??
     (cluster.Leader ? `Leader: ${shortNodeName(cluster.Leader)}` : 'Servers')
   );
 }

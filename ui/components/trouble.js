@@ -1,8 +1,8 @@
 // An entry of `/v1/health/troubles`: one cause of failures, what it affects, and its remedy.
 
-import { callerSentence, checkTitle, isCallerTrouble } from '../api/callers.js';
+import { callerSentence, isCallerTrouble } from '../api/callers.js';
 import { html, stableOrder } from '../dom.js';
-import { formatAddress, pluralize } from '../format.js';
+import { checkTitle, formatAddress, pluralize } from '../format.js';
 import { instanceUrl, pageUrl } from '../router.js';
 import { agent, instanceKey, store } from '../store.js';
 import { copyButton } from './controls.js';
@@ -55,7 +55,7 @@ function heading(trouble) {
   return html(
     'div.top',
     html('h2', title(trouble)),
-    mutedText(extent, hasSubject && trouble.Check && ` · ${checkTitle(trouble.Check)}`),
+    mutedText(extent, hasSubject && trouble.Check && ` · ${checkTitle(trouble.Check, trouble.Status)}`),
     trouble.Condition && html('code.tag', trouble.Condition),
     trouble.Since &&
       html(

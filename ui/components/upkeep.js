@@ -28,7 +28,7 @@ export function upkeep(members) {
     ['Root of the mesh', fact('/v1/connect/ca/roots', 'permission', meshRoot)],
   ]);
   const backups = propertyList([
-    [['Automatic backup', owner], gauge('lictor.backup.age', (age) => ['Was current ', moment(-age)])],
+    [['Automatic backup', owner], gauge('lictor.backup.age', (age) => ['Has all changes until ', moment(-age)])],
     [
       'Snapshot agent',
       fact(`/v1/kv/${SNAPSHOT_LOCK}`, `key:read on “${SNAPSHOT_LOCK}”`, lastSnapshot, `No record in ${SNAPSHOT_LOCK}`),

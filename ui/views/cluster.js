@@ -10,7 +10,7 @@ import { elapsedTime, mutedParagraph, nodeName, rowLink, section } from '../comp
 import { SERVER_STATUSES } from '../components/status.js';
 import { upkeep } from '../components/upkeep.js';
 import { html, svg } from '../dom.js';
-import { pluralize, serverProblem } from '../format.js';
+import { pluralize, serverTrouble } from '../format.js';
 import { pageUrl } from '../router.js';
 import { isRemote, mayBeHidden, shortNodeName, store } from '../store.js';
 
@@ -32,7 +32,7 @@ export function clusterView() {
       upkeep(members),
     ];
   }
-  const problems = servers.map(serverProblem).map((problem) => problem && `, ${problem}`);
+  const troubles = servers.map(serverTrouble).map((trouble) => trouble && `, ${trouble}`);
   const successor = leader && servers.find((server) => server.State === 'follows' && server.Voter);
   return [
     html(
@@ -40,7 +40,7 @@ export function clusterView() {
       leaderlessSince
         ? 'The cluster has no leader'
         : `${leader ? shortNodeName(leader) : 'A hidden server'} is the leader`,
-      problems,
+      troubles,
     ),
     html('div.facts', statistics(servers, members, changes)),
     section('Replication lag', lagChart(servers), successor && html('div.bar', transferButton(successor))),

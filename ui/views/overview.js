@@ -21,7 +21,15 @@ import { html } from '../dom.js';
 import { pluralize, shellQuote } from '../format.js';
 import { abbreviate } from '../names.js';
 import { instanceUrl, pageUrl, withQuery } from '../router.js';
-import { allInstances, isRemote, mayBeHidden, problems, secondsSince, store, troublesAreCurrent } from '../store.js';
+import {
+  actualTroubles,
+  allInstances,
+  isRemote,
+  mayBeHidden,
+  secondsSince,
+  store,
+  troublesAreCurrent,
+} from '../store.js';
 
 /** @import { Check, Trouble } from '../api/types.js' */
 
@@ -70,8 +78,8 @@ function headline() {
   if (store.cluster.LeaderlessSince) {
     return 'The cluster has no leader';
   }
-  if (problems().length) {
-    return pluralize(problems().length, 'problem');
+  if (actualTroubles().length) {
+    return pluralize(actualTroubles().length, 'trouble');
   }
   if (isAllWell()) {
     return 'All is well';
@@ -99,7 +107,7 @@ function emptyCatalog() {
 /** @param {Trouble[]} troubles */
 function troubleList(troubles) {
   const { visible, pager } = paginate(troubles);
-  return html('section', { label: 'Problems' }, troubleCards(visible), pager);
+  return html('section', { label: 'Troubles' }, troubleCards(visible), pager);
 }
 
 /** @param {Check[]} checks */

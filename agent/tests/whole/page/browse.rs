@@ -36,14 +36,14 @@ async fn readers_find_what_they_came_for() {
     // What is failing, why, since when, which server leads, and what has changed: without a click.
     site.open(&mut browser, "");
     for text in [
-        "2 problems",
+        "2 troubles",
         "3 services, 9 instances, 6 nodes",
         "affects payments, web",
         "2 of 3 instances",
         "certificate has expired",
         "10.20.1.49:8110",
         "for ",
-        "on shop-2 is critical",
+        "payments on shop-2: check “ready” is critical",
     ] {
         browser.shows(text);
     }

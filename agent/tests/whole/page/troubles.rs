@@ -68,7 +68,7 @@ async fn all_is_well_only_without_troubles_and_with_a_current_leader() {
         hidden,
     ]);
     snapshot(&mut browser, "troubles", &troubles);
-    headline(&mut browser, "4 problems");
+    headline(&mut browser, "4 troubles");
     for text in
         ["Majority lost", "agent · Disk full", "disk-full", "1 of 1 instance · Maintenance", "novel", "some nodes"]
     {

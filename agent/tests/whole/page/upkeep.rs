@@ -47,7 +47,7 @@ async fn what_is_due_is_shown_or_said_to_be_unknown() {
         "Certificate of atlas\nHas expired",
         "Trusted CA of atlas\nExpires in 30 d",
         "Unknown: no <i>server</i>",
-        "Was current 10 min ago",
+        "Has all changes until 10 min ago",
         "Saved 3 d ago",
         "No snapshot agent holds the lock",
         "Mixed: 2 on 0.3.0, 1 on 0.2.0",
