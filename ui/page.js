@@ -13,10 +13,11 @@ import { unreachableView } from './components/datacenters.js';
 import { loadingPlaceholder, mutedParagraph } from './components/elements.js';
 import { NAVIGATION, initializeFooter, renderFrame } from './components/frame.js';
 import { draftTexts } from './components/key-drafts.js';
-import { tokenForm } from './components/sign-in.js';
+import { needsSignIn, signInPanel } from './components/sign-in.js';
+import { troubleCards } from './components/trouble.js';
 import { byId, html, patch, rowLinks } from './dom.js';
 import { BASE_PATH, RENDER_EVENT, currentPath, navigate, renderImmediately, scheduleRender } from './router.js';
-import { agent, isCutOff, isRemote, store } from './store.js';
+import { actualTroubles, agent, isCutOff, isRemote, store } from './store.js';
 import { accessView } from './views/access.js';
 import { aclObjectView } from './views/acl-object.js';
 import { changesView } from './views/changes.js';
@@ -51,12 +52,8 @@ function currentView() {
     return kind && rest.length ? aclObjectView(kind, rest[0]) : accessView(name);
   }
   if (store.connection === 'forbidden') {
-    if (store.streamRefusal) {
-      // The banner has the reason.
-      return html('h1', 'The agent refuses to send updates');
-    }
-    const explanation = mutedParagraph('It may have expired or been deleted.');
-    return [html('h1', 'This token is not valid'), explanation, tokenForm(), draftTexts()];
+    // The banner has the reason of a refusal.
+    return store.streamRefusal ? html('h1', 'The agent refuses to send updates') : [signInPanel(), draftTexts()];
   }
   // Before the first election, only the state of the servers arrives.
   if (store.connection === 'connecting' && store.cluster.LeaderlessSince) {
@@ -69,6 +66,10 @@ function currentView() {
   }
   if (store.connection === 'connecting') {
     return performance.now() > SKELETON_DELAY_MS ? [html('h1', 'Connecting to the agent'), loadingPlaceholder()] : [];
+  }
+  if (needsSignIn()) {
+    // Some troubles are public, since they may be why no token works.
+    return [signInPanel(), troubleCards(actualTroubles())];
   }
   switch (view) {
     case '':

@@ -8,6 +8,8 @@ import { isMaintenanceCheck } from './maintenance.js';
 /** @import { Instance, KeyedEvent, WatchEvent } from './types.js' */
 
 const WATCHES = ['instances', 'troubles', 'changes', 'nodes', 'state'];
+/** The agent keeps a stream open after its token has expired or been deleted. */
+const INVALID_TOKEN_COMMENT = /^: \w+: 403 .*ACL not found/;
 const MIN_BACKOFF_MS = 1000;
 const MAX_BACKOFF_MS = 15_000;
 /** The `Date` header is too coarse to measure a smaller skew. */
@@ -39,17 +41,19 @@ async function connect() {
   }
   connection = new AbortController();
   const { signal } = connection;
-  let response;
+  let isForbidden = false;
   try {
-    response = await fetchWithToken(`/v1/watch?stale&${WATCHES.join('&')}`, {
+    const response = await fetchWithToken(`/v1/watch?stale&${WATCHES.join('&')}`, {
       signal,
       headers: lastEventId ? { 'Last-Event-ID': lastEventId } : {},
     });
     if (response.ok && response.body) {
       const skew = Date.parse(response.headers.get('date') ?? '') - Date.now();
+      store.streamRefusal = '';
       store.clockSkewMs = Math.abs(skew) > MIN_CLOCK_SKEW_MS ? skew : 0;
-      await readMessages(response.body.pipeThrough(new TextDecoderStream()).getReader());
+      isForbidden = await readMessages(response.body.pipeThrough(new TextDecoderStream()).getReader());
     } else if (response.status === 403) {
+      isForbidden = true;
       const text = await response.text();
       store.streamRefusal = isAclDenial({ status: response.status, text }) ? '' : text;
     }
@@ -60,21 +64,30 @@ async function connect() {
     return;
   }
   connection = null;
-  store.connection = response?.status === 403 ? 'forbidden' : 'disconnected';
+  store.connection = isForbidden ? 'forbidden' : 'disconnected';
+  if (isForbidden) {
+    // The header would keep showing these.
+    store.troubles = [];
+    store.cluster = {};
+    lastEventId = '';
+  }
   store.nextRetry = Date.now() + backoffMs;
   setTimeout(connect, backoffMs);
   backoffMs = Math.min(backoffMs * 2, MAX_BACKOFF_MS);
   scheduleRender();
 }
 
-/** @param {ReadableStreamDefaultReader<string>} reader */
+/**
+ * Returns whether the stream has ended because its token is no longer valid.
+ * @param {ReadableStreamDefaultReader<string>} reader
+ */
 async function readMessages(reader) {
   let incomplete = '';
   let lastCharacter = '';
   while (true) {
     const { value, done } = await reader.read();
     if (done) {
-      return;
+      return false;
     }
     backoffMs = MIN_BACKOFF_MS;
     // A snapshot can have megabytes, so only the new text is searched for its end.
@@ -86,6 +99,10 @@ async function readMessages(reader) {
     }
     const messages = incomplete.split('\n\n');
     incomplete = messages.pop() ?? '';
+    if (messages.some((message) => INVALID_TOKEN_COMMENT.test(message))) {
+      await reader.cancel();
+      return true;
+    }
     messages.forEach(handleMessage);
     if (receivedWatches.size === WATCHES.length) {
       store.connection = 'connected';

@@ -17,7 +17,7 @@ import {
 } from '../store.js';
 import { datacenterSelector } from './datacenters.js';
 import { textLink } from './elements.js';
-import { signInUrl } from './sign-in.js';
+import { needsSignIn, signInUrl } from './sign-in.js';
 import { SERVER_STATUSES } from './status.js';
 
 /** @import { Status } from '../api/types.js' */
@@ -149,7 +149,7 @@ function banner() {
   if (currentRefusal()) {
     return { severity: 'warning', content: `The agent refused a request: ${currentRefusal()}` };
   }
-  if (store.connection !== 'forbidden' && store.hiddenResources?.length) {
+  if (store.connection !== 'forbidden' && store.hiddenResources?.length && !needsSignIn()) {
     return {
       severity: 'warning',
       content: [

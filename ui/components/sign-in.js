@@ -4,7 +4,7 @@ import { aclToken, switchToken } from '../api/token.js';
 import { byId, html } from '../dom.js';
 import { capitalize } from '../format.js';
 import { BASE_PATH, currentPath, currentQuery, pageUrl, withQuery } from '../router.js';
-import { mayBeHidden } from '../store.js';
+import { mayBeHidden, store } from '../store.js';
 import { changesUrl } from './change-list.js';
 import { inputField } from './controls.js';
 import { mutedParagraph, textLink } from './elements.js';
@@ -16,6 +16,26 @@ export function signInUrl() {
     return location.pathname + location.search;
   }
   return withQuery(pageUrl('access'), `next=${encodeURIComponent(currentPath() + location.search)}`);
+}
+
+/** Whether the current view would be empty for lack of a token. An instance is visible only with its node. */
+export function needsSignIn() {
+  const seesNoNode = store.connection === 'connected' && !store.nodes.size && mayBeHidden('nodes');
+  return !aclToken && seesNoNode && ['', 'services', 'nodes'].includes(currentPath());
+}
+
+/** The form for a tab without a valid token. */
+export function signInPanel() {
+  const explanation = aclToken
+    ? 'It has expired, was deleted, or was mistyped. Enter another one.'
+    : 'This cluster shows its services and nodes only to those who have a token.';
+  return html(
+    'div.panel.sign-in',
+    html('h1', aclToken ? 'This token is not valid' : 'Sign in'),
+    mutedParagraph(explanation),
+    tokenForm(),
+    html('p.reason', 'The token is stored until this tab closes.'),
+  );
 }
 
 export function tokenForm() {

@@ -15,10 +15,8 @@ async fn a_tab_sees_what_its_token_may() {
     let narrow = site.put("acl/token", json!({"Policies": [{"Name": "web-reader"}]})).await;
 
     site.open(&mut browser, "");
-    browser.shows("Without a token, ACLs may hide services, nodes, and keys");
-    inspect(&mut browser, "no-token", "Status is incomplete");
-    browser.click("Enter a token");
-    inspect(&mut browser, "sign-in", "Listing tokens needs a token with acl:read");
+    inspect(&mut browser, "first-visit", "Sign in");
+    assert_eq!(browser.value("/incomplete|0 services|ACLs/.test(document.body.innerText)"), false);
     submit_token(&mut browser, MANAGEMENT);
     inspect(&mut browser, "new-agent", "No services are registered");
     for name in ["web", "payments"] {
@@ -37,8 +35,10 @@ async fn a_tab_sees_what_its_token_may() {
     browser.click("Access");
     browser.click("Sign out");
     browser.shows("This tab has no token");
+    inspect(&mut browser, "access-without-token", "Listing tokens needs a token with acl:read");
     site.open(&mut browser, "keys");
     browser.shows("No keys are visible to this token");
+    browser.shows("Without a token, ACLs may hide services, nodes, and keys");
     site.open(&mut browser, "services/payments");
     inspect(&mut browser, "hidden-service", "Service payments is not visible");
     submit_token(&mut browser, MANAGEMENT);
@@ -57,6 +57,36 @@ async fn a_tab_sees_what_its_token_may() {
     browser.shows("The token of this tab is not valid");
     browser.click("Overview");
     inspect(&mut browser, "wrong-token", "This token is not valid");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+async fn a_token_that_ends_leads_to_the_form_and_a_visitor_sees_what_is_public() {
+    let cluster = Cluster::new();
+    let mut browser = browser(&cluster);
+    let site = Site::with_acls(&cluster, 1).await;
+    site.register("web", "shop-1", "passing", "").await;
+    let policies = json!({"Policies": [{"Name": "builtin/global-read-only"}]});
+    let token = site.put("acl/token", policies).await;
+    site.sign_in(&mut browser, token["SecretID"].as_str().unwrap());
+    browser.click("Overview");
+    browser.shows("All is well");
+
+    let path = format!("acl/token/{}", token["AccessorID"].as_str().unwrap());
+    assert_eq!(site.send(reqwest::Method::DELETE, &path, String::new()).await.0, 200);
+    inspect(&mut browser, "ended-token", "It has expired, was deleted");
+    assert_eq!(browser.value("/403|ACL not found|Leader/.test(document.body.innerText)"), false);
+
+    let rules = "service \"web\" { policy = \"read\" }\nnode_prefix \"\" { policy = \"read\" }";
+    site.put("acl/policy", json!({"Name": "public", "Rules": rules})).await;
+    site.put("acl/token/00000000-0000-0000-0000-000000000002", json!({"Policies": [{"Name": "public"}]})).await;
+    browser.click("Sign out");
+    browser.shows("This tab has no token");
+    browser.click("Overview");
+    browser.shows("1 service,");
+    browser.click("Enter a token");
+    submit_token(&mut browser, MANAGEMENT);
+    browser.shows("All is well");
 }
 
 #[tokio::test(flavor = "multi_thread")]
