@@ -15,7 +15,7 @@ import { troubleCards } from './trouble.js';
 /** @import { Content } from '../dom.js' */
 
 const SNAPSHOT_LOCK = 'consul-snapshot/lock';
-const CONDITIONS = /^(certificate|backup)-|^mesh-root$/;
+const CONDITIONS = /^(certificate|backup)-|^(mesh-root|too-few-servers)$/;
 const MAX_TROUBLES = 3;
 
 /** @param {Member[]} members Those that have not left. */

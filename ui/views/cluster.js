@@ -10,7 +10,7 @@ import { elapsedTime, mutedParagraph, nodeName, rowLink, section } from '../comp
 import { SERVER_STATUSES } from '../components/status.js';
 import { upkeep } from '../components/upkeep.js';
 import { html, svg } from '../dom.js';
-import { pluralize, serverTrouble } from '../format.js';
+import { checkTitle, pluralize, serverTrouble } from '../format.js';
 import { pageUrl } from '../router.js';
 import { isRemote, mayBeHidden, shortNodeName, store } from '../store.js';
 
@@ -33,7 +33,6 @@ export function clusterView() {
     ];
   }
   const troubles = servers.map(serverTrouble).map((trouble) => trouble && `, ${trouble}`);
-  const successor = leader && servers.find((server) => server.State === 'follows' && server.Voter);
   return [
     html(
       'h1',
@@ -43,10 +42,27 @@ export function clusterView() {
       troubles,
     ),
     html('div.facts', statistics(servers, members, changes)),
-    section('Replication lag', lagChart(servers), successor && html('div.bar', transferButton(successor))),
+    section(
+      'Replication lag',
+      lagChart(servers),
+      leader && servers.length > 1 && html('div.bar', transferButton(servers)),
+    ),
     upkeep(members),
     section('Server changes', changeList(changes)),
   ];
+}
+
+/**
+ * A server may keep up with the log although its agent reports a full disk, for example.
+ * @param {Server} server
+ */
+function criticalTrouble(server) {
+  return store.troubles.find((trouble) => trouble.Node === server.Node && trouble.Status === 'critical');
+}
+
+/** @param {Server} server */
+function isHealthy(server) {
+  return SERVER_STATUSES[server.State] === 'passing' && !criticalTrouble(server);
 }
 
 /**
@@ -56,7 +72,7 @@ export function clusterView() {
  */
 function statistics(servers, members, changes) {
   const { cluster } = store;
-  const healthy = servers.filter((server) => server.State === 'leads' || server.State === 'follows');
+  const healthy = servers.filter(isHealthy);
   const health = statistic(`${healthy.length} of ${servers.length}`, 'servers are healthy');
   if (cluster.LeaderlessSince) {
     return [
@@ -87,7 +103,7 @@ function statistic(value, label) {
 function lagChart(servers) {
   const scale = Math.max(MIN_LAG_SCALE, ...servers.map((server) => server.Behind));
   const lanes = servers.map((server) => {
-    const status = SERVER_STATUSES[server.State];
+    const status = criticalTrouble(server) ? 'critical' : SERVER_STATUSES[server.State];
     const percent = 100 - (100 * server.Behind) / scale;
     return [
       html(
@@ -107,14 +123,22 @@ function lagLabel(server) {
   if (server.State === 'silent') {
     return 'unreachable';
   }
+  const trouble = criticalTrouble(server);
+  if (trouble?.Check) {
+    return checkTitle(trouble.Check, trouble.Status);
+  }
   if (server.Behind) {
     return `${pluralize(server.Behind, 'entry', 'entries')} behind`;
   }
   return store.cluster.LeaderlessSince ? 'waiting for a leader' : 'up to date';
 }
 
-/** @param {Server} successor */
-function transferButton(successor) {
+/** @param {Server[]} servers */
+function transferButton(servers) {
+  const successor = servers.find((server) => server.State === 'follows' && server.Voter && isHealthy(server));
+  if (!successor) {
+    return mutedParagraph('Leadership cannot be transferred: no other voter is healthy.');
+  }
   const permission = writePermission('operator');
   const action = async () => {
     const response = await request('POST', `/v1/operator/raft/transfer-leader?id=${successor.ID}`);
