@@ -121,14 +121,10 @@ export function actualTroubles() {
   return store.troubles.filter((trouble) => trouble.Kind !== 'visibility');
 }
 
-/** The troubles of services that are still needed, but have lost their last instance. */
-export function vanishedServices() {
-  return store.troubles.filter((trouble) => trouble.Condition === 'no-instances');
-}
-
 /** Whether an empty list of troubles would mean that there are none. */
 export function troublesAreCurrent() {
-  return isLive() && !store.troublesPending && !failingWatches().includes('troubles');
+  const isOutdated = store.troubles.some((trouble) => trouble.Condition === 'outdated');
+  return isLive() && !isOutdated && !store.troublesPending && !failingWatches().includes('troubles');
 }
 
 /** The watches whose data is frozen, because the agent cannot read it. */

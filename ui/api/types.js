@@ -2,6 +2,7 @@
 // The agent describes the complete responses at `/v1/openapi.json`. Times are RFC 3339 strings.
 
 /** @typedef {'critical' | 'warning' | 'maintenance' | 'passing'} Status The API reports maintenance as critical. */
+/** @typedef {'down' | 'maintenance' | 'missing' | 'degraded' | 'unknown' | 'healthy'} Health Of a service. */
 
 /**
  * @typedef {object} InstanceAddress
@@ -103,6 +104,7 @@
  * @typedef {object} Trouble
  * @property {string} Kind `node`, `service`, `server`, `agent`, `cluster`, `visibility`, or one of a later release.
  * @property {Status} Status
+ * @property {string} [Health] Of `Service`, or of those in `Touches`. Earlier releases do not send it.
  * @property {string} [Since]
  * @property {string} [Node]
  * @property {string} [Service]

@@ -19,6 +19,7 @@ import { datacenterSelector } from './datacenters.js';
 import { textLink } from './elements.js';
 import { needsSignIn, signInUrl } from './sign-in.js';
 import { SERVER_STATUSES } from './status.js';
+import { severityOf } from './trouble.js';
 
 /** @import { Status } from '../api/types.js' */
 /** @import { Content } from '../dom.js' */
@@ -53,12 +54,13 @@ export function renderFrame() {
   const path = currentPath();
   const currentView = path.split('/')[0].replace('sessions', 'keys').replace('intentions', 'services') || 'overview';
   const troubleCount = actualTroubles().length;
+  const isCritical = store.troubles.some((trouble) => severityOf(trouble) === 'critical');
   const links = NAVIGATION.map(({ view, label, href }) =>
     html(
       'a',
       { href, current: view === currentView },
       label,
-      view === 'overview' && troubleCount > 0 && html('b', troubleCount),
+      view === 'overview' && troubleCount > 0 && html('b', { class: isCritical && 'urgent' }, troubleCount),
     ),
   );
   patch('nav', links);

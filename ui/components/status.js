@@ -3,13 +3,13 @@
 import { failsCallers } from '../api/callers.js';
 import { queryMaintenance } from '../api/maintenance.js';
 import { html, svg } from '../dom.js';
-import { capitalize, compareNames, pluralize } from '../format.js';
+import { capitalize, pluralize } from '../format.js';
 import { queryParameter } from '../router.js';
 import { secondsSince, store } from '../store.js';
 import { filterLinks } from './controls.js';
 import { highlightClass } from './elements.js';
 
-/** @import { Instance, Server, Status, StatusHistory } from '../api/types.js' */
+/** @import { Health, Instance, Server, Status, StatusHistory } from '../api/types.js' */
 
 /** @type {Record<string, string | undefined>} */
 export const STATUS_LABELS = {
@@ -30,8 +30,12 @@ const ICON_PATHS = {
   warning: 'M8 2L15 14H1ZM8 7v2.6M8 11.9v0',
   maintenance: 'M3 8h10',
   passing: 'M3.5 8.5l3 3 6-7',
+  missing: 'M8 2.5a5.5 5.5 0 1 0 0 11a5.5 5.5 0 1 0 0-11M2 14L14 2',
+  unknown: 'M5 5.5a3 3 0 1 1 4.4 2.6Q8 8.8 8 10.3M8 13.6v0',
   change: 'M8 8v0',
 };
+/** @type {Record<string, keyof typeof ICON_PATHS | undefined>} The healths that share the icon of a status. */
+const SHARED_ICONS = { down: 'critical', degraded: 'warning', healthy: 'passing' };
 
 const STRIP_WIDTH = 120;
 const STRIP_HEIGHT = 12;
@@ -51,33 +55,6 @@ export function compareStatus(left, right) {
 /** @param {{Status: Status}[]} items */
 export function worstStatus(items) {
   return items.reduce((worst, item) => (compareStatus(item, worst) < 0 ? item : worst), { Status: 'passing' }).Status;
-}
-
-/** @typedef {{name: string, instances: Instance[], Status: Status}} InstanceGroup */
-
-/**
- * Groups instances by service, the worst first.
- * @param {Instance[]} instances
- * @returns {InstanceGroup[]}
- */
-export function groupInstances(instances) {
-  return [...Map.groupBy(instances, (instance) => instance.Service)]
-    .map(([name, members]) => ({ name, instances: members, Status: worstStatus(members) }))
-    .sort((left, right) => compareGroups(left, right) || compareNames(left.name, right.name));
-}
-
-/**
- * Sorts by status, and then by the share of instances that have it: a total outage comes before a partial one.
- * @param {InstanceGroup} left
- * @param {InstanceGroup} right
- */
-export function compareGroups(left, right) {
-  return compareStatus(left, right) || affectedShare(right) - affectedShare(left);
-}
-
-/** @param {InstanceGroup} group */
-function affectedShare({ instances, Status: status }) {
-  return instances.length ? instances.filter((instance) => instance.Status === status).length / instances.length : 1;
 }
 
 /** Returns a function that gives the status of a node by its name. */
@@ -121,13 +98,17 @@ export function callerBadge(instances) {
   return failing.length > 0 && [' ', html(`span.badge.${worstStatus(failing)}`, `${verb} for callers`)];
 }
 
-/** @param {Status | 'change'} status */
-export function statusIcon(status, label = /** @type {string} */ (status)) {
+/**
+ * @param {Status | Health | 'change'} status
+ * @param {string} label Empty if the text beside the icon says the same.
+ */
+export function statusIcon(status, label = status) {
+  const icon = SHARED_ICONS[status] ?? /** @type {keyof typeof ICON_PATHS} */ (status);
   return svg(
-    `svg.mark.${status}`,
-    { viewBox: '0 0 16 16', role: 'img', label },
-    status === 'critical' && svg('rect', { width: 16, height: 16, rx: 3 }),
-    svg('path', { d: ICON_PATHS[status] ?? ICON_PATHS.passing }),
+    `svg.mark.${icon}`,
+    { viewBox: '0 0 16 16', role: 'img', label, 'aria-hidden': !label && 'true' },
+    icon === 'critical' && svg('rect', { width: 16, height: 16, rx: 3 }),
+    svg('path', { d: ICON_PATHS[icon] ?? ICON_PATHS.passing }),
   );
 }
 
@@ -161,7 +142,7 @@ export function historyStrip(subject) {
   return svg(
     'svg',
     {
-      class: highlightClass(subject.Since),
+      class: `strip ${highlightClass(subject.Since) || ''}`,
       width: STRIP_WIDTH,
       height: STRIP_HEIGHT,
       role: 'img',

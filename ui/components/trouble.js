@@ -16,6 +16,7 @@ import {
   rowLink,
   textLink,
 } from './elements.js';
+import { healthLabel, healthOf } from './health.js';
 import { signInUrl } from './sign-in.js';
 import { historyStrip, statusIcon } from './status.js';
 
@@ -23,6 +24,17 @@ import { historyStrip, statusIcon } from './status.js';
 /** @import { Content } from '../dom.js' */
 
 const MAX_EXAMPLES = 3;
+
+/**
+ * The icon of a trouble. A critical check is not red while other instances serve, and neither is maintenance.
+ * @param {Trouble} trouble
+ */
+export function severityOf({ Kind: kind, Status: status, Health: health, Condition: condition }) {
+  if (health === 'missing' || (health === 'maintenance' && condition === 'maintenance')) {
+    return health;
+  }
+  return kind === 'service' && health === 'degraded' && !condition ? 'degraded' : status;
+}
 
 /** @param {Trouble[]} troubles */
 export function troubleCards(troubles) {
@@ -38,7 +50,7 @@ function troubleCard(trouble) {
   const output = isCallerTrouble(trouble) ? callerSentence(trouble) : trouble.Output;
   return html(
     'li.trouble',
-    statusIcon(trouble.Status),
+    statusIcon(severityOf(trouble)),
     heading(trouble),
     output ? outputBlock(output) : html('p.quiet', 'No output.'),
     impact(trouble),
@@ -55,6 +67,7 @@ function heading(trouble) {
   return html(
     'div.top',
     html('h2', title(trouble)),
+    trouble.Service && healthLabel(healthOf(trouble.Service)),
     mutedText(extent, hasSubject && trouble.Check && ` · ${checkTitle(trouble.Check, trouble.Status)}`),
     trouble.Condition && html('code.tag', trouble.Condition),
     trouble.Since &&
@@ -86,7 +99,7 @@ function impact(trouble) {
   const service = trouble.Service ?? '';
   const probable = trouble.ProbablyAskedBy ?? [];
   const certain = (trouble.AskedBy ?? []).filter((name) => !probable.includes(name));
-  const serviceLink = (/** @type {string} */ name) => resourceLink('services', name);
+  const touched = trouble.Touches?.toSorted((left, right) => Number(isDown(right)) - Number(isDown(left)));
   return html(
     'div.at',
     examples('on', trouble.Instances, (instance) =>
@@ -97,11 +110,21 @@ function impact(trouble) {
         copyButton(formatAddress(instance)),
       ),
     ),
-    examples('affects', trouble.Touches, serviceLink),
+    examples('affects', touched, serviceLink),
     examples('used by', certain, serviceLink),
     examples('probably used by', probable, serviceLink),
     examples('used from', trouble.AskedFrom, (name) => resourceLink('nodes', name)),
   );
+}
+
+/** @param {string} service */
+function isDown(service) {
+  return healthOf(service) === 'down';
+}
+
+/** @param {string} service */
+function serviceLink(service) {
+  return [resourceLink('services', service), isDown(service) && html('b.down', ' (down)')];
 }
 
 /**

@@ -4,13 +4,14 @@ import { failsCallers } from '../api/callers.js';
 import { queryFolder } from '../api/kv.js';
 import { copyToClipboard, inputField } from '../components/controls.js';
 import { mutedParagraph, mutedText } from '../components/elements.js';
-import { statusIcon, worstStatus } from '../components/status.js';
+import { allServices, healthLabel } from '../components/health.js';
+import { statusIcon } from '../components/status.js';
 import { byId, html, patch } from '../dom.js';
 import { formatAddress, hostNameOf } from '../format.js';
 import { RENDER_EVENT, instanceUrl, keyUrl, navigate, pageUrl, withQuery } from '../router.js';
 import { allInstances, dnsSuffix, store } from '../store.js';
 
-/** @import { Status } from '../api/types.js' */
+/** @import { Health, Status } from '../api/types.js' */
 
 /**
  * @typedef {object} SearchItem
@@ -19,7 +20,8 @@ import { allInstances, dnsSuffix, store } from '../store.js';
  * @property {string} href
  * @property {string} [address]
  * @property {string} [keywords] Searched, but not shown.
- * @property {Status} [status]
+ * @property {Status} [status] Of an instance.
+ * @property {Health} [health] Of a service.
  */
 
 const MAX_RESULTS = 9;
@@ -114,6 +116,7 @@ function resultOption(item, index, isSelected) {
     { id: `found-${index}`, role: 'option', 'aria-selected': String(isSelected), click: () => openItem(item) },
     item.status && statusIcon(item.status),
     item.name,
+    item.health && healthLabel(item.health),
     mutedText(item.kind),
     html('code', item.address),
   );
@@ -154,18 +157,16 @@ function search(typed) {
  * @returns {SearchItem[]}
  */
 function searchItems(folder) {
-  const instances = allInstances();
-  const services = Map.groupBy(instances, (instance) => instance.Service);
   const keys = queryFolder(folder)?.json ?? [];
   return [
-    ...Array.from(services, ([name, members]) => ({
+    ...allServices().map(({ name, health }) => ({
       kind: 'service',
       name,
       href: pageUrl('services', name),
       address: `${name}.service.${dnsSuffix}`,
-      status: worstStatus(members),
+      health,
     })),
-    ...instances.map((instance) => ({
+    ...allInstances().map((instance) => ({
       kind: failsCallers(instance) ? 'instance, fails for callers' : 'instance',
       name: `${instance.Service} on ${instance.Node}`,
       href: instanceUrl(instance),

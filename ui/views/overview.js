@@ -14,9 +14,10 @@ import {
   textLink,
 } from '../components/elements.js';
 import { fleetMap } from '../components/fleet-map.js';
+import { HEALTHS, allServices, healthLabel } from '../components/health.js';
 import { statusIcon } from '../components/status.js';
 import { paginate } from '../components/table.js';
-import { troubleCards } from '../components/trouble.js';
+import { severityOf, troubleCards } from '../components/trouble.js';
 import { html } from '../dom.js';
 import { pluralize, shellQuote } from '../format.js';
 import { abbreviate } from '../names.js';
@@ -32,7 +33,9 @@ import {
 } from '../store.js';
 
 /** @import { Check, Trouble } from '../api/types.js' */
+/** @import { Service } from '../components/health.js' */
 
+const MAX_HEADLINE_NAMES = 3;
 const MAX_MAINTENANCE = 10;
 const MAX_CHANGES = 10;
 const RECENT_SECONDS = 600;
@@ -45,22 +48,22 @@ export function overviewView() {
   if (!workloads.length && !maintenance.length && isAllWell()) {
     return emptyCatalog();
   }
+  const services = allServices();
   const totals = [
-    pluralize(new Set(instances.map((instance) => instance.Service)).size, 'service'),
+    pluralize(services.length, 'service'),
     pluralize(instances.length, 'instance'),
     pluralize(store.nodes.size, 'node'),
   ];
   return [
-    html('h1', headline()),
-    mutedParagraph(totals.join(', ')),
-    store.nodes.size > 0 && fleetMap(instances),
-    troubles.length || maintenance.length
-      ? html(
-          'div.split',
-          html('div', troubles.length > 0 && troubleList(troubles), maintenanceList(maintenance)),
-          latestChanges(),
-        )
-      : latestChanges(),
+    html('h1', headline(services)),
+    html('p.totals', mutedText(totals.join(', ')), healthCounts(services)),
+    html(
+      'div.overview',
+      store.nodes.size > 0 && fleetMap(instances),
+      (troubles.length > 0 || maintenance.length > 0) &&
+        html('div', troubles.length > 0 && troubleList(troubles), maintenanceList(maintenance)),
+      latestChanges(),
+    ),
   ];
 }
 
@@ -74,9 +77,17 @@ function isAllWell() {
   return !store.troubles.length && troublesAreCurrent() && !mayBeHidden('services') && !mayBeHidden('nodes');
 }
 
-function headline() {
+/** @param {Service[]} services */
+function headline(services) {
   if (store.cluster.LeaderlessSince) {
     return 'The cluster has no leader';
+  }
+  const down = services.filter((service) => service.health === 'down').map((service) => service.name);
+  if (down.length) {
+    const firstNames = down.slice(0, MAX_HEADLINE_NAMES - 1);
+    const others = `${down.length - firstNames.length} more services`;
+    const names = down.length > MAX_HEADLINE_NAMES ? [...firstNames, others] : down;
+    return `${new Intl.ListFormat('en').format(names)} ${down.length === 1 ? 'is' : 'are'} down`;
   }
   if (actualTroubles().length) {
     return pluralize(actualTroubles().length, 'trouble');
@@ -85,6 +96,21 @@ function headline() {
     return 'All is well';
   }
   return troublesAreCurrent() ? 'Status is incomplete' : 'Status is unknown';
+}
+
+/**
+ * Links to the services of each health.
+ * @param {Service[]} services
+ */
+function healthCounts(services) {
+  const groups = Map.groupBy(services, (service) => service.health);
+  return HEALTHS.filter((health) => groups.has(health)).map((health) =>
+    html(
+      'a.plain',
+      { href: withQuery(pageUrl('services'), `state=${health}`) },
+      healthLabel(health, groups.get(health)?.length),
+    ),
+  );
 }
 
 function emptyCatalog() {
@@ -106,7 +132,9 @@ function emptyCatalog() {
 
 /** @param {Trouble[]} troubles */
 function troubleList(troubles) {
-  const { visible, pager } = paginate(troubles);
+  /** @param {Trouble} trouble */
+  const isCritical = (trouble) => Number(severityOf(trouble) === 'critical');
+  const { visible, pager } = paginate(troubles.toSorted((left, right) => isCritical(right) - isCritical(left)));
   return html('section', { label: 'Troubles' }, troubleCards(visible), pager);
 }
 

@@ -14,17 +14,18 @@ import {
   section,
   textLink,
 } from '../components/elements.js';
+import { healthLabel, healthOf, troublesOf } from '../components/health.js';
 import { instanceTable } from '../components/instance-table.js';
 import { intentionDecision, intentionLink } from '../components/intention-table.js';
 import { routeDiagram } from '../components/routes.js';
 import { notFound } from '../components/sign-in.js';
-import { STATUSES, statusIcon, worstStatus } from '../components/status.js';
+import { STATUSES } from '../components/status.js';
 import { troubleCards } from '../components/trouble.js';
 import { voteSection } from '../components/votes.js';
 import { html } from '../dom.js';
 import { pluralize } from '../format.js';
 import { pageUrl, withQuery } from '../router.js';
-import { datacenterQuery, dnsSuffix, instanceKey, instancesOf, vanishedServices } from '../store.js';
+import { datacenterQuery, dnsSuffix, instanceKey, instancesOf } from '../store.js';
 
 /** @import { Dependency, Instance } from '../api/types.js' */
 
@@ -34,9 +35,10 @@ const MAX_INTENTIONS = 20;
 export function serviceView(name) {
   const trail = breadcrumbs([pageUrl('services'), 'Services']);
   const instances = instancesOf(name);
+  const heading = html('h1', name, ' ', healthLabel(healthOf(name)));
   if (!instances.length) {
-    const troubles = troubleCards(vanishedServices().filter((trouble) => trouble.Service === name.toLowerCase()));
-    return [trail, troubles ? [html('h1', name), troubles, recentChanges(name)] : notFound('service', name)];
+    const troubles = troubleCards(troublesOf(name));
+    return [trail, troubles ? [heading, troubles, recentChanges(name)] : notFound('service', name)];
   }
   const details = new Map(
     queryService(name)?.map((entry) => [
@@ -46,7 +48,7 @@ export function serviceView(name) {
   );
   return [
     trail,
-    html('h1', name),
+    heading,
     mutedParagraph(summary(instances)),
     html(
       'p.names',
@@ -122,11 +124,12 @@ function dependencies(name) {
 
 /** @param {Dependency} service */
 function dependency({ Name: name, Probable: isProbable }) {
-  const instances = instancesOf(name);
-  const link = resourceLink('services', name);
+  const isVisible = instancesOf(name).length > 0 || troublesOf(name).length > 0;
   return html(
     isProbable ? 'p.probable' : 'p',
-    instances.length ? [statusIcon(worstStatus(instances)), ' ', link] : [link, ' (no visible instance)'],
+    resourceLink('services', name),
+    ' ',
+    isVisible ? healthLabel(healthOf(name)) : '(no visible instance)',
     isProbable && mutedText(' (probable)'),
   );
 }

@@ -1,39 +1,37 @@
-// The list of services, filtered by text, status, kind and source.
+// The list of services, filtered by text, health, kind and source.
 
 import { queryMaintenance } from '../api/maintenance.js';
 import { filterLinks, searchField, searchIn } from '../components/controls.js';
 import { mutedText, noMatches, nodeName, rowLink, textLink } from '../components/elements.js';
-import { searchTerms, tagLinks } from '../components/instance-table.js';
 import {
-  callerBadge,
-  compareGroups,
-  groupInstances,
-  historyStrip,
-  statusCounts,
-  statusFilter,
-  statusIcon,
-} from '../components/status.js';
+  allServices,
+  compareServices,
+  countPassing,
+  healthFilter,
+  healthLabel,
+  troublesOf,
+} from '../components/health.js';
+import { searchTerms, tagLinks } from '../components/instance-table.js';
+import { callerBadge, historyStrip, worstStatus } from '../components/status.js';
 import { byText, dataTable } from '../components/table.js';
 import { html } from '../dom.js';
-import { compareNames, excerpt } from '../format.js';
+import { AGENT_CHECK, checkTitle, compareNames, excerpt } from '../format.js';
 import { instanceUrl, pageUrl, queryParameter } from '../router.js';
-import { allInstances, vanishedServices } from '../store.js';
 
 /** @import { Check, Instance } from '../api/types.js' */
-/** @import { InstanceGroup } from '../components/status.js' */
+/** @import { Service } from '../components/health.js' */
 
 export function servicesView() {
-  const vanished = vanishedServices().map(({ Service: name = '', Status }) => ({ name, Status, instances: [] }));
-  const services = [...vanished, ...groupInstances(allInstances())];
+  const services = allServices();
   const kind = propertyFilter('kind', services, (instance) => instance.Kind || 'service');
   const source = propertyFilter('source', services, (instance) => instance.Source || 'none');
   const selected = services.filter(kind.accepts).filter(source.accepts);
-  const { links, matches } = statusFilter(
+  const { links, matches } = healthFilter(
     searchIn(selected, (service) => [service.name, ...service.instances.flatMap(searchTerms)]),
   );
   const maintenance = queryMaintenance();
   const table = dataTable(matches, [
-    { heading: 'Status', style: 'icon', compare: compareGroups, cell: (service) => statusIcon(service.Status) },
+    { heading: 'Status', style: 'icon', compare: compareServices, cell: (service) => healthLabel(service.health) },
     {
       heading: 'Service',
       style: 'subject',
@@ -42,8 +40,10 @@ export function servicesView() {
     },
     {
       heading: 'Instances',
+      style: 'whole',
       compare: (left, right) => left.instances.length - right.instances.length,
-      cell: (service) => statusCounts(service.instances),
+      cell: (service) =>
+        service.instances.length ? `${countPassing(service)} of ${service.instances.length} passing` : 'none',
     },
     { heading: 'Reason', style: 'why', cell: (service) => reason(service, maintenance) },
     {
@@ -64,7 +64,7 @@ export function servicesView() {
 /**
  * Selects the services with an instance that has the value of a query parameter. Has links only if there is a choice.
  * @param {string} parameter
- * @param {InstanceGroup[]} services
+ * @param {Service[]} services
  * @param {(instance: Instance) => string} valueOf
  */
 function propertyFilter(parameter, services, valueOf) {
@@ -76,34 +76,33 @@ function propertyFilter(parameter, services, valueOf) {
   const isUseful = options.length > 1 || selected !== '';
   return {
     links: isUseful && filterLinks(parameter, [{ value: '', label: `Any ${parameter}` }, ...options], selected),
-    accepts: (/** @type {InstanceGroup} */ service) => !selected || service.instances.map(valueOf).includes(selected),
+    accepts: (/** @type {Service} */ service) => !selected || service.instances.map(valueOf).includes(selected),
   };
 }
 
-/** @param {InstanceGroup} service */
-function worstInstance({ instances, Status: status }) {
+/** @param {Service} service */
+function worstInstance({ instances }) {
+  const status = worstStatus(instances);
   return instances.find((instance) => instance.Status === status) ?? instances[0];
 }
 
 /**
  * Links to the instance, whose view has the whole output.
- * @param {InstanceGroup} service
+ * @param {Service} service
  * @param {Check[]} maintenance
  */
 function reason(service, maintenance) {
-  if (!service.instances.length) {
-    return 'No instance left';
-  }
   const instance = worstInstance(service);
-  const check = instance.Check;
+  const check = instance?.Check;
   if (!check) {
-    return null;
+    return troublesOf(service.name).at(0)?.Check;
   }
   const notes = maintenance.find((other) => other.Node === instance.Node && other.CheckID === check.CheckID)?.Notes;
+  const title = checkTitle(check.Name, instance.Status);
   return html(
     'a.plain',
     { href: instanceUrl(instance) },
     !check.ServiceID && mutedText(nodeName(instance.Node), ': '),
-    excerpt(notes || check.Output || check.Name),
+    excerpt(check.Name === AGENT_CHECK ? title : notes || check.Output || title),
   );
 }

@@ -43,6 +43,7 @@ const FILES: &[(&str, &[u8])] = embed![
     "components/fleet-map.js",
     "components/frame.js",
     "components/grants.js",
+    "components/health.js",
     "components/instance-table.js",
     "components/intention-editor.js",
     "components/intention-table.js",
