@@ -59,7 +59,10 @@ export function changeList(changes) {
   if (!changes.length) {
     return mutedParagraph('No changes.');
   }
-  return html('ol.changes', changes.map(changeItem));
+  return html(
+    'ol.changes',
+    changes.map((change, index) => changeItem(change, changes[index - 1])),
+  );
 }
 
 /** @param {string} name A service or node. */
@@ -76,9 +79,13 @@ export function changesUrl(name) {
   return withQuery(pageUrl('changes'), `since=24h&about=${encodeURIComponent(name)}`);
 }
 
-/** @param {Change} change */
-function changeItem(change) {
-  const output = change.Output && change.To !== 'passing' && mutedText(': ', excerpt(change.Output));
+/**
+ * @param {Change} change
+ * @param {Change | undefined} above Its output is not repeated.
+ */
+function changeItem(change, above) {
+  const isNews = change.To !== 'passing' && change.Name !== AGENT_CHECK && change.Output !== above?.Output;
+  const output = isNews && change.Output && mutedText(': ', excerpt(change.Output));
   return html(
     'li',
     elapsedTime(change.Time),

@@ -3,9 +3,9 @@
 import { isCallerCheck } from '../api/callers.js';
 import { isMaintenanceCheck } from '../api/maintenance.js';
 import { html } from '../dom.js';
-import { checkTitle, compareNames } from '../format.js';
+import { AGENT_CHECK, checkTitle, compareNames, excerpt } from '../format.js';
 import { copyButton } from './controls.js';
-import { mutedParagraph, outputBlock, propertyList } from './elements.js';
+import { mutedParagraph, mutedText, propertyList } from './elements.js';
 import { compareStatus, statusBadge, statusIcon } from './status.js';
 
 /** @import { Check } from '../api/types.js' */
@@ -50,17 +50,15 @@ function checkCard(check) {
 }
 
 /**
- * The whole output of each check that is not passing, or the reason for maintenance.
+ * One line with the checks that are not passing, and their outputs or the reason for maintenance.
  * @param {Check[]} checks
+ * @param {Set<string>} shownOutputs The excerpts of outputs that the view has elsewhere.
  */
-export function failingChecks(checks) {
-  return rankChecks(checks)
-    .filter((check) => check.Status !== 'passing')
-    .map((check) =>
-      html(
-        'div.failure',
-        mutedParagraph(checkTitle(check.Name, check.Status), !check.ServiceID && ' (node)'),
-        outputBlock(check.Status === 'maintenance' ? check.Notes : check.Output),
-      ),
-    );
+export function failingChecks(checks, shownOutputs) {
+  const failing = rankChecks(checks).filter((check) => check.Status !== 'passing');
+  return failing.map((check, index) => {
+    const output = excerpt(check.Status === 'maintenance' ? check.Notes : check.Output);
+    const isNews = output !== '' && check.Name !== AGENT_CHECK && !shownOutputs.has(output);
+    return [index > 0 && '; ', checkTitle(check.Name, check.Status), isNews && mutedText(': ', output)];
+  });
 }

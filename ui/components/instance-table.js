@@ -1,7 +1,7 @@
 // The instances of a service or of a node.
 
 import { html } from '../dom.js';
-import { excerpt, formatAddress } from '../format.js';
+import { excerpt, formatAddress, pluralize } from '../format.js';
 import { abbreviate, shortener } from '../names.js';
 import { instanceUrl, urlWithParameter } from '../router.js';
 import { failingChecks } from './checks.js';
@@ -9,18 +9,23 @@ import { copyButton, searchField, searchIn } from './controls.js';
 import { elapsedTime, noMatches, nodeName, rowLink } from './elements.js';
 import { callerBadge, compareStatus, historyStrip, statusFilter, statusIcon } from './status.js';
 import { byText, dataTable } from './table.js';
+import { troubleOutput } from './trouble.js';
 
-/** @import { Check, Instance, Registration } from '../api/types.js' */
+/** @import { Check, Instance, Registration, Trouble } from '../api/types.js' */
 
 /** @typedef {Instance & {registration?: Registration, checks?: Check[]}} DetailedInstance Details load separately. */
 
-const MAX_TAGS = 3;
+/** Of all tags in a row together. Longer ones are usually settings for other programs, such as Traefik. */
+const MAX_TAGS_LENGTH = 18;
 
 /**
  * @param {DetailedInstance[]} instances
  * @param {'Node' | 'Service'} field What tells them apart.
+ * @param {Trouble[]} troubles Those above the table, whose outputs it does not repeat.
  */
-export function instanceTable(instances, field) {
+export function instanceTable(instances, field, troubles) {
+  const shownOutputs = new Set(troubles.map((trouble) => excerpt(troubleOutput(trouble))));
+  const tagCounts = countTags(instances);
   const byName = byText((/** @type {Instance} */ instance) => `${instance[field]} ${instance.ID}`);
   const found = searchIn(instances, (instance) => [...searchTerms(instance), versionOf(instance)]);
   const { links, matches } = statusFilter(found.toSorted(byName));
@@ -30,7 +35,7 @@ export function instanceTable(instances, field) {
     { heading: 'Status', style: 'icon', compare: compareStatus, cell: (instance) => statusIcon(instance.Status) },
     {
       heading: field,
-      style: 'subject',
+      style: 'subject line',
       compare: byName,
       cell: (instance) => [
         rowLink(instanceUrl(instance), field === 'Node' ? nodeName(instance.Node) : instance.Service),
@@ -41,11 +46,17 @@ export function instanceTable(instances, field) {
     { heading: 'ID', style: 'id', cell: ({ ID: id }) => copyButton(id, shortId(id)) },
     {
       heading: 'Address',
-      style: 'whole',
+      style: 'address',
       compare: byText(formatAddress),
       cell: (instance) => copyButton(formatAddress(instance)),
     },
-    { heading: 'Version', style: 'whole', compare: byText(versionOf), cell: versionOf },
+    {
+      heading: 'Version',
+      style: 'line',
+      compare: byText(versionOf),
+      cell: versionOf,
+      isHidden: !instances.some(versionOf),
+    },
     {
       heading: 'Since',
       style: 'whole since',
@@ -53,12 +64,16 @@ export function instanceTable(instances, field) {
       cell: (instance) => [historyStrip(instance), ' ', elapsedTime(instance.Since)],
     },
     {
-      heading: 'Tags and failing checks',
-      style: 'details',
-      cell: ({ Tags: tags, checks, callerCheck, Check: worst }) => [
-        tagLinks(tags),
-        checks ? failingChecks(checks.concat(callerCheck ?? [])) : worst && html('p', excerpt(worst.Output)),
-      ],
+      heading: 'Failing checks',
+      style: 'why line',
+      cell: (instance) => failingChecks(checksOf(instance), shownOutputs),
+      isHidden: instances.every((instance) => instance.Status === 'passing'),
+    },
+    {
+      heading: 'Tags',
+      style: 'labels line',
+      cell: (instance) => tagLinks(instance.Tags, tagCounts),
+      isHidden: !tagCounts.size,
     },
   ]);
   return [
@@ -78,13 +93,44 @@ function versionOf(instance) {
 }
 
 /**
- * Tags that filter the list. Long ones are shortened, as the instance's view has them in full.
- * @param {string[]} tags
+ * Until the details have loaded, only the worst check is known.
+ * @param {DetailedInstance} instance
  */
-export function tagLinks(tags) {
-  const links = tags
-    .slice(0, MAX_TAGS)
-    .map((tag) => html('a.tag', { href: urlWithParameter('q', tag), title: tag }, tag));
-  const more = tags.length > MAX_TAGS && html('span.quiet', `+${tags.length - MAX_TAGS}`);
-  return tags.length > 0 && html('span.tags.short', links, more);
+function checksOf({ checks, callerCheck, Check: worst, Status }) {
+  if (checks) {
+    return checks.concat(callerCheck ?? []);
+  }
+  return worst ? [/** @type {Check} */ ({ ...worst, Status })] : [];
+}
+
+/**
+ * How many of the instances have each tag.
+ * @param {Instance[]} instances
+ */
+export function countTags(instances) {
+  const groups = Map.groupBy(
+    instances.flatMap((instance) => instance.Tags),
+    (tag) => tag,
+  );
+  return new Map(Array.from(groups, ([tag, uses]) => [tag, uses.length]));
+}
+
+/**
+ * The tags that fit, as links that filter the list. Rare ones come first, since they tell instances apart.
+ * @param {string[]} tags
+ * @param {Map<string, number>} counts
+ */
+export function tagLinks(tags, counts) {
+  /** @type {string[]} */
+  const shown = [];
+  for (const tag of tags.toSorted((left, right) => (counts.get(left) ?? 0) - (counts.get(right) ?? 0))) {
+    if ([...shown, tag].join(' ').length <= MAX_TAGS_LENGTH) {
+      shown.push(tag);
+    }
+  }
+  const others = tags.filter((tag) => !shown.includes(tag));
+  const links = shown.map((tag) => [html('a.tag', { href: urlWithParameter('q', tag) }, tag), ' ']);
+  const label = shown.length ? `+${others.length}` : pluralize(others.length, 'tag');
+  const more = others.length > 0 && html('span.quiet', { title: others.join('\n') }, label);
+  return tags.length > 0 && [links, more];
 }

@@ -14,6 +14,7 @@ import { mutedText, textLink } from './elements.js';
  * @property {(item: T) => Content} cell
  * @property {(left: T, right: T) => number} [compare] Makes the column sortable.
  * @property {string} [style] The class of its cells.
+ * @property {boolean} [isHidden]
  */
 
 const PAGE_SIZE = 100;
@@ -31,9 +32,10 @@ export function byText(textOf) {
  * Sorted by the first sortable column, unless the URL names another. Equal items keep their order.
  * @template T
  * @param {T[]} items
- * @param {Column<T>[]} columns
+ * @param {Column<T>[]} allColumns
  */
-export function dataTable(items, columns) {
+export function dataTable(items, allColumns) {
+  const columns = allColumns.filter((column) => !column.isHidden);
   const sortable = columns.filter((column) => column.compare);
   const requested = queryParameter('sort');
   const sorted = sortable.find((column) => sortKey(column) === requested.replace(/^-/, '')) ?? sortable[0];
@@ -63,7 +65,7 @@ function sortKey(column) {
  */
 function headingCell(column, direction) {
   if (!column.compare) {
-    return html('th', column.heading);
+    return html('th', { class: column.style }, column.heading);
   }
   const href = urlWithParameter('sort', (direction > 0 ? '-' : '') + sortKey(column));
   const order = direction > 0 ? 'ascending' : 'descending';

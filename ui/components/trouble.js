@@ -36,48 +36,95 @@ export function severityOf({ Kind: kind, Status: status, Health: health, Conditi
   return kind === 'service' && health === 'degraded' && !condition ? 'degraded' : status;
 }
 
-/** @param {Trouble[]} troubles */
-export function troubleCards(troubles) {
+/**
+ * Whether it is the trouble of a service that no single check has taken down.
+ * @param {Trouble} trouble
+ */
+export function isServiceDown(trouble) {
+  return trouble.Condition === 'service-down';
+}
+
+/** @param {Trouble} trouble */
+export function troubleOutput(trouble) {
+  return isCallerTrouble(trouble) ? callerSentence(trouble) : trouble.Output;
+}
+
+/**
+ * @param {Trouble[]} troubles
+ * @param {(trouble: Trouble) => Content} card
+ */
+export function troubleCards(troubles, card = troubleCard) {
   const hasCommand = troubles.some((trouble) => trouble.Remedy?.includes('`lictor '));
   return (
     troubles.length > 0 &&
-    html('div.troubles', html('ol.cards', stableOrder(), troubles.map(troubleCard)), hasCommand && commandNote())
+    html('div.troubles', html('ol.cards', stableOrder(), troubles.map(card)), hasCommand && commandNote())
   );
 }
 
 /** @param {Trouble} trouble */
 function troubleCard(trouble) {
-  const output = isCallerTrouble(trouble) ? callerSentence(trouble) : trouble.Output;
+  // The title or the health may already say what the trouble is.
+  const needsName = Boolean(trouble.Service || trouble.Node) && !isServiceDown(trouble);
   return html(
     'li.trouble',
     statusIcon(severityOf(trouble)),
-    heading(trouble),
-    output ? outputBlock(output) : html('p.quiet', 'No output.'),
-    impact(trouble),
+    html(
+      'div.top',
+      html('h2', title(trouble)),
+      trouble.Service && healthLabel(healthOf(trouble.Service)),
+      mutedText(
+        extent(trouble) ?? trouble.Kind,
+        needsName && trouble.Check && ` · ${checkTitle(trouble.Check, trouble.Status)}`,
+      ),
+      trouble.Condition && !isServiceDown(trouble) && html('code.tag', trouble.Condition),
+      age(trouble),
+    ),
+    output(trouble),
+    html('div.at', impact(trouble), callers(trouble)),
+    trouble.Remedy && remedy(trouble.Remedy),
+  );
+}
+
+/**
+ * For the view of its service, which has the name and lists the instances.
+ * @param {Trouble} trouble
+ */
+export function briefTroubleCard(trouble) {
+  const name = checkTitle(trouble.Check ?? '', trouble.Status);
+  // Titles say what has happened, but the name of a check does not.
+  const needsVerb = !trouble.Condition && name === trouble.Check;
+  return html(
+    'li.trouble.brief',
+    statusIcon(severityOf(trouble)),
+    html(
+      'div.top',
+      html('h2', name),
+      mutedText(needsVerb && 'fails on ', extent(trouble)),
+      html('div.at', callers(trouble)),
+      age(trouble),
+    ),
+    output(trouble),
     trouble.Remedy && remedy(trouble.Remedy),
   );
 }
 
 /** @param {Trouble} trouble */
-function heading(trouble) {
-  const failing = trouble.Instances ?? [];
-  const instance = failing[0] && store.instances.get(instanceKey(failing[0]));
-  const extent = trouble.Of ? `${failing.length} of ${pluralize(trouble.Of, 'instance')}` : trouble.Kind;
-  const hasSubject = Boolean(trouble.Service || trouble.Node);
-  return html(
-    'div.top',
-    html('h2', title(trouble)),
-    trouble.Service && healthLabel(healthOf(trouble.Service)),
-    mutedText(extent, hasSubject && trouble.Check && ` · ${checkTitle(trouble.Check, trouble.Status)}`),
-    trouble.Condition && html('code.tag', trouble.Condition),
-    trouble.Since &&
-      html(
-        'span.age.quiet',
-        'for ',
-        elapsedTime(trouble.Since),
-        historyStrip(instance?.Status === trouble.Status ? instance : trouble),
-      ),
-  );
+function extent({ Instances: failing, Of: total }) {
+  return total ? `${failing?.length ?? 0} of ${pluralize(total, 'instance')}` : undefined;
+}
+
+/** @param {Trouble} trouble */
+function age(trouble) {
+  const failing = trouble.Instances?.at(0);
+  const instance = failing && store.instances.get(instanceKey(failing));
+  const history = historyStrip(instance?.Status === trouble.Status ? instance : trouble);
+  return trouble.Since && html('span.age.quiet', 'for ', elapsedTime(trouble.Since), history);
+}
+
+/** @param {Trouble} trouble */
+function output(trouble) {
+  const text = troubleOutput(trouble);
+  return text ? outputBlock(text) : html('p.quiet', 'No output.');
 }
 
 /** @param {Trouble} trouble */
@@ -97,11 +144,8 @@ function title({ Kind: kind, Service: service, Node: node, Check: check }) {
 /** @param {Trouble} trouble */
 function impact(trouble) {
   const service = trouble.Service ?? '';
-  const probable = trouble.ProbablyAskedBy ?? [];
-  const certain = (trouble.AskedBy ?? []).filter((name) => !probable.includes(name));
   const touched = trouble.Touches?.toSorted((left, right) => Number(isDown(right)) - Number(isDown(left)));
-  return html(
-    'div.at',
+  return [
     examples('on', trouble.Instances, (instance) =>
       html(
         'span.example',
@@ -111,10 +155,18 @@ function impact(trouble) {
       ),
     ),
     examples('affects', touched, serviceLink),
+  ];
+}
+
+/** @param {Trouble} trouble */
+function callers(trouble) {
+  const probable = trouble.ProbablyAskedBy ?? [];
+  const certain = (trouble.AskedBy ?? []).filter((name) => !probable.includes(name));
+  return [
     examples('used by', certain, serviceLink),
     examples('probably used by', probable, serviceLink),
     examples('used from', trouble.AskedFrom, (name) => resourceLink('nodes', name)),
-  );
+  ];
 }
 
 /** @param {string} service */

@@ -9,7 +9,7 @@ import { statusIcon } from '../components/status.js';
 import { byId, html, patch } from '../dom.js';
 import { formatAddress, hostNameOf } from '../format.js';
 import { RENDER_EVENT, instanceUrl, keyUrl, navigate, pageUrl, withQuery } from '../router.js';
-import { allInstances, dnsSuffix, store } from '../store.js';
+import { allInstances, dnsSuffix, shortNodeName, store } from '../store.js';
 
 /** @import { Health, Status } from '../api/types.js' */
 
@@ -168,11 +168,11 @@ function searchItems(folder) {
     })),
     ...allInstances().map((instance) => ({
       kind: failsCallers(instance) ? 'instance, fails for callers' : 'instance',
-      name: `${instance.Service} on ${instance.Node}`,
+      name: `${instance.Service} on ${shortNodeName(instance.Node)}`,
       href: instanceUrl(instance),
       address: formatAddress(instance),
       status: instance.Status,
-      keywords: [instance.ID, ...instance.Tags].join(' '),
+      keywords: [instance.Node, instance.ID, ...instance.Tags].join(' '),
     })),
     ...Array.from(store.nodes.values(), (node) => ({
       kind: 'node',

@@ -24,7 +24,8 @@ import { dnsSuffix, instancesOn, shortNodeName, store } from '../store.js';
 export function nodeView(name) {
   const trail = breadcrumbs([pageUrl('nodes'), 'Nodes']);
   const node = store.nodes.get(name);
-  const troubleList = troubleCards(store.troubles.filter((trouble) => trouble.Node === name));
+  const troubles = store.troubles.filter((trouble) => trouble.Node === name);
+  const troubleList = troubleCards(troubles);
   if (!node) {
     // An agent that cannot register its node still reports why.
     return [trail, notFound('node', name), troubleList];
@@ -34,7 +35,7 @@ export function nodeView(name) {
   const instances = instancesOn(name).map((instance) => ({
     ...instance,
     registration: details?.Services?.find((service) => service.ID === instance.ID),
-    checks: details?.Checks?.filter((check) => check.ServiceID === instance.ID),
+    checks: details?.Checks?.filter((check) => !check.ServiceID || check.ServiceID === instance.ID),
   }));
   const sessions = queryNodeSessions(name) ?? [];
   const hostName = hostNameOf(node);
@@ -51,7 +52,7 @@ export function nodeView(name) {
       details && !hasAgent(checks) && mutedText('external node, without an agent'),
     ),
     troubleList,
-    instances.length > 0 && instanceTable(instances, 'Service'),
+    instances.length > 0 && instanceTable(instances, 'Service', troubles),
     voteSection('node', name),
     html(
       'div.split',

@@ -1,5 +1,6 @@
 // One service: its instances, routes, intentions, dependencies and changes.
 
+import { isCallerTrouble } from '../api/callers.js';
 import { queryIntentions } from '../api/mesh.js';
 import { queryService, queryTopology } from '../api/queries.js';
 import { recentChanges } from '../components/change-list.js';
@@ -20,14 +21,14 @@ import { intentionDecision, intentionLink } from '../components/intention-table.
 import { routeDiagram } from '../components/routes.js';
 import { notFound } from '../components/sign-in.js';
 import { STATUSES } from '../components/status.js';
-import { troubleCards } from '../components/trouble.js';
+import { briefTroubleCard, isServiceDown, troubleCards } from '../components/trouble.js';
 import { voteSection } from '../components/votes.js';
 import { html } from '../dom.js';
-import { pluralize } from '../format.js';
+import { AGENT_CHECK, pluralize } from '../format.js';
 import { pageUrl, withQuery } from '../router.js';
 import { datacenterQuery, dnsSuffix, instanceKey, instancesOf } from '../store.js';
 
-/** @import { Dependency, Instance } from '../api/types.js' */
+/** @import { Dependency, Instance, Trouble } from '../api/types.js' */
 
 const MAX_INTENTIONS = 20;
 
@@ -36,9 +37,10 @@ export function serviceView(name) {
   const trail = breadcrumbs([pageUrl('services'), 'Services']);
   const instances = instancesOf(name);
   const heading = html('h1', name, ' ', healthLabel(healthOf(name)));
+  const troubles = sharedTroubles(name, instances);
+  const cards = troubleCards(troubles, briefTroubleCard);
   if (!instances.length) {
-    const troubles = troubleCards(troublesOf(name));
-    return [trail, troubles ? [heading, troubles, recentChanges(name)] : notFound('service', name)];
+    return [trail, cards ? [heading, cards, recentChanges(name)] : notFound('service', name)];
   }
   const details = new Map(
     queryService(name)?.map((entry) => [
@@ -49,23 +51,50 @@ export function serviceView(name) {
   return [
     trail,
     heading,
-    mutedParagraph(summary(instances)),
     html(
-      'p.names',
+      'p.totals',
+      mutedText(summary(instances)),
       copyButton(`${name}.service.${dnsSuffix}`),
       copyButton(
         withQuery(`${location.origin}/v1/health/service/${encodeURIComponent(name)}?passing`, datacenterQuery),
       ),
     ),
+    cards,
     instanceTable(
       instances.map((instance) => ({ ...instance, ...details.get(instanceKey(instance)) })),
       'Node',
+      troubles,
     ),
     routeDiagram(name),
     voteSection('service', name),
     intentions(name),
     html('div.split.even', recentChanges(name), dependencies(name)),
   ];
+}
+
+/**
+ * The service's troubles, where those that its nodes or instances have in common are one.
+ * @param {string} name
+ * @param {Instance[]} instances
+ * @returns {Trouble[]}
+ */
+function sharedTroubles(name, instances) {
+  const byNode = Map.groupBy(instances, (instance) => instance.Node);
+  const all = troublesOf(name);
+  // That trouble names the failed agents.
+  const distinct = all.some(isServiceDown) ? all.filter((trouble) => trouble.Check !== AGENT_CHECK) : all;
+  const asOwn = { Kind: 'service', Health: healthOf(name), Of: instances.length };
+  const troubles = distinct.map((trouble) =>
+    trouble.Node ? { ...trouble, ...asOwn, Instances: byNode.get(trouble.Node) } : trouble,
+  );
+  // The servers list each node, and each instance that fails for its callers, by itself.
+  const groups = Map.groupBy(troubles, (trouble) =>
+    trouble.Node || isCallerTrouble(trouble) ? trouble.Check : trouble,
+  );
+  return Array.from(groups.values(), (group) => ({
+    ...group[0],
+    Instances: group.flatMap((trouble) => trouble.Instances ?? []),
+  }));
 }
 
 /** @param {Instance[]} instances */

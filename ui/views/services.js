@@ -11,7 +11,7 @@ import {
   healthLabel,
   troublesOf,
 } from '../components/health.js';
-import { searchTerms, tagLinks } from '../components/instance-table.js';
+import { countTags, searchTerms, tagLinks } from '../components/instance-table.js';
 import { callerBadge, historyStrip, worstStatus } from '../components/status.js';
 import { byText, dataTable } from '../components/table.js';
 import { html } from '../dom.js';
@@ -34,7 +34,7 @@ export function servicesView() {
     { heading: 'Status', style: 'icon', compare: compareServices, cell: (service) => healthLabel(service.health) },
     {
       heading: 'Service',
-      style: 'subject',
+      style: 'subject line',
       compare: byText((service) => service.name),
       cell: ({ name, instances }) => [rowLink(pageUrl('services', name), name), callerBadge(instances)],
     },
@@ -45,13 +45,13 @@ export function servicesView() {
       cell: (service) =>
         service.instances.length ? `${countPassing(service)} of ${service.instances.length} passing` : 'none',
     },
-    { heading: 'Reason', style: 'why', cell: (service) => reason(service, maintenance) },
+    { heading: 'Reason', style: 'why line', cell: (service) => reason(service, maintenance) },
     {
       heading: 'Last hour',
       style: 'since',
       cell: (service) => service.instances.length > 0 && historyStrip(worstInstance(service)),
     },
-    { heading: 'Tags', cell: (service) => tagLinks([...new Set(service.instances.flatMap(({ Tags: tags }) => tags))]) },
+    { heading: 'Tags', style: 'labels line', cell: serviceTags },
   ]);
   return [
     html('h1', 'Services'),
@@ -78,6 +78,12 @@ function propertyFilter(parameter, services, valueOf) {
     links: isUseful && filterLinks(parameter, [{ value: '', label: `Any ${parameter}` }, ...options], selected),
     accepts: (/** @type {Service} */ service) => !selected || service.instances.map(valueOf).includes(selected),
   };
+}
+
+/** @param {Service} service */
+function serviceTags({ instances }) {
+  const counts = countTags(instances);
+  return tagLinks([...counts.keys()], counts);
 }
 
 /** @param {Service} service */
