@@ -131,7 +131,7 @@ async fn rows_stay_under_the_focus(site: &Site<'_>, browser: &mut Browser) {
     browser.shows("out of workers");
     assert_eq!(browser.value("document.activeElement.innerText"), "payments");
     browser.value("document.activeElement.blur()");
-    // Critical are 1 of 1, 2 of 3, and 1 of 3 instances.
+    // One service is down, and the others are degraded.
     rows_begin_with(browser, &["queue", "payments", "web", "consul"]);
 }
 

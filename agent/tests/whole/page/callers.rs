@@ -50,6 +50,6 @@ async fn an_inferred_dependency_is_marked() {
             : realFetch(url, options);",
     );
     site.open(&mut browser, "services/web");
-    inspect(&mut browser, "dependencies", "blog (probable)");
+    inspect(&mut browser, "dependencies", "blog healthy (probable)");
     assert_eq!(browser.value("document.querySelectorAll('.probable').length"), 1);
 }

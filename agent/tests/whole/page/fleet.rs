@@ -1,11 +1,8 @@
 //! A fleet with the host names of EC2 and the IDs of Nomad: short names, dense tables and the map.
 
-use super::browser::Browser;
-use super::{Site, browser, inspect, rows_begin_with};
+use super::{Site, browser, fit_on_screen, inspect, rows_begin_with};
 use crate::support::cluster::Cluster;
 use serde_json::{Value, json};
-
-const LAPTOP_SIZE: (u32, u32) = (1366, 850);
 
 /// A node with an instance of `web`, which fails in the last of four zones. The first node has failed itself.
 fn machine(number: usize) -> [Value; 4] {
@@ -32,13 +29,6 @@ async fn register_fleet(site: &Site<'_>, size: usize) {
     for batch in operations.chunks(64) {
         site.put("txn", json!(batch)).await;
     }
-}
-
-/// Waits until a laptop shows at least this many of these elements without scrolling.
-fn fit_on_screen(browser: &mut Browser, selector: &str, count: usize) {
-    browser.set_viewport(LAPTOP_SIZE, false);
-    let boxes = format!("[...document.querySelectorAll('{selector}')].map(item => item.getBoundingClientRect())");
-    browser.until(&format!("{boxes}.filter(box => box.bottom + scrollY <= innerHeight).length >= {count}"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -62,7 +62,7 @@ async fn every_row_of_a_long_list_is_reachable() {
     inspect(&mut browser, "last-page", "service-1999");
 
     // Another filter or order starts at the first page.
-    browser.click("Warning 20");
+    browser.click("Degraded 20");
     rows_begin_with(&mut browser, &["service-0", "service-100"]);
     site.open(&mut browser, "nodes?page=3");
     // The agent's own version arrives later, and moves the links.

@@ -7,6 +7,7 @@ mod callers;
 mod datacenters;
 mod fleet;
 mod folders;
+mod incident;
 mod invitations;
 mod keys;
 mod lists;
@@ -22,6 +23,7 @@ use serde_json::{Value, json};
 use std::path::Path;
 
 const DESKTOP_SIZE: (u32, u32) = (1280, 900);
+const LAPTOP_SIZE: (u32, u32) = (1366, 850);
 const MANAGEMENT: &str = "5f0c1a52-0000-4000-8000-000000000001";
 const READ_ONLY: &str = "5f0c1a52-0000-4000-8000-000000000002";
 
@@ -79,6 +81,17 @@ fn disabled(browser: &mut Browser, labels: &[&str], reason: &str) {
 fn rows_begin_with(browser: &mut Browser, names: &[&str]) {
     let shown = format!("[...document.querySelectorAll('[data-row]')].slice(0, {})", names.len());
     browser.until(&format!("{shown}.map(link => link.textContent).join() === {}", Value::from(names.join(","))));
+}
+
+fn headline(browser: &mut Browser, text: &str) {
+    browser.until(&format!("document.querySelector('h1').innerText === '{text}'"));
+}
+
+/// Waits until a laptop shows at least this many of these elements without scrolling.
+fn fit_on_screen(browser: &mut Browser, selector: &str, count: usize) {
+    browser.set_viewport(LAPTOP_SIZE, false);
+    let boxes = format!("[...document.querySelectorAll('{selector}')].map(item => item.getBoundingClientRect())");
+    browser.until(&format!("{boxes}.filter(box => box.bottom + scrollY <= innerHeight).length >= {count}"));
 }
 
 /// A cluster that serves the UI.

@@ -2,7 +2,7 @@
 //! kinds of a later release.
 
 use super::browser::Browser;
-use super::{Site, browser, inspect};
+use super::{Site, browser, headline, inspect};
 use crate::support::cluster::Cluster;
 use serde_json::{Value, json};
 
@@ -18,10 +18,6 @@ const MOCK: &str = r"
 
 fn snapshot(browser: &mut Browser, watch: &str, rows: &Value) {
     browser.value(&format!("snapshot('{watch}', {rows})"));
-}
-
-fn headline(browser: &mut Browser, text: &str) {
-    browser.until(&format!("document.querySelector('h1').innerText === '{text}'"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -78,26 +74,46 @@ async fn all_is_well_only_without_troubles_and_with_a_current_leader() {
     inspect(&mut browser, "troubles", "Remedy: Free <i>space</i>, then run ");
     browser.click("lictor doctor");
     browser.shows("Copied lictor doctor");
+    // Servers of an earlier release do not say how a service is.
+    browser.click("Services");
+    browser.shows("Unknown 1");
     a_vanished_service_keeps_its_row_and_page(&mut browser);
+    only_a_healthy_server_is_offered_the_leadership(&mut browser);
 
     snapshot(&mut browser, "troubles", &json!([]));
     headline(&mut browser, "All is well");
     browser.value("window.state = null");
     headline(&mut browser, "Status is unknown");
+    browser.shows("2 unknown");
+    // The browser itself reports that the key of the snapshot agent does not exist.
+    browser.messages.retain(|message| !message.contains("/v1/kv/consul-snapshot/lock"));
     assert_eq!(browser.messages, [""; 0], "the console is silent");
 }
 
 fn a_vanished_service_keeps_its_row_and_page(browser: &mut Browser) {
     let trouble = json!({
-        "Kind": "service", "Status": "critical", "Service": "db", "Check": "No instance left", "Condition": "no-instances",
+        "Kind": "service", "Status": "warning", "Health": "missing", "Service": "db",
+        "Check": "No instance left", "Condition": "no-instances",
         "Output": "its last instance is gone", "Since": "2020-01-01T00:00:00Z", "Of": 0, "AskedBy": ["web"], "AskedFrom": ["n3"],
     });
     snapshot(browser, "troubles", &json!([trouble]));
-    browser.click("Services");
     browser.shows("No instance left");
     browser.click("db");
-    headline(browser, "db");
+    headline(browser, "db missing");
     browser.shows("used by web");
     inspect(browser, "vanished", "used from n3");
+}
+
+fn only_a_healthy_server_is_offered_the_leadership(browser: &mut Browser) {
+    let server = |name, state| json!({"ID": name, "Node": name, "State": state, "Voter": true, "Behind": 0});
+    let full = |name| json!({"Kind": "agent", "Status": "critical", "Node": name, "Check": "Disk full"});
+    let servers = json!([server("atlas", "leads"), server("boreas", "follows"), server("castor", "follows")]);
+    browser.value(&format!("state.Servers = {servers}"));
+    snapshot(browser, "troubles", &json!([full("boreas")]));
+    browser.click("Cluster");
+    browser.shows("2 of 3\nservers are healthy");
+    inspect(browser, "full-disk", "Transfer leadership to castor");
+    snapshot(browser, "troubles", &json!([full("boreas"), full("castor")]));
+    browser.shows("no other voter is healthy");
     browser.click("Overview");
 }
