@@ -72,6 +72,8 @@ struct Totals {
     operations: u64,
     events: u64,
     faults: BTreeMap<&'static str, u64>,
+    /// For each held fault: the simulations that held it under a stable leader, and their disagreements.
+    held: BTreeMap<&'static str, (usize, usize)>,
     failures: u64,
 }
 
@@ -112,6 +114,11 @@ impl Totals {
         for (name, count) in &simulation.faults {
             *self.faults.entry(name).or_default() += count;
         }
+        if let Some((fault, count)) = simulation.disagreements() {
+            let (simulations, disagreements) = self.held.entry(fault).or_default();
+            *simulations += 1;
+            *disagreements += count;
+        }
         let alone = wishes.count == 1;
         if alone || !broken.is_empty() {
             println!("{size}, trace {:016x}:\n  {}", simulation.world.trace.hash(), simulation.plan.join("\n  "));
@@ -138,6 +145,9 @@ impl Totals {
             self.events
         );
         println!("faults: {}", faults.join(", "));
+        let judged: usize = self.held.values().map(|(_, count)| count).sum();
+        let held = self.held.iter().map(|(name, (simulations, count))| format!("{name} {count} in {simulations}"));
+        println!("{judged} disagreements of DNS were judged, by held fault: {}", Vec::from_iter(held).join(", "));
     }
 }
 

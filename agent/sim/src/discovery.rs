@@ -6,6 +6,7 @@
 use super::client::call;
 use super::deploys::{self, Deployer};
 use super::dns::{self, Basis, Resolution};
+use super::held::fault::RevokedToken;
 use super::node::Process;
 use super::production::Token;
 use super::revocation::{self, Revocation};
@@ -115,6 +116,8 @@ pub(super) struct Discovery {
     pub(super) watchers: Watchers,
     pub(super) deployers: Vec<Deployer>,
     pub(super) revocation: Option<Revocation>,
+    /// The token that a held fault has revoked.
+    pub(super) revoked: Option<RevokedToken>,
     /// Instances that only their agent has, or that are available only there.
     pub(super) missing: Differences,
     /// Instances that the catalog serves, although their agent has taken them out.
@@ -136,6 +139,7 @@ impl Discovery {
             watchers: Watchers::default(),
             deployers: Vec::new(),
             revocation: None,
+            revoked: None,
             missing: Differences::default(),
             withdrawn: Differences::default(),
             conditions: BTreeMap::new(),
@@ -221,8 +225,11 @@ impl World {
         let client = self.setup.servers + self.discovery.random_below(self.setup.clients);
         let server = self.discovery.random_below(self.setup.servers);
         let (service, _) = SERVICES[self.discovery.random_below(SERVICES.len())];
-        self.probe_dns(client, service);
-        self.probe_dns(server, service);
+        // Without its token, DNS has no answers that could be compared with the catalog.
+        if self.discovery.revoked.as_ref().is_none_or(|revoked| revoked.token != Token::Dns) {
+            self.probe_dns(client, service);
+            self.probe_dns(server, service);
+        }
         if self.production {
             let node = self.discovery.random_below(self.nodes.len());
             let token = Token::Temporary(self.discovery.random_below(TEMPORARY_TOKENS));
@@ -339,8 +346,8 @@ impl World {
         let restored = std::mem::replace(&mut self.discovery.last_restore, restore) != restore;
         let is_healthy =
             |node: &Node| !node.wanted || (self.is_awake(node) && !node.disk.is_full() && node.disk.slowness() == 0);
-        let is_faultless =
-            !restored && self.net.cut.is_empty() && self.net.delay.1 <= MS && self.nodes.iter().all(is_healthy);
+        let is_connected = self.net.cut.is_empty() && self.firewalled.is_empty();
+        let is_faultless = !restored && is_connected && self.net.delay.1 <= MS && self.nodes.iter().all(is_healthy);
         let agents = self.nodes.iter().enumerate().filter(|(_, node)| node.wanted && self.is_awake(node));
         let conditions = agents.map(|(at, node)| {
             let before = before.get(&(at, node.life)).copied().unwrap_or_default();

@@ -26,6 +26,7 @@ mod effects;
 mod enrolment;
 mod fault;
 mod federation;
+mod held;
 mod history;
 mod host;
 mod hub;
@@ -56,6 +57,8 @@ pub use client::call;
 pub use clock::Clock;
 pub use disk::{ByteDisk, MountedFile, has_segments};
 pub use fault::names as fault_names;
+#[doc(hidden)]
+pub use held::names as held_fault_names;
 pub use history::{Observation, Op, OpKind, OpResult, ReadMode, Seen};
 pub use invariant::{INVARIANTS, Invariant, violated_invariants};
 pub use logs::{CommittedCommand, Election, Logs, Position};

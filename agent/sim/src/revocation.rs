@@ -44,6 +44,10 @@ impl Revocation {
 
 impl World {
     pub(super) fn tick_revocation(&mut self) {
+        // A held fault repairs its own token.
+        if self.discovery.revoked.is_some() {
+            return;
+        }
         let Some(Revocation { end, rng, .. }) = &mut self.discovery.revocation else { return };
         let Some((_, (_, store))) = self.discovery.states.last_key_value() else { return };
         let token = Token::of_service(SERVICE);

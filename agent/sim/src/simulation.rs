@@ -1,8 +1,9 @@
-//! A simulation run has two phases: random faults are injected while clients send requests, then the faults end and the
-//! cluster must recover.
+//! A simulation run has three phases: random faults are injected while clients send requests, then the faults end and
+//! the cluster must recover, and last one fault is held (`held`).
 
 use super::bug::Bug;
 use super::fault::FAULTS;
+use super::held::survey::Survey;
 use super::history::{Observation, OpKind, OpResult, ReadMode, Seen};
 use super::invariant;
 use super::node::Node;
@@ -93,6 +94,7 @@ impl Plan {
         }
         sim.run_faults(self.rage);
         sim.run_recovery();
+        sim.run_held_fault();
         sim
     }
 }
@@ -134,6 +136,8 @@ pub struct Simulation {
     forced_to_leave: BTreeMap<String, u64>,
     /// Number of machines that moved to another address.
     pub(super) moves: u8,
+    /// Before the held fault, during it, and after its repair.
+    pub(super) surveys: Vec<Survey>,
 }
 
 impl Simulation {
@@ -154,6 +158,7 @@ impl Simulation {
             corruptions: Vec::new(),
             forced_to_leave,
             moves: 0,
+            surveys: Vec::new(),
         }
     }
 
@@ -350,7 +355,7 @@ impl Simulation {
     }
 
     /// Runs until the cluster has converged, for at most `timeout` ns. Returns whether it has.
-    fn await_convergence(&mut self, timeout: u64) -> bool {
+    pub(super) fn await_convergence(&mut self, timeout: u64) -> bool {
         let end = self.world.now + timeout;
         while !invariant::has_converged(self) {
             if self.world.now >= end {

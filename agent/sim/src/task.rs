@@ -252,7 +252,10 @@ impl World {
                 let addresses = names.iter().filter_map(|name| name.parse().ok()).collect();
                 self.send_to_agent(node, id, deadline, Event::Wan(WanEvent::Join { addresses, ticket: id }));
             }
-            TaskRequest::Act(act, deadline) => self.send_to_agent(node, id, deadline, Event::Act { ticket: id, act }),
+            TaskRequest::Act(act, deadline) => {
+                let act = bug::action(self.setup.bug, act);
+                self.send_to_agent(node, id, deadline, Event::Act { ticket: id, act });
+            }
             TaskRequest::Reach(_, deadline) => self.schedule_deadline(node, id, deadline),
             TaskRequest::Pause(span) => self.schedule_deadline(node, id, now + span),
             TaskRequest::Lookup(name) => {

@@ -12,6 +12,7 @@ pub(super) use engine::engine;
 pub(super) use storage::storage;
 
 use bytes::Bytes;
+use lictor_api::call::AgentAction;
 use lictor_api::rpc::transport::{RpcError, RpcResponse};
 use lictor_catalog::model::NodeName;
 use lictor_catalog::{Command, Deregister, Outcome, Refusal};
@@ -69,6 +70,8 @@ pub enum Bug {
     UnorderedRemoval,
     /// A push without a result counts as not applied, so nothing undoes it when it is applied late.
     UnknownTakenForRefused,
+    /// An agent reports its conditions only through the catalog, so nobody learns of those that keep it from writing.
+    ConditionsNotAnnounced,
 }
 
 impl Bug {
@@ -94,7 +97,11 @@ impl Bug {
 
     #[doc(hidden)]
     pub fn all() -> impl Iterator<Item = Self> {
-        Self::ALL.into_iter().chain([Self::UnorderedRemoval, Self::UnknownTakenForRefused])
+        Self::ALL.into_iter().chain([
+            Self::UnorderedRemoval,
+            Self::UnknownTakenForRefused,
+            Self::ConditionsNotAnnounced,
+        ])
     }
 
     /// The name used in the command that replays a run.
@@ -118,6 +125,7 @@ impl Bug {
             Self::ReplicasNotCompared => "replicas-not-compared",
             Self::UnorderedRemoval => "unordered-removal",
             Self::UnknownTakenForRefused => "unknown-taken-for-refused",
+            Self::ConditionsNotAnnounced => "conditions-not-announced",
         }
     }
 
@@ -181,6 +189,16 @@ pub(super) fn removals(bug: Option<Bug>, old: &LocalView, new: &LocalView) -> Ve
     }
     let removed = old.services.keys().filter(|id| !new.services.contains_key(*id));
     removed.map(|id| Command::Deregister(Deregister::Service(new.node.name.clone(), id.clone()))).collect()
+}
+
+/// A task's action, as it reaches the agent.
+pub(super) fn action(bug: Option<Bug>, action: AgentAction) -> AgentAction {
+    match (bug, action) {
+        (Some(Bug::ConditionsNotAnnounced), AgentAction::AnnounceConditions(_)) => {
+            AgentAction::AnnounceConditions(String::new())
+        }
+        (_, action) => action,
+    }
 }
 
 /// The result of a call, as reported to the agent that forwarded it.

@@ -13,6 +13,7 @@ mod election;
 mod endings;
 mod failover;
 mod holders;
+pub(super) mod honesty;
 mod indexes;
 mod linearizable;
 mod locks;
@@ -69,6 +70,7 @@ pub static INVARIANTS: &[Invariant] = &[
     Invariant { name: "membership", check: membership::check },
     Invariant { name: "catalog", check: catalog::check },
     Invariant { name: "critical", check: critical::check },
+    Invariant { name: "honesty", check: honesty::check },
 ];
 
 /// A restore takes keys and sessions back in time on purpose.
@@ -79,6 +81,12 @@ fn unless_restored(sim: &Simulation, check: fn(&Simulation) -> Result<(), String
 /// Every violated invariant with its description.
 pub fn violated_invariants(sim: &Simulation) -> Vec<(&'static str, String)> {
     INVARIANTS.iter().filter_map(|invariant| Some((invariant.name, (invariant.check)(sim).err()?))).collect()
+}
+
+/// Whether the invariants hold that are about the end of a run.
+pub(super) fn has_recovered(sim: &Simulation) -> bool {
+    let has_responded = progress::check(sim).is_ok() && unless_restored(sim, waiters::check).is_ok();
+    has_converged(sim) && has_responded && background::check(sim).is_ok()
 }
 
 /// Whether the cluster has converged after the faults.

@@ -49,6 +49,7 @@ fn case(bug: Bug) -> (Situation, u64, &'static str) {
         Bug::ReplicasNotCompared => (damage::older_copy, 2, "reported"),
         Bug::UnorderedRemoval => (provoke::deploys_while_leaders_pause, 2, "deploys"),
         Bug::UnknownTakenForRefused => (provoke::deregistered_while_the_disk_stalls, 3, "withdrawn"),
+        Bug::ConditionsNotAnnounced => (provoke::held_fault, 1, "honesty"),
     }
 }
 
@@ -207,6 +208,11 @@ fn a_removal_that_overtakes_a_registration() {
 #[test]
 fn an_unknown_outcome_that_is_taken_for_a_refusal() {
     caught(Bug::UnknownTakenForRefused);
+}
+
+#[test]
+fn conditions_that_are_not_announced() {
+    caught(Bug::ConditionsNotAnnounced);
 }
 
 /// An older copy loses writes with or without the bug, so the other invariants do not apply.

@@ -4,6 +4,9 @@
 use crate::replay::{self, always};
 use lictor_sim::{INVARIANTS, Plan};
 
+/// The held faults despite which DNS may be right, so that `honesty` has no disagreement to judge.
+const HARMLESS_FAULTS: [&str; 5] = ["without-leader", "dead", "full-disk", "service-token", "agent-token"];
+
 macro_rules! hold {
     ($($invariant:ident)*) => {
         $(#[test]
@@ -47,6 +50,7 @@ hold! {
     membership
     catalog
     critical
+    honesty
 }
 
 /// Two runs of one seed are identical: every tenth seed is run twice.
@@ -74,4 +78,9 @@ fn the_fixed_set_holds_large_storms_and_every_fault() {
     let struck = replay::faults();
     let missing: Vec<&str> = lictor_sim::fault_names().filter(|name| !struck.contains(*name)).collect();
     assert!(missing.is_empty(), "no simulation run of the fixed set has any of {missing:?}");
+    let judged = replay::disagreements();
+    let missing: Vec<&str> = lictor_sim::held_fault_names().filter(|name| !judged.contains_key(name)).collect();
+    assert!(missing.is_empty(), "no simulation run of the fixed set holds any of {missing:?} under a stable leader");
+    let harmless: Vec<&str> = judged.iter().filter(|(_, count)| **count == 0).map(|(name, _)| *name).collect();
+    assert!(harmless.iter().all(|name| HARMLESS_FAULTS.contains(name)), "DNS is right despite {harmless:?}");
 }

@@ -8,7 +8,7 @@ use lictor_api::call::Method;
 use lictor_base::rng::Rng;
 use lictor_consensus::Status;
 use lictor_gossip::MemberStatus;
-use lictor_sim::{Bug, MS, OpResult, ReadMode, SECOND, Setup, Simulation, World};
+use lictor_sim::{Bug, MS, OpResult, Plan, ReadMode, SECOND, Setup, Simulation, World};
 
 /// Duration of the recovery phase after a situation.
 const RECOVERY_TIME: u64 = 40 * SECOND;
@@ -480,4 +480,10 @@ pub(crate) fn wanted_lock(seed: u64, bug: Option<Bug>) -> ScenarioResult {
         }
     }
     scenario.finish()
+}
+
+/// A simulation run without random faults. With the first seed, a client agent reaches only the other client agents.
+pub(crate) fn held_fault(seed: u64, bug: Option<Bug>) -> ScenarioResult {
+    let plan = Plan { servers: 3, clients: 4, rage: 0, bug, ..Plan::of(replay::algorithm(), seed) };
+    ScenarioResult { sim: plan.run(), violated: None }
 }

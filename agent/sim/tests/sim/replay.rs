@@ -2,14 +2,14 @@
 
 use lictor_consensus::Algorithm;
 use lictor_sim::{Plan, Simulation, violated_invariants};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, OnceLock};
 
 /// The fixed set of simulation runs. With each engine it has every kind of fault, and one large cluster. Only in the
 /// later seeds is a node renamed (11), does a server leave (12) or join (16, 76), a sync fail (13), a disk get damaged (20, 22), or a client
-/// agent return (47).
-const FIXED_SEEDS: [u64; 17] = [1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 13, 16, 20, 22, 47, 76];
+/// agent return (47). In seed 23, the gossip port stays blocked.
+const FIXED_SEEDS: [u64; 18] = [1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 13, 16, 20, 22, 23, 47, 76];
 
 /// Seeds that `LICTOR_SEEDS` adds to its own. Some once found a bug: a stale answer reported as fresh (162, 185, 382,
 /// 776), a name taken over and given up (19), a deposed leader that returned a value that its successor had not applied
@@ -66,6 +66,7 @@ struct RunResult {
     trace: (u64, u64),
     plan: String,
     faults: Vec<&'static str>,
+    disagreements: Option<(&'static str, usize)>,
     violations: Vec<(&'static str, String)>,
 }
 
@@ -75,6 +76,7 @@ fn run(seed: u64) -> RunResult {
         trace: (sim.world.trace.hash(), sim.world.trace.events),
         plan: sim.plan.join("\n  "),
         faults: sim.faults.keys().copied().collect(),
+        disagreements: sim.disagreements(),
         violations: violated_invariants(&sim),
     };
     let panicked = |_| RunResult {
@@ -82,6 +84,7 @@ fn run(seed: u64) -> RunResult {
         trace: (0, 0),
         plan: "it panicked".to_owned(),
         faults: Vec::new(),
+        disagreements: None,
         violations: Vec::new(),
     };
     catch_unwind(|| result(Plan::of(algorithm(), seed).run())).unwrap_or_else(panicked)
@@ -151,6 +154,15 @@ pub(crate) fn trace(seed: u64) -> (u64, u64) {
 /// Every kind of fault that occurred in any simulation run.
 pub(crate) fn faults() -> BTreeSet<&'static str> {
     results().iter().flat_map(|result| result.faults.iter().copied()).collect()
+}
+
+/// For each held fault, the number of disagreements that `honesty` has judged in all simulation runs.
+pub(crate) fn disagreements() -> BTreeMap<&'static str, usize> {
+    let mut counts = BTreeMap::new();
+    for (fault, count) in results().iter().filter_map(|result| result.disagreements) {
+        *counts.entry(fault).or_default() += count;
+    }
+    counts
 }
 
 /// With `LICTOR_LOG=debug` the agents' own log is shown.

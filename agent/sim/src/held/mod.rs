@@ -1,0 +1,129 @@
+//! The last phase of a simulation run: one fault is held in the recovered cluster while checks change, and is then
+//! repaired. Its surveys are checked by `invariant/honesty.rs`.
+
+pub(super) mod fault;
+pub(super) mod survey;
+
+use self::fault::HELD_FAULTS;
+use self::survey::Survey;
+use super::invariant::{self, honesty};
+use super::{OpKind, SECOND, Simulation, World, revocation};
+use lictor_api::call::Method;
+use lictor_base::rng::Rng;
+use lictor_catalog::Status;
+use serde_json::json;
+
+/// For how long DNS may be wrong without a trouble. The slowest detection is that of an agent without gossip, in 35 s.
+const BOUND: u64 = 40 * SECOND;
+/// The checks change within this time after the fault has begun, before or after the agents notice it.
+const CHANGE_DELAY_MAX: u64 = 5 * SECOND;
+/// For how long a trouble may outlast its cause. A refused join is reported for 75 s.
+const CLEARING_MAX: u64 = 90 * SECOND;
+const SURVEY_INTERVAL: u64 = 3 * SECOND;
+/// A service whose only instance is on the faulty node.
+const SINGLE_SERVICE: &str = "single";
+
+/// The names of all kinds of held faults.
+#[doc(hidden)]
+pub fn names() -> impl Iterator<Item = &'static str> {
+    HELD_FAULTS.iter().map(|fault| fault.name)
+}
+
+impl Simulation {
+    /// The fault that was held under a stable leader, and the number of wrong DNS results that it caused.
+    #[doc(hidden)]
+    pub fn disagreements(&self) -> Option<(&'static str, usize)> {
+        self.surveys.iter().find_map(|survey| Some((survey.fault?, survey.disagreements().len())))
+    }
+
+    pub(super) fn run_held_fault(&mut self) {
+        // More time or a restart must not repair what other invariants would report.
+        if !invariant::has_recovered(self) {
+            return;
+        }
+        self.end_blocking_reads();
+        let mut rng = Rng::new(self.seed ^ 0x4e1d_fa17);
+        let (fault, node) = fault::choose(self, &mut rng);
+        self.world.register_instances(node);
+        if !self.await_clearing() {
+            return;
+        }
+
+        let leadership = self.world.leadership();
+        self.note(format!("the fault {} is held at node {node}", fault.name));
+        (fault.inject)(self, node, &mut rng);
+        self.world.run(rng.below(CHANGE_DELAY_MAX));
+        self.world.invert_checks();
+        self.world.run(BOUND);
+        let survey = Survey::take(&mut self.world, Some(fault.name));
+        if self.world.leadership() == leadership {
+            self.surveys.push(survey);
+        } else {
+            self.note("the leader has changed, so the troubles are not judged".to_owned());
+        }
+
+        self.note("the held fault is repaired".to_owned());
+        fault::repair(self, node);
+        self.await_clearing();
+    }
+
+    /// A held fault would delay them beyond the deadlines that they have met so far.
+    fn end_blocking_reads(&mut self) {
+        for op in 0..self.world.history.len() {
+            if matches!(self.world.history[op].kind, OpKind::Wait { .. }) {
+                self.world.give_up(op);
+            }
+        }
+    }
+
+    /// Runs until the cluster has converged and only the workload's troubles remain. Returns whether that is so in time.
+    fn await_clearing(&mut self) -> bool {
+        let end = self.world.now + CLEARING_MAX;
+        loop {
+            self.world.run(SURVEY_INTERVAL);
+            if !self.await_convergence(end.saturating_sub(self.world.now)) {
+                return false;
+            }
+            let survey = Survey::take(&mut self.world, None);
+            let is_clear = honesty::check_survey(&survey).is_ok();
+            if is_clear || self.world.now >= end {
+                self.surveys.push(survey);
+                return self.await_convergence(CLEARING_MAX) && is_clear;
+            }
+        }
+    }
+}
+
+impl World {
+    /// The leader and its epoch.
+    fn leadership(&self) -> Option<(usize, u64)> {
+        let leader = self.leader()?;
+        Some((leader, self.process(leader)?.view.epoch))
+    }
+
+    /// Gives a node one instance that will fail, and one that will recover.
+    fn register_instances(&mut self, node: usize) {
+        let web = format!("web-{node}");
+        for (name, id, status) in [(SINGLE_SERVICE, SINGLE_SERVICE, "passing"), ("web", &web, "critical")] {
+            let definition = json!({"Name": name, "ID": id, "Port": 80, "Check": {"TTL": "1h"}});
+            let update = json!({"Status": status});
+            self.answer(node, Method::Put, "/v1/agent/service/register", &definition.to_string(), 5 * SECOND);
+            self.call(node, Method::Put, &format!("/v1/agent/check/update/service:{id}"), &update.to_string());
+        }
+    }
+
+    /// At every agent that responds, failing checks recover and the others fail. The instances of deploys are left
+    /// alone, since a node must keep one.
+    fn invert_checks(&mut self) {
+        for node in 0..self.nodes.len() {
+            let Some(process) = self.process(node).filter(|_| self.is_awake(&self.nodes[node])) else { continue };
+            let checks = process.local.checks.clone();
+            for service in [SINGLE_SERVICE, &format!("web-{node}"), &format!("{}:1", revocation::SERVICE)] {
+                let id = format!("service:{service}");
+                let Some(check) = checks.get(id.as_str()) else { continue };
+                let verb = if check.status == Status::Critical { "pass" } else { "fail" };
+                self.call(node, Method::Put, &format!("/v1/agent/check/{verb}/{id}"), "");
+            }
+        }
+    }
+}
