@@ -3,7 +3,7 @@
 import { html } from '../dom.js';
 import { capitalize, compareNames } from '../format.js';
 import { queryParameter } from '../router.js';
-import { allInstances, instanceKey, store, troublesAreCurrent } from '../store.js';
+import { allInstances, instanceKey, mayBeHidden, store, troublesAreCurrent } from '../store.js';
 import { filterLinks } from './controls.js';
 import { statusIcon } from './status.js';
 
@@ -55,7 +55,8 @@ export function healthOf(service) {
   if (!troublesAreCurrent() || verdicts.includes(undefined)) {
     return 'unknown';
   }
-  return HEALTHS.find((health) => verdicts.includes(health)) ?? 'healthy';
+  // The trouble of a hidden instance is hidden too.
+  return HEALTHS.find((health) => verdicts.includes(health)) ?? (mayBeHidden('nodes') ? 'unknown' : 'healthy');
 }
 
 /**

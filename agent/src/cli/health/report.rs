@@ -9,7 +9,7 @@ use crate::cli::votes::MonitoredCheck;
 use lictor_api::http::wire::{ServiceHealth, WireTrouble};
 use lictor_base::list::examples;
 use lictor_catalog::Status;
-use lictor_catalog::model::folded;
+use lictor_catalog::model::{SERVERS_SERVICE, folded};
 use serde::Serialize;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -91,8 +91,15 @@ impl Report<'_> {
     }
 
     fn health_of(&self, service: &str) -> Option<ServiceHealth> {
-        // The trouble of a hidden instance is hidden too.
-        let without_trouble = if self.is_complete { ServiceHealth::Healthy } else { ServiceHealth::Unknown };
+        let is_failed_server = |one: &Instance| one.service == SERVERS_SERVICE && one.status != Status::Passing;
+        // The trouble of a node does not list the servers' own service, and that of a hidden instance is hidden too.
+        let without_trouble = if service == SERVERS_SERVICE && self.instances.iter().any(is_failed_server) {
+            ServiceHealth::Degraded
+        } else if self.is_complete {
+            ServiceHealth::Healthy
+        } else {
+            ServiceHealth::Unknown
+        };
         Some(self.verdicts.as_ref()?.health.get(&*folded(service)).copied().unwrap_or(without_trouble))
     }
 
