@@ -9,7 +9,8 @@
 //! ```
 //!
 //! `--first SEED` sets the first seed, `--threads N` the number of threads, and `--bug NAME` injects a known bug into
-//! every node. If an invariant is violated, the exit code is 1, and the command that replays the simulation is printed.
+//! every node. `--random-faults SECONDS` shortens the first phase, which takes most of the time, for work on the held
+//! faults. If an invariant is violated, the exit code is 1, and the command that replays the simulation is printed.
 
 #![expect(clippy::disallowed_methods, reason = "a stopwatch asks the clock")]
 
@@ -22,7 +23,7 @@ use std::process::ExitCode;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-const USAGE: &str = "usage: simulate [--seeds N] [--first SEED] [--seed SEED] [--threads N] [--bug NAME] [--speed]";
+const USAGE: &str = "usage: simulate [--seeds N] [--first SEED] [--seed SEED] [--threads N] [--bug NAME] [--random-faults SECONDS] [--speed]";
 
 struct Wishes {
     algorithm: Algorithm,
@@ -30,6 +31,8 @@ struct Wishes {
     count: u64,
     threads: usize,
     bug: Option<Bug>,
+    /// The duration of the random faults, in seconds.
+    random_faults: Option<u64>,
     speed: bool,
 }
 
@@ -38,7 +41,8 @@ impl Wishes {
         let threads = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let named = |name: String| Algorithm::named(&name).ok_or("LICTOR_CONSENSUS is raft or paxos");
         let algorithm = std::env::var("LICTOR_CONSENSUS").map_or(Ok(Algorithm::Raft), named)?;
-        let mut wishes = Self { algorithm, first: 1, count: 100, threads, bug: None, speed: false };
+        let mut wishes =
+            Self { algorithm, first: 1, count: 100, threads, bug: None, random_faults: None, speed: false };
         while let Some(word) = words.next() {
             if word == "--speed" {
                 wishes.speed = true;
@@ -51,6 +55,7 @@ impl Wishes {
                 "--first" => wishes.first = number()?,
                 "--seed" => (wishes.first, wishes.count) = (number()?, 1),
                 "--threads" => wishes.threads = usize::try_from(number()?).unwrap_or(1).clamp(1, 256),
+                "--random-faults" => wishes.random_faults = Some(number()?),
                 "--bug" => {
                     let names = Vec::from_iter(Bug::all().map(Bug::name)).join(", ");
                     wishes.bug = Some(
@@ -80,8 +85,10 @@ struct Totals {
 /// A simulation with its violations, or the message of a panic.
 type Ended = Result<(Simulation, Vec<(&'static str, String)>), String>;
 
-fn run(seed: u64, &Wishes { algorithm, bug, .. }: &Wishes) -> Ended {
-    let run = || Plan { bug, ..Plan::of(algorithm, seed) }.run();
+fn run(seed: u64, &Wishes { algorithm, bug, random_faults, .. }: &Wishes) -> Ended {
+    let plan = Plan::of(algorithm, seed);
+    let rage = random_faults.map_or(plan.rage, |seconds| seconds.saturating_mul(SECOND));
+    let run = || Plan { bug, rage, ..plan }.run();
     let simulation = catch_unwind(AssertUnwindSafe(run)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default()
@@ -90,9 +97,10 @@ fn run(seed: u64, &Wishes { algorithm, bug, .. }: &Wishes) -> Ended {
     Ok((simulation, broken))
 }
 
-fn replay(seed: u64, &Wishes { algorithm, bug, .. }: &Wishes) -> String {
+fn replay(seed: u64, &Wishes { algorithm, bug, random_faults, .. }: &Wishes) -> String {
+    let faults = random_faults.map(|seconds| format!(" --random-faults {seconds}")).unwrap_or_default();
     let bug = bug.map(|bug| format!(" --bug {}", bug.name())).unwrap_or_default();
-    format!("LICTOR_CONSENSUS={algorithm} cargo run --release --example simulate -- --seed {seed}{bug}")
+    format!("LICTOR_CONSENSUS={algorithm} cargo run --release --example simulate -- --seed {seed}{bug}{faults}")
 }
 
 impl Totals {
