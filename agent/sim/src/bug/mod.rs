@@ -70,7 +70,7 @@ pub enum Bug {
     UnorderedRemoval,
     /// A push without a result counts as not applied, so nothing undoes it when it is applied late.
     UnknownTakenForRefused,
-    /// An agent reports its conditions only through the catalog, so nobody learns of those that keep it from writing.
+    /// An agent reports its conditions only through the catalog, which loses those that keep it from writing.
     ConditionsNotAnnounced,
 }
 
