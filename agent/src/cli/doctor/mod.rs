@@ -11,6 +11,7 @@ mod name;
 mod ports;
 mod related;
 mod report;
+mod resolution;
 mod service;
 mod target;
 

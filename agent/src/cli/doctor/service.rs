@@ -1,34 +1,28 @@
 //! `doctor SERVICE`: follows a service from its registration through the catalog and its checks to DNS.
 
 use super::agent::of_callers;
-use super::dns::{self, Listener, Response};
+use super::dns::{self, Listener};
 use super::name::{Lookup, NameError};
 use super::report::{Finding, Report};
+use super::resolution::resolve;
 use super::target::Location;
 use super::{datacenters, ports, related};
 use crate::cli::client::{self, Client, ClientError};
 use crate::cli::visibility::may_read;
 use crate::cli::votes::{self, MonitoredCheck};
-use hickory_proto::op::ResponseCode;
-use hickory_proto::rr::{Name, RecordType};
 use lictor_api::http::wire::WireTrouble;
-use lictor_base::list::short_list;
 use lictor_base::nearest::nearest;
 use lictor_catalog::model::{ConditionKind, Status};
 use lictor_client::Request;
 use lictor_client::rows::{Check, HealthEntry, Service};
 use serde::de::IgnoredAny;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 /// Maximum number of failing instances that are listed.
-const LISTED_MAX: usize = 5;
-/// Up to this many instances fit into one DNS response, whatever their names.
-const COMPARED_MAX: usize = 200;
+pub(super) const LISTED_MAX: usize = 5;
 /// DNS and the catalog are read one after the other, so they count as different only if they still are after this time.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
-const ELSEWHERE: &str = "Run this on the machine where the lookup fails, or name a DNS address with -dns-addr.";
 
 /// Only checks that were written to the catalog have a definition there, and every run leaves an output.
 fn awaits_monitor(check: &Check) -> bool {
@@ -50,10 +44,10 @@ pub(super) struct Access {
 }
 
 /// What the catalog has of the service.
-struct Catalog {
-    instances: Vec<HealthEntry>,
+pub(super) struct Catalog {
+    pub(super) instances: Vec<HealthEntry>,
     /// Whether the token may not read some.
-    is_filtered: bool,
+    pub(super) is_filtered: bool,
     has_leader: bool,
 }
 
@@ -69,14 +63,14 @@ impl Catalog {
         })
     }
 
-    fn usable(&self, only_passing: bool) -> impl Iterator<Item = &HealthEntry> {
+    pub(super) fn usable(&self, only_passing: bool) -> impl Iterator<Item = &HealthEntry> {
         self.instances
             .iter()
             .filter(move |instance| instance.retained.is_some() || obstacle(instance, only_passing).is_none())
     }
 
     /// The number of SRV records that DNS should have. It merges instances with the same address.
-    fn records(&self, only_passing: bool) -> usize {
+    pub(super) fn records(&self, only_passing: bool) -> usize {
         let endpoints = self.usable(only_passing).map(|one| (&one.node.name, &one.service.address, one.service.port));
         endpoints.collect::<BTreeSet<_>>().len()
     }
@@ -307,154 +301,4 @@ fn describe(instance: &HealthEntry, check: &Check) -> String {
     let output = check.output.lines().find(|line| !line.trim().is_empty()).unwrap_or("no output yet");
     let setting = if check.status == Status::Warning { ", and dns_config.only_passing is set" } else { "" };
     format!("{place}: {:?} is {}{setting}: {output}", check.name, check.status)
-}
-
-/// Queries DNS, and compares the response with the catalog.
-fn resolve(lookup: &Lookup, dns: &Listener, catalog: Option<&Catalog>, access: Access, report: &mut Report) {
-    let service = &lookup.service;
-    let text = format!("{service}.service.{}", dns.domain);
-    let Some(name) = Name::from_ascii(format!("{text}.")).ok().filter(|_| !service.contains('.')) else {
-        let cause = format!("{service:?} is not one DNS label");
-        let remedy = "Name the service with at most 63 letters, digits and dashes.";
-        return report.add(Finding::critical("dns-name", "Name not valid in DNS", cause, remedy));
-    };
-    let Some(server) = dns.address else {
-        if dns.location == Location::Remote {
-            return report.unexamined(format!("DNS: the agent does not serve it to this machine. {ELSEWHERE}"));
-        }
-        return report.add(Finding::critical("dns-disabled", "DNS disabled", "ports.dns is -1", "Set `ports.dns`."));
-    };
-    match dns::query(server, &name, RecordType::SRV) {
-        Ok(Response { code: ResponseCode::Refused, .. }) if dns.is_guess => report.unexamined(format!(
-            "DNS: the agent refuses {text}. If it has another domain, pass its -config-dir, or a token with agent:read."
-        )),
-        Ok(response) => {
-            let expected = catalog.map(|catalog| (catalog.records(dns.only_passing), catalog.is_filtered));
-            report.findings.extend(judge(&text, response, expected, access));
-            let lacks_records = |kind| dns::query(server, &name, kind).is_ok_and(|response| response.records == 0);
-            if response.records > 0 && [RecordType::A, RecordType::AAAA].into_iter().all(lacks_records) {
-                report.add(no_address(&text, catalog.map_or(&[], |catalog| &catalog.instances)));
-            } else if let Some(selection) = lookup.selection.as_ref().filter(|_| response.records > 0) {
-                resolve_selection(selection, server, dns, catalog, report);
-            } else if response.records > 0 {
-                report.notes.push(resolves(&text, server, response, dns));
-            }
-        }
-        Err(problem) if dns.location != Location::Local => report.unexamined(format!("DNS: {problem}. {ELSEWHERE}")),
-        Err(problem) if dns.is_guess => report.unexamined(format!("DNS: {problem}. Name its address with -dns-addr.")),
-        Err(problem) => {
-            let remedy = "Open the DNS port for UDP and TCP, and check `addresses.dns`.";
-            report.add(Finding::critical("dns-unreachable", "DNS does not respond", problem, remedy));
-        }
-    }
-}
-
-/// Queries a name with a tag or a port, of a service whose plain name resolves.
-fn resolve_selection(text: &str, server: SocketAddr, dns: &Listener, catalog: Option<&Catalog>, report: &mut Report) {
-    let Some(name) = lictor_dns::domain(text) else { return };
-    match dns::query(server, &name, RecordType::SRV) {
-        Ok(response) if response.records > 0 => report.notes.push(resolves(text, server, response, dns)),
-        Ok(_) => {
-            let mut cause = format!("the service resolves, but no healthy instance matches {text}");
-            let usable = catalog.into_iter().flat_map(|catalog| catalog.usable(dns.only_passing));
-            let tags = BTreeSet::from_iter(usable.flat_map(|instance| &instance.service.tags));
-            if !tags.is_empty() {
-                cause += &format!("\nthe healthy instances have the tags {}", short_list(tags.iter()));
-            }
-            let remedy = "Correct the name, or give a healthy instance the tag, port or proxy that it asks for.";
-            report.add(Finding::critical("no-match", "No instance matches", cause, remedy));
-        }
-        Err(problem) => report.unexamined(format!("DNS: {problem}.")),
-    }
-}
-
-fn resolves(name: &str, server: SocketAddr, Response { records, .. }: Response, dns: &Listener) -> String {
-    format!(
-        "{name} resolves at {server}. SRV records: {records}. If a program does not find it, make the system's resolver \
-         forward {} to that address.",
-        dns.domain
-    )
-}
-
-/// Most programs ask for addresses, and not for SRV records.
-fn no_address(name: &str, instances: &[HealthEntry]) -> Finding {
-    let hosts = instances.iter().filter(|entry| entry.address().parse::<IpAddr>().is_err());
-    let hosts = hosts
-        .map(|entry| format!("\n{} on {} has the host name {:?}", entry.service.id, entry.node.name, entry.address()));
-    let cause = format!("{name} has SRV records, but no A or AAAA record{}", String::from_iter(hosts.take(LISTED_MAX)));
-    let remedy = "Register IP addresses, or set `recursors` to DNS servers that resolve the host names.";
-    Finding::critical("dns-no-address", "Name resolves to no address", cause, remedy)
-}
-
-/// `expected`: the number of usable instances, if it is known, and whether the token may have hidden some.
-fn judge(
-    name: &str,
-    Response { code, records }: Response,
-    expected: Option<(usize, bool)>,
-    access: Access,
-) -> Option<Finding> {
-    let mut why_different =
-        "The agent's cache is outdated if it cannot reach the servers, and `dns_config` may select other instances."
-            .to_owned();
-    if access.may_have_acls {
-        let remedy = ConditionKind::DnsToken.remedy();
-        why_different = format!("The agent's DNS token must read the service and its nodes. {remedy}\n{why_different}");
-    }
-    match (code, expected) {
-        (ResponseCode::NoError | ResponseCode::NXDomain, Some((0, false))) if records == 0 => None,
-        (ResponseCode::NoError | ResponseCode::NXDomain, Some((usable @ 1.., _))) if records == 0 => {
-            let cause = format!("DNS finds no instance of {name}, although the catalog has {usable}");
-            Some(Finding::critical("dns-differs", "Missing from DNS", cause, why_different))
-        }
-        (ResponseCode::NoError | ResponseCode::NXDomain, _) if records == 0 => {
-            let cause = format!("DNS finds no instance of {name}, and the catalog cannot be read to tell why");
-            let remedy = if access.has_catalog && access.may_have_acls {
-                "Run this again with a token that may read the service and all nodes."
-            } else {
-                "Run this again once a server responds."
-            };
-            Some(Finding::critical("not-resolving", "Name does not resolve", cause, remedy))
-        }
-        (ResponseCode::NoError, Some((usable, false))) if records != usable && usable <= COMPARED_MAX => {
-            let cause = format!("DNS has {records} instances of {name}, and the catalog {usable} usable ones");
-            Some(Finding::warning("dns-differs", "DNS differs from the catalog", cause, why_different))
-        }
-        (ResponseCode::NoError, _) => None,
-        (code, _) => {
-            let remedy =
-                "Correct the agent's problems below. If there are none, run `lictor doctor`, and check `domain`.";
-            Some(Finding::critical("dns-failure", "DNS fails", format!("the response for {name} is: {code}"), remedy))
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn dns_is_judged_by_what_the_catalog_has() {
-        use ResponseCode::{NXDomain, NoError, ServFail};
-        let cases = [
-            (NoError, 2, Some((2, false)), None),
-            (NoError, 2, None, None),
-            (NoError, 2, Some((1, true)), None),
-            (NXDomain, 0, Some((0, false)), None),
-            (NXDomain, 0, Some((2, false)), Some("dns-differs")),
-            (NXDomain, 0, None, Some("not-resolving")),
-            (NoError, 1, Some((2, false)), Some("dns-differs")),
-            (NoError, 1, Some((0, false)), Some("dns-differs")),
-            (ServFail, 0, Some((0, false)), Some("dns-failure")),
-        ];
-        for (code, records, expected, name) in cases {
-            let finding = judge(
-                "web.service.consul",
-                Response { code, records },
-                expected,
-                Access { has_catalog: true, may_have_acls: false },
-            );
-            assert!(!format!("{finding:?}").contains("token"), "{finding:?}");
-            assert_eq!(finding.as_ref().map(|finding| finding.name.as_str()), name, "{code} {records} {expected:?}");
-        }
-    }
 }
