@@ -24,9 +24,10 @@ async fn an_instance_that_fails_its_callers_is_marked_in_every_view() {
         ("instance", "services/web/instances/shop-1/web", "It stays in discovery"),
         ("node", "nodes/shop-1", "From atlas: status 500"),
     ] {
-        // A report expires after 15 s.
-        site.put("health/reports", report.clone()).await;
         site.open(&mut browser, path);
+        // A report expires after 15 s, and a busy machine may need that long to load the page.
+        browser.shows("Leader: atlas");
+        site.put("health/reports", report.clone()).await;
         browser.shows("web on shop-1 fails for 1 of 1 reporting nodes");
         browser.shows(text);
         assert_eq!(browser.value("/_callers|unlisted|lictor-reporters/.test(main.innerText)"), false, "{name}");
