@@ -6,7 +6,7 @@ use super::standing::since_ms;
 use super::troubles::{Cause, Trouble, Uncounted};
 use crate::acl::Authorizer;
 use crate::model::{Check, Service, ServiceName, Status, folded};
-use crate::store::{Misses, Outage, Store};
+use crate::store::{Misses, Store};
 use std::borrow::Cow;
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,11 +17,11 @@ pub(super) fn of_critical_services(store: &Store, listed: &[Trouble], permission
     let explained: BTreeSet<_> =
         listed.iter().filter(|trouble| lists_all_instances(trouble)).map(|one| folded(one.cause.name())).collect();
     let trouble = |name: Cow<'_, str>| {
-        let is_maintenance = store.outage(&name)? == Outage::Maintenance;
         let service = &store.services.of_name(&name).next()?.name;
         if !permissions.service_read(service) {
             return None;
         }
+        let is_maintenance = store.services.of_name(&name).all(|instance| store.is_in_maintenance(instance));
         let is_explained = is_maintenance || explained.contains(&name);
         let mut instances = Vec::new();
         let mut checks = Vec::new();
@@ -35,25 +35,12 @@ pub(super) fn of_critical_services(store: &Store, listed: &[Trouble], permission
         let cause = Cause::Down { service: service.clone(), is_maintenance, is_explained, instances, checks };
         Some(Trouble::new(cause, Status::Critical, since_ms))
     };
-    with_critical_instances(store).into_iter().filter_map(trouble).collect()
+    store.services_with_outage().into_iter().filter_map(trouble).collect()
 }
 
 fn lists_all_instances(trouble: &Trouble) -> bool {
     trouble.status == Status::Critical
         && matches!(&trouble.cause, Cause::Service { failing, of, .. } if failing.len() == *of)
-}
-
-/// The folded names of the services that have a critical instance.
-fn with_critical_instances(store: &Store) -> BTreeSet<Cow<'_, str>> {
-    let mut names = BTreeSet::new();
-    for check in store.checks.failing().filter(|check| check.status == Status::Critical) {
-        if check.service_id.is_empty() {
-            names.extend(store.services_of(&check.node).map(|instance| folded(&instance.name)));
-        } else {
-            names.insert(folded(&check.service_name));
-        }
-    }
-    names
 }
 
 /// The check that best explains why an instance is critical. The other checks of a failed agent are out of date.

@@ -11,7 +11,9 @@ use crate::command::ENROLMENT_LEVEL;
 use crate::health::Settings;
 use crate::mesh::Kind;
 use crate::model::{Attribution, Dependency, Event, EventKind, SERVERS_SERVICE, Service, Status, Turn, folded};
-use std::collections::{BTreeMap, BTreeSet};
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 /// How long the report of a miss stays valid, in ms of log time. Agents repeat it at a third of this interval. It is
@@ -125,8 +127,29 @@ impl Store {
         outage
     }
 
+    /// The folded names of the services that have an [outage](Self::outage). It counts the instances that the critical checks
+    /// affect, which is cheaper than looking up the checks of each instance.
+    pub(crate) fn services_with_outage(&self) -> Vec<Cow<'_, str>> {
+        let critical = Vec::from_iter(self.checks.failing().filter(|check| check.status == Status::Critical));
+        let mut counts = HashMap::<_, u32, BuildHasherDefault<DefaultHasher>>::default();
+        let mut count = |name| *counts.entry(folded(name)).or_default() += 1;
+        for on_node in critical.chunk_by(|a, b| folded(&a.node) == folded(&b.node)) {
+            if on_node.iter().any(|check| check.service_id.is_empty()) {
+                self.services_of(&on_node[0].node).for_each(|instance| count(&instance.name));
+            } else {
+                // One instance may have several critical checks.
+                let instances = on_node.iter().map(|check| (folded(&check.service_id), &*check.service_name));
+                BTreeMap::from_iter(instances).into_values().for_each(&mut count);
+            }
+        }
+        counts.retain(|name, count| self.services.name(name).is_some_and(|row| row.instances == *count));
+        let mut names = Vec::from_iter(counts.into_keys());
+        names.sort_unstable();
+        names
+    }
+
     /// A proxy is critical during the maintenance of the instance that it stands for.
-    fn is_in_maintenance(&self, instance: &Service) -> bool {
+    pub(crate) fn is_in_maintenance(&self, instance: &Service) -> bool {
         self.checks_affecting(instance).chain(self.checks_behind(instance)).any(|check| check.is_planned_maintenance())
     }
 

@@ -56,7 +56,7 @@ impl ServiceHealth {
     }
 
     /// The services that are not healthy, by their names in lower case.
-    pub fn of_services(troubles: &[WireTrouble]) -> BTreeMap<String, Self> {
+    pub fn of_services<'a>(troubles: impl IntoIterator<Item = &'a WireTrouble>) -> BTreeMap<String, Self> {
         let mut services = BTreeMap::new();
         for trouble in troubles {
             for name in trouble.services() {

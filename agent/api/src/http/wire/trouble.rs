@@ -105,7 +105,7 @@ impl WireTrouble {
     /// The catalog's troubles, each with the health of its service.
     pub fn list(troubles: &[Trouble]) -> Vec<Self> {
         let mut list = Vec::from_iter(troubles.iter().map(Self::of_trouble));
-        let services = ServiceHealth::of_services(&list);
+        let services = ServiceHealth::of_services(list.iter().filter(|trouble| trouble.kind == Self::SERVICE));
         for trouble in list.iter_mut().filter(|trouble| trouble.kind == Self::SERVICE) {
             if let Some(health) = services.get(&*folded(&trouble.service)) {
                 health.as_str().clone_into(&mut trouble.health);
@@ -263,7 +263,7 @@ impl WireTrouble {
         let mut shown = Self {
             status: status.as_str().to_owned(),
             since: since_ms.map(rfc3339).unwrap_or_default(),
-            touches: touches.iter().map(ToString::to_string).collect(),
+            touches: touches.iter().map(|name| name.as_str().to_owned()).collect(),
             health: ServiceHealth::of_cause(cause, *status).map_or("", ServiceHealth::as_str).to_owned(),
             ..Self::of_cause(trouble)
         };
@@ -283,8 +283,8 @@ impl WireTrouble {
 
 fn instances(rows: &[(Arc<Node>, Arc<Service>)]) -> Vec<FailingInstance> {
     let instance = |(node, service): &(Arc<Node>, Arc<Service>)| FailingInstance {
-        node: node.name.to_string(),
-        id: service.id.to_string(),
+        node: node.name.as_str().to_owned(),
+        id: service.id.as_str().to_owned(),
         address: address(service, &node.address).to_owned(),
         port: service.port,
     };
