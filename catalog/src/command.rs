@@ -25,8 +25,8 @@ use uuid::Uuid;
 /// agents, and maintenance in the journal; level 9 the service mesh; level 10 replication from a primary datacenter;
 /// level 11 the index of a restore; level 12 old dependencies that make room for new ones; level 13 minimums of instances, monitors,
 /// session checks, Vault and the bridge to Consul; level 14 the predecessors of a restored cluster, typed results of checks, and
-/// verdicts of callers; level 15 stored invitations.
-pub const FEATURE_LEVEL: u32 = 15;
+/// verdicts of callers; level 15 stored invitations; level 16 reboots, lost nodes in a minimum, and lasting revocations.
+pub const FEATURE_LEVEL: u32 = 16;
 
 /// The feature level from which on there is a journal.
 pub const JOURNAL_LEVEL: u32 = 4;
@@ -71,6 +71,10 @@ pub const LIVENESS_LEVEL: u32 = 14;
 /// The feature level of [`Command::Enrolment`].
 #[doc(hidden)]
 pub const ENROLMENT_LEVEL: u32 = 15;
+/// The feature level of [`SessionCommand::Reboot`]. From it on, a percentage ignores the instances of lost nodes, and the
+/// revocation of a machine outlasts its next enrolment.
+#[doc(hidden)]
+pub const FLEET_LEVEL: u32 = 16;
 
 /// First byte of every encoded entry.
 const FORMAT: u8 = 1;
@@ -193,6 +197,7 @@ impl Command {
             Self::Conditions { .. } => return CONDITIONS_LEVEL,
             Self::Bridge(..) => return BRIDGE_LEVEL,
             Self::Enrolment(_) => return ENROLMENT_LEVEL,
+            Self::Session(SessionCommand::Reboot { .. }) => return FLEET_LEVEL,
             Self::Health(command) => return command.level(),
             Self::Mesh(MeshCommand::DelegateCa { .. }) => return PROVIDER_LEVEL,
             Self::Mesh(_) => return MESH_LEVEL,
@@ -336,6 +341,13 @@ pub enum SessionCommand {
         id: Uuid,
         /// When it was renewed last, as the proposer knew.
         renewed_ms: u64,
+    },
+    /// Ends the earlier sessions of a node that depend on its `serfHealth`, because its machine has booted.
+    Reboot {
+        /// The node.
+        node: NodeName,
+        /// An index of the log that the agent has read since the boot. Later sessions stay, so a repetition does no harm.
+        index: Index,
     },
 }
 

@@ -125,6 +125,7 @@ fn commands() -> Vec<Command> {
         Command::Prepared(PreparedCommand::Delete(Uuid::from_u128(6))),
         Command::Session(SessionCommand::Renew(SESSION)),
         Command::Session(SessionCommand::Expire { id: SESSION, renewed_ms: 1 }),
+        Command::Session(SessionCommand::Reboot { node: "absent".into(), index: Index(1) }),
         Command::Session(SessionCommand::Destroy(SESSION)),
         Command::Kv(KvCommand::Cas { key: "a".to_owned(), value: Bytes::new(), flags: u64::MAX, index: Index(3) }),
         Command::Kv(KvCommand::Delete { key: "a/b".to_owned() }),

@@ -56,6 +56,8 @@ impl Command {
                     // An unknown session has no node to check, and the command then does nothing.
                     SessionCommand::Renew(id) | SessionCommand::Destroy(id) => of(*id)?,
                     SessionCommand::Expire { .. } => return Err(Denied::Leader),
+                    // The removal of the node would end them too.
+                    SessionCommand::Reboot { node, .. } => write_node(node, store, permissions)?,
                 }
             }
             Self::Prepared(command) => {

@@ -50,20 +50,23 @@ impl Store {
         }
         let service = called_service(instance);
         let is_proxy = |one: &Service| one.kind == ServiceKind::ConnectProxy;
-        let mut active = 0;
+        let mut active = 0_usize;
+        let mut ignored = 0;
         let mut passing = 0;
         let mut removed = 0;
         for peer in self.endpoints_of(&service).filter(|peer| is_proxy(peer) == is_proxy(instance)) {
             let failing = Vec::from_iter(self.checks_affecting(peer).filter(|check| check.status != Status::Passing));
             let mut critical = failing.iter().filter(|check| check.status == Status::Critical);
             active += usize::from(!failing.iter().any(|check| check.id.is_maintenance()));
+            ignored += usize::from(self.retention.ignores(peer));
             passing += usize::from(failing.is_empty());
             // One that another check removes too does not count.
             removed += usize::from(
                 critical.next().is_some_and(|check| check.is_derived(CALLERS)) && critical.next().is_none(),
             );
         }
-        let minimum = self.retention.settings.get(&service).map_or(0, |settings| settings.minimum(active)).max(1);
+        let counted = active.saturating_sub(ignored);
+        let minimum = self.retention.settings.get(&service).map_or(0, |settings| settings.minimum(counted)).max(1);
         let difference = |allowed: usize, used: usize| allowed.cast_signed() - used.cast_signed();
         difference(active / INSTANCES_PER_REMOVAL, removed).min(difference(passing, minimum))
     }

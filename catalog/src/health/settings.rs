@@ -40,6 +40,10 @@ impl Settings {
         meta.contains_key(MINIMUM) && Self::parse(meta).is_ok_and(|settings| settings.minimum == 0)
     }
 
+    pub(crate) const fn is_percent(self) -> bool {
+        self.is_percent
+    }
+
     /// The minimum if it is a count, and otherwise 0.
     pub(crate) const fn minimum_count(self) -> usize {
         if self.is_percent { 0 } else { self.minimum as usize }

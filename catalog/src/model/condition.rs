@@ -92,8 +92,8 @@ kinds! {
         "A member refuses the join for another reason (*local*)."
         "Correct what the error names. Restart the agent if that changes its settings.";
     JoinerRefused "joiner-refused" Warning "Another agent cannot join"
-        "This agent has refused a join in the last 75 s."
-        "Run `lictor doctor` on the machine that tries to join.";
+        "This agent has refused a join or an enrolment in the last 75 s."
+        "Run `lictor doctor` on the machine that tries to join. If its invitation has ended, give the machine or its group's image a new one.";
     Unreachable "unreachable" Critical "Advertised address unreachable"
         "Nothing arrives at the advertised address."
         "Correct `advertise_addr`, or open the gossip port to all agents for TCP and UDP.";
@@ -109,7 +109,7 @@ kinds! {
         "Open the server port of all servers to this agent. If it is open, check the MTU and any load balancer between them.";
     ServerRefused "server-refused" Critical "Connection to a server refused"
         "TLS with a server fails, or it refuses this agent (*local* while it is a warning). It is a warning if another server responds."
-        "Check `datacenter` and `tls.internal_rpc`. If the agent's certificate is revoked, invite it again with `lictor secure join-token -node=NODE`, and restart it.";
+        "Check `datacenter` and `tls.internal_rpc`. If the agent's certificate is revoked, invite it again: repeat `lictor secure join-token` with all flags of its first invitation, such as -group, -service and -no-gossip. Then restart it.";
     NoCluster "no-cluster" Critical "Cluster not formed"
         "A server cannot form or enter a cluster, for example because `bootstrap_expect` differs."
         "Start all servers with the same `bootstrap_expect`, and let them join each other. If the cluster existed before, read the servers' logs first.";
@@ -178,7 +178,7 @@ kinds! {
         "[Agents that are not upgraded](earlier-builds.md#run-a-cluster-of-mixed-builds) have listed another cluster's servers in the last 5 minutes."
         "Correct `retry_join` on the agents of earlier releases, and upgrade them. The clusters then separate, and both keep their data. This is reported for five more minutes.";
     AddressLost "address-lost" Critical "Address lost"
-        "The machine no longer has the agent's address (*local*)."
+        "The machine no longer has the agent's address. Its node fails until the address returns."
         "Restore the address, or restart the agent so that it takes the new one. Correct `bind_addr` and `advertise_addr` if they name the old one.";
     LargePackets "large-packets" Critical "Large packets are lost"
         "A server responds to small requests only."
@@ -270,7 +270,7 @@ kinds! {
         "Start that server, or add one in its place. To go on with fewer servers, run `lictor operator raft remove-peer -id=ID`.";
     Enrolment "enrolment" Critical "Agent is not enrolled"
         "A starting client agent gets no settings or certificate from the servers; only `lictor doctor` on its machine shows this."
-        "While it runs, the agent retries, and opens no port. If its invitation is used or has expired, run `lictor secure join-token -node=NODE` again, run the printed command here, and restart the agent.";
+        "While it runs, the agent retries, and opens no port. If its invitation is used or has expired, repeat `lictor secure join-token` with all flags of that invitation, such as -group, -service and -no-gossip. Run the printed command here, and restart the agent.";
     TooFewServers "too-few-servers" Critical "Too few servers"
         "The cluster has fewer voters than `min_quorum`, or without that than `bootstrap_expect`."
         "Add a server in place of each that is gone. To keep fewer servers on purpose, run `lictor operator autopilot set-config -min-quorum=COUNT`.";

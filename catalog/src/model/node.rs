@@ -8,6 +8,9 @@ use uuid::Uuid;
 /// The metadata of a node whose agent has `disable_gossip`. The agent writes it, so it grants nothing.
 #[doc(hidden)]
 pub const NO_GOSSIP_META: (&str, &str) = ("lictor-gossip", "off");
+/// The key of the metadata with the host name of a group's machine, whose node name comes from the servers.
+#[doc(hidden)]
+pub const HOST_NAME_META: &str = "lictor-hostname";
 
 /// A machine, or what stands for one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +32,12 @@ pub struct Node {
 }
 
 impl Node {
+    /// Whether it is a machine of a group, which is expected to lose and replace its machines.
+    #[doc(hidden)]
+    pub fn is_of_group(&self) -> bool {
+        self.meta.contains_key(HOST_NAME_META)
+    }
+
     /// Whether its agent has `disable_gossip`.
     #[doc(hidden)]
     pub fn is_without_gossip(&self) -> bool {

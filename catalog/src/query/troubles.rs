@@ -65,7 +65,7 @@ pub enum Cause {
         passing: usize,
         /// How many should.
         minimum: usize,
-        /// How many are not in maintenance.
+        /// How many the minimum counts.
         of: usize,
     },
     /// A service has no usable instance, and some are in maintenance.
@@ -168,7 +168,8 @@ pub(super) fn all(store: &Store, permissions: &dyn Authorizer) -> (Index, Vec<Tr
         let is_down = down.contains(&*name);
         // The instances of a crash loop are younger than its outage.
         let outage_ms = misses.get(&*name).and_then(Misses::down_since_ms).filter(|_| is_down);
-        trouble.since_ms = trouble.since_ms.into_iter().chain(outage_ms.map(|ms| store.clock().saturating_add(ms))).min();
+        trouble.since_ms =
+            trouble.since_ms.into_iter().chain(outage_ms.map(|ms| store.clock().saturating_add(ms))).min();
         troubles.push((is_down, trouble));
     }
     let others = of_nodes.iter().map(|check| of_node(store, check, &Uncounted(permissions)));
@@ -210,9 +211,12 @@ fn visible_size(store: &Store, name: &str, permissions: &dyn Authorizer) -> usiz
 
 fn of_node(store: &Store, check: &Arc<Check>, permissions: &dyn Authorizer) -> Trouble {
     let services = store.services_of(&check.node).filter(|service| permissions.service_read(&service.name));
+    // What the loss does to a service is a trouble of that service.
+    let is_expected = check.is_serf_health() && store.node(&check.node).is_some_and(|node| node.is_of_group());
+    let status = if is_expected { Status::Warning } else { check.status };
     Trouble {
         touches: services.map(|service| service.name.clone()).filter(|name| **name != *"consul").collect(),
-        ..Trouble::new(Cause::Node(Arc::clone(check)), check.status, since_ms(store, check))
+        ..Trouble::new(Cause::Node(Arc::clone(check)), status, since_ms(store, check))
     }
 }
 
@@ -353,7 +357,8 @@ fn of_agents(store: &Store, failed_nodes: &BTreeSet<Arc<str>>, permissions: &dyn
         // Details name files, addresses and services.
         let detailed = permissions.allows(Access::Read, Resource::Agent, &node.name);
         for (condition, since_ms) in reported.iter() {
-            if failed_nodes.contains(key) && condition.kind() != Some(ConditionKind::Unreachable) {
+            let is_cause = matches!(condition.kind(), Some(ConditionKind::Unreachable | ConditionKind::AddressLost));
+            if failed_nodes.contains(key) && !is_cause {
                 continue;
             }
             let detail = if detailed { condition.detail.clone() } else { String::new() };

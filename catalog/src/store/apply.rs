@@ -97,6 +97,7 @@ impl Store {
             Command::Enrolment(command) => self.apply_enrolment(command, &mut change),
             Command::Clock(zero_ms) => {
                 self.history.zero_ms = *zero_ms;
+                self.clock_changed(&mut change);
                 Outcome::Done
             }
             Command::Server { node, state } => {

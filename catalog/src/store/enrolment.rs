@@ -3,7 +3,7 @@
 
 use super::apply::Change;
 use super::{Outcome, Refusal, Store};
-use crate::command::{AclKey, AclRow};
+use crate::command::{AclKey, AclRow, FLEET_LEVEL};
 use crate::enrolment::{
     Digest, EnrolmentCommand, EnrolmentRefusal, Invitation, InvitationStatus, InvitationSummary, Invitee, MACHINES_MAX,
     Machine, MachineTokens,
@@ -24,6 +24,11 @@ pub struct Enrolments {
     by_invitation: OrdMap<Uuid, OrdMap<Index, Arc<Machine>>>,
     /// The index of the last change, or 0 without rows, so that a backup's header shows whether it has any.
     pub(super) index: Index,
+    /// The rows of revoked machines that a later invitation has admitted again, by folded name. The revocation still applies
+    /// to earlier invitations, also once the machine is removed.
+    pub(super) readmissions: OrdMap<Arc<str>, Arc<Machine>>,
+    /// As `index`, for that table.
+    pub(super) readmissions_index: Index,
 }
 
 impl Enrolments {
@@ -80,6 +85,17 @@ impl Enrolments {
         self.machines.insert(machine.name.folded(), machine);
     }
 
+    pub(super) fn insert_readmission(&mut self, revoked: Arc<Machine>) {
+        self.readmissions.insert(revoked.name.folded(), revoked);
+    }
+
+    /// Whether the machine with this name was revoked after the invitation was made.
+    fn is_revoked_for(&self, name: &str, invitation: &Invitation) -> bool {
+        let revoked = self.machine(name).filter(|machine| machine.accessors.is_none());
+        let revoked = revoked.or_else(|| self.readmissions.get(&*folded(name)));
+        revoked.is_some_and(|machine| invitation.create_index < machine.index)
+    }
+
     fn remove_machine(&mut self, machine: &Machine) {
         self.machines.remove(&machine.name.folded());
         if let Some(accessors) = &machine.accessors
@@ -99,11 +115,18 @@ impl Enrolments {
         let Some(invitation) = self.invitations.get_mut(&id) else { return };
         Arc::make_mut(invitation).status = status;
         let invitee = invitation.invitee.clone();
-        let revoked = self.machines.values().filter(|machine| machine.accessors.is_none());
-        let obsolete =
-            revoked.filter(|machine| invitee.includes(&machine.name) && !self.has_earlier_invitation(machine));
-        for name in obsolete.map(|machine| machine.name.folded()).collect::<Vec<_>>() {
+        let obsolete = |rows: &OrdMap<Arc<str>, Arc<Machine>>| {
+            let revoked = rows.values().filter(|machine| machine.accessors.is_none());
+            let obsolete =
+                revoked.filter(|machine| invitee.includes(&machine.name) && !self.has_earlier_invitation(machine));
+            Vec::from_iter(obsolete.map(|machine| machine.name.folded()))
+        };
+        let [machines, readmissions] = [&self.machines, &self.readmissions].map(obsolete);
+        for name in machines {
             self.machines.remove(&name);
+        }
+        for name in readmissions {
+            self.readmissions.remove(&name);
         }
         self.remove_if_unused(id);
     }
@@ -211,19 +234,21 @@ impl Store {
             InvitationStatus::Valid => self.refuse_server(&name)?,
             ended => return Err(EnrolmentRefusal::Ended(ended)),
         }
-        if let Some(former) = &former {
-            let is_earlier = invitation.create_index < former.index;
-            if former.accessors.is_none() && is_earlier {
-                return Err(EnrolmentRefusal::Revoked(name));
-            }
-            if former.accessors.is_some() && former.digest != digest && (is_earlier || is_for_group) {
-                return Err(EnrolmentRefusal::NameTaken(name));
-            }
+        if self.enrolments().is_revoked_for(&name, &invitation) {
+            return Err(EnrolmentRefusal::Revoked(name));
+        }
+        if let Some(former) = former.as_ref().filter(|former| former.accessors.is_some() && former.digest != digest)
+            && (is_for_group || invitation.create_index < former.index)
+        {
+            return Err(EnrolmentRefusal::NameTaken(name));
         }
         let evicted = self.machine_to_evict(id)?;
 
         for machine in former.iter().chain(&evicted) {
             self.remove_machine(machine);
+        }
+        if let Some(revoked) = former.filter(|former| former.accessors.is_none() && self.feature_level >= FLEET_LEVEL) {
+            self.acl.enrolments.insert_readmission(revoked);
         }
         // Without its machine, the node would escape the revocation of the invitation.
         if let Some(evicted) = evicted {
@@ -290,8 +315,10 @@ impl Store {
     }
 
     fn enrolments_changed(&mut self, change: &mut Change) {
+        let enrolments = &mut self.acl.enrolments;
         // Every machine depends on an invitation.
-        self.acl.enrolments.index = if self.enrolments().invitations.is_empty() { Index(0) } else { change.index };
+        enrolments.index = if enrolments.invitations.is_empty() { Index(0) } else { change.index };
+        enrolments.readmissions_index = if enrolments.readmissions.is_empty() { Index(0) } else { change.index };
         self.acl_changed(change);
     }
 }

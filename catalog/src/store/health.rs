@@ -5,9 +5,9 @@
 
 use super::apply::Change;
 use super::key::Key;
-use super::retention::{Liveness, PoolKey, Row, State};
+use super::retention::{Liveness, NodeState, PoolKey, Row, State};
 use super::{Store, Watch};
-use crate::command::{HEALTH_LEVEL, LIVENESS_LEVEL};
+use crate::command::{FLEET_LEVEL, HEALTH_LEVEL, LIVENESS_LEVEL};
 use crate::health::{Contact, Decision, HealthCommand, Settings, Subject, Verdict};
 use crate::mesh::{Kind, Proxy};
 use crate::model::{Check, SERF_HEALTH, Service, ServiceKind, ServiceName, Status, folded};
@@ -142,14 +142,37 @@ impl Store {
         }
     }
 
-    /// Sets the field of a row that is not stored.
-    pub(super) fn with_liveness(&self, Key([node, id]): &Key<2>, row: Row) -> Row {
+    /// Queues the instances whose nodes have failed, since the times of those failures depend on the log's clock.
+    pub(super) fn clock_changed(&self, change: &mut Change) {
+        let affected = self.retention.rows.iter().filter(|(_, row)| row.node_state != NodeState::Live);
+        change.instances.extend(affected.map(|(key, _)| key.clone()));
+    }
+
+    /// Sets the fields of a row that are not stored.
+    pub(super) fn with_derived_fields(&self, key: &Key<2>, row: Row) -> Row {
+        Row { liveness: self.liveness(key, &row), node_state: self.node_state(key, &row), ..row }
+    }
+
+    fn has_failed(&self, node: &str) -> bool {
+        let gossip = self.checks.get(node, &folded(SERF_HEALTH)).filter(|check| check.service_id.is_empty());
+        gossip.is_some_and(|check| check.status == Status::Critical)
+    }
+
+    fn node_state(&self, Key([node, _]): &Key<2>, row: &Row) -> NodeState {
+        let is_failing = matches!(row.state, State::Critical | State::Closed);
+        if self.feature_level < FLEET_LEVEL || !is_failing || !self.has_failed(node) {
+            return NodeState::Live;
+        }
+        let since_ms = self.status_since_ms(node, SERF_HEALTH).map(|unix_ms| unix_ms.saturating_sub(self.clock()));
+        // The history has dates, which a jump of the clock makes older. The row has log time.
+        NodeState::after_failure(since_ms.max(row.failed_ms).unwrap_or_default(), self.time_ms)
+    }
+
+    fn liveness(&self, Key([node, id]): &Key<2>, row: &Row) -> Liveness {
         let is_ranked = self.feature_level >= LIVENESS_LEVEL && matches!(row.state, State::Warning | State::Critical);
         let Some(instance) = self.services.get(node, id).filter(|_| is_ranked) else {
-            return Row { liveness: Liveness::default(), ..row };
+            return Liveness::default();
         };
-        let gossip = self.checks.get(node, &folded(SERF_HEALTH)).filter(|check| check.service_id.is_empty());
-        let has_live_node = gossip.is_none_or(|check| check.status != Status::Critical);
         let own = self.checks.of_instance(node, id).iter().filter(|check| !check.is_reachability());
         // If only its node has a failing check, its own have reached it.
         let without_failure = if own.clone().next().is_some() { Contact::Responds } else { Contact::Unknown };
@@ -160,7 +183,7 @@ impl Store {
         let behind = self.checks_behind(instance).iter().filter(is_followed);
         let failing = own.chain(behind).filter(|check| check.status != Status::Passing);
         let contact = failing.map(|check| check.contact()).min().unwrap_or(without_failure);
-        Row { liveness: Liveness { has_live_node, contact }, ..row }
+        Liveness { has_live_node: !self.has_failed(node), contact }
     }
 
     /// The checks of the instance that a proxy stands for. Its alias check does not show why they fail.
@@ -293,15 +316,17 @@ impl Store {
     }
 
     fn put_row(&mut self, key: &Key<2>, new: Option<Row>, change: &mut Change) {
-        let new = new.map(|row| self.with_liveness(key, row));
+        let new = new.map(|row| self.with_derived_fields(key, row));
         let old = self.retention.rows.get(key);
         if old == new.as_ref() {
             return;
         }
         let was_retained = old.is_some_and(|old| old.retained.is_some());
+        // No check changes when a node is lost, but the minimum does.
+        let changes_minimum = old.is_some_and(Row::is_lost) != new.as_ref().is_some_and(Row::is_lost);
         change.pools.extend(old.into_iter().chain(&new).map(|row| row.pool.clone()));
         self.retention.set(key, new);
-        if was_retained {
+        if was_retained || changes_minimum {
             self.retention_changed(key, change);
         }
     }

@@ -4,7 +4,7 @@ use super::apply::Change;
 use super::sessions::SessionRow;
 use super::{Outcome, Refusal, Store, Watch};
 use crate::command::{HEALTH_LEVEL, SessionCommand};
-use crate::model::{Behavior, Check, KvRow, LOCK_DELAY_MAX, Sequencer, Session, Status, folded};
+use crate::model::{Behavior, Check, KvRow, LOCK_DELAY_MAX, SERF_HEALTH, Sequencer, Session, Status, folded};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use uuid::Uuid;
@@ -47,6 +47,14 @@ impl Store {
                 if self.sessions.get(*id).is_some_and(expired) {
                     self.end_session(*id, change);
                 }
+                Outcome::Done
+            }
+            SessionCommand::Reboot { node, index } => {
+                let last = index.0.saturating_add(self.lift);
+                let is_lost = |session: &Session| {
+                    session.create_index.0 <= last && session.checks().any(|id| id.eq_ignore_ascii_case(SERF_HEALTH))
+                };
+                self.end_sessions_where(&node.folded(), is_lost, change);
                 Outcome::Done
             }
         }

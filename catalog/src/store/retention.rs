@@ -7,7 +7,8 @@ use imbl::{OrdMap, OrdSet};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// Log time from an instance's failure to the end of its retention, unless monitors reach it.
+/// Log time from an instance's failure to the end of its retention, unless monitors reach it. A node that has failed for as
+/// long is lost.
 const RETENTION_MS: u64 = 10 * 60 * 1000;
 /// Log time from an instance's failure to the end of its protection from deregistration.
 const PROTECTION_MS: u64 = 24 * 3600 * 1000;
@@ -50,6 +51,26 @@ pub(super) struct Row {
     /// Follows from the checks, so it is not stored.
     #[serde(skip)]
     pub(super) liveness: Liveness,
+    /// Follows from the history of the node's `serfHealth`, so it is not stored.
+    #[serde(skip)]
+    pub(super) node_state: NodeState,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum NodeState {
+    #[default]
+    Live,
+    /// It will be lost at this log time.
+    Failed(u64),
+    Lost,
+}
+
+impl NodeState {
+    /// Of a node that has failed at this log time.
+    pub(super) const fn after_failure(failed_ms: u64, now_ms: u64) -> Self {
+        let lost_ms = failed_ms.saturating_add(RETENTION_MS);
+        if now_ms < lost_ms { Self::Failed(lost_ms) } else { Self::Lost }
+    }
 }
 
 /// The evidence that a failing instance can serve. The best is highest.
@@ -93,12 +114,24 @@ impl Row {
         matches!(self.state, State::Departed(_))
     }
 
+    /// Whether its machine is probably gone for good, so that a percentage ignores it.
+    pub(super) fn is_lost(&self) -> bool {
+        self.node_state == NodeState::Lost
+            && self.state < State::Maintenance
+            && self.reachability != Some(Status::Passing)
+    }
+
+    /// The next log time at which it changes by itself. An instance fails no later than its node.
     fn expiry_ms(&self) -> Option<u64> {
         let start_ms = match self.state {
-            State::Departed(ms) => ms,
-            _ => self.failed_ms.filter(|_| self.may_serve() && !self.is_expired)?,
+            State::Departed(ms) => Some(ms),
+            _ => self.failed_ms.filter(|_| self.may_serve() && !self.is_expired),
         };
-        Some(start_ms.saturating_add(RETENTION_MS))
+        match (start_ms, self.node_state) {
+            (Some(ms), _) => Some(ms.saturating_add(RETENTION_MS)),
+            (None, NodeState::Failed(lost_ms)) => Some(lost_ms),
+            (None, NodeState::Live | NodeState::Lost) => None,
+        }
     }
 }
 
@@ -107,6 +140,8 @@ pub(crate) struct Pool {
     rows: usize,
     /// The number of instances that are not in maintenance.
     active: usize,
+    /// How many of them are lost.
+    lost: usize,
     passing: usize,
     /// The instances that could be retained, but are not.
     spare: OrdSet<(Rank, Key<2>)>,
@@ -168,6 +203,7 @@ impl Retention {
         for (count, applies) in [
             (&mut pool.rows, true),
             (&mut pool.active, row.state < State::Maintenance),
+            (&mut pool.lost, row.is_lost()),
             (&mut pool.passing, row.state == State::Passing),
         ] {
             *count = if is_added { *count + usize::from(applies) } else { *count - usize::from(applies) };
@@ -187,7 +223,15 @@ impl Retention {
 
     /// How many passing instances a pool lacks.
     pub(crate) fn shortfall(&self, key: &PoolKey) -> usize {
-        self.pools.get(key).map_or(0, |pool| self.settings_of(key).minimum(pool.active).saturating_sub(pool.passing))
+        let Some(pool) = self.pools.get(key) else { return 0 };
+        let settings = self.settings_of(key);
+        let ignored = if settings.is_percent() { pool.lost } else { 0 };
+        settings.minimum(pool.active - ignored).saturating_sub(pool.passing)
+    }
+
+    /// Whether the minimum of its service is a percentage that does not count this instance.
+    pub(crate) fn ignores(&self, instance: &Service) -> bool {
+        self.row(instance).is_some_and(|row| row.is_lost() && self.settings_of(&row.pool).is_percent())
     }
 
     /// Retains or releases one instance, and returns it; `None` once exactly the best ones are retained.
@@ -228,13 +272,14 @@ impl Retention {
         Some(())
     }
 
-    /// The numbers of passing instances, and of all outside maintenance, among those of a pool.
+    /// The numbers of passing instances, and of all that the minimum counts, among those of a pool.
     pub(crate) fn count<'a>(
         &self,
         pool: &PoolKey,
         instances: impl Iterator<Item = &'a Arc<Service>>,
     ) -> (usize, usize) {
-        let rows = instances.filter_map(|instance| self.row(instance)).filter(|row| row.pool == *pool);
+        let counted = instances.filter(|instance| !self.ignores(instance));
+        let rows = counted.filter_map(|instance| self.row(instance)).filter(|row| row.pool == *pool);
         rows.fold((0, 0), |(passing, active), row| {
             (passing + usize::from(row.state == State::Passing), active + usize::from(row.state < State::Maintenance))
         })

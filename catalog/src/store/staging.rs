@@ -11,8 +11,8 @@ use super::snapshot::INDEX_MAX;
 use super::tables::TABLES;
 use super::{Damaged, Refusal, Store};
 use crate::command::{
-    CONDITIONS_LEVEL, ENROLMENT_LEVEL, HEALTH_LEVEL, JOURNAL_LEVEL, MESH_LEVEL, PROVIDER_LEVEL, REPLICATION_LEVEL,
-    RESTORE_INDEX_LEVEL, RestoreCommand, SEGMENTS_LEVEL,
+    CONDITIONS_LEVEL, ENROLMENT_LEVEL, FLEET_LEVEL, HEALTH_LEVEL, JOURNAL_LEVEL, MESH_LEVEL, PROVIDER_LEVEL,
+    REPLICATION_LEVEL, RESTORE_INDEX_LEVEL, RestoreCommand, SEGMENTS_LEVEL,
 };
 use crate::model::Index;
 use bytes::Bytes;
@@ -76,13 +76,14 @@ pub(crate) fn level_of(tables: &[Bytes]) -> u32 {
 /// This decides what a committed entry does, so its results for released levels never change.
 const fn needed_level(store: &Store) -> u32 {
     match store.feature_level {
-        ENROLMENT_LEVEL if store.enrolments().index.0 > 0 => ENROLMENT_LEVEL,
-        PROVIDER_LEVEL..=ENROLMENT_LEVEL if store.mesh.provider_index.0 > 0 => PROVIDER_LEVEL,
-        HEALTH_LEVEL..=ENROLMENT_LEVEL if store.retention.index.0 > 0 || store.has_had_monitors() => HEALTH_LEVEL,
-        REPLICATION_LEVEL..=ENROLMENT_LEVEL if store.secondary.index.0 > 0 => REPLICATION_LEVEL,
-        MESH_LEVEL..=ENROLMENT_LEVEL if store.mesh.is_used() => MESH_LEVEL,
-        SEGMENTS_LEVEL..=ENROLMENT_LEVEL if store.conditions.index.0 == 0 => SEGMENTS_LEVEL - 1,
-        MESH_LEVEL..=ENROLMENT_LEVEL => CONDITIONS_LEVEL,
+        FLEET_LEVEL if store.enrolments().readmissions_index.0 > 0 => FLEET_LEVEL,
+        ENROLMENT_LEVEL..=FLEET_LEVEL if store.enrolments().index.0 > 0 => ENROLMENT_LEVEL,
+        PROVIDER_LEVEL..=FLEET_LEVEL if store.mesh.provider_index.0 > 0 => PROVIDER_LEVEL,
+        HEALTH_LEVEL..=FLEET_LEVEL if store.retention.index.0 > 0 || store.has_had_monitors() => HEALTH_LEVEL,
+        REPLICATION_LEVEL..=FLEET_LEVEL if store.secondary.index.0 > 0 => REPLICATION_LEVEL,
+        MESH_LEVEL..=FLEET_LEVEL if store.mesh.is_used() => MESH_LEVEL,
+        SEGMENTS_LEVEL..=FLEET_LEVEL if store.conditions.index.0 == 0 => SEGMENTS_LEVEL - 1,
+        MESH_LEVEL..=FLEET_LEVEL => CONDITIONS_LEVEL,
         level => level,
     }
 }

@@ -61,7 +61,7 @@ macro_rules! field {
 /// Every table, in snapshot order. Formats never decrease along it.
 ///
 /// Formats 1 to 4 came with the feature levels 1 to 4. Later ones: 5 with level 6, 6 with 8, 7 with 9, 8 with 10, 9 with 11,
-/// 10 to 12 with 13, 13 with 14, and 14 with 15.
+/// 10 to 12 with 13, 13 with 14, 14 with 15, and 15 with 16.
 pub(super) static TABLES: &[Table] = &[
     Table {
         number: 1,
@@ -375,7 +375,7 @@ pub(super) static TABLES: &[Table] = &[
         decode: |store, rows| {
             each(rows, |(key, row)| {
                 let key = super::key::Key(key);
-                let row = store.with_liveness(&key, row);
+                let row = store.with_derived_fields(&key, row);
                 store.retention.set(&key, Some(row));
             })
         },
@@ -438,6 +438,16 @@ pub(super) static TABLES: &[Table] = &[
         len: |store| store.enrolments().machines.len(),
         encode: |store| values(&store.enrolments().machines),
         decode: |store, rows| each(rows, |row| store.acl.enrolments.insert_machine(row)),
+        on_restore: None,
+    },
+    Table {
+        number: 38,
+        name: "Readmission",
+        format: 15,
+        header: &[field!(acl.enrolments.readmissions_index.0)],
+        len: |store| store.enrolments().readmissions.len(),
+        encode: |store| values(&store.enrolments().readmissions),
+        decode: |store, rows| each(rows, |row| store.acl.enrolments.insert_readmission(Arc::new(row))),
         on_restore: None,
     },
 ];

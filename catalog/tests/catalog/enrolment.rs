@@ -6,7 +6,7 @@ use lictor_catalog::enrolment::{
 use lictor_catalog::model::{NodeName, SERF_HEALTH, Token};
 use lictor_catalog::{
     AclCommand, AclKey, AllowAll, Check, Command, Deregister, Entry, Index, Node, Outcome, Refusal, Register, Restore,
-    RestoreCommand, Service, SplitMix64, Status, Store,
+    RestoreCommand, Service, SessionCommand, SplitMix64, Status, Store,
 };
 use std::sync::Arc;
 use uuid::Uuid;
@@ -27,6 +27,10 @@ fn digest(number: u64) -> [u8; 32] {
 
 fn name(machine: u64) -> NodeName {
     web().name_of(&digest(machine))
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>() + "\n"
 }
 
 #[derive(Default)]
@@ -204,6 +208,7 @@ fn any_sequence_survives_a_snapshot_and_leaves_nothing_behind() {
     for seed in 0..100 {
         let mut random = SplitMix64::new(seed);
         let mut log = Log::new();
+        log.apply(Command::FeatureLevel(15 + u32::from(seed % 2 == 0)));
         let mut invitations = vec![log.invite(web())];
         let names = [name(0), name(1), name(2), "db1".into()];
         for _ in 0..60 {
@@ -259,9 +264,52 @@ fn no_token_may_enrol_expire_or_forget() {
 #[test]
 fn the_formats_of_level_15_stay() {
     let log = sample();
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>() + "\n";
     let text = hex(&log.snapshot()) + &log.entries.iter().map(|entry| hex(&entry.encode())).collect::<String>();
     assert_eq!(text, include_str!("../stored/enrolment.14.hex"));
     let rows = log.store.to_backup().tables().map(Into::into).collect();
     assert_eq!(Command::Restore(RestoreCommand::Stage { id: 1, number: 0, rows }).level(), 15);
+}
+
+/// A machine that was revoked under the first invitation, and has enrolled again with the second.
+fn readmitted(level: u32) -> (Log, [Uuid; 2]) {
+    let mut log = Log::new();
+    log.apply(Command::FeatureLevel(level));
+    let first = log.invite(web());
+    log.enrol(first, 1).expect("valid");
+    log.revoke_node(&name(1));
+    let second = log.invite(web());
+    log.enrol(second, 1).expect("valid");
+    (log, [first, second])
+}
+
+#[test]
+fn a_revocation_outlasts_the_next_enrolment_from_level_16_on() {
+    let (mut log, [first, second]) = readmitted(15);
+    log.revoke(second, true);
+    assert_eq!(log.enrol(first, 1), Ok(()));
+
+    let (mut log, [first, second]) = readmitted(16);
+    let refusal = Err(EnrolmentRefusal::Revoked(name(1)));
+    assert_eq!(log.enrol(first, 1), refusal);
+    log.enrol(second, 2).unwrap();
+    log.revoke(second, true);
+    assert_eq!(log.enrol(first, 1), refusal);
+    assert_eq!(log.enrol(first, 2), Ok(()), "an operator goes back to the first invitation");
+    assert_eq!(log.store.to_backup().feature_level(), 16);
+    let third = log.invite(web());
+    assert_eq!(log.enrol(third, 1), Ok(()));
+    log.revoke(first, false);
+    assert_eq!((log.store.to_backup().feature_level(), log.snapshot()[8]), (15, 14));
+}
+
+#[test]
+fn the_formats_of_level_16_stay() {
+    let (mut log, _) = readmitted(16);
+    let reboot = Command::Session(SessionCommand::Reboot { node: name(1), index: Index(7) });
+    assert_eq!(reboot.level(), 16);
+    log.apply(reboot);
+    let text = hex(&log.snapshot()) + &hex(&log.entries.last().unwrap().encode());
+    assert_eq!(text, include_str!("../stored/enrolment.15.hex"));
+    let rows = log.store.to_backup().tables().map(Into::into).collect();
+    assert_eq!(Command::Restore(RestoreCommand::Stage { id: 1, number: 0, rows }).level(), 16);
 }

@@ -144,7 +144,6 @@ fn flapping_instances_and_recent_failures_are_preferred_until_they_expire() {
 #[test]
 fn an_instance_on_a_live_node_is_preferred_from_level_14_on() {
     let mut mesh = Mesh::with_minimum("50%", 2);
-    let gossip = |status| Check { id: "serfHealth".into(), status, ..Check::default() };
     mesh.report(0, Status::Critical, DEPENDENCY);
     mesh.wait(5);
     mesh.on_node(1, None, gossip(Status::Critical));
@@ -159,6 +158,93 @@ fn an_instance_on_a_live_node_is_preferred_from_level_14_on() {
     assert_eq!(mesh.retained(), "1");
     mesh.apply(Command::Deregister(Deregister::Node("1".into())));
     assert_eq!(mesh.restored(), mesh.0);
+}
+
+fn gossip(status: Status) -> Check {
+    Check { id: "serfHealth".into(), status, ..Check::default() }
+}
+
+/// The index of the troubles, and the numbers of the one for the minimum: passing, minimum and counted instances.
+fn below_minimum(mesh: &Mesh) -> (Index, Option<[usize; 3]>) {
+    let (index, Rows::Troubles(troubles)) = Query::Troubles.run(&mesh.0, &AllowAll) else { panic!() };
+    let numbers = troubles.iter().find_map(|trouble| match trouble.cause {
+        query::Cause::BelowMinimum { passing, minimum, of, .. } => Some([passing, minimum, of]),
+        _ => None,
+    });
+    assert_eq!(mesh.restored(), mesh.0);
+    (index, numbers)
+}
+
+#[test]
+fn a_percentage_ignores_the_instances_of_lost_nodes_from_level_16_on() {
+    let mut mesh = Mesh::with_minimum("100%", 5);
+    mesh.apply(Command::FeatureLevel(15));
+    mesh.report(1, Status::Critical, REFUSED);
+    mesh.report(2, Status::Critical, DEPENDENCY);
+    for node in [3, 4] {
+        mesh.on_node(node, None, gossip(Status::Critical));
+    }
+    mesh.apply(mesh.verdict("4", Decision::Status(Status::Passing, String::new())));
+    mesh.wait(600);
+    assert_eq!(below_minimum(&mesh).1, Some([1, 5, 5]));
+    mesh.apply(Command::FeatureLevel(FEATURE_LEVEL));
+    assert_eq!((below_minimum(&mesh).1, &*mesh.retained()), (Some([1, 4, 4]), "4"), "monitors reach that one");
+
+    // The time counts from the failure of the node, and not from that of the instance.
+    mesh.on_node(1, None, gossip(Status::Critical));
+    mesh.wait(599);
+    let (index, numbers) = below_minimum(&mesh);
+    assert_eq!(numbers, Some([1, 4, 4]));
+    assert!(mesh.0.retention_expiry(mesh.0.time_ms() + 1000).is_some());
+    mesh.wait(1);
+    assert!(matches!(below_minimum(&mesh), (later, Some([1, 3, 3])) if later > index));
+    assert_eq!(mesh.restore(&mesh.0.to_backup()), Outcome::Done);
+    assert_eq!(below_minimum(&mesh).1, Some([1, 3, 3]));
+
+    mesh.on_node(3, None, gossip(Status::Passing));
+    assert_eq!(below_minimum(&mesh).1, Some([2, 4, 4]));
+    mesh.set("lictor-min-available", "5").unwrap();
+    assert_eq!(below_minimum(&mesh).1, Some([2, 5, 5]), "a count asks for so many, wherever they are");
+}
+
+#[test]
+fn a_jump_of_the_date_loses_no_node_that_has_just_failed() {
+    let mut mesh = Mesh::with_minimum("100%", 2);
+    mesh.apply(Command::FeatureLevel(FEATURE_LEVEL));
+    mesh.apply(Command::Clock(1 << 40));
+    mesh.wait(5000);
+    mesh.on_node(1, None, gossip(Status::Critical));
+    for zero_ms in [1 << 41, 1 << 39, 1 << 40] {
+        mesh.apply(Command::Clock(zero_ms));
+        assert_eq!(below_minimum(&mesh).1, Some([1, 2, 2]));
+    }
+    mesh.wait(600);
+    assert_eq!(below_minimum(&mesh).1, None);
+}
+
+#[test]
+fn a_reboot_ends_only_earlier_sessions_that_need_the_agent() {
+    let mut mesh = Mesh::with_minimum("0", 2);
+    mesh.apply(Command::FeatureLevel(FEATURE_LEVEL));
+    // A restore of a longer log makes the indexes of rows larger than those of entries.
+    let mut backup = mesh.0.clone();
+    backup.apply(Index(5000), &Entry { time_ms: 0, id: 0, command: Command::Clock(0) });
+    assert_eq!(mesh.restore(&backup), Outcome::Done);
+    let open = |mesh: &mut Mesh, id: u128, node: usize, check: &str| {
+        mesh.on_node(node, None, gossip(Status::Passing));
+        let (id, node) = (uuid::Uuid::from_u128(id), node.to_string().into());
+        let session = Session { id, node, node_checks: vec![check.into()], ..Session::default() };
+        mesh.apply(Command::Session(SessionCommand::Create(Box::new(session))));
+    };
+    open(&mut mesh, 1, 0, "up");
+    open(&mut mesh, 2, 1, "serfHealth");
+    open(&mut mesh, 3, 0, "serfHealth");
+    let index = mesh.0.index();
+    open(&mut mesh, 4, 0, "serfHealth");
+    let health = passing(&mesh.0);
+    mesh.apply(Command::Session(SessionCommand::Reboot { node: "0".into(), index }));
+    assert_eq!([1, 2, 3, 4].map(|id| mesh.0.session(uuid::Uuid::from_u128(id)).is_some()), [true, true, false, true]);
+    assert_eq!(passing(&mesh.0), health);
 }
 
 #[test]

@@ -252,6 +252,7 @@ impl Naive {
                 }
                 Outcome::Done
             }
+            SessionCommand::Reboot { .. } => unreachable!("the logs of the model have no reboots"),
         }
     }
 

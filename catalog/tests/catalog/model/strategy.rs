@@ -318,7 +318,7 @@ fn aimed(mut log: Vec<Entry>) -> Vec<Entry> {
             SessionCommand::Expire { id, renewed_ms } if *renewed_ms % 2 == 0 => {
                 *renewed_ms = renewals.remove(id).unwrap_or_default();
             }
-            SessionCommand::Expire { .. } => {}
+            SessionCommand::Expire { .. } | SessionCommand::Reboot { .. } => {}
         }
     }
     log
