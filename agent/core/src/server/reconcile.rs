@@ -1,5 +1,6 @@
 //! Writes the members of gossip into the catalog, as Consul does: a living one has its node and a passing `serfHealth`,
-//! a failed one a critical `serfHealth`, one that left has no node.
+//! a failed one a critical `serfHealth`, one that left has no node. Unlike in Consul, neither has a failed client agent
+//! whose gossip address a live member has taken.
 //!
 //! Without `GossipTrust::Full`, a member speaks only for the agent's node that has its ID, name and address. Those
 //! change by the agent's own registration, which needs a certificate and a token. Nodes that were registered by hand are
@@ -86,6 +87,9 @@ impl Reconciler {
         let previous = self.roster.insert(member.clone());
         self.worklist.add_member(member);
         self.brake.changed.insert(member.id);
+        for replaced in self.roster.at_address(member.address).filter(|other| member.is_live() && !other.is_live()) {
+            self.worklist.add_member(replaced);
+        }
         if let Some(previous) = previous.filter(|previous| previous.name != member.name) {
             self.worklist.add_node(previous.name.folded());
         }
@@ -251,11 +255,18 @@ impl Reconciler {
             MemberStatus::Left if member.id == me => None,
             MemberStatus::Left if trusted || has_address_of(node, member) => Some(self.remove(node)),
             _ => match self.brake.verdict(member.id) {
+                Verdict::Failed if self.is_replaced(member, node, store) => Some(conditional_removal(node)),
                 Verdict::Failed => failure_write(store, &node.name),
                 Verdict::Undecided => None,
                 Verdict::Alive => recovery_write(store, &node.name),
             },
         }
+    }
+
+    /// Whether the address of a failed client agent's node leads to another member now.
+    fn is_replaced(&self, member: &Member, node: &Node, store: &Store) -> bool {
+        let is_server = member.is_server() || store.service(&node.name, SERVERS_SERVICE).is_some();
+        !is_server && has_address_of(node, member) && self.roster.at_address(member.address).any(Member::is_live)
     }
 
     /// The write for a live member that may have nothing but the gossip key.
@@ -385,6 +396,12 @@ fn recovery_write(store: &Store, node: &NodeName) -> Option<Command> {
 fn health_write(node: &NodeName, status: Status) -> Command {
     let put = TxnPut::Check(Box::new(Check::serf_health(node, status)));
     Command::Txn(Txn { fence: None, ops: vec![TxnOp::Put(put, None)] })
+}
+
+/// The agent, or a successor with its name, may have registered the node meanwhile.
+fn conditional_removal(node: &Node) -> Command {
+    let removal = TxnOp::Remove(Deregister::Node(node.name.clone()), Some(node.modify_index));
+    Command::Txn(Txn { fence: None, ops: vec![removal] })
 }
 
 /// The write for a living member.

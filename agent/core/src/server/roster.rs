@@ -1,8 +1,9 @@
-//! The members that a server believes, by ID and by name.
+//! The members that a server believes, by ID, by name and by address.
 
 use lictor_catalog::model::folded;
 use lictor_gossip::Member;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use uuid::Uuid;
 
@@ -11,6 +12,7 @@ pub(super) struct Roster {
     members: BTreeMap<Uuid, Member>,
     /// Case-folded, as the catalog compares them.
     names: BTreeSet<(Arc<str>, Uuid)>,
+    addresses: BTreeSet<(SocketAddr, Uuid)>,
     live_count: usize,
 }
 
@@ -26,6 +28,10 @@ impl Roster {
     pub(super) fn named(&self, name: &str) -> impl Iterator<Item = Uuid> + use<'_> {
         let name: Arc<str> = folded(name).into();
         self.names.range((Arc::clone(&name), Uuid::nil())..=(name, Uuid::max())).map(|(_, id)| *id)
+    }
+
+    pub(super) fn at_address(&self, address: SocketAddr) -> impl Iterator<Item = &Member> {
+        self.addresses.range((address, Uuid::nil())..=(address, Uuid::max())).filter_map(|(_, id)| self.get(*id))
     }
 
     pub(super) fn iter(&self) -> impl Iterator<Item = &Member> {
@@ -45,6 +51,7 @@ impl Roster {
         let previous = self.remove(member.id);
         self.live_count += usize::from(member.is_live());
         self.names.insert((member.name.folded(), member.id));
+        self.addresses.insert((member.address, member.id));
         self.members.insert(member.id, member);
         previous
     }
@@ -53,6 +60,7 @@ impl Roster {
         let member = self.members.remove(&id)?;
         self.live_count -= usize::from(member.is_live());
         self.names.remove(&(member.name.folded(), id));
+        self.addresses.remove(&(member.address, id));
         Some(member)
     }
 }

@@ -1,11 +1,12 @@
-//! Forgets a group's machines, with their tokens, once their nodes have been absent for `reconnect_timeout`.
+//! Forgets a group's machines, with their tokens, once they have been absent for `reconnect_timeout`.
 
 use crate::forward::CALL_TIMEOUT;
 use crate::host::Host;
 use lictor_base::time::Instant;
 use lictor_catalog::enrolment::EnrolmentCommand;
 use lictor_catalog::{Command, Store};
-use std::collections::BTreeMap;
+use lictor_gossip::{Member, MemberStatus};
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -30,7 +31,7 @@ impl Absences {
         let timeout = host.facts().config.reconnect_timeout;
         self.next_scan = now + (timeout / 8).min(SCAN_INTERVAL_MAX);
         let first_seen = |machine| (machine, self.since.get(&machine).copied().unwrap_or(now));
-        self.since = absent_machines(&host.view().store).map(first_seen).collect();
+        self.since = absent_machines(&host.view().store, &host.local().members).map(first_seen).collect();
         if !host.view().leading {
             return;
         }
@@ -42,11 +43,14 @@ impl Absences {
     }
 }
 
-fn absent_machines(store: &Store) -> impl Iterator<Item = Uuid> {
+/// A machine whose address was reused has no node, but may only be off. It is absent once gossip has forgotten it.
+fn absent_machines(store: &Store, members: &[Member]) -> impl Iterator<Item = Uuid> {
+    let failed = members.iter().filter(|member| member.status == MemberStatus::Dead);
+    let failed = BTreeSet::from_iter(failed.map(|member| member.name.folded()));
     let enrolments = store.enrolments();
     let groups = enrolments.invitations().filter(|invitation| invitation.invitee().is_group());
     let machines = groups.flat_map(|invitation| enrolments.machines_of(invitation.id()));
     machines
-        .filter(|machine| store.node(machine.name()).is_none())
+        .filter(move |machine| store.node(machine.name()).is_none() && !failed.contains(&machine.name().folded()))
         .filter_map(|machine| Some(*machine.accessors()?.agent()))
 }

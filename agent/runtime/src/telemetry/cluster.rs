@@ -72,7 +72,10 @@ fn compute(context: &Context<'_>, active: &[Active]) -> Values {
         Row::new("lictor.members", count as f64).with("status", status)
     }));
 
-    let failed = agents.iter().filter(|(_, status)| *status == "failed").map(|(name, _)| (*name).to_owned());
+    // One without a node has been replaced, and a group replaces its machines by itself.
+    let is_missed = |name| store.node(name).is_some_and(|node| !node.is_of_group());
+    let failed = agents.iter().filter(|(name, status)| *status == "failed" && is_missed(name));
+    let failed = failed.map(|(name, _)| (*name).to_owned());
     let mut subjects = vec![unavailable, Subjects::of_nodes("failed", WireTrouble::NODE, failed)];
     subjects.extend(Subjects::of_troubles(&troubles));
     Values { counts, subjects }

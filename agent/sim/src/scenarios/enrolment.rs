@@ -13,7 +13,7 @@ use lictor_catalog::{Index, Store};
 use lictor_consensus::Algorithm;
 use lictor_dispatch::host::Host as _;
 use lictor_dispatch::port::{enrol, restore};
-use lictor_gossip::{Key, KeyringOperation};
+use lictor_gossip::{Key, KeyringOperation, MemberStatus};
 use serde_json::{Value, json};
 use std::time::Duration;
 use uuid::Uuid;
@@ -250,5 +250,31 @@ fn agents_catch_up_on_missed_keys_unless_they_are_revoked() {
         group.expect(&[present, absent]);
         group.world.run(40 * SECOND);
         assert_eq!(group.world.nodes[revoked].gossip_keys, [key(0)]);
+    });
+}
+
+#[test]
+fn a_machine_whose_address_is_reused_loses_its_node_but_keeps_its_tokens() {
+    each_seed(1, |algorithm, seed| {
+        let mut group = Group::new(algorithm, seed, "");
+        let [off, successor] = [(); 2].map(|()| group.add());
+        group.expect(&[off, successor]);
+        let name = group.world.nodes[off].name.clone();
+        let tokens = |world: &World| store(world).unwrap().enrolments().machine(&name).cloned();
+        let before = tokens(&group.world);
+        let address = group.world.nodes[off].ip;
+        for (machine, to) in [(off, [10, 0, 9, 9].into()), (successor, address)] {
+            group.world.crash(machine, true);
+            group.world.move_to(machine, to);
+        }
+        group.world.start(successor);
+        assert!(group.world.run_until(20 * SECOND, |world| store(world).unwrap().node(&name).is_none()));
+        let members = &group.world.process(0).unwrap().local.members;
+        assert!(members.iter().any(|member| *member.name == *name && member.status == MemberStatus::Dead));
+
+        group.world.run(RECONNECT_TIMEOUT * 3 / 2);
+        group.world.start(off);
+        group.expect(&[off, successor]);
+        assert_eq!(tokens(&group.world), before);
     });
 }
