@@ -187,7 +187,7 @@ const fn delay(kind: ConditionKind) -> Duration {
 
 /// Whether every caller may learn that an agent has it, because it can keep the agent from verifying tokens.
 pub const fn is_public(kind: ConditionKind) -> bool {
-    isolates(kind) || matches!(kind, ConditionKind::CertificateInvalid)
+    isolates(kind) || matches!(kind, ConditionKind::CertificateInvalid | ConditionKind::AddressLost)
 }
 
 /// Whether it keeps the agent from a working cluster. It is not written to the catalog, where it would arrive only once
@@ -206,7 +206,6 @@ pub const fn isolates(kind: ConditionKind) -> bool {
             | Kind::NoCluster
             | Kind::NoLeader
             | Kind::LogUnconfirmed
-            | Kind::AddressLost
     )
 }
 

@@ -2,13 +2,14 @@
 //!
 //! Only what this leader has observed counts: a new contact shows that an agent is alive, and silence throughout the limit
 //! that it has failed. Until then, the catalog stays as it is. So an election, a restore or a pause of the leader neither
-//! fails nor revives a node.
+//! fails nor revives a node. An agent that reports the loss of its address has failed too.
 //!
 //! `agent/dispatch/src/tasks/contacts.rs` collects the contacts.
 
 use super::brake::{REPORT_GAP_MAX, Verdict};
 use crate::contacts::SilenceReport;
 use lictor_base::time::Instant;
+use lictor_catalog::model::ConditionKind;
 use lictor_catalog::{Index, Node, Store};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -56,8 +57,13 @@ impl SilenceDetector {
             let first = Observation { silent_since: now, verdict: Verdict::Undecided };
             let old = self.nodes.get(&key).copied().unwrap_or(first);
             let silent_since = now.min(old.silent_since + unobserved).max(contact.unwrap_or_default());
+            // It may reach the servers from another address, while callers get the one that it has lost.
+            let has_lost_address =
+                store.conditions_of(&node.name).any(|one| one.kind() == Some(ConditionKind::AddressLost));
             // An older contact, as from a server that was cut off, may be that of an agent which has died since.
-            let verdict = if contact.is_some_and(|contact| now.since(contact) <= REPORT_GAP_MAX) {
+            let verdict = if has_lost_address {
+                Verdict::Failed
+            } else if contact.is_some_and(|contact| now.since(contact) <= REPORT_GAP_MAX) {
                 Verdict::Alive
             } else if limit.is_some_and(|limit| now.since(silent_since) >= limit) {
                 Verdict::Failed
