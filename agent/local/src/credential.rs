@@ -19,6 +19,8 @@ pub enum Credential {
     /// The agent's token, for the health of an instance whose own is denied. Servers of earlier releases deny this use,
     /// but not the others.
     HealthReport,
+    /// As `Files`, for a check of the node. An invited agent uses its own token, since an image cannot know the node's name.
+    NodeFiles,
 }
 
 impl Credential {
@@ -32,7 +34,9 @@ impl Credential {
             Self::Agent | Self::HealthReport => "acl.tokens.agent",
             Self::Given(secret) if secret.reveal().is_empty() => "the registration, or else acl.tokens.default",
             Self::Given(_) => "the registration",
-            Self::Files => "`token` in the definition, or else acl.tokens.config_file_service_registration",
+            Self::Files | Self::NodeFiles => {
+                "`token` in the definition, or else acl.tokens.config_file_service_registration"
+            }
         }
     }
 }
@@ -131,6 +135,9 @@ impl Local {
 impl LocalCheck {
     /// The token that the check was registered with; maintenance has none.
     pub(super) fn credential(&self) -> Option<Credential> {
-        self.spec.as_ref().map(|spec| Credential::of(&spec.token, self.from_file))
+        Some(match Credential::of(&self.spec.as_ref()?.token, self.from_file) {
+            Credential::Files if self.row.service_id.is_empty() => Credential::NodeFiles,
+            credential => credential,
+        })
     }
 }

@@ -118,7 +118,7 @@ impl SimHost {
             wakers: BTreeMap::new(),
             last_id: 0,
         };
-        let token_resolver = TokenResolver::new(&facts.config.acl, &facts.config.datacenter, &facts.node_name);
+        let token_resolver = TokenResolver::of_agent(&facts);
         let state = State::new(options, thresholds, None);
         #[cfg(test)]
         let state = state.with_bridge(crate::scenarios::bridge::Link);

@@ -7,6 +7,7 @@ use lictor_catalog::Index;
 use lictor_catalog::acl::{Level, Resource, Rights, Rule};
 use lictor_catalog::model::{Grants, NodeName, Secret, Token};
 use lictor_catalog::store::Acl;
+use lictor_config::facts::Facts;
 use lictor_config::{AclConfig, AgentToken, AgentTokens, DownPolicy};
 use lictor_local::Credential;
 use serde::{Deserialize, Serialize};
@@ -86,6 +87,7 @@ pub struct TokenResolver {
     config: AclConfig,
     datacenter: String,
     node: NodeName,
+    is_invited: bool,
     anyone: Arc<Caller>,
     tokens: RwLock<AgentTokens>,
     /// The agent's tokens as last configured, without changes made through the API.
@@ -102,8 +104,16 @@ fn write<T>(lock: &RwLock<T>) -> RwLockWriteGuard<'_, T> {
 }
 
 impl TokenResolver {
+    /// The resolver of this agent.
+    #[doc(hidden)]
+    pub fn of_agent(Facts { config, node_name, .. }: &Facts) -> Self {
+        let is_invited = config.auto_config.introduction.is_some();
+        Self { is_invited, ..Self::new(&config.acl, &config.datacenter, node_name) }
+    }
+
     pub fn new(config: &AclConfig, datacenter: &str, node: &NodeName) -> Self {
         Self {
+            is_invited: false,
             tokens: RwLock::new(config.tokens.clone()),
             configured: RwLock::new(config.tokens.clone()),
             config: config.clone(),
@@ -156,7 +166,8 @@ impl TokenResolver {
         match credential {
             Credential::Agent | Credential::HealthReport => tokens.for_agent().reveal().to_owned(),
             Credential::Given(secret) => first(&[secret, &tokens.default]),
-            Credential::Files => first(&[&tokens.files, &tokens.default]),
+            Credential::NodeFiles if self.is_invited => tokens.for_agent().reveal().to_owned(),
+            Credential::Files | Credential::NodeFiles => first(&[&tokens.files, &tokens.default]),
         }
     }
 

@@ -37,6 +37,8 @@ use std::time::Duration;
 
 /// The description of an enrolled agent's DNS token, before its quoted node name.
 pub const DNS_TOKEN: &str = "Auto Config DNS Token for Node";
+/// The same for the token of its services.
+pub(crate) const SERVICE_TOKEN: &str = "Auto Config Service Token for Node";
 
 /// The grants of the DNS token that the leader creates.
 pub(crate) fn dns_grants() -> Grants {

@@ -1,6 +1,6 @@
 //! Which datacenter a request is for, and forwarding it there.
 
-use super::{federated, is_secondary, outgoing_token, send};
+use super::{discovery_token, federated, is_secondary, outgoing_token, send};
 use crate::forward::{RequestContext, Wait, budget_ms, forward_to_any, refusal};
 use crate::host::{Attempt, Host, Operation, await_store};
 use crate::servers;
@@ -159,7 +159,8 @@ async fn send_call<H: Host>(host: &H, request: &RequestContext<'_>, datacenter: 
     let mut call = options::without_datacenter(request.call);
     call.params = call.params.without("token");
     call.params.push(ORIGIN, facts.config.datacenter.as_str());
-    call.token = outgoing_token(host, &request.secret);
+    let is_lookup = request.route.has(Property::Dependency);
+    call.token = if is_lookup { discovery_token(host, &request.secret) } else { outgoing_token(host, &request.secret) };
     call.agent.get_or_insert_with(|| facts.node_name.clone());
     let message = || {
         let mut call = Box::new(call.clone());

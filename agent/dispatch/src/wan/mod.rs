@@ -20,6 +20,7 @@ pub mod state;
 
 pub use calls::*;
 
+use crate::authorize::{DNS_TOKEN, SERVICE_TOKEN};
 use crate::host::{Host, Operation, sleep, unless};
 use crate::servers::request::{self, EncodedRequest, RemoteRowsRequest};
 use crate::wan::state::Federation;
@@ -66,6 +67,22 @@ pub fn outgoing_token<H: Host>(host: &H, secret: &str) -> String {
     let is_recovery = resolver.enabled() && matches!(resolver.without_catalog(secret), Ok(Some(_)));
     let is_local = host.view().store.acl().token_by(&digest(secret)).is_some_and(|token| token.local);
     if is_recovery || is_local { String::new() } else { secret.to_owned() }
+}
+
+/// As [`outgoing_token`], for a look-up. An invited agent's tokens for DNS and for its services are local, and are replaced by
+/// the servers' DNS token, which other datacenters know. Not for other requests, whose responses could reveal its secret.
+fn discovery_token<H: Host>(host: &H, secret: &str) -> String {
+    let view = host.view();
+    let shared = host.resolver().tokens().dns;
+    let find = |secret: &str| view.store.acl().token_by(&digest(secret));
+    let is_replaced = find(secret).zip(find(shared.reveal())).is_some_and(|(token, original)| {
+        let is_from_enrolment =
+            token.local && [DNS_TOKEN, SERVICE_TOKEN].iter().any(|purpose| token.description.starts_with(purpose));
+        // An operator may have narrowed it.
+        let is_unedited = token.create_index == token.modify_index || token.grants == original.grants;
+        is_from_enrolment && is_unedited && !token.has_expired(host.unix_ms())
+    });
+    outgoing_token(host, if is_replaced { shared.reveal() } else { secret })
 }
 
 /// Sends a request to one server of another datacenter.

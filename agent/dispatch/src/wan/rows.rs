@@ -1,11 +1,11 @@
 //! Rows of other datacenters, and the failover of prepared queries, at a server.
 
-use super::{federated, outgoing_token, send};
-use crate::authorize::{self, DNS_TOKEN, Filtered};
+use super::{discovery_token, federated, send};
+use crate::authorize::{self, Filtered};
 use crate::forward::recent_view;
 use crate::host::{Host, Operation};
 use bytes::Bytes;
-use lictor_api::acl::{Permissions, digest};
+use lictor_api::acl::Permissions;
 use lictor_api::call::{Consistency, Read, Subject};
 use lictor_api::http::wire::{self, Encoded};
 use lictor_api::rpc;
@@ -43,21 +43,6 @@ pub(crate) fn decode(response: &[u8]) -> Result<Part, WanError> {
     let ((age, datacenter), rows): ((_, Result<String, WanError>), _) =
         rpc::decode_with_rows(response).map_err(|error| WanError::Failed(error.to_string()))?;
     Ok(Part { datacenter: datacenter?, rows: Filtered::received(rows), age })
-}
-
-/// As [`outgoing_token`], but an invited agent's local copy of the servers' DNS token is replaced by the original,
-/// which other datacenters know. Not for HTTP requests, whose responses could reveal its secret.
-fn discovery_token<H: Host>(host: &H, secret: &str) -> String {
-    let view = host.view();
-    let shared = host.resolver().tokens().dns;
-    let find = |secret: &str| view.store.acl().token_by(&digest(secret));
-    let is_copy = find(secret).zip(find(shared.reveal())).is_some_and(|(token, original)| {
-        let is_from_enrolment = token.local && token.description.starts_with(DNS_TOKEN);
-        // An operator may have narrowed it.
-        let is_unedited = token.create_index == token.modify_index || token.grants == original.grants;
-        is_from_enrolment && is_unedited && !token.has_expired(host.unix_ms())
-    });
-    outgoing_token(host, if is_copy { shared.reveal() } else { secret })
 }
 
 /// The rows of a scope in any datacenter.

@@ -27,7 +27,7 @@ impl Bench {
         let secret = match credential {
             Credential::Agent | Credential::HealthReport => "n1",
             Credential::Given(secret) => secret.reveal(),
-            Credential::Files => "",
+            Credential::Files | Credential::NodeFiles => "",
         };
         let identity = Identity(if tokens.contains(&secret) { secret } else { "" });
         if !self.has_earlier_servers && command.is_permitted_health_report(&self.store, &identity) {

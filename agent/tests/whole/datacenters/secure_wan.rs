@@ -101,6 +101,18 @@ async fn a_secondary_serves_the_primary_and_restarts_without_it() {
     for (token, code) in [(secure.root.as_str(), 0), (local["SecretID"].as_str().unwrap(), 3)] {
         assert_eq!(lictor(Some(&near), &["health", "-datacenter=dc2", "-token", token, "web"]).0, code);
     }
+    // A machine's own token looks up services there, and nothing else.
+    let invitation = succeed(&secure.folder, &["join-token", "-node=app2", "-service=app"]);
+    let dir = secure.config_dir("app2");
+    succeed(&dir, &invitation.lines().next().unwrap().split_whitespace().skip(2).collect::<Vec<_>>());
+    let invited = secure.agent(5, "app2", &dir, &[]);
+    secure.joined(&invited).await;
+    let given: Value = serde_json::from_slice(&fs::read(invited.dir.join("auto-config.json")).unwrap()).unwrap();
+    let token = given["acl"]["tokens"]["config_file_service_registration"].as_str().unwrap();
+    for (path, is_shown) in [("health/service/web", true), ("catalog/service/web", true), ("catalog/nodes", false)] {
+        let (_, body) = secure.send_request(&invited, token, "GET", &format!("/v1/{path}?dc=dc2"), Value::Null).await;
+        assert_eq!(body.contains("web1"), is_shown, "{path}: {body}");
+    }
     // The agents keep their copies of the DNS token when the original changes.
     let dns = settings(&secure, "server1")["acl"]["tokens"]["dns"].as_str().unwrap().to_owned();
     let (_, original) = secure.send_request(&secure.servers[0], &dns, "GET", "/v1/acl/token/self", Value::Null).await;

@@ -1,6 +1,6 @@
 //! The tokens that enrolment creates. They get their accessors and secrets in [`complete`].
 
-use crate::authorize::DNS_TOKEN;
+use crate::authorize::{DNS_TOKEN, SERVICE_TOKEN};
 use crate::host::Host;
 use lictor_api::acl::{digest, generate_token_ids};
 use lictor_catalog::Store;
@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 /// The description of an agent's token, before its quoted node name.
 pub const AGENT_TOKEN: &str = "Auto Config Token for Node";
-const SERVICE_TOKEN: &str = "Auto Config Service Token for Node";
 
 pub(super) fn described(purpose: &str, node: &NodeName, grants: Grants) -> Token {
     Token { description: format!("{purpose} {node:?}"), grants, ..Token::default() }

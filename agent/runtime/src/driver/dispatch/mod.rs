@@ -119,7 +119,7 @@ impl Dispatcher {
 
         let facts = &handle.facts;
         let config = &facts.config;
-        let speakers = TokenResolver::new(&config.acl, &config.datacenter, &facts.node_name);
+        let speakers = TokenResolver::of_agent(facts);
         if let Some(file) = &tokens {
             speakers.set_tokens(|tokens| file.apply(tokens));
         }
