@@ -18,6 +18,8 @@ pub enum ConnectionKind {
     Remote,
     /// For probes while an upload delays those on the `Remote` connection.
     RemoteProbe,
+    /// A candidate to replace the `Shared` connection, since a load balancer may lead it to a better server.
+    Spare,
 }
 
 impl ConnectionKind {

@@ -10,7 +10,7 @@ use crate::host::{Host, sleep, unless, with_timeout};
 use crate::servers::state::{Observation, Problem, READ_TIMEOUT, SubscriptionState};
 use crate::servers::{self, Link, Policy, Prefer, Urgency, Verdict};
 use futures_util::future::{Either, join, select};
-use lictor_api::rpc::transport::RpcError;
+use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError};
 use lictor_api::rpc::views::{Content, Duplex, Registration, Request, Update};
 use lictor_api::rpc::{BEAT, Failed};
 use lictor_base::backoff::Backoff;
@@ -129,8 +129,9 @@ async fn return_home<H: Subscriber>(host: &H, cache: &ClientCache, current: Sock
         let leadership = host.leadership();
         let assigned = servers::table(host).home.assigned.filter(|server| *server != current);
         let delay = backoff.delay(&mut host.rng()) + host.rng().span(servers::timing(host).return_spread());
-        host.pause(if assigned.is_some() { delay } else { RETURN_MAX }, leadership).await;
-        if host.leadership() != leadership {
+        let pause = host.pause(if assigned.is_some() { delay } else { RETURN_MAX }, leadership);
+        let has_new_addresses = unless(host.state().servers().new_addresses.notified(), pause).await.is_none();
+        if has_new_addresses || host.leadership() != leadership {
             backoff = RETURN;
         } else if let Some(assigned) = assigned
             && let Ok(connection) = open(host, cache, Link::background(host, assigned)).await
@@ -182,7 +183,25 @@ async fn find_better_server<H: Host>(host: &H, own: SocketAddr, age: Duration) -
         |link| async move { Ok((link.server(), link.registration(READ_TIMEOUT).await?)) },
         judge,
     );
-    search.await.ok()
+    match search.await {
+        Ok(server) => Some(server),
+        Err(_) => dial_again(host, own, is_better).await.then_some(own),
+    }
+}
+
+/// If `address` is a load balancer, tries a new connection to it. Returns whether that has replaced the open ones.
+async fn dial_again<H: Host>(host: &H, address: SocketAddr, is_better: impl Fn(Registration) -> bool) -> bool {
+    if !servers::table(host).is_proxy(address) {
+        return false;
+    }
+    let response = Link::spare(host, address).registration(READ_TIMEOUT).await;
+    let has_found_better = response.is_ok_and(|registration| registration.is_some_and(is_better));
+    if has_found_better {
+        host.promote_spare(address);
+    } else {
+        host.close(ConnectionKey { server: address, kind: ConnectionKind::Spare });
+    }
+    has_found_better
 }
 
 fn lineage<H: Host>(host: &H) -> Option<Lineage> {

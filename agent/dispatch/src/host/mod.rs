@@ -22,6 +22,7 @@ use lictor_catalog::{Authority, Command, Index, Scope};
 use lictor_config::facts::Facts;
 use lictor_core::effect::Answer;
 use lictor_core::view::{LocalView, View};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -118,6 +119,12 @@ pub trait Host: Sized + Sync {
 
     /// Closes those that have had no request for [`Timing::idle_timeout`].
     fn close_idle(&self, timing: Timing);
+
+    /// Sends no further request on a connection. It closes once those in progress have their responses.
+    fn close(&self, _: ConnectionKey) {}
+
+    /// Makes the spare connection to this address the shared one, and closes the others to it.
+    fn promote_spare(&self, _: SocketAddr) {}
 
     /// The rows of a scope from the client cache, if a subscription keeps them current. With `late`, also outdated ones.
     /// Only a released host has a cache of its own, and overrides this and the next methods.

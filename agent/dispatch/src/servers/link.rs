@@ -8,6 +8,7 @@ use bytes::Bytes;
 use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError, RpcRequest, RpcResponse};
 use lictor_api::rpc::views::{REGISTRATION, Registration};
 use lictor_api::rpc::{self, SHARED_BODY_MAX};
+use lictor_core::unserved::Unserved;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -28,6 +29,11 @@ impl<'a, H: Host> Link<'a, H> {
     /// As [`Link::to`], for a small request of a background task.
     pub(crate) fn background(host: &'a H, server: SocketAddr) -> Self {
         Self::to(host, server, Traffic::Own, Urgency::Background)
+    }
+
+    /// For a request on a connection that is opened for it.
+    pub(crate) const fn spare(host: &'a H, server: SocketAddr) -> Self {
+        Self::new(host, Choice::spare(server), Urgency::Background)
     }
 
     pub(super) const fn new(host: &'a H, choice: Choice, urgency: Urgency) -> Self {
@@ -133,6 +139,9 @@ impl<'a, H: Host> Link<'a, H> {
         }
         if body.is_ok() {
             record(Observation::Response { leader });
+        }
+        if matches!(body, Ok(_) | Err(RpcError::Unserved(Unserved::NoLeader | Unserved::NotCaughtUp))) {
+            record(Observation::Leader(to.kind, leader.is_some()));
         }
         body
     }

@@ -22,6 +22,9 @@
 //! every server forwards to the leader. If a direct connection is worth its handshake, [`connections::run`] opens one in
 //! the background. Blocking queries and large requests have connections of their own.
 //!
+//! A load balancer may lead each connection to another server, and keep it open after that server has lost the leader. So
+//! the subscription then tries a spare connection to the same address, and any other such connection is closed.
+//!
 //! # Invariants
 //!
 //! - [`send`] never repeats a write that may have been sent. So it probes a server that has not responded a moment ago,

@@ -379,7 +379,7 @@ fn connection_failure(servers: &[SocketAddr], responses: &[Response], gossips: b
             let detail = if gossips {
                 format!("the server at {server} is alive in gossip, but does not respond")
             } else {
-                format!("the server at {server} does not respond; if the cluster was rebuilt, restore its backup")
+                format!("the server at {server} does not respond")
             };
             Condition::new(ConditionKind::ServerConnection, detail)
         }

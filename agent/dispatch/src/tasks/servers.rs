@@ -1,14 +1,14 @@
 //! Finds the servers of an agent without gossip, and learns from them what gossip would show.
 //!
 //! The agent dials only what its configuration names, since the servers' own addresses may be unreachable. It looks those
-//! names up for as long as it runs.
+//! names up for as long as it runs, and keeps a working address until one of the new ones works.
 
 use super::{LOG, join};
 use crate::forward::{self, CALL_TIMEOUT};
 use crate::host::{Host, sleep, with_timeout};
 use crate::servers::request::EncodedRequest;
 use crate::servers::state::READ_TIMEOUT;
-use crate::servers::{self, Policy, Urgency, Verdict};
+use crate::servers::{self, Policy, Prefer, Urgency, Verdict};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use lictor_api::call::AgentAction;
@@ -123,12 +123,14 @@ async fn search<H: Host>(host: &H, lookup: &impl ServerLookup, entries: &mut Ent
     if addresses.is_empty() {
         return Err(entries.error.clone().map_or(SearchError::NoEntries, SearchError::Lookup));
     }
-    servers::table(host).set_configured(addresses, host.facts().node_id);
+    if servers::table(host).set_configured(addresses.clone(), host.facts().node_id) {
+        host.state().servers().new_addresses.notify_waiters();
+    }
     let ours = host.state().servers().lock().lineage();
-    let list = match request_list(host, ours, Urgency::Background).await {
+    let list = match request_list(host, &addresses, ours, Urgency::Background).await {
         Ok(list) if ours.is_none_or(|ours| ours == list.cluster) => list,
         // Background work may have skipped servers, and a change of cluster is decided by all of them.
-        Ok(_) | Err(SearchError::OtherCluster { .. }) => request_list(host, ours, Urgency::Caller).await?,
+        Ok(_) | Err(SearchError::OtherCluster { .. }) => request_list(host, &addresses, ours, Urgency::Caller).await?,
         Err(error) => return Err(error),
     };
     let ServerList { cluster, feature_level, servers, size, .. } = list;
@@ -149,7 +151,15 @@ async fn search<H: Host>(host: &H, lookup: &impl ServerLookup, entries: &mut Ent
 }
 
 /// The list of the agent's own cluster or, if no address leads there, that of a cluster which replaces it.
-async fn request_list<H: Host>(host: &H, ours: Option<Lineage>, urgency: Urgency) -> Result<ServerList, SearchError> {
+async fn request_list<H: Host>(
+    host: &H,
+    addresses: &[SocketAddr],
+    ours: Option<Lineage>,
+    urgency: Urgency,
+) -> Result<ServerList, SearchError> {
+    // A former address would hide that the name has moved to the cluster's successor.
+    let prefer = if servers::table(host).has_former() { Prefer::Assigned } else { Prefer::Home };
+    let policy = Policy { prefer, among: Some(addresses), ..Policy::read(urgency) };
     let mut foreign = Vec::new();
     let judge = |body: Bytes| match rpc::decode::<ServerList>(&body) {
         Ok(list) if ours.is_none_or(|ours| ours == list.cluster) => Verdict::Accept(list),
@@ -159,7 +169,7 @@ async fn request_list<H: Host>(host: &H, ours: Option<Lineage>, urgency: Urgency
         }
     };
     let request = EncodedRequest(SERVERS, Bytes::new());
-    let error = match servers::request(host, Policy::read(urgency), &request, READ_TIMEOUT, judge).await {
+    let error = match servers::request(host, policy, &request, READ_TIMEOUT, judge).await {
         Ok(list) => return Ok(list),
         Err(RpcError::Unsupported { .. }) => SearchError::Level,
         Err(error) => SearchError::Request(error),
@@ -167,9 +177,8 @@ async fn request_list<H: Host>(host: &H, ours: Option<Lineage>, urgency: Urgency
     let Some((ours, theirs)) = ours.zip(foreign.first().map(|list| list.cluster)) else { return Err(error) };
     // A copy for staging may get the address of one failed server. A replacement has half of its servers there, or half
     // of the addresses.
-    let addresses = servers::addresses(host).len();
     let count = |cluster| foreign.iter().filter(|list| list.cluster == cluster).count();
-    let is_in_place = |list: &ServerList| 2 * count(list.cluster) >= addresses.min(list.servers.len());
+    let is_in_place = |list: &ServerList| 2 * count(list.cluster) >= addresses.len().min(list.servers.len());
     let successor = foreign.iter().find(|list| is_in_place(list) && replaces(host, list, ours));
     successor.cloned().ok_or(SearchError::OtherCluster { ours, theirs })
 }

@@ -107,7 +107,14 @@ impl ServerResolver {
 
 impl ServerLookup for ServerResolver {
     async fn look_up(&self, entry: &str) -> Result<Vec<SocketAddr>, String> {
-        resolve_servers(&[entry.to_owned()], &self.facts, &self.mdns).await.map_err(|error| error.to_string())
+        let found = resolve_servers(&[entry.to_owned()], &self.facts, &self.mdns).await;
+        let mut addresses = found.map_err(|error| error.to_string())?;
+        // A name may have records for a family that this machine lacks. While no address has a route, the link is down.
+        let has_route = |address: &SocketAddr| super::dial::udp(*address).is_ok();
+        if addresses.iter().any(has_route) {
+            addresses.retain(has_route);
+        }
+        Ok(addresses)
     }
 }
 

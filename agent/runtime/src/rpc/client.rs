@@ -130,6 +130,14 @@ impl Client {
         self.pool.close_idle(clock::now(), timing);
     }
 
+    pub(crate) fn close(&self, key: ConnectionKey) {
+        self.pool.close(key);
+    }
+
+    pub(crate) fn promote_spare(&self, server: SocketAddr) {
+        self.pool.promote_spare(server);
+    }
+
     /// What is added to the timeouts of a connection that carries background work.
     pub(super) fn timeout_extension(&self, kind: ConnectionKind) -> Duration {
         match self.state.get() {
@@ -204,6 +212,7 @@ impl Client {
         if kind.is_remote() {
             self.connect_remote(to).await
         } else {
+            let kind = if kind == ConnectionKind::Spare { ConnectionKind::Shared } else { kind };
             self.connect_local(to, kind, Some(ConnectionKey { server: to, kind })).await
         }
     }

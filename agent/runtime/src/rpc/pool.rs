@@ -4,13 +4,14 @@
 use super::client::Sender;
 use crate::limits::pacing::Pacer;
 use crate::os::clock;
-use lictor_api::rpc::transport::ConnectionKey;
+use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind};
 use lictor_api::rpc::views::HOME_SUBSCRIBE;
 use lictor_api::rpc::{CALLS, Failed, Paths};
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_dispatch::servers::state::Timing;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex};
 use tokio::sync::OnceCell;
@@ -107,6 +108,19 @@ impl ConnectionPool {
         for connections in lock(&self.0).values_mut() {
             connections.all.retain(|other| !Arc::ptr_eq(other, pooled));
         }
+    }
+
+    /// As [`Self::remove`], for all connections with this key.
+    pub(super) fn close(&self, key: ConnectionKey) {
+        lock(&self.0).remove(&key);
+    }
+
+    /// See [`Host::promote_spare`](lictor_dispatch::host::Host::promote_spare).
+    pub(super) fn promote_spare(&self, server: SocketAddr) {
+        let mut pool = lock(&self.0);
+        let Some(spare) = pool.remove(&ConnectionKey { server, kind: ConnectionKind::Spare }) else { return };
+        pool.retain(|key, _| key.server != server);
+        pool.insert(ConnectionKey { server, kind: ConnectionKind::Shared }, spare);
     }
 
     /// Closes the connections that have had no call for their idle timeout. Calls that are still open count as of now.

@@ -64,7 +64,9 @@ impl HeartbeatReader {
             },
             host.now(),
         );
+        let misrouted = table.take_misrouted(host.now());
         drop(table);
+        misrouted.into_iter().for_each(|key| host.close(key));
         if let Some(status) = &status {
             self.renew_tokens(host, update, status);
         }

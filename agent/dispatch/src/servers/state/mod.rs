@@ -29,6 +29,8 @@ pub struct Servers {
     table: Mutex<ServerTable>,
     history: Mutex<ClusterHistory>,
     pub(crate) new_heartbeat: Notify,
+    /// The configured addresses of an agent without gossip have changed.
+    pub(crate) new_addresses: Notify,
     pub(super) demand: Mutex<Demand>,
     pub(super) new_demand: Notify,
 }

@@ -42,6 +42,8 @@ pub(super) struct Activity {
     pub(super) last_arrival: Option<Instant>,
     /// The first request since then. Its caller may give up before it counts as lost.
     unanswered: Option<Instant>,
+    /// The first of the responses in a row that have named no leader.
+    pub(super) leaderless_since: Option<Instant>,
 }
 
 impl Activity {
@@ -81,8 +83,15 @@ impl ServerRecord {
     }
 
     pub(super) fn note_arrival(&mut self, kind: ConnectionKind, now: Instant) {
-        *self.activity_mut(kind) = Activity { last_arrival: Some(now), unanswered: None };
+        let activity = self.activity_mut(kind);
+        activity.last_arrival = Some(now);
+        activity.unanswered = None;
         self.problem.take_if(|(problem, _)| *problem == Problem::Silent);
+    }
+
+    pub(super) fn note_leader(&mut self, kind: ConnectionKind, has_leader: bool, now: Instant) {
+        let since = &mut self.activity_mut(kind).leaderless_since;
+        *since = if has_leader { None } else { since.or(Some(now)) };
     }
 
     /// The current problem for a request on this `open` connection, or on a new one.

@@ -26,6 +26,9 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(30);
 const SILENCE_MAX: Duration = Duration::from_millis(400);
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(2);
 
+/// The connections that a load balancer may lead to another server than the subscription.
+const SIDE_CONNECTIONS: [ConnectionKind; 2] = [ConnectionKind::Bulk, ConnectionKind::Blocking];
+
 /// Something that has happened between this agent and a server.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Observation {
@@ -38,6 +41,8 @@ pub(crate) enum Observation {
     Response {
         leader: Option<SocketAddr>,
     },
+    /// Whether the server at the end of this connection knows a leader.
+    Leader(ConnectionKind, bool),
     /// A response has arrived on this connection, or a part of one.
     Arrival(ConnectionKind),
     /// A request or its result is too large for the shared connection, and moves to the other one.
@@ -58,6 +63,11 @@ pub(crate) struct Choice {
 }
 
 impl Choice {
+    /// A new connection to an address that may have open ones.
+    pub(crate) const fn spare(server: SocketAddr) -> Self {
+        Self { key: ConnectionKey { server, kind: ConnectionKind::Spare }, is_open: false, problem: None }
+    }
+
     pub(crate) fn problem(&self) -> Option<Problem> {
         self.problem.map(|(problem, _)| problem)
     }
@@ -75,6 +85,8 @@ pub struct ServerTable {
     live: Vec<SocketAddr>,
     /// Servers that respond although gossip lists them as failed.
     responding: Vec<SocketAddr>,
+    /// Without gossip: an address that was in use when the servers' name moved, until the subscription has followed.
+    former: Option<SocketAddr>,
     records: BTreeMap<SocketAddr, ServerRecord>,
     /// Only a hint: every server forwards what it cannot serve.
     leader: Option<SocketAddr>,
@@ -99,6 +111,7 @@ impl Default for ServerTable {
             is_server: false,
             live: Vec::new(),
             responding: Vec::new(),
+            former: None,
             records: BTreeMap::new(),
             leader: None,
             has_seen_leader: false,
@@ -140,12 +153,21 @@ impl ServerTable {
         }
     }
 
-    /// Sets the addresses of an agent without gossip. It knows no other agents, so its ID stands for its rank.
-    pub(crate) fn set_configured(&mut self, addresses: Vec<SocketAddr>, node: Uuid) {
-        if self.differs_from(&addresses) {
+    /// Sets the addresses of an agent without gossip, and returns whether they have changed. It knows no other agents, so
+    /// its ID stands for its rank.
+    pub(crate) fn set_configured(&mut self, addresses: Vec<SocketAddr>, node: Uuid) -> bool {
+        let has_changed = self.differs_from(&addresses);
+        if has_changed {
+            self.former = self.subscribed_server().or(self.former).filter(|server| !addresses.contains(server));
             let (high, low) = node.as_u64_pair();
             self.set_live(addresses, Rng::new(high ^ low).number() as usize);
         }
+        has_changed
+    }
+
+    /// Whether the agent still uses an address that its configuration no longer leads to.
+    pub(crate) const fn has_former(&self) -> bool {
+        self.former.is_some()
     }
 
     fn differs_from(&self, live: &[SocketAddr]) -> bool {
@@ -158,7 +180,8 @@ impl ServerTable {
             self.home.assign(&self.live, &live, rank);
         }
         // A server that has returned is tried at once.
-        self.records.retain(|server, _| self.live.contains(server) && live.contains(server));
+        let stays = |server| self.live.contains(&server) && live.contains(&server);
+        self.records.retain(|server, _| stays(*server) || self.former == Some(*server));
         self.next_failover = None;
         self.rng.shuffle(&mut live);
         self.live = live;
@@ -171,15 +194,16 @@ impl ServerTable {
 
     /// Whether gossip lists this server as alive, and none as failed that is in use.
     pub(crate) fn agrees_with_gossip(&self, server: SocketAddr) -> bool {
-        self.responding.is_empty() && self.live.contains(&server)
+        self.responding.is_empty() && self.contains(server)
     }
 
     pub(crate) fn contains(&self, server: SocketAddr) -> bool {
-        self.live.contains(&server) || self.responding.contains(&server)
+        self.servers().any(|known| known == server)
     }
 
     fn servers(&self) -> impl Iterator<Item = SocketAddr> {
-        self.live.iter().chain(self.responding.iter().filter(|server| !self.live.contains(server))).copied()
+        let others = self.responding.iter().chain(&self.former).filter(|server| !self.live.contains(server));
+        self.live.iter().chain(others).copied()
     }
 
     pub(crate) fn addresses(&self, now: Instant, rng: &mut Rng) -> Vec<SocketAddr> {
@@ -200,6 +224,7 @@ impl ServerTable {
         self.lineage = Some(lineage);
         if has_changed {
             self.responding.clear();
+            self.former = None;
             self.records.clear();
             self.leader = None;
         }
@@ -250,6 +275,10 @@ impl ServerTable {
                 }
                 self.has_seen_leader |= leader.is_some();
             }
+            Observation::Leader(kind, has_leader) if SIDE_CONNECTIONS.contains(&kind) => {
+                record.note_leader(kind, has_leader, now);
+            }
+            Observation::Leader(..) => {}
             Observation::Arrival(kind) => record.note_arrival(kind, now),
             Observation::Move => record.last_move = Some(now),
             Observation::Confirmation(at) => {
@@ -264,6 +293,7 @@ impl ServerTable {
     }
 
     pub(crate) fn set_subscribed(&mut self, server: SocketAddr) {
+        self.former.take_if(|former| *former != server);
         self.home.current = Some(server);
         self.home.subscription = SubscriptionState::Open;
         self.dials.reset();
@@ -331,6 +361,25 @@ impl ServerTable {
     pub fn is_proxy(&self, address: SocketAddr) -> bool {
         let mut servers = self.members.iter().flat_map(|members| members.iter()).filter_map(ServerTags::of);
         self.get(address).confirmed.is_some() && servers.all(|server| server.rpc != address)
+    }
+
+    /// Whether a load balancer has led this connection to a server that is cut off: the home server has had a leader since
+    /// this one reported none.
+    fn is_misrouted(&self, key: ConnectionKey) -> bool {
+        let leaderless_since = self.get(key.server).activity(key.kind).leaderless_since;
+        leaderless_since.zip(self.home.heartbeat.as_ref()).is_some_and(|(since, heartbeat)| {
+            heartbeat.requested - heartbeat.registration.stamp.age > since && self.is_proxy(key.server)
+        })
+    }
+
+    /// Forgets the connections that are [misrouted](Self::is_misrouted), and returns them to be closed.
+    pub(crate) fn take_misrouted(&mut self, now: Instant) -> Vec<ConnectionKey> {
+        let keys = self.servers().flat_map(|server| SIDE_CONNECTIONS.map(|kind| ConnectionKey { server, kind }));
+        let keys = Vec::from_iter(keys.filter(|key| self.is_misrouted(*key)));
+        for key in &keys {
+            self.record(key.server, Observation::Leader(key.kind, true), now);
+        }
+        keys
     }
 
     /// Whether the last connection to any live server has failed.
@@ -418,12 +467,15 @@ impl ServerTable {
         let is_open = |kind| open.contains(&ConnectionKey { server, kind });
         let silence_max = self.silence_max();
         let works = |kind| is_open(kind) && record.activity(kind).silent_since(silence_max, now).is_none();
+        // Behind a load balancer, the shared connection may have the leader that the other one lacks.
+        let lacks_leader =
+            record.activity(Bulk).leaderless_since.is_some() && self.home.heartbeat.is_some() && self.is_proxy(server);
         let kind = match traffic {
             Traffic::Blocking => Blocking,
             Traffic::Bulk => Bulk,
             _ if self.is_server => Bulk,
             Traffic::Own if works(Shared) => Shared,
-            _ if works(Bulk) => Bulk,
+            _ if works(Bulk) && !lacks_leader => Bulk,
             // Perhaps only that connection is broken.
             Traffic::Application if is_open(Shared) && !works(Shared) && record.down_since(now).is_none() => Bulk,
             Traffic::Application | Traffic::Own => Shared,

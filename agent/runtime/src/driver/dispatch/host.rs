@@ -269,4 +269,12 @@ impl Host for Dispatcher {
     fn close_idle(&self, timing: Timing) {
         self.client.close_idle(timing);
     }
+
+    fn close(&self, key: ConnectionKey) {
+        self.client.close(key);
+    }
+
+    fn promote_spare(&self, server: SocketAddr) {
+        self.client.promote_spare(server);
+    }
 }
