@@ -54,6 +54,8 @@ pub enum Source {
     AutomaticBackups,
     /// The examination of the registrations' tokens.
     Registrations,
+    /// The enrolments that this server has refused.
+    Enrolments,
 }
 
 /// An active condition.

@@ -17,13 +17,14 @@ use lictor_api::ca::identity::{AgentIdentity, TokenBinding};
 use lictor_api::ca::intermediate;
 use lictor_api::call::filter::Filter;
 use lictor_api::call::filter::shape::LOGIN;
+use lictor_api::conditions::Source;
 use lictor_api::http::acl::invitations::is_plain_name;
 use lictor_api::rpc::{AskedCertificate, AskedSettings};
 use lictor_base::time::format_duration;
 use lictor_catalog::Authorizer as _;
 use lictor_catalog::acl::{Access, Resource};
-use lictor_catalog::enrolment::MachineTokens;
-use lictor_catalog::model::{Authority, NodeName, Secret, Token};
+use lictor_catalog::enrolment::{Invitee, MachineTokens};
+use lictor_catalog::model::{Authority, Condition, ConditionKind, NodeName, Secret, Token};
 use lictor_config::{Authorization, DownPolicy};
 use lictor_core::unserved::Unserved;
 use lictor_gossip::{Key, MemberStatus};
@@ -32,6 +33,9 @@ use signed::Invitation;
 use std::sync::Arc;
 pub use tokens::AGENT_TOKEN;
 use uuid::Uuid;
+
+/// Maximum number of characters that a report quotes of a name from a stranger.
+const QUOTE_MAX: usize = 64;
 
 /// Why an agent gets no certificate or settings.
 #[derive(Debug, thiserror::Error)]
@@ -147,10 +151,12 @@ pub async fn settings_for<H: Host>(
     if request.datacenter != config.datacenter {
         return Err(EnrolmentError::Elsewhere);
     }
-    let Credentials { tokens, name, has_gossip_key } = match InvitationKind::of(&request.token) {
-        Some(kind) if kind.is_stored() => stored::redeem(host, request, machine).await?,
-        _ => redeem_jwt(host, authorization, request, machine).await?,
+    let credentials = match InvitationKind::of(&request.token) {
+        Some(kind) if kind.is_stored() => stored::redeem(host, request, machine).await,
+        _ => redeem_jwt(host, authorization, request, machine).await,
     };
+    let Credentials { tokens, name, has_gossip_key } =
+        credentials.inspect_err(|error| report_refusal(host, request, machine, error))?;
     let key = if has_gossip_key { key } else { None };
     let down_policy = match config.acl.down {
         DownPolicy::ExtendCache => "extend-cache",
@@ -188,6 +194,24 @@ pub async fn settings_for<H: Host>(
         settings["node_name"] = name.as_str().into();
     }
     Ok(settings.to_string())
+}
+
+/// A machine that is refused opens no port, so only the servers can report it.
+fn report_refusal<H: Host>(host: &H, request: &AskedSettings, machine: Option<Uuid>, error: &EnrolmentError) {
+    if matches!(error, EnrolmentError::Unserved(_) | EnrolmentError::NoToken) {
+        return;
+    }
+    let mut subject = format!("{:?}", format!("{:.QUOTE_MAX$}", &*request.node));
+    if let (Some(InvitationKind::Group(group)), Some(machine)) = (InvitationKind::of(&request.token), machine) {
+        let name = Invitee::Group(group.to_owned()).name_of(&digest(&machine.to_string()));
+        // It goes on with the tokens of another invitation.
+        if host.view().store.enrolments().machine(&name).is_some_and(|machine| machine.accessors().is_some()) {
+            return;
+        }
+        subject += &format!(" of the group {:?}", format!("{group:.QUOTE_MAX$}"));
+    }
+    let condition = || Condition::new(ConditionKind::JoinerRefused, format!("the machine {subject} was told: {error}"));
+    host.state().conditions().note_event(Source::Enrolments, condition, host.now());
 }
 
 async fn redeem_jwt<H: Host>(

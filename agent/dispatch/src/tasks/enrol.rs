@@ -17,6 +17,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_millis(1500));
+/// The same after a refusal, which only an operator can end. It stays below the minute for which the servers report one.
+const RETRY_REFUSED: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
 /// Number of attempts from one log line to the next.
 const LOG_EVERY: u32 = 30;
 /// Minimum time between two renewals.
@@ -43,12 +45,13 @@ pub struct Retry {
     subject: &'static str,
     attempts: u32,
     backoff: Backoff,
+    refusal_backoff: Backoff,
     rng: Rng,
 }
 
 impl Retry {
     pub const fn new(subject: &'static str, rng: Rng) -> Self {
-        Self { subject, attempts: 0, backoff: RETRY, rng }
+        Self { subject, attempts: 0, backoff: RETRY, refusal_backoff: RETRY_REFUSED, rng }
     }
 
     /// Notes a failure, and returns the delay before the next attempt.
@@ -58,6 +61,12 @@ impl Retry {
         }
         self.attempts = self.attempts.wrapping_add(1);
         self.backoff.delay(&mut self.rng)
+    }
+
+    /// As [`Self::failed`], if a server has refused the request.
+    pub fn refused(&mut self, reason: &str) -> Duration {
+        tracing::warn!(target: LOG, "{}: {reason}", self.subject);
+        self.refusal_backoff.delay(&mut self.rng)
     }
 }
 

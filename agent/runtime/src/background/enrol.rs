@@ -16,10 +16,11 @@ use crate::storage::{deferred, keyring};
 use crate::tls::{Tls, TlsError};
 use lictor_api::acl::invitation::InvitationKind;
 use lictor_api::ca::{authority, pem};
+use lictor_api::rpc::transport::RpcError;
 use lictor_api::rpc::{AskedCertificate, AskedSettings, Failed, Hello, VERSION};
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
-use lictor_catalog::model::{Condition, ConditionKind};
+use lictor_catalog::model::{Condition, ConditionKind, HOST_NAME_META};
 use lictor_config::facts::Facts;
 use lictor_config::{AgentTokens, Introduction, Resolved};
 use lictor_dispatch::tasks;
@@ -31,6 +32,7 @@ use serde_json::{Value, json};
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use uuid::Uuid;
@@ -41,11 +43,11 @@ const FILE: &str = "auto-config.json";
 const CERTIFICATE: &str = "auto-encrypt.pem";
 /// The random id by which servers recognize this machine when it repeats its enrolment.
 const MACHINE: &str = "auto-config-id";
-/// The node meta with the host name of a machine that the servers have named.
-const HOST_NAME_META: &str = "lictor-hostname";
 
 /// How long the start waits for a new certificate if the agent has an earlier one.
 const FIRST_CERTIFICATE_TIMEOUT: Duration = Duration::from_millis(300);
+/// How long the start waits for the servers to move an enrolled machine to another invitation.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why this machine cannot ask for its settings, or cannot use them. Failures of servers are retried instead.
 #[derive(Debug, thiserror::Error)]
@@ -62,20 +64,30 @@ pub(crate) enum AutoConfigError {
     Random(io::Error),
 }
 
+/// Why one attempt at the servers has failed.
+#[derive(Debug, thiserror::Error)]
+enum AttemptError {
+    /// Only an operator can change that.
+    #[error("{0}")]
+    Refused(String),
+    #[error("{0}")]
+    Other(String),
+}
+
 /// Repeats a request until it succeeds. `subject` starts the log line about a failure.
 async fn retry_until_success<T>(
     subject: &'static str,
     config: &Resolved,
-    mut request: impl AsyncFnMut() -> Result<T, String>,
+    mut request: impl AsyncFnMut() -> Result<T, AttemptError>,
 ) -> T {
     let mut retry = Retry::new(subject, Rng::new(clock::now().0));
     let mut saved = String::new();
     loop {
-        let problem = match request().await {
+        let (delay, problem) = match request().await {
             Ok(response) => return response,
-            Err(problem) => problem,
+            Err(AttemptError::Refused(reason)) => (retry.refused(&reason), reason),
+            Err(AttemptError::Other(problem)) => (retry.failed(&problem), problem),
         };
-        tokio::time::sleep(retry.failed(&problem)).await;
         // No port is open yet, so `doctor` can learn the reason only from the data directory.
         if let Some(dir) = config.data_dir.clone().filter(|_| problem != saved) {
             let condition =
@@ -83,6 +95,7 @@ async fn retry_until_success<T>(
             let _is_logged_anyway = tokio::task::spawn_blocking(move || conditions::save(&dir, vec![condition])).await;
             saved = problem;
         }
+        tokio::time::sleep(delay).await;
     }
 }
 
@@ -91,7 +104,8 @@ pub(crate) async fn settings(config: &Resolved, introduction: &Introduction) -> 
     let file = config.data_dir.as_ref().map(|dir| dir.join(FILE));
     match file.as_deref().map_or(Ok(None), read_settings) {
         Ok(Some(saved)) if !is_superseded(&saved, config, introduction) => {
-            return Ok(with_local_settings(saved, introduction));
+            let moved = move_to_invitation(config, introduction, &saved).await;
+            return Ok(with_local_settings(moved.unwrap_or(saved), introduction));
         }
         // The servers know whether a stored invitation may give this machine its settings again.
         Err(AutoConfigError::Damaged { path })
@@ -102,13 +116,39 @@ pub(crate) async fn settings(config: &Resolved, introduction: &Introduction) -> 
         Err(error) => return Err(error),
         Ok(_) => {}
     }
-    let received = request_settings(config, introduction).await?;
+    let request = SettingsRequest::new(config, introduction)?;
+    let received =
+        retry_until_success("waiting for settings from the servers", config, async || request.send().await).await;
     if let Some(file) = &file {
         // The keys of an earlier enrolment would take precedence over the new one.
         keyring::discard_outdated(config, received["encrypt"].as_str().unwrap_or_default());
         write(file, &received.to_string())?;
     }
     Ok(with_local_settings(received, introduction))
+}
+
+/// Presents a group's invitation that has not issued the `saved` settings, so that its revocation reaches this machine.
+/// `None` if the agent starts with what it has.
+async fn move_to_invitation(config: &Resolved, introduction: &Introduction, saved: &Value) -> Option<Value> {
+    invitation::request(config, introduction).ok().filter(|request| invitation::is_move_due(saved, request))?;
+    let attempt = async {
+        SettingsRequest::new(config, introduction).map_err(|error| AttemptError::Other(error.to_string()))?.send().await
+    };
+    let result = tokio::time::timeout(MOVE_TIMEOUT, attempt).await;
+    let received = match result.unwrap_or_else(|_elapsed| Err(AttemptError::Other("no server responds".to_owned()))) {
+        Ok(received) => received,
+        Err(error) => {
+            tracing::warn!("the agent keeps its tokens, and presents its invitation again at its next start: {error}");
+            return None;
+        }
+    };
+    if received["acl"]["tokens"] != saved["acl"]["tokens"] {
+        tracing::info!("the machine has moved to its new invitation, and has new tokens");
+    }
+    invitation::warn_of_gossip_key(saved, &received);
+    keyring::discard_outdated(config, received["encrypt"].as_str().unwrap_or_default());
+    edit_settings(config, |saved| saved.clone_from(&received));
+    Some(received)
 }
 
 fn is_superseded(saved: &Value, config: &Resolved, introduction: &Introduction) -> bool {
@@ -142,16 +182,36 @@ fn edit_settings(config: &Resolved, edit: impl FnOnce(&mut Value)) {
     }
 }
 
-async fn request_settings(config: &Resolved, introduction: &Introduction) -> Result<Value, AutoConfigError> {
-    let request = invitation::request(config, introduction)?;
-    let tls = Arc::new(Tls::of_agent(config)?);
-    let client = Client::new(hello(config, Uuid::nil()), tls).bound_to(config.addresses.bind);
-    let machine = machine_id(config.data_dir.as_deref())?;
-    let attempt = async || {
-        let servers = resolve(&introduction.servers, config.ports.server).await.map_err(|error| error.to_string())?;
-        first_response(servers, |server| request_from(&client, server, &request, machine)).await
-    };
-    Ok(retry_until_success("waiting for settings from the servers", config, attempt).await)
+/// The request of a starting agent for its settings.
+struct SettingsRequest<'a> {
+    config: &'a Resolved,
+    introduction: &'a Introduction,
+    message: AskedSettings,
+    machine: Uuid,
+    client: Client,
+}
+
+impl<'a> SettingsRequest<'a> {
+    fn new(config: &'a Resolved, introduction: &'a Introduction) -> Result<Self, AutoConfigError> {
+        let message = invitation::request(config, introduction)?;
+        let tls = Arc::new(Tls::of_agent(config)?);
+        let client = Client::new(hello(config, Uuid::nil()), tls).bound_to(config.addresses.bind);
+        Ok(Self { config, introduction, message, machine: machine_id(config.data_dir.as_deref())?, client })
+    }
+
+    /// Tries each server once.
+    async fn send(&self) -> Result<Value, AttemptError> {
+        let servers = resolve(&self.introduction.servers, self.config.ports.server).await;
+        let servers = servers.map_err(|error| AttemptError::Other(error.to_string()))?;
+        let is_refused = AtomicBool::new(false);
+        let send = async |server| {
+            let result = request_from(&self.client, server, &self.message, self.machine).await;
+            is_refused.fetch_or(matches!(result, Err(RpcError::Denied(_))), Ordering::Relaxed);
+            Ok(result?)
+        };
+        let result = first_response(servers, send).await;
+        result.map_err(if is_refused.into_inner() { AttemptError::Refused } else { AttemptError::Other })
+    }
 }
 
 /// The settings from one server, as they are saved.
@@ -160,10 +220,10 @@ async fn request_from(
     server: SocketAddr,
     request: &AskedSettings,
     machine: Uuid,
-) -> Result<Value, Failed> {
+) -> Result<Value, RpcError> {
     let mut settings =
-        parse_settings(client.settings_for(server, request, Some(machine)).await?.as_bytes()).ok_or(Failed::Lost)?;
-    invitation::record_use(&mut settings, request);
+        parse_settings(client.settings_for(server, request, Some(machine)).await?.as_bytes()).ok_or(RpcError::Lost)?;
+    invitation::record_issuer(&mut settings, request);
     Ok(settings)
 }
 
@@ -241,7 +301,7 @@ pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens:
     let mdns = MdnsDiscovery::default();
     let certificate = Certificate::new(client, tls, config);
     let request = async || {
-        let found = find_servers(facts, &mdns).await.map_err(|error| error.to_string())?;
+        let found = find_servers(facts, &mdns).await.map_err(|error| AttemptError::Other(error.to_string()))?;
         let hint =
             if found.is_port_uncertain { "; if the servers have another ports.server, set it here too" } else { "" };
         match obtain(&certificate, facts, found.addresses, tokens.for_agent()).await {
@@ -251,7 +311,7 @@ pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens:
                 client.hello_failed.notify_one();
                 Ok(())
             }
-            obtained => obtained.map_err(|problem| format!("{problem}{hint}")),
+            obtained => obtained.map_err(|problem| AttemptError::Other(format!("{problem}{hint}"))),
         }
     };
     let stored = async {

@@ -46,7 +46,7 @@ const FIRST_RESPONSE_MAX: usize = 64 << 10;
 const REASON_MAX: usize = 4096;
 /// Maximum time for servers to make a certificate or settings for an agent, which may need a write to the log.
 const ENROLMENT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum time for a connection attempt; after it the server counts as unreachable.
+/// Maximum time for each handshake of a connection; after it the server counts as unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How often the connection of a waiting call is probed, to notice a silent loss.
 const KEEP_ALIVE: Duration = Duration::from_secs(3);
@@ -181,7 +181,8 @@ impl Client {
         kind: ConnectionKind,
         key: Option<ConnectionKey>,
     ) -> Result<ServerConnection, Failed> {
-        let mut sender = self.open(kind, key, self.tls.connect_from(self.source, to, false)).await?;
+        let mut sender =
+            self.open(kind, key, |timeout| self.tls.connect_local(self.source, to, false, timeout)).await?;
         let mut hello = request("/hello", full(rpc::encode(&self.hello())));
         let lineage =
             self.state.get().filter(|_| self.engine().is_none()).and_then(|state| state.servers().lock().lineage());
@@ -201,8 +202,8 @@ impl Client {
     async fn connect_remote(&self, to: SocketAddr) -> Result<ServerConnection, Failed> {
         let datacenter =
             self.state.get().and_then(|state| state.federation().datacenter_at(to)).ok_or(Failed::NotSent)?;
-        let mut sender =
-            self.open(ConnectionKind::Remote, None, self.tls.connect_remote(self.source, to, &datacenter)).await?;
+        let connect = |timeout| self.tls.connect_remote(self.source, to, &datacenter, timeout);
+        let mut sender = self.open(ConnectionKind::Remote, None, connect).await?;
         let greeting = rpc::encode(&Greeting { from: self.hello(), to: datacenter });
         let response_body = first_request(&mut sender, request(wan::HELLO, full(greeting)), SILENCE_MAX).await?;
         Ok(ServerConnection::new(sender, &response_body, Some(Pacer::default())))
@@ -229,13 +230,13 @@ impl Client {
 
     /// Requests a certificate, which an agent may do before it has one.
     pub async fn certificate(&self, to: SocketAddr, message: &AskedCertificate) -> Result<Bytes, Failed> {
-        let mut sender = self.open(ConnectionKind::Bulk, None, self.tls.connect_from(self.source, to, true)).await?;
-        first_request(&mut sender, request("/certificate", full(rpc::encode(message))), ENROLMENT_TIMEOUT).await
+        let mut sender = self.open_unpooled(to, true).await?;
+        Ok(first_request(&mut sender, request("/certificate", full(rpc::encode(message))), ENROLMENT_TIMEOUT).await?)
     }
 
     /// Requests the settings that an agent lacks.
     pub async fn settings(&self, to: SocketAddr, message: &AskedSettings) -> Result<String, Failed> {
-        self.settings_for(to, message, None).await
+        Ok(self.settings_for(to, message, None).await?)
     }
 
     /// As [`Client::settings`], for a machine that the servers recognize when it retries.
@@ -244,14 +245,14 @@ impl Client {
         to: SocketAddr,
         message: &AskedSettings,
         machine: Option<Uuid>,
-    ) -> Result<String, Failed> {
+    ) -> Result<String, RpcError> {
         let mut request = request("/settings", full(rpc::encode(message)));
         if let Some(machine) = machine.and_then(|id| id.to_string().try_into().ok()) {
             request.headers_mut().insert(rpc::MACHINE, machine);
         }
-        let mut sender = self.open(ConnectionKind::Bulk, None, self.tls.connect_from(self.source, to, true)).await?;
+        let mut sender = self.open_unpooled(to, true).await?;
         let response_body = first_request(&mut sender, request, ENROLMENT_TIMEOUT).await?;
-        String::from_utf8(response_body.into()).or(Err(Failed::Lost))
+        String::from_utf8(response_body.into()).or(Err(RpcError::Lost))
     }
 
     /// Requests the gossip keys and the CAs. A client agent presents no certificate, since its own may have expired.
@@ -261,18 +262,23 @@ impl Client {
         if !has_token && !self.tls.verifies_server_name() {
             return Err(Failed::NotSent);
         }
-        let mut sender =
-            self.open(ConnectionKind::Bulk, None, self.tls.connect_from(self.source, to, has_token)).await?;
+        let mut sender = self.open_unpooled(to, has_token).await?;
         let body = first_request(&mut sender, request(REFRESH, full(rpc::encode(message))), ENROLMENT_TIMEOUT).await?;
         rpc::decode(&body).or(Err(Failed::Lost))
     }
 
-    /// Begins HTTP/2 on a new connection.
-    async fn open(
+    /// Opens a connection for one request, which needs no greeting.
+    async fn open_unpooled(&self, to: SocketAddr, for_enrolment: bool) -> Result<Sender, Failed> {
+        let connect = |timeout| self.tls.connect_local(self.source, to, for_enrolment, timeout);
+        self.open(ConnectionKind::Bulk, None, connect).await
+    }
+
+    /// Begins HTTP/2 on a new connection. `connect` takes the timeout of each handshake.
+    async fn open<F: Future<Output = Result<Box<dyn tls::Stream>, ConnectError>>>(
         &self,
         kind: ConnectionKind,
         key: Option<ConnectionKey>,
-        connect: impl Future<Output = Result<Box<dyn tls::Stream>, ConnectError>>,
+        connect: impl FnOnce(Duration) -> F,
     ) -> Result<Sender, Failed> {
         let permit = Arc::downgrade(&self.permit.load());
         let (timeout, frame_max) = match kind {
@@ -282,16 +288,14 @@ impl Client {
             _ => (CONNECT_TIMEOUT, SLICE_MAX),
         };
         let is_proxy = |address| self.state.get().is_some_and(|state| state.servers().lock().is_proxy(address));
-        let stream = match tokio::time::timeout(timeout, connect).await {
-            Ok(Ok(stream)) => stream,
+        let stream = match connect(timeout).await {
+            Ok(stream) => stream,
             // Without a working server, it accepts connections and closes them.
-            Ok(Err(ConnectError::Handshake { to, cause }))
-                if cause.kind() != ErrorKind::InvalidData && is_proxy(to) =>
-            {
+            Err(ConnectError::Handshake { to, cause }) if cause.kind() != ErrorKind::InvalidData && is_proxy(to) => {
                 return Err(Failed::NotSent);
             }
-            Ok(Err(ConnectError::Unreachable(_))) | Err(_) => return Err(Failed::NotSent),
-            Ok(Err(error)) => return Err(Failed::Refused(error.to_string())),
+            Err(ConnectError::Unreachable(_)) => return Err(Failed::NotSent),
+            Err(error) => return Err(Failed::Refused(error.to_string())),
         };
         let handshake = hyper::client::conn::http2::Builder::new(task::Executor)
             .timer(TokioTimer::new())
@@ -333,16 +337,16 @@ impl Client {
 }
 
 /// The response to the first request on a connection.
-async fn first_request(sender: &mut Sender, request: Request<Payload>, timeout: Duration) -> Result<Bytes, Failed> {
-    first_response(tokio::time::timeout(timeout, sender.send_request(request)).await.or(Err(Failed::NotSent))?).await
+async fn first_request(sender: &mut Sender, request: Request<Payload>, timeout: Duration) -> Result<Bytes, RpcError> {
+    first_response(tokio::time::timeout(timeout, sender.send_request(request)).await.or(Err(RpcError::NotSent))?).await
 }
 
-async fn first_response(response: hyper::Result<Response<Incoming>>) -> Result<Bytes, Failed> {
-    let response = response.or(Err(Failed::NotSent))?;
+async fn first_response(response: hyper::Result<Response<Incoming>>) -> Result<Bytes, RpcError> {
+    let response = response.or(Err(RpcError::NotSent))?;
     if response.status() != StatusCode::OK {
-        return Err(refusal(response).await.into());
+        return Err(refusal(response).await);
     }
-    whole(response.into_body(), FIRST_RESPONSE_MAX).await.or(Err(Failed::Lost))
+    whole(response.into_body(), FIRST_RESPONSE_MAX).await.or(Err(RpcError::Lost))
 }
 
 /// Why a server refuses a request.

@@ -22,6 +22,7 @@ use crate::os::throttle::throttled;
 use arc_swap::ArcSwap;
 use contexts::{TlsContexts, TlsMaterial};
 use files::{OwnCertificate, PortFiles};
+use futures_util::FutureExt as _;
 use lictor_api::ca::agents::CertificateOptions;
 use lictor_base::sync::lock;
 use lictor_catalog::model::{Condition, ConditionKind};
@@ -326,9 +327,20 @@ impl Tls {
         to: SocketAddr,
         for_enrolment: bool,
     ) -> Result<Box<dyn Stream>, ConnectError> {
+        self.connect_local(source, to, for_enrolment, Duration::MAX).await
+    }
+
+    /// As [`Self::connect_from`]. Each handshake has the `timeout` for itself, since each takes a round trip.
+    pub(crate) async fn connect_local(
+        &self,
+        source: Option<IpAddr>,
+        to: SocketAddr,
+        for_enrolment: bool,
+        timeout: Duration,
+    ) -> Result<Box<dyn Stream>, ConnectError> {
         let contexts = self.contexts.load_full();
         let dial = || dial::local_server(source, to);
-        Self::connect_as(&contexts, contexts.server_name.clone(), dial, to, for_enrolment).await
+        Self::connect_as(&contexts, contexts.server_name.clone(), dial, to, for_enrolment, timeout).await
     }
 
     /// Opens a connection to a server of another datacenter, whose certificate must name that one.
@@ -337,12 +349,13 @@ impl Tls {
         source: Option<IpAddr>,
         to: SocketAddr,
         datacenter: &str,
+        timeout: Duration,
     ) -> Result<Box<dyn Stream>, ConnectError> {
         let contexts = self.contexts.load_full();
         let dial = || async move {
             dial::server(source, to).await.inspect(|stream| pacing::limit_unsent(&SockRef::from(stream)))
         };
-        Self::connect_as(&contexts, contexts.server_name_in(datacenter), dial, to, false).await
+        Self::connect_as(&contexts, contexts.server_name_in(datacenter), dial, to, false, timeout).await
     }
 
     async fn connect_as<F: Future<Output = io::Result<TcpStream>>>(
@@ -351,14 +364,17 @@ impl Tls {
         dial: impl Fn() -> F,
         to: SocketAddr,
         for_enrolment: bool,
+        timeout: Duration,
     ) -> Result<Box<dyn Stream>, ConnectError> {
+        let dial = || tokio::time::timeout(timeout, dial()).map(|result| result?);
         let stream = dial().await.map_err(ConnectError::Unreachable)?;
         let Some(connectors) = &contexts.connectors else {
             return if for_enrolment { Err(ConnectError::NoAuthority { to }) } else { Ok(Box::new(stream)) };
         };
         let connector = if for_enrolment { &connectors.for_enrolment } else { &connectors.with_certificate };
         let name = name.unwrap_or_else(|| ServerName::from(to.ip()));
-        let cause = match connector.connect(name, stream).await {
+        let handshake = tokio::time::timeout(timeout, connector.connect(name, stream)).await;
+        let cause = match handshake.map_err(|elapsed| ConnectError::Unreachable(elapsed.into()))? {
             Ok(stream) => return Ok(Box::new(stream)),
             Err(cause) => cause,
         };

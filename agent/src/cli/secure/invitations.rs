@@ -16,6 +16,7 @@ use serde_json::Value;
 
 pub(super) const PATH: &str = "/v1/acl/invitation";
 const LIST: &str = "/v1/acl/invitations";
+const MACHINES: &str = "/v1/acl/machines";
 const LIST_FAILED: &str = "Error listing invitations";
 const EARLIER_RELEASE: &str = "The agent or its leader runs a release without stored invitations: upgrade it and all \
                                servers, and then run `lictor operator upgrade finish`";
@@ -59,6 +60,10 @@ pub(super) fn list(client: &Client) -> Result<Vec<WireInvitation>, CommandError>
     client.get(LIST, &[]).map_err(context(LIST_FAILED))
 }
 
+pub(super) fn machines(client: &Client) -> Result<Vec<WireMachine>, CommandError> {
+    client.get(MACHINES, &[]).map_err(context("Error listing the remaining machines, after the revocation"))
+}
+
 pub(super) fn revoke(client: &Client, invitation: &WireInvitation, machines: bool) -> Result<(), CommandError> {
     let request = Request::delete(&format!("{PATH}/{}", invitation.id)).query("machines", machines.to_string());
     client.send_ok(request).map(drop).map_err(CommandError::context("Error revoking an invitation"))
@@ -74,7 +79,7 @@ pub(super) struct Inventory {
 impl Inventory {
     /// `None` if the servers may have some, and the agent's release cannot ask for them.
     pub(super) fn read(client: &Client) -> Result<Option<Self>, CommandError> {
-        if let Some(machines) = client.find("/v1/acl/machines", &[]).map_err(CommandError::context(LIST_FAILED))? {
+        if let Some(machines) = client.find(MACHINES, &[]).map_err(CommandError::context(LIST_FAILED))? {
             return Ok(Some(Self { invitations: list(client)?, machines }));
         }
         let members: Vec<Value> = client.get("/v1/agent/members", &[])?;

@@ -25,6 +25,8 @@ const NODE_VALIDITY: Duration = Duration::from_secs(3600);
 const AUTHORITY_MAX: usize = 8 << 10;
 const FIXED_ADDRESSES: &str = "Warning: the invitation has the addresses of the current servers, and fails once all of them \
                                are replaced. Give a lasting DNS name with -server\n";
+const GIVES_KEY: &str = "Warning: unlike another invitation of the group, this one gives its machines the gossip key. If that \
+                         is not intended, revoke it, and add -no-gossip\n";
 
 pub(crate) fn arguments(command: Command) -> Command {
     let command = command.args([
@@ -116,6 +118,13 @@ fn store(
     let response = client.send_ok(Request::put(invitations::PATH).json(&definition));
     let created: NewInvitation = response.map_err(invitations::context("Error storing the invitation"))?.json()?;
     let mut stderr = format!("==> Stored the invitation {}\n", created.id);
+    if let Some(group) = flag_value(matches, "group").filter(|_| !no_gossip) {
+        // The invitation is stored by now, so a failure must not withhold it.
+        let others = invitations::list(&client).unwrap_or_default();
+        if others.iter().any(|other| other.group == group && other.no_gossip) {
+            stderr += GIVES_KEY;
+        }
+    }
     if servers.is_empty() {
         servers = created.servers.into_iter().map(Address::Name).collect();
         // An agent without gossip never learns other addresses.

@@ -7,7 +7,9 @@ use crate::cli::client::{self, Client};
 use crate::cli::nodes;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
+use lictor_api::http::wire::enrolment::{WireInvitation, WireMachine};
 use lictor_api::http::wire::read_rfc3339;
+use lictor_base::list::short_list;
 use lictor_catalog::enrolment::InvitationStatus;
 use lictor_catalog::model::folded;
 use lictor_client::Request;
@@ -27,6 +29,7 @@ const GROUP_KNOWS_KEY: &str =
     "==> The others still know the gossip key: cut them off the network, then replace the key with lictor keyring\n";
 const NO_KEY: &str =
     "==> The invitation gave no gossip key. If the machine gossiped before, replace the key with lictor keyring\n";
+const REPEAT_FLAG: &str = "==> If you invite it again, repeat -no-gossip, or it gets the gossip key\n";
 const REMAINING: &str =
     "==> If you gave it tokens for its services, replace them, and remove them with lictor acl token delete\n";
 const REMAINING_OF_GROUP: &str = "\
@@ -87,23 +90,56 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 }
 
 fn revoke_invitation(client: &Client, id: &str, machines: bool) -> Result<Output, CommandError> {
-    let found = invitations::list(client)?.into_iter().find(|invitation| id.parse() == Ok(invitation.id));
+    let all = invitations::list(client)?;
     // Not quoted, since it may be the invitation itself.
     let unknown = "-invitation names no stored invitation: give an ID from lictor secure invitations";
-    let invitation = found.ok_or_else(|| CommandError::Refused(unknown.to_owned()))?;
-    invitations::revoke(client, &invitation, machines)?;
+    let invitation = all.iter().find(|invitation| id.parse() == Ok(invitation.id));
+    let invitation = invitation.ok_or_else(|| CommandError::Refused(unknown.to_owned()))?;
+    invitations::revoke(client, invitation, machines)?;
+    let remainder = if machines && !invitation.group.is_empty() {
+        remainder_of_group(invitation, &all, &invitations::machines(client)?)
+    } else {
+        String::new()
+    };
     let consequence = match invitation.machines {
         0 => String::new(),
         count if machines => {
             let key = if invitation.no_gossip { NO_KEY } else { GROUP_KNOWS_KEY };
             format!(
                 "==> Deleted the tokens and nodes of its {count} machine(s)\n\
-                 ==> Those that were restarted with another valid invitation enrol again\n{key}{REMAINING_OF_GROUP}"
+                 ==> Those that have another valid invitation enrol again, at the latest after a restart\n{key}{REMAINING_OF_GROUP}"
             )
         }
         count => format!("==> Its {count} machine(s) keep their access. To end that, repeat this with -machines\n"),
     };
-    Ok(Output::text(format!("==> Revoked the invitation {id}\n{consequence}")))
+    Ok(Output::text(format!("==> Revoked the invitation {id}\n{consequence}{remainder}")))
+}
+
+/// The access that a group keeps after the revocation of one invitation. `all`: the invitations before it, the oldest first.
+fn remainder_of_group(revoked: &WireInvitation, all: &[WireInvitation], machines: &[WireMachine]) -> String {
+    let mut report = String::new();
+    let mut is_earlier = true;
+    for invitation in all.iter().filter(|invitation| invitation.group == revoked.group) {
+        let id = invitation.id;
+        if id == revoked.id {
+            is_earlier = false;
+            continue;
+        }
+        let enrolled = machines.iter().filter(|machine| machine.invitation == id && !machine.accessors.is_empty());
+        let names = Vec::from_iter(enrolled.map(|machine| &*machine.node));
+        if is_earlier {
+            let machines = if names.is_empty() { "none".to_owned() } else { names.join(", ") };
+            report += &format!(
+                "==> The earlier invitation {id} remains, and is {}. Its machines: {machines}\n    \
+                 A stolen machine may be one of them, or have that invitation too. To end that access, run:\n    \
+                 lictor secure revoke -invitation={id} -machines\n",
+                invitation.status
+            );
+        } else if !names.is_empty() {
+            report += &format!("==> The machines of the later invitation {id} remain: {}\n", short_list(names.iter()));
+        }
+    }
+    report
 }
 
 /// Revokes the node's unused invitations. Returns the report.
@@ -193,6 +229,9 @@ fn revoke_node(client: &Client, datacenter: &str, node: &str) -> Result<Output, 
         report += &format!("==> It may still be a member. {NO_MEMBERS}\n");
     }
     report += if lacks_key { NO_KEY } else { KNOWS_KEY };
+    if machine.is_some_and(|machine| inventory.is_without_gossip(machine)) {
+        report += REPEAT_FLAG;
+    }
     report += REMAINING;
     report += &warning;
     if machine.is_none() && dns_tokens.len() < agent_tokens.len() {

@@ -39,9 +39,31 @@ fn fingerprint(token: &str) -> String {
     STANDARD.encode(digest(token))
 }
 
-pub(super) fn record_use(settings: &mut Value, request: &AskedSettings) {
+fn record_use(settings: &mut Value, request: &AskedSettings) {
     let node = settings["node_name"].as_str().unwrap_or(&request.node);
-    settings[RECORD] = json!({"invitation": fingerprint(&request.token), "node": node});
+    let issuer = &settings[RECORD]["issuer"];
+    settings[RECORD] = json!({"invitation": fingerprint(&request.token), "node": node, "issuer": issuer});
+}
+
+/// Notes that the servers have sent these settings in response to this request.
+pub(super) fn record_issuer(settings: &mut Value, request: &AskedSettings) {
+    record_use(settings, request);
+    settings[RECORD]["issuer"] = fingerprint(&request.token).into();
+}
+
+/// Whether the servers may list the machine under another invitation of its group. Earlier releases recorded no issuer.
+pub(super) fn is_move_due(settings: &Value, request: &AskedSettings) -> bool {
+    matches!(InvitationKind::of(&request.token), Some(InvitationKind::Group(_)))
+        && settings[RECORD]["issuer"] != fingerprint(&request.token)
+}
+
+pub(super) fn warn_of_gossip_key(old: &Value, new: &Value) {
+    if old["disable_gossip"] == true && new["disable_gossip"] != true {
+        tracing::warn!(
+            "the new invitation has given this machine the gossip key, unlike its last one, and it gossips once it starts with \
+             that. If -no-gossip was forgotten, invite it again with that flag, and replace the gossip key"
+        );
+    }
 }
 
 pub(super) fn is_used(settings: &Value, token: &str) -> bool {
@@ -121,9 +143,7 @@ impl AgentInvitation for ConfiguredInvitation<'_> {
                 Err(Failed::Refused(reason.to_owned()))
             }
             _ => {
-                if old["disable_gossip"] == true && new["disable_gossip"] != true {
-                    tracing::warn!("the new invitation allows gossip: restart the agent to use it");
-                }
+                warn_of_gossip_key(&old, &new);
                 Ok(SettingsChange::new(old, new))
             }
         }

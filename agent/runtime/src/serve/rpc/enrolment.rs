@@ -5,7 +5,8 @@ use crate::driver::dispatch::Dispatcher;
 use bytes::Bytes;
 use http::StatusCode;
 use lictor_api::rpc::refresh::RefreshRequest;
-use lictor_api::rpc::{self, AskedSettings, Failed};
+use lictor_api::rpc::transport::RpcError;
+use lictor_api::rpc::{self, AskedSettings};
 use lictor_core::unserved::Unserved;
 use lictor_dispatch::port::enrol::{self, EnrolmentError};
 use uuid::Uuid;
@@ -28,8 +29,9 @@ pub(super) async fn settings(request: AskedSettings, machine: Option<Uuid>, disp
         (Err(EnrolmentError::Unserved(Unserved::NoLeader)), Some(leader)) if !request.passed => {
             match dispatcher.client.settings_for(leader, &AskedSettings { passed: true, ..request }, machine).await {
                 Ok(settings) => reply(StatusCode::OK, settings),
-                Err(Failed::Refused(reason)) => reply(StatusCode::FORBIDDEN, reason),
-                Err(Failed::NotSent | Failed::Lost) => enrolment_response::<Bytes>(Err(Unserved::NoLeader.into())),
+                Err(RpcError::Denied(reason)) => reply(StatusCode::FORBIDDEN, reason),
+                Err(RpcError::Unserved(reason)) => enrolment_response::<Bytes>(Err(reason.into())),
+                Err(_) => enrolment_response::<Bytes>(Err(Unserved::NoLeader.into())),
             }
         }
         (settings, _) => enrolment_response(settings),
