@@ -168,9 +168,9 @@ revocation() {
   ID=$(lictor secure invitations -format=json | jq -r '.[0].ID')
   run_block autoscaling.md "Invite a group"
   expect "Ansible installs a new invitation" prints 'changed=2 .*failed=0' play
+  await "only that machine moves to it" api acl/machines "map(select(.InvitationID != \"$ID\").Node) == [\"$name\"]"
   run_block autoscaling.md "A stolen invitation or machine"
-  await "only that machine enrols again" api acl/machines "map(select(.InvitationID != \"$ID\").Node) == [\"$name\"]"
-  await "it returns with its name" prints "^$name\$" name_of managed
+  await "it keeps its name" prints "^$name\$" name_of managed
   await "the other is refused" grep 'cannot enrol again' booted/agent.log
   expect "its instance is gone" has_instances 0
 }
@@ -192,10 +192,8 @@ services:
 OVERRIDE
   expect "the containers start" run_block autoscaling.md Compose 2
   await "three sidecars register" has_instances 3
-  await "the entry point enrols an agent" name_of container
+  await "an agent enrols by the variable" name_of container
   name=$(name_of container)
-  expect "the agent does not inherit the invitation" prints '^0$' \
-    docker compose exec -T --user lictor agent grep -c LICTOR_INVITATION /proc/1/environ
   expect "the containers stop" docker compose down
   await "their instances are gone" has_instances 0
   sed -i 's/hostname: container/hostname: successor/' compose.override.yaml

@@ -118,14 +118,40 @@ pub fn load(args: &AgentArgs, host: &Host) -> Result<Resolved, ConfigError> {
 /// Whether the arguments ask for a log in JSON, as far as they can be read. It decides how their errors are printed.
 #[must_use]
 pub fn wants_json_log(args: &AgentArgs) -> bool {
-    let mut warnings = Vec::new();
-    let paths = args.paths.iter().filter_map(|path| file::list(path, args.format, &mut warnings).ok());
-    // A pipe can be read only once.
-    let files: Vec<_> = paths.flatten().filter(|(path, _)| path.is_file()).collect();
-    let files = files.iter().filter_map(|(path, format)| Some(file::read(path, *format, &mut Vec::new()).ok()?.1));
-    let fragments = args.fragments.iter().filter_map(|text| file::parse("", text, Format::Hcl, &mut warnings).ok());
-    let flag = args.settings.get("log_json").and_then(|leaf| leaf.value.as_bool());
-    flag.or_else(|| files.chain(fragments).filter_map(|map| map.get("log_json")?.as_bool()).last()).unwrap_or(false)
+    Preview::read(args).is_on("log_json")
+}
+
+/// The settings as far as they can be read, for decisions that precede [`load`].
+#[doc(hidden)]
+pub struct Preview(Raw);
+
+impl Preview {
+    #[must_use]
+    pub fn read(args: &AgentArgs) -> Self {
+        let mut warnings = Vec::new();
+        let paths = args.paths.iter().filter_map(|path| file::list(path, args.format, &mut warnings).ok());
+        // A pipe can be read only once.
+        let files: Vec<_> = paths.flatten().filter(|(path, _)| path.is_file()).collect();
+        let files = files.iter().filter_map(|(path, format)| Some(file::read(path, *format, &mut Vec::new()).ok()?.1));
+        let fragments = args.fragments.iter().filter_map(|text| file::parse("", text, Format::Hcl, &mut warnings).ok());
+        let mut raw = Raw::default();
+        // Each key by itself, so that a mistake in one does not hide the others.
+        for (key, value) in files.chain(fragments).flatten() {
+            raw.merge(Raw::read("", &[(key, value)].into_iter().collect()).unwrap_or_default());
+        }
+        raw.merge(args.settings.clone());
+        Self(raw)
+    }
+
+    #[must_use]
+    pub fn is_on(&self, key: &str) -> bool {
+        Settings(&self.0).on(key)
+    }
+
+    #[must_use]
+    pub fn text(&self, key: &str) -> Option<String> {
+        Settings(&self.0).text(key).map(str::to_owned)
+    }
 }
 
 /// The settings of each file, all settings together, and what they make.

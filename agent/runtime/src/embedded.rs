@@ -66,13 +66,15 @@ impl EmbeddedAgent {
         matches!(state.as_deref(), Ok(State::Running(_)))
     }
 
-    /// The token for the services of an invited agent without a default token. It changes when the agent enrols again.
+    /// The token for the services of an invited agent without a default token. It changes when the agent enrols again. If the
+    /// invitation names no service, it is the token for DNS, which allows calling others.
     pub fn service_token(&self) -> Option<Secret> {
         let State::Running(dispatcher) = &*self.state.borrow() else { return None };
         let dispatcher = dispatcher.upgrade()?;
         let tokens = dispatcher.speakers.tokens();
         let is_invited = dispatcher.handle.facts.config.auto_config.introduction.is_some();
-        (is_invited && tokens.default.reveal().is_empty()).then_some(tokens.files)
+        let token = if tokens.files.reveal().is_empty() { tokens.dns } else { tokens.files };
+        (is_invited && tokens.default.reveal().is_empty()).then_some(token)
     }
 
     /// Waits until the agent stops by itself, and returns the reason.

@@ -1,11 +1,12 @@
 //! `agent`: reads the configuration and starts the runtime.
 
-use super::os::host;
+use super::os::{fs, host};
+use super::secure::invitation::Invitation;
 use super::verb::{CommandError, Output};
 use super::watches::{self, Watches};
 use clap::ArgMatches;
 use lictor_client::ProblemLog;
-use lictor_config::{AgentArgs, ConfigError, Host, LogLevel, Resolved, Sources, flags};
+use lictor_config::{AgentArgs, ConfigError, Host, LogLevel, Preview, Resolved, Sources, flags};
 use lictor_core::order::Reloaded;
 use lictor_runtime::assemble::address::{self, RouteError};
 use lictor_runtime::console;
@@ -13,6 +14,7 @@ use lictor_runtime::os::{service_manager, signals};
 use lictor_runtime::reload::ConfigSource;
 use lictor_runtime::serve::http::local::LocalApi;
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -23,9 +25,9 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
         return Output::stderr_line(format!("==> signals cannot be handled: {error}"), 1).print();
     }
     let refuse = |problem: CommandError| refuse(&Output::stderr_line(format!("==> {problem}"), 1));
-    let args = match flags::read(matches) {
+    let args = match flags::read(matches).map_err(CommandError::from).and_then(with_invitation) {
         Ok(args) => args,
-        Err(error) => return refuse(error.into()),
+        Err(error) => return refuse(error),
     };
     match load_for_start(&args) {
         Ok((sources, resolved)) => match with_watches(sources, &resolved) {
@@ -44,6 +46,29 @@ pub(crate) fn run(matches: &ArgMatches) -> ExitCode {
             code
         }
     }
+}
+
+/// Adds the configuration of an invitation in the environment. All other sources take precedence.
+fn with_invitation(mut args: AgentArgs) -> Result<AgentArgs, CommandError> {
+    let env = |name: &str| std::env::var(name).ok();
+    let Some((variable, _)) = Invitation::variable(env) else { return Ok(args) };
+    let settings = Preview::read(&with_environment(args.clone()));
+    let has_own =
+        ["auto_config.intro_token", "auto_config.intro_token_file"].iter().any(|key| settings.text(key).is_some());
+    let obstacle = if args.dev {
+        Some("-dev runs a server")
+    } else if settings.is_on("server") {
+        Some("servers need no invitation")
+    } else {
+        has_own.then_some("the configuration has an invitation already; replace that with lictor secure join")
+    };
+    if let Some(obstacle) = obstacle {
+        console::write(LogLevel::Warn, &format!("==> Warning: {variable} is ignored: {obstacle}"));
+    } else if let Some(invitation) = Invitation::read(None, env)? {
+        let data_dir = settings.text("data_dir").or_else(|| settings.text("default_data_dir"));
+        args.paths.insert(0, invitation.accept(&data_dir.map_or_else(fs::data_dir, PathBuf::from))?);
+    }
+    Ok(args)
 }
 
 /// Reports why the agent does not start.

@@ -36,8 +36,13 @@ pub mod watchdog;
 
 /// The variable from which commands read an invitation.
 pub const INVITATION_VARIABLE: &str = "LICTOR_INVITATION";
+/// The variable that names a file with one.
+pub const INVITATION_FILE_VARIABLE: &str = "LICTOR_INVITATION_FILE";
 
 /// Keeps an invitation in this process's environment from a child, which could enrol further machines with it.
 pub fn hide_invitation(command: &mut tokio::process::Command) {
-    command.env_remove(INVITATION_VARIABLE).env_remove("LICTOR_SIDECAR_INVITATION");
+    command
+        .env_remove(INVITATION_VARIABLE)
+        .env_remove(INVITATION_FILE_VARIABLE)
+        .env_remove("LICTOR_SIDECAR_INVITATION");
 }

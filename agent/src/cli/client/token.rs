@@ -54,9 +54,13 @@ impl Token {
 impl Client {
     /// Uses this token from now on, unless the options name one.
     pub(crate) fn set_default_token(&self, secret: &str) {
-        if self.options.lacks_token() && self.options.token_file.is_none() {
+        if self.takes_default_token() {
             self.token.replace(secret);
         }
+    }
+
+    pub(crate) fn takes_default_token(&self) -> bool {
+        self.options.lacks_token() && self.options.token_file.is_none()
     }
 
     /// Blocking queries would not notice a new token by themselves.

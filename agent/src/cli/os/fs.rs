@@ -4,7 +4,7 @@ use super::{PACKAGE_CONFIG_DIR, PACKAGE_DATA_DIR};
 use crate::cli::verb::CommandError;
 use lictor_base::os::private_file_options;
 use nix::fcntl::{FcntlArg, FdFlag, fcntl};
-use nix::unistd::{AccessFlags, access};
+use nix::unistd::{AccessFlags, access, geteuid};
 use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, Seek as _, Write as _};
 use std::os::fd::AsRawFd as _;
@@ -33,6 +33,11 @@ pub(crate) fn data_dir() -> PathBuf {
 /// Fails unless this user may create files in the directory.
 pub(crate) fn check_writable(directory: &Path) -> io::Result<()> {
     Ok(access(directory, AccessFlags::W_OK | AccessFlags::X_OK)?)
+}
+
+/// Whether it is a directory of this user, and not a link to one.
+pub(crate) fn is_own_directory(path: &Path) -> bool {
+    fs::symlink_metadata(path).is_ok_and(|found| found.is_dir() && found.uid() == geteuid().as_raw())
 }
 
 /// Gives a new file the owner and group of `model`: the file that it will replace, or else its directory. It gets the

@@ -5,9 +5,12 @@ use super::folder::Cluster;
 use crate::cli::verb::CommandError;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use lictor_base::cause::cause;
+use lictor_config::encoding::read_text;
+use lictor_runtime::os::{INVITATION_FILE_VARIABLE, INVITATION_VARIABLE};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// What precedes the invitation in the output of `secure join-token`.
 const COMMAND: &str = "lictor secure join -invitation=";
@@ -25,17 +28,46 @@ pub(crate) struct Invitation {
 }
 
 impl Invitation {
-    pub(super) fn command(&self) -> String {
+    pub(crate) fn command(&self) -> String {
         format!("{COMMAND}{}", URL_SAFE_NO_PAD.encode(files::json(self)))
     }
 
-    /// Also accepts the whole [`Self::command`], so that a variable can hold the output of `secure join-token`.
-    pub(crate) fn decode(text: &str) -> Result<Self, CommandError> {
-        let text = text.trim().trim_start_matches(COMMAND);
-        let read = URL_SAFE_NO_PAD.decode(text).ok().and_then(|text| serde_json::from_slice(&text).ok());
+    /// Also accepts the whole [`Self::command`], so that a variable can hold the output of `secure join-token`. Quotes and line
+    /// breaks come from files of variables, from YAML and from mail. `source` names the text in an error.
+    pub(crate) fn decode(text: &str, source: &str) -> Result<Self, CommandError> {
+        let encoded = text.rsplit('=').next().unwrap_or_default();
+        let encoded = encoded.replace(|c: char| c.is_whitespace() || matches!(c, '"' | '\'' | '\\'), "");
+        let read = URL_SAFE_NO_PAD.decode(encoded).ok().and_then(|text| serde_json::from_slice(&text).ok());
         read.ok_or_else(|| {
-            CommandError::Usage("-invitation is incomplete: copy the whole line of secure join-token".to_owned())
+            CommandError::Usage(format!("{source} is incomplete: copy the whole line of secure join-token"))
         })
+    }
+
+    /// The variable that gives an invitation, with its value.
+    pub(crate) fn variable(env: impl Fn(&str) -> Option<String>) -> Option<(&'static str, String)> {
+        let read = |name| Some((name, env(name).filter(|value| !value.trim().is_empty())?));
+        [INVITATION_VARIABLE, INVITATION_FILE_VARIABLE].into_iter().find_map(read)
+    }
+
+    /// The invitation of the flag `-invitation`, or else of the environment.
+    pub(crate) fn read(
+        flag: Option<String>,
+        env: impl Fn(&str) -> Option<String>,
+    ) -> Result<Option<Self>, CommandError> {
+        match flag.map(|text| ("-invitation", text)).or_else(|| Self::variable(env)) {
+            Some((INVITATION_FILE_VARIABLE, path)) => {
+                let text = read_text(Path::new(&path)).map_err(|error| {
+                    // Not quoted, since it may be the invitation itself.
+                    let cause = cause(&error);
+                    CommandError::Refused(format!(
+                        "the file that {INVITATION_FILE_VARIABLE} names cannot be read: {cause}"
+                    ))
+                })?;
+                Self::decode(&text, &path).map(Some)
+            }
+            Some((source, text)) => Self::decode(&text, source).map(Some),
+            None => Ok(None),
+        }
     }
 
     pub(crate) const fn is_for_group(&self) -> bool {
@@ -59,8 +91,15 @@ impl Invitation {
         settings
     }
 
+    /// Writes the agent's configuration into its data directory, and returns where it is.
+    pub(crate) fn accept(&self, data_dir: &Path) -> Result<PathBuf, CommandError> {
+        let dir = std::path::absolute(data_dir.join("invitation")).map_err(files::cannot("find", data_dir))?;
+        self.write(&dir, data_dir)?;
+        Ok(dir)
+    }
+
     /// Writes the agent's configuration into a directory, whose path must be absolute.
-    pub(crate) fn write(&self, dir: &Path, data_dir: &Path) -> Result<(), CommandError> {
+    pub(super) fn write(&self, dir: &Path, data_dir: &Path) -> Result<(), CommandError> {
         let mut settings = self.settings(dir);
         settings["data_dir"] = data_dir.display().to_string().into();
         files::make_dir(dir)?;

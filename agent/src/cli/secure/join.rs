@@ -11,28 +11,39 @@ use clap::{ArgMatches, Command};
 use lictor_api::acl::invitation::InvitationKind;
 use lictor_config::flags::switch;
 use lictor_runtime::background::enrol::enrolment_files;
-use lictor_runtime::os::INVITATION_VARIABLE;
 use lictor_runtime::tls::ServerCas;
 use rustls::pki_types::CertificateDer;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
 const GOSSIP_SETTING: &str = "gossip setting";
+const GETS_KEY: &str = "\
+Warning: this invitation turns gossip on, so the machine gets the gossip key at its next start.
+         If that is not intended, first install one that was made with -no-gossip.
+";
+const HAD_KEY: &str = "==> To withdraw a gossip key that it had, replace the key with lictor keyring.\n";
 const IMAGE_WARNING: &str =
     "==> For an image, leave the agent's data directory empty: copies of one count as one machine\n";
 
 pub(crate) fn arguments(command: Command) -> Command {
-    let invitation = text("invitation", "TEXT", "Invitation printed by secure join-token [env: LICTOR_INVITATION]");
+    let invitation = text(
+        "invitation",
+        "TEXT",
+        "Invitation printed by secure join-token [env: LICTOR_INVITATION, LICTOR_INVITATION_FILE]",
+    );
     let replace = switch("replace", "Also replace an invitation for another node, group, cluster or gossip setting");
     command.args([invitation, replace, config_dir_flag()]).after_help(
-        "Writes the configuration of a client agent, which gets its certificate, key and tokens at its first start. An \
-         agent that has enrolled uses a new invitation only if the servers refuse its token, or if its name changes.",
+        "Writes the configuration of a client agent, which gets its certificate, key and tokens at its first start. A \
+         group's machine moves to a new invitation at its next start. Any other agent that has enrolled uses one only if the \
+         servers refuse its token, or if its name changes.",
     )
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    let text = flag_value(matches, "invitation").or_else(|| (environment.env)(INVITATION_VARIABLE));
-    let invitation = Invitation::decode(&text.map_or_else(|| required(matches, "invitation"), Ok)?)?;
+    let invitation = match Invitation::read(flag_value(matches, "invitation"), environment.env)? {
+        Some(invitation) => invitation,
+        None => Invitation::decode(&required(matches, "invitation")?, "-invitation")?,
+    };
     let dir = config_dir(matches)?;
     if dir.join(CONFIG).exists() {
         return update(&invitation, &dir, is_on(matches, "replace"));
@@ -69,7 +80,11 @@ fn update(invitation: &Invitation, dir: &Path, may_differ: bool) -> Result<Outpu
             if certificates(&cluster.authority).iter().any(|authority| !configured.contains(authority)) {
                 files::write(dir, CA, PUBLIC, &cluster.authority)?;
             }
-            "==> Replaced the invitation. After a restart, the agent uses it if it has no valid token."
+            if invitation.is_for_group() {
+                "==> Replaced the invitation. Restart the agent, which then moves to it and gets new tokens."
+            } else {
+                "==> Replaced the invitation. After a restart, the agent uses it if it has no valid token."
+            }
         }
         Some(subject) if may_differ => {
             if let Some(settings) = new.as_object_mut() {
@@ -84,8 +99,7 @@ fn update(invitation: &Invitation, dir: &Path, may_differ: bool) -> Result<Outpu
             }
             if subject == GOSSIP_SETTING {
                 "==> Replaced the invitation. Restart the agent.\n\
-                 ==> It may keep its former tokens, unless you revoked it before you made this invitation.\n\
-                 ==> To withdraw a gossip key that it had, replace the key with lictor keyring."
+                 ==> It may keep its former tokens, unless you revoked it before you made this invitation."
             } else {
                 "==> Replaced the invitation. Restart the agent, which then enrols with it.\n\
                  ==> Its former tokens stay valid until you run: lictor secure revoke FORMER_NAME"
@@ -98,7 +112,13 @@ fn update(invitation: &Invitation, dir: &Path, may_differ: bool) -> Result<Outpu
         files::remove(&data_dir(&old).join(ServerCas::FILE))?;
     }
     files::write(dir, CONFIG, PRIVATE, &files::json(&new))?;
-    Ok(Output::line(report))
+    let mut output = Output::line(report);
+    match [&old, &new].map(|config| config["disable_gossip"] == true) {
+        [true, false] => output.stderr = GETS_KEY.to_owned(),
+        [false, true] => output.stdout.extend(HAD_KEY.bytes()),
+        _ => {}
+    }
+    Ok(output)
 }
 
 /// What the invitation would change about the agent's identity.

@@ -1,6 +1,7 @@
 //! The client agent that `sidecar -join` runs in its own process.
 
-use super::flags::{Flags, usage};
+use super::flags::Flags;
+use super::temporary::TemporaryDir;
 use crate::cli::agent;
 use crate::cli::args::text;
 use crate::cli::secure::invitation::Invitation;
@@ -8,13 +9,11 @@ use crate::cli::verb::CommandError;
 use clap::Command;
 use clap::parser::ValueSource;
 use lictor_base::cause::cause;
-use lictor_base::os;
 use lictor_config::{Resolved, Sources, flags};
 use lictor_runtime::banner::own_address;
 use lictor_runtime::embedded::EmbeddedAgent;
-use lictor_runtime::os::INVITATION_VARIABLE;
-use lictor_runtime::storage::datadir::random_uuid;
 use lictor_runtime::telemetry::log::LogHandle;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 /// The agent's flags that the help shows. The others work too.
@@ -31,7 +30,7 @@ pub(super) fn arguments(command: Command) -> Command {
     let invitation = text(
         "invitation",
         "TEXT",
-        "As -join, with an invitation from secure join-token; one for a node needs -data-dir [env: LICTOR_INVITATION]",
+        "As -join, with an invitation from secure join-token; one for a node needs -data-dir [env: LICTOR_INVITATION, LICTOR_INVITATION_FILE]",
     );
     let mut command = command.next_help_heading("Embedded agent").arg(invitation);
     // The sidecar has these already.
@@ -53,12 +52,9 @@ pub(super) fn arguments(command: Command) -> Command {
 pub(super) fn is_requested(flags: &Flags<'_>) -> bool {
     let is_given = |flag| flags.matches.contains_id(flag);
     flags.one("join").is_some()
-        || invitation(flags).is_some()
+        || flags.one("invitation").is_some()
+        || Invitation::variable(flags.env).is_some()
         || ["retry-join", "config-dir", "config-file"].into_iter().any(is_given)
-}
-
-fn invitation(flags: &Flags<'_>) -> Option<String> {
-    flags.one("invitation").or_else(|| (flags.env)(INVITATION_VARIABLE).filter(|text| !text.is_empty()))
 }
 
 pub(super) struct AgentConfig {
@@ -95,13 +91,14 @@ impl AgentConfig {
         if !members.is_empty() && !is_given("join") {
             args.fragments.push(format!("retry_join = {}", serde_json::Value::from(members)));
         }
-        let invitation = invitation(flags).map(|text| Invitation::decode(&text)).transpose()?;
+        let invitation = Invitation::read(flags.one("invitation"), flags.env)?;
         let is_temporary = !is_given("data-dir") && (args.paths.is_empty() || invitation.is_some());
-        let data_dir = is_temporary.then(TemporaryDir::new).transpose()?;
+        let data_dir = is_temporary.then(|| TemporaryDir::new(invitation.as_ref().map(purpose))).transpose()?;
         if let Some(invitation) = &invitation {
             args.paths.insert(0, accept(invitation, flags, data_dir.as_ref())?);
-        } else if let Some(TemporaryDir(path)) = &data_dir {
-            args.fragments.insert(0, format!("data_dir = {}", serde_json::Value::from(path.to_string_lossy())));
+        } else if let Some(temporary) = &data_dir {
+            let path = temporary.path().to_string_lossy();
+            args.fragments.insert(0, format!("data_dir = {}", serde_json::Value::from(path)));
         }
         let (sources, resolved) = agent::load_for_start(&args)?;
         if resolved.server {
@@ -126,6 +123,13 @@ impl AgentConfig {
     }
 }
 
+/// What an invited sidecar has in common with its next start: its invitation, its command line and its variables.
+fn purpose(invitation: &Invitation) -> String {
+    let variables = std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"LICTOR_SIDECAR_"));
+    let arguments = Vec::from_iter(std::env::args_os());
+    format!("{} {arguments:?} {:?}", invitation.command(), BTreeSet::from_iter(variables))
+}
+
 /// Writes the invited agent's configuration into its data directory, and returns where it is.
 fn accept(
     invitation: &Invitation,
@@ -136,35 +140,8 @@ fn accept(
         "-invitation needs -data-dir: an invitation for one node works once, and the agent keeps its identity there";
     let data_dir = match (flags.matches.get_one::<String>("data-dir"), temporary) {
         (Some(path), _) => Path::new(path),
-        (None, Some(TemporaryDir(path))) if invitation.is_for_group() => path,
+        (None, Some(temporary)) if invitation.is_for_group() => temporary.path(),
         (None, _) => return Err(CommandError::Usage(remedy.to_owned())),
     };
-    let path = std::path::absolute(data_dir.join("invitation"));
-    let path = path.map_err(|error| usage("data-dir", &data_dir.to_string_lossy(), cause(&error)))?;
-    invitation.write(&path, data_dir)?;
-    Ok(path)
-}
-
-/// A private directory that is removed with this value.
-struct TemporaryDir(PathBuf);
-
-impl TemporaryDir {
-    fn new() -> Result<Self, CommandError> {
-        let parent = std::env::temp_dir();
-        let created = random_uuid().and_then(|id| {
-            let path = parent.join(format!("lictor-sidecar-{id}"));
-            os::create_private_dir(&path).map(|()| Self(path))
-        });
-        created.map_err(|error| {
-            let parent = parent.display();
-            let cause = cause(&error);
-            CommandError::Refused(format!("cannot create a data directory in {parent}: {cause}; give -data-dir"))
-        })
-    }
-}
-
-impl Drop for TemporaryDir {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
+    invitation.accept(data_dir)
 }

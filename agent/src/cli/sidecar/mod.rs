@@ -2,6 +2,7 @@
 
 mod embedded;
 mod flags;
+mod temporary;
 
 pub(crate) use flags::{Flags, arguments, check_flags, proxy_flags};
 
@@ -13,7 +14,7 @@ use lictor_base::time::Instant;
 use lictor_client::{Agent, ClientError, Request, Response};
 use lictor_runtime::embedded::EmbeddedAgent;
 use lictor_runtime::telemetry::log;
-use lictor_sidecar::Sidecar;
+use lictor_sidecar::{Error, Sidecar};
 use std::time::Duration;
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
@@ -52,8 +53,20 @@ pub(super) fn run_with(
             None => std::future::pending().await,
         }
     };
-    let code = client.block_on(sidecar.run(&AgentClient { client, embedded }, exit))?;
-    Ok(Output { code, ..Output::default() })
+    match client.block_on(sidecar.run(&AgentClient { client, embedded }, exit)) {
+        Ok(code) => Ok(Output { code, ..Output::default() }),
+        Err(Error::Registration { service, source })
+            if source.is_denied()
+                && client.takes_default_token()
+                && embedded.is_some_and(|agent| agent.service_token().is_some()) =>
+        {
+            Err(CommandError::Refused(format!(
+                "the invitation does not allow the service {service:?}: {}; make one with lictor secure join-token -service, and name it there",
+                source.reason()
+            )))
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 struct AgentClient<'a> {

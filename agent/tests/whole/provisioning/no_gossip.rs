@@ -1,9 +1,9 @@
 //! Client agents without gossip in a production cluster. The simulator covers their failure detection, which takes 30 s.
 
 use crate::provisioning::invitations::Operator;
-use crate::provisioning::secure_ops::{refuse, succeed};
+use crate::provisioning::secure_ops::refuse;
 use crate::provisioning::upkeep::agent_token;
-use crate::support::cluster::{Agent, until, write};
+use crate::support::cluster::{Agent, lictor, until, write};
 use crate::support::dig;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -18,7 +18,7 @@ use std::net::{TcpListener, UdpSocket};
 #[track_caller]
 fn run_at(operator: &Operator, agent: &Agent, command: &str, args: &[&str], expected_code: i32) -> String {
     let words = command.split(' ').chain(["-token", &operator.secure.root]).chain(args.iter().copied());
-    let (code, out, err) = crate::support::cluster::lictor(Some(agent), &words.collect::<Vec<_>>());
+    let (code, out, err) = lictor(Some(agent), &words.collect::<Vec<_>>());
     assert_eq!(code, expected_code, "{command}: {out}{err}");
     out + &err
 }
@@ -154,7 +154,9 @@ async fn a_new_invitation_converts_an_agent_in_both_directions() {
         assert_eq!(operator.manage("secure revoke web1").contains("still knows the gossip key"), no_gossip);
         let (invitation, _) = operator.invite(&format!("-node=web1 -service=web -no-gossip={no_gossip}"));
         refuse(&dir, &["join", &invitation], "gossip setting");
-        succeed(&dir, &["join", &invitation, "-replace"]);
+        let folder = format!("-folder={}", dir.display());
+        let (code, _, warnings) = lictor(None, &["secure", "join", &invitation, "-replace", &folder]);
+        assert_eq!((code, warnings.contains("gets the gossip key")), (0, !no_gossip), "{warnings}");
         agent.start();
         operator.serving(&agent).await;
         assert_eq!(binds_gossip_port(&agent), !no_gossip);

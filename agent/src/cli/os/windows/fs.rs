@@ -55,6 +55,11 @@ pub(crate) fn check_writable(directory: &Path) -> io::Result<()> {
     fs::remove_file(path)
 }
 
+/// Owners are not compared here.
+pub(crate) const fn is_own_directory(_path: &Path) -> bool {
+    false
+}
+
 /// The new file stays private, which includes a service that runs as the system.
 pub(crate) const fn inherit_permissions(_path: &Path, _model: &Metadata, _mode: u32) -> io::Result<()> {
     Ok(())

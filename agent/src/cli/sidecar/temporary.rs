@@ -1,0 +1,82 @@
+//! The data directory of a sidecar without `-data-dir`.
+//!
+//! A sidecar that is killed leaves its directory behind. The next one with the same purpose takes it over, so that a crash
+//! loop stays one machine. Other abandoned directories are removed, since they hold tokens.
+
+use crate::cli::os::fs::is_own_directory;
+use crate::cli::verb::CommandError;
+use lictor_api::acl::digest;
+use lictor_base::cause::cause;
+use lictor_base::os::{create_private_dir, private_file_options};
+use lictor_runtime::storage::datadir::random_uuid;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+const PREFIX: &str = "lictor-sidecar-";
+/// Its owner locks it, and then writes the digest of its purpose.
+const OWNER_FILE: &str = "owner";
+
+/// A private directory that is removed with this value.
+pub(super) struct TemporaryDir {
+    path: PathBuf,
+    _lock: File,
+}
+
+impl TemporaryDir {
+    /// Without a `purpose`, the directory is always new.
+    pub(super) fn new(purpose: Option<String>) -> Result<Self, CommandError> {
+        let parent = std::env::temp_dir();
+        Self::open(&parent, purpose).map_err(|error| {
+            let parent = parent.display();
+            let cause = cause(&error);
+            CommandError::Refused(format!("cannot create a data directory in {parent}: {cause}; give -data-dir"))
+        })
+    }
+
+    fn open(parent: &Path, purpose: Option<String>) -> io::Result<Self> {
+        let id = random_uuid()?;
+        let purpose = digest(&purpose.unwrap_or_else(|| id.to_string()));
+        // The parent may allow creating entries, but not listing them.
+        let entries = fs::read_dir(parent).into_iter().flatten().flatten();
+        let candidates = entries.filter(|entry| entry.file_name().as_encoded_bytes().starts_with(PREFIX.as_bytes()));
+        let mut inherited = None;
+        for (abandoned, its_purpose) in candidates.filter_map(|entry| Self::claim(entry.path())) {
+            if its_purpose == purpose {
+                inherited = Some(abandoned);
+            }
+        }
+        inherited.map_or_else(|| Self::create(parent.join(format!("{PREFIX}{id}")), &purpose), Ok)
+    }
+
+    /// The directory with its purpose, if its owner has died.
+    fn claim(path: PathBuf) -> Option<(Self, Vec<u8>)> {
+        let owner = is_own_directory(&path).then(|| path.join(OWNER_FILE))?;
+        // An empty file may not be locked yet.
+        let purpose = fs::read(&owner).ok().filter(|purpose| !purpose.is_empty())?;
+        let lock = File::open(&owner).ok()?;
+        lock.try_lock().ok()?;
+        // Its last owner may have removed it just now.
+        owner.exists().then(|| (Self { path, _lock: lock }, purpose))
+    }
+
+    fn create(path: PathBuf, purpose: &[u8]) -> io::Result<Self> {
+        create_private_dir(&path)?;
+        let mut lock = private_file_options().write(true).create_new(true).open(path.join(OWNER_FILE))?;
+        // Where files cannot be locked, it stays empty, and the directory is never taken for abandoned.
+        if lock.try_lock().is_ok() {
+            lock.write_all(purpose)?;
+        }
+        Ok(Self { path, _lock: lock })
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+}
+
+impl Drop for TemporaryDir {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.path);
+    }
+}
