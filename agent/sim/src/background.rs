@@ -9,7 +9,7 @@ use futures_util::future::join;
 use lictor_api::ca::intermediate::IntermediateKey;
 use lictor_api::call::AgentAction;
 use lictor_base::sync::lock;
-use lictor_catalog::model::Authority;
+use lictor_catalog::model::{Authority, Condition, ConditionKind};
 use lictor_core::agent::LEAVE_TIMEOUT;
 use lictor_dispatch::cache::{refresh, subscription};
 use lictor_dispatch::dispatch::leaves;
@@ -17,19 +17,25 @@ use lictor_dispatch::forward::hand_over;
 use lictor_dispatch::host::Host as _;
 use lictor_dispatch::monitors::{monitor, protection, verdicts};
 use lictor_dispatch::servers::connections;
-use lictor_dispatch::sync::registration;
+use lictor_dispatch::sync::{reboot, registration};
 use lictor_dispatch::tasks::{Task, acl, ca, conditions, contacts, dependencies, enrol, starvation};
 use lictor_dispatch::wan::{probes, replication, secondaries};
 use std::convert::Infallible;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 impl World {
     pub(super) fn start_tasks(&mut self, node: usize) {
         let Some(facts) = self.process(node).map(|process| Arc::clone(&process.facts)) else { return };
         for task in Task::all(&facts.config) {
-            let cache_file = Arc::clone(&self.nodes[node].cache_file);
-            let peers = self.nodes[node].peers.clone();
-            self.spawn_own(node, async move |host| run(&host, task, peers, &cache_file).await);
+            let machine = &self.nodes[node];
+            let files = Files {
+                peers: machine.peers.clone(),
+                cache: Arc::clone(&machine.cache_file),
+                last_boot: Arc::clone(&machine.boot_file),
+                boot: machine.boots.len(),
+            };
+            self.spawn_own(node, async move |host| run(&host, task, files).await);
         }
     }
 
@@ -70,7 +76,16 @@ impl World {
     }
 }
 
-async fn run(host: &SimHost, task: Task, peers: Vec<std::net::SocketAddr>, cache_file: &Mutex<Option<CacheFiles>>) {
+/// What the tasks read from their machine.
+struct Files {
+    peers: Vec<std::net::SocketAddr>,
+    cache: Arc<Mutex<Option<CacheFiles>>>,
+    last_boot: Arc<Mutex<Option<usize>>>,
+    boot: usize,
+}
+
+async fn run(host: &SimHost, task: Task, Files { peers, cache, last_boot, boot }: Files) {
+    let cache_file = &*cache;
     match task {
         Task::Join => {
             let _ = lictor_dispatch::tasks::join::run(host, peers, || {}).await;
@@ -80,7 +95,15 @@ async fn run(host: &SimHost, task: Task, peers: Vec<std::net::SocketAddr>, cache
         }
         Task::Registration => registration::run(host, &host.dependencies).await,
         Task::Dependencies => dependencies::run(host, &host.dependencies).await,
-        Task::Conditions => conditions::run(host, host.state.conditions(), async || Vec::new()).await,
+        Task::Conditions => {
+            let lost_address = || Condition::new(ConditionKind::AddressLost, "it has another one");
+            let machine = async || Vec::from_iter(host.has_lost_address.load(Ordering::Relaxed).then(lost_address));
+            conditions::run(host, host.state.conditions(), machine).await;
+        }
+        Task::Reboot => {
+            reboot::prepare(host, lock(&last_boot).is_some_and(|last| last != boot));
+            reboot::run(host, async { *lock(&last_boot) = Some(boot) }).await;
+        }
         Task::RootsWatch => leaves::watch_roots(host, &host.state).await,
         Task::Cache => {
             let cache = host.state.cache();

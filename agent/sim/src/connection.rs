@@ -1,6 +1,7 @@
-//! Connections to servers, as `runtime/src/rpc/pool.rs` keeps them.
+//! Connections to servers, as `runtime/src/rpc/pool.rs` keeps them, and the load balancer that some agents use.
 
 use super::host::SimHost;
+use super::node::RPC_PORT;
 use super::rpc::{CONNECT_TIMEOUT, Request};
 use super::world::World;
 use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError};
@@ -8,17 +9,28 @@ use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_dispatch::host::Host as _;
 use lictor_dispatch::servers::state::Timing;
+use lictor_dispatch::tasks::servers::ServerLookup as _;
 use std::collections::BTreeMap;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::OnceCell;
 
-/// A connection, or the attempt to open one. It is not idle while a request holds a reference.
-pub(super) type Connection = Arc<OnceCell<Result<(), RpcError>>>;
+/// It leads each new connection to any server that runs, and never closes one.
+pub(super) const BALANCER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 255, 0, 1)), RPC_PORT);
+/// The name by which the load balancer finds the servers that run.
+pub(super) const BACKENDS_NAME: &str = "backends.test";
+
+/// A connection with the server at its end, or the attempt to open one. It is not idle while a request holds a reference.
+pub(super) type Connection = Arc<OnceCell<Result<SocketAddr, RpcError>>>;
+
+fn server_of(connection: &Connection) -> Option<SocketAddr> {
+    connection.get()?.as_ref().ok().copied()
+}
 
 /// The connections of a process, each with the time of its last use.
-#[derive(Default)]
-pub(super) struct Pool(Mutex<BTreeMap<ConnectionKey, (Connection, Instant)>>);
+#[derive(Clone, Default)]
+pub(super) struct Pool(Arc<Mutex<BTreeMap<ConnectionKey, (Connection, Instant)>>>);
 
 impl Pool {
     fn get(&self, key: ConnectionKey, now: Instant) -> Connection {
@@ -34,7 +46,7 @@ impl Pool {
     pub(super) fn open(&self) -> Vec<ConnectionKey> {
         lock(&self.0)
             .iter()
-            .filter(|(_, (connection, _))| connection.get() == Some(&Ok(())))
+            .filter(|(_, (connection, _))| server_of(connection).is_some())
             .map(|(key, _)| *key)
             .collect()
     }
@@ -48,35 +60,65 @@ impl Pool {
         });
     }
 
-    pub(super) fn close(&self, is_selected: impl Fn(ConnectionKey) -> bool) {
-        lock(&self.0).retain(|key, (connection, _)| !is_selected(*key) || !connection.initialized());
+    /// `is_selected` also gets the server at the end of the connection.
+    pub(super) fn close(&self, is_selected: impl Fn(ConnectionKey, SocketAddr) -> bool) {
+        lock(&self.0).retain(|key, (connection, _)| {
+            !connection.initialized() || !is_selected(*key, server_of(connection).unwrap_or(key.server))
+        });
+    }
+
+    pub(super) fn remove(&self, connection: &Connection) {
+        lock(&self.0).retain(|_, (other, _)| !Arc::ptr_eq(other, connection));
+    }
+
+    pub(super) fn promote_spare(&self, server: SocketAddr) {
+        let mut pool = lock(&self.0);
+        let Some(spare) = pool.remove(&ConnectionKey { server, kind: ConnectionKind::Spare }) else { return };
+        pool.retain(|key, _| key.server != server);
+        pool.insert(ConnectionKey { server, kind: ConnectionKind::Shared }, spare);
+    }
+
+    /// The server at the end of an open connection.
+    pub(super) fn server_of(&self, key: ConnectionKey) -> Option<SocketAddr> {
+        server_of(&lock(&self.0).get(&key)?.0)
     }
 }
 
 impl SimHost {
-    /// Waits until a connection is open. One to another datacenter needs no handshake here.
-    pub(super) async fn connect(&self, to: ConnectionKey) -> Result<Connection, RpcError> {
+    /// Waits until a connection is open, and returns it with its server. One to another datacenter needs no handshake here.
+    pub(super) async fn connect(&self, to: ConnectionKey) -> Result<(SocketAddr, Connection), RpcError> {
         if to.kind.is_remote() {
-            return Ok(Connection::default());
+            return Ok((to.server, Connection::default()));
         }
         let connection = self.pool.get(to, self.now());
-        connection.get_or_init(|| self.greet(to)).await.clone()?;
-        Ok(connection)
+        let server = connection.get_or_init(|| self.greet(to)).await.clone()?;
+        Ok((server, connection))
     }
 
-    async fn greet(&self, to: ConnectionKey) -> Result<(), RpcError> {
+    /// The server that a new connection to this address reaches.
+    pub(super) async fn route(&self, address: SocketAddr) -> Result<SocketAddr, RpcError> {
+        if address != BALANCER {
+            return Ok(address);
+        }
+        let mut servers = self.look_up(BACKENDS_NAME).await.or(Err(RpcError::NotSent))?;
+        self.rng().shuffle(&mut servers);
+        servers.pop().ok_or(RpcError::NotSent)
+    }
+
+    async fn greet(&self, to: ConnectionKey) -> Result<SocketAddr, RpcError> {
         let mut timeout = Duration::from_nanos(CONNECT_TIMEOUT);
-        if to.kind == ConnectionKind::Shared {
+        if matches!(to.kind, ConnectionKind::Shared | ConnectionKind::Spare) {
             timeout += self.state.servers().lock().timing().timeout_extension();
         }
+        let server = self.route(to.server).await?;
         for step in [Request::Handshake, Request::Hello] {
-            match self.send(to.server, step, timeout).await {
+            match self.send(server, step, timeout).await {
                 Ok(_) => {}
                 Err(RpcError::Lost) => return Err(RpcError::NotSent),
                 Err(error) => return Err(error),
             }
         }
-        Ok(())
+        Ok(server)
     }
 }
 
@@ -84,7 +126,7 @@ impl World {
     /// Makes an agent forget its open connections to a server.
     pub(super) fn close_connections(&self, node: usize, server: usize) {
         if let Some((process, server)) = self.process(node).zip(self.nodes.get(server)) {
-            process.host.pool.close(|key| key.server == server.rpc_address());
+            process.host.pool.close(|_, end| end == server.rpc_address());
         }
     }
 

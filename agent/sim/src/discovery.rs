@@ -17,6 +17,7 @@ use crate::Node;
 use hickory_proto::op::ResponseCode;
 use hickory_proto::rr::Name;
 use lictor_api::call::{Call, Method};
+use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind};
 use lictor_base::rng::Rng;
 use lictor_catalog::{Index, Store};
 use lictor_config::DownPolicy;
@@ -329,7 +330,10 @@ impl World {
     }
 
     pub(super) fn subscribed_server(&self, client: usize) -> Option<usize> {
-        self.node_at(self.process(client)?.host.state.servers().lock().subscribed_server()?.ip())
+        let host = &self.process(client)?.host;
+        let server = host.state.servers().lock().subscribed_server()?;
+        let key = ConnectionKey { server, kind: ConnectionKind::Shared };
+        self.node_at(host.pool.server_of(key).unwrap_or(server).ip())
     }
 
     /// Updates the conditions of all agents.
@@ -344,8 +348,9 @@ impl World {
         let Some(leader) = leader else { return };
         let restore = self.process(leader).and_then(|process| process.view.store.last_restore());
         let restored = std::mem::replace(&mut self.discovery.last_restore, restore) != restore;
+        let has_disk = |node: &Node| !node.disk.is_full() && node.disk.slowness() == 0;
         let is_healthy =
-            |node: &Node| !node.wanted || (self.is_awake(node) && !node.disk.is_full() && node.disk.slowness() == 0);
+            |node: &Node| !node.wanted || (self.is_awake(node) && has_disk(node) && !node.has_lost_address());
         let is_connected = self.net.cut.is_empty() && self.firewalled.is_empty();
         let is_faultless = !restored && is_connected && self.net.delay.1 <= MS && self.nodes.iter().all(is_healthy);
         let agents = self.nodes.iter().enumerate().filter(|(_, node)| node.wanted && self.is_awake(node));
@@ -362,7 +367,9 @@ impl World {
             // A server that leaves gets no more entries, and keeps its subscribers until it exits.
             let is_home_leaving =
                 self.subscribed_server(at).is_some_and(|home| !self.nodes[home].wanted && self.process(home).is_some());
-            let is_settled = !starting && !is_home_leaving && self.sees(leader, at);
+            // Its certificate is bound to that token.
+            let is_revoked = self.discovery.revoked.as_ref().is_some_and(|revoked| revoked.token == Token::Agent(at));
+            let is_settled = !starting && !is_revoked && !is_home_leaving && self.sees(leader, at);
             let faultless = since(connected && is_faultless && is_settled, before.faultless);
             ((at, node.life), Conditions { reaches_leader, faultless })
         });

@@ -38,6 +38,7 @@ pub(super) static FAULTS: &[Fault] = &[
     fault("slow-disk", 3, slow_disk),
     fault("failed-sync", 2, failed_sync),
     fault("move", 3, move_away),
+    fault("reuse-address", 3, reuse_address),
     fault("rename", 2, rename),
     fault("timeouts", 3, timeouts),
     fault("client-leaves", 2, client_leaves),
@@ -112,6 +113,11 @@ impl Simulation {
         let votes: BTreeSet<_> = status.members.voters.iter().map(|voter| voter.engine).collect();
         let is_caught_up = |engine| status.progress.get(engine).is_some_and(|held| held.0 + 20 >= status.committed.0);
         votes == engines && status.members.learners.is_empty() && votes.iter().all(is_caught_up)
+    }
+
+    fn unused_address(&mut self) -> IpAddr {
+        self.moves += 1;
+        IpAddr::V4(Ipv4Addr::new(10, 0, 1, self.moves))
     }
 
     /// Kills a node or cuts its power, and schedules its restart.
@@ -252,12 +258,30 @@ fn failed_sync(sim: &mut Simulation) -> bool {
 fn move_away(sim: &mut Simulation) -> bool {
     let Some(node) = sim.random_node() else { return false };
     let wait = sim.random_downtime();
-    sim.moves += 1;
-    let to = IpAddr::V4(Ipv4Addr::new(10, 0, 1, sim.moves));
+    let to = sim.unused_address();
     sim.note(format!("node {node} is killed and comes back at {to} after {} ms", wait / MS));
     sim.world.crash(node, false);
     sim.world.move_to(node, to);
     sim.world.start_later(node, wait);
+    true
+}
+
+/// A client machine is switched off, and another one gets its address. The first may return at a new one.
+fn reuse_address(sim: &mut Simulation) -> bool {
+    let Some(lost) = sim.random_running(false) else { return false };
+    let mut others = sim.machines(false);
+    others.retain(|other| *other != lost);
+    let Some(successor) = sim.pick(&others) else { return false };
+    let wait = sim.random_downtime();
+    sim.note(format!("client {lost} is switched off, and {successor} reboots at its address after {} ms", wait / MS));
+    let address = sim.world.nodes[lost].ip;
+    let unused = sim.unused_address();
+    sim.world.nodes[lost].wanted = false;
+    for (node, to) in [(lost, unused), (successor, address)] {
+        sim.world.crash(node, true);
+        sim.world.move_to(node, to);
+    }
+    sim.world.start_later(successor, wait);
     true
 }
 

@@ -81,6 +81,8 @@ pub(super) struct SimHost {
     pub(super) port_fault: Mutex<PortFault>,
     /// Its requests and frames on connections of this kind are lost without an error.
     pub(super) silent_connections: Mutex<Option<ConnectionKind>>,
+    /// Whether its machine reaches others from another address than the one that it advertises.
+    pub(super) has_lost_address: AtomicBool,
     /// Set in worlds that charge time.
     pub(super) is_charged: AtomicBool,
     poll_state: Mutex<PollState>,
@@ -135,6 +137,7 @@ impl SimHost {
             pool: Pool::default(),
             port_fault: Mutex::default(),
             silent_connections: Mutex::default(),
+            has_lost_address: AtomicBool::new(false),
             is_charged: AtomicBool::new(false),
             poll_state: Mutex::new(poll_state),
         }
@@ -211,13 +214,14 @@ impl SimHost {
         }
     }
 
-    /// Sends a request on an open connection.
+    /// Sends a request on an open connection. One to the load balancer has a new connection.
     pub(super) async fn send(
         &self,
         to: SocketAddr,
         request: Request,
         timeout: Duration,
     ) -> Result<RpcResponse, RpcError> {
+        let to = self.route(to).await?;
         match self.submit(TaskRequest::Remote { to, request, timeout }).await {
             TaskResponse::Remote(answer) => answer,
             _ => Err(RpcError::Lost),
@@ -363,14 +367,14 @@ impl Host for SimHost {
 
     async fn exchange(&self, request: RpcRequest) -> Result<RpcResponse, RpcError> {
         let RpcRequest { to, path, body, timeout } = request;
-        let _connection = self.connect(to).await?;
+        let (server, _connection) = self.connect(to).await?;
         if *lock(&self.silent_connections) == Some(to.kind) {
             lictor_dispatch::host::sleep(self, timeout).await;
             return Err(RpcError::Lost);
         }
-        let result = self.send(to.server, Request::Unary { path, body }, timeout).await;
+        let result = self.send(server, Request::Unary { path, body }, timeout).await;
         if result == Err(RpcError::NotSent) {
-            self.pool.close(|key| key == to);
+            self.pool.close(|key, _| key == to);
         }
         result
     }
@@ -381,5 +385,13 @@ impl Host for SimHost {
 
     fn close_idle(&self, timing: Timing) {
         self.pool.close_idle(self.now(), timing);
+    }
+
+    fn close(&self, closed: ConnectionKey) {
+        self.pool.close(|key, _| key == closed);
+    }
+
+    fn promote_spare(&self, server: SocketAddr) {
+        self.pool.promote_spare(server);
     }
 }

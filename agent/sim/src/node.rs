@@ -30,6 +30,7 @@ use lictor_local::{LocalOptions, SyncOptions};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock, Mutex};
 use std::time::Duration;
 use uuid::Uuid;
@@ -82,6 +83,12 @@ pub struct Node {
     pub(super) varies_dns: bool,
     /// It may change only while no process runs.
     pub(super) gossips: bool,
+    /// Without gossip: whether it reaches the servers through a load balancer.
+    pub(super) is_behind_balancer: bool,
+    /// The times at which it has lost power.
+    pub(super) boots: Vec<u64>,
+    /// The file with the number of the boot in which its agent has last run.
+    pub(super) boot_file: Arc<Mutex<Option<usize>>>,
     /// The services in its configuration files, beside those that all nodes have.
     pub(super) services: Vec<lictor_local::ServiceSpec>,
     /// The number of its datacenter, if the world has several.
@@ -156,6 +163,16 @@ impl Node {
 
     pub fn rpc_address(&self) -> SocketAddr {
         SocketAddr::new(self.ip, RPC_PORT)
+    }
+
+    pub(super) fn has_lost_address(&self) -> bool {
+        self.process.as_ref().is_some_and(|process| process.host.has_lost_address.load(Ordering::Relaxed))
+    }
+
+    pub(super) fn set_address_lost(&self, is_lost: bool) {
+        if let Some(process) = &self.process {
+            process.host.has_lost_address.store(is_lost, Ordering::Relaxed);
+        }
     }
 
     /// Opens the log store on this node's disk.

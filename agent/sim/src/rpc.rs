@@ -141,6 +141,12 @@ impl World {
     }
 
     pub(super) fn time_out(&mut self, node: usize, id: u64) {
+        // TCP sends nothing more without acknowledgements, so further requests must not arrive.
+        if let Some((to, _)) =
+            self.peer(node, id).filter(|(to, _)| self.net.reaches(node, *to) && !self.net.reaches(*to, node))
+        {
+            self.close_connections(node, to);
+        }
         if !self.process(node).and_then(|process| process.requests.get(&id)).is_some_and(|pending| pending.is_arriving)
         {
             self.cancel(node, id);

@@ -14,7 +14,7 @@ use lictor_base::rng::Rng;
 use lictor_catalog::Status;
 use lictor_catalog::model::SERF_HEALTH;
 use lictor_consensus::{Algorithm, Config};
-use lictor_gossip::MemberStatus;
+use lictor_gossip::{Member, MemberStatus};
 use std::collections::BTreeMap;
 
 const KEYS: u64 = 12;
@@ -64,9 +64,10 @@ impl Plan {
         let mut world = World::new(Setup { bug: self.bug, consensus, session_ttl_exact, ..setup });
         // Half of the clusters that are large enough for a mass failure.
         world.mass_failure_brake = self.seed.is_multiple_of(20);
-        // Three of eleven client agents.
+        // Three of eleven client agents have no gossip, and half of those are behind a load balancer.
         for (number, node) in (0..).zip(&mut world.nodes) {
             node.gossips = node.server || (self.seed % 11 + 4 * number) % 11 >= 3;
+            node.is_behind_balancer = (self.seed / 11 + number).is_multiple_of(2);
         }
         // Four seeds of seven use ACLs and certificates. The modulus is coprime to the others here, so all combinations
         // occur.
@@ -344,7 +345,13 @@ impl Simulation {
             let unwanted = |name: &str| self.world.nodes.iter().any(|node| !node.wanted && node.name == name);
             let is_recent =
                 |name: &str| self.forced_to_leave.get(name).is_some_and(|at| self.world.now < at + 10 * SECOND);
-            let dead = process.local.members.iter().filter(|member| member.status == MemberStatus::Dead);
+            // The node of a replaced machine must leave the catalog by itself.
+            let is_replaced = |member: &Member| {
+                let has_address = |node: &Node| node.gossips && node.gossip_address() == member.address;
+                self.wanted().any(|(_, node)| has_address(node))
+            };
+            let members = process.local.members.iter();
+            let dead = members.filter(|member| member.status == MemberStatus::Dead && !is_replaced(member));
             dead.map(|member| member.name.to_string()).filter(|name| unwanted(name) && !is_recent(name)).collect()
         });
         for name in gone {

@@ -1,7 +1,7 @@
 //! The streams of subscriptions (`runtime/src/rpc/subscription.rs`): ordered, delayed, and held up by partitions as TCP
 //! is.
 
-use super::connection::Connection;
+use super::connection::{BALANCER, Connection, Pool};
 use super::cpu::MESSAGE;
 use super::host::{SimHost, decoded};
 use super::rpc::{CONNECT_TIMEOUT, RESEND, Request};
@@ -54,7 +54,7 @@ impl Pipes {
             outbox: Arc::clone(&host.outbox),
             outgoing: self.responses,
             incoming: self.requests,
-            _connection: None,
+            connection: None,
         }
     }
 }
@@ -64,7 +64,8 @@ pub(super) struct StreamEnd {
     outbox: Outbox,
     outgoing: Pipe,
     incoming: Pipe,
-    _connection: Option<Connection>,
+    /// With the pool that must not use it again, if a new one may lead to another server.
+    connection: Option<(Connection, Option<Pool>)>,
 }
 
 impl StreamEnd {
@@ -90,6 +91,9 @@ impl StreamEnd {
 impl Drop for StreamEnd {
     fn drop(&mut self) {
         self.write(Err(Failed::Lost));
+        if let Some((connection, Some(pool))) = &self.connection {
+            pool.remove(connection);
+        }
     }
 }
 
@@ -124,9 +128,11 @@ impl Subscriber for SimHost {
         let pipes = Pipes::default();
         let request = Request::Subscribe { token: token.to_owned(), pipes: pipes.clone() };
         let outbox = Arc::clone(&self.outbox);
-        let _connection = Some(self.connect(ConnectionKey { server, kind: ConnectionKind::Shared }).await?);
+        let pool = (server == BALANCER).then(|| self.pool.clone());
+        let (server, connection) = self.connect(ConnectionKey { server, kind: ConnectionKind::Shared }).await?;
+        let connection = Some((connection, pool));
         let stream =
-            StreamEnd { peer: server.ip(), outbox, outgoing: pipes.requests, incoming: pipes.responses, _connection };
+            StreamEnd { peer: server.ip(), outbox, outgoing: pipes.requests, incoming: pipes.responses, connection };
         let extension = self.state.servers().lock().timing().timeout_extension();
         self.send(server, request, Duration::from_nanos(CONNECT_TIMEOUT) + extension).await?.body?;
         Ok(stream)

@@ -1,6 +1,7 @@
 //! A minimal executor: it polls the futures of handlers and background tasks, and carries out their requests.
 
 use super::bug;
+use super::connection::BACKENDS_NAME;
 use super::cpu::MESSAGE;
 use super::discovery::ProbeResult;
 use super::host::{SimHost, TaskRequest, TaskResponse};
@@ -262,6 +263,9 @@ impl World {
                 self.nodes[node].join_rounds.push(self.now);
                 let addresses = match name.as_str() {
                     SERVERS_NAME => self.other_servers(node).map(Node::rpc_address).collect(),
+                    BACKENDS_NAME => {
+                        self.other_servers(node).filter(|one| one.process.is_some()).map(Node::rpc_address).collect()
+                    }
                     _ => self.resolve_hosts(&[name]),
                 };
                 self.complete_request(node, id, TaskResponse::Addresses(addresses));

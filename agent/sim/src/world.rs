@@ -2,6 +2,7 @@
 
 use super::bug::{self, Bug};
 use super::clock::Clock;
+use super::connection::BALANCER;
 use super::cpu::Costs;
 use super::discovery::Discovery;
 use super::disk::ByteDisk;
@@ -475,6 +476,7 @@ impl World {
         if power {
             let mut rng = self.rng.split();
             self.nodes[node].disk.crash(&mut rng);
+            self.nodes[node].boots.push(self.now);
         }
         let outbox = process.as_ref().filter(|_| !power).map(|process| Arc::clone(&process.host.outbox));
         // Dropped only now: a log store that is closed normally writes and syncs once more.
@@ -506,6 +508,7 @@ impl World {
         node.wan_peers.clear();
         node.hold = None;
         node.cache_file = Arc::default();
+        node.boot_file = Arc::default();
         node.id = id;
         node.starts = 0;
     }
@@ -542,7 +545,8 @@ impl World {
     /// What an operator would list.
     fn default_retry_join(&self, node: usize) -> Vec<String> {
         if !self.nodes[node].gossips {
-            return vec![SERVERS_NAME.to_owned()];
+            let is_direct = !self.nodes[node].is_behind_balancer;
+            return vec![if is_direct { SERVERS_NAME.to_owned() } else { BALANCER.to_string() }];
         }
         self.other_servers(node).map(|server| server.gossip_address().to_string()).collect()
     }
@@ -627,6 +631,9 @@ pub(super) fn new_node(setup: &Setup, at: usize, server: bool, expect: usize, rn
         process: None,
         varies_dns: true,
         gossips: true,
+        is_behind_balancer: false,
+        boots: Vec::new(),
+        boot_file: Arc::default(),
         services: Vec::new(),
         datacenter: None,
         primary: 0,

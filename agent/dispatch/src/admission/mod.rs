@@ -236,6 +236,7 @@ pub(crate) fn node_of(command: &Command) -> Option<&NodeName> {
         Command::Deregister(Deregister::Service(node, _) | Deregister::Check(node, _))
         | Command::Drain { node, .. }
         | Command::Depend { node, .. }
+        | Command::Session(lictor_catalog::SessionCommand::Reboot { node, .. })
         | Command::Conditions { node, .. } => Some(node),
         _ => None,
     }

@@ -25,6 +25,7 @@ use crate::forward::{
 };
 use crate::host::{Attempt, Host, Operation};
 use crate::servers::Urgency;
+use crate::sync::reboot;
 use crate::{admission, wan};
 use lictor_api::acl::Principal;
 use lictor_api::call::{Call, Method, Plan, Reply};
@@ -44,6 +45,7 @@ use write::{act, write};
 const FORWARDED_TRANSACTION_MAX: usize = 16 << 20;
 /// Maximum size of the result of a read in a batch, in bytes.
 const BATCHED_RESULT_MAX: usize = 1 << 20;
+const CREATE_SESSION: &str = "/v1/session/create";
 const NEEDS_GOSSIP: &str = "This endpoint needs gossip, and this agent has disable_gossip: use a server instead";
 const NOT_FORWARDED: &str = "Permission denied: an agent serves this endpoint only on its own HTTP ports";
 
@@ -59,6 +61,11 @@ pub async fn serve<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Ro
     if call.path == troubles::PATH && call.method == Method::Get {
         // Boxed, so that it does not make every waiting query larger.
         return Box::pin(troubles::complete(host, host.state().conditions(), call)).await;
+    }
+    if call.path == CREATE_SESSION
+        && let Err(reason) = Box::pin(reboot::completion(host)).await
+    {
+        return (refusal(host, reason), None);
     }
     serve_route(host, call).await
 }

@@ -1,5 +1,5 @@
-//! The commands that agents submit: those of anti-entropy, drains, reports of dependencies and conditions, and the
-//! steps of a restore.
+//! The commands that agents submit: those of anti-entropy, drains, reports of dependencies, conditions and reboots, and
+//! the steps of a restore.
 
 use super::{PeerConnection, PortError};
 use crate::admission;
@@ -8,7 +8,7 @@ use crate::host::{Host, Operation, sleep};
 use crate::sync::submit_forwarded;
 use lictor_api::http::registration;
 use lictor_api::rpc::{Submission, Submitted};
-use lictor_catalog::{Command, Deregister, NodeCoordinate, Outcome, Refusal, Txn, TxnOp};
+use lictor_catalog::{Command, Deregister, NodeCoordinate, Outcome, Refusal, SessionCommand, Txn, TxnOp};
 use lictor_core::unserved::Unserved;
 
 /// Maximum size of a command other than a restore, in bytes: a service with the output of all its checks.
@@ -75,7 +75,9 @@ fn validate(command: Command, size: usize, connection: &PeerConnection) -> Resul
             (node, vec![id])
         }
         Command::Deregister(Deregister::Check(node, id)) => (node, vec![id]),
-        Command::Coordinate(NodeCoordinate { node, .. }) | Command::Conditions { node, .. } => (node, Vec::new()),
+        Command::Coordinate(NodeCoordinate { node, .. })
+        | Command::Conditions { node, .. }
+        | Command::Session(SessionCommand::Reboot { node, .. }) => (node, Vec::new()),
         Command::Depend { node, on } => (node, on.iter().flat_map(|row| [&*row.by, &row.service]).collect()),
         // An agent without gossip leaves.
         Command::Txn(Txn { fence: None, ops }) => match &ops[..] {

@@ -24,6 +24,7 @@ use lictor_local::{DeniedServices, WithdrawnServices};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
+use tokio::sync::watch;
 
 /// The state of one agent's request path, in the runtime and in the simulator.
 #[derive(Debug)]
@@ -44,6 +45,8 @@ pub struct State {
     pub(crate) is_examination_due: AtomicBool,
     /// Whether the configuration was reloaded since the registrations' tokens were last examined.
     pub(crate) has_reloaded: AtomicBool,
+    /// Whether sessions from before a reboot of this machine may still exist.
+    pub(crate) is_reboot_pending: watch::Sender<bool>,
     denied_services: Mutex<DeniedServices>,
     withdrawn_services: Mutex<WithdrawnServices>,
     /// Spares DNS queries that lock.
@@ -73,6 +76,7 @@ impl State {
             bridge: None,
             is_examination_due: AtomicBool::new(false),
             has_reloaded: AtomicBool::new(false),
+            is_reboot_pending: watch::Sender::new(false),
             leaves: LeafCache::default(),
             contacts: contacts::Contacts::default(),
             hub_index: AtomicU64::new(0),

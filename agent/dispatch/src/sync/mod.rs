@@ -1,6 +1,7 @@
-//! The requests of anti-entropy: reads of this node's rows, writes of the differences, and the task that notices when
-//! the catalog has lost them.
+//! The requests of anti-entropy: reads of this node's rows, writes of the differences, and the tasks that notice when
+//! the catalog has lost them, or has sessions from before a reboot.
 
+pub mod reboot;
 pub mod registration;
 pub mod rows;
 mod submit;

@@ -1,6 +1,6 @@
 //! The background tasks of an agent. The runtime and the simulator both run them.
 //!
-//! Each is an async function that never returns, over `Host` and a small trait for what else it needs. Sockets, files
+//! Each is an async function over `Host` and a small trait for what else it needs. Sockets, files
 //! and key generation stay behind those traits.
 //! [`Task`] lists them.
 
@@ -81,6 +81,8 @@ pub enum Task {
     Starvation,
     /// Catches up on the gossip keys and the servers' CAs.
     Refresh,
+    /// Ends the sessions from before a reboot of the machine.
+    Reboot,
 }
 
 impl Task {
@@ -113,6 +115,7 @@ impl Task {
             (Self::Contacts, config.server),
             (Self::Starvation, config.server),
             (Self::Refresh, refresh::applies_to(config)),
+            (Self::Reboot, true),
         ];
         tasks.into_iter().filter_map(|(task, applies)| applies.then_some(task))
     }

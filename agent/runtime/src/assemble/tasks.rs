@@ -1,6 +1,6 @@
 //! Spawns the background tasks.
 
-use crate::background::{acl, backups, ca, cache, conditions, dependencies, enrol, metrics, statsd};
+use crate::background::{acl, backups, boot, ca, cache, conditions, dependencies, enrol, metrics, statsd};
 use crate::driver::dispatch::Dispatcher;
 use crate::net::join::ServerResolver;
 use crate::os::service_manager;
@@ -77,6 +77,7 @@ pub(super) fn spawn(
             Task::AgentCertificate => tasks.spawn(enrol::renew(host, tls)),
             Task::ServerAddresses => tasks.spawn(enrol::follow_servers(host)),
             Task::Refresh => tasks.spawn(enrol::refresh::run(host, replaced_key.cloned())),
+            Task::Reboot => tasks.spawn(boot::start(host)),
             Task::Acl => tasks.spawn(acl::keep(host)),
             Task::Ca => {
                 let parameters =

@@ -2,6 +2,7 @@
 
 pub mod acl;
 pub(crate) mod backups;
+pub(crate) mod boot;
 pub mod ca;
 pub mod cache;
 pub mod conditions;

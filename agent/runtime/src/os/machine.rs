@@ -44,6 +44,11 @@ pub(crate) fn boot_id() -> String {
     BOOT_ID.clone()
 }
 
+/// As [`boot_id`], if nothing but a boot changes it.
+pub(crate) fn exact_boot_id() -> Option<String> {
+    Some(boot_id()).filter(|id| !id.is_empty())
+}
+
 /// A value of the macOS kernel. The system call for it would need `unsafe`.
 fn sysctl(name: &str) -> Option<String> {
     if !cfg!(target_os = "macos") {

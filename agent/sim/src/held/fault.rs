@@ -38,6 +38,7 @@ pub(super) static HELD_FAULTS: &[HeldFault] = &[
     fault("service-token", |world, _| world.production, revoke_service_token),
     fault("agent-token", |world, node| world.production && !node.server, revoke_agent_token),
     fault("dns-token", |world, _| world.production, revoke_dns_token),
+    fault("address-lost", |_, node| !node.gossips, |sim, node, _| sim.world.nodes[node].set_address_lost(true)),
 ];
 
 /// The fault of a run, and its node. Successive seeds go through the table; a fault that is impossible is replaced.
@@ -63,6 +64,7 @@ pub(super) fn repair(sim: &mut Simulation, node: usize) {
     sim.heal();
     let world = &mut sim.world;
     world.block_inbound(node, false);
+    world.nodes[node].set_address_lost(false);
     world.start(node);
     world.run_to(world.nodes[node].paused_until);
     if let Some(revoked) = world.discovery.revoked.clone() {

@@ -22,7 +22,7 @@ pub(crate) struct Survey {
     pub(crate) fault: Option<&'static str>,
     /// The nodes that are meant to run.
     pub(crate) nodes: BTreeSet<String>,
-    /// The instances of live machines, as their own agents have them.
+    /// The instances of live machines that callers can reach, as their own agents have them.
     pub(crate) instances: Vec<Instance>,
     /// The services in the leader's catalog whose instances are all critical, without maintenance or retention.
     pub(crate) down_services: Vec<&'static str>,
@@ -139,7 +139,7 @@ fn is_down(world: &World, service: &str) -> bool {
 
 fn instances(world: &World) -> Vec<Instance> {
     let mut found = Vec::new();
-    for node in &world.nodes {
+    for node in world.nodes.iter().filter(|node| !node.has_lost_address()) {
         let Some(process) = &node.process else { continue };
         for service in process.local.services.values() {
             let checks = || process.local.checks.values().filter(|check| check.service_id == service.id);

@@ -3,6 +3,7 @@
 use crate::{Node, Simulation};
 use lictor_catalog::model::SERF_HEALTH;
 use lictor_catalog::{Status, Store};
+use lictor_gossip::Member;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) fn check(sim: &Simulation) -> Result<(), String> {
@@ -17,6 +18,13 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let dead = |name: &str| store.check(name, SERF_HEALTH).is_some_and(|check| check.status == Status::Critical);
     if let Some(unexpected) = store.nodes().find(|node| !wanted.contains(&*node.name) && !dead(&node.name)) {
         return Err(format!("{} is in the catalog and does not live", unexpected.name));
+    }
+    let members = &leader.local.members;
+    let is_reused = |member: &&Member| members.iter().any(|other| other.is_live() && other.address == member.address);
+    let replaced = members.iter().filter(|member| !member.is_live() && !member.is_server()).filter(is_reused);
+    let mut nodes = replaced.filter_map(|member| store.node_by_id(member.id).zip(Some(member.address.ip())));
+    if let Some((node, _)) = nodes.find(|(node, ip)| node.address == ip.to_string() && !node.is_without_gossip()) {
+        return Err(format!("{} is in the catalog, and another machine has its address", node.name));
     }
     sim.wanted().try_for_each(|(_, node)| check_node(store, node))
 }

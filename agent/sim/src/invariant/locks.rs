@@ -2,7 +2,7 @@
 //! only when it is free and its lock-delay has passed. And a session ends only for a reason: never before its TTL has
 //! passed, even if the leader changed meanwhile (Burrows 2006, §2.4).
 
-use crate::{CommittedCommand, Simulation};
+use crate::{CommittedCommand, Simulation, World};
 use lictor_catalog::model::{LOCK_DELAY_MAX, Session};
 use lictor_catalog::{AllowAll, Command, Entry, Index, Query, Rows, SessionCommand, Status, Store};
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ type Sessions = BTreeMap<Uuid, Arc<Session>>;
 pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let mut replay = Replay::default();
     for agreed in &sim.world.logs.commands {
-        replay.entry(agreed).map_err(|wrong| format!("entry {}: {wrong}", agreed.index))?;
+        replay.entry(&sim.world, agreed).map_err(|wrong| format!("entry {}: {wrong}", agreed.index))?;
     }
     let world = &sim.world;
     let Some(leader) = world.leader().and_then(|leader| world.process(leader)) else { return Ok(()) };
@@ -38,7 +38,7 @@ struct Replay {
 }
 
 impl Replay {
-    fn entry(&mut self, agreed: &CommittedCommand) -> Result<(), String> {
+    fn entry(&mut self, world: &World, agreed: &CommittedCommand) -> Result<(), String> {
         let now = agreed.time_ms;
         let command = &agreed.command;
         if now < self.time_ms {
@@ -50,7 +50,7 @@ impl Replay {
         let sessions = sessions(&self.store);
         for (id, session) in &self.sessions {
             if !sessions.contains_key(id) {
-                self.check_session_end(session, command, &before)?;
+                self.check_session_end(world, session, command, &before)?;
                 let delay = u64::try_from(session.lock_delay.min(LOCK_DELAY_MAX).as_millis()).unwrap_or(u64::MAX);
                 let held = self.locks.iter().filter(|(_, (holder, _))| *holder == Some(*id));
                 self.delayed.extend(held.map(|(key, _)| (key.clone(), now + delay)));
@@ -75,7 +75,13 @@ impl Replay {
     }
 
     /// Checks that there is a reason for the end of a session.
-    fn check_session_end(&self, session: &Session, command: &Command, before: &Store) -> Result<(), String> {
+    fn check_session_end(
+        &self,
+        world: &World,
+        session: &Session,
+        command: &Command,
+        before: &Store,
+    ) -> Result<(), String> {
         let id = session.id;
         let since = self.time_ms - self.renewed_ms.get(&id).copied().unwrap_or_default();
         let passed = u128::from(since) >= session.ttl.span.as_millis() && !session.ttl.span.is_zero();
@@ -89,6 +95,7 @@ impl Replay {
         let reason = match command {
             Command::Session(SessionCommand::Destroy(destroyed)) => *destroyed == id,
             Command::Session(SessionCommand::Expire { id: expired, .. }) => *expired == id && passed,
+            Command::Session(SessionCommand::Reboot { .. }) => super::reboots::may_end(world, session),
             _ => gone() || session.checks().any(|check| fails(check)),
         };
         if reason { Ok(()) } else { Err(format!("session {session:?} ended {since} ms after its last renewal")) }

@@ -21,6 +21,7 @@ mod matching;
 mod membership;
 mod once;
 mod progress;
+mod reboots;
 mod registered;
 mod revoked;
 mod stale;
@@ -67,6 +68,7 @@ pub static INVARIANTS: &[Invariant] = &[
     Invariant { name: "failover", check: |sim| unless_restored(sim, failover::check) },
     Invariant { name: "waiters", check: |sim| unless_restored(sim, waiters::check) },
     Invariant { name: "watchers", check: watchers::check },
+    Invariant { name: "reboots", check: |sim| unless_restored(sim, reboots::check) },
     Invariant { name: "membership", check: membership::check },
     Invariant { name: "catalog", check: catalog::check },
     Invariant { name: "critical", check: critical::check },

@@ -372,3 +372,114 @@ fn a_former_server_is_no_instance_of_the_servers() {
     expect(&mut world, &SERVERS, Some(Status::Passing), 5 * SECOND);
     assert_eq!(store(&world).unwrap().services_of(&world.nodes[0].name).count(), 0);
 }
+
+fn writes(world: &mut World, agent: usize) -> bool {
+    world.answer(agent, Method::Put, "/v1/kv/probe", "1", 10 * SECOND).is_some_and(|reply| reply.status == 200)
+}
+
+#[test]
+fn all_connections_through_a_balancer_leave_a_server_that_is_cut_off() {
+    each_seed(2, |algorithm, seed| {
+        let mut world = cluster_with(algorithm, seed, |world| {
+            world.nodes.iter_mut().for_each(|node| node.is_behind_balancer = true);
+        });
+        let before = AGENTS.map(|agent| health(&world, agent));
+        for server in SERVERS {
+            for agent in AGENTS {
+                assert!(writes(&mut world, agent));
+                world.wait(agent, "other", 1, 1);
+            }
+            world.run(3 * SECOND);
+            world.net.partition(&[&[server], &[(server + 1) % 3, (server + 2) % 3]]);
+            // Each new connection may lead there again.
+            for _ in 0..DETECTION / SECOND {
+                for agent in AGENTS {
+                    world.put(agent, "probe", "1");
+                }
+                world.run(SECOND);
+            }
+            for agent in AGENTS {
+                assert_ne!(world.subscribed_server(agent), Some(server));
+                assert!(writes(&mut world, agent), "agent {agent}");
+                let blocking = |_| world.answer(agent, Method::Get, "/v1/kv/probe?index=1", "", 10 * SECOND);
+                assert!((0..3).filter_map(blocking).any(|reply| reply.status == 200), "agent {agent}");
+            }
+            world.net.heal();
+            world.run(10 * SECOND);
+        }
+        assert_eq!(AGENTS.map(|agent| health(&world, agent)), before);
+    });
+}
+
+#[test]
+fn an_agent_uses_its_former_address_until_the_name_leads_to_a_server() {
+    each_seed(1, |algorithm, seed| {
+        let point_to = |world: &mut World, address| world.hosts.insert("name".to_owned(), vec![address]);
+        let mut world = cluster_with(algorithm, seed, |world| {
+            point_to(world, world.nodes[0].rpc_address());
+            world.nodes[AGENT].retry_join = Some(vec!["name".to_owned()]);
+        });
+        let before = health(&world, AGENT);
+        point_to(&mut world, ([10, 9, 9, 9], 8300).into());
+        world.run(3 * DETECTION);
+        assert!(writes(&mut world, AGENT));
+        let check = r#"{"Name": "disk", "TTL": "1h"}"#;
+        world.answer(AGENT, Method::Put, "/v1/agent/check/register", check, 5 * SECOND);
+        assert!(store(&world).unwrap().check(&world.nodes[AGENT].name, "disk").is_some());
+
+        let working = world.nodes[1].rpc_address();
+        point_to(&mut world, working);
+        assert!(world.run_until(15 * SECOND, |world| world.subscribed_server(AGENT) == Some(1)));
+        world.run(150 * SECOND);
+        let open = world.process(AGENT).unwrap().host.pool.open();
+        assert!(open.iter().all(|key| key.server == working), "{open:?}");
+        assert_eq!(health(&world, AGENT), before);
+    });
+}
+
+#[test]
+fn a_node_fails_while_its_address_is_lost() {
+    let mut world = cluster(Algorithm::Raft, 1);
+    world.nodes[AGENT].set_address_lost(true);
+    expect(&mut world, &[AGENT], Some(Status::Critical), 15 * SECOND);
+    let failure = health(&world, AGENT);
+    world.crash(world.leader().unwrap(), true);
+    world.run(2 * DETECTION);
+    assert_eq!(health(&world, AGENT), failure);
+    world.nodes[AGENT].set_address_lost(false);
+    expect(&mut world, &AGENTS, Some(Status::Passing), 10 * SECOND);
+}
+
+#[test]
+fn a_reboot_ends_the_earlier_sessions_that_depend_on_the_agent_and_nothing_else() {
+    each_seed(2, |algorithm, seed| {
+        let mut world = cluster(algorithm, seed);
+        let open = |world: &mut World, body: &str| {
+            let reply = world.answer(AGENT, Method::Put, "/v1/session/create", body, 10 * SECOND).unwrap();
+            serde_json::from_slice::<Value>(&reply.body).unwrap()["ID"].as_str().unwrap().parse().unwrap()
+        };
+        let exists = |world: &World, session| store(world).unwrap().session(session).is_some();
+        let before = health(&world, AGENT);
+        let [dependent, independent] = ["", r#"{"NodeChecks": []}"#].map(|body| open(&mut world, body));
+        let restart = |world: &mut World, is_reboot| {
+            world.crash(AGENT, is_reboot);
+            world.start(AGENT);
+            world.run(SECOND);
+        };
+        restart(&mut world, false);
+        world.run(5 * SECOND);
+        assert!(exists(&world, dependent));
+
+        // The agent is restarted before it reaches a server, and a client is waiting when it does.
+        world.net.partition(&[&[AGENT], &SERVERS]);
+        restart(&mut world, true);
+        restart(&mut world, false);
+        world.net.heal();
+        world.run_until(5 * SECOND, |world| world.trusts(0, AGENT));
+        let later = open(&mut world, "");
+        restart(&mut world, false);
+        world.run(10 * SECOND);
+        assert_eq!([dependent, independent, later].map(|session| exists(&world, session)), [false, true, true]);
+        assert_eq!(health(&world, AGENT), before);
+    });
+}

@@ -46,7 +46,9 @@ hold! {
     endings
     progress
     failover
-    waiters watchers
+    waiters
+    watchers
+    reboots
     membership
     catalog
     critical

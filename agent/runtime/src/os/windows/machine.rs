@@ -33,8 +33,13 @@ pub fn host_name() -> String {
 /// when the date is set. That only makes the agent discard the stored results of its checks.
 pub(crate) fn boot_id() -> String {
     static BOOT_ID: LazyLock<String> =
-        LazyLock::new(|| registry(BOOT_KEY, "BootId").unwrap_or_else(|| (boot_time() / 60).to_string()));
+        LazyLock::new(|| exact_boot_id().unwrap_or_else(|| (boot_time() / 60).to_string()));
     BOOT_ID.clone()
+}
+
+/// As [`boot_id`], if nothing but a boot changes it.
+pub(crate) fn exact_boot_id() -> Option<String> {
+    registry(BOOT_KEY, "BootId")
 }
 
 /// In seconds since 1970.
