@@ -54,7 +54,7 @@ impl Operator {
         agent
     }
 
-    fn invite_again(&self, agent: &mut Agent, flags: &[&str]) {
+    pub fn invite_again(&self, agent: &mut Agent, flags: &[&str]) {
         succeed(&self.secure.config_dir(&agent.name), &[&["join"], flags].concat());
         agent.kill();
         agent.start();
@@ -75,21 +75,21 @@ impl Operator {
         .await
     }
 
-    async fn name_of(&self, agent: &Agent) -> String {
+    pub async fn name_of(&self, agent: &Agent) -> String {
         self.serving(agent).await["Node"].as_str().unwrap().to_owned()
     }
 
-    async fn status(&self, token: &str, method: &str, path: &str, body: Value) -> u16 {
+    pub async fn status(&self, token: &str, method: &str, path: &str, body: Value) -> u16 {
         self.secure.send_request(&self.secure.servers[0], token, method, path, body).await.0
     }
 }
 
-fn tokens(agent: &Agent) -> Vec<String> {
+pub fn tokens(agent: &Agent) -> Vec<String> {
     let settings: Value = serde_json::from_slice(&fs::read(agent.dir.join("auto-config.json")).unwrap()).unwrap();
     settings["acl"]["tokens"].as_object().unwrap().values().map(|token| token.as_str().unwrap().to_owned()).collect()
 }
 
-async fn logged(agent: &Agent, text: &str) {
+pub async fn logged(agent: &Agent, text: &str) {
     until(text, async || agent.log().contains(text).then_some(())).await;
 }
 

@@ -1,7 +1,8 @@
 //! `lictor secure`: how a production cluster is created, extended and maintained.
 
 mod enrolment;
-mod invitations;
+mod fleet;
+pub mod invitations;
 mod no_gossip;
 mod secure;
 pub mod secure_ops;
