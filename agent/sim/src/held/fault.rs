@@ -44,7 +44,9 @@ pub(super) static HELD_FAULTS: &[HeldFault] = &[
 /// The fault of a run, and its node. Successive seeds go through the table; a fault that is impossible is replaced.
 pub(super) fn choose(sim: &Simulation, rng: &mut Rng) -> (&'static HeldFault, usize) {
     let leader = sim.world.leader();
-    let mut fault = element(HELD_FAULTS, sim.seed.wrapping_sub(1));
+    let position = sim.seed.wrapping_sub(1);
+    // Each round begins one later, since other parameters of a run also depend on remainders of the seed.
+    let mut fault = element(HELD_FAULTS, position.wrapping_add(position / HELD_FAULTS.len() as u64));
     loop {
         let possible = sim.wanted().filter(|(at, node)| Some(*at) != leader && (fault.applies)(&sim.world, node));
         let nodes = Vec::from_iter(possible.map(|(at, _)| at));

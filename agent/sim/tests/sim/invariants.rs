@@ -5,7 +5,8 @@ use crate::replay::{self, always};
 use lictor_sim::{INVARIANTS, Plan};
 
 /// The held faults despite which DNS may be right, so that `honesty` has no disagreement to judge.
-const HARMLESS_FAULTS: [&str; 5] = ["without-leader", "dead", "full-disk", "service-token", "agent-token"];
+const HARMLESS_FAULTS: [&str; 6] =
+    ["without-leader", "dead", "full-disk", "service-token", "agent-token", "address-lost"];
 
 macro_rules! hold {
     ($($invariant:ident)*) => {
