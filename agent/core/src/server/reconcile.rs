@@ -87,9 +87,6 @@ impl Reconciler {
         let previous = self.roster.insert(member.clone());
         self.worklist.add_member(member);
         self.brake.changed.insert(member.id);
-        for replaced in self.roster.at_address(member.address).filter(|other| member.is_live() && !other.is_live()) {
-            self.worklist.add_member(replaced);
-        }
         if let Some(previous) = previous.filter(|previous| previous.name != member.name) {
             self.worklist.add_node(previous.name.folded());
         }
@@ -255,7 +252,10 @@ impl Reconciler {
             MemberStatus::Left if member.id == me => None,
             MemberStatus::Left if trusted || has_address_of(node, member) => Some(self.remove(node)),
             _ => match self.brake.verdict(member.id) {
-                Verdict::Failed if self.is_replaced(member, node, store) => Some(conditional_removal(node)),
+                Verdict::Failed if self.is_replaced(member, node, store) => {
+                    self.note_removal(node);
+                    Some(conditional_removal(node))
+                }
                 Verdict::Failed => failure_write(store, &node.name),
                 Verdict::Undecided => None,
                 Verdict::Alive => recovery_write(store, &node.name),
@@ -263,10 +263,16 @@ impl Reconciler {
         }
     }
 
-    /// Whether the address of a failed client agent's node leads to another member now.
+    /// Whether another member has taken the address of a failed client agent's node. An agent that registers again after
+    /// that is still running, and removing its node again would never end.
     fn is_replaced(&self, member: &Member, node: &Node, store: &Store) -> bool {
         let is_server = member.is_server() || store.service(&node.name, SERVERS_SERVICE).is_some();
-        !is_server && has_address_of(node, member) && self.roster.at_address(member.address).any(Member::is_live)
+        let successors = self.roster.at_address(member.address).filter(|other| other.is_live());
+        let mut successors = successors.filter_map(|other| store.node_by_id(other.id));
+        !is_server
+            && has_address_of(node, member)
+            && successors
+                .any(|successor| successor.address == node.address && successor.modify_index > node.create_index)
     }
 
     /// The write for a live member that may have nothing but the gossip key.
@@ -301,13 +307,17 @@ impl Reconciler {
     }
 
     fn remove(&mut self, node: &Node) -> Command {
+        self.note_removal(node);
+        Command::Deregister(Deregister::Node(node.name.clone()))
+    }
+
+    fn note_removal(&mut self, node: &Node) {
         if self.trust == GossipTrust::NewNodes {
             if self.removed.len() >= REMOVED_MAX {
                 self.removed.pop_first();
             }
             self.removed.insert(node.name.folded(), node.address.clone());
         }
-        Command::Deregister(Deregister::Node(node.name.clone()))
     }
 
     /// Whether the last pass has left nothing to compare.

@@ -23,7 +23,7 @@ const CLUSTER: Uuid = Uuid::from_u128(99);
 
 fn member(name: &str, id: u64, status: MemberStatus) -> Member {
     let tags = BTreeMap::from([("role".to_owned(), "node".to_owned())]);
-    let address = "10.0.0.1:8301".parse().expect("an address");
+    let address = format!("10.0.0.1:{}", 8300 + id).parse().expect("an address");
     Member { id: Uuid::from_u128(id.into()), name: name.into(), address, status, tags: tags.into() }
 }
 
@@ -251,6 +251,29 @@ fn an_owner_whose_name_was_taken_over_and_given_up_again_turns_critical() {
     assert_eq!(leader.settle(1, &successor), 0);
     assert_eq!(leader.settle(61, &successor), 1);
     assert_eq!(leader.health("web"), Some(Status::Critical));
+}
+
+#[test]
+fn a_failed_node_goes_when_its_address_is_reused_but_only_once() {
+    let mut leader = TestLeader::default();
+    leader.settle(0, &[member("former", 2, MemberStatus::Alive)]);
+    let node = Node::clone(leader.store.node("former").expect("written"));
+    let former = member("former", 2, MemberStatus::Dead);
+    let members = [Member { address: former.address, ..member("successor", 3, MemberStatus::Alive) }, former];
+    for _ in 0..2 {
+        leader.wish(1, &members).into_iter().for_each(|command| leader.apply(command));
+    }
+    assert!(leader.store.node("former").is_none());
+
+    // Its agent still runs, as behind a NAT.
+    leader.apply(Command::Register(Box::new(Register {
+        node,
+        skip_node_update: false,
+        service: None,
+        checks: vec![],
+    })));
+    leader.settle(2, &members);
+    assert_eq!(leader.health("former"), Some(Status::Critical));
 }
 
 #[test]

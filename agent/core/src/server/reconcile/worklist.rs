@@ -53,7 +53,8 @@ impl Worklist {
         self.members.is_empty() && self.nodes.is_empty() && self.swept_members.is_empty() && self.swept_nodes.is_empty()
     }
 
-    /// A change of a member concerns its node, and that of a node the members with its name or ID.
+    /// A change of a member concerns its node, and that of a node the members with its name or ID. A live member also
+    /// concerns the failed ones that had its address.
     pub(super) fn next_slice(&mut self, roster: &Roster, store: &Store) -> Slice {
         let members = std::iter::from_fn(|| self.members.pop_first()).take(SLICE_MAX);
         let mut members: BTreeSet<Uuid> = members.map(|(_, id)| id).collect();
@@ -63,6 +64,9 @@ impl Worklist {
         for name in &nodes {
             members.extend(roster.named(name).chain(store.node(name).and_then(|node| node.id)));
         }
+        let live = members.iter().filter_map(|id| roster.get(*id)).filter(|member| member.is_live());
+        let replaced = live.flat_map(|member| roster.at_address(member.address)).filter(|member| !member.is_live());
+        members.extend(Vec::from_iter(replaced.map(|member| member.id)));
         let room = SLICE_MAX.saturating_sub(members.len());
         members.extend(std::iter::from_fn(|| self.swept_members.pop()).take(room));
         let room = SLICE_MAX.saturating_sub(nodes.len());
