@@ -88,9 +88,14 @@ pub const SYNC_PREFIX: &str = "lictor-sync/";
 #[derive(Debug, Default)]
 pub struct Conditions {
     found: Mutex<BTreeMap<(ConditionKind, Source), (Condition, Instant)>>,
-    /// When the finding of each source of events ends.
-    expiries: Mutex<BTreeMap<Source, Instant>>,
+    events: Mutex<BTreeMap<Source, EventTimes>>,
     logged: Mutex<Vec<Active>>,
+}
+
+#[derive(Debug)]
+struct EventTimes {
+    expiry: Instant,
+    next_report: Instant,
 }
 
 impl Conditions {
@@ -105,17 +110,20 @@ impl Conditions {
         }
     }
 
-    /// Reports something that has no end of its own, such as a refusal. The first report stands until there has been none
-    /// for a minute.
+    /// Reports something that has no end of its own, such as a refusal. It ends after a minute without events, and its
+    /// text changes at most once a minute.
     pub fn note_event(&self, source: Source, condition: impl FnOnce() -> Condition, now: Instant) {
-        let mut expiries = lock(&self.expiries);
-        if expiries.insert(source, now + EVENT_DURATION).is_none() {
+        let mut events = lock(&self.events);
+        let times = events.entry(source).or_insert(EventTimes { expiry: now, next_report: now });
+        times.expiry = now + EVENT_DURATION;
+        if times.next_report <= now {
+            times.next_report = times.expiry;
             self.set(source, [condition()], now);
         }
     }
 
     pub fn expire_events(&self, now: Instant) {
-        for (source, _) in lock(&self.expiries).extract_if(.., |_, expiry| *expiry <= now) {
+        for (source, _) in lock(&self.events).extract_if(.., |_, times| times.expiry <= now) {
             self.set(source, [], now);
         }
     }
@@ -285,5 +293,9 @@ mod tests {
         all.note_event(Source::Connections, || Condition::new(DiskFull, "second"), at(30));
         assert_eq!(details(at(89)), ["first"]);
         assert!(details(at(90)).is_empty());
+        for seconds in [100, 130, 160, 190] {
+            all.note_event(Source::Connections, || Condition::new(DiskFull, seconds.to_string()), at(seconds));
+        }
+        assert_eq!(details(at(200)), ["160"], "an endless series hides no later event");
     }
 }
