@@ -7,6 +7,7 @@ use super::rows::fetch_own_rows;
 use super::{Submitter, submit};
 use crate::forward::retry_delay;
 use crate::host::{Host, with_timeout};
+use crate::tasks::LOG;
 use lictor_base::backoff::Backoff;
 use lictor_catalog::command::FLEET_LEVEL;
 use lictor_catalog::model::SERF_HEALTH;
@@ -45,8 +46,8 @@ fn is_pending<H: Host>(host: &H) -> bool {
 async fn end_sessions<H: Host>(host: &H) -> Option<()> {
     let FetchResult::Rows(rows) = fetch_own_rows(host, None, || {}).await? else { return None };
     let node = host.facts().node_name.clone();
-    let may_have_sessions = rows.check(&node, SERF_HEALTH).is_some_and(|check| check.status != Status::Critical);
-    if !may_have_sessions || rows.feature_level() < FLEET_LEVEL {
+    let has_failed = rows.check(&node, SERF_HEALTH).is_some_and(|check| check.status == Status::Critical);
+    if has_failed || rows.feature_level() < FLEET_LEVEL {
         return Some(());
     }
     let command = Command::Session(SessionCommand::Reboot { node, index: rows.index() });
@@ -54,7 +55,7 @@ async fn end_sessions<H: Host>(host: &H) -> Option<()> {
     match submit(host, command, Submitter::Token(&token), || {}).await {
         PushResult::Applied(Outcome::Refused(refusal)) => {
             let reason = lictor_api::http::refusal::text(&refusal);
-            tracing::warn!("the sessions from before the machine's reboot are not ended: {reason}");
+            tracing::warn!(target: LOG, "the sessions from before the machine's reboot are not ended: {reason}");
             Some(())
         }
         PushResult::Applied(_) => Some(()),
