@@ -64,9 +64,14 @@ fn with_invitation(mut args: AgentArgs) -> Result<AgentArgs, CommandError> {
     };
     if let Some(obstacle) = obstacle {
         console::write(LogLevel::Warn, &format!("==> Warning: {variable} is ignored: {obstacle}"));
-    } else if let Some(invitation) = Invitation::read(None, env)? {
-        let data_dir = settings.text("data_dir").or_else(|| settings.text("default_data_dir"));
-        args.paths.insert(0, invitation.accept(&data_dir.map_or_else(fs::data_dir, PathBuf::from))?);
+        return Ok(args);
+    }
+    let data_dir = settings.text("data_dir").or_else(|| settings.text("default_data_dir"));
+    let data_dir = data_dir.map_or_else(fs::data_dir, PathBuf::from);
+    match Invitation::read(None, env) {
+        Ok(Some(invitation)) => args.paths.insert(0, invitation.accept(&data_dir)?),
+        Ok(None) => {}
+        Err(error) => args.paths.insert(0, Invitation::last_accepted(Some(&data_dir), error)?),
     }
     Ok(args)
 }

@@ -45,7 +45,7 @@ pub(crate) fn boot_id() -> String {
 }
 
 /// As [`boot_id`], if nothing but a boot changes it.
-pub(crate) fn exact_boot_id() -> Option<String> {
+pub fn exact_boot_id() -> Option<String> {
     Some(boot_id()).filter(|id| !id.is_empty())
 }
 

@@ -1,6 +1,6 @@
 //! Facts about this machine that the configuration needs.
 
-pub(crate) use lictor_runtime::os::machine::host_name as name;
+pub(crate) use lictor_runtime::os::machine::{exact_boot_id as boot_id, host_name as name};
 
 use super::interfaces::interfaces;
 use lictor_config::{Host, Interface};

@@ -6,7 +6,9 @@ use crate::cli::verb::CommandError;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use lictor_base::cause::cause;
+use lictor_config::LogLevel;
 use lictor_config::encoding::read_text;
+use lictor_runtime::console;
 use lictor_runtime::os::{INVITATION_FILE_VARIABLE, INVITATION_VARIABLE};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -14,6 +16,8 @@ use std::path::{Path, PathBuf};
 
 /// What precedes the invitation in the output of `secure join-token`.
 const COMMAND: &str = "lictor secure join -invitation=";
+/// Where in its data directory an agent has the configuration of its invitation.
+const ACCEPTED_DIR: &str = "invitation";
 
 /// What a new agent needs to join. It is encoded as one command-line argument.
 #[derive(Serialize, Deserialize)]
@@ -93,9 +97,21 @@ impl Invitation {
 
     /// Writes the agent's configuration into its data directory, and returns where it is.
     pub(crate) fn accept(&self, data_dir: &Path) -> Result<PathBuf, CommandError> {
-        let dir = std::path::absolute(data_dir.join("invitation")).map_err(files::cannot("find", data_dir))?;
+        let dir = std::path::absolute(data_dir.join(ACCEPTED_DIR)).map_err(files::cannot("find", data_dir))?;
         self.write(&dir, data_dir)?;
         Ok(dir)
+    }
+
+    /// The result of an earlier [`Self::accept`], if [`Self::read`] has failed with `error`. The file of a secret is often removed
+    /// after its first use.
+    pub(crate) fn last_accepted(data_dir: Option<&Path>, error: CommandError) -> Result<PathBuf, CommandError> {
+        match (data_dir.map(|dir| dir.join(ACCEPTED_DIR)), error) {
+            (Some(dir), CommandError::Refused(reason)) if dir.join(CONFIG).exists() => {
+                console::write(LogLevel::Warn, &format!("==> Warning: the agent keeps its last invitation: {reason}"));
+                Ok(dir)
+            }
+            (_, error) => Err(error),
+        }
     }
 
     /// Writes the agent's configuration into a directory, whose path must be absolute.

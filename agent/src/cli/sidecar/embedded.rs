@@ -4,6 +4,7 @@ use super::flags::Flags;
 use super::temporary::TemporaryDir;
 use crate::cli::agent;
 use crate::cli::args::text;
+use crate::cli::os::host;
 use crate::cli::secure::invitation::Invitation;
 use crate::cli::verb::CommandError;
 use clap::Command;
@@ -66,7 +67,7 @@ pub(super) struct AgentConfig {
 /// The fields are dropped in this order.
 pub(super) struct Embedded {
     pub(super) agent: EmbeddedAgent,
-    _data_dir: Option<TemporaryDir>,
+    pub(super) data_dir: Option<TemporaryDir>,
 }
 
 impl AgentConfig {
@@ -91,7 +92,14 @@ impl AgentConfig {
         if !members.is_empty() && !is_given("join") {
             args.fragments.push(format!("retry_join = {}", serde_json::Value::from(members)));
         }
-        let invitation = Invitation::read(flags.one("invitation"), flags.env)?;
+        let invitation = match Invitation::read(flags.one("invitation"), flags.env) {
+            Ok(invitation) => invitation,
+            Err(error) => {
+                let data_dir = flags.matches.get_one::<String>("data-dir").map(Path::new);
+                args.paths.insert(0, Invitation::last_accepted(data_dir, error)?);
+                None
+            }
+        };
         let is_temporary = !is_given("data-dir") && (args.paths.is_empty() || invitation.is_some());
         let data_dir = is_temporary.then(|| TemporaryDir::new(invitation.as_ref().map(purpose))).transpose()?;
         if let Some(invitation) = &invitation {
@@ -119,15 +127,17 @@ impl AgentConfig {
         let sources = agent::with_watches(self.sources, &self.resolved)?;
         let agent = EmbeddedAgent::spawn(self.resolved, sources, log)
             .map_err(|error| CommandError::Refused(format!("cannot start the embedded agent: {}", cause(&error))))?;
-        Ok(Embedded { agent, _data_dir: self.data_dir })
+        Ok(Embedded { agent, data_dir: self.data_dir })
     }
 }
 
-/// What an invited sidecar has in common with its next start: its invitation, its command line and its variables.
+/// What an invited sidecar has in common with its next start: its invitation, its command line and its variables. The host
+/// and its boot are included, since machines may share the directory, or start from an image with it.
 fn purpose(invitation: &Invitation) -> String {
     let variables = std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"LICTOR_SIDECAR_"));
     let arguments = Vec::from_iter(std::env::args_os());
-    format!("{} {arguments:?} {:?}", invitation.command(), BTreeSet::from_iter(variables))
+    let machine = (host::name(), host::boot_id());
+    format!("{} {arguments:?} {:?} {machine:?}", invitation.command(), BTreeSet::from_iter(variables))
 }
 
 /// Writes the invited agent's configuration into its data directory, and returns where it is.

@@ -17,6 +17,9 @@ use lictor_runtime::telemetry::log;
 use lictor_sidecar::{Error, Sidecar};
 use std::time::Duration;
 
+/// The exit codes after which a supervisor starts nothing again: success, SIGINT and SIGTERM.
+const STOP_CODES: [u8; 3] = [0, 130, 143];
+
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     super::os::require_unix("sidecar")?;
     let flags = Flags { matches, env: environment.env };
@@ -38,8 +41,13 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         options.set_address(&config.http_address()?, false)?;
     }
     let client = Client::new(options)?;
-    let embedded = config.map(|config| config.spawn(log)).transpose()?;
-    run_with(&sidecar, &client, embedded.as_ref().map(|embedded| &embedded.agent))
+    let mut embedded = config.map(|config| config.spawn(log)).transpose()?;
+    let result = run_with(&sidecar, &client, embedded.as_ref().map(|embedded| &embedded.agent));
+    let has_failed = !result.as_ref().is_ok_and(|output| STOP_CODES.contains(&output.code));
+    if has_failed && let Some(directory) = embedded.as_mut().and_then(|embedded| embedded.data_dir.as_mut()) {
+        directory.leave_to_successor();
+    }
+    result
 }
 
 pub(super) fn run_with(

@@ -1,6 +1,6 @@
 //! The data directory of a sidecar without `-data-dir`.
 //!
-//! A sidecar that is killed leaves its directory behind. The next one with the same purpose takes it over, so that a crash
+//! A sidecar that fails or is killed leaves its directory behind. The next one with the same purpose takes it over, so that a crash
 //! loop stays one machine. Other abandoned directories are removed, since they hold tokens.
 
 use crate::cli::os::fs::is_own_directory;
@@ -17,9 +17,11 @@ const PREFIX: &str = "lictor-sidecar-";
 /// Its owner locks it, and then writes the digest of its purpose.
 const OWNER_FILE: &str = "owner";
 
-/// A private directory that is removed with this value.
+/// A private directory that is removed with this value, unless it is left to a successor.
 pub(super) struct TemporaryDir {
     path: PathBuf,
+    has_purpose: bool,
+    is_left: bool,
     _lock: File,
 }
 
@@ -27,11 +29,14 @@ impl TemporaryDir {
     /// Without a `purpose`, the directory is always new.
     pub(super) fn new(purpose: Option<String>) -> Result<Self, CommandError> {
         let parent = std::env::temp_dir();
-        Self::open(&parent, purpose).map_err(|error| {
+        let has_purpose = purpose.is_some();
+        let mut directory = Self::open(&parent, purpose).map_err(|error| {
             let parent = parent.display();
             let cause = cause(&error);
             CommandError::Refused(format!("cannot create a data directory in {parent}: {cause}; give -data-dir"))
-        })
+        })?;
+        directory.has_purpose = has_purpose;
+        Ok(directory)
     }
 
     fn open(parent: &Path, purpose: Option<String>) -> io::Result<Self> {
@@ -57,7 +62,7 @@ impl TemporaryDir {
         let lock = File::open(&owner).ok()?;
         lock.try_lock().ok()?;
         // Its last owner may have removed it just now.
-        owner.exists().then(|| (Self { path, _lock: lock }, purpose))
+        owner.exists().then(|| (Self::locked(path, lock), purpose))
     }
 
     fn create(path: PathBuf, purpose: &[u8]) -> io::Result<Self> {
@@ -67,7 +72,16 @@ impl TemporaryDir {
         if lock.try_lock().is_ok() {
             lock.write_all(purpose)?;
         }
-        Ok(Self { path, _lock: lock })
+        Ok(Self::locked(path, lock))
+    }
+
+    const fn locked(path: PathBuf, lock: File) -> Self {
+        Self { path, has_purpose: false, is_left: false, _lock: lock }
+    }
+
+    /// Has no effect without a purpose, since nothing would take it over.
+    pub(super) const fn leave_to_successor(&mut self) {
+        self.is_left = self.has_purpose;
     }
 
     pub(super) fn path(&self) -> &Path {
@@ -77,6 +91,8 @@ impl TemporaryDir {
 
 impl Drop for TemporaryDir {
     fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.path);
+        if !self.is_left {
+            let _ = fs::remove_dir_all(&self.path);
+        }
     }
 }

@@ -38,7 +38,7 @@ pub(crate) fn boot_id() -> String {
 }
 
 /// As [`boot_id`], if nothing but a boot changes it.
-pub(crate) fn exact_boot_id() -> Option<String> {
+pub fn exact_boot_id() -> Option<String> {
     registry(BOOT_KEY, "BootId")
 }
 
