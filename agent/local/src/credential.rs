@@ -34,8 +34,9 @@ impl Credential {
             Self::Agent | Self::HealthReport => "acl.tokens.agent",
             Self::Given(secret) if secret.reveal().is_empty() => "the registration, or else acl.tokens.default",
             Self::Given(_) => "the registration",
-            Self::Files | Self::NodeFiles => {
-                "`token` in the definition, or else acl.tokens.config_file_service_registration"
+            Self::Files => "`token` in the definition, or else acl.tokens.config_file_service_registration",
+            Self::NodeFiles => {
+                "`token` in the definition, or else acl.tokens.config_file_service_registration; on an invited machine, acl.tokens.agent"
             }
         }
     }

@@ -210,6 +210,9 @@ impl Upstream {
         state.index = listing.index;
         state.is_current = true;
         state.absence_reason = listing.absence_reason(self.is_in_mesh());
+        if listing.is_empty() && self.spec.datacenter.is_some() {
+            state.absence_reason.push_str(", or the token is valid only in this datacenter");
+        }
         state.is_hidden = listing.is_hidden();
         state.registered_ports = Arc::new(listing.registered_ports);
         state.has_healthy = listing.instances.len() > listing.retained;

@@ -154,7 +154,7 @@ pub async fn renew<H: Host>(host: &H, certificate: &impl AgentCertificate, invit
 async fn renew_now<H: Host>(host: &H, certificate: &impl AgentCertificate, invitation: &impl AgentInvitation) {
     let mut retry = Retry::new("the agent's certificate is not renewed", host.rng());
     let mut reenrolment = Reenrolment::new(host.now());
-    let mut configured = Vec::new();
+    let mut configured = if servers::addresses(host).is_empty() { invitation.servers().await } else { Vec::new() };
     loop {
         let mut servers = servers::addresses(host);
         configured.retain(|server| !servers.contains(server));

@@ -114,7 +114,8 @@ pub(crate) async fn settings(config: &Resolved, introduction: &Introduction) -> 
             tracing::warn!("{} is damaged, so the agent requests its settings again", path.display());
         }
         Err(error) => return Err(error),
-        Ok(_) => {}
+        Ok(Some(saved)) => invitation::warn_of_new_name(&saved),
+        Ok(None) => {}
     }
     let request = SettingsRequest::new(config, introduction)?;
     let received =

@@ -73,7 +73,8 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             revoke_node(&client, &datacenter, &node)
         }
         (None, Some(id), false) if !dry_run => {
-            revoke_invitation(&connection::open(matches, environment)?, &id, machines)
+            let datacenter = flag_value(matches, "datacenter");
+            revoke_invitation(&connection::open(matches, environment)?, datacenter.as_deref(), &id, machines)
         }
         (None, None, true) if !machines => {
             let (client, datacenter) = connect()?;
@@ -89,15 +90,21 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
 }
 
-fn revoke_invitation(client: &Client, id: &str, machines: bool) -> Result<Output, CommandError> {
+fn revoke_invitation(
+    client: &Client,
+    datacenter: Option<&str>,
+    id: &str,
+    machines: bool,
+) -> Result<Output, CommandError> {
     let all = invitations::list(client)?;
     // Not quoted, since it may be the invitation itself.
-    let unknown = "-invitation names no stored invitation: give an ID from lictor secure invitations";
+    let unknown =
+        "-invitation names no stored invitation: give an ID from lictor secure invitations, and its -datacenter";
     let invitation = all.iter().find(|invitation| id.parse() == Ok(invitation.id));
     let invitation = invitation.ok_or_else(|| CommandError::Refused(unknown.to_owned()))?;
     invitations::revoke(client, invitation, machines)?;
     let remainder = if machines && !invitation.group.is_empty() {
-        remainder_of_group(invitation, &all, &invitations::machines(client)?)
+        remainder_of_group(invitation, &all, &invitations::machines(client)?, datacenter)
     } else {
         String::new()
     };
@@ -116,7 +123,13 @@ fn revoke_invitation(client: &Client, id: &str, machines: bool) -> Result<Output
 }
 
 /// The access that a group keeps after the revocation of one invitation. `all`: the invitations before it, the oldest first.
-fn remainder_of_group(revoked: &WireInvitation, all: &[WireInvitation], machines: &[WireMachine]) -> String {
+fn remainder_of_group(
+    revoked: &WireInvitation,
+    all: &[WireInvitation],
+    machines: &[WireMachine],
+    datacenter: Option<&str>,
+) -> String {
+    let flag = datacenter.map(|name| format!(" -datacenter={name}")).unwrap_or_default();
     let mut report = String::new();
     let mut is_earlier = true;
     for invitation in all.iter().filter(|invitation| invitation.group == revoked.group) {
@@ -132,7 +145,7 @@ fn remainder_of_group(revoked: &WireInvitation, all: &[WireInvitation], machines
             report += &format!(
                 "==> The earlier invitation {id} remains, and is {}. Its machines: {machines}\n    \
                  A stolen machine may be one of them, or have that invitation too. To end that access, run:\n    \
-                 lictor secure revoke -invitation={id} -machines\n",
+                 lictor secure revoke -invitation={id} -machines{flag}\n",
                 invitation.status
             );
         } else if !names.is_empty() {

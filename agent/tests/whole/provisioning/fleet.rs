@@ -76,7 +76,7 @@ async fn an_invitation_in_the_environment_is_all_that_a_machine_needs() {
     let file = cluster.dir.join("invitation");
     write(&file, &format!("lictor secure join {invitation}\n"));
     let variable = format!("LICTOR_INVITATION_FILE={}", file.display());
-    let from_file = with_variable(&operator, 9, &variable, &[definitions]);
+    let mut from_file = with_variable(&operator, 9, &variable, &[definitions]);
     for agent in [&quoted, &from_file] {
         let path = format!("/v1/health/node/{}", operator.name_of(agent).await);
         until("its check", async || operator.get(&path).await.into_iter().find(|check| check["CheckID"] == "disk"))
@@ -96,6 +96,17 @@ async fn an_invitation_in_the_environment_is_all_that_a_machine_needs() {
     let _refused = with_variable(&operator, 14, &variable, &[]);
     let output = trouble(&operator, "Condition", "joiner-refused").await["Output"].to_string();
     assert!(output.contains("web") && output.contains("is revoked already"), "{output}");
+
+    let name = operator.name_of(&from_file).await;
+    fs::remove_file(&file).unwrap();
+    from_file.kill();
+    from_file.start();
+    logged(&from_file, "keeps its last invitation").await;
+    assert_eq!(operator.name_of(&from_file).await, name);
+    write(&file, &operator.invite("-group=db").0);
+    from_file.kill();
+    from_file.start();
+    logged(&from_file, &format!("lictor secure revoke {name}")).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -149,7 +160,11 @@ async fn a_sidecar_that_is_killed_returns_as_the_same_machine_and_a_caller_needs
     web.kill();
     let mut refused = sidecar(10, &invitation, "-name=db -port=8500");
     assert!(!refused.ended().await.success() && refused.log().contains("join-token -service"), "{}", refused.log());
-    assert_eq!(directories(), 1, "the caller's is in use");
+    assert_eq!(directories(), 2, "the caller's, and the one that the failure has left");
+    let machines = operator.get("/v1/acl/machines").await.len();
+    refused.start();
+    assert!(!refused.ended().await.success());
+    assert_eq!((operator.get("/v1/acl/machines").await.len(), directories()), (machines, 2));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -66,6 +66,14 @@ pub(super) fn warn_of_gossip_key(old: &Value, new: &Value) {
     }
 }
 
+pub(super) fn warn_of_new_name(saved: &Value) {
+    let name = saved["node_name"].as_str().or_else(|| saved[RECORD]["node"].as_str()).unwrap_or("FORMER_NAME");
+    tracing::warn!(
+        "the invitation is for another group or node, so the agent enrols anew. Its former tokens stay valid until you run: \
+         lictor secure revoke {name}"
+    );
+}
+
 pub(super) fn is_used(settings: &Value, token: &str) -> bool {
     settings[RECORD]["invitation"] == fingerprint(token)
 }
