@@ -16,17 +16,21 @@
 //! Only the members and nodes that have changed are compared, and all of them in a slow sweep.
 
 mod worklist;
+mod writes;
 
 use self::worklist::Worklist;
+use self::writes::{
+    conditional_removal, failure_write, former_server_write, health_write, live_member_write, recovery_write,
+    serf_health,
+};
 use super::brake::{Brake, Verdict};
 use super::roster::Roster;
 use super::silence::SilenceDetector;
-use super::tags::ServerTags;
 use super::trust::GossipTrust;
 use crate::contacts::SilenceReport;
 use lictor_base::time::Instant;
-use lictor_catalog::model::{NodeName, SERF_HEALTH, SERVERS_SERVICE, Weights, folded};
-use lictor_catalog::{Check, Command, Deregister, Node, Register, Service, Status, Store, Txn, TxnOp, TxnPut};
+use lictor_catalog::model::{SERF_HEALTH, SERVERS_SERVICE, folded};
+use lictor_catalog::{Command, Deregister, Node, Status, Store};
 use lictor_gossip::{Member, MemberStatus};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -43,8 +47,6 @@ const DATED_GRACE: Duration = Duration::from_secs(600);
 const REMOVED_MAX: usize = 16_384;
 /// The key of node metadata that every agent registers.
 pub const VERSION_META: &str = "consul-version";
-/// In the metadata of each server's instance of `consul`.
-const RAFT_VERSION_META: &str = "raft_version";
 
 /// What this leader has noticed, and since when. Not replicated: a new leader begins anew.
 #[derive(Debug, Default)]
@@ -386,119 +388,4 @@ fn is_agent(store: &Store, node: &Node) -> bool {
 
 fn has_address_of(node: &Node, member: &Member) -> bool {
     node.address.parse() == Ok(member.address.ip())
-}
-
-fn serf_health(store: &Store, node: &NodeName) -> Option<Status> {
-    store.check(node, SERF_HEALTH).map(|check| check.status)
-}
-
-/// Turns an agent's node critical, unless it is already.
-fn failure_write(store: &Store, node: &NodeName) -> Option<Command> {
-    (serf_health(store, node) != Some(Status::Critical)).then(|| health_write(node, Status::Critical))
-}
-
-/// Turns an agent's node passing, if it is critical.
-fn recovery_write(store: &Store, node: &NodeName) -> Option<Command> {
-    (serf_health(store, node) == Some(Status::Critical)).then(|| health_write(node, Status::Passing))
-}
-
-/// As a transaction, which does not bring back a node that was deregistered meanwhile.
-fn health_write(node: &NodeName, status: Status) -> Command {
-    let put = TxnPut::Check(Box::new(Check::serf_health(node, status)));
-    Command::Txn(Txn { fence: None, ops: vec![TxnOp::Put(put, None)] })
-}
-
-/// The agent, or a successor with its name, may have registered the node meanwhile.
-fn conditional_removal(node: &Node) -> Command {
-    let removal = TxnOp::Remove(Deregister::Node(node.name.clone()), Some(node.modify_index));
-    Command::Txn(Txn { fence: None, ops: vec![removal] })
-}
-
-/// The write for a living member.
-fn live_member_write(member: &Member, store: &Store, roster: &Roster) -> Option<Command> {
-    // Tags say what a member is: until they are known there is nothing to write.
-    if member.tags.is_empty() {
-        return None;
-    }
-    let stored = store.node(&member.name);
-    let displaced = stored.filter(|node| node.id.is_some_and(|id| id != member.id));
-    if displaced.is_some_and(|node| node.id.is_some_and(|id| roster.is_live(id))) {
-        // Two living members have the same name: the first keeps it, or each pass would remove the other's services.
-        return None;
-    }
-    let address = member.address.ip().to_string();
-    let same_node = stored.filter(|node| node.id == Some(member.id));
-    let node_fits = same_node.is_some_and(|node| node.address == address);
-    let healthy = same_node.is_some() && serf_health(store, &member.name) == Some(Status::Passing);
-    let service = consul_service(member);
-    if same_node.is_some()
-        && !member.is_server()
-        && let Some(removal) = former_server_write(store, &member.name)
-    {
-        return Some(removal);
-    }
-    let service_fits = service.as_ref().is_none_or(|desired| {
-        same_node.is_some()
-            && store.service(&member.name, &desired.id).is_some_and(|found| {
-                (found.port, &found.meta, &found.address) == (desired.port, &desired.meta, &desired.address)
-            })
-    });
-    if node_fits && healthy && service_fits {
-        return None;
-    }
-    let node = Node {
-        id: Some(member.id),
-        name: member.name.clone(),
-        address,
-        ..same_node.map(|node| Node::clone(node)).unwrap_or_default()
-    };
-    let health = Check::serf_health(&member.name, Status::Passing);
-    // Either the name has a new owner, which inherits nothing, or the owner has a new name, and registers everything
-    // again.
-    let renamed = store.node_by_id(member.id).filter(|_| same_node.is_none());
-    let mut ops: Vec<TxnOp> = displaced
-        .into_iter()
-        .chain(renamed)
-        .map(|node| TxnOp::Remove(Deregister::Node(node.name.clone()), Some(node.modify_index)))
-        .collect();
-    // The agent's own registration may be ahead in the log, so neither write replaces a node that it has not seen.
-    if ops.is_empty() && (node_fits || stored.is_none()) {
-        let register = Register { node, skip_node_update: true, service, checks: vec![health] };
-        return Some(Command::Register(Box::new(register)));
-    }
-    let index = stored.filter(|_| displaced.is_none()).map(|node| node.modify_index);
-    ops.push(TxnOp::Put(TxnPut::Node(Box::new(node)), index));
-    ops.extend(service.map(|service| TxnOp::Put(TxnPut::Service(Box::new(service)), None)));
-    ops.push(TxnOp::Put(TxnPut::Check(Box::new(health)), None));
-    Some(Command::Txn(Txn { fence: None, ops }))
-}
-
-/// Removes the instance of `consul` that a client agent has from its time as a server. It may also have registered a
-/// service of its own with this ID.
-fn former_server_write(store: &Store, node: &NodeName) -> Option<Command> {
-    let was_server = store.service(node, SERVERS_SERVICE)?.meta.contains_key(RAFT_VERSION_META);
-    was_server.then(|| Command::Deregister(Deregister::Service(node.clone(), SERVERS_SERVICE.into())))
-}
-
-/// Every server is an instance of the service `consul`, its name in DNS.
-fn consul_service(member: &Member) -> Option<Service> {
-    let tags = ServerTags::of(member)?;
-    let meta = [
-        ("version", super::tags::version(member)),
-        (RAFT_VERSION_META, "3"),
-        ("serf_protocol_current", "2"),
-        ("serf_protocol_min", "2"),
-        ("serf_protocol_max", "3"),
-        ("read_replica", "false"),
-        ("non_voter", "false"),
-    ];
-    Some(Service {
-        node: member.name.clone(),
-        id: SERVERS_SERVICE.into(),
-        name: SERVERS_SERVICE.into(),
-        port: tags.rpc.port(),
-        weights: Weights::default(),
-        meta: meta.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
-        ..Service::default()
-    })
 }
