@@ -136,7 +136,8 @@ async fn a_sidecar_that_is_killed_returns_as_the_same_machine_and_a_caller_needs
     let operator = Operator::new(1).await;
     let cluster = &operator.secure.cluster;
     let sidecar = |host, invitation: &str, flags: &str| {
-        let (dir, ip) = (cluster.dir.display(), cluster.ip(host));
+        let dir = cluster.dir.display();
+        let ip = cluster.ip(host);
         let script = format!("TMPDIR={dir} exec {LICTOR} sidecar {invitation} -bind={ip} -client={ip} {flags}");
         cluster.agent_within(&["sh", "-c", &script], host, &format!("sidecar{host}"), &[])
     };

@@ -232,7 +232,8 @@ fn a_reboot_ends_only_earlier_sessions_that_need_the_agent() {
     assert_eq!(mesh.restore(&backup), Outcome::Done);
     let open = |mesh: &mut Mesh, id: u128, node: usize, check: &str| {
         mesh.on_node(node, None, gossip(Status::Passing));
-        let (id, node) = (uuid::Uuid::from_u128(id), node.to_string().into());
+        let id = uuid::Uuid::from_u128(id);
+        let node = node.to_string().into();
         let session = Session { id, node, node_checks: vec![check.into()], ..Session::default() };
         mesh.apply(Command::Session(SessionCommand::Create(Box::new(session))));
     };
