@@ -172,7 +172,7 @@ fn prepared(id: u128) -> Box<PreparedQuery> {
 }
 
 pub(super) fn entries() -> Seeds {
-    const NAMES: [&str; 31] = [
+    const NAMES: [&str; 32] = [
         "register_node",
         "register_service",
         "kv_set",
@@ -185,6 +185,7 @@ pub(super) fn entries() -> Seeds {
         "prepared_delete",
         "session_renew",
         "session_expire",
+        "session_reboot",
         "session_destroy",
         "kv_cas",
         "kv_delete",

@@ -7,7 +7,6 @@ use super::rows::fetch_own_rows;
 use super::{Submitter, submit};
 use crate::forward::retry_delay;
 use crate::host::{Host, with_timeout};
-use crate::tasks::LOG;
 use lictor_base::backoff::Backoff;
 use lictor_catalog::command::FLEET_LEVEL;
 use lictor_catalog::model::SERF_HEALTH;
@@ -55,7 +54,7 @@ async fn end_sessions<H: Host>(host: &H) -> Option<()> {
     match submit(host, command, Submitter::Token(&token), || {}).await {
         PushResult::Applied(Outcome::Refused(refusal)) => {
             let reason = lictor_api::http::refusal::text(&refusal);
-            tracing::warn!(target: LOG, "the sessions from before the machine's reboot are not ended: {reason}");
+            tracing::warn!(target: "lictor_agent::runtime", "the sessions from before the machine's reboot are not ended: {reason}");
             Some(())
         }
         PushResult::Applied(_) => Some(()),

@@ -44,7 +44,7 @@ pub(crate) fn boot_id() -> String {
     BOOT_ID.clone()
 }
 
-/// As [`boot_id`], if nothing but a boot changes it.
+/// The ID of this boot of the machine, if nothing but a boot changes it.
 pub fn exact_boot_id() -> Option<String> {
     Some(boot_id()).filter(|id| !id.is_empty())
 }

@@ -59,7 +59,7 @@ fn a_new_cluster_starts_at_the_highest_level() {
     each_seed(3, |algorithm, seed| {
         let status = request(&mut cluster(algorithm, seed, None), Method::Put, "/hold").unwrap();
         assert_eq!(status["FeatureLevel"], FEATURE_LEVEL);
-        assert_eq!([&status["Held"], &status["EarlierReleases"]], [&json!(false), &json!(["ea232a6"])]);
+        assert_eq!([&status["Held"], &status["EarlierReleases"]], [&json!(false), &json!([])]);
     });
 }
 
