@@ -7,7 +7,6 @@ use super::troubles::{Cause, Trouble, Uncounted};
 use crate::acl::Authorizer;
 use crate::model::{Check, Service, ServiceName, Status, folded};
 use crate::store::{Misses, Store};
-use std::borrow::Cow;
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,17 +15,17 @@ use std::sync::Arc;
 pub(super) fn of_critical_services(store: &Store, listed: &[Trouble], permissions: &dyn Authorizer) -> Vec<Trouble> {
     let explained: BTreeSet<_> =
         listed.iter().filter(|trouble| lists_all_instances(trouble)).map(|one| folded(one.cause.name())).collect();
-    let trouble = |name: Cow<'_, str>| {
-        let service = &store.services.of_name(&name).next()?.name;
+    let trouble = |name: &str| {
+        let service = &store.services.of_name(name).next()?.name;
         if !permissions.service_read(service) {
             return None;
         }
-        let is_maintenance = store.services.of_name(&name).all(|instance| store.is_in_maintenance(instance));
-        let is_explained = is_maintenance || explained.contains(&name);
+        let is_maintenance = store.services.of_name(name).all(|instance| store.is_in_maintenance(instance));
+        let is_explained = is_maintenance || explained.contains(name);
         let mut instances = Vec::new();
         let mut checks = Vec::new();
         if !is_explained {
-            for instance in store.services.of_name(&name).filter(|instance| may_read_instance(permissions, instance)) {
+            for instance in store.services.of_name(name).filter(|instance| may_read_instance(permissions, instance)) {
                 instances.push((Arc::clone(store.node(&instance.node)?), Arc::clone(instance)));
                 checks.extend(deciding_check(store, instance).cloned());
             }

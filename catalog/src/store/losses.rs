@@ -11,7 +11,6 @@ use crate::command::ENROLMENT_LEVEL;
 use crate::health::Settings;
 use crate::mesh::Kind;
 use crate::model::{Attribution, Dependency, Event, EventKind, SERVERS_SERVICE, Service, Status, Turn, folded};
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
@@ -129,9 +128,13 @@ impl Store {
 
     /// The folded names of the services that have an [outage](Self::outage). It counts the instances that the critical checks
     /// affect, which is cheaper than looking up the checks of each instance.
-    pub(crate) fn services_with_outage(&self) -> Vec<Cow<'_, str>> {
+    pub(crate) fn services_with_outage(&self) -> Vec<&str> {
         let critical = Vec::from_iter(self.checks.failing().filter(|check| check.status == Status::Critical));
-        let mut counts = HashMap::<_, u32, BuildHasherDefault<DefaultHasher>>::default();
+        if critical.is_empty() {
+            return Vec::new();
+        }
+        let names = self.services.names();
+        let mut counts = HashMap::with_capacity_and_hasher(names.len(), BuildHasherDefault::<DefaultHasher>::default());
         let mut count = |name| *counts.entry(folded(name)).or_default() += 1;
         for on_node in critical.chunk_by(|a, b| folded(&a.node) == folded(&b.node)) {
             if on_node.iter().any(|check| check.service_id.is_empty()) {
@@ -142,10 +145,11 @@ impl Store {
                 BTreeMap::from_iter(instances).into_values().for_each(&mut count);
             }
         }
-        counts.retain(|name, count| self.services.name(name).is_some_and(|row| row.instances == *count));
-        let mut names = Vec::from_iter(counts.into_keys());
-        names.sort_unstable();
         names
+            .iter()
+            .filter(|(name, row)| counts.get(&***name) == Some(&row.instances))
+            .map(|(name, _)| &**name)
+            .collect()
     }
 
     /// A proxy is critical during the maintenance of the instance that it stands for.
