@@ -6,6 +6,7 @@ use super::{Instance, RowFilter, may_read, shows_all_instances};
 use crate::acl::Authorizer;
 use crate::model::{Check, Index, Node, Service, ServiceName, folded};
 use crate::store::Store;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A node with all that is on it.
@@ -35,10 +36,21 @@ impl NodeDump {
 
     /// The instances on it, by id, each with the node's checks and then its own.
     pub fn instances(&self) -> impl Iterator<Item = Instance> {
-        self.services.iter().map(|service| {
-            let checks = self.own_checks().chain(self.checks_of(service)).cloned().collect();
+        let own = Vec::from_iter(self.own_checks());
+        self.services_with_checks().map(move |(service, checks)| {
+            let checks = own.iter().copied().chain(checks).cloned().collect();
             Instance { node: Arc::clone(&self.node), service: Arc::clone(service), checks }
         })
+    }
+
+    /// Each instance with [its checks](Self::checks_of), in one pass over a node that may have thousands.
+    #[doc(hidden)]
+    pub fn services_with_checks(&self) -> impl Iterator<Item = (&Arc<Service>, Vec<&Arc<Check>>)> {
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for check in self.checks.iter().filter(|check| !check.service_id.is_empty()) {
+            groups.entry(folded(&check.service_id)).or_default().push(check);
+        }
+        self.services.iter().map(move |service| (service, groups.remove(&*folded(&service.id)).unwrap_or_default()))
     }
 }
 

@@ -139,8 +139,8 @@ impl<'a> Overview<'a> {
         }
         for dump in dumps {
             nodes.add(worst(dump.own_checks()));
-            for service in &dump.services {
-                named(&mut services, &service.name).add(worst(dump.checks_of(service)));
+            for (service, checks) in dump.services_with_checks() {
+                named(&mut services, &service.name).add(worst(checks.into_iter()));
             }
             for check in &dump.checks {
                 named(&mut checks, &check.name).add(check.status);
