@@ -25,7 +25,8 @@ use uuid::Uuid;
 /// agents, and maintenance in the journal; level 9 the service mesh; level 10 replication from a primary datacenter;
 /// level 11 the index of a restore; level 12 old dependencies that make room for new ones; level 13 minimums of instances, monitors,
 /// session checks, Vault and the bridge to Consul; level 14 the predecessors of a restored cluster, typed results of checks, and
-/// verdicts of callers; level 15 stored invitations; level 16 reboots, lost nodes in a minimum, and lasting revocations.
+/// verdicts of callers; level 15 stored invitations; level 16 reboots, lost nodes in a minimum, lasting revocations,
+/// and the shared node.
 pub const FEATURE_LEVEL: u32 = 16;
 
 /// The feature level from which on there is a journal.
@@ -71,8 +72,8 @@ pub const LIVENESS_LEVEL: u32 = 14;
 /// The feature level of [`Command::Enrolment`].
 #[doc(hidden)]
 pub const ENROLMENT_LEVEL: u32 = 15;
-/// The feature level of [`SessionCommand::Reboot`]. From it on, a percentage ignores the instances of lost nodes, and the
-/// revocation of a machine outlasts its next enrolment.
+/// The feature level of [`SessionCommand::Reboot`] and [`Command::SharedNode`]. From it on, a percentage ignores the
+/// instances of lost nodes, and the revocation of a machine outlasts its next enrolment.
 #[doc(hidden)]
 pub const FLEET_LEVEL: u32 = 16;
 
@@ -172,6 +173,9 @@ pub enum Command {
     /// Changes invitations and their machines.
     #[doc(hidden)]
     Enrolment(crate::enrolment::EnrolmentCommand),
+    /// Changes the instances that were registered at a shared port.
+    #[doc(hidden)]
+    SharedNode(crate::shared_node::SharedNodeCommand),
 }
 
 impl Command {
@@ -197,7 +201,7 @@ impl Command {
             Self::Conditions { .. } => return CONDITIONS_LEVEL,
             Self::Bridge(..) => return BRIDGE_LEVEL,
             Self::Enrolment(_) => return ENROLMENT_LEVEL,
-            Self::Session(SessionCommand::Reboot { .. }) => return FLEET_LEVEL,
+            Self::Session(SessionCommand::Reboot { .. }) | Self::SharedNode(_) => return FLEET_LEVEL,
             Self::Health(command) => return command.level(),
             Self::Mesh(MeshCommand::DelegateCa { .. }) => return PROVIDER_LEVEL,
             Self::Mesh(_) => return MESH_LEVEL,

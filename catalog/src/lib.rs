@@ -24,6 +24,8 @@ pub mod mesh;
 pub mod model;
 pub mod query;
 pub mod replication;
+#[doc(hidden)]
+pub mod shared_node;
 mod splitmix;
 pub mod store;
 pub mod txn;

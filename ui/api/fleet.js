@@ -8,6 +8,8 @@ import { queryMembers } from './queries.js';
 
 /** Used like a key of the metadata. */
 export const VERSION_KEY = 'lictor-version';
+/** It holds the instances that were registered at the servers' shared port. */
+export const SHARED_NODE = 'lictor-shared';
 export const MEMBER_ALIVE = 1;
 const MEMBER_LEFT = 3;
 const MEMBER_FAILED = 4;

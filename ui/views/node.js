@@ -1,6 +1,6 @@
 // One node: its troubles, instances, checks, sessions, metadata, maintenance and changes.
 
-import { isWithoutGossip } from '../api/fleet.js';
+import { SHARED_NODE, isWithoutGossip } from '../api/fleet.js';
 import { queryNode, queryNodeSessions } from '../api/queries.js';
 import { recentChanges } from '../components/change-list.js';
 import { checkList } from '../components/checks.js';
@@ -49,7 +49,7 @@ export function nodeView(name) {
       copyButton(`${name}.node.${dnsSuffix}`),
       hostName && html('span', mutedText('host name '), copyButton(hostName)),
       isWithoutGossip(node) && mutedText('agent without gossip'),
-      details && !hasAgent(checks) && mutedText('external node, without an agent'),
+      details && !hasAgent(checks) && mutedText(describeWithoutAgent(name)),
     ),
     troubleList,
     instances.length > 0 && instanceTable(instances, 'Service', troubles),
@@ -76,4 +76,9 @@ function sessionItem(session) {
     ['Behavior', session.Behavior],
   ]);
   return html('li', properties, html('div.bar', endSessionButton(session)));
+}
+
+/** @param {string} name */
+function describeWithoutAgent(name) {
+  return name === SHARED_NODE ? 'instances registered at the shared port' : 'external node, without an agent';
 }

@@ -1,6 +1,6 @@
 // The list of nodes, with their versions and their round-trip times from a selected node.
 
-import { VERSION_KEY, groupName, isWithoutGossip, nodeProperty } from '../api/fleet.js';
+import { SHARED_NODE, VERSION_KEY, groupName, isWithoutGossip, nodeProperty } from '../api/fleet.js';
 import { queryCoordinates } from '../api/queries.js';
 import { copyButton, filterLinks, searchField, searchIn } from '../components/controls.js';
 import { mutedParagraph, mutedText, noMatches, nodeName, rowLink, section, textLink } from '../components/elements.js';
@@ -101,6 +101,7 @@ function nameCell(node) {
     rowLink(pageUrl('nodes', name), nodeName(name)),
     server && [' ', html('span.tag', role)],
     isWithoutGossip(node) && [' ', html('span.tag', 'no gossip')],
+    name === SHARED_NODE && [' ', html('span.tag', 'shared port')],
     hostName && html('div', mutedText(hostName)),
   ];
 }

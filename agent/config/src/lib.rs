@@ -35,6 +35,7 @@ mod resolved;
 mod rules;
 mod schema;
 mod settings;
+mod shared;
 pub mod signing;
 mod sources;
 mod template;
@@ -63,6 +64,8 @@ pub use resolved::{
     AclConfig, Addresses, AgentToken, AgentTokens, CheckConfig, DownPolicy, Enforcement, HttpConfig, JoinConfig,
     LeaveConfig, Limits, LogConfig, LogLevel, Ports, RaftConfig, Rate, RateLimits, Resolved, Rotation, Syslog,
 };
+#[doc(hidden)]
+pub use shared::SharedListener;
 pub use sources::{Reread, Sources};
 pub use tls::{AutoEncrypt, ListenerTls, TlsConfig};
 pub use ui::UiConfig;

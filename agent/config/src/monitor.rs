@@ -47,6 +47,13 @@ impl MonitorConfig {
         Self { allow: allow.iter().copied().filter_map(parse).collect(), token, ..Self::default() }
     }
 
+    /// For `-dev`, whose ordinary port runs any check too.
+    pub(crate) fn allow_all_by_default(&mut self) {
+        if self.allow.is_empty() {
+            self.allow = ["0.0.0.0/0", "::/0", "127.0.0.0/8", "[::1]"].into_iter().filter_map(parse).collect();
+        }
+    }
+
     pub const fn is_enabled(&self) -> bool {
         !self.allow.is_empty()
     }

@@ -3,7 +3,7 @@
 use super::entries::MeshBootstrap;
 use super::settings::Settings;
 use super::wan::WanConfig;
-use super::{GrpcConfig, Host, MonitorConfig, Resolved, dns};
+use super::{GrpcConfig, Host, MonitorConfig, Resolved, SharedListener, dns};
 use lictor_gossip::Plaintext;
 use lictor_local::PortRanges;
 use serde_json::Value;
@@ -33,6 +33,7 @@ pub struct Options {
     backup_interval: Option<Duration>,
     backups_retained: usize,
     monitor: MonitorConfig,
+    shared_listeners: Vec<SharedListener>,
     wan: WanConfig,
     mesh: MeshBootstrap,
 }
@@ -40,11 +41,17 @@ pub struct Options {
 impl Options {
     /// Their warnings are in `config` already.
     pub(crate) fn read(settings: &Settings<'_>, host: &Host, config: &Resolved) -> Self {
+        // Invalid settings have been refused by now.
+        let shared_listeners = SharedListener::read(settings, host).unwrap_or_default();
+        let mut monitor = MonitorConfig::read(settings).unwrap_or_default();
+        if config.dev && !shared_listeners.is_empty() {
+            monitor.allow_all_by_default();
+        }
         Self {
             grpc: GrpcConfig::read(settings, host, &config.ports, &mut Vec::new()),
             recursors: dns::recursor_entries(settings, host, &mut Vec::new()),
-            // An invalid block has been refused by now.
-            monitor: MonitorConfig::read(settings).unwrap_or_default(),
+            monitor,
+            shared_listeners,
             wan: WanConfig::read(settings, host, config, &mut Vec::new()),
             mesh: MeshBootstrap::read(settings.0),
             ..Self::from_keys(config, |key| settings.0.get(key).map(|leaf| &leaf.value))
@@ -64,6 +71,7 @@ impl Options {
             grpc: GrpcConfig::default(),
             recursors: Vec::new(),
             monitor: MonitorConfig::default(),
+            shared_listeners: Vec::new(),
             wan: WanConfig::defaults(config),
             mesh: MeshBootstrap::default(),
             proxy_ports: PortRanges {
@@ -97,6 +105,11 @@ impl Options {
 
     pub const fn monitor(&self) -> &MonitorConfig {
         &self.monitor
+    }
+
+    #[doc(hidden)]
+    pub fn shared_listeners(&self) -> &[SharedListener] {
+        &self.shared_listeners
     }
 
     /// The settings for other datacenters. A reload does not apply them.

@@ -510,7 +510,7 @@ fn finish(
     mut warnings: Vec<String>,
 ) -> Result<Resolved, ConfigError> {
     let raw = settings.0;
-    rules::check(settings, &resolved)?;
+    rules::check(settings, host, &resolved)?;
     warnings.extend(crate::no_gossip::apply(settings, &mut resolved));
     let problems = MeshBootstrap::read(raw).problems;
     warnings.extend(problems.iter().map(|problem| format!("{}; the entry is ignored", problem.trim_end())));

@@ -5,9 +5,11 @@ use super::dns::DnsConfig;
 use super::error::ConfigError;
 use super::resolved::Resolved;
 use super::settings::Settings;
+use super::shared::{self, SharedListener};
 use ipnet::{AddrParseError, IpNet};
 use lictor_base::metrics::Telemetry;
 use lictor_base::origin::Origins;
+use lictor_catalog::shared_node::is_shared_node;
 use lictor_gossip::Key;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
@@ -63,6 +65,9 @@ pub(crate) fn node_name(
     }
     if name.len() > 512 || name.chars().any(char::is_control) {
         return settings.refuse("node_name", "may have at most 512 bytes, and no control characters");
+    }
+    if is_shared_node(&name) {
+        return settings.refuse("node_name", "is reserved for the instances of the shared port; choose another");
     }
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
     if !name.split('.').all(|label| (1..=63).contains(&label.len()) && label.chars().all(is_allowed)) {
@@ -192,7 +197,9 @@ pub(crate) fn ineffective(settings: &Settings<'_>, resolved: &Resolved) -> Vec<S
         true => ("client agents", ["auto_encrypt.tls", "auto_config.enabled"]),
         false => ("servers", ["auto_encrypt.allow_tls", "auto_config.authorization.enabled"]),
     };
+    let shared_ports = Vec::from_iter(shared::enabled_ports(settings));
     let ignored = keys.into_iter().filter(|key| settings.on(key));
+    let ignored = ignored.chain(shared_ports.iter().copied().filter(|_| !resolved.server));
     let mut ineffective: Vec<String> =
         ignored.map(|key| format!("{key} is ignored: it applies only to {other_role}")).collect();
     if settings.on("audit.enabled") && resolved.audit.is_empty() {
@@ -200,15 +207,20 @@ pub(crate) fn ineffective(settings: &Settings<'_>, resolved: &Resolved) -> Vec<S
     }
     let given = resolved.tls.auto_encrypt.take || resolved.auto_config.introduction.is_some();
     let certified = resolved.tls.https.own.is_some() || given;
-    if !resolved.addresses.https.is_empty() && !certified {
-        let remedy = "set cert_file and key_file in tls.https";
-        ineffective.push(format!("ports.https: without a certificate no client can connect: {remedy}"));
+    let has_shared_https = resolved.server && shared_ports.contains(&"ports.shared_https");
+    for (key, is_open) in
+        [("ports.https", !resolved.addresses.https.is_empty()), ("ports.shared_https", has_shared_https)]
+    {
+        if is_open && !certified {
+            let remedy = "set cert_file and key_file in tls.https";
+            ineffective.push(format!("{key}: without a certificate no client can connect: {remedy}"));
+        }
     }
     ineffective
 }
 
 /// Rules that need the resolved configuration.
-pub(crate) fn check(settings: &Settings<'_>, resolved: &Resolved) -> Result<(), ConfigError> {
+pub(crate) fn check(settings: &Settings<'_>, host: &Host, resolved: &Resolved) -> Result<(), ConfigError> {
     crate::MonitorConfig::read(settings)?;
     node_meta(settings, resolved)?;
     if resolved.auto_config.introduction.is_some() && !resolved.tls.verify_outgoing {
@@ -230,7 +242,7 @@ pub(crate) fn check(settings: &Settings<'_>, resolved: &Resolved) -> Result<(), 
             return settings.refuse("http_config.block_endpoints", format!("{endpoint:?} must begin with /"));
         }
     }
-    ports(resolved)
+    ports(resolved, &SharedListener::read(settings, host)?)
 }
 
 fn node_meta(settings: &Settings<'_>, resolved: &Resolved) -> Result<(), ConfigError> {
@@ -268,12 +280,13 @@ pub(crate) fn networks(settings: &Settings<'_>, path: &str) -> Result<Vec<IpNet>
 }
 
 /// Two listeners must not share an address; a wildcard covers every address.
-fn ports(resolved: &Resolved) -> Result<(), ConfigError> {
+fn ports(resolved: &Resolved, shared: &[SharedListener]) -> Result<(), ConfigError> {
     let mut taken: Vec<(&str, SocketAddr)> = vec![("ports.server", resolved.addresses.server_rpc)];
     taken.push(("ports.serf_lan", resolved.addresses.serf_lan));
     taken.extend(resolved.addresses.serf_wan.map(|address| ("ports.serf_wan", address)));
     taken.extend(resolved.addresses.dns.iter().map(|address| ("ports.dns", *address)));
     taken.extend(resolved.addresses.https.iter().map(|address| ("ports.https", *address)));
+    taken.extend(shared.iter().map(|listener| (listener.keys().0, listener.address())));
     let mut clients: Vec<IpAddr> = Vec::new();
     for address in &resolved.addresses.http {
         if let HttpAddr::Tcp(address) = address {

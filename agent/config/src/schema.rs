@@ -129,6 +129,8 @@ const TABLE: &[Row] = rows! {
     "addresses.grpc_tls" Text Works("") "Addresses for gRPC with TLS.";
     "addresses.http" Text Works("") "Addresses for HTTP, separated by spaces, instead of `client_addr`; also `unix:///path`.";
     "addresses.https" Text Works("") "Addresses for HTTPS.";
+    "addresses.shared_http" Text Works("") "Addresses for `ports.shared_http`, instead of `client_addr`.";
+    "addresses.shared_https" Text Works("") "Addresses for `ports.shared_https`.";
     "advertise_addr" Text Works("") "Address that other members use for this agent. Defaults to `bind_addr`, or [the machine's only address](../networks.md#choose-the-agents-address).";
     "advertise_addr_ipv4" Text Works("") "As `advertise_addr`, if `bind_addr` is IPv4; also the node's `lan_ipv4` address.";
     "advertise_addr_ipv6" Text Works("") "As `advertise_addr`, if `bind_addr` is IPv6; also the node's `lan_ipv6` address.";
@@ -339,6 +341,8 @@ const TABLE: &[Row] = rows! {
     "ports.serf_lan" Number Works("8301") "Port for gossip.";
     "ports.serf_wan" Number Works("8302") "Port for gossip between datacenters, TCP and UDP, on servers; -1 closes it.";
     "ports.server" Number Works("8300") "Port for server RPC.";
+    "ports.shared_http" Number Works("-1") "Port on servers at which [applications without an agent](../shared-port.md) register.";
+    "ports.shared_https" Number Works("-1") "The same with TLS, by the settings of `tls.https`.";
     "ports.sidecar_max_port" Number Works("21255") "The last port for sidecar proxies that name none.";
     "ports.sidecar_min_port" Number Works("21000") "The first such port; 0 assigns none.";
     "primary_datacenter" Text Works("") "Datacenter that owns ACLs, config entries and the CA; by default the agent's own. See [Datacenters](../datacenters.md).";

@@ -42,6 +42,8 @@ pub use change::{Change, Refused};
 pub use credential::{Credential, RegistrationToken};
 pub use effect::{Effect, Ticket, Write};
 pub use maintenance::Drain;
+#[doc(hidden)]
+pub use maintenance::check as maintenance_check;
 pub use ports::PortRanges;
 pub use record::{RecordDecodeError, RecordKey, RecordKind};
 pub use service_state::DeniedServices;

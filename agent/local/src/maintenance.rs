@@ -35,7 +35,7 @@ pub struct Drain {
 }
 
 /// The check; the caller fills in the node's name and the labels of the service.
-pub(super) fn check(service_id: &ServiceId, reason: &str) -> Check {
+pub fn check(service_id: &ServiceId, reason: &str) -> Check {
     let default = if service_id.is_empty() { NODE_REASON } else { SERVICE_REASON };
     Check::maintenance(service_id, if reason.is_empty() { default } else { reason })
 }

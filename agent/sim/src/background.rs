@@ -138,6 +138,7 @@ async fn run(host: &SimHost, task: Task, Files { peers, cache, last_boot, boot }
             monitor::run(host, &host.state, probe).await;
         }
         Task::Verdicts => verdicts::run(host, &host.state).await,
+        Task::Timeouts => lictor_dispatch::tasks::timeouts::run(host).await,
         Task::Admission => lictor_dispatch::admission::run(host, host.state.admission()).await,
         Task::Bridge => lictor_migrate::bridge::run(host, &host.state).await,
         Task::Contacts => contacts::run(host, &host.state).await,

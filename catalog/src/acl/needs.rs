@@ -8,6 +8,7 @@ use crate::mesh::{Kind, Proxy};
 use crate::model::{Check, CheckId, Node, PreparedQuery, Sequencer, Service, folded};
 use crate::query::{MeshQuery, Query};
 use crate::replication::ReplicationCommand;
+use crate::shared_node::SharedNodeCommand;
 use crate::store::Store;
 use crate::txn::{Txn, TxnLook, TxnOp, TxnPut, TxnRow, TxnThing};
 
@@ -82,7 +83,9 @@ impl Command {
             }
             Self::Mesh(command) => return mesh(command, store, permissions),
             Self::Replication(ReplicationCommand::Start { .. } | ReplicationCommand::Stop) => write(Resource::Acl, "")?,
+            Self::SharedNode(SharedNodeCommand::Change(service, _)) => write(Resource::Service, service)?,
             Self::Authority(_)
+            | Self::SharedNode(SharedNodeCommand::Timeouts(_))
             | Self::FeatureLevel(_)
             | Self::Clock(_)
             | Self::Health(_)

@@ -7,12 +7,14 @@ mod callers;
 mod compat;
 mod contact;
 mod database;
+mod groups;
 mod settings;
 mod target;
 
 pub use compat::{REFUSALS, is_refusal};
 pub use contact::Contact;
 pub use database::{PRIMARY_SUFFIX, is_mysql_url};
+pub use groups::{TargetGroup, TargetVersion};
 pub(crate) use settings::Settings;
 pub use settings::{MINIMUM, PROBE, REPORTERS};
 pub use target::{Subject, Target, TargetBasis, Test};

@@ -1,11 +1,13 @@
-//! What is voted on: external nodes by consul-esm's conventions, the addresses of instances, and their callers' results.
+//! What is voted on: external nodes by consul-esm's conventions, the shared node, the addresses of instances, and their callers' results.
 
 use super::{CALLERS, Contact, Decision, REACHABLE, Verdict};
 use crate::acl::{Access, Authorizer, Resource};
-use crate::command::LIVENESS_LEVEL;
+use crate::command::{FLEET_LEVEL, LIVENESS_LEVEL};
 use crate::model::{Check, CheckDefinition, CheckId, Node, NodeName, SERF_HEALTH, Service, ServiceId, Status};
+use crate::shared_node::is_shared_node;
 use crate::store::{PoolKey, Store, mix};
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 use std::time::Duration;
 
 const PING_CHECK: &str = "externalNodeHealth";
@@ -105,6 +107,8 @@ impl Target {
     /// How long it may be critical before it is deregistered.
     pub fn deregister_after(&self) -> Option<Duration> {
         match &self.test {
+            // The leader has one rule for all checks of that node, whether monitors run them or not.
+            _ if is_shared_node(&self.check.node) => None,
             Test::Ping(_) => Some(PING_FAILURE_MAX),
             Test::Check(check) if !self.check.service_id.is_empty() => {
                 (!check.deregister_after.is_zero()).then(|| check.deregister_after.max(DEREGISTER_AFTER_MIN))
@@ -166,14 +170,24 @@ impl Store {
     }
 
     pub fn targets_on(&self, node: &str) -> Vec<Target> {
+        self.targets_among(node, self.services_of(node), self.checks_of(node))
+    }
+
+    /// The targets of a node itself, and of these of its rows.
+    pub(super) fn targets_among<'a>(
+        &self,
+        node: &str,
+        instances: impl Iterator<Item = &'a Arc<Service>>,
+        checks: impl Iterator<Item = &'a Arc<Check>>,
+    ) -> Vec<Target> {
         let Some(node) = self.node(node) else { return Vec::new() };
         let mut subjects = Vec::new();
         if self.is_external(node) {
             subjects.push(Subject::Node);
-            subjects.extend(self.checks_of(&node.name).map(|check| Subject::Check(check.id.clone())));
+            subjects.extend(checks.map(|check| Subject::Check(check.id.clone())));
         }
         if !self.retention.settings.is_empty() {
-            subjects.extend(self.services_of(&node.name).map(|instance| Subject::Instance(instance.id.clone())));
+            subjects.extend(instances.map(|instance| Subject::Instance(instance.id.clone())));
         }
         subjects.into_iter().filter_map(|subject| self.target(&node.name, subject)).collect()
     }
@@ -193,6 +207,9 @@ impl Store {
     }
 
     fn is_external(&self, node: &Node) -> bool {
+        if is_shared_node(&node.name) {
+            return self.feature_level() >= FLEET_LEVEL;
+        }
         has_flag(node, "external-node")
             && !node.is_mirror()
             && self.check(&node.name, SERF_HEALTH).is_none()

@@ -7,6 +7,7 @@ use crate::command::{Command, MeshCommand};
 use crate::cost::{ENTRY_MAX, WRITE_MAX};
 use crate::mesh::{Invalid, Kind};
 use crate::model::{Check, Service, folded};
+use crate::shared_node::{InstanceChange, SHARED_NODE, SharedNodeCommand};
 use crate::txn::{TxnOp, TxnPut};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -38,6 +39,12 @@ impl Store {
                     _ => None,
                 });
                 self.check_tag_cost(services, checks)
+            }
+            Command::SharedNode(SharedNodeCommand::Change(_, request)) => {
+                let instance =
+                    if let InstanceChange::Register { instance, .. } = request { Some(instance) } else { None };
+                let services = instance.into_iter().map(|instance| (SHARED_NODE, &**instance));
+                self.check_tag_cost(services, request.checks().iter().map(|check| (SHARED_NODE, check)))
             }
             // Replication and restores compile nothing, and must take the rows that an earlier release has accepted.
             _ => Ok(()),

@@ -6,6 +6,7 @@ use super::locks::{Lock, LockError};
 use super::{Applied, Outcome, PoolKey, Refusal, Store, Touched, Watch};
 use crate::command::{Command, Deregister, Entry, KvCommand};
 use crate::model::{Authority, Autopilot, Check, Index, KvEntry, KvRow, Session, Signing, Turn, folded};
+use crate::shared_node::SharedNodeRefusal;
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -71,7 +72,8 @@ impl Store {
             command if command.belongs_to_consul(self) => Outcome::Refused(Refusal::Bridged),
             Command::Bridge(cas, command) => self.apply_bridge(*cas, command, &mut change),
             Command::Register(register) => self.register(register, &mut change).into(),
-            Command::Deregister(deregister) => self.deregister(deregister, &mut change),
+            Command::Deregister(deregister) => self.deregister(deregister, &mut change).into(),
+            Command::SharedNode(command) => self.apply_to_shared_node(command, &mut change).into(),
             Command::Coordinate(placed) => {
                 self.set_coordinate(placed, &mut change);
                 Outcome::Done
@@ -159,13 +161,16 @@ impl Store {
     }
 
     /// Unknown things count as deregistered.
-    pub(super) fn deregister(&mut self, deregister: &Deregister, change: &mut Change) -> Outcome {
+    pub(super) fn deregister(&mut self, deregister: &Deregister, change: &mut Change) -> Result<(), Refusal> {
         match deregister {
+            Deregister::Node(node) if self.is_shared_node_in_use(node) => {
+                return Err(Refusal::SharedNode(SharedNodeRefusal::Reserved));
+            }
             Deregister::Node(node) => self.remove_node(&folded(node), change),
             Deregister::Service(node, id) => self.remove_service(&folded(node), &folded(id), change),
             Deregister::Check(node, id) => self.remove_check(&folded(node), &folded(id), change),
         }
-        Outcome::Done
+        Ok(())
     }
 
     pub(super) fn apply_kv(&mut self, command: &KvCommand, change: &mut Change) -> Outcome {

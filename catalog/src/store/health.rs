@@ -49,6 +49,14 @@ impl Store {
         super::key::under(&self.retention.rows, [&*folded(node)]).any(|row| self.has_minimum(row))
     }
 
+    /// Whether a minimum applies to the instance of a check or, for the check of a node, to any on that.
+    pub fn has_minimum_for(&self, check: &Check) -> bool {
+        match self.service(&check.node, &check.service_id) {
+            Some(instance) => self.retention.row(instance).is_some_and(|row| self.has_minimum(row)),
+            None => self.has_minimum_on(&check.node),
+        }
+    }
+
     /// The services on this node to which a minimum applies.
     pub fn minimums_on(&self, node: &str) -> Vec<ServiceName> {
         if self.retention.rows.is_empty() {

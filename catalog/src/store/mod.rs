@@ -39,6 +39,7 @@ mod rows;
 mod secondary;
 mod services;
 mod sessions;
+mod shared_node;
 mod snapshot;
 mod staging;
 mod tables;
@@ -54,6 +55,7 @@ pub use part::Scope;
 pub use range::{NodeRange, NodeVersions};
 pub use restore::{Census, Damaged, Restore};
 pub(crate) use retention::PoolKey;
+pub use shared_node::SharedNodeVersion;
 pub(crate) use staging::level_of;
 pub(crate) use txn::each;
 
@@ -465,6 +467,9 @@ pub enum Refusal {
     /// An invitation does not allow it.
     #[doc(hidden)]
     Enrolment(crate::enrolment::EnrolmentRefusal),
+    /// It conflicts with the shared node, or with an instance on it.
+    #[doc(hidden)]
+    SharedNode(crate::shared_node::SharedNodeRefusal),
 }
 
 /// What a batch of commands changed: the keys under which waiting reads are found.

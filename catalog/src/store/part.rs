@@ -361,7 +361,7 @@ impl Store {
             .chain(whole.checks.of_instance(&node, ""))
             .chain(&whole.marker(service))
         {
-            self.checks.insert(Arc::clone(check));
+            self.checks.insert(check.published());
         }
     }
 
@@ -379,7 +379,7 @@ impl Store {
             self.take_name_index(whole, &folded(&service.name));
         }
         for check in whole.checks.of_node(name) {
-            self.checks.insert(Arc::clone(check));
+            self.checks.insert(check.published());
         }
     }
 

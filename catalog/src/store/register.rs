@@ -14,6 +14,12 @@ use std::sync::Arc;
 impl Store {
     /// All or nothing: everything that can be refused is refused before the first change.
     pub(super) fn register(&mut self, register: &Register, change: &mut Change) -> Result<(), Refusal> {
+        self.protect_shared_node(register)?;
+        self.register_unprotected(register, change)
+    }
+
+    /// As [`Self::register`], for the shared node's own commands.
+    pub(super) fn register_unprotected(&mut self, register: &Register, change: &mut Change) -> Result<(), Refusal> {
         let renamed = self.admit(register)?;
         if let Some(old) = renamed {
             self.remove_node(&old, change);

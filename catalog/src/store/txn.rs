@@ -45,7 +45,7 @@ impl Store {
                 if index.is_some_and(|index| self.index_of(&target) != Some(index)) {
                     return Err(TxnFault::StaleRemove(target));
                 }
-                self.deregister(what, change);
+                self.deregister(what, change).map_err(TxnFault::Refused)?;
                 Ok(Vec::new())
             }
         }

@@ -12,4 +12,5 @@ mod purity;
 mod replication;
 mod restore;
 mod rules;
+mod shared_node;
 mod state;

@@ -38,6 +38,8 @@ pub mod route;
 pub mod routes;
 pub mod servers;
 pub mod session;
+#[doc(hidden)]
+pub mod shared;
 pub mod snapshot;
 pub mod staleness;
 pub mod status;

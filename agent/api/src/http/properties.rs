@@ -57,6 +57,12 @@ pub enum Property {
     OneNode,
     /// While the bridge runs, a consistent read merges the rows of both clusters' nodes.
     ManyNodes,
+    /// At a shared port, it is about the services and checks of the shared node, instead of the agent's.
+    Registration,
+    /// A shared port refuses it, since its client does not choose the agent.
+    OneAgent,
+    /// Only a shared port makes such requests, from those for a [`Registration`].
+    SharedPort,
 }
 
 pub(super) const TABLE: &[(&str, &[Property])] = &[
@@ -91,40 +97,40 @@ pub(super) const TABLE: &[(&str, &[Property])] = &[
     ("/v1/acl/token/{id}/clone", &[CopiedWrite]),
     ("/v1/acl/tokens", &[CopiedRead]),
     ("/v1/acl/why", &[]),
-    ("/v1/agent/check/deregister/{check}", &[AnyId]),
-    ("/v1/agent/check/fail/{check}", &[]),
+    ("/v1/agent/check/deregister/{check}", &[AnyId, Registration]),
+    ("/v1/agent/check/fail/{check}", &[Registration]),
     ("/v1/agent/check/history/{check}", &[]),
-    ("/v1/agent/check/pass/{check}", &[]),
-    ("/v1/agent/check/register", &[]),
-    ("/v1/agent/check/run/{check}", &[]),
-    ("/v1/agent/check/update/{check}", &[]),
-    ("/v1/agent/check/warn/{check}", &[]),
-    ("/v1/agent/checks", &[]),
+    ("/v1/agent/check/pass/{check}", &[Registration]),
+    ("/v1/agent/check/register", &[Registration]),
+    ("/v1/agent/check/run/{check}", &[OneAgent]),
+    ("/v1/agent/check/update/{check}", &[Registration]),
+    ("/v1/agent/check/warn/{check}", &[Registration]),
+    ("/v1/agent/checks", &[Registration]),
     ("/v1/agent/connect/authorize", &[]),
     ("/v1/agent/connect/ca/leaf/{service}", &[]),
     ("/v1/agent/connect/ca/roots", &[]),
-    ("/v1/agent/drain/node", &[]),
-    ("/v1/agent/drain/service/{id}", &[]),
-    ("/v1/agent/force-leave/{node}", &[NeedsGossip]),
-    ("/v1/agent/health/service/id/{id}", &[InstanceHealth]),
-    ("/v1/agent/health/service/name/{service}", &[]),
+    ("/v1/agent/drain/node", &[OneAgent]),
+    ("/v1/agent/drain/service/{id}", &[OneAgent]),
+    ("/v1/agent/force-leave/{node}", &[NeedsGossip, OneAgent]),
+    ("/v1/agent/health/service/id/{id}", &[InstanceHealth, Registration]),
+    ("/v1/agent/health/service/name/{service}", &[Registration]),
     ("/v1/agent/host", &[]),
-    ("/v1/agent/join/{address}", &[NeedsGossip]),
-    ("/v1/agent/leave", &[]),
-    ("/v1/agent/maintenance", &[]),
+    ("/v1/agent/join/{address}", &[NeedsGossip, OneAgent]),
+    ("/v1/agent/leave", &[OneAgent]),
+    ("/v1/agent/maintenance", &[OneAgent]),
     ("/v1/agent/members", &[]),
     ("/v1/agent/metrics", &[]),
     ("/v1/agent/metrics/stream", &[]),
     ("/v1/agent/monitor", &[]),
     ("/v1/agent/ready", &[]),
-    ("/v1/agent/reload", &[]),
+    ("/v1/agent/reload", &[OneAgent]),
     ("/v1/agent/self", &[]),
-    ("/v1/agent/service/deregister/{id}", &[AnyId]),
-    ("/v1/agent/service/maintenance/{id}", &[]),
-    ("/v1/agent/service/register", &[]),
-    ("/v1/agent/service/{id}", &[]),
-    ("/v1/agent/services", &[]),
-    ("/v1/agent/token/{name}", &[]),
+    ("/v1/agent/service/deregister/{id}", &[AnyId, Registration]),
+    ("/v1/agent/service/maintenance/{id}", &[Registration]),
+    ("/v1/agent/service/register", &[Registration]),
+    ("/v1/agent/service/{id}", &[Registration]),
+    ("/v1/agent/services", &[Registration]),
+    ("/v1/agent/token/{name}", &[OneAgent]),
     ("/v1/agent/version", &[]),
     ("/v1/catalog/connect/{service}", &[Discovery, ServerCache, ClientCache, ManyNodes]),
     ("/v1/catalog/datacenters", &[Discovery, ServerCache, ClientCache, NoRefresh, SameEverywhere]),
@@ -207,6 +213,8 @@ pub(super) const TABLE: &[(&str, &[Property])] = &[
     ("/v1/session/list", &[InConsul]),
     ("/v1/session/node/{node}", &[InConsul]),
     ("/v1/session/renew/{session}", &[Repeatable, Urgent, InConsul]),
+    ("/v1/shared/read/{path}", &[NoIndex, SharedPort]),
+    ("/v1/shared/write/{path}", &[Repeatable, AnyId, Urgent, SharedPort]),
     ("/v1/snapshot", &[]),
     ("/v1/status/leader", &[]),
     ("/v1/status/peers", &[]),
@@ -231,12 +239,12 @@ pub(super) const fn of(template: &str) -> Option<&'static [Property]> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::routes::ROUTES;
+    use crate::http::routes::{ROUTES, SHARED_ROUTES};
     use std::collections::BTreeSet;
 
     #[test]
     fn the_table_has_each_path_once_and_in_order() {
-        let paths = BTreeSet::from_iter(ROUTES.iter().map(|route| route.pattern.template()));
+        let paths = BTreeSet::from_iter(ROUTES.iter().chain(SHARED_ROUTES).map(|route| route.pattern.template()));
         assert_eq!(Vec::from_iter(TABLE.iter().map(|(path, _)| *path)), Vec::from_iter(paths));
     }
 }

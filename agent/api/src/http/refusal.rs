@@ -3,6 +3,7 @@
 use lictor_catalog::command::SUCCESSOR_LEVEL;
 use lictor_catalog::enrolment::EnrolmentRefusal;
 use lictor_catalog::model::ServiceName;
+use lictor_catalog::shared_node::SharedNodeRefusal;
 use lictor_catalog::store::AclRefusal;
 use lictor_catalog::{AclKey, Refusal, TxnFault, TxnThing};
 
@@ -11,7 +12,8 @@ pub(super) const fn status(refusal: &Refusal) -> u16 {
         Refusal::StaleSequencer { .. } | Refusal::TooFewInstances { .. } => 409,
         Refusal::Denied { .. } | Refusal::Acl(AclRefusal::Bootstrapped(_)) => 403,
         Refusal::Acl(AclRefusal::Missing(_)) | Refusal::Enrolment(EnrolmentRefusal::Unknown) => 404,
-        Refusal::Enrolment(_) => 409,
+        Refusal::SharedNode(SharedNodeRefusal::Deregistered(_)) => 404,
+        Refusal::Enrolment(_) | Refusal::SharedNode(_) => 409,
         _ => 500,
     }
 }
@@ -74,6 +76,7 @@ pub fn text(refusal: &Refusal) -> String {
         }
         Refusal::Acl(refusal) => acl_text(refusal),
         Refusal::Enrolment(refusal) => refusal.to_string(),
+        Refusal::SharedNode(refusal) => refusal.to_string(),
         Refusal::Denied { why, rule: _ } | Refusal::Mesh(why) => why.clone(),
         Refusal::Bridged => "only Consul may write this until `lictor migrate bridge finish`".to_owned(),
         Refusal::Secondary => "only the primary datacenter may write this; try again".to_owned(),

@@ -1,5 +1,5 @@
 //! The table of all routes, with one submodule for each subject. Dispatch, the responses 404, 405 and OPTIONS,
-//! `/v1/openapi.json` and the permission that a request needs are all derived from it. The two handlers that need
+//! `/v1/openapi.json` and the permission that a request needs are all derived from it. The handlers that need
 //! the table are here, so that no other module of `http` depends on it.
 
 mod acl;
@@ -22,9 +22,9 @@ pub use find::{Found, body, find, plan};
 
 use super::openapi::document::document;
 use super::openapi::one;
-use super::route::{Permission, Route, ServedBy};
-use super::{Context, pretty, watch, wire};
-use crate::call::{Call, Plan, Reply};
+use super::route::{Body, Permission, Route, ServedBy};
+use super::{Context, pretty, shared, watch, wire};
+use crate::call::{Call, Method, Plan, Reply};
 use bytes::Bytes;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -64,6 +64,21 @@ const OPENAPI: Route = entries::get("/v1/openapi.json", Permission::Open, Served
     &[],
     one::<BTreeMap<String, Value>>(),
 );
+
+/// What a shared port makes of the requests for services and checks. Clients never name these, so [`ROUTES`] omits them.
+pub(super) static SHARED_ROUTES: &[Route] = &[
+    entries::get("/v1/shared/read/{path}", Permission::Filtered, ServedBy::Catalog, serve_shared).says("", &[], &[]),
+    entries::catalog_write(Method::Put, "/v1/shared/write/{path}", Permission::Filtered, Body::Json, serve_shared)
+        .says("", &[], &[]),
+];
+
+fn serve_shared(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+    let call = shared::original(call);
+    match find(context.facts, &call) {
+        Found::Route(route, rest) => shared::plan(context, &call, route, &rest),
+        Found::Answer(reply) => Err(reply),
+    }
+}
 
 fn serve_openapi(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     static COMPACT: LazyLock<Bytes> = LazyLock::new(|| wire::shown(&document(ROUTES), false).into());

@@ -220,6 +220,7 @@ pub(crate) const fn class_of_command(command: &Command) -> Class {
         | Command::Deregister(_)
         | Command::Drain { .. }
         | Command::Health(_)
+        | Command::SharedNode(_)
         | Command::Session(_)
         | Command::Autopilot { .. }
         | Command::Restore(_) => Class::Health,

@@ -11,6 +11,7 @@ pub mod leaves;
 mod read;
 mod readiness;
 mod removal;
+pub(crate) mod shared;
 mod topics;
 mod translate;
 pub mod troubles;
@@ -27,6 +28,7 @@ use crate::host::{Attempt, Host, Operation};
 use crate::servers::Urgency;
 use crate::sync::reboot;
 use crate::{admission, wan};
+use futures_util::future::BoxFuture;
 use lictor_api::acl::Principal;
 use lictor_api::call::{Call, Method, Plan, Reply};
 use lictor_api::http::properties::Property;
@@ -70,9 +72,36 @@ pub async fn serve<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Ro
     serve_route(host, call).await
 }
 
+/// As [`serve`], for a client of a shared port. Boxed, so that it does not make the queries that wait at other ports
+/// larger, and hidden behind a trait, since the nesting of its type exceeds the compiler's limit.
+#[doc(hidden)]
+pub fn serve_shared<'a, H: Host>(host: &'a H, call: &'a Call) -> BoxFuture<'a, (Reply, Option<&'static Route>)> {
+    Box::pin(rewrite_and_serve(host, call))
+}
+
+async fn rewrite_and_serve<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Route>) {
+    let Found::Route(route, _) = routes::find(host.facts(), call) else { return serve(host, call).await };
+    let rewritten = match http::shared::rewrite(route, call) {
+        Ok(Some(rewritten)) => rewritten,
+        Ok(None) => return serve(host, call).await,
+        Err(reply) => return (reply, Some(route)),
+    };
+    let request = match routes::find(host.facts(), &rewritten) {
+        Found::Route(route, rest) => RequestContext::new(host, &rewritten, route, rest),
+        Found::Answer(reply) => return (reply, Some(route)),
+    };
+    if let Some(refusal) = request.over_rate(host) {
+        return (refusal, Some(route));
+    }
+    (dispatch(host, &request).await.unwrap_or_else(|reason| refusal(host, reason)), Some(route))
+}
+
 async fn serve_route<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Route>) {
     match routes::find(host.facts(), call) {
         Found::Answer(reply) => (reply, None),
+        Found::Route(route, _) if route.has(Property::SharedPort) => {
+            (answer::not_found(&call.path), None)
+        }
         Found::Route(route, _) if route.has(Property::NeedsGossip) && !host.facts().config.gossips() => {
             (Reply::text(400, NEEDS_GOSSIP), Some(route))
         }
@@ -223,6 +252,9 @@ pub(crate) async fn execute<H: Host>(host: &H, view: Arc<View>, request: &Reques
         Ok(authorized) => authorized,
         Err(result) => return result,
     };
+    if request.route.has(Property::SharedPort) {
+        return Box::pin(shared::execute(host, view, request, &caller)).await;
+    }
     let plan = composite::with_options(host, request.plan(host, &view, &caller));
     match place(&plan, &view) {
         Placement::Here => {}

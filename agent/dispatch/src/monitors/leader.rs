@@ -26,7 +26,8 @@ pub(crate) fn is_live(local: &LocalView, store: &Store, node: &str) -> bool {
 }
 
 /// Records a monitor's report. `node` is the sender's node, if the server port has verified it.
-pub(crate) fn receive<H: Host>(host: &H, node: Option<&str>, report: Report) -> Response {
+/// `is_trusted`: whether it has a server's certificate, or needs none.
+pub(crate) fn receive<H: Host>(host: &H, node: Option<&str>, is_trusted: bool, report: Report) -> Response {
     let view = host.view();
     if !view.leading || !view.caught_up {
         return Response::NotLeader;
@@ -40,7 +41,10 @@ pub(crate) fn receive<H: Host>(host: &H, node: Option<&str>, report: Report) -> 
     let mut tally = state.monitoring().tally();
     tally.set_epoch(view.epoch);
     match caller {
-        Ok(caller) => tally.receive(&node.into(), &caller.may, report, host.now()),
+        Ok(caller) => {
+            let is_server = is_trusted && view.servers.iter().any(|server| folded(&server.name) == node);
+            tally.receive(&node.into(), is_server, &caller.may, report, host.now())
+        }
         // This server may have been deposed, and the new leader may know the token.
         Err(_) if view.is_outdated(host.now()) => Response::NotLeader,
         Err(error) => {
@@ -51,9 +55,14 @@ pub(crate) fn receive<H: Host>(host: &H, node: Option<&str>, report: Report) -> 
 }
 
 /// As [`receive`]. A follower passes the report on if its monitor has no gossip, and so may have no address of the leader.
-pub(crate) async fn receive_or_relay<H: Host>(host: &H, node: Option<&str>, report: Report) -> Response {
-    let Some(node) = node else { return receive(host, None, report) };
-    let Some(leader) = relay_target(&host.view(), node) else { return receive(host, Some(node), report) };
+pub(crate) async fn receive_or_relay<H: Host>(
+    host: &H,
+    node: Option<&str>,
+    is_trusted: bool,
+    report: Report,
+) -> Response {
+    let Some(node) = node else { return receive(host, None, is_trusted, report) };
+    let Some(leader) = relay_target(&host.view(), node) else { return receive(host, Some(node), is_trusted, report) };
     let request = EncodedRequest(RELAYED_MONITOR, rpc::encode(&(node, report.encode(false))));
     let response = Link::background(host, leader).send(&request, READ_TIMEOUT).await;
     response.ok().and_then(|body| Response::decode(&body, false).ok()).unwrap_or(Response::NotLeader)

@@ -24,7 +24,8 @@
 //! # Invariants
 //!
 //! - Only verdicts enter the log. A new leader starts with an empty tally, and a lost verdict is computed again.
-//! - A monitor gets no target on its own node, and none that its token may not write.
+//! - A monitor gets no target on its own node, and none that its token may not write. On the shared node, a server
+//!   needs no token.
 //! - A verdict on an address lasts only while monitors renew it, or gossip confirms the failure.
 //! - Callers remove an instance only with votes from two nodes or more, and for 30 s to 5 min at a time. They remove at
 //!   most a third of a service, and respect its minimum. The store checks these two limits again when it applies the

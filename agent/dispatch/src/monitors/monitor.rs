@@ -105,7 +105,7 @@ async fn report<H: Host>(host: &H, state: &State, config: &MonitorConfig) {
 /// Sends a report to the leader itself, since followers forward only that of an agent without gossip.
 async fn send<H: Host>(host: &H, report: Report) -> Response {
     if host.view().leading {
-        return leader::receive(host, Some(&host.facts().node_name), report);
+        return leader::receive(host, Some(&host.facts().node_name), true, report);
     }
     let report = &report;
     let policy = Policy { prefer: Prefer::Leader, traffic: Traffic::Bulk, ..Policy::read(Urgency::Caller) };

@@ -353,11 +353,12 @@ pub async fn serve<H: ClusterMember>(
             let is_legacy = request == Unary::LegacyMonitor;
             let report = rpc::monitor::Report::decode(&body, is_legacy)?;
             let node = connection.node(&host.view().store);
-            Box::pin(leader::receive_or_relay(host, node, report)).await.encode(is_legacy)
+            let is_trusted = connection.peer == Peer::Server;
+            Box::pin(leader::receive_or_relay(host, node, is_trusted, report)).await.encode(is_legacy)
         }
         Unary::RelayedMonitor => {
             let (node, report): (String, Bytes) = rpc::decode(&body)?;
-            leader::receive(host, Some(&node), rpc::monitor::Report::decode(&report, false)?).encode(false)
+            leader::receive(host, Some(&node), false, rpc::monitor::Report::decode(&report, false)?).encode(false)
         }
         Unary::Protected => rpc::encode(&leader::protected(host, connection.node(&host.view().store))),
         Unary::Status => rpc::encode(&status::of(host, connection.node(&host.view().store))),

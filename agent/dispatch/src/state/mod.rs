@@ -4,6 +4,9 @@ mod contacts;
 mod date;
 pub(crate) mod leaves;
 mod pause;
+mod timeouts;
+
+pub(crate) use timeouts::Timeouts;
 
 use crate::admission::state::Admission;
 use crate::bridge::state::{BridgeState, Transport};
@@ -22,7 +25,7 @@ use lictor_catalog::Index;
 use lictor_config::Options;
 use lictor_local::{DeniedServices, WithdrawnServices};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 use tokio::sync::watch;
 
@@ -59,6 +62,7 @@ pub struct State {
     cache: ClientCache,
     conditions: Conditions,
     monitoring: Monitoring,
+    timeouts: Mutex<Timeouts>,
 }
 
 impl State {
@@ -93,6 +97,7 @@ impl State {
             federation,
             cache: ClientCache::default(),
             conditions: Conditions::default(),
+            timeouts: Mutex::default(),
         }
     }
 
@@ -128,6 +133,10 @@ impl State {
 
     pub(crate) fn note_hub_passed(&self, applied: Index) {
         self.hub_index.store(applied.0, Ordering::Release);
+    }
+
+    pub(crate) fn timeouts(&self) -> MutexGuard<'_, Timeouts> {
+        lock(&self.timeouts)
     }
 
     pub(crate) fn denied_services(&self) -> DeniedServices {

@@ -22,6 +22,8 @@ pub mod reenrol;
 pub mod refresh;
 pub mod servers;
 pub mod starvation;
+#[doc(hidden)]
+pub mod timeouts;
 pub(crate) mod vault;
 
 use lictor_config::Resolved;
@@ -83,6 +85,8 @@ pub enum Task {
     Refresh,
     /// Ends the sessions from before a reboot of the machine.
     Reboot,
+    /// Expires the TTL checks of the shared node, and removes its instances that stay critical.
+    Timeouts,
 }
 
 impl Task {
@@ -116,6 +120,7 @@ impl Task {
             (Self::Starvation, config.server),
             (Self::Refresh, refresh::applies_to(config)),
             (Self::Reboot, true),
+            (Self::Timeouts, config.server),
         ];
         tasks.into_iter().filter_map(|(task, applies)| applies.then_some(task))
     }

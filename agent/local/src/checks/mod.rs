@@ -32,10 +32,12 @@ pub use placement::Placement;
 pub use probe::{Outcome, Probe, Verdict};
 pub use schedule::{CheckResult, Checks, Run, Start};
 pub use script::ScriptCheck;
-pub(crate) use spec::DEREGISTER_AFTER_MIN;
+#[doc(hidden)]
+pub use spec::DEREGISTER_AFTER_MIN;
 pub use spec::{CheckSpec, InvalidCheck, SpecError};
 pub(crate) use target::{Target, host_and_port, is_host_at};
 pub use tcp::TcpCheck;
 pub use threshold::Thresholds;
-pub(crate) use ttl::expired as ttl_expired;
+#[doc(hidden)]
+pub use ttl::expired as ttl_expired;
 pub use udp::UdpCheck;

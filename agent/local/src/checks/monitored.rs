@@ -5,7 +5,7 @@ use super::protocol::InvalidProtocol;
 use super::{CheckSpec, HttpCheck, Kind, TcpCheck, TlsOptions, UdpCheck, host_and_port};
 use lictor_catalog::health::{EXTRA_HEADER, Test, is_mysql_url};
 use lictor_catalog::model::{CheckDefinition, ServiceId};
-use serde_json::Value;
+use serde_json::{Map, Value};
 
 /// The first kind that a definition names. It is never a script.
 pub fn kind(definition: &CheckDefinition) -> Result<Kind, InvalidProtocol> {
@@ -39,6 +39,73 @@ pub fn kind(definition: &CheckDefinition) -> Result<Kind, InvalidProtocol> {
         Kind::Udp(UdpCheck { address: udp })
     };
     kind.with_expect(text("Expect"))
+}
+
+/// The host and the port that a monitor would connect to.
+#[doc(hidden)]
+pub fn endpoint(definition: &CheckDefinition) -> Option<(String, u16)> {
+    kind(definition).ok()?.endpoint()
+}
+
+/// The definition from which [`kind`] gives the check's kind back, or one with its TTL.
+///
+/// # Errors
+/// Why monitors would not run it.
+#[doc(hidden)]
+pub fn definition(spec: &CheckSpec) -> Result<CheckDefinition, Unsupported> {
+    let mut definition = CheckDefinition {
+        interval: spec.interval,
+        timeout: spec.timeout,
+        deregister_after: spec.deregister_after.unwrap_or_default(),
+        ..CheckDefinition::default()
+    };
+    let mut extra = Map::new();
+    describe(spec.kind.clone(), &mut definition, &mut extra)?;
+    definition.set_extra(extra);
+    if !matches!(spec.kind, Kind::Ttl(_)) {
+        kind(&definition)?.validate_protocol()?;
+    }
+    Ok(definition)
+}
+
+fn describe(kind: Kind, definition: &mut CheckDefinition, extra: &mut Map<String, Value>) -> Result<(), Unsupported> {
+    let tls = match kind {
+        Kind::Ttl(ttl) => {
+            extra.insert("TTL".to_owned(), u64::try_from(ttl.as_nanos()).unwrap_or(u64::MAX).into());
+            return Ok(());
+        }
+        Kind::Expect { check, pattern } => {
+            extra.insert("Expect".to_owned(), pattern.into());
+            return describe(*check, definition, extra);
+        }
+        Kind::Http(HttpCheck { url, method, header, body, disable_redirects, tls }) => {
+            definition.http = url;
+            definition.method = method;
+            definition.header = header;
+            definition.body = body;
+            extra.extend(disable_redirects.then(|| ("DisableRedirects".to_owned(), true.into())));
+            tls
+        }
+        Kind::Tcp(TcpCheck { address, use_tls, tls }) => {
+            definition.tcp = address;
+            definition.tcp_use_tls = use_tls;
+            tls
+        }
+        Kind::Grpc { target, use_tls, tls } => {
+            definition.grpc = target;
+            definition.grpc_use_tls = use_tls;
+            tls
+        }
+        Kind::H2ping { target, use_tls, tls } => {
+            extra.insert("H2PING".to_owned(), target.into());
+            extra.extend(use_tls.then(|| ("H2PingUseTLS".to_owned(), true.into())));
+            tls
+        }
+        _ => return Err(Unsupported::Kind),
+    };
+    definition.tls_server_name = tls.server_name;
+    definition.tls_skip_verify = tls.skip_verify;
+    Ok(())
 }
 
 /// Without thresholds. `name` is `NODE/CHECK`. The error is why monitors do not run it.
@@ -78,4 +145,34 @@ pub enum Unsupported {
     Kind,
     #[error(transparent)]
     Protocol(#[from] InvalidProtocol),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn parse(mut fields: Value) -> CheckSpec {
+        fields["Name"] = "a".into();
+        fields["Interval"] = "2s".into();
+        CheckSpec::parse(&fields).unwrap()
+    }
+
+    #[test]
+    fn a_monitor_runs_the_check_that_was_registered() {
+        for fields in [
+            json!({"HTTP": "https://a/", "Method": "POST", "Body": "b", "Header": {"K": ["v"]}, "DisableRedirects": true}),
+            json!({"HTTP": "https://a/", "Expect": "^ok", "TLSServerName": "n", "TLSSkipVerify": true}),
+            json!({"TCP": "a:1", "TCPUseTLS": true}),
+            json!({"GRPC": "a:1/s", "GRPCUseTLS": true}),
+            json!({"H2PING": "a:1"}),
+            json!({"H2PING": "a:1", "H2PingUseTLS": false}),
+        ] {
+            let spec = parse(fields);
+            assert_eq!(kind(&definition(&spec).unwrap()).unwrap(), spec.kind);
+        }
+        for fields in [json!({"Args": ["true"]}), json!({"UDP": "a:1"}), json!({"TCP": "redis://:secret@a"})] {
+            definition(&parse(fields)).unwrap_err();
+        }
+    }
 }

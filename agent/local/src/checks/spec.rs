@@ -13,7 +13,7 @@ use std::time::Duration;
 /// Minimum interval between two runs.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Minimum time before a critical service is deregistered.
-pub(crate) const DEREGISTER_AFTER_MIN: Duration = Duration::from_secs(60);
+pub const DEREGISTER_AFTER_MIN: Duration = Duration::from_secs(60);
 /// Default number of bytes of output to keep.
 const OUTPUT_MAX: usize = 4096;
 

@@ -1,7 +1,7 @@
 //! TTL checks: the service reports its own status, and silence for longer than the TTL is critical.
 
 /// The output of a TTL check without a report in time.
-pub(crate) fn expired(last_output: &str) -> String {
+pub fn expired(last_output: &str) -> String {
     // An expiry that follows an expiry (after a re-registration) must not be wrapped again and again.
     if last_output.is_empty() || last_output.starts_with("TTL expired") {
         return if last_output.is_empty() { "TTL expired".to_owned() } else { last_output.to_owned() };

@@ -1,12 +1,14 @@
 //! The last stage of the start: serves the sockets that the second stage has bound.
 
 use crate::driver::gossip::PendingResponses;
+use crate::limits::connections::Port;
 use crate::net::sockets::Sockets;
 use crate::os::unix_socket::UnixListener;
 use crate::reload::Reloadable;
 use crate::serve::dns::DnsSource;
 use crate::serve::http::server as http;
 use crate::serve::{gossip, rpc};
+use lictor_config::SharedListener;
 use std::io;
 use std::sync::Arc;
 use tokio::net::{TcpListener, UdpSocket};
@@ -41,6 +43,21 @@ pub(super) fn serve(
 
     if let Some(listener) = sockets.rpc {
         tasks.spawn(rpc::serve(TcpListener::from_std(listener)?, Arc::clone(dispatcher), Arc::clone(tls)));
+    }
+    Ok(())
+}
+
+pub(super) fn serve_shared(
+    tasks: &mut JoinSet<()>,
+    sockets: Vec<(SharedListener, std::net::TcpListener)>,
+    Reloadable { dispatcher, connections, tls, .. }: &Reloadable,
+) -> io::Result<()> {
+    for (listener, socket) in sockets {
+        let scheme = if listener.has_tls() { "https" } else { "http" };
+        tracing::info!("applications can register at the shared port {scheme}://{}", listener.address());
+        let socket = TcpListener::from_std(socket)?;
+        let tls = listener.has_tls().then(|| Arc::clone(tls));
+        tasks.spawn(http::serve_port(Port::Shared, socket, Arc::clone(dispatcher), Arc::clone(connections), tls));
     }
     Ok(())
 }

@@ -66,7 +66,7 @@ pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) 
     let identity = NodeIdentity::load(config)?;
 
     // Ports are bound before the log is read, which may take long, so that a port in use is reported at once.
-    let Network { facts, tls, client, sockets, grpc } = Network::open(config, options, &identity).await?;
+    let Network { facts, tls, client, sockets, shared, grpc } = Network::open(config, options, &identity).await?;
 
     service_manager::loading();
     let Storage { recovered, peers, log: server_log, local } = Storage::open(config, &identity, rng.split())?;
@@ -127,6 +127,7 @@ pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) 
     tasks::spawn(&mut tasks, config, &dispatcher, &tls, &peers, identity.replaced_key.as_ref(), &exit_sender);
 
     listeners::serve(&mut tasks, sockets, &reloadable, &gossip_responses).map_err(StartError::Socket)?;
+    listeners::serve_shared(&mut tasks, shared, &reloadable).map_err(StartError::Socket)?;
     grpc.serve(&mut tasks, &dispatcher, &tls, &reloadable.dns);
     if let Some(wan) = wan {
         wan.serve(&mut tasks, &dispatcher, &gossip_responses).map_err(StartError::Socket)?;

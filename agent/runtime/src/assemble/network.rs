@@ -3,12 +3,13 @@
 use super::StartError;
 use super::identity::NodeIdentity;
 use crate::background::enrol;
-use crate::net::sockets::Sockets;
+use crate::net::sockets::{self, Sockets};
 use crate::rpc::client::Client;
 use crate::serve::grpc;
 use crate::tls::Tls;
 use lictor_config::facts::Facts;
-use lictor_config::{Options, Resolved};
+use lictor_config::{Options, Resolved, SharedListener};
+use std::net::TcpListener;
 use std::sync::Arc;
 
 pub(super) struct Network {
@@ -19,6 +20,7 @@ pub(super) struct Network {
     pub(super) client: Arc<Client>,
     /// Bound, but not yet served.
     pub(super) sockets: Sockets,
+    pub(super) shared: Vec<(SharedListener, TcpListener)>,
     pub(super) grpc: grpc::Listeners,
 }
 
@@ -46,9 +48,10 @@ impl Network {
         }
 
         let sockets = Sockets::bind(config)?;
+        let shared = options.shared_listeners().iter().copied().map(sockets::shared).collect::<Result<_, _>>()?;
         let grpc = grpc::Listeners::bind(config, options.grpc().clone());
         let mut facts = Arc::unwrap_or_clone(facts);
         grpc.remove_closed_ports(&mut facts.config.ports);
-        Ok(Self { facts: Arc::new(facts), tls, client, sockets, grpc })
+        Ok(Self { facts: Arc::new(facts), tls, client, sockets, shared, grpc })
     }
 }

@@ -1,7 +1,8 @@
 //! Limits the open connections of each client address.
 //!
 //! Unless the limit is configured, connections that have carried a blocking query have a limit of their own, so that a
-//! scraper cannot lock out the other programs of its machine.
+//! scraper cannot lock out the other programs of its machine. Those of a shared port then have only the limit for all
+//! watchers, since they come from a load balancer.
 
 use crate::os::open_files;
 use lictor_base::sync::lock;
@@ -38,6 +39,14 @@ struct Counts {
     watchers: usize,
 }
 
+/// The kind of HTTP port that a client has connected to.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Port {
+    Ordinary,
+    /// For applications without an agent.
+    Shared,
+}
+
 /// The limit that a connection counts toward.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Place {
@@ -46,6 +55,8 @@ enum Place {
     Watcher,
     /// It has a watcher's place until its first request shows what it is.
     Undecided,
+    /// It counts for no address.
+    Balanced,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, thiserror::Error)]
@@ -60,6 +71,11 @@ pub(crate) enum LimitError {
 
 impl State {
     fn take(&mut self, from: IpAddr, place: Place) -> bool {
+        if place == Place::Balanced {
+            let has_room = self.watchers < self.watchers_max;
+            self.watchers += usize::from(has_room);
+            return has_room;
+        }
         let counts = self.open.entry(from).or_default();
         if place == Place::Ordinary {
             let has_room = self.max == 0 || counts.ordinary < self.max;
@@ -73,6 +89,10 @@ impl State {
     }
 
     fn release(&mut self, from: IpAddr, place: Place) {
+        if place == Place::Balanced {
+            self.watchers -= 1;
+            return;
+        }
         let Some(counts) = self.open.get_mut(&from) else { return };
         if place == Place::Ordinary {
             counts.ordinary -= 1;
@@ -107,16 +127,21 @@ impl ConnectionLimiter {
         lock(&self.state).watchers_max = if are_separate { files } else { 0 };
     }
 
-    pub(crate) fn acquire(self: &Arc<Self>, from: IpAddr) -> Option<ConnectionPermit> {
+    pub(crate) fn acquire(self: &Arc<Self>, port: Port, from: IpAddr) -> Option<ConnectionPermit> {
+        let places = match port {
+            Port::Ordinary => [Place::Ordinary, Place::Undecided],
+            Port::Shared => [Place::Balanced, Place::Ordinary],
+        };
         let mut state = lock(&self.state);
-        let place = [Place::Ordinary, Place::Undecided].into_iter().find(|place| state.take(from, *place))?;
-        Some(ConnectionPermit { connections: Arc::clone(self), from, place: Mutex::new(place) })
+        let place = places.into_iter().find(|place| state.take(from, *place))?;
+        Some(ConnectionPermit { connections: Arc::clone(self), port, from, place: Mutex::new(place) })
     }
 }
 
 /// One open connection, counted until it is dropped.
 pub(crate) struct ConnectionPermit {
     connections: Arc<ConnectionLimiter>,
+    port: Port,
     from: IpAddr,
     place: Mutex<Place>,
 }
@@ -124,6 +149,10 @@ pub(crate) struct ConnectionPermit {
 impl ConnectionPermit {
     pub(crate) const fn address(&self) -> IpAddr {
         self.from
+    }
+
+    pub(crate) const fn port(&self) -> Port {
+        self.port
     }
 
     /// Decides whether the connection may carry a request, which is or starts a watch or is an ordinary one.
@@ -141,7 +170,7 @@ impl ConnectionPermit {
     fn try_admit(&self, is_watch: bool) -> Result<(), LimitError> {
         let mut place = lock(&self.place);
         let wanted = match (*place, is_watch) {
-            (Place::Watcher, _) | (Place::Ordinary, false) => return Ok(()),
+            (Place::Watcher | Place::Balanced, _) | (Place::Ordinary, false) => return Ok(()),
             (Place::Undecided, true) => {
                 *place = Place::Watcher;
                 return Ok(());
@@ -157,7 +186,7 @@ impl ConnectionPermit {
         match wanted {
             Place::Watcher if state.is_half_full(self.from) => Err(LimitError::Watchers),
             Place::Watcher => Ok(()),
-            Place::Ordinary | Place::Undecided => Err(LimitError::Connections),
+            Place::Ordinary | Place::Undecided | Place::Balanced => Err(LimitError::Connections),
         }
     }
 }
@@ -181,7 +210,10 @@ mod tests {
 
     /// Opens connections with one request each until one is refused.
     fn fill(limiter: &Arc<ConnectionLimiter>, is_watch: bool) -> Vec<ConnectionPermit> {
-        std::iter::from_fn(|| limiter.acquire(CLIENT).filter(|permit| permit.try_admit(is_watch).is_ok())).collect()
+        std::iter::from_fn(|| {
+            limiter.acquire(Port::Ordinary, CLIENT).filter(|permit| permit.try_admit(is_watch).is_ok())
+        })
+        .collect()
     }
 
     #[test]
@@ -191,7 +223,9 @@ mod tests {
             let watchers = fill(&limiter, true);
             assert_eq!((watchers.len(), fill(&limiter, false).len()), (expected, 2));
             assert_eq!(watchers[0].try_admit(false), Ok(()));
-            let other = || limiter.acquire([10, 0, 0, 1].into()).filter(|permit| permit.try_admit(true).is_ok());
+            let other = || {
+                limiter.acquire(Port::Ordinary, [10, 0, 0, 1].into()).filter(|permit| permit.try_admit(true).is_ok())
+            };
             assert!(Vec::from_iter(std::iter::from_fn(other)).len() >= 4, "another address keeps its own limit");
             drop(watchers);
             let state = lock(&limiter.state);
@@ -204,7 +238,7 @@ mod tests {
         let limiter = limiter(10);
         let mut ordinary = fill(&limiter, false);
         assert_eq!((ordinary.len(), fill(&limiter, true).len()), (4, 10));
-        let extra = limiter.acquire(CLIENT).unwrap();
+        let extra = limiter.acquire(Port::Ordinary, CLIENT).unwrap();
         assert_eq!(extra.try_admit(false), Err(LimitError::Connections));
         ordinary.pop();
         assert_eq!(extra.try_admit(false), Ok(()));

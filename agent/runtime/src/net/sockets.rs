@@ -2,7 +2,7 @@
 
 use crate::os::socket::{PORT_DENIED, allow_rebinding, set_keepalive};
 use crate::os::unix_socket::{self, StdUnixListener};
-use lictor_config::{HttpAddr, Resolved};
+use lictor_config::{HttpAddr, Resolved, SharedListener};
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
@@ -84,6 +84,12 @@ pub(crate) fn grpc(address: SocketAddr, encrypted: bool) -> Result<TcpListener, 
         false => tcp("gRPC", address, Keys { port: "ports.grpc", address: "addresses.grpc" }),
         true => tcp("gRPC with TLS", address, Keys { port: "ports.grpc_tls", address: "addresses.grpc_tls" }),
     }
+}
+
+/// Binds one address of a shared port.
+pub(crate) fn shared(listener: SharedListener) -> Result<(SharedListener, TcpListener), BindError> {
+    let (port, address) = listener.keys();
+    Ok((listener, tcp("The shared port", listener.address(), Keys { port, address })?))
 }
 
 /// Binds the port of the LAN pool, if the agent gossips.

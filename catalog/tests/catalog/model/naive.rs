@@ -93,6 +93,7 @@ impl Naive {
             | Command::Replication(_)
             | Command::Health(_)
             | Command::Bridge(..)
+            | Command::SharedNode(_)
             | Command::Enrolment(_) => {
                 unreachable!("it has tests of its own")
             }

@@ -7,6 +7,7 @@ use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::{Check, Service, Status};
 use schemars::JsonSchema;
 use serde::Serialize;
+use std::collections::BTreeMap;
 
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "ServiceHealth")]
@@ -49,19 +50,28 @@ impl Verdict {
     }
 }
 
-/// The checks of a service and those of its node.
-fn checks_of<'a>(context: &Context<'a>, service: &'a Service) -> impl Iterator<Item = &'a Check> + Clone {
-    let concerns = move |check: &&Check| check.service_id.is_empty() || check.service_id == service.id;
-    context.local.checks.values().map(|check| &**check).filter(concerns)
+/// The checks of these instances by their IDs, and those of the node under the empty one.
+type ChecksByInstance<'a> = BTreeMap<&'a str, Vec<&'a Check>>;
+
+fn checks_of<'a>(context: &Context<'a>, instances: impl Iterator<Item = &'a Service>) -> ChecksByInstance<'a> {
+    let ids = instances.map(|instance| &*instance.id).chain([""]);
+    let mut groups = ChecksByInstance::from_iter(ids.map(|id| (id, Vec::new())));
+    for check in context.local.checks.values() {
+        if let Some(group) = groups.get_mut(&*check.service_id) {
+            group.push(check);
+        }
+    }
+    groups
 }
 
-fn fare<'a>(context: &Context<'a>, service: &'a Service) -> (Verdict, Fare<'a>) {
-    let checks = checks_of(context, service);
-    let verdict = Verdict::of(checks.clone());
+fn fare<'a>(context: &Context<'a>, service: &'a Service, groups: &ChecksByInstance<'a>) -> (Verdict, Fare<'a>) {
+    let mut checks = Vec::from_iter(["", &service.id].into_iter().filter_map(|id| groups.get(id)).flatten().copied());
+    checks.sort_unstable_by_key(|check| &check.id);
+    let verdict = Verdict::of(checks.iter().copied());
     let fare = Fare {
         aggregated_status: verdict.word(),
         service: Some(AgentService::of(service, &context.facts.config.datacenter, "")),
-        checks: Some(checks.map(WireCheck::from).collect()),
+        checks: Some(checks.into_iter().map(WireCheck::from).collect()),
     };
     (verdict, fare)
 }
@@ -89,7 +99,7 @@ pub fn by_id(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply
     Ok(match context.local.services.get(id) {
         Some(service) => {
             context.require(Access::Read, Resource::Service, &service.name)?;
-            let (verdict, fare) = fare(context, service);
+            let (verdict, fare) = fare(context, service, &checks_of(context, std::iter::once(&**service)));
             answer(context, call, verdict.code(), verdict.word().to_owned(), &fare)
         }
         None => {
@@ -104,8 +114,9 @@ pub fn by_name(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, R
     if name.is_empty() {
         return Err(Reply::text(400, "Missing service Name"));
     }
-    let instances = context.local.services.values().filter(|service| &*service.name == name);
-    let (verdicts, fares): (Vec<_>, Vec<_>) = instances.map(|service| fare(context, service)).unzip();
+    let instances = context.local.services.values().map(|service| &**service).filter(|service| &*service.name == name);
+    let checks = checks_of(context, instances.clone());
+    let (verdicts, fares): (Vec<_>, Vec<_>) = instances.map(|service| fare(context, service, &checks)).unzip();
     // If several are equally bad, the first decides the word.
     let worst = verdicts.into_iter().reduce(|worst, next| if next.code() > worst.code() { next } else { worst });
     let (code, words) = match worst {

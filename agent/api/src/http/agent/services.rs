@@ -8,6 +8,7 @@ use crate::http::wire::{self, AgentService};
 use crate::http::{Context, options, parse_body};
 use lictor_catalog::acl::{Access, Noting, Resource};
 use lictor_catalog::model::ServiceKind;
+use lictor_catalog::shared_node::is_shared_node;
 use lictor_catalog::{Authorizer as _, Index};
 use lictor_local::checks::SpecError;
 use lictor_local::{Change, ServiceSpec};
@@ -55,7 +56,9 @@ pub fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Rep
     let body = parse_body::<ServiceDefinition>(call)?;
     crate::http::expansion::registration(call, &body)?;
     let invalid = |bad: SpecError| Reply::text(400, bad.to_string());
-    let mut spec = ServiceSpec::parse(&body).map_err(invalid)?.located(context.facts.config.locality.as_ref());
+    // The instances of the shared node are not where this server is.
+    let locality = context.facts.config.locality.as_ref().filter(|_| !is_shared_node(&context.local.node.name));
+    let mut spec = ServiceSpec::parse(&body).map_err(invalid)?.located(locality);
     let mut sidecar = spec.sidecar(&body).map_err(invalid)?;
     if call.params.has("check-node-address") {
         let [loopback, published] = [Ipv4Addr::LOCALHOST.into(), context.facts.config.addresses.advertise]

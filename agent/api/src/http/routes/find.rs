@@ -1,6 +1,6 @@
 //! Finds the route of a request, or the response that Consul gives instead.
 
-use super::ROUTES;
+use super::{ROUTES, SHARED_ROUTES};
 use crate::call::{Call, Method, Params, Plan, Reply};
 use crate::http::pattern::Pattern;
 use crate::http::properties::Property;
@@ -127,7 +127,7 @@ pub fn body(method: Method, path: &str) -> Body {
 fn candidates(path: &str) -> &'static [&'static Route] {
     static BY_SEGMENT: LazyLock<BTreeMap<&str, Vec<&Route>>> = LazyLock::new(|| {
         let mut routes = BTreeMap::<_, Vec<_>>::new();
-        for route in ROUTES {
+        for route in ROUTES.iter().chain(SHARED_ROUTES) {
             routes.entry(segment(route.pattern.template())).or_default().push(route);
         }
         routes

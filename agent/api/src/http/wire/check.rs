@@ -70,7 +70,7 @@ impl<'a> From<&'a Check> for WireCheck<'a> {
             interval: Timing { span: *interval, check },
             timeout: Timing { span: *timeout, check },
             exposed_port: *exposed_port,
-            definition: Definition(definition.as_deref()),
+            definition: Definition(definition.as_deref().filter(|_| !check.has_private_definition())),
             create_index: create_index.0,
             modify_index: modify_index.0,
         }

@@ -9,7 +9,7 @@ mod tests;
 mod worker;
 
 pub(crate) use callers::Reporter;
-pub(crate) use poll::RECOVERY;
+pub(crate) use poll::{OUTPUT_INTERVAL, RECOVERY};
 pub(crate) use tally::Tally;
 pub(crate) use worker::Worker;
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 /// How long a monitor may be silent, and how long the last one then waits before it decides alone.
 pub(super) const ABSENCE_MAX: Duration = Duration::from_secs(30);
 /// Minimum time between two writes that change only an output.
-const OUTPUT_INTERVAL: Duration = Duration::from_secs(300);
+pub(crate) const OUTPUT_INTERVAL: Duration = Duration::from_secs(300);
 /// How long instances stay registered after their service has reached its minimum again, beside their interval.
 pub(crate) const RECOVERY: Duration = Duration::from_secs(60);
 
@@ -96,7 +96,7 @@ pub(super) struct Poll {
 impl Poll {
     pub(super) fn new(target: Target, store: &Store, now: Instant) -> Self {
         // The last leader may have seen its service below the minimum.
-        let protected = store.has_minimum_on(&target.check().node).then_some(now);
+        let protected = store.has_minimum_for(target.check()).then_some(now);
         Self { target, ballots: Vec::new(), needs_monitors: true, decided: now, shared: None, written: None, protected }
     }
 
@@ -183,7 +183,7 @@ impl Poll {
     ) -> Option<Decision> {
         let check = self.target.check();
         let is_of_instance = matches!(self.target.test(), Test::Check(_)) && !check.service_id.is_empty();
-        let is_ranked = status != Status::Passing && is_of_instance && store.has_minimum_on(&check.node);
+        let is_ranked = status != Status::Passing && is_of_instance && store.has_minimum_for(check);
         let is_typed = is_ranked && store.feature_level() >= LIVENESS_LEVEL;
         let has_new_output = !self.is_reachability() && votes.clone().all(|vote| vote.finding.text != check.output);
         let is_output_due =

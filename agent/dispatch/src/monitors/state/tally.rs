@@ -7,10 +7,10 @@ use lictor_api::acl::Permissions;
 use lictor_api::http::wire::votes::{WireMonitoredCheck, WireVote};
 use lictor_api::rpc::monitor::{Acceptance, Assignment, BATCH_MAX, Report, Response, TEXT_MAX, Vote, digest};
 use lictor_base::time::Instant;
-use lictor_catalog::health::{Decision, TargetBasis, Verdict};
+use lictor_catalog::health::{Decision, Target, TargetGroup, TargetVersion, Verdict};
 use lictor_catalog::mesh::or;
 use lictor_catalog::model::{Check, Condition, ConditionKind, folded};
-use lictor_catalog::store::{NodeRange, NodeVersions};
+use lictor_catalog::shared_node::is_shared_node;
 use lictor_catalog::{SplitMix64, Status, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,7 +33,15 @@ struct Monitor {
     /// Whether it knew of others when it was first heard.
     had_peers: bool,
     is_assigned: bool,
+    is_server: bool,
     targets: BTreeSet<u64>,
+}
+
+impl Monitor {
+    /// Servers have the definitions of the shared node anyway, so they need no token for it.
+    fn may_vote_on(&self, target: &Target) -> bool {
+        (self.is_server && is_shared_node(&target.check().node)) || target.permits(&self.permissions)
+    }
 }
 
 #[derive(Debug, Default)]
@@ -42,11 +50,11 @@ pub(crate) struct Tally {
     /// By folded node name.
     monitors: BTreeMap<Arc<str>, Monitor>,
     polls: BTreeMap<u64, Poll>,
-    by_node: BTreeMap<Arc<str>, Vec<u64>>,
-    /// By node. They end the verdicts on addresses that monitors no longer test.
-    withdrawals: BTreeMap<Arc<str>, Vec<Verdict>>,
+    by_group: BTreeMap<TargetGroup, Vec<u64>>,
+    /// They end the verdicts on addresses that monitors no longer test.
+    withdrawals: BTreeMap<TargetGroup, Vec<Verdict>>,
     /// The state that the targets are from.
-    source: Option<(NodeVersions, TargetBasis)>,
+    source: Option<TargetVersion>,
     pub(crate) callers: Callers,
     /// Notified when a monitor appears, or the first caller reports.
     pub(crate) work: Arc<Notify>,
@@ -67,7 +75,7 @@ impl Tally {
     /// For a cluster without monitors.
     pub(crate) fn forget_targets(&mut self) {
         self.polls.clear();
-        self.by_node.clear();
+        self.by_group.clear();
         self.withdrawals.clear();
         self.source = None;
     }
@@ -84,6 +92,7 @@ impl Tally {
     pub(crate) fn receive(
         &mut self,
         node: &Arc<str>,
+        is_server: bool,
         permissions: &Permissions,
         report: Report,
         now: Instant,
@@ -94,9 +103,11 @@ impl Tally {
             Monitor { first_heard: now, had_peers: report.has_peers, ..Monitor::default() }
         });
         let zone = &report.zone[..report.zone.floor_char_boundary(TEXT_MAX)];
-        monitor.is_assigned &= monitor.zone == zone && monitor.permissions == *permissions;
+        monitor.is_assigned &=
+            monitor.zone == zone && monitor.is_server == is_server && monitor.permissions == *permissions;
         monitor.zone = zone.to_owned();
         monitor.permissions = permissions.clone();
+        monitor.is_server = is_server;
         monitor.last_heard = now;
         if !monitor.is_assigned {
             return Response::NotReady;
@@ -126,7 +137,7 @@ impl Tally {
         Response::Accepted(Acceptance {
             session: monitor.first_heard.0 ^ self.epoch,
             has_peers,
-            is_denied: !self.polls.is_empty() && !self.polls.values().any(|poll| poll.target.permits(permissions)),
+            is_denied: !self.polls.is_empty() && !self.polls.values().any(|poll| monitor.may_vote_on(&poll.target)),
             targets: (digest(&monitor.targets) != report.digest).then(|| monitor.targets.iter().copied().collect()),
             assignments: assignments.collect(),
         })
@@ -144,23 +155,21 @@ impl Tally {
         }
     }
 
-    /// Reads the targets of the nodes that have changed.
+    /// Reads the targets that may have changed.
     pub(crate) fn update_targets(&mut self, store: &Store, now: Instant) {
-        let basis = store.target_basis();
-        let changed =
-            self.source.take().filter(|(_, old)| *old == basis).and_then(|(old, _)| store.changed_nodes(&old));
+        let changed = self.source.take().and_then(|old| store.changed_target_groups(&old));
         let all = || {
-            let gone = self.by_node.keys().chain(self.withdrawals.keys()).filter(|node| store.node(node).is_none());
-            gone.chain(store.node_names(NodeRange::ALL)).cloned().collect()
+            let known = self.by_group.keys().chain(self.withdrawals.keys()).cloned();
+            Vec::from_iter(BTreeSet::from_iter(known.chain(store.target_groups())))
         };
-        for node in changed.unwrap_or_else(all) {
-            let ids = self.by_node.remove(&node).into_iter().flatten();
+        for group in changed.unwrap_or_else(all) {
+            let ids = self.by_group.remove(&group).into_iter().flatten();
             let mut old: BTreeMap<_, _> = ids.filter_map(|id| self.polls.remove_entry(&id)).collect();
-            self.withdrawals.remove(&node);
-            for target in store.targets_on(&node) {
+            self.withdrawals.remove(&group);
+            for target in store.targets_in(&group) {
                 if store.is_mysql_address(&target) {
                     if target.status().is_some() && target.takes_verdicts() {
-                        self.withdrawals.entry(Arc::clone(&node)).or_default().push(target.verdict(Decision::Unknown));
+                        self.withdrawals.entry(group.clone()).or_default().push(target.verdict(Decision::Unknown));
                     }
                     continue;
                 }
@@ -168,7 +177,7 @@ impl Tally {
                 let mut poll = old.remove(&id).unwrap_or_else(|| Poll::new(target.clone(), store, now));
                 poll.target = target;
                 self.polls.insert(id, poll);
-                self.by_node.entry(Arc::clone(&node)).or_default().push(id);
+                self.by_group.entry(group.clone()).or_default().push(id);
             }
             for id in old.keys() {
                 for monitor in self.monitors.values_mut() {
@@ -176,7 +185,7 @@ impl Tally {
                 }
             }
         }
-        self.source = Some((store.node_versions(), basis));
+        self.source = Some(store.target_version());
     }
 
     fn awaits_monitors(&self, now: Instant) -> bool {
@@ -254,7 +263,7 @@ impl Tally {
 
     /// The selected targets, by node.
     pub(crate) fn list(&self, is_selected: impl Fn(&Check) -> bool, now: Instant) -> Vec<WireMonitoredCheck> {
-        let polls = self.by_node.values().flatten().filter_map(|id| self.polls.get(id));
+        let polls = self.by_group.values().flatten().filter_map(|id| self.polls.get(id));
         let zone = |node: &str| self.monitors.get(node).map(|monitor| monitor.zone.clone()).unwrap_or_default();
         let shown = |poll: &Poll| {
             let ballot = |ballot: &Ballot| WireVote {
@@ -282,7 +291,7 @@ fn assign(poll: &mut Poll, monitors: &mut BTreeMap<Arc<str>, Monitor>) {
     let mut ranked: Vec<_> = monitors.iter_mut().collect();
     ranked.retain_mut(|(node, monitor)| {
         monitor.targets.remove(&id);
-        **node != own_node && poll.target.permits(&monitor.permissions)
+        **node != own_node && monitor.may_vote_on(&poll.target)
     });
     ranked.sort_by_cached_key(|(node, _)| hash(seed, node));
     let mut old = std::mem::take(&mut poll.ballots);

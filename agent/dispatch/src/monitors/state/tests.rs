@@ -72,7 +72,7 @@ impl Cluster {
                 let permissions = if kind == 'd' { Permissions::nothing() } else { Permissions::default() };
                 let is_legacy = at % 2 == 1;
                 let report = Report::decode(&report.encode(is_legacy), is_legacy).unwrap();
-                let response = self.tally.receive(&format!("m{at}").into(), &permissions, report, self.now);
+                let response = self.tally.receive(&format!("m{at}").into(), false, &permissions, report, self.now);
                 match Response::decode(&response.encode(is_legacy), is_legacy).unwrap() {
                     Response::Accepted(response) => worker.accept(response, &MonitorConfig::default(), self.now),
                     _ => worker.resend(),

@@ -208,6 +208,17 @@ impl Dispatcher {
         answer::finish(reply, &self.handle.facts)
     }
 
+    /// Serves a request at a shared port. Its caller is on another machine, so it shows no dependency of this node.
+    pub(crate) async fn serve_shared(&self, mut call: Call) -> Reply {
+        let start = clock::now();
+        call.params.remove("caller");
+        let (reply, route) = dispatch::serve_shared(self, &call).await;
+        if let Some(route) = route {
+            self.served(route, &call, &reply, clock::now().since(start));
+        }
+        answer::finish(reply, &self.handle.facts)
+    }
+
     fn record_dependency(&self, route: &Route, call: &Call, reply: &Reply, claimed: Option<&str>) {
         if reply.status == 200
             && self.handle.facts.config.ui.dependencies

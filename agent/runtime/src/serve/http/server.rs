@@ -9,7 +9,7 @@ use crate::body::slices::SlicedBody;
 use crate::body::{BodyError, whole};
 use crate::driver::dispatch::Dispatcher;
 use crate::limits::HEADERS_MAX;
-use crate::limits::connections::{ConnectionLimiter, ConnectionPermit, LimitError};
+use crate::limits::connections::{ConnectionLimiter, ConnectionPermit, LimitError, Port};
 use crate::limits::quota::Permit;
 use crate::net::idle::unless_silent;
 use crate::net::linger::{self, DISCARD_MAX, DISCARD_TIME};
@@ -61,9 +61,20 @@ pub async fn serve_tcp(
     connections: Arc<ConnectionLimiter>,
     tls: Option<Arc<Tls>>,
 ) {
+    serve_port(Port::Ordinary, listener, dispatcher, connections, tls).await;
+}
+
+/// As [`serve_tcp`], for either kind of port.
+pub(crate) async fn serve_port(
+    port: Port,
+    listener: TcpListener,
+    dispatcher: Arc<Dispatcher>,
+    connections: Arc<ConnectionLimiter>,
+    tls: Option<Arc<Tls>>,
+) {
     loop {
         let (stream, peer) = listener::next_client(|| listener.accept()).await;
-        let Some(permit) = connections.acquire(peer.ip()) else {
+        let Some(permit) = connections.acquire(port, peer.ip()) else {
             refusal::report(&dispatcher, peer.ip(), LimitError::Connections);
             refusal::close(stream, tls.clone());
             continue;
@@ -241,7 +252,10 @@ async fn serve_request(request: Request<Incoming>, connection: &Connection) -> H
         Err(refused) => return closing(refuse(refused)),
     };
     let audit = dispatcher.begin_audit(&call).await;
-    let mut reply = dispatcher.serve(call).await;
+    let mut reply = match connection.permit.as_ref().map(ConnectionPermit::port) {
+        Some(Port::Shared) => dispatcher.serve_shared(call).await,
+        Some(Port::Ordinary) | None => dispatcher.serve(call).await,
+    };
     let mut stream = None;
     if let Some(source) = reply.stream.take() {
         match open_stream(source, streamed, &mut reply, dispatcher).await {

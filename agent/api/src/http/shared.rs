@@ -1,0 +1,249 @@
+//! The agent's routes for services and checks, as a shared port serves them: from the catalog's shared node.
+//!
+//! A request travels to the leader under a path below `/v1/shared/`. There the agent's own handler runs on the rows of
+//! that node, so both ports parse and respond alike. A change that it asks of the agent becomes a command instead.
+
+use super::properties::Property;
+use super::route::Route;
+use super::{Context, acl, answer, refusal, wire};
+use crate::call::{AgentAction, Call, Plan, Read, Reply, Subject, WriteAnswer};
+use lictor_catalog::acl::{Access, Resource};
+use lictor_catalog::command::FLEET_LEVEL;
+use lictor_catalog::health::ReservedId;
+use lictor_catalog::model::{SERF_HEALTH, ServiceKind, ServiceName, folded};
+use lictor_catalog::shared_node::{InstanceChange, SHARED_NODE, SharedNodeCommand};
+use lictor_catalog::{Check, Command, Index, Node, Refusal, Service, Status, Store};
+use lictor_config::MonitorConfig;
+use lictor_core::view::LocalView;
+use lictor_local::checks::monitored::{self, Unsupported};
+use lictor_local::checks::{CheckSpec, Kind, head};
+use lictor_local::{Change, Refused, maintenance_check};
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+const AGENT: &str = "/v1/agent/";
+const READS: &str = "/v1/shared/read/";
+const WRITES: &str = "/v1/shared/write/";
+const HISTORY: &str = "/v1/agent/check/history/{check}";
+
+/// A request that an agent's ordinary port might accept.
+#[derive(Debug, thiserror::Error)]
+enum SharedPortError {
+    #[error(
+        "The shared port stands for no single agent or node, so it does not serve this request: use the ordinary port of \
+         an agent, or the maintenance of an instance"
+    )]
+    OneAgent,
+    #[error("An instance at the shared port needs its Address, since the server's would be wrong")]
+    NoAddress,
+    #[error("A check at the shared port needs a ServiceID, since all instances share one node")]
+    NoInstance,
+    #[error("The shared port takes no proxies or gateways: register them at a local agent")]
+    Mesh,
+    #[error("Invalid check {0:?}: at the shared port, {1}; use one of those kinds or a TTL, or a local agent")]
+    Kind(String, Unsupported),
+    #[error("Invalid check {0:?}: its ID is reserved for maintenance or for agents; choose another")]
+    SpecialId(String),
+    #[error("Invalid check: {0}")]
+    ReservedId(#[from] ReservedId),
+    #[error("Invalid check {0:?}: it needs a host and a port within the servers' monitor.allow")]
+    NoEndpoint(String),
+    #[error("Invalid check {0:?}: the servers may not connect to {1}; add it to their monitor.allow, or use a TTL")]
+    NotAllowed(String, String),
+}
+
+impl From<SharedPortError> for Reply {
+    fn from(error: SharedPortError) -> Self {
+        Self::text(400, error.to_string())
+    }
+}
+
+/// What a request for this route becomes at a shared port; `None` if it stays as it is.
+///
+/// # Errors
+/// The response to one that needs no execution.
+pub fn rewrite(route: &Route, call: &Call) -> Result<Option<Call>, Reply> {
+    if route.has(Property::OneAgent) {
+        return Err(SharedPortError::OneAgent.into());
+    }
+    // Through a load balancer, one caller would vote as several nodes.
+    if route.pattern.template() == super::reports::PATH && !route.only_reads() {
+        return Err(Reply::empty(200));
+    }
+    if route.pattern.template() == HISTORY && !call.params.has("node") {
+        let mut call = call.clone();
+        call.params.push("node", SHARED_NODE);
+        return Ok(Some(call));
+    }
+    if !route.has(Property::Registration) {
+        return Ok(None);
+    }
+    let path = call.path.replacen(AGENT, if route.only_reads() { READS } else { WRITES }, 1);
+    // An agent ignores these, whereas they would change how a request for the catalog is forwarded.
+    let params =
+        ["dc", "index", "stale", "cached"].into_iter().fold(call.params.clone(), |all, name| all.without(name));
+    Ok(Some(Call { path, params, ..call.clone() }))
+}
+
+/// The request that [`rewrite`] has got.
+pub(super) fn original(call: &Call) -> Call {
+    let rest = call.path.strip_prefix(READS).or_else(|| call.path.strip_prefix(WRITES));
+    Call { path: format!("{AGENT}{}", rest.unwrap_or_default()), ..call.clone() }
+}
+
+/// Runs the handler of an agent's route for the shared node.
+pub(super) fn plan(context: &Context<'_>, call: &Call, route: &Route, rest: &str) -> Result<Plan, Reply> {
+    let store = &context.view.store;
+    if !route.has(Property::Registration) {
+        return Err(answer::not_found(&call.path));
+    }
+    if store.feature_level() < FLEET_LEVEL {
+        let reason = refusal::text(&Refusal::Level { needed: FLEET_LEVEL, cluster: store.feature_level() });
+        return Err(Reply::text(500, format!("The shared port is not usable yet: {reason}")));
+    }
+    let permitted = route.permission.permit(&context.speaker.may, SHARED_NODE, rest);
+    permitted.map_err(|right| acl::denied(context.speaker, &right, route.permission))?;
+    let local = local_view(store, route, rest);
+    match (route.handler)(&Context { local: &local, ..*context }, call, rest)? {
+        Plan::Act(AgentAction::Local(change)) => write(context, *change),
+        Plan::Read(read) => Ok(Plan::Answer(show(context, &local, &read))),
+        Plan::Answer(reply) => Ok(Plan::Answer(reply)),
+        _ => Err(SharedPortError::Mesh.into()),
+    }
+}
+
+/// The shared node as an agent would have it, with only the rows that the request reads.
+fn local_view(store: &Store, route: &Route, rest: &str) -> LocalView {
+    let name = folded(rest);
+    let instances: Vec<&Arc<Service>> = match route.pattern.id() {
+        _ if !route.only_reads() => Vec::new(),
+        None => store.services_of(SHARED_NODE).collect(),
+        Some("service") => store.shared_instances(&name).collect(),
+        Some(_) => store.service(SHARED_NODE, rest).into_iter().collect(),
+    };
+    let checks = instances.iter().flat_map(|instance| store.shared_checks(&instance.id));
+    LocalView {
+        checks: Arc::new(checks.map(|check| (check.id.clone(), Arc::clone(check))).collect()),
+        services: Arc::new(instances.iter().map(|&instance| (instance.id.clone(), Arc::clone(instance))).collect()),
+        node: Arc::new(Node::shared()),
+        ..LocalView::default()
+    }
+}
+
+/// The response to the read of one instance.
+fn show(context: &Context<'_>, local: &LocalView, read: &Read) -> Reply {
+    let Subject::Service { id } = &read.subject else { return Reply::empty(404) };
+    let found = local.services.get(id.as_str()).map(|instance| (&**instance, wire::content_hash(instance)));
+    let encoded = wire::own_service(id, found, &read.encoding, &context.facts.config.datacenter);
+    let hash = Index(found.map_or(0, |(_, hash)| hash));
+    answer::read_reply(read, hash, &encoded, answer::Freshness::default(), false)
+}
+
+fn write(context: &Context<'_>, change: Change) -> Result<Plan, Reply> {
+    let Some((service, change)) = instance_change(context, change)? else { return Ok(Plan::Answer(Reply::empty(200))) };
+    Ok(Plan::Write(Command::SharedNode(SharedNodeCommand::Change(service, change)), WriteAnswer::Empty))
+}
+
+/// The change with the service for which the caller is authorized; `None` if nothing is to be done.
+fn instance_change(context: &Context<'_>, change: Change) -> Result<Option<(ServiceName, InstanceChange)>, Reply> {
+    let store = &context.view.store;
+    let refuse = |refused| answer::local_reply(Err(refused));
+    let permitted = |name: &ServiceName| context.require(Access::Write, Resource::Service, name).map(|()| name.clone());
+    let service_of = |id: &str, unknown: fn(String) -> Refused| {
+        permitted(&store.service(SHARED_NODE, id).ok_or_else(|| refuse(unknown(id.to_owned())))?.name)
+    };
+    let find_check =
+        |id: &str| store.check(SHARED_NODE, id).ok_or_else(|| refuse(Refused::UnknownCheck(id.to_owned())));
+    Ok(Some(match change {
+        Change::RegisterService { spec, replace_checks } => {
+            let service = permitted(&spec.service.name)?;
+            validate_instance(&spec.service)?;
+            let checks = spec.checks.iter().map(check_row).collect::<Result<_, _>>()?;
+            (
+                service,
+                InstanceChange::Register { instance: Box::new(spec.service), checks, replaces_checks: replace_checks },
+            )
+        }
+        Change::DeregisterService(id) => (service_of(&id, Refused::UnknownService)?, InstanceChange::Deregister(id)),
+        Change::RegisterCheck(spec) if spec.service_id.is_empty() => return Err(SharedPortError::NoInstance.into()),
+        Change::RegisterCheck(spec) => {
+            let service = service_of(&spec.service_id, Refused::NoSuchServiceForCheck)?;
+            (service, InstanceChange::RegisterCheck(Box::new(check_row(&spec)?)))
+        }
+        Change::DeregisterCheck(id) => {
+            (permitted(&find_check(&id)?.service_name)?, InstanceChange::DeregisterCheck(id))
+        }
+        Change::UpdateCheck { id, status, output } => {
+            let check = find_check(&id)?;
+            let service = permitted(&check.service_name)?;
+            check.ttl().ok_or_else(|| refuse(Refused::NotTtl(id.to_string())))?;
+            (service, InstanceChange::Heartbeat(id, status, stored_output(context, &output)))
+        }
+        Change::ServiceMaintenance(id, reason) => {
+            let service = service_of(&id, Refused::UnknownService)?;
+            let check = maintenance_check(&id, reason.as_deref().unwrap_or_default());
+            match (reason, store.check(SHARED_NODE, &check.id)) {
+                (Some(_), None) => (service, InstanceChange::RegisterCheck(Box::new(check))),
+                (None, Some(_)) => (service, InstanceChange::DeregisterCheck(check.id)),
+                (Some(_), Some(_)) | (None, None) => return Ok(None),
+            }
+        }
+        _ => return Err(SharedPortError::OneAgent.into()),
+    }))
+}
+
+fn stored_output(context: &Context<'_>, output: &str) -> String {
+    let config = &context.facts.config.check_config;
+    if config.discard_check_output { String::new() } else { head(output, config.check_output_max_size) }
+}
+
+fn validate_instance(instance: &Service) -> Result<(), SharedPortError> {
+    if instance.kind != ServiceKind::Typical {
+        return Err(SharedPortError::Mesh);
+    }
+    if instance.address.is_empty() { Err(SharedPortError::NoAddress) } else { Ok(()) }
+}
+
+/// Only a TTL check begins with the given status. Another might pass for ever, if no monitor can run it.
+fn check_row(spec: &CheckSpec) -> Result<Check, SharedPortError> {
+    spec.id.ensure_unreserved(&spec.service_id)?;
+    if spec.id.eq_ignore_ascii_case(SERF_HEALTH)
+        || spec.id.is_maintenance()
+        || spec.id.foreign_maintenance(&spec.service_id).is_some()
+    {
+        return Err(SharedPortError::SpecialId(spec.id.to_string()));
+    }
+    let definition = monitored::definition(spec).map_err(|cause| SharedPortError::Kind(spec.id.to_string(), cause))?;
+    Ok(Check {
+        node: SHARED_NODE.into(),
+        id: spec.id.clone(),
+        name: spec.name.clone(),
+        status: spec.status.filter(|_| matches!(spec.kind, Kind::Ttl(_))).unwrap_or(Status::Critical),
+        notes: spec.notes.clone(),
+        service_id: spec.service_id.clone(),
+        kind: spec.kind.word().to_owned(),
+        interval: spec.interval,
+        timeout: spec.timeout,
+        definition: Some(Box::new(definition)),
+        ..Check::default()
+    })
+}
+
+/// Tells the application at once if this server's monitor would refuse a check. What a host name stands for is known
+/// only when the check runs, and monitors verify every address then.
+///
+/// # Errors
+/// The refusal.
+pub fn verify_endpoints(change: &InstanceChange, monitor: &MonitorConfig) -> Result<(), Reply> {
+    for check in change.checks().iter().filter(|check| check.ttl().is_none()) {
+        let Some(definition) = &check.definition else { continue };
+        let (host, port) =
+            monitored::endpoint(definition).ok_or_else(|| SharedPortError::NoEndpoint(check.id.to_string()))?;
+        let loopback = host.eq_ignore_ascii_case("localhost").then_some(IpAddr::V4(Ipv4Addr::LOCALHOST));
+        let address = host.trim_matches(['[', ']']).parse().ok().or(loopback);
+        if !address.map_or(monitor.is_enabled(), |address| monitor.allows(address, Some(port))) {
+            return Err(SharedPortError::NotAllowed(check.id.to_string(), format!("{host}:{port}")).into());
+        }
+    }
+    Ok(())
+}
