@@ -4,6 +4,7 @@
 
 use super::address::Address;
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
+use super::shared_port::SharedPort;
 use crate::cli::args::{required, text};
 use crate::cli::tls::{authority_files, now, refused};
 use crate::cli::verb::CommandError;
@@ -42,11 +43,13 @@ pub(super) struct Cluster {
     /// The name of a Kubernetes Secret. All servers then share one directory, and a certificate for all addresses.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) secret: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) shared_port: Option<SharedPort>,
 }
 
 impl Cluster {
     pub(super) const fn new(datacenter: String, domain: String, servers: Vec<Address>, authority: String) -> Self {
-        Self { datacenter, domain, servers, removed: BTreeSet::new(), authority, secret: None }
+        Self { datacenter, domain, servers, removed: BTreeSet::new(), authority, secret: None, shared_port: None }
     }
 }
 
@@ -250,8 +253,10 @@ impl Folder {
     }
 
     /// Writes the CA, a new certificate and its key for a server. The names of its former certificate are kept.
+    /// Also writes the settings of the shared port, whose names the certificate has.
     pub(super) fn certify(&self, number: usize, address: &Address, days: u32) -> Result<(), CommandError> {
-        self.install(number, &self.issue(number, address, days)?)
+        self.install(number, &self.issue(number, address, days)?)?;
+        self.cluster.shared_port.as_ref().map_or(Ok(()), |port| port.write(&self.server_dir(number), address))
     }
 
     /// The first half of [`Self::certify`], which writes nothing.
@@ -264,9 +269,8 @@ impl Folder {
             days,
             for_agents: true,
         };
-        for address in
-            self.cluster.secret.as_ref().map_or_else(|| std::slice::from_ref(address), |_| &self.cluster.servers)
-        {
+        let own = self.cluster.secret.as_ref().map_or_else(|| std::slice::from_ref(address), |_| &self.cluster.servers);
+        for address in own.iter().chain(self.cluster.shared_port.iter().flat_map(|port| &port.names)) {
             match address {
                 Address::Ip(ip) => request.addresses.push(*ip),
                 Address::Name(name) => request.names.push(name.clone()),

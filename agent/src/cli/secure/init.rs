@@ -5,6 +5,7 @@ use super::ca::CA_DAYS;
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
 use super::folder::{Cluster, Folder, INVITATION_KEY, MANAGEMENT_TOKEN, lifetime_note};
 use super::operator::{self, PROMETHEUS, VARIABLES};
+use super::shared_port::{self, SharedPort};
 use super::{HTTPS_PORT, addresses, no_randomness, quoted, random, random_uuid, secret, server_steps};
 use crate::cli::args::{flag_value, required, text, texts};
 use crate::cli::os::{PACKAGE_DATA_DIR, server_path};
@@ -30,6 +31,7 @@ pub(crate) fn arguments(command: Command) -> Command {
             text("datacenter", "NAME", "Datacenter").default_value("dc1"),
             text("domain", "NAME", "Domain of the cluster").default_value("consul"),
         ])
+        .args(shared_port::flags().map(|flag| flag.conflicts_with("secret")))
         .after_help(
             "Generates a CA, certificates, a gossip key, tokens and each server's configuration. Copy each \
              server's directory to its machine, and keep the originals. Never overwrites a file.",
@@ -58,6 +60,8 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
     }
     let installed = secret.as_ref().map(|_| secret::MOUNT.to_owned()).or_else(|| flag_value(matches, "installed"));
     let installed = installed.map(PathBuf::from);
+    let mut shared_port = None;
+    SharedPort::update(&mut shared_port, matches)?;
     if path.exists() {
         return Err(CommandError::Refused(format!("{} already exists.", path.display())));
     }
@@ -66,7 +70,8 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
     let ca = agents::generate_ca(&new, now()).map_err(refused)?;
     let signer = jwt::Signer::new().ok_or_else(no_randomness)?;
     let management = random_uuid()?;
-    let folder = Folder::new(path, Cluster { secret, ..Cluster::new(datacenter, domain, servers, ca.certificate) });
+    let folder =
+        Folder::new(path, Cluster { secret, shared_port, ..Cluster::new(datacenter, domain, servers, ca.certificate) });
     let mut config = cluster_settings(&folder.cluster, &management, &signer.public_pem())?;
 
     let operator = folder.operator();
@@ -96,6 +101,7 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
             report += "==> For a server on another machine, copy its directory there, and run: lictor secure install DIRECTORY\n";
         }
         report += &operator_steps(&folder)?;
+        report.extend(folder.cluster.shared_port.iter().map(SharedPort::steps));
     }
     report += &format!("==> Keep {}: it lets new agents in, and holds the management token\n", operator.display());
     report += &format!("==> The CA and the servers' certificates expire in {CA_DAYS} days\n{}", lifetime_note(CA_DAYS));

@@ -2,7 +2,7 @@
 
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
 use super::init::{merge, tls_settings};
-use super::{config_dir, config_dir_flag, start_command};
+use super::{config_dir, config_dir_flag, shared_port, start_command};
 use crate::cli::args::{is_on, required};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
@@ -15,8 +15,7 @@ pub(crate) fn arguments(command: Command) -> Command {
         .args([
             config_dir_flag(),
             switch("replace", "Replace an agent.json that has other settings"),
-            switch("certificates", "Install only the certificates and the key, as after secure renew")
-                .conflicts_with("replace"),
+            switch("certificates", "Install all but agent.json, as after secure renew").conflicts_with("replace"),
             Arg::new("source").value_name("DIRECTORY").required(true).help("This server's directory, such as server1"),
         ])
         .after_help("Run it on the server, with a copy of the directory that secure init or add-server has written.")
@@ -29,7 +28,13 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
     for (name, mode) in [(CA, PUBLIC), (CERTIFICATE, PUBLIC), (KEY, PRIVATE)] {
         contents.push((name, mode, files::read(&source.join(name))?));
     }
-    let next_step = if is_on(matches, "certificates") {
+    let has_shared_port = source.join(shared_port::FILE).exists();
+    if has_shared_port {
+        contents.push((shared_port::FILE, PUBLIC, files::read(&source.join(shared_port::FILE))?));
+    }
+    let next_step = if is_on(matches, "certificates") && has_shared_port && !dir.join(shared_port::FILE).exists() {
+        "Restart the agent, which opens the shared port: systemctl restart lictor".to_owned()
+    } else if is_on(matches, "certificates") {
         "Reload the agent: systemctl reload lictor, or send it SIGHUP".to_owned()
     } else {
         contents.push((CONFIG, PRIVATE, configuration(&source, &dir, is_on(matches, "replace"))?));

@@ -19,6 +19,7 @@ pub(super) mod remove_server;
 pub(super) mod renew;
 pub(super) mod revoke;
 mod secret;
+mod shared_port;
 
 use super::args::{flag_value, flag_values, text};
 use super::os::{self, PACKAGE_CONFIG_DIR};

@@ -3,6 +3,7 @@
 use super::files::{self, CONFIG, PRIVATE};
 use super::folder::{self, Folder, MANAGEMENT_TOKEN};
 use super::init::{bootstrap_settings, merge};
+use super::shared_port::{self, SharedPort};
 use super::{addresses, ca, connection, operator, secret};
 use crate::cli::args::{flag_value, is_on, text, texts};
 use crate::cli::tls::{days, now, valid_days};
@@ -15,8 +16,10 @@ use lictor_config::flags::switch;
 use lictor_gossip::Key;
 use serde_json::{Map, Value, json};
 
-const INSTALL: &str = "==> Copy each directory to its server, and run there: lictor secure install -certificates DIRECTORY\n\
-                       ==> Then reload each server: systemctl reload lictor, or send it SIGHUP\n";
+const INSTALL: &str =
+    "==> Copy each directory to its server, and run there: lictor secure install -certificates DIRECTORY\n";
+const RELOAD: &str = "==> Then reload each server: systemctl reload lictor, or send it SIGHUP\n";
+const RESTART_OR_RELOAD: &str = "==> Then restart or reload one server at a time, as that command says\n";
 
 pub(crate) fn arguments(command: Command) -> Command {
     command
@@ -41,6 +44,9 @@ pub(crate) fn arguments(command: Command) -> Command {
                 .conflicts_with_all(["server", "datacenter", "gossip-key", "new-ca"]),
             folder::flag(),
         ])
+        .args(
+            shared_port::flags().map(|flag| flag.conflicts_with_all(["server", "gossip-key", "new-ca", "drop-old-ca"])),
+        )
         .after_help(
             "Replaces the certificate, its key and the CA in the folder of each server, and keeps the former ones in \
          the folder operator. Client agents renew their own.",
@@ -58,12 +64,18 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     } else {
         String::new()
     };
-    let folders = match flag_value(matches, "datacenter") {
+    let mut folders = match flag_value(matches, "datacenter") {
         Some(name) => vec![Folder::named(matches, &name)?],
         None => Folder::all(matches)?,
     };
     if let Some(key) = matches.get_one::<String>("gossip-key") {
         return set_gossip_key(&folders, key, is_on(matches, "bootstrap"));
+    }
+    let has_port_flags = SharedPort::update(&mut folders[0].cluster.shared_port, matches)?;
+    if has_port_flags {
+        folders.truncate(1);
+        folders[0].refuse_kubernetes()?;
+        folders[0].save()?;
     }
     let folder = &folders[0];
     let days = days.unwrap_or_else(|| folder.server_days());
@@ -85,7 +97,8 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         report += &format!("==> Renewed {address} for {days} days: {}\n", datacenter.server_dir(number).display());
         steps.push(match &datacenter.cluster.secret {
             Some(name) => secret::write(datacenter, name)?,
-            None => INSTALL.to_owned(),
+            None if has_port_flags => format!("{INSTALL}{RESTART_OR_RELOAD}"),
+            None => format!("{INSTALL}{RELOAD}"),
         });
     }
     if folder.is_first() && folder.cluster.secret.is_none() {
@@ -94,6 +107,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     // A server may have moved.
     report += &operator::list_servers(folder)?;
     steps.dedup();
+    steps.extend(folder.cluster.shared_port.iter().filter(|_| has_port_flags).map(SharedPort::steps));
     let mut output = Output::text(report + &steps.concat() + &ca_steps + &folder::lifetime_note(days));
     if agents::days_left(&folder.cluster.authority, now()) + 1 < u64::from(days) {
         output.stderr +=
