@@ -6,6 +6,7 @@
 mod agent;
 mod datacenters;
 mod dns;
+mod duplicates;
 mod machine;
 mod name;
 mod ports;
@@ -85,6 +86,9 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             report.unexamined("The configuration: name it with -config-dir or -config-file.");
         }
         None => {}
+    }
+    if has_catalog && !matches.contains_id("service") {
+        duplicates::examine(&client, None, &mut report);
     }
     if let Some(name) = matches.get_one::<String>("service") {
         if responds {

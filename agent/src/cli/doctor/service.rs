@@ -6,7 +6,7 @@ use super::name::{Lookup, NameError};
 use super::report::{Finding, Report};
 use super::resolution::resolve;
 use super::target::Location;
-use super::{datacenters, ports, related};
+use super::{datacenters, duplicates, ports, related};
 use crate::cli::client::{self, Client, ClientError};
 use crate::cli::visibility::may_read;
 use crate::cli::votes::{self, MonitoredCheck};
@@ -174,6 +174,7 @@ fn look_up(client: &Client, lookup: &Lookup, dns: &Listener, access: Access) -> 
         Some(catalog) => {
             report.findings.extend(checks(catalog, dns.only_passing));
             examine_connections(client, name, catalog, dns, &mut report);
+            duplicates::examine(client, Some(name), &mut report);
         }
         None => {}
     }

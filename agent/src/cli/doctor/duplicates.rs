@@ -1,0 +1,53 @@
+//! Finds the instances that a load balancer has registered at the ordinary ports of several servers.
+
+use super::report::{Finding, Report};
+use crate::cli::client::{self, Client, ClientError};
+use lictor_base::list::short_list;
+use lictor_catalog::model::SERVERS_SERVICE;
+use lictor_client::rows::{HealthEntry, Service};
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+const REMEDY: &str = "A load balancer before the ordinary port gives each server a copy, and heartbeats reach only one. Open \
+ports.shared_http or ports.shared_https on the servers, and balance that port. Then deregister the copies.";
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct NodeServices {
+    services: Option<Vec<Service>>,
+}
+
+/// Without an address, or with a local one, an instance is a program on each server's own machine.
+fn is_elsewhere(instance: &Service) -> bool {
+    let is_loopback = instance.address.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
+    !instance.address.is_empty() && instance.address != "localhost" && !is_loopback
+}
+
+/// `service`: only the instances of this one.
+pub(super) fn examine(client: &Client, service: Option<&str>, report: &mut Report) {
+    match find(client, service) {
+        Ok(finding) => report.findings.extend(finding),
+        Err(error) => report.unexamined(format!("The instances on the servers' nodes: {error}")),
+    }
+}
+
+fn find(client: &Client, service: Option<&str>) -> Result<Option<Finding>, ClientError> {
+    let query = [("stale", String::new()), client::NO_CALLER];
+    let servers: Vec<HealthEntry> = client.get(&format!("/v1/health/service/{SERVERS_SERVICE}"), &query)?;
+    let mut copies = BTreeMap::<_, usize>::new();
+    for server in servers {
+        let path = format!("/v1/catalog/node-services/{}", client::escape(&server.node.name));
+        let node: Option<NodeServices> = client.get(&path, &[("stale", String::new())])?;
+        for instance in node.and_then(|node| node.services).into_iter().flatten().filter(is_elsewhere) {
+            if service.is_none_or(|name| name.eq_ignore_ascii_case(&instance.name)) {
+                *copies.entry((instance.id, instance.address, instance.port)).or_default() += 1;
+            }
+        }
+    }
+    let describe = |((id, address, _), count)| format!("{id} at {address} is on {count} servers");
+    let duplicates = Vec::from_iter(copies.into_iter().filter(|(_, count)| *count > 1).map(describe));
+    let title = "Registered at several servers";
+    Ok((!duplicates.is_empty())
+        .then(|| Finding::warning("duplicate-instances", title, short_list(duplicates.iter()), REMEDY)))
+}
