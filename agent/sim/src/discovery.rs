@@ -3,6 +3,7 @@
 //! At a fixed interval, during faults and after them, clients look up services and use temporary tokens. Every state of
 //! the catalog that any server publishes is kept as the truth.
 
+use super::applications::{self, Applications};
 use super::client::call;
 use super::deploys::{self, Deployer};
 use super::dns::{self, Basis, Resolution};
@@ -30,9 +31,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The services that agents register, each with its number of checks.
-pub(super) const SERVICES: [(&str, usize); 4] =
-    [("web", 1), ("extra", 0), (revocation::SERVICE, 2), (deploys::SERVICE, 1)];
+/// The services that agents and applications register, each with its number of checks.
+pub(super) const SERVICES: [(&str, usize); 5] =
+    [("web", 1), ("extra", 0), (revocation::SERVICE, 2), (deploys::SERVICE, 1), (applications::SERVICE, 1)];
 const INTERVAL: u64 = 50 * MS;
 /// Of so many probes, few look up the targets of a current answer.
 const TARGETS_EVERY: usize = 16;
@@ -116,6 +117,7 @@ pub(super) struct Discovery {
     pub(super) probes: Vec<Probe>,
     pub(super) watchers: Watchers,
     pub(super) deployers: Vec<Deployer>,
+    pub(super) applications: Option<Applications>,
     pub(super) revocation: Option<Revocation>,
     /// The token that a held fault has revoked.
     pub(super) revoked: Option<RevokedToken>,
@@ -123,6 +125,8 @@ pub(super) struct Discovery {
     pub(super) missing: Differences,
     /// Instances that the catalog serves, although their agent has taken them out.
     pub(super) withdrawn: Differences,
+    /// Instances of the shared node whose status is wrong.
+    pub(super) misjudged: Differences,
     conditions: BTreeMap<(usize, u64), Conditions>,
     last_restore: Option<u64>,
     /// When the workload runs next; `None` until it is started.
@@ -139,10 +143,12 @@ impl Discovery {
             probes: Vec::new(),
             watchers: Watchers::default(),
             deployers: Vec::new(),
+            applications: None,
             revocation: None,
             revoked: None,
             missing: Differences::default(),
             withdrawn: Differences::default(),
+            misjudged: Differences::default(),
             conditions: BTreeMap::new(),
             last_restore: None,
             next_tick: None,
@@ -219,6 +225,7 @@ impl World {
         self.observe_conditions();
         self.observe_differences();
         self.tick_deploys();
+        self.tick_applications();
         self.tick_revocation();
         for ((node, _), conditions) in self.discovery.conditions.clone() {
             self.observe_watchers(node, conditions.faultless);
@@ -395,6 +402,13 @@ impl World {
                 served.into_iter().filter(|id| *id != "consul" && !deploys::is_available_locally(&process.local, id));
             withdrawn.extend(extra.map(|id| (node, id.to_owned())));
         }
+        let is_faultless = |node: usize| {
+            discovery.conditions.get(&(node, self.nodes[node].life)).is_some_and(|known| known.faultless.is_some())
+        };
+        let mut servers = (0..self.nodes.len()).filter(|node| self.nodes[*node].server && self.nodes[*node].wanted);
+        let applications = discovery.applications.as_ref().filter(|_| servers.all(is_faultless));
+        let misjudged = applications.into_iter().flat_map(|applications| applications.differences(catalog));
+        discovery.misjudged.observe(self.now, misjudged.map(|id| (0, id)).collect());
         discovery.missing.observe(self.now, missing);
         discovery.withdrawn.observe(self.now, withdrawn);
     }

@@ -1,9 +1,11 @@
 //! DNS queries at any agent: the real DNS code and client cache, without the socket.
 
+use super::applications;
 use super::host::SimHost;
 use hickory_proto::op::{Message, MessageType, OpCode, Query, ResponseCode};
 use hickory_proto::rr::{Name, RData, RecordType};
 use lictor_base::sync::lock;
+use lictor_catalog::shared_node::SHARED_NODE;
 use lictor_catalog::{Authorizer, Scope, Status, Store, query};
 use lictor_dispatch::cache::dns::{DnsLookup, DnsRows};
 use lictor_dispatch::cache::lookup::Staleness;
@@ -117,10 +119,16 @@ pub(super) async fn resolve(host: Arc<SimHost>, name: &str) -> Option<Resolution
         RData::SRV(srv) => Some(srv),
         _ => None,
     });
-    let node = |target: &Name| String::from_utf8_lossy(target.iter().next().unwrap_or_default()).into_owned();
-    let instances = records.clone().map(|srv| (node(&srv.target), srv.port)).collect();
+    let instances = records.clone().map(|srv| (node_of(&srv.target), srv.port)).collect();
     let targets = records.map(|srv| srv.target.clone()).collect();
     (response.metadata.response_code != ResponseCode::ServFail).then_some(Resolution { instances, basis, targets })
+}
+
+/// The node of the instance that has this SRV target.
+fn node_of(target: &Name) -> String {
+    let label = String::from_utf8_lossy(target.iter().next().unwrap_or_default());
+    let is_application = u32::from_str_radix(&label, 16) == Ok(u32::from_be_bytes(applications::ADDRESS));
+    if is_application { SHARED_NODE.to_owned() } else { label.into_owned() }
 }
 
 /// A target of `first` that does not resolve, although the next response for `name` has it too.

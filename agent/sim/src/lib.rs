@@ -12,6 +12,7 @@
 //! of a seed, and [`violated_invariants`] then lists the invariants that it violated. [`large`] measures the servers' work in
 //! clusters of many agents, and whether loaded servers recover. Only there does work take time (`cpu`).
 
+mod applications;
 mod background;
 mod bug;
 mod client;

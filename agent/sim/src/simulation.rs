@@ -1,6 +1,7 @@
 //! A simulation run has three phases: random faults are injected while clients send requests, then the faults end and
 //! the cluster must recover, and last one fault is held (`held`).
 
+use super::applications::Applications;
 use super::bug::Bug;
 use super::fault::FAULTS;
 use super::held::survey::Survey;
@@ -85,6 +86,7 @@ impl Plan {
             sim.world.run(2 * SECOND);
         }
         sim.world.start_deploys();
+        sim.world.discovery.applications = Some(Applications::new(self.seed));
         for node in 0..self.servers + self.clients {
             sim.register(node);
         }
@@ -319,6 +321,9 @@ impl Simulation {
         self.note("calm".to_owned());
         self.heal();
         self.world.discovery.deployers.clear();
+        if let Some(applications) = &mut self.world.discovery.applications {
+            applications.are_replaced = false;
+        }
         self.calm = self.world.now;
         for node in 0..self.world.nodes.len() {
             self.world.start_later(node, SECOND);

@@ -1,11 +1,13 @@
 //! What every agent says in DNS and in `/v1/health/troubles` at one time, beside the true state of the instances.
 
 use super::SINGLE_SERVICE;
+use crate::applications::{self, Applications};
 use crate::discovery::SERVICES;
 use crate::dns::{self, Instances};
 use crate::{SECOND, World};
 use lictor_api::call::Method;
 use lictor_base::sync::lock;
+use lictor_catalog::shared_node::SHARED_NODE;
 use lictor_catalog::{Status, query};
 use lictor_dispatch::dispatch::troubles;
 use serde::Deserialize;
@@ -154,7 +156,21 @@ fn instances(world: &World) -> Vec<Instance> {
             });
         }
     }
+    found.extend(applications(world));
     found
+}
+
+/// Those that run, and those that have died without a deregistration.
+fn applications(world: &World) -> impl Iterator<Item = Instance> {
+    let live = BTreeSet::from_iter(world.discovery.applications.iter().flat_map(Applications::ports));
+    let registered = in_catalog(world, applications::SERVICE).map(|row| row.service.port);
+    BTreeSet::from_iter(registered.chain(live.iter().copied())).into_iter().map(move |port| Instance {
+        service: applications::SERVICE.to_owned(),
+        node: SHARED_NODE.to_owned(),
+        port,
+        status: if live.contains(&port) { Status::Passing } else { Status::Critical },
+        is_exempt: false,
+    })
 }
 
 /// Sends all requests to all agents at once.

@@ -2,6 +2,7 @@
 
 use crate::{Node, Simulation};
 use lictor_catalog::model::SERF_HEALTH;
+use lictor_catalog::shared_node::is_shared_node;
 use lictor_catalog::{Status, Store};
 use lictor_gossip::Member;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +17,8 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     // A dead node that no server remembers, because all were restarted, stays until it is reaped. It must be critical,
     // so that no client is sent to it.
     let dead = |name: &str| store.check(name, SERF_HEALTH).is_some_and(|check| check.status == Status::Critical);
-    if let Some(unexpected) = store.nodes().find(|node| !wanted.contains(&*node.name) && !dead(&node.name)) {
+    let mut machines = store.nodes().filter(|node| !is_shared_node(&node.name));
+    if let Some(unexpected) = machines.find(|node| !wanted.contains(&*node.name) && !dead(&node.name)) {
         return Err(format!("{} is in the catalog and does not live", unexpected.name));
     }
     let members = &leader.local.members;

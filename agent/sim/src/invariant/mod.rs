@@ -12,6 +12,7 @@ mod deploys;
 mod election;
 mod endings;
 mod failover;
+mod heartbeats;
 mod holders;
 pub(super) mod honesty;
 mod indexes;
@@ -62,6 +63,7 @@ pub static INVARIANTS: &[Invariant] = &[
     Invariant { name: "deploys", check: deploys::check },
     Invariant { name: "registered", check: registered::check },
     Invariant { name: "withdrawn", check: withdrawn::check },
+    Invariant { name: "heartbeats", check: heartbeats::check },
     Invariant { name: "background", check: background::check },
     Invariant { name: "endings", check: endings::check },
     Invariant { name: "progress", check: progress::check },

@@ -43,6 +43,7 @@ hold! {
     deploys
     registered
     withdrawn
+    heartbeats
     background
     endings
     progress

@@ -1,0 +1,36 @@
+//! No instance of the shared node expires within its TTL of a heartbeat that was acknowledged, under any fault. Without
+//! a fault, the catalog soon serves exactly the applications that run.
+
+use crate::applications::{TTL, in_catalog};
+use crate::discovery::Difference;
+use crate::{MS, SECOND, Simulation};
+use lictor_catalog::Status;
+
+/// The clock of a server may run a little fast.
+const TTL_MIN: u64 = TTL - TTL / 20;
+/// A request that the last fault has delayed may still renew the TTL of an application that has died.
+const DIFFERENCE_MAX: u64 = TTL + 8 * SECOND;
+
+pub(super) fn check(sim: &Simulation) -> Result<(), String> {
+    let discovery = &sim.world.discovery;
+    let Some(applications) = &discovery.applications else { return Ok(()) };
+    for ((_, before), (published, after)) in discovery.states.values().zip(discovery.states.values().skip(1)) {
+        let was_passing = |port| in_catalog(before).any(|(old, status)| old.port == port && status == Status::Passing);
+        let expired = in_catalog(after).filter(|(one, status)| *status == Status::Critical && was_passing(one.port));
+        for (instance, _) in expired.filter(|_| before.last_restore() == after.last_restore()) {
+            let own = applications.heartbeats.iter().filter(|heartbeat| heartbeat.port == instance.port);
+            let last =
+                own.filter(|heartbeat| heartbeat.acknowledged < *published).map(|heartbeat| heartbeat.begun).max();
+            if let Some(last) = last.filter(|last| *published < last + TTL_MIN) {
+                let [published, last] = [*published, last].map(|time| time / MS);
+                return Err(format!("{} has expired at {published} ms, after a heartbeat at {last} ms", instance.id));
+            }
+        }
+    }
+    let Difference { service, since, duration, .. } = &discovery.misjudged.longest;
+    if *duration > DIFFERENCE_MAX {
+        let [since, duration] = [since, duration].map(|time| time / MS);
+        return Err(format!("without a fault, {service} had the wrong status for {duration} ms from {since} ms on"));
+    }
+    Ok(())
+}
