@@ -10,3 +10,4 @@ mod large;
 mod monitors;
 mod prepared;
 mod service_settings;
+mod shared_port;
