@@ -123,10 +123,12 @@ impl Store {
     ) -> Result<(), Refusal> {
         // Rules are case-sensitive, so another spelling is another service.
         let gone = |id: &str| Refusal::SharedNode(SharedNodeRefusal::Deregistered(id.to_owned()));
-        let own_instance =
-            |id: &str| self.service(SHARED_NODE, id).filter(|instance| instance.name == *service).ok_or(gone(id));
-        let own_check =
-            |id: &str| self.check(SHARED_NODE, id).filter(|check| check.service_name == *service).ok_or(gone(id));
+        let own_instance = |id: &str| {
+            self.service(SHARED_NODE, id).filter(|instance| instance.name == *service).ok_or_else(|| gone(id))
+        };
+        let own_check = |id: &str| {
+            self.check(SHARED_NODE, id).filter(|check| check.service_name == *service).ok_or_else(|| gone(id))
+        };
         match request {
             InstanceChange::Register { instance, checks, replaces_checks } => {
                 let instance = Service { name: service.clone(), ..Service::clone(instance) };

@@ -33,7 +33,7 @@ impl Log {
     fn new() -> Self {
         let mut log = Self(Store::default());
         log.apply(Command::FeatureLevel(16));
-        log.register("10.0.0.1", "http://a").unwrap();
+        log.register("10.0.0.1", "http://a").expect("the ID is free");
         log
     }
 

@@ -241,7 +241,7 @@ pub fn verify_endpoints(change: &InstanceChange, monitor: &MonitorConfig) -> Res
             monitored::endpoint(definition).ok_or_else(|| SharedPortError::NoEndpoint(check.id.to_string()))?;
         let loopback = host.eq_ignore_ascii_case("localhost").then_some(IpAddr::V4(Ipv4Addr::LOCALHOST));
         let address = host.trim_matches(['[', ']']).parse().ok().or(loopback);
-        if !address.map_or(monitor.is_enabled(), |address| monitor.allows(address, Some(port))) {
+        if !address.map_or_else(|| monitor.is_enabled(), |address| monitor.allows(address, Some(port))) {
             return Err(SharedPortError::NotAllowed(check.id.to_string(), format!("{host}:{port}")).into());
         }
     }

@@ -99,9 +99,7 @@ async fn rewrite_and_serve<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'s
 async fn serve_route<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Route>) {
     match routes::find(host.facts(), call) {
         Found::Answer(reply) => (reply, None),
-        Found::Route(route, _) if route.has(Property::SharedPort) => {
-            (answer::not_found(&call.path), None)
-        }
+        Found::Route(route, _) if route.has(Property::SharedPort) => (answer::not_found(&call.path), None),
         Found::Route(route, _) if route.has(Property::NeedsGossip) && !host.facts().config.gossips() => {
             (Reply::text(400, NEEDS_GOSSIP), Some(route))
         }
