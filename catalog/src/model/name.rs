@@ -93,11 +93,9 @@ name!(
 /// The form in which names are compared: lower case. Borrows when nothing changes.
 #[must_use]
 pub fn folded(name: &str) -> Cow<'_, str> {
-    // Nearly every name is ASCII, and every look-up passes here: bytes are quicker than characters.
-    let upper = match name.is_ascii() {
-        true => name.bytes().any(|byte| byte.is_ascii_uppercase()),
-        false => name.chars().any(char::is_uppercase),
-    };
+    // Nearly every name is lower-case ASCII, and every look-up passes here: bytes are quicker than characters.
+    let is_plain = name.bytes().all(|byte| byte.is_ascii() && !byte.is_ascii_uppercase());
+    let upper = !is_plain && name.chars().any(char::is_uppercase);
     if upper { Cow::Owned(name.to_lowercase()) } else { Cow::Borrowed(name) }
 }
 
