@@ -208,9 +208,10 @@ impl Timeouts {
                 failure.since = now;
                 continue;
             };
-            let service = check.service_name.folded();
-            let success =
-                *successes.entry(service).or_insert_with_key(|service| self.last_success(store, service, now));
+            let witnesses = (check.service_name.folded(), self.ttls.contains_key(key));
+            let success = *successes
+                .entry(witnesses)
+                .or_insert_with_key(|(service, by_heartbeat)| self.last_success(store, service, *by_heartbeat, now));
             let is_protected = store.protects_subject_of(&check);
             let is_confirmed = success >= Some(failure.since) && !is_protected;
             failure.confirmed = is_confirmed.then(|| failure.confirmed.unwrap_or(now).max(self.resumed));
@@ -227,8 +228,9 @@ impl Timeouts {
         decisions
     }
 
-    /// When an instance of the service was last known to be well by its own checks.
-    fn last_success(&self, store: &Store, service: &str, now: Instant) -> Option<Instant> {
+    /// When an instance of the service was last known to be well by its own checks. Only one with heartbeats shows that
+    /// these arrive.
+    fn last_success(&self, store: &Store, service: &str, by_heartbeat: bool, now: Instant) -> Option<Instant> {
         let of_check = |check: &Arc<Check>| match self.ttls.get(&*folded(&check.id)) {
             _ if check.status == Status::Critical => None,
             Some(ttl) => ttl.heard,
@@ -236,7 +238,8 @@ impl Timeouts {
         };
         let of_instance = |instance: &Arc<Service>| {
             let checks = store.shared_checks(&instance.id).iter().filter(|check| check.has_private_definition());
-            checks.map(of_check).min().flatten()
+            let is_witness = !by_heartbeat || checks.clone().any(|check| check.ttl().is_some());
+            if is_witness { checks.map(of_check).min().flatten() } else { None }
         };
         store.shared_instances(service).filter_map(of_instance).max()
     }

@@ -83,6 +83,8 @@ impl SharedPort {
         );
         if self.networks.is_empty() {
             steps += &format!("==> Without -{NETWORK}, they can have only TTL checks\n");
+        } else {
+            steps += &format!("==> The servers run their checks only in {}\n", self.networks.join(" and "));
         }
         steps
     }

@@ -119,3 +119,15 @@ fn a_critical_instance_is_removed_only_after_another_has_been_well_or_after_a_da
     assert_eq!(leader.run(UNCONFIRMED_FAILURE_MAX.as_secs(), &[]), [Status::Critical]);
     assert_eq!(leader.run(TTL + 2, &[]), []);
 }
+
+#[test]
+fn an_instance_without_heartbeats_is_no_evidence_that_they_arrive() {
+    let mut leader = Leader::new();
+    let definition = Some(Box::new(CheckDefinition { tcp: "10.0.0.1:80".to_owned(), ..Default::default() }));
+    let check =
+        Check { id: "c".into(), service_id: "c".into(), status: Status::Passing, definition, ..Check::default() };
+    let instance = Box::new(Service { id: "c".into(), ..Service::default() });
+    leader.change(InstanceChange::Register { instance, checks: vec![check], replaces_checks: false });
+    assert_eq!(leader.run(600, &[]), [Status::Critical, Status::Critical, Status::Passing]);
+    assert_eq!(leader.run(120, &["a"]), [Status::Passing; 2]);
+}
