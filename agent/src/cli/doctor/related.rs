@@ -25,6 +25,9 @@ pub(super) fn add(findings: Vec<Finding>, service: &str, nodes: &BTreeSet<String
         let is_among = |kinds: &[ConditionKind]| kinds.iter().any(|kind| kind.name() == finding.name);
         let is_related = if !finding.service.is_empty() {
             finding.service.eq_ignore_ascii_case(service)
+        } else if is_among(&[ConditionKind::NoLeader]) {
+            // DNS still answers, but its statuses no longer change, and default reads fail.
+            true
         } else if is_among(&NAMING_SERVICES) && finding.cause != WireTrouble::DETAIL_HIDDEN {
             finding.cause.to_lowercase().contains(&quoted)
         } else if nodes.contains(&finding.node) {
@@ -84,5 +87,12 @@ mod tests {
         let expected =
             "/checks-failing db1/agent-failed new/registration-refused here/dns-token /no-leader server1/sync-stopped";
         assert_eq!(kept.join(" "), expected);
+    }
+
+    #[test]
+    fn a_missing_leader_concerns_a_service_that_resolves() {
+        let mut report = Report::default();
+        add(vec![Finding::critical("no-leader", "No leader", "", "")], "db", &BTreeSet::new(), &mut report);
+        assert_eq!(report.findings.len(), 1);
     }
 }
