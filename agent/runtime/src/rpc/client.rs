@@ -3,7 +3,7 @@
 use super::batch::PendingBatches;
 use super::consensus::{Stream, StreamKey};
 use super::pool::{CALLS_MAX, ConnectionPool, PooledConnection, ServerConnection};
-use super::revocable::RevocableStream;
+use super::revocable::{RevocableStream, TlsFailure};
 use crate::body::slices::SLICE_MAX;
 use crate::body::whole;
 use crate::limits::budget::Budget;
@@ -181,7 +181,7 @@ impl Client {
         kind: ConnectionKind,
         key: Option<ConnectionKey>,
     ) -> Result<ServerConnection, Failed> {
-        let mut sender =
+        let (mut sender, tls_failure) =
             self.open(kind, key, |timeout| self.tls.connect_local(self.source, to, false, timeout)).await?;
         let mut hello = request("/hello", full(rpc::encode(&self.hello())));
         let lineage =
@@ -194,7 +194,11 @@ impl Client {
         // A slow or busy server has not rejected the certificate, and a renewal would add to its load.
         let is_busy = |response: &Response<_>| response.status() == StatusCode::SERVICE_UNAVAILABLE;
         let response = response.ok().filter(|response| !response.as_ref().is_ok_and(is_busy)).ok_or(Failed::NotSent)?;
-        let response_body = first_response(response).await.inspect_err(|_why| self.hello_failed.notify_one())?;
+        let response_body = first_response(response).await.map_err(|error| {
+            self.hello_failed.notify_one();
+            // A certificate from the servers is renewed now, which requests may wait for.
+            if self.tls.is_issued_valid() { error.into() } else { greeting_failure(to, error, &tls_failure) }
+        })?;
         Ok(ServerConnection::new(sender, &response_body, None))
     }
 
@@ -203,9 +207,10 @@ impl Client {
         let datacenter =
             self.state.get().and_then(|state| state.federation().datacenter_at(to)).ok_or(Failed::NotSent)?;
         let connect = |timeout| self.tls.connect_remote(self.source, to, &datacenter, timeout);
-        let mut sender = self.open(ConnectionKind::Remote, None, connect).await?;
+        let (mut sender, tls_failure) = self.open(ConnectionKind::Remote, None, connect).await?;
         let greeting = rpc::encode(&Greeting { from: self.hello(), to: datacenter });
-        let response_body = first_request(&mut sender, request(wan::HELLO, full(greeting)), SILENCE_MAX).await?;
+        let response = first_request(&mut sender, request(wan::HELLO, full(greeting)), SILENCE_MAX).await;
+        let response_body = response.map_err(|error| greeting_failure(to, error, &tls_failure))?;
         Ok(ServerConnection::new(sender, &response_body, Some(Pacer::default())))
     }
 
@@ -270,7 +275,7 @@ impl Client {
     /// Opens a connection for one request, which needs no greeting.
     async fn open_unpooled(&self, to: SocketAddr, for_enrolment: bool) -> Result<Sender, Failed> {
         let connect = |timeout| self.tls.connect_local(self.source, to, for_enrolment, timeout);
-        self.open(ConnectionKind::Bulk, None, connect).await
+        self.open(ConnectionKind::Bulk, None, connect).await.map(|(sender, _)| sender)
     }
 
     /// Begins HTTP/2 on a new connection. `connect` takes the timeout of each handshake.
@@ -279,7 +284,7 @@ impl Client {
         kind: ConnectionKind,
         key: Option<ConnectionKey>,
         connect: impl FnOnce(Duration) -> F,
-    ) -> Result<Sender, Failed> {
+    ) -> Result<(Sender, TlsFailure), Failed> {
         let permit = Arc::downgrade(&self.permit.load());
         let (timeout, frame_max) = match kind {
             ConnectionKind::Remote => (SILENCE_MAX, pacing::SLICE),
@@ -297,6 +302,8 @@ impl Client {
             Err(ConnectError::Unreachable(_)) => return Err(Failed::NotSent),
             Err(error) => return Err(Failed::Refused(error.to_string())),
         };
+        let tls_failure = TlsFailure::default();
+        let observer = self.state.get().cloned().zip(key);
         let handshake = hyper::client::conn::http2::Builder::new(task::Executor)
             .timer(TokioTimer::new())
             .keep_alive_interval(if kind == ConnectionKind::Shared { OWN_KEEP_ALIVE } else { KEEP_ALIVE })
@@ -313,11 +320,16 @@ impl Client {
             // Many callers may give up at once; responses that still arrive for them are no fault of the server.
             .max_concurrent_reset_streams(CALLS_MAX)
             .max_local_error_reset_streams(None)
-            .handshake(TokioIo::new(RevocableStream { stream, permit, observer: self.state.get().cloned().zip(key) }))
+            .handshake(TokioIo::new(RevocableStream {
+                stream,
+                permit,
+                observer,
+                tls_failure: Arc::clone(&tls_failure),
+            }))
             .await;
         let Ok((sender, connection)) = handshake else { return Err(Failed::NotSent) };
         task::spawn(connection);
-        Ok(sender)
+        Ok((sender, tls_failure))
     }
 
     /// Waits until a connection of the pool is open.
@@ -333,6 +345,13 @@ impl Client {
     /// Sends a bootstrap message. A lost one is made up for by the next.
     pub async fn bootstrap(&self, to: SocketAddr, message: &BootstrapMessage) -> Result<(), Failed> {
         self.request(to, &EncodedRequest("/bootstrap", message.encode()), CONNECT_TIMEOUT).await.map(drop)
+    }
+}
+
+fn greeting_failure(to: SocketAddr, error: RpcError, tls_failure: &TlsFailure) -> Failed {
+    match tls_failure.get() {
+        Some(cause) => Failed::Refused(format!("no TLS with the server at {to}: {cause}")),
+        None => error.into(),
     }
 }
 

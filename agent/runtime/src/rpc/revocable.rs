@@ -3,11 +3,16 @@
 use crate::os::clock;
 use lictor_api::rpc::transport::ConnectionKey;
 use lictor_dispatch::state::State;
+use lictor_pki::{describe, tls_error};
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// The description of the TLS error that has ended a connection. With TLS 1.3, a server refuses a certificate only after the
+/// client's handshake, and HTTP/2 does not pass that error on.
+pub(super) type TlsFailure = Arc<OnceLock<String>>;
 
 /// Fails once `permit` is gone. On an idle connection, the next keep-alive ping notices that.
 pub(super) struct RevocableStream<S> {
@@ -15,6 +20,7 @@ pub(super) struct RevocableStream<S> {
     pub(super) permit: Weak<()>,
     /// Arriving bytes show that a server is not silent, while responses queue on a slow link.
     pub(super) observer: Option<(Arc<State>, ConnectionKey)>,
+    pub(super) tls_failure: TlsFailure,
 }
 
 impl<S: Unpin> RevocableStream<S> {
@@ -35,6 +41,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for RevocableStream<S> {
     ) -> Poll<io::Result<()>> {
         let filled = buffer.filled().len();
         let result = self.stream()?.poll_read(context, buffer);
+        if let Poll::Ready(Err(error)) = &result
+            && let Some(error) = tls_error(error)
+        {
+            self.tls_failure.get_or_init(|| describe(error));
+        }
         if let Some((state, key)) = &self.observer
             && buffer.filled().len() > filled
         {
