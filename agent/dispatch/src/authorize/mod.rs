@@ -30,6 +30,7 @@ use lictor_api::rpc::Told;
 use lictor_catalog::acl::{Access, Denied, PolicyTemplate, Resource, Right};
 use lictor_catalog::model::{Grants, TemplatedPolicy};
 use lictor_catalog::{AclCommand, Authorizer as _, Index, Query, Scope, Store, query};
+use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -241,6 +242,9 @@ pub(crate) async fn route<H: Host>(
             {
                 return Ok((host.resolver().anyone(), view));
             }
+            Err(TokenError::Unfounded) if is_about_to_be_created(host, &view, &request.secret) => {
+                return Err(Attempt::Unserved(Unserved::NotCaughtUp));
+            }
             Err(reason) => Attempt::Done(token_error(reason, request.route.permission)),
         };
         if is_confirmed {
@@ -254,6 +258,14 @@ pub(crate) async fn route<H: Host>(
             Err(reason) => return Err(Attempt::Unserved(reason)),
         }
     }
+}
+
+/// Whether this is the configured management token, which a new primary datacenter creates just after its first election.
+fn is_about_to_be_created<H: Host>(host: &H, view: &View, secret: &str) -> bool {
+    let config = &host.facts().config;
+    let is_primary = lictor_api::http::wan::primary(config, &view.store) == config.datacenter;
+    let configured = host.resolver().config().initial_management.reveal();
+    config.server && is_primary && !view.store.defers_to_consul() && acl::digest(secret) == acl::digest(configured)
 }
 
 /// Checks that the caller may make this read, and sets the permissions by which its result is filtered.
