@@ -163,6 +163,8 @@ async fn renew_now<H: Host>(host: &H, certificate: &impl AgentCertificate, invit
         let Err(error) = obtain(certificate, host.facts(), servers.clone(), tokens.for_agent()).await else {
             return reenrolment.finish(host).await;
         };
+        // A restarted agent may not have joined yet. If that lasts, it reports the condition `no-servers`.
+        let is_joining = servers.is_empty();
         if matches!(error, CertificateError::Token(_))
             && invitation.is_usable()
             && reenrolment.attempt(host, invitation, servers).await
@@ -170,7 +172,8 @@ async fn renew_now<H: Host>(host: &H, certificate: &impl AgentCertificate, invit
             continue;
         }
         configured = invitation.servers().await;
-        host.pause(forward::retry_delay(host, retry.failed(&error.to_string())), host.leadership()).await;
+        let delay = if is_joining { retry.backoff.delay(&mut retry.rng) } else { retry.failed(&error.to_string()) };
+        host.pause(forward::retry_delay(host, delay), host.leadership()).await;
     }
 }
 
