@@ -32,6 +32,7 @@ pub struct Options {
     default_deregister_after: Option<Duration>,
     backup_interval: Option<Duration>,
     backups_retained: usize,
+    daily_backups_retained: usize,
     monitor: MonitorConfig,
     shared_listeners: Vec<SharedListener>,
     wan: WanConfig,
@@ -100,6 +101,9 @@ impl Options {
                 Some(Ok(count @ 1..)) => count,
                 Some(_) => usize::MAX,
             },
+            daily_backups_retained: value("backups.retain_daily")
+                .and_then(Value::as_i64)
+                .map_or(BACKUPS_RETAINED, |count| usize::try_from(count).unwrap_or_default()),
         }
     }
 
@@ -193,6 +197,12 @@ impl Options {
     #[doc(hidden)]
     pub const fn backups_retained(&self) -> usize {
         self.backups_retained
+    }
+
+    /// `backups.retain_daily`
+    #[must_use]
+    pub const fn daily_backups_retained(&self) -> usize {
+        self.daily_backups_retained
     }
 
     /// Zero if default reads go to the leader.

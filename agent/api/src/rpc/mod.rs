@@ -96,6 +96,8 @@ pub const PATHS: [&str; 18] = [
 ];
 /// The path for batches of calls.
 pub const CALLS: &str = "/calls";
+/// The path at which a server saves a backup in its own data directory, before a restore.
+pub const SAVE_BEFORE_RESTORE: &str = "/save/before-restore";
 /// The path for reports about a server's replica.
 pub const REPLICA: &str = "/replica";
 /// The entries of [`PATHS`] that are not served, because every release that knows them prefers `/part/3`.
@@ -185,7 +187,8 @@ impl Paths {
     #[must_use]
     pub fn of_this_release() -> Self {
         let others = [CALLS, REPLICA, ECHO, leader::CONTACTS, leader::PROMPTNESS, refresh::REFRESH, servers::SERVERS];
-        let mut paths = [&PATHS[..], &views::PATHS, &wan::PATHS, &monitor::PATHS, &others].concat();
+        let mut paths =
+            [&PATHS[..], &views::PATHS, &wan::PATHS, &monitor::PATHS, &others, &[SAVE_BEFORE_RESTORE]].concat();
         paths.retain(|path| !RETIRED.contains(path));
         Self(paths.join("\n"))
     }

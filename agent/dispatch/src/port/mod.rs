@@ -74,6 +74,8 @@ pub enum Endpoint {
     /// A backup of another datacenter.
     RelaySave,
     Replica,
+    /// A backup that stays on this server.
+    SaveBeforeRestore,
 }
 
 /// A request with one response.
@@ -152,6 +154,7 @@ impl Endpoint {
             LEGACY_SUBSCRIBE => Self::Subscribe(Format::LegacyDeltas, HeartbeatFormat::Empty),
             "/save" => Self::Save { token: false },
             "/save/2" | remote::SAVE => Self::Save { token: true },
+            rpc::SAVE_BEFORE_RESTORE => Self::SaveBeforeRestore,
             remote::HELLO => Self::RemoteHello,
             remote::REQUEST => Self::Unary(Unary::Remote { age: false }),
             remote::REQUEST_WITH_AGE => Self::Unary(Unary::Remote { age: true }),
@@ -280,6 +283,7 @@ pub fn admit<H: ClusterMember>(host: &H, connection: &PeerConnection, path: &str
         Endpoint::Hello
         | Endpoint::RemoteHello
         | Endpoint::RelaySave
+        | Endpoint::SaveBeforeRestore
         | Endpoint::Unary(_)
         | Endpoint::Calls
         | Endpoint::Follow

@@ -4,6 +4,7 @@
 use lictor_base::cause::cause;
 use lictor_base::os::{self, TemporaryFile};
 use std::path::{Path, PathBuf};
+use std::time::UNIX_EPOCH;
 use std::{fs, io};
 
 /// Appended to the name of a file while it is written.
@@ -33,6 +34,46 @@ pub fn unverified_path(target: &Path) -> PathBuf {
     path.into()
 }
 
+/// The ID in a file's name, if it has the usual form and this suffix.
+fn id_of(path: &Path, suffix: &str) -> Option<u64> {
+    let digits = path.file_name()?.to_str()?.strip_prefix("lictor-")?.strip_suffix(suffix)?.strip_suffix(".snap")?;
+    let is_own = digits.len() == DIGITS && digits.bytes().all(|byte| byte.is_ascii_digit());
+    if is_own { digits.parse().ok() } else { None }
+}
+
+/// A snapshot on disk.
+pub struct BackupFile {
+    path: PathBuf,
+    saved_ms: u64,
+    size: u64,
+}
+
+impl BackupFile {
+    /// `None` unless it is a regular file.
+    pub fn read(path: PathBuf, now_ms: u64) -> Option<Self> {
+        let metadata = fs::metadata(&path).ok().filter(fs::Metadata::is_file)?;
+        let modified = metadata.modified().ok().and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        let modified_ms = modified.and_then(|time| u64::try_from(time.as_millis()).ok());
+        // A copy may have a new modification time. But IDs never fall, so they stay in the future after a wrong date.
+        let named_ms = id_of(&path, "").map(|id| id / NANOS_PER_MS).filter(|named_ms| *named_ms <= now_ms);
+        Some(Self { saved_ms: named_ms.or(modified_ms).unwrap_or_default(), size: metadata.len(), path })
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// In Unix ms.
+    pub const fn saved_ms(&self) -> u64 {
+        self.saved_ms
+    }
+
+    /// In bytes.
+    pub const fn size(&self) -> u64 {
+        self.size
+    }
+}
+
 pub struct Directory<'a>(&'a Path);
 
 impl<'a> Directory<'a> {
@@ -43,6 +84,18 @@ impl<'a> Directory<'a> {
     /// When the saves of the existing snapshots began, in Unix ms.
     pub fn times(&self) -> Result<impl Iterator<Item = u64>, DirectoryError> {
         Ok(self.ids("")?.into_iter().map(|id| id / NANOS_PER_MS))
+    }
+
+    /// The snapshots, the oldest first.
+    pub(crate) fn files(&self, now_ms: u64) -> Result<Vec<BackupFile>, DirectoryError> {
+        Ok(self.ids("")?.into_iter().filter_map(|id| BackupFile::read(self.path(id, ""), now_ms)).collect())
+    }
+
+    /// Moves a snapshot from another directory into this one.
+    pub(crate) fn adopt(&self, file: &BackupFile) -> Result<(), DirectoryError> {
+        os::create_private_dir_all(self.0).map_err(failed("create", self.0))?;
+        let target = self.0.join(file.path.file_name().unwrap_or_default());
+        fs::rename(&file.path, target).map_err(failed("move a backup into", self.0))
     }
 
     /// The path for a new snapshot. It sorts last even if the clock was set back, so retention removes it last.
@@ -91,13 +144,8 @@ impl<'a> Directory<'a> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             entries => entries.map_err(failed("read", self.0))?,
         };
-        let id = |entry: &fs::DirEntry| {
-            let name = entry.file_name();
-            let digits = name.to_str()?.strip_prefix("lictor-")?.strip_suffix(suffix)?.strip_suffix(".snap")?;
-            let is_own = digits.len() == DIGITS && digits.bytes().all(|byte| byte.is_ascii_digit());
-            if is_own && entry.file_type().ok()?.is_file() { digits.parse().ok() } else { None }
-        };
-        let mut ids: Vec<u64> = entries.iter().filter_map(id).collect();
+        let files = entries.iter().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_file()));
+        let mut ids: Vec<u64> = files.filter_map(|entry| id_of(&entry.path(), suffix)).collect();
         ids.sort_unstable();
         Ok(ids)
     }

@@ -11,6 +11,7 @@ pub mod keyring;
 pub(crate) mod log_store;
 pub(crate) mod peers;
 pub mod records;
+pub(crate) mod server_backups;
 pub(crate) mod takeover;
 pub mod tokens;
 pub(crate) mod wan_peers;

@@ -1,28 +1,24 @@
-//! Backups: saves the catalog as an archive, read from any server that may serve it, and restores an archive step by
-//! step through the log. Both work on every agent; only bytes and commands travel between them.
+//! Saves the catalog as an archive on any agent, read from any server that may serve it.
 
 use super::Dispatcher;
-use crate::body::channel::{self, ChannelBody};
+use crate::body::channel::ChannelBody;
 use crate::os::clock;
 use crate::rpc::backup::BackupError;
-use hyper::body::Incoming;
+use crate::storage::server_backups::ServerBackups;
 use lictor_api::call::{Consistency, Reply};
 use lictor_api::http::answer::Freshness;
-use lictor_api::http::wire;
 use lictor_api::rpc::transport::RpcError;
 use lictor_api::rpc::wan::{RELAY_SAVE, SAVE, WanError};
 use lictor_api::rpc::{self, AskedToSave, Failed, Saved};
 use lictor_base::time::Instant;
 use lictor_catalog::Index;
-use lictor_core::archive::{self, ARCHIVE_MAX};
+use lictor_core::archive;
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
 use lictor_dispatch::forward::{self, CALL_TIMEOUT, Target, budget_ms, consistent_view, deadline, with_retries};
 use lictor_dispatch::host::{Attempt, Host as _, Operation};
-use lictor_dispatch::port::restore;
 use lictor_dispatch::servers::{self, Policy, Prefer, Traffic, Urgency, Verdict};
 use lictor_dispatch::{authorize, wan};
-use lictor_migrate::snapshot::{self, Snapshot};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::sync::OwnedSemaphorePermit;
@@ -116,7 +112,7 @@ impl Dispatcher {
         }
     }
 
-    fn backup_permit(&self) -> Option<OwnedSemaphorePermit> {
+    pub(super) fn backup_permit(&self) -> Option<OwnedSemaphorePermit> {
         Arc::clone(&self.backups).try_acquire_owned().ok()
     }
 
@@ -161,39 +157,17 @@ impl Dispatcher {
         Ok(self.count_rpc(self.client.save(server, &request, token).await)??)
     }
 
-    /// Replaces the catalog by the archive in a body, once all of it was found valid. `token`: that of the client.
-    pub async fn restore(&self, body: Incoming, token: &str) -> Reply {
-        let Some(_permit) = self.backup_permit() else { return too_many_backups() };
-        let facts = Arc::clone(&self.handle.facts);
-        let unpack = move |input| {
-            let datacenter = Some(facts.config.datacenter.as_str());
-            let http = &facts.config.http_config;
-            snapshot::unpack(input, snapshot::Target { datacenter, session_ttl_exact: http.session_ttl_exact })
-        };
-        let Snapshot { store, report, source, meta, .. } = match channel::read(body, ARCHIVE_MAX, unpack).await {
-            Ok(Ok(snapshot)) => snapshot,
-            Ok(Err(invalid)) => return Reply::text(500, format!("{invalid}; nothing was changed")),
-            Err(lost) => return Reply::text(500, lost.to_string()),
-        };
-        let token = self.speakers.secret_for(token);
-        let warning = match restore::restore(self, &store, &restore::Origin::new(source, &meta), &token).await {
-            Ok(warnings) => warnings.join("; "),
-            Err(reply) => return reply,
-        };
-        tracing::info!(index = %store.index(), "a snapshot was restored");
-        for note in report.iter().flat_map(|report| &report.notes) {
-            tracing::warn!("{} in Consul's snapshot: {note}", if note.skipped { "skipped" } else { "changed" });
-        }
-        let reply = report.map_or_else(|| Reply::empty(200), |report| Reply::json(wire::shown(&report, false)));
-        if warning.is_empty() {
-            return reply;
-        }
-        tracing::warn!("{warning}");
-        reply.with("x-lictor-warning", warning)
+    /// `None` without a data directory or a cluster.
+    pub(crate) fn own_backups(&self) -> Option<ServerBackups> {
+        Some(ServerBackups::new(self.facts().config.data_dir.as_ref()?, self.client.cluster()?))
+    }
+
+    pub(crate) fn backup_source(&self) -> archive::Source {
+        archive::Source { datacenter: Some(self.facts().config.datacenter.clone()), cluster: self.client.cluster() }
     }
 }
 
-fn too_many_backups() -> Reply {
+pub(super) fn too_many_backups() -> Reply {
     let text = format!("{BACKUPS_MAX} snapshots are being saved or restored at this agent already; try again later");
     Reply::text(429, text)
 }
@@ -204,7 +178,6 @@ fn stream_archive(host: &Dispatcher, view: Arc<View>, consistency: Consistency) 
     let known_leader = freshness.known_leader;
     let last_contact_ms = freshness.age_ms(consistency);
     let saved = Saved { index: view.applied, known_leader, last_contact_ms };
-    let source =
-        archive::Source { datacenter: Some(host.facts().config.datacenter.clone()), cluster: host.client.cluster() };
+    let source = host.backup_source();
     (saved, ChannelBody::written(move |writer| archive::write(&view, source, writer)))
 }

@@ -3,6 +3,7 @@
 
 mod backup;
 mod host;
+mod restore;
 
 use super::audit::AuditRecord;
 use super::hub::Hub;

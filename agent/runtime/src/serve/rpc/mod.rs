@@ -30,6 +30,7 @@ use http_body_util::Either;
 use hyper::body::{Body as _, Incoming};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use lictor_api::rpc::transport::RpcError;
 use lictor_api::rpc::wan::Greeting;
 use lictor_api::rpc::{
     self, AskedToSave, ENVELOPE_MAX, LEADER, LINEAGE, MACHINE, Malformed, Message, Paths, RETRY_AFTER, SHARED_BODY_MAX,
@@ -368,6 +369,14 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
             streamed(subscription::serve(body, format, heartbeat, dispatcher).await?)
         }
         Endpoint::Save { token } => save(body, token, connection).await?,
+        Endpoint::SaveBeforeRestore => {
+            let token: String = connection.message(body, MESSAGE_MAX).await?;
+            match Box::pin(dispatcher.save_before_restore(&token)).await {
+                Ok(file) => reply(StatusCode::OK, rpc::encode(&file)),
+                Err(RpcError::Unserved(reason)) => return Err(reason.into()),
+                Err(refusal) => reply(StatusCode::FORBIDDEN, refusal.to_string()),
+            }
+        }
         Endpoint::Letters => envelopes(body, dispatcher, caller).await?,
         Endpoint::State => state(body, dispatcher, caller).await?,
         Endpoint::Bootstrap => bootstrap(body, connection).await?,

@@ -24,7 +24,7 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 42] = [
+const TABLE: [(&str, &str); 43] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
     ("/calls", "--ooooY"),
@@ -52,6 +52,7 @@ const TABLE: [(&str, &str); 42] = [
     ("/protected", "--ooooo"),
     ("/save", "-------"),
     ("/save/2", "------Y"),
+    ("/save/before-restore", "------Y"),
     ("/letters", "-----Y-"),
     ("/state", "-----Y-"),
     ("/bootstrap", "-----Y-"),
@@ -87,7 +88,7 @@ fn request(path: &str, token: &str) -> Bytes {
         "/calls" => frame(&request("/call", &token)),
         "/submit" => encode(&submission(registration("web1", SECRET))),
         "/submit/2" => encode(&(submission(registration("web1", SECRET)), token)),
-        "/identify" | "/identify/2" => encode(&token),
+        "/identify" | "/identify/2" | "/save/before-restore" => encode(&token),
         "/part" => encode(&scope),
         "/part/3" | "/part/current" => encode(&AskedPart { scope, known: None, token, current: false }),
         "/view" | "/view/2" => encode(&(1_u64, scope, token, Duration::ZERO)),
@@ -144,7 +145,7 @@ async fn verdict(port: &Port, path: &str, token: &str) -> char {
         (200, "/identify/2") => decode::<(Told, Duration)>(&body).unwrap().0.unwrap().rights.service_read(SECRET),
         // The message ends with the node's optional index.
         (200, "/registration") => body.last() != Some(&0),
-        (200, "/echo" | "/servers" | "/promptness" | "/refresh") => true,
+        (200, "/echo" | "/servers" | "/promptness" | "/refresh" | "/save/before-restore") => true,
         (200, "/status") => decode::<lictor_api::rpc::status::ServerStatus>(&body).unwrap().conditions.is_some(),
         (200, _) => contains(&body, SECRET),
         _ => panic!("{path}: {status} {body:?}"),

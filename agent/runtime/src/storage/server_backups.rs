@@ -1,0 +1,242 @@
+//! A server's own backups, under `backups/CLUSTER-ID` in its data directory. Each cluster has a directory of its own, so
+//! that a rebuilt and still empty one displaces no backup.
+//!
+//! The scheduled backups are at its top. When the last one of a day is displaced, it moves to `daily`. The data that a
+//! restore replaces is in `before-restore`. Each of the three is limited by a count, and never by age.
+
+use super::backups::{BackupFile, Directory, DirectoryError, unverified_path};
+use crate::os::fs::DiskSpace;
+use lictor_base::cause::cause;
+use lictor_base::os::{self, TemporaryFile};
+use std::fs::{self, File};
+use std::io::{self, BufWriter, Write};
+use std::path::{Path, PathBuf};
+use uuid::Uuid;
+
+const DIRECTORY: &str = "backups";
+const DAILY: &str = "daily";
+const BEFORE_RESTORE: &str = "before-restore";
+const RESTORES_RETAINED: usize = 30;
+const DAY_MS: u64 = 86_400_000;
+/// Backups leave this share of the disk free, but need not leave more bytes than this.
+const RESERVE_DIVISOR: u64 = 5;
+const RESERVE_MAX: u64 = 5 << 30;
+/// Bytes between two syncs. One sync of a whole backup would delay those of the log.
+const PIECE_BYTES: usize = 256 << 10;
+
+/// The texts name no file, since each change of a condition is a write.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SaveError {
+    #[error(transparent)]
+    Directory(#[from] DirectoryError),
+    #[error("cannot save a backup in {}: {}", dir.display(), cause(source))]
+    Write { dir: PathBuf, source: io::Error },
+}
+
+/// How many backups are kept.
+#[derive(Clone, Copy)]
+pub(crate) struct Retention {
+    pub(crate) scheduled: usize,
+    pub(crate) daily: usize,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct ServerBackups {
+    dir: PathBuf,
+}
+
+impl ServerBackups {
+    pub(crate) fn new(data_dir: &Path, cluster: Uuid) -> Self {
+        Self { dir: data_dir.join(DIRECTORY).join(cluster.to_string()) }
+    }
+
+    /// When the newest scheduled backup began, in Unix ms.
+    pub(crate) fn newest_ms(&self) -> Result<Option<u64>, SaveError> {
+        Ok(Directory::new(&self.dir).times()?.last())
+    }
+
+    pub(crate) fn save_scheduled(
+        &self,
+        retention: Retention,
+        now_ms: u64,
+        write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    ) -> Result<(), SaveError> {
+        // A lower `backups.retain` makes room.
+        self.retain(retention, now_ms)?;
+        self.save(&self.dir, now_ms, write).map(drop)
+    }
+
+    /// Returns the file's path.
+    pub(crate) fn save_before_restore(
+        &self,
+        now_ms: u64,
+        write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    ) -> Result<PathBuf, SaveError> {
+        let dir = self.dir.join(BEFORE_RESTORE);
+        let path = self.save(&dir, now_ms, write)?;
+        Directory::new(&dir).retain(RESTORES_RETAINED)?;
+        Ok(path)
+    }
+
+    /// Removes the scheduled and daily backups that exceed their counts.
+    pub(crate) fn retain(&self, retention: Retention, now_ms: u64) -> Result<(), SaveError> {
+        let scheduled = Directory::new(&self.dir);
+        let daily_dir = self.dir.join(DAILY);
+        let daily = Directory::new(&daily_dir);
+        let files = scheduled.files(now_ms)?;
+        let displaced = files.windows(2).take(files.len().saturating_sub(retention.scheduled));
+        let day = |file: &BackupFile| file.saved_ms() / DAY_MS;
+        let mut last_of_days = displaced.filter(|pair| retention.daily > 0 && day(&pair[0]) != day(&pair[1]));
+        let moved = last_of_days.try_for_each(|pair| daily.adopt(&pair[0]));
+        // Also after a failure, which a full disk may have caused.
+        scheduled.retain(retention.scheduled)?;
+        daily.retain(retention.daily)?;
+        Ok(moved?)
+    }
+
+    /// The file gets its name once it is complete and on disk.
+    fn save(
+        &self,
+        dir: &Path,
+        now_ms: u64,
+        write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+    ) -> Result<PathBuf, SaveError> {
+        let directory = Directory::new(dir);
+        directory.remove_partial(u64::MAX)?;
+        let path = directory.next_path(now_ms)?;
+        let write_file = || {
+            self.make_room(0, now_ms)?;
+            let (partial, file) = TemporaryFile::create(unverified_path(&path))?;
+            let mut writer = BufWriter::with_capacity(PIECE_BYTES, BackupWriter { file, backups: self, now_ms });
+            write(&mut writer)?;
+            drop(writer.into_inner()?);
+            partial.rename(&path)?;
+            os::sync_directory_if_readable(dir)
+        };
+        write_file().map_err(|source| SaveError::Write { dir: dir.to_owned(), source })?;
+        Ok(path)
+    }
+
+    /// Fails if writing this many bytes would use the disk's reserve.
+    fn make_room(&self, bytes: u64, now_ms: u64) -> io::Result<()> {
+        let Some(space) = DiskSpace::of(&self.dir) else { return Ok(()) };
+        let reserve = RESERVE_MAX.min(space.total_bytes / RESERVE_DIVISOR);
+        match (reserve + bytes).saturating_sub(space.free_bytes) {
+            0 => Ok(()),
+            shortage => self.free(shortage, now_ms),
+        }
+    }
+
+    /// Removes the oldest daily backups, but only if that frees enough.
+    fn free(&self, mut bytes: u64, now_ms: u64) -> io::Result<()> {
+        let files = Directory::new(&self.dir.join(DAILY)).files(now_ms).map_err(io::Error::other)?;
+        if files.iter().map(BackupFile::size).sum::<u64>() < bytes {
+            return Err(io::Error::other("less than a fifth of the disk, and less than 5 GiB, would stay free"));
+        }
+        for file in files {
+            fs::remove_file(file.path())?;
+            tracing::warn!(path = %file.path().display(), "removed a daily backup, since the disk is short of space");
+            bytes = bytes.saturating_sub(file.size());
+            if bytes == 0 {
+                break;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Makes room before each write, and syncs after it.
+struct BackupWriter<'a> {
+    file: File,
+    backups: &'a ServerBackups,
+    now_ms: u64,
+}
+
+impl Write for BackupWriter<'_> {
+    fn write(&mut self, piece: &[u8]) -> io::Result<usize> {
+        self.backups.make_room(piece.len() as u64, self.now_ms)?;
+        self.file.write_all(piece)?;
+        self.file.sync_data()?;
+        Ok(piece.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::{Duration, UNIX_EPOCH};
+    use tempfile::TempDir;
+
+    const HOUR_MS: u64 = DAY_MS / 24;
+    const DEFAULT: Retention = Retention { scheduled: 30, daily: 30 };
+
+    /// Each file holds the hour of its save.
+    struct Server {
+        backups: ServerBackups,
+        _dir: TempDir,
+    }
+
+    impl Server {
+        fn new() -> Self {
+            let dir = tempfile::tempdir().unwrap();
+            let backups = ServerBackups::new(dir.path(), Uuid::nil());
+            fs::create_dir_all(&backups.dir).unwrap();
+            Self { backups, _dir: dir }
+        }
+
+        /// Writes the files itself, so that their modification times follow the stepped clock.
+        fn run(&self, retention: Retention, hours: impl IntoIterator<Item = u64>) {
+            for hour in hours {
+                let path = Directory::new(&self.backups.dir).next_path(hour * HOUR_MS).unwrap();
+                let mut file = File::create(path).unwrap();
+                write!(file, "{hour}").unwrap();
+                file.set_modified(UNIX_EPOCH + Duration::from_millis(hour * HOUR_MS)).unwrap();
+                self.backups.retain(retention, hour * HOUR_MS).unwrap();
+            }
+        }
+
+        fn hours(&self, subdirectory: &str) -> Vec<u64> {
+            let files = Directory::new(&self.backups.dir.join(subdirectory)).files(0).unwrap();
+            files.iter().map(|file| fs::read_to_string(file.path()).unwrap().parse().unwrap()).collect()
+        }
+    }
+
+    fn ends_of_days(days: std::ops::Range<u64>) -> Vec<u64> {
+        days.map(|day| day * 24 + 23).collect()
+    }
+
+    #[test]
+    fn backups_reach_back_a_month() {
+        let server = Server::new();
+        server.run(DEFAULT, 0..40 * 24);
+        assert_eq!(server.hours(""), Vec::from_iter(40 * 24 - 30..40 * 24));
+        assert_eq!(server.hours(DAILY), ends_of_days(8..38));
+        server.run(Retention { scheduled: 1, daily: 3 }, [40 * 24]);
+        assert_eq!(server.hours(""), [40 * 24]);
+        assert_eq!(server.hours(DAILY), ends_of_days(37..40));
+        server.run(Retention { scheduled: 1, daily: 0 }, [41 * 24]);
+        assert!(server.hours(DAILY).is_empty());
+    }
+
+    #[test]
+    fn a_wrong_date_neither_removes_daily_backups_nor_stops_them() {
+        let server = Server::new();
+        let next_year = 400 * 24;
+        server.run(DEFAULT, (0..3 * 24).chain([next_year]).chain(3 * 24..8 * 24));
+        assert_eq!(server.hours(DAILY), [ends_of_days(0..3), vec![next_year], ends_of_days(3..6)].concat());
+    }
+
+    #[test]
+    fn daily_backups_are_removed_only_if_that_makes_room() {
+        let server = Server::new();
+        server.run(Retention { scheduled: 1, daily: 30 }, [24, 48, 72, 96]);
+        assert!(server.backups.free(7, 0).is_err());
+        assert_eq!(server.hours(DAILY), [24, 48, 72]);
+        server.backups.free(3, 0).unwrap();
+        assert_eq!(server.hours(DAILY), [72]);
+    }
+}
