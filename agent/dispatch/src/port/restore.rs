@@ -34,8 +34,49 @@ const TOKENS_POLL: Duration = Duration::from_millis(20);
 const NO_SUCCESSOR: &str = "the snapshot is of another cluster, whose client agents may not follow by themselves: to let \
                             them, upgrade all servers, run `lictor operator upgrade finish`, and restore again";
 
-/// What an operator should know about a restore of `store`. Call it beforehand.
-async fn warnings<H: Host>(host: &H, store: &Store, origin: &Origin, token: &str) -> Vec<String> {
+/// A token as the API lists it.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct TokenRow {
+    #[serde(rename = "AccessorID")]
+    accessor: Uuid,
+    #[serde(default, rename = "SecretID")]
+    secret: String,
+    #[serde(default)]
+    description: String,
+    #[serde(default)]
+    service_identities: Vec<IdentityRow>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct IdentityRow {
+    service_name: String,
+}
+
+impl TokenRow {
+    fn label(&self) -> String {
+        let services = self.service_identities.iter().map(|identity| &identity.service_name);
+        match services.chain([&self.description]).find(|name| !name.is_empty()) {
+            Some(name) => format!("{} ({name:.60})", self.accessor),
+            None => self.accessor.to_string(),
+        }
+    }
+}
+
+/// `None` if they cannot be read.
+async fn list_tokens<H: Host>(host: &H, token: &str) -> Option<Vec<TokenRow>> {
+    if host.resolver().enabled() { Box::pin(list(host, "/v1/acl/tokens", token)).await } else { None }
+}
+
+/// What an operator should know about a restore of `store`. Call it beforehand, with the `present` tokens.
+async fn warnings<H: Host>(
+    host: &H,
+    store: &Store,
+    origin: &Origin,
+    present: Option<&[TokenRow]>,
+    token: &str,
+) -> Vec<String> {
     let own = &host.facts().config.datacenter;
     let datacenter = origin.source.datacenter.as_ref().filter(|name| *name != own).map(|name| {
         format!(
@@ -45,7 +86,7 @@ async fn warnings<H: Host>(host: &H, store: &Store, origin: &Origin, token: &str
     });
     let mut warnings = Vec::from_iter(datacenter);
     if host.resolver().enabled() {
-        warnings.extend(added_tokens(host, store, origin, token).await);
+        warnings.extend(added_tokens(host, store, origin, present));
         warnings.extend(added_invitations(host, store, token).await);
     }
     warnings
@@ -58,15 +99,8 @@ async fn list<H: Host, T: DeserializeOwned>(host: &H, path: &str, token: &str) -
 }
 
 /// Names the tokens that return to their cluster, or the management tokens that another cluster gets.
-async fn added_tokens<H: Host>(host: &H, store: &Store, origin: &Origin, token: &str) -> Option<String> {
-    #[derive(Deserialize)]
-    struct Row {
-        #[serde(rename = "AccessorID")]
-        accessor: Uuid,
-        #[serde(default, rename = "SecretID")]
-        secret: String,
-    }
-    let Some(rows) = list::<_, Row>(host, "/v1/acl/tokens", token).await else {
+fn added_tokens<H: Host>(host: &H, store: &Store, origin: &Origin, rows: Option<&[TokenRow]>) -> Option<String> {
+    let Some(rows) = rows else {
         return Some("the former tokens could not be listed, so deleted ones may have returned".to_owned());
     };
     let config = &host.facts().config;
@@ -88,6 +122,21 @@ async fn added_tokens<H: Host>(host: &H, store: &Store, origin: &Origin, token: 
         "the snapshot has added management tokens (after a theft, restore it with -without-credentials)"
     };
     (!added.is_empty()).then(|| format!("{subject}: {}", short_list(added.iter().map(|token| &token.accessor))))
+}
+
+/// Names the `former` tokens that have ended. Their instances stay registered only until their agents restart.
+async fn removed_tokens<H: Host>(host: &H, store: &Store, mut former: Vec<TokenRow>, token: &str) -> Option<String> {
+    // The leader has created the configured ones again, under other accessors.
+    let present = list_tokens(host, token).await.unwrap_or_default();
+    let secrets: BTreeSet<_> = present.iter().map(|row| digest(&row.secret)).collect();
+    former.retain(|row| {
+        let secret = digest(&row.secret);
+        store.acl().token_by(&secret).is_none() && !secrets.contains(&secret)
+    });
+    (!former.is_empty()).then(|| {
+        let tokens = short_list(former.iter().map(TokenRow::label));
+        format!("tokens that the snapshot lacks have ended, so give their services and machines new ones: {tokens}")
+    })
 }
 
 async fn added_invitations<H: Host>(host: &H, store: &Store, token: &str) -> Option<String> {
@@ -145,7 +194,8 @@ impl Origin {
 pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &str) -> Result<Vec<String>, Reply> {
     let own = &host.facts().config.datacenter;
     let datacenter = origin.source.datacenter.as_deref();
-    let mut warnings = Box::pin(warnings(host, store, origin, token)).await;
+    let former_tokens = list_tokens(host, token).await;
+    let mut warnings = Box::pin(warnings(host, store, origin, former_tokens.as_deref(), token)).await;
     // An older snapshot names no datacenter, but that of a secondary names its primary.
     let is_foreign =
         datacenter.is_some_and(|origin| origin != own) || store.replication().is_some_and(|copy| copy.source == *own);
@@ -173,7 +223,8 @@ pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &
     if host.resolver().enabled() {
         await_tokens(host, token).await;
     }
-    Ok(warnings)
+    let removed = removed_tokens(host, store, former_tokens.unwrap_or_default(), token).await;
+    Ok(removed.into_iter().chain(warnings).collect())
 }
 
 /// Returns false, with nothing changed, if the cluster has not reached the feature level.
