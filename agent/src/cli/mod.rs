@@ -385,6 +385,12 @@ const VERBS: &[Verb] = &[
                 snapshot::inspect,
             ),
             Verb::Leaf(
+                "list",
+                "Lists saved snapshots with their dates",
+                snapshot::list::arguments,
+                snapshot::list::run,
+            ),
+            Verb::Leaf(
                 "restore",
                 "Replaces the whole catalog with a snapshot",
                 snapshot::restore_arguments,

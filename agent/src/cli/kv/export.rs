@@ -1,24 +1,44 @@
 //! `kv export`: keys with their values, in the format of `kv import`.
 
 use super::Entry;
-use crate::cli::client::{self, BODY_MAX, ClientError};
+use crate::cli::args::text;
+use crate::cli::client::{self, BODY_MAX, Client, ClientError};
 use crate::cli::progress::Progress;
+use crate::cli::snapshot;
 use crate::cli::verb::{CommandError, Environment, Output};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use clap::{ArgMatches, Command};
 use lictor_client::Request;
 use lictor_client::rows::Pair;
 use serde::Serialize;
+use std::path::Path;
 
 pub(crate) fn arguments(command: Command) -> Command {
-    client::server_options(
-        command.arg(super::positional().value_name("PREFIX").help("Key prefix; all keys if not given")),
-    )
+    client::server_options(command.args([
+        super::positional().value_name("PREFIX").help("Key prefix; all keys if not given"),
+        text("snapshot", "FILE", "Read the keys from this snapshot, without an agent"),
+    ]))
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let words = super::positional_args(matches, 1)?;
     let prefix = words.first().map_or("", String::as_str);
-    let client = environment.client(matches)?;
+    // Also if it is empty, as from an unset variable: the cluster's own keys must not pass for saved ones.
+    let entries = match matches.get_one::<String>("snapshot") {
+        Some(file) => from_snapshot(Path::new(file), prefix)?,
+        None => from_agent(&environment.client(matches)?, prefix)?,
+    };
+    Ok(to_json(&entries))
+}
+
+fn from_snapshot(path: &Path, prefix: &str) -> Result<Vec<Entry>, CommandError> {
+    let backup = snapshot::open(path)?;
+    let rows = backup.store.keys_under(prefix.strip_prefix('/').unwrap_or(prefix)).map(|row| row.entry());
+    Ok(rows.map(|row| Entry { key: row.key.to_owned(), flags: row.flags, value: STANDARD.encode(row.value) }).collect())
+}
+
+fn from_agent(client: &Client, prefix: &str) -> Result<Vec<Entry>, CommandError> {
     let progress = Progress::unbounded("exporting");
     let mut body = Vec::new();
     let fetched = client.fetch(Request::get(&super::path(prefix)).query("recurse", ""), |chunk| {
@@ -39,7 +59,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     };
     let entries =
         pairs.into_iter().map(|Pair { key, flags, value, .. }| Entry { key, flags, value: value.unwrap_or_default() });
-    Ok(to_json(&entries.collect::<Vec<_>>()))
+    Ok(entries.collect())
 }
 
 /// The entries as JSON, indented with tabs.

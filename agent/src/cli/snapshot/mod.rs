@@ -1,6 +1,7 @@
 //! `snapshot`: saves, inspects and restores backups of the catalog.
 
 pub(super) mod agent;
+pub(super) mod list;
 
 use super::client;
 use super::format::{self, Format};
@@ -9,6 +10,7 @@ use super::verb::{CommandError, Environment, Output};
 use crate::backup::download;
 use crate::cli::args::{is_on, text};
 use clap::{Arg, ArgMatches, Command};
+use lictor_api::http::wire::rfc3339;
 use lictor_base::cause::cause;
 use lictor_client::Request;
 use lictor_client::rows::AgentSelf;
@@ -141,8 +143,8 @@ pub(crate) fn restore_arguments(command: Command) -> Command {
     client::server_options(
         command
             .after_help(
-                "Accepts snapshots of lictor and of Consul. All writes made after the snapshot are lost. A damaged \
-                 file is refused, and an interrupted restore changes nothing.",
+                "Accepts snapshots of lictor and of Consul. All writes made after the snapshot are lost, so a server \
+                 first saves the current data. A damaged file is refused, and an interrupted restore changes nothing.",
             )
             .arg(switch(
                 "without-credentials",
@@ -187,9 +189,11 @@ fn upload(client: &client::Client, file: Box<dyn Read + Send + Sync>, size: u64)
     let (headers, response) = restored.map_err(CommandError::context("Error restoring snapshot"))?;
     // There is a report only for a snapshot of Consul.
     let report: Report = serde_json::from_slice(&response).unwrap_or_default();
-    let warning =
-        headers.get("x-lictor-warning").map(|text| format!("Warning: {}\n", String::from_utf8_lossy(text.as_bytes())));
-    Ok(Output { stderr: warning.unwrap_or_default(), ..Output::text(format!("Restored snapshot\n{report}")) })
+    let line = |label: &str, name: &str| {
+        headers.get(name).map(|text| format!("{label} {}\n", String::from_utf8_lossy(text.as_bytes())))
+    };
+    let lines = [line("==> The former data is saved as", "x-lictor-former-data"), line("Warning:", "x-lictor-warning")];
+    Ok(Output { stderr: lines.into_iter().flatten().collect(), ..Output::text(format!("Restored snapshot\n{report}")) })
 }
 
 pub(crate) fn inspect_arguments(command: Command) -> Command {
@@ -206,8 +210,7 @@ pub(crate) fn inspect_arguments(command: Command) -> Command {
 }
 
 pub(crate) fn inspect(matches: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {
-    let path = file(matches)?;
-    let backup = read(File::open(&path).map_err(failed("opening", &path))?, &path)?;
+    let backup = open(&file(matches)?)?;
     let kv = (matches.get_one::<bool>("kvdetails") == Some(&true)).then(|| {
         let depth = matches.get_one::<usize>("kvdepth").copied().unwrap_or(2).max(1);
         let filter = matches.get_one::<String>("kvfilter").map(String::as_str).unwrap_or_default();
@@ -217,6 +220,19 @@ pub(crate) fn inspect(matches: &ArgMatches, _: &Environment) -> Result<Output, C
         Format::Json => format::json(&json(&backup, kv.as_ref())),
         Format::Pretty => Output::text(pretty(&backup, kv.as_ref())),
     })
+}
+
+pub(super) fn open(path: &Path) -> Result<Snapshot, CommandError> {
+    read(File::open(path).map_err(failed("opening", path))?, path)
+}
+
+/// In Unix ms. lictor's snapshots have the time of their last write, and Consul's that of their save.
+fn date_ms(backup: &Snapshot) -> Option<u64> {
+    match (&backup.report, backup.store.clock()) {
+        (Some(_), _) => backup.meta.id.rsplit('-').next()?.parse().ok(),
+        (None, 0) => None,
+        (None, clock) => clock.checked_add(backup.store.time_ms()),
+    }
 }
 
 fn read(file: File, path: &Path) -> Result<Snapshot, CommandError> {
@@ -264,8 +280,11 @@ fn pretty(backup: &Snapshot, kv: Option<&BTreeMap<String, (u64, u64)>>) -> Strin
             &mut kv.iter().map(|(name, (count, bytes))| (name.clone(), *count, *bytes)),
         );
     }
-    if let Some(datacenter) = &backup.source.datacenter {
-        text += &format!("\n Datacenter   {}\n", datacenter.escape_default());
+    let datacenter = backup.source.datacenter.as_ref().map(|name| format!(" Datacenter   {}\n", name.escape_default()));
+    let date = date_ms(backup).map(|unix_ms| format!(" Date         {}\n", rfc3339(unix_ms)));
+    if datacenter.is_some() || date.is_some() {
+        text.push('\n');
+        text.extend(datacenter.into_iter().chain(date));
     }
     if let Some(report) = backup.report.as_ref().filter(|report| !report.notes.is_empty()) {
         text += &format!("\nA restore of this Consul snapshot differs from it.\n{report}");

@@ -125,10 +125,10 @@ async fn datacenters_that_were_joined_by_hand_find_each_other_after_a_restart() 
     for (server, warning) in
         servers.iter().zip(["Warning: the snapshot is of datacenter dc2, and has replaced the data of dc1\n", ""])
     {
-        assert_eq!(
-            lictor(Some(server), &["snapshot", "restore", &file]),
-            (0, "Restored snapshot\n".into(), warning.into())
-        );
+        let (code, out, err) = lictor(Some(server), &["snapshot", "restore", &file]);
+        let (former, warnings) = err.split_once('\n').unwrap();
+        assert_eq!((code, out.as_str(), warnings), (0, "Restored snapshot\n", warning));
+        assert!(former.contains("before-restore"), "{former}");
     }
 
     servers.iter_mut().for_each(Agent::kill);
