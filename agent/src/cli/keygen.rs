@@ -11,11 +11,16 @@ pub(crate) fn arguments(command: Command) -> Command {
 }
 
 pub(crate) fn run(_: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {
+    Ok(Output::line(generate()?))
+}
+
+/// A key in base64.
+pub(super) fn generate() -> Result<String, CommandError> {
     let mut key = [0; 32];
     SystemRandom::new().fill(&mut key).map_err(|_unspecified| {
         CommandError::Refused("Error reading random data from the operating system".to_owned())
     })?;
-    Ok(Output::line(STANDARD.encode(key)))
+    Ok(STANDARD.encode(key))
 }
 
 #[cfg(test)]

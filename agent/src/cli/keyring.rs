@@ -2,6 +2,7 @@
 
 use super::args::{flag_value, is_on, text};
 use super::client::{self, Client, ClientError};
+use super::keygen;
 use super::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_api::http::wan::MISSING;
@@ -11,7 +12,7 @@ use reqwest::Method;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 const PATH: &str = "/v1/operator/keyring";
 
@@ -31,13 +32,14 @@ pub(crate) fn arguments(command: Command) -> Command {
     client::options(command.arg_required_else_help(true).args([
         switch("list", "List the installed keys, and how many members have them"),
         switch("list-primary", "List the primary keys, which members use to encrypt gossip"),
+        switch("rotate", "Replace all keys by one new key. If it fails or is interrupted, repeat it"),
         text("install", "KEY", "Install an additional key on all members"),
         text("use", "KEY", "Make this installed key the primary key on all members"),
         text("remove", "KEY", "Remove a key from all members"),
         switch("local-only", "Omit the WAN keys from the list"),
         text("relay-factor", "NUMBER", "From 0 to 5; no effect, as members are contacted directly"),
     ]))
-    .after_help("To change the key: -install a new one (see keygen), -use it, then -remove the old one.")
+    .after_help("To choose the new key yourself: -install it (see keygen), -use it, then -remove the old one.")
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
@@ -58,8 +60,9 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         let text = "Error parsing relay factor: Relay factor must be in range: [0, 5]";
         return Err(CommandError::Usage(text.to_owned()));
     }
-    let (heading, result) = match (&lists[..], &changes[..]) {
-        ([primary], []) => {
+    let (heading, result) = match (&lists[..], &changes[..], is_on(matches, "rotate")) {
+        ([], [], true) => return rotate(&environment.client(matches)?),
+        ([primary], [], false) => {
             let what = if *primary { "installed primary" } else { "installed" };
             let query = if is_on(matches, "local-only") { vec![("local-only", "true".to_owned())] } else { Vec::new() };
             let rings = get_from_all::<Vec<Ring>>(&environment.client(matches)?, PATH, &query);
@@ -69,18 +72,54 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
                 rings.map(|(rings, warning)| (rings.iter().map(|ring| format_ring(ring, *primary)).collect(), warning)),
             )
         }
-        ([], [(key, method, heading)]) => {
-            let body = json!({ "Key": key });
-            let changed = environment.client(matches)?.send_ok(Request::new(method.clone(), PATH).json(&body));
-            ((*heading).to_owned(), changed.map(|_nothing| (String::new(), String::new())))
+        ([], [(key, method, heading)], false) => {
+            let changed = change(&environment.client(matches)?, method.clone(), key);
+            ((*heading).to_owned(), changed.map(|()| (String::new(), String::new())))
         }
-        ([], []) => return Err(CommandError::Usage("Give -list, -list-primary, -install, -use or -remove".to_owned())),
+        ([], [], false) => {
+            return Err(CommandError::Usage(
+                "Give -list, -list-primary, -rotate, -install, -use or -remove".to_owned(),
+            ));
+        }
         _ => return Err(CommandError::Usage("Only a single action is allowed".to_owned())),
     };
     Ok(match result {
         Ok((listing, stderr)) => Output { stderr, ..Output::text(heading + &listing) },
         Err(error) => Output { stdout: heading.into_bytes(), ..Output::stderr_line(format_args!("error: {error}"), 1) },
     })
+}
+
+fn change(client: &Client, method: Method, key: &str) -> Result<(), ClientError> {
+    client.send_ok(Request::new(method, PATH).json(&json!({ "Key": key }))).map(drop)
+}
+
+/// Each step begins with the members' keys, so it does not matter where an earlier attempt has ended.
+fn rotate(client: &Client) -> Result<Output, CommandError> {
+    const UNFINISHED: &str =
+        "The rotation is not finished, so an old key may still work. Remove the cause, and repeat it";
+    let key = keygen::generate()?;
+    let steps = || {
+        // Earlier attempts may have filled the keyring.
+        remove_unused(client)?;
+        change(client, Method::POST, &key)?;
+        change(client, Method::PUT, &key)?;
+        remove_unused(client)?;
+        get_from_all::<Vec<Ring>>(client, PATH, &[])
+    };
+    let (rings, missing) = steps().map_err(CommandError::context(UNFINISHED))?;
+    if !missing.is_empty() || rings.iter().flat_map(|ring| ring.keys.keys()).any(|installed| *installed != key) {
+        let cause = "a datacenter has stopped responding, or the keys were changed at the same time";
+        return Err(CommandError::Refused(format!("{UNFINISHED}: {cause}")));
+    }
+    Ok(Output::line("==> All live members have one new gossip key, and no other"))
+}
+
+/// Removes the keys with which no member encrypts.
+fn remove_unused(client: &Client) -> Result<(), ClientError> {
+    let rings: Vec<Ring> = client.get(PATH, &[])?;
+    let installed = BTreeSet::from_iter(rings.iter().flat_map(|ring| ring.keys.keys()));
+    let used = BTreeSet::from_iter(rings.iter().flat_map(|ring| ring.primary_keys.keys()));
+    installed.difference(&used).try_for_each(|key| change(client, Method::DELETE, key))
 }
 
 /// A response about all datacenters, and a warning that names those which it lacks, or nothing.
