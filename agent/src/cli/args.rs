@@ -1,7 +1,9 @@
 //! Helpers that declare flags and read their values.
 
 use super::verb::CommandError;
+use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches};
+use lictor_base::redact;
 use std::net::SocketAddr;
 
 /// A flag that takes a value.
@@ -41,4 +43,32 @@ pub(crate) fn listen_address(text: &str) -> Option<SocketAddr> {
     let (ip, port) = text.rsplit_once(':').unwrap_or(("127.0.0.1", text));
     let address = text.parse().ok().or_else(|| Some(SocketAddr::new(ip.parse().ok()?, port.parse().ok()?)));
     address.filter(|address| address.port() != 0)
+}
+
+/// A text as one word of a POSIX shell.
+pub(crate) fn shell_word(text: &str) -> String {
+    let is_plain = text.chars().all(|c| c.is_alphanumeric() || std::path::is_separator(c) || ":._-".contains(c));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+/// The given flags that say which cluster is meant, each after a space, for a command that is printed as the next step.
+/// Secrets are not printed.
+pub(crate) fn repeated_flags(matches: &ArgMatches) -> String {
+    const NAMES: [&str; 9] = [
+        "folder",
+        "datacenter",
+        "http-addr",
+        "token-file",
+        "ca-file",
+        "ca-path",
+        "client-cert",
+        "client-key",
+        "tls-server-name",
+    ];
+    let given = |name: &str| {
+        let value = matches.try_get_one::<String>(name).ok()??;
+        (matches.value_source(name) == Some(ValueSource::CommandLine)).then_some(value)
+    };
+    let flags = NAMES.iter().filter_map(|name| Some(format!(" -{name}={}", shell_word(&redact::urls(given(name)?)))));
+    flags.chain(given("token").map(|_| " -token=TOKEN".to_owned())).collect()
 }

@@ -1,6 +1,6 @@
 //! `operator raft`: the Raft configuration of the servers.
 
-use crate::cli::args::text;
+use crate::cli::args::{repeated_flags, text};
 use crate::cli::format::{self, Format};
 use crate::cli::verb::{CommandError, Environment, Output};
 use crate::cli::{client, table};
@@ -95,8 +95,8 @@ pub(crate) fn recover(matches: &ArgMatches, environment: &Environment) -> Result
         None if confirm_on_terminal(&plan) => recovery.confirm,
         None => {
             let again =
-                format!("Nothing was changed. To go on: lictor operator raft recover -confirm={}\n", recovery.confirm);
-            return Ok(Output::text(format!("{plan}\n{again}")));
+                format!("lictor operator raft recover{} -confirm={}", repeated_flags(matches), recovery.confirm);
+            return Ok(Output::text(format!("{plan}\nNothing was changed. To go on: {again}\n")));
         }
     };
     client.send_ok(Request::put(path).query("confirm", code)).map_err(CommandError::context("Nothing is recovered"))?;

@@ -1,12 +1,13 @@
 //! `secure add-datacenter`: the files of a secondary datacenter, modelled on those of the primary.
 
-use super::add_server::{install_dir, template, wan_addresses};
+use super::add_server::{template, wan_addresses};
 use super::address::Address;
 use super::files::{self, CONFIG, PRIVATE};
 use super::folder::{self, Folder};
-use super::init::{bootstrap_settings, machine_settings, merge};
+use super::init::{machine_settings, merge};
+use super::peers::bootstrap_settings;
 use super::primary::{self, Access};
-use super::{addresses, connection, server_steps};
+use super::{addresses, connection, install_dir, server_steps};
 use crate::cli::args::{flag_value, required, text, texts};
 use crate::cli::client::{self, Client};
 use crate::cli::verb::{CommandError, Environment, Output};
@@ -88,12 +89,10 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
     // Last, so that the next attempt replaces the files of one that was interrupted.
     folder.save()?;
-    report += &folder::lifetime_note(folder.server_days());
+    report += &folder.lifetime_note(folder.server_days());
     report += "==> Between the servers of all datacenters, open ports 8300 (TCP) and 8302 (TCP and UDP)\n";
-    report += &format!(
-        "==> Invite its client agents with: lictor secure join-token -datacenter={} -node=NAME\n",
-        folder.cluster.datacenter
-    );
+    let invite = folder.command(&format!("join-token -datacenter={} -node=NAME", folder.cluster.datacenter));
+    report += &format!("==> Invite its client agents with: {invite}\n");
     Ok(Output::text(report))
 }
 
@@ -115,9 +114,8 @@ fn already_added(
     let name = &folder.cluster.datacenter;
     let known = folder.servers();
     if let Some(new) = servers.iter().find(|server| !known.values().any(|known| known == *server)) {
-        return Err(CommandError::Refused(format!(
-            "{name} exists already, without {new}: run lictor secure add-server -datacenter={name} -server={new}"
-        )));
+        let add = folder.command(&format!("add-server -datacenter={name} -server={new}"));
+        return Err(CommandError::Refused(format!("{name} exists already, without {new}: run {add}")));
     }
     let dirs =
         known.iter().map(|(number, ip)| format!("==> Files of {ip}: {}\n", folder.server_dir(*number).display()));

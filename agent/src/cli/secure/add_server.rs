@@ -2,7 +2,7 @@
 
 use super::files::{self, CONFIG, PRIVATE};
 use super::init::machine_settings;
-use super::{addresses, connection, folder, operator, primary, server_steps};
+use super::{addresses, ca, connection, folder, install_dir, operator, outdated, peers, primary, server_steps};
 use crate::cli::args::{flag_value, flag_values, text};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
@@ -31,6 +31,7 @@ pub(crate) fn arguments(command: Command) -> Command {
             folder::datacenter_flag(),
             folder::flag(),
             text("installed", "PATH", "Where the server will have its files; by default as the other servers"),
+            outdated::flag(),
         ])
         .after_help("Copies the settings of the first server's agent.json in the folder, with the gossip key of a running server if one responds.")
 }
@@ -42,46 +43,52 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let wan = wan_addresses(matches, 1)?;
     let mut folder = connection::selected(matches, environment)?;
     folder.refuse_kubernetes()?;
+    let mut report = outdated::refuse(matches, environment, std::slice::from_ref(&folder), Some(address))?;
     let mut servers = folder.all_servers();
-    // A server whose folder was deleted is added again under its number. A removed one keeps its files.
+    // A server whose files are missing is added again under its number. A removed one keeps its files.
     let former = folder.servers().into_iter().find(|(_, server)| server == address).map(|(number, _)| number);
-    if let Some(dir) = former.map(|number| folder.server_dir(number)).filter(|dir| dir.exists()) {
-        return Err(CommandError::Refused(format!(
-            "{address} is a server already: use the files in {}",
-            dir.display()
-        )));
-    }
-    let model = folder.model_server()?;
     let mut number = former.unwrap_or_else(|| servers.keys().last().map_or(1, |last| last + 1));
-    while folder.server_dir(number).exists() {
+    while former.is_none() && folder.server_dir(number).exists() {
         number += 1;
     }
     let dir = folder.server_dir(number);
+    let is_repeated = dir.join(CONFIG).exists();
+    let model = if is_repeated { dir.clone() } else { folder.model_server()? };
     let mut config = template(&model)?;
-    let rings = connection::probe_any(matches, environment, &folder, &primary::keyring_request());
-    // A server of an earlier release cannot get the key from the others.
-    if let Some(Ok(key)) = rings.map(|rings| primary::gossip_key(&rings)) {
-        config["encrypt"] = key.into();
-    }
     let installed = flag_value(matches, "installed").map(PathBuf::from).or_else(|| install_dir(&config, &model));
     let installed = installed.unwrap_or_else(|| dir.clone());
-    servers.insert(number, address.clone());
-    folder.cluster.servers = servers.into_values().collect();
-    machine_settings(&mut config, &folder.cluster, address, &installed);
-    if let Some(address) = wan.first() {
-        config["advertise_addr_wan"] = json!(address);
+    if is_repeated {
+        report += &format!("==> {address} is a server already, and keeps its files in {}\n", dir.display());
+    } else {
+        let rings = connection::probe_any(matches, environment, &folder, &primary::keyring_request());
+        // A server of an earlier release cannot get the key from the others.
+        if let Some(Ok(key)) = rings.map(|rings| primary::gossip_key(&rings)) {
+            config["encrypt"] = key.into();
+        }
+        peers::update(&mut config, &folder, number);
+        let join = config["retry_join"].take();
+        servers.insert(number, address.clone());
+        folder.cluster.servers = servers.into_values().collect();
+        machine_settings(&mut config, &folder.cluster, address, &installed);
+        config["retry_join"] = join;
+        if let Some(address) = wan.first() {
+            config["advertise_addr_wan"] = json!(address);
+        }
+        // Without the CA's key, the list must not change.
+        folder.ca()?;
+        // The list comes first and the configuration last, so that a repetition completes the same directory.
+        folder.save()?;
+        folder.certify(number, address, folder.server_days())?;
+        files::write(&dir, CONFIG, PRIVATE, &files::json(&config))?;
+        let path = dir.join(CONFIG);
+        report +=
+            &format!("==> If the servers' tokens have changed since secure init, update them in {}\n", path.display());
     }
-
-    folder.certify(number, address, folder.server_days())?;
-    files::write(&dir, CONFIG, PRIVATE, &files::json(&config))?;
-    folder.save()?;
-    Ok(Output::text(format!(
-        "==> If the servers' tokens have changed since secure init, update them in {}\n{}{}{}",
-        dir.join(CONFIG).display(),
-        folder::lifetime_note(folder.server_days()),
-        operator::list_servers(&folder)?,
-        server_steps(address, &dir, &installed)
-    )))
+    report += &folder.lifetime_note(folder.server_days());
+    report += &ca::replacement_note(&folder);
+    report += &peers::update_all(&folder)?;
+    report += &operator::update(&folder)?;
+    Ok(Output::text(report + &server_steps(address, &dir, &installed)))
 }
 
 /// The values of `-wan-address`: none, or one for each server.
@@ -103,10 +110,4 @@ pub(super) fn template(model: &Path) -> Result<Value, CommandError> {
         tokens.remove("initial_management");
     }
     Ok(config)
-}
-
-/// The `-installed` of `secure init`, if it had one.
-pub(super) fn install_dir(config: &Value, model: &Path) -> Option<PathBuf> {
-    let dir = Path::new(config["tls"]["defaults"]["cert_file"].as_str()?).parent()?;
-    (dir.file_name() != model.file_name()).then(|| dir.to_owned())
 }

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 /// How many servers are asked before the files decide, and how long each may take.
 const SERVERS_MAX: usize = 4;
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The datacenter that `-datacenter` names, or else the primary.
 pub(super) fn selected(matches: &ArgMatches, environment: &Environment) -> Result<Folder, CommandError> {
@@ -54,19 +54,8 @@ pub(super) fn probe_any(
         .find_map(|server| probe(matches, environment, folder, server, request.clone()))
 }
 
-/// The servers that respond in time, with a certificate that the folder's CAs verify.
-pub(super) fn verified_servers(matches: &ArgMatches, environment: &Environment, folders: &[Folder]) -> Vec<Address> {
-    let mut verified = Vec::new();
-    for folder in folders {
-        let responds =
-            |server: &Address| probe(matches, environment, folder, server, Request::get("/v1/status/leader")).is_some();
-        verified.extend(folder.servers().into_values().filter(responds));
-    }
-    verified
-}
-
 /// A read for a command that also works without a running cluster.
-fn probe(
+pub(super) fn probe(
     matches: &ArgMatches,
     environment: &Environment,
     folder: &Folder,

@@ -4,6 +4,7 @@
 
 use super::address::Address;
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
+use super::quoted;
 use super::shared_port::SharedPort;
 use crate::cli::args::{required, text};
 use crate::cli::tls::{authority_files, now, refused};
@@ -17,8 +18,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
+const DEFAULT_PATH: &str = "secure";
 const OPERATOR: &str = "operator";
-const CLUSTER: &str = "cluster.json";
+pub(super) const CLUSTER: &str = "cluster.json";
 pub(super) const INVITATION_KEY: &str = "introductions-key.pem";
 pub(super) const MANAGEMENT_TOKEN: &str = "management-token";
 /// Each CA as signed by its predecessor, the newest first.
@@ -62,22 +64,11 @@ pub(super) struct Folder {
 }
 
 pub(super) fn flag() -> Arg {
-    text("folder", "PATH", "Directory created by secure init").default_value("secure")
+    text("folder", "PATH", "Directory created by secure init").default_value(DEFAULT_PATH)
 }
 
 pub(super) fn datacenter_flag() -> Arg {
     text("datacenter", "NAME", "A datacenter of secure add-datacenter; by default the primary")
-}
-
-/// What an operator must know about certificates of this lifetime.
-pub(super) fn lifetime_note(days: u32) -> String {
-    if days <= APPLE_DAYS_MAX {
-        return String::new();
-    }
-    format!(
-        "==> Safari and other programs on macOS refuse certificates that last over {APPLE_DAYS_MAX} days. For those, run lictor \
-         secure renew -days={SERVER_DAYS_MIN}, or set another certificate in tls.https\n"
-    )
 }
 
 impl Folder {
@@ -164,6 +155,19 @@ impl Folder {
         format!("{}{ISSUER}", self.prefix)
     }
 
+    /// A command of `lictor secure` for this folder, to be printed.
+    pub(super) fn command(&self, words: &str) -> String {
+        if files::absolute(DEFAULT_PATH).is_ok_and(|default| default == self.path) {
+            return format!("lictor secure {words}");
+        }
+        format!("lictor secure {words} -folder={}", quoted(&self.path))
+    }
+
+    /// The name by which its servers' certificates differ from all others.
+    pub(super) fn server_name(&self) -> String {
+        format!("server.{}.{}", self.cluster.datacenter, self.cluster.domain.trim_end_matches('.'))
+    }
+
     pub(super) fn operator(&self) -> PathBuf {
         self.path.join(OPERATOR)
     }
@@ -192,6 +196,14 @@ impl Folder {
         let mut copies = (1..=u32::MAX).map(|count| format!("old{count}-{name}"));
         let copy = copies.find(|copy| !self.operator().join(copy).exists()).unwrap_or_default();
         files::write(&self.operator(), &copy, PRIVATE, &files::read(file)?)
+    }
+
+    /// The CAs of which [`Self::keep_copy`] has copies, in PEM.
+    pub(super) fn former_cas(&self) -> String {
+        let [name, _] = authority_files(&self.cluster.domain);
+        let entries = std::fs::read_dir(self.operator()).into_iter().flatten().flatten();
+        let copies = entries.filter(|entry| entry.file_name().to_string_lossy().ends_with(&format!("-{name}")));
+        copies.filter_map(|copy| files::read(&copy.path()).ok()).collect()
     }
 
     pub(super) fn server_dir(&self, number: usize) -> PathBuf {
@@ -252,6 +264,18 @@ impl Folder {
         u32::try_from(days).unwrap_or(u32::MAX).max(SERVER_DAYS_MIN)
     }
 
+    /// What an operator must know about certificates of this lifetime.
+    pub(super) fn lifetime_note(&self, days: u32) -> String {
+        if days <= APPLE_DAYS_MAX {
+            return String::new();
+        }
+        format!(
+            "==> Safari and other programs on macOS refuse certificates that last over {APPLE_DAYS_MAX} days. For those, set \
+             another certificate in tls.https, or run: {}\n",
+            self.command(&format!("renew -days={SERVER_DAYS_MIN}"))
+        )
+    }
+
     /// Writes the CA, a new certificate and its key for a server. The names of its former certificate are kept.
     /// Also writes the settings of the shared port, whose names the certificate has.
     pub(super) fn certify(&self, number: usize, address: &Address, days: u32) -> Result<(), CommandError> {
@@ -261,10 +285,9 @@ impl Folder {
 
     /// The first half of [`Self::certify`], which writes nothing.
     pub(super) fn issue(&self, number: usize, address: &Address, days: u32) -> Result<PemPair, CommandError> {
-        let Cluster { datacenter, domain, .. } = &self.cluster;
         let dir = self.server_dir(number);
         let mut request = CertificateOptions {
-            names: vec![format!("server.{datacenter}.{}", domain.trim_end_matches('.')), "localhost".to_owned()],
+            names: vec![self.server_name(), "localhost".to_owned()],
             addresses: Vec::new(),
             days,
             for_agents: true,

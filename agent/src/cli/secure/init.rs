@@ -3,8 +3,9 @@
 use super::address::Address;
 use super::ca::CA_DAYS;
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
-use super::folder::{Cluster, Folder, INVITATION_KEY, MANAGEMENT_TOKEN, lifetime_note};
+use super::folder::{Cluster, Folder, INVITATION_KEY, MANAGEMENT_TOKEN};
 use super::operator::{self, PROMETHEUS, VARIABLES};
+use super::peers::bootstrap_settings;
 use super::shared_port::{self, SharedPort};
 use super::{HTTPS_PORT, addresses, no_randomness, quoted, random, random_uuid, secret, server_steps};
 use crate::cli::args::{flag_value, required, text, texts};
@@ -104,7 +105,10 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
         report.extend(folder.cluster.shared_port.iter().map(SharedPort::steps));
     }
     report += &format!("==> Keep {}: it lets new agents in, and holds the management token\n", operator.display());
-    report += &format!("==> The CA and the servers' certificates expire in {CA_DAYS} days\n{}", lifetime_note(CA_DAYS));
+    report += &format!(
+        "==> The CA and the servers' certificates expire in {CA_DAYS} days\n{}",
+        folder.lifetime_note(CA_DAYS)
+    );
     Ok(Output::text(report))
 }
 
@@ -148,14 +152,6 @@ fn cluster_settings(cluster: &Cluster, management: &str, invitation_key: &str) -
     }
     bootstrap_settings(&mut config, cluster.servers.len());
     Ok(config)
-}
-
-/// Lets the first servers of a datacenter form a cluster.
-pub(super) fn bootstrap_settings(config: &mut Value, servers: usize) {
-    match servers {
-        1 => config["bootstrap"] = true.into(),
-        count => config["bootstrap_expect"] = count.into(),
-    }
 }
 
 /// Sets the addresses and paths of one server.

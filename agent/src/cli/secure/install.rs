@@ -2,7 +2,8 @@
 
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
 use super::init::{merge, tls_settings};
-use super::{config_dir, config_dir_flag, shared_port, start_command};
+use super::outdated::{FORCE, leads_to};
+use super::{certificates, config_dir, config_dir_flag, shared_port, start_command};
 use crate::cli::args::{is_on, required};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
@@ -16,6 +17,7 @@ pub(crate) fn arguments(command: Command) -> Command {
             config_dir_flag(),
             switch("replace", "Replace an agent.json that has other settings"),
             switch("certificates", "Install all but agent.json, as after secure renew").conflicts_with("replace"),
+            switch(FORCE, "Install them even if they trust a CA that this server has dropped"),
             Arg::new("source").value_name("DIRECTORY").required(true).help("This server's directory, such as server1"),
         ])
         .after_help("Run it on the server, with a copy of the directory that secure init or add-server has written.")
@@ -24,6 +26,13 @@ pub(crate) fn arguments(command: Command) -> Command {
 pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {
     let source = files::absolute(&required(matches, "source")?)?;
     let dir = config_dir(matches)?;
+    if !is_on(matches, FORCE) && restores_dropped_ca(&source, &dir) {
+        return Err(CommandError::Refused(format!(
+            "{} is outdated, so nothing was installed: it trusts a CA that this server has dropped. Use the current copy \
+             of the directory, or add -{FORCE}",
+            source.display()
+        )));
+    }
     let mut contents = Vec::new();
     for (name, mode) in [(CA, PUBLIC), (CERTIFICATE, PUBLIC), (KEY, PRIVATE)] {
         contents.push((name, mode, files::read(&source.join(name))?));
@@ -45,6 +54,15 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
         files::write(&dir, name, mode, &text)?;
     }
     Ok(Output::text(format!("==> Installed in {}\n==> {next_step}\n", dir.display())))
+}
+
+/// A dropped CA has signed its successor, so the installed certificate still leads to it.
+fn restores_dropped_ca(source: &Path, dir: &Path) -> bool {
+    let read = |dir: &Path, name: &str| certificates(&files::read(&dir.join(name)).unwrap_or_default());
+    let installed = read(dir, CA);
+    let mut added = read(source, CA);
+    added.retain(|ca| !installed.contains(ca));
+    !installed.is_empty() && leads_to(&read(dir, CERTIFICATE), &added)
 }
 
 /// The configuration in `source`, with the paths that it needs in `dir`.

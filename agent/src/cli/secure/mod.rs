@@ -14,6 +14,8 @@ pub(super) mod invitations;
 pub(super) mod join;
 pub(super) mod join_token;
 mod operator;
+mod outdated;
+mod peers;
 mod primary;
 pub(super) mod remove_server;
 pub(super) mod renew;
@@ -21,7 +23,7 @@ pub(super) mod revoke;
 mod secret;
 mod shared_port;
 
-use super::args::{flag_value, flag_values, text};
+use super::args::{flag_value, flag_values, shell_word, text};
 use super::os::{self, PACKAGE_CONFIG_DIR};
 use super::verb::CommandError;
 use address::Address;
@@ -30,6 +32,7 @@ use lictor_api::ca::pem;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
+use serde_json::Value;
 use std::path::{Path, PathBuf};
 
 const HTTPS_PORT: u16 = 8501;
@@ -57,8 +60,7 @@ fn server_steps(address: &Address, dir: &Path, installed: &Path) -> String {
     if dir == installed {
         return start;
     }
-    let name = dir.file_name().unwrap_or_default().display();
-    let install = format!("lictor secure install -folder={} {name}", quoted(installed));
+    let install = install_command(dir, Some(installed), "");
     format!(
         "==> Copy {} to {} on {address}: upload it, and run: {install}\n{start}",
         dir.display(),
@@ -66,11 +68,21 @@ fn server_steps(address: &Address, dir: &Path, installed: &Path) -> String {
     )
 }
 
+/// The `-installed` of `secure init`, if it had one. `config` is that in `model`.
+fn install_dir(config: &Value, model: &Path) -> Option<PathBuf> {
+    let dir = Path::new(config["tls"]["defaults"]["cert_file"].as_str()?).parent()?;
+    (dir.file_name() != model.file_name()).then(|| dir.to_owned())
+}
+
+/// The command that installs an uploaded copy of `dir`. `flags` begins with a space.
+fn install_command(dir: &Path, installed: Option<&Path>, flags: &str) -> String {
+    let folder = installed.map(|installed| format!(" -folder={}", quoted(installed))).unwrap_or_default();
+    format!("lictor secure install{flags}{folder} {}", dir.file_name().unwrap_or_default().display())
+}
+
 /// A path as one word of a POSIX shell.
 fn quoted(path: &Path) -> String {
-    let text = path.display().to_string();
-    let is_plain = text.chars().all(|c| c.is_alphanumeric() || std::path::is_separator(c) || ":._-".contains(c));
-    if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
+    shell_word(&path.display().to_string())
 }
 
 /// `-folder` of the commands that run on an agent's machine.

@@ -1,8 +1,10 @@
 //! The files in `operator` that list the servers: the variables of a shell, and a configuration of Prometheus.
 
 use super::files::{self, PRIVATE};
-use super::folder::{Folder, MANAGEMENT_TOKEN};
+use super::folder::{CLUSTER, Folder, MANAGEMENT_TOKEN};
 use super::{HTTPS_PORT, quoted};
+use crate::cli::args::shell_word;
+use crate::cli::tls::authority_files;
 use crate::cli::verb::CommandError;
 use serde_json::json;
 
@@ -10,15 +12,15 @@ pub(super) const VARIABLES: &str = "env";
 pub(super) const PROMETHEUS: &str = "prometheus.yml";
 const ADDRESS: &str = "export CONSUL_HTTP_ADDR=";
 const SERVERS: &str = "export LICTOR_SERVERS=";
+const CA: &str = "export CONSUL_CACERT=";
+const TOKEN: &str = "export CONSUL_HTTP_TOKEN=\"$(cat ";
 const TARGETS: &str = "      - targets: ";
 
 /// Writes those that the folder lacks, as one of an earlier release does.
 pub(super) fn create(folder: &Folder) -> Result<(), CommandError> {
     let [ca, _] = folder.ca_files();
-    let token = quoted(&folder.operator().join(MANAGEMENT_TOKEN));
     let [addresses, targets] = server_lines(folder);
-    let variables =
-        format!("{addresses}\nexport CONSUL_CACERT={}\nexport CONSUL_HTTP_TOKEN=\"$(cat {token})\"\n", quoted(&ca));
+    let variables = format!("{addresses}\n{}\n", path_lines(folder));
     let ca = json!(ca.file_name().unwrap_or_default().to_string_lossy());
     let cluster = json!(folder.cluster.datacenter);
     let prometheus = format!(
@@ -52,11 +54,40 @@ fn server_lines(folder: &Folder) -> [String; 2] {
     [format!("{ADDRESS}'{first}'\n{SERVERS}'{}'", urls.join(",")), format!("{TARGETS}{}", json!(targets))]
 }
 
-/// Updates the lines that name the first datacenter's servers. Returns a report.
-pub(super) fn list_servers(folder: &Folder) -> Result<String, CommandError> {
+/// The lines that name files, for a shell. They find the directory after it has moved.
+fn path_lines(folder: &Folder) -> String {
+    let [ca, _] = authority_files(&folder.cluster.domain).map(|name| shell_word(&name));
+    let original = quoted(&folder.operator());
+    format!(
+        r#"# Only bash and zsh know where this file is.
+for lictor_operator in "$(dirname -- "${{BASH_SOURCE:-$0}}")" {original} secure/operator; do
+  if [ -f "$lictor_operator/{CLUSTER}" ] && [ -f "$lictor_operator/{VARIABLES}" ]; then break; fi
+done
+lictor_operator=$(CDPATH='' cd -- "$lictor_operator" > /dev/null && pwd || printf %s "$lictor_operator")
+{CA}"$lictor_operator"/{ca}
+{TOKEN}"$lictor_operator/{MANAGEMENT_TOKEN}")""#
+    )
+}
+
+/// Replaces the absolute paths that earlier releases have written, unless the operator has changed them.
+fn update_paths(folder: &Folder) -> Result<(), CommandError> {
+    let Ok(old) = files::read(&folder.operator().join(VARIABLES)) else { return Ok(()) };
+    let [ca, _] = authority_files(&folder.cluster.domain);
+    let names =
+        |line: &str, start: &str, file: &str| line.starts_with(start) && line.contains(&format!("/operator/{file}"));
+    let mut lines = Vec::from_iter(old.lines().map(str::to_owned));
+    let is_generated = |pair: &[String]| names(&pair[0], CA, &ca) && names(&pair[1], TOKEN, MANAGEMENT_TOKEN);
+    let Some(at) = lines.windows(2).position(is_generated) else { return Ok(()) };
+    lines.splice(at..at + 2, [path_lines(folder)]);
+    files::write(&folder.operator(), VARIABLES, PRIVATE, &(lines.join("\n") + "\n"))
+}
+
+/// Updates the files for the first datacenter's servers. Returns a report.
+pub(super) fn update(folder: &Folder) -> Result<String, CommandError> {
     if !folder.is_first() || folder.servers().is_empty() {
         return Ok(String::new());
     }
+    update_paths(folder)?;
     let [addresses, targets] = server_lines(folder);
     let variables = replace_lines(folder, VARIABLES, &[ADDRESS, SERVERS], &addresses)?;
     Ok(variables + &replace_lines(folder, PROMETHEUS, &[TARGETS], &targets)?)

@@ -112,9 +112,7 @@ pub(super) fn gossip_key(rings: &Value) -> Result<String, CommandError> {
         .filter_map(|ring| ring["PrimaryKeys"].as_object());
     match lan.flat_map(|keys| keys.keys()).collect::<Vec<_>>()[..] {
         [key] => Ok(key.clone()),
-        _ => Err(CommandError::Refused(
-            "the members do not use one gossip key: finish its rotation with lictor keyring -use".to_owned(),
-        )),
+        _ => Err(CommandError::Refused("the members do not use one gossip key: run lictor keyring -rotate".to_owned())),
     }
 }
 

@@ -1,6 +1,6 @@
 //! `secure remove-server`: retires a server from the folder.
 
-use super::{HTTPS_PORT, addresses, connection, folder, operator};
+use super::{HTTPS_PORT, addresses, connection, folder, operator, peers};
 use crate::cli::args::text;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
@@ -8,8 +8,8 @@ use clap::{ArgMatches, Command};
 pub(crate) fn arguments(command: Command) -> Command {
     let server = text("server", "ADDRESS", "IP address or DNS name with which the server was added");
     command.args([server, folder::datacenter_flag(), folder::flag()]).after_help(
-        "Leaves the server out of new invitations, renewals and the operator's files. Its directory stays, and the running \
-         cluster does not change.",
+        "Leaves the server out of new invitations, renewals, and the files of the operator and the other servers. Its directory \
+         stays, and the running cluster does not change.",
     )
 }
 
@@ -31,14 +31,15 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
     folder.cluster.removed.extend(numbers);
     if folder.servers().is_empty() {
-        return Err(CommandError::Refused(format!("{address} is the last server: run lictor secure add-server first")));
+        let add = folder.command("add-server -server=ADDRESS");
+        return Err(CommandError::Refused(format!("{address} is the last server: first run {add}")));
     }
     folder.save()?;
     Ok(Output::text(format!(
         "==> Removed {address} from {}\n{}==> If it still runs: lictor leave -http-addr=https://{}\n\
          ==> If it has failed: lictor force-leave NAME\n",
         folder.path.display(),
-        operator::list_servers(&folder)?,
+        peers::update_all(&folder)? + &operator::update(&folder)?,
         address.with_port(HTTPS_PORT)
     )))
 }

@@ -2,9 +2,9 @@
 
 use super::files::{self, CONFIG, PRIVATE};
 use super::folder::{self, Folder, MANAGEMENT_TOKEN};
-use super::init::{bootstrap_settings, merge};
+use super::init::merge;
 use super::shared_port::{self, SharedPort};
-use super::{addresses, ca, connection, operator, secret};
+use super::{addresses, ca, operator, outdated, peers, secret};
 use crate::cli::args::{flag_value, is_on, text, texts};
 use crate::cli::tls::{days, now, valid_days};
 use crate::cli::verb::{CommandError, Environment, Output};
@@ -42,6 +42,7 @@ pub(crate) fn arguments(command: Command) -> Command {
             ]),
             switch("drop-old-ca", "Trust only the new CA, once every server has its files from -new-ca")
                 .conflicts_with_all(["server", "datacenter", "gossip-key", "new-ca"]),
+            outdated::flag(),
             folder::flag(),
         ])
         .args(
@@ -56,21 +57,24 @@ pub(crate) fn arguments(command: Command) -> Command {
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let selected = addresses(matches)?;
     let days = matches.contains_id("days").then(|| valid_days(matches)).transpose()?;
-    let ca_steps = if is_on(matches, "new-ca") {
-        ca::add(&Folder::all(matches)?[0])?
-    } else if is_on(matches, "drop-old-ca") {
-        let all = Folder::all(matches)?;
-        ca::drop_old(&all[0], || connection::verified_servers(matches, environment, &all))?
-    } else {
-        String::new()
+    let read_folders = || match flag_value(matches, "datacenter") {
+        Some(name) => Folder::named(matches, &name).map(|folder| vec![folder]),
+        None => Folder::all(matches),
     };
-    let mut folders = match flag_value(matches, "datacenter") {
-        Some(name) => vec![Folder::named(matches, &name)?],
-        None => Folder::all(matches)?,
-    };
+    let folders = read_folders()?;
+    let mut report = outdated::refuse(matches, environment, &folders, None)?;
     if let Some(key) = matches.get_one::<String>("gossip-key") {
-        return set_gossip_key(&folders, key, is_on(matches, "bootstrap"));
+        return Ok(Output::text(report + &set_gossip_key(&folders, key, is_on(matches, "bootstrap"))?));
     }
+    let ca_steps = if is_on(matches, "new-ca") {
+        ca::add(&folders[0])?
+    } else if is_on(matches, "drop-old-ca") {
+        ca::drop_old(&folders)?
+    } else {
+        ca::replacement_note(&folders[0])
+    };
+    // With the CAs that they have now.
+    let mut folders = read_folders()?;
     let has_port_flags = SharedPort::update(&mut folders[0].cluster.shared_port, matches)?;
     if has_port_flags {
         folders.truncate(1);
@@ -85,12 +89,12 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
     if let Some(unknown) = selected.iter().find(|address| !servers.iter().any(|(.., server)| server == *address)) {
         return Err(CommandError::Refused(format!(
-            "{unknown} is not a server in {}: add it with lictor secure add-server",
-            folder.path.display()
+            "{unknown} is not a server in {}: add it with {}",
+            folder.path.display(),
+            folder.command(&format!("add-server -server={unknown}"))
         )));
     }
     servers.retain(|(.., address)| selected.is_empty() || selected.contains(address));
-    let mut report = String::new();
     let mut steps = Vec::new();
     for (datacenter, number, address) in servers {
         datacenter.certify(number, &address, days)?;
@@ -104,20 +108,23 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if folder.is_first() && folder.cluster.secret.is_none() {
         operator::create(folder)?;
     }
-    // A server may have moved.
-    report += &operator::list_servers(folder)?;
+    // A server may have moved, and earlier releases have not updated the servers' files.
+    for datacenter in &folders {
+        report += &peers::update_all(datacenter)?;
+    }
+    report += &operator::update(folder)?;
     steps.dedup();
     steps.extend(folder.cluster.shared_port.iter().filter(|_| has_port_flags).map(SharedPort::steps));
-    let mut output = Output::text(report + &steps.concat() + &ca_steps + &folder::lifetime_note(days));
+    let mut output = Output::text(report + &steps.concat() + &ca_steps + &folder.lifetime_note(days));
     if agents::days_left(&folder.cluster.authority, now()) + 1 < u64::from(days) {
-        output.stderr +=
-            "Warning: the CA expires before these certificates: replace it with lictor secure renew -new-ca\n";
+        let replace = folder.command("renew -new-ca");
+        output.stderr += &format!("Warning: the CA expires before these certificates: replace it with {replace}\n");
     }
     Ok(output)
 }
 
 /// Also in the files of removed servers, which new ones may be modelled on.
-fn set_gossip_key(folders: &[Folder], key: &str, bootstraps: bool) -> Result<Output, CommandError> {
+fn set_gossip_key(folders: &[Folder], key: &str, bootstraps: bool) -> Result<String, CommandError> {
     if !STANDARD.decode(key).is_ok_and(|bytes| Key::from(bytes).checked().is_ok()) {
         return Err(CommandError::Usage(
             "-gossip-key must have 16, 24 or 32 bytes in base64: lictor keygen makes one".to_owned(),
@@ -130,7 +137,7 @@ fn set_gossip_key(folders: &[Folder], key: &str, bootstraps: bool) -> Result<Out
             let dir = folder.server_dir(number);
             let mut config: Map<String, Value> = files::read_json(&dir.join(CONFIG))?;
             config.insert("encrypt".to_owned(), key.into());
-            let config = if bootstraps { with_bootstrap(config, folder, number)? } else { config.into() };
+            let config = if bootstraps { with_bootstrap(config.into(), folder, number)? } else { config.into() };
             files::write(&dir, CONFIG, PRIVATE, &files::json(&config))?;
             report += &format!("==> Set the gossip key in {}\n", dir.join(CONFIG).display());
         }
@@ -138,24 +145,17 @@ fn set_gossip_key(folders: &[Folder], key: &str, bootstraps: bool) -> Result<Out
             report += &secret::write(folder, name)?;
         }
     }
-    Ok(Output::text(
-        report + "==> This is for servers that form a new cluster. For running agents, use lictor keyring\n",
-    ))
+    Ok(report + "==> This is for servers that form a new cluster. For running agents, use lictor keyring -rotate\n")
 }
 
 /// Adds what only the first servers of a datacenter get, unless this server was removed.
-fn with_bootstrap(mut config: Map<String, Value>, folder: &Folder, number: usize) -> Result<Value, CommandError> {
-    let mut others = folder.servers();
-    if others.remove(&number).is_none() {
-        return Ok(config.into());
+fn with_bootstrap(mut config: Value, folder: &Folder, number: usize) -> Result<Value, CommandError> {
+    let servers = folder.servers();
+    if !servers.contains_key(&number) {
+        return Ok(config);
     }
-    config.retain(|key, _| !key.starts_with("bootstrap"));
-    let mut config = Value::Object(config);
-    bootstrap_settings(&mut config, others.len() + 1);
-    // The operator's own entries stay, such as a cloud provider.
-    let known: Vec<_> = folder.all_servers().into_values().map(|server| json!(server)).collect();
-    let own = config["retry_join"].as_array().into_iter().flatten().filter(|entry| !known.contains(entry)).cloned();
-    config["retry_join"] = others.into_values().map(|server| json!(server)).chain(own).collect();
+    peers::bootstrap_settings(&mut config, servers.len());
+    peers::update(&mut config, folder, number);
     if config["primary_datacenter"].as_str().is_none_or(|primary| folder.is_of(primary)) {
         let token = files::read(&folder.operator().join(MANAGEMENT_TOKEN))?;
         merge(&mut config, json!({"acl": {"tokens": {"initial_management": token.trim()}}}));

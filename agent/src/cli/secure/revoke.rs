@@ -2,7 +2,7 @@
 
 use super::invitations::{self, Inventory};
 use super::{connection, folder};
-use crate::cli::args::{flag_value, is_on, text};
+use crate::cli::args::{flag_value, is_on, repeated_flags, text};
 use crate::cli::client::{self, Client};
 use crate::cli::nodes;
 use crate::cli::verb::{CommandError, Environment, Output};
@@ -62,6 +62,7 @@ pub(crate) fn arguments(command: Command) -> Command {
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let [gone, dry_run, machines] = ["gone", "dry-run", "machines"].map(|name| is_on(matches, name));
+    let flags = repeated_flags(matches);
     // Only an agent in the node's datacenter can remove a member.
     let connect = || {
         let client = connection::open(matches, environment)?;
@@ -70,11 +71,10 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     match (flag_value(matches, "node"), flag_value(matches, "invitation"), gone) {
         (Some(node), None, false) if !dry_run && !machines => {
             let (client, datacenter) = connect()?;
-            revoke_node(&client, &datacenter, &node)
+            revoke_node(&client, &datacenter, &node, &flags)
         }
         (None, Some(id), false) if !dry_run => {
-            let datacenter = flag_value(matches, "datacenter");
-            revoke_invitation(&connection::open(matches, environment)?, datacenter.as_deref(), &id, machines)
+            revoke_invitation(&connection::open(matches, environment)?, &id, machines, &flags)
         }
         (None, None, true) if !machines => {
             let (client, datacenter) = connect()?;
@@ -90,12 +90,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
 }
 
-fn revoke_invitation(
-    client: &Client,
-    datacenter: Option<&str>,
-    id: &str,
-    machines: bool,
-) -> Result<Output, CommandError> {
+fn revoke_invitation(client: &Client, id: &str, machines: bool, flags: &str) -> Result<Output, CommandError> {
     let all = invitations::list(client)?;
     // Not quoted, since it may be the invitation itself.
     let unknown =
@@ -104,7 +99,7 @@ fn revoke_invitation(
     let invitation = invitation.ok_or_else(|| CommandError::Refused(unknown.to_owned()))?;
     invitations::revoke(client, invitation, machines)?;
     let remainder = if machines && !invitation.group.is_empty() {
-        remainder_of_group(invitation, &all, &invitations::machines(client)?, datacenter)
+        remainder_of_group(invitation, &all, &invitations::machines(client)?, flags)
     } else {
         String::new()
     };
@@ -127,9 +122,8 @@ fn remainder_of_group(
     revoked: &WireInvitation,
     all: &[WireInvitation],
     machines: &[WireMachine],
-    datacenter: Option<&str>,
+    flags: &str,
 ) -> String {
-    let flag = datacenter.map(|name| format!(" -datacenter={name}")).unwrap_or_default();
     let mut report = String::new();
     let mut is_earlier = true;
     for invitation in all.iter().filter(|invitation| invitation.group == revoked.group) {
@@ -145,7 +139,7 @@ fn remainder_of_group(
             report += &format!(
                 "==> The earlier invitation {id} remains, and is {}. Its machines: {machines}\n    \
                  A stolen machine may be one of them, or have that invitation too. To end that access, run:\n    \
-                 lictor secure revoke -invitation={id} -machines{flag}\n",
+                 lictor secure revoke -invitation={id} -machines{flags}\n",
                 invitation.status
             );
         } else if !names.is_empty() {
@@ -168,10 +162,10 @@ fn revoke_unused(client: &Client, inventory: &Inventory, node: &str) -> Result<S
 }
 
 /// Empty unless the node is of a group.
-fn group_warning(inventory: &Inventory, node: &str) -> String {
+fn group_warning(inventory: &Inventory, node: &str, flags: &str) -> String {
     let commands = inventory
         .of_group(node)
-        .map(|invitation| format!("    lictor secure revoke -invitation={} -machines\n", invitation.id));
+        .map(|invitation| format!("    lictor secure revoke -invitation={} -machines{flags}\n", invitation.id));
     let commands: String = commands.collect();
     if commands.is_empty() {
         return commands;
@@ -181,10 +175,10 @@ fn group_warning(inventory: &Inventory, node: &str) -> String {
     )
 }
 
-fn revoke_node(client: &Client, datacenter: &str, node: &str) -> Result<Output, CommandError> {
+fn revoke_node(client: &Client, datacenter: &str, node: &str, flags: &str) -> Result<Output, CommandError> {
     let inventory = Inventory::read(client)?;
     let warning = match &inventory {
-        Some(inventory) => group_warning(inventory, node),
+        Some(inventory) => group_warning(inventory, node, flags),
         None => format!("==> It may still have a valid invitation. {EARLIER_AGENT}\n"),
     };
     let inventory = inventory.unwrap_or_default();

@@ -4,6 +4,7 @@ mod enrolment;
 mod fleet;
 pub mod invitations;
 mod no_gossip;
+mod repetition;
 mod secure;
 pub mod secure_ops;
 mod upkeep;

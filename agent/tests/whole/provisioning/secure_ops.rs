@@ -43,7 +43,7 @@ fn the_files_are_valid_and_fit_the_package() {
     let steps = succeed(&folder, &["init", "-server=127.0.0.1", "-installed=/etc/lictor.d"]);
     assert!(steps.contains("systemctl enable") && steps.contains("3650 days"), "{steps}");
     assert!(succeed(&folder, &["add-server", "-server=127.0.0.2"]).contains("server2 to /etc/lictor.d"));
-    refuse(&folder, &["add-server", "-server=127.0.0.2"], "is a server already");
+    assert!(succeed(&folder, &["add-server", "-server=127.0.0.2"]).contains("is a server already"));
     refuse(&folder, &["renew", "-server=127.0.0.3"], "is not a server");
     fs::remove_dir_all(folder.join("server1")).unwrap();
     assert!(succeed(&folder, &["add-server", "-server=127.0.0.1"]).contains("server1 to /etc/lictor.d"));

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 /// The whole output of a command of two words and its arguments, with the management token.
 #[track_caller]
-fn manage(secure: &Secure, words: &[&str]) -> String {
+pub fn manage(secure: &Secure, words: &[&str]) -> String {
     let (code, out, err) =
         lictor(secure.servers.first(), &[&words[..2], &["-token", &secure.root], &words[2..]].concat());
     assert_eq!(code, 0, "{err}");
@@ -22,7 +22,7 @@ async fn get(secure: &Secure, path: &str) -> String {
     secure.admin_request("GET", path, Value::Null).await
 }
 
-async fn renew(secure: &Secure, flag: &str) {
+pub async fn renew(secure: &Secure, flag: &str) {
     succeed(&secure.folder, &["renew", flag]);
     secure.admin_request("PUT", "/v1/agent/reload", Value::Null).await;
 }
@@ -48,7 +48,7 @@ async fn an_agent_returns_after_two_keys_and_a_ca() {
     succeed(&secure.folder, &["renew", "-new-ca"]);
     refuse(&secure.folder, &["renew", "-drop-old-ca"], "still presents a certificate of the old CA");
     secure.admin_request("PUT", "/v1/agent/reload", Value::Null).await;
-    refuse(&secure.folder, &["renew", "-new-ca"], "-drop-old-ca");
+    assert!(succeed(&secure.folder, &["renew", "-new-ca"]).contains("no further CA"));
     assert_eq!(refresh(&secure, Some(&former_server), RefreshRequest::Server { cluster: None }).await, 200);
     renew(&secure, "-drop-old-ca").await;
     let client = secure.tls(Some(&former_server)).http2_prior_knowledge().build().unwrap();
@@ -133,7 +133,8 @@ async fn a_rebuild_with_a_new_key_needs_no_edits() {
     secure.servers[0].kill();
     secure.servers[0] = secure.agent(1, "server3", &secure.folder.join("server3"), &[]);
     secure.healthy().await;
-    assert_eq!(manage(&secure, &["snapshot", "restore", &backup]), "Restored snapshot\n");
+    let report = manage(&secure, &["snapshot", "restore", &backup]);
+    assert!(report.starts_with("Restored snapshot\n") && !report.contains("Warning"), "{report}");
     until("the client agent", async || get(&secure, "/v1/agent/members").await.contains("web1").then_some(())).await;
     secure.joined(&client).await;
 
@@ -172,7 +173,8 @@ async fn a_restore_without_credentials_admits_no_thief() {
     let backup = old.cluster.dir.join("backup.snap").display().to_string();
     manage(&old, &["snapshot", "save", &backup]);
 
-    manage(&new, &["snapshot", "restore", "-without-credentials", &backup]);
+    let report = manage(&new, &["snapshot", "restore", "-without-credentials", &backup]);
+    assert!(!report.contains("have ended"), "the configured tokens return: {report}");
     new.healthy().await;
     let server = &new.servers[0];
     for token in [&old.root, &machine_token, &reader, ""] {
@@ -256,12 +258,22 @@ async fn automatic_backups_leave_room_and_survive_a_rebuild() {
     let is_overdue = async || get(&secure, "/v1/health/troubles").await.contains("backup-overdue");
     until("the trouble", async || is_overdue().await.then_some(())).await;
     assert_eq!(backups(&dir).len(), 0);
+    let file = secure.cluster.dir.join("backup.snap").display().to_string();
+    manage(&secure, &["snapshot", "save", &file]);
+    let report = manage(&secure, &["snapshot", "restore", &file]);
+    assert!(report.contains("Warning: the former data was not saved: server1 cannot save"), "{report}");
 
-    fs::remove_file(dir.join("ballast")).unwrap();
+    // The ballast becomes the oldest of two daily backups, whose removal makes room.
+    let cluster = fs::read_dir(&dir).unwrap().flatten().find(|entry| entry.path().is_dir()).unwrap().path();
+    let [oldest, newer] = [1, 2].map(|id| cluster.join(format!("daily/lictor-{id:019}.snap")));
+    fs::create_dir(cluster.join("daily")).unwrap();
+    fs::copy(&file, &newer).unwrap();
+    fs::rename(dir.join("ballast"), &oldest).unwrap();
     for key in ["first", "second", "third"] {
         backup_with(&secure, &dir, key).await;
     }
     until("two backups", async || (!is_overdue().await && backups(&dir).len() == 2).then_some(())).await;
+    assert!(!oldest.exists() && newer.exists());
     until("the metric", async || get(&secure, "/v1/agent/metrics").await.contains("backup.age").then_some(())).await;
 
     secure.servers[0].kill();

@@ -1,0 +1,146 @@
+//! Compares the folder with the running cluster, since an operator may use an outdated copy.
+//!
+//! Only evidence refuses a command. A cluster that does not respond may be the reason for running it.
+
+use super::address::Address;
+use super::connection::{self, PROBE_TIMEOUT};
+use super::folder::Folder;
+use super::{HTTPS_PORT, certificates};
+use crate::cli::args::is_on;
+use crate::cli::verb::{CommandError, Environment};
+use clap::{Arg, ArgMatches};
+use lictor_client::Request;
+use lictor_config::flags::switch;
+use lictor_gossip::MemberStatus;
+use lictor_pki::{ServerTrust, TrustStore, UnixTime, Usage};
+use rustls::ClientConnection;
+use rustls::pki_types::{CertificateDer, ServerName};
+use serde_json::Value;
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(super) const FORCE: &str = "force";
+
+pub(super) fn flag() -> Arg {
+    switch(FORCE, "Go on even if the directory lacks a CA or a server of the running cluster")
+}
+
+/// Refuses folders that are behind their datacenters. `added`: a server that the command adds. Returns a report of what
+/// could not be compared.
+pub(super) fn refuse(
+    matches: &ArgMatches,
+    environment: &Environment,
+    folders: &[Folder],
+    added: Option<&Address>,
+) -> Result<String, CommandError> {
+    if is_on(matches, FORCE) {
+        return Ok(String::new());
+    }
+    let mut report = String::new();
+    for folder in folders {
+        let path = folder.path.display();
+        let outdated = |evidence: String| {
+            CommandError::Refused(format!(
+                "{path} is outdated, so nothing was changed: {evidence}. Use the current copy of the directory, or add -{FORCE}"
+            ))
+        };
+        // A server that was off may still have a certificate of a CA that this folder has dropped.
+        let known = folder.cluster.authority.clone() + &folder.former_cas();
+        let presented = presented_certificates(folder);
+        if let Some((server, _)) = presented.iter().find(|(_, certificate)| !is_signed_by(certificate, &known)) {
+            return Err(outdated(format!("{server} has a certificate of a CA that it lacks")));
+        }
+        // The chart decides which servers there are.
+        if folder.cluster.secret.is_some() {
+            continue;
+        }
+        let responding = Vec::from_iter(presented.into_iter().map(|(server, _)| server));
+        match unknown_voters(matches, environment, folder, &responding, added) {
+            Some(voters) if voters.is_empty() => {}
+            Some(voters) => return Err(outdated(format!("it lacks the server {}", voters.join(" and ")))),
+            None => {
+                let name = &folder.cluster.datacenter;
+                let cause = if responding.is_empty() { "responds" } else { "accepts the token" };
+                report += &format!("==> No server of {name} {cause}, so make sure that {path} is the current copy\n");
+            }
+        }
+    }
+    Ok(report)
+}
+
+/// The names of the live voters that are none of the folder's servers. `None` if no server lists them.
+fn unknown_voters(
+    matches: &ArgMatches,
+    environment: &Environment,
+    folder: &Folder,
+    responding: &[Address],
+    added: Option<&Address>,
+) -> Option<Vec<String>> {
+    let get = |server, request| connection::probe(matches, environment, folder, server, request);
+    let (peers, members) = responding.iter().find_map(|server| {
+        let peers = get(server, Request::get("/v1/operator/raft/configuration").query("stale", ""))?;
+        Some((peers, get(server, Request::get("/v1/agent/members"))?))
+    })?;
+    let is_alive = |voter: &Value| {
+        let mut members = members.as_array().into_iter().flatten();
+        members.any(|member| member["Tags"]["id"] == voter["ID"] && member["Status"] == MemberStatus::Alive.code())
+    };
+    // An operator may reach a server at another address than its peers do.
+    let selves = Vec::from_iter(responding.iter().filter_map(|server| get(server, Request::get("/v1/agent/self"))));
+    let listed = Vec::from_iter(folder.all_servers().into_values().chain(added.cloned()));
+    let is_listed = |voter: &Value| {
+        selves.iter().any(|agent| agent["Config"]["NodeID"] == voter["ID"])
+            || listed.iter().any(|server| is_address_of(server, voter))
+    };
+    let mut voters = peers["Servers"].as_array()?.clone();
+    voters.retain(|voter| voter["Voter"] == true && is_alive(voter) && !is_listed(voter));
+    Some(voters.iter().map(|voter| voter["Node"].as_str().unwrap_or_default().to_owned()).collect())
+}
+
+fn is_address_of(server: &Address, voter: &Value) -> bool {
+    let address = voter["Address"].as_str().and_then(|address| address.parse::<SocketAddr>().ok());
+    resolve(server).any(|resolved| address.is_some_and(|address| address.ip() == resolved.ip()))
+}
+
+fn resolve(server: &Address) -> impl Iterator<Item = SocketAddr> + use<> {
+    server.with_port(HTTPS_PORT).to_socket_addrs().into_iter().flatten()
+}
+
+/// The folder's servers that respond with a server's certificate. One that has another in `tls.https` shows nothing about
+/// the CA.
+pub(super) fn presented_certificates(folder: &Folder) -> Vec<(Address, CertificateDer<'static>)> {
+    let Ok(name) = ServerName::try_from(folder.server_name()) else { return Vec::new() };
+    let presented = |server: Address| {
+        let certificate = resolve(&server).find_map(|address| handshake(address, &name))?;
+        lictor_pki::verify_name(&certificate, &name).is_ok().then_some((server, certificate))
+    };
+    // Concurrently, so that lost servers cost one timeout.
+    std::thread::scope(|scope| {
+        let threads = Vec::from_iter(folder.servers().into_values().map(|server| scope.spawn(|| presented(server))));
+        threads.into_iter().filter_map(|thread| thread.join().ok()?).collect()
+    })
+}
+
+/// Accepts any certificate, and sends no request.
+fn handshake(address: SocketAddr, name: &ServerName<'static>) -> Option<CertificateDer<'static>> {
+    let mut socket = TcpStream::connect_timeout(&address, PROBE_TIMEOUT).ok()?;
+    socket.set_read_timeout(Some(PROBE_TIMEOUT)).ok()?;
+    let config = lictor_pki::client::config(ServerTrust::Anyone, None, lictor_pki::client::HTTP);
+    let mut connection = ClientConnection::new(Arc::new(config), name.clone()).ok()?;
+    connection.complete_io(&mut socket).ok()?;
+    connection.peer_certificates()?.first().cloned()
+}
+
+/// Whether one of these CAs, in PEM, has signed the certificate itself.
+pub(super) fn is_signed_by(certificate: &CertificateDer<'static>, cas: &str) -> bool {
+    leads_to(std::slice::from_ref(certificate), &certificates(cas))
+}
+
+/// Whether a chain leads to one of these CAs, even if it has expired.
+pub(super) fn leads_to(chain: &[CertificateDer<'_>], cas: &[CertificateDer<'static>]) -> bool {
+    let Some((certificate, intermediates)) = chain.split_first() else { return false };
+    let issued = chain.iter().filter_map(|link| lictor_pki::validity(link)).map(|(not_before, _)| not_before).max();
+    let issued = UnixTime::since_unix_epoch(Duration::from_secs(issued.unwrap_or_default()));
+    TrustStore::new(cas).verify(certificate, intermediates, Usage::Server, issued).is_ok()
+}
