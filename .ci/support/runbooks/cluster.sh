@@ -42,11 +42,30 @@ has_shown_output() {
   done
 }
 
+# The steps that an operator may interrupt or repeat.
+repeatable=(security.md#{renew-the-servers-certificates:{1,2},replace-the-ca:{1,2},encrypt-gossip:1,a-stolen-directory:4}
+  servers.md#{add-a-server:1,replace-a-lost-server:1,remove-a-server:2} backup.md#{restore:1,recover-single-keys:1,rebuild-a-cluster:{1,2,4}})
+
+# stumble PAGE#ANCHOR NUMBER: by chance runs the step, or runs it with each `lictor` killed after some milliseconds.
+stumble() {
+  local delay
+  printf -v delay 0.%03d $((1 + RANDOM % 40))
+  case $((RANDOM % 3)) in
+  0) run_step "$@" ;;
+  1) (
+    # shellcheck disable=SC2317 # The manual's commands call it.
+    lictor() { timeout --signal=KILL "$delay" lictor "$@"; }
+    run_step "$@"
+  ) || true ;;
+  esac
+}
+
 # step PAGE#ANCHOR NUMBER...: every command must succeed, and the output must be as shown.
 step() {
   local step_number
   for step_number in "${@:2}"; do
     echo "step $step_number of $1"
+    if [[ " ${repeatable[*]} " == *" $1:$step_number "* ]]; then stumble "$1" "$step_number"; fi
     run_step "$1" "$step_number"
     has_shown_output "$1" "$step_number" || fail "the manual shows other output than: $(<step.log)"
   done

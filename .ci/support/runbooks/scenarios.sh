@@ -8,7 +8,7 @@ address_of() { awk -v name="$1.example.com" '$2 == name { print $1 }' /etc/hosts
 invited_to() { jq -r '.auto_config.server_addresses[]' "${@/%//config/agent.json}"; }
 has_key() { grep -rqF -- "$2" "$1/lib/lictor"; }
 has_only_key() { diff <(echo "$1") <(lictor keyring -list | awk '/\[/ { print $1 }' | sort -u); }
-await_leader() { await "there is a leader" prints ' leader ' lictor operator raft list-peers; }
+primary_key() { lictor keyring -list-primary | awk '/\[/ { print $1; exit }'; }
 
 restart_servers() {
   local machine
@@ -71,7 +71,7 @@ fetch_backup() {
 }
 has_backup_of() {
   rm -rf backups
-  try_step backup.md#automatic-backups 1 && cp "$(grep ^backups/ step.log | sort -t/ -k3 | tail -n 1)" backup.snap &&
+  try_step backup.md#automatic-backups 1 && cp "$(awk '/backups/ && !/before-restore/ { file = $NF } END { print file }' step.log)" backup.snap &&
     lictor snapshot inspect -kvdetails backup.snap | grep -w "$1"
 }
 expect_restored_key() { expect "the key is restored" prints "^$color\$" lictor kv get config/color; }
@@ -139,9 +139,7 @@ scenario_resize() {
   await_voters
   crash "${names[@]:1}"
   for machine in "${names[@]:1}"; do ssh "$machine" 'rm -r /var/lib/lictor && systemctl start lictor'; done
-  for machine in "${names[@]:1}"; do
-    await "$machine votes again" prints "$(<"$machine/lib/lictor/node-id") +[0-9.:]+ +[a-z]+ +true" lictor operator raft list-peers
-  done
+  for machine in "${names[@]:1}"; do await "$machine votes again" votes_with_own_id "$machine"; done
   for _ in 1 2; do
     await_voters
     choose_server
@@ -162,10 +160,15 @@ await_certificates() {
 scenario_renew() {
   step security.md#renew-the-servers-certificates 1 2
   await_certificates
+  await_step security.md#renew-the-servers-certificates 3
 }
 
 scenario_rotate_key() {
-  step security.md#encrypt-gossip 1 2
+  local old
+  old=$(primary_key)
+  step security.md#encrypt-gossip 1
+  new=$(primary_key)
+  expect "the key has changed" test "$new" != "$old"
   expect "only the new key is installed" has_only_key "$new"
 }
 
@@ -293,7 +296,6 @@ scenario_stolen_directory() {
   renumber_servers
   step security.md#a-stolen-directory 2
   step backup.md#rebuild-a-cluster 3
-  await_leader
   step security.md#a-stolen-directory 4
   for client in "${clients[@]}"; do step security.md#invite-a-machine-again 1; done
   for client in "${clients[@]}"; do await "$client is a member" has_status "$client" alive; done
@@ -309,24 +311,77 @@ scenario_stolen_directory() {
 
 scenario_restore() {
   tolerated='lost-writes'
+  local newer former
   ID=$(lictor acl token create -service-identity=revoked -format=json | jq -r .AccessorID)
   fetch_backup
   expect "a token is deleted" lictor acl token delete -accessor-id="$ID"
-  expect "the key is deleted" lictor kv delete config/color
+  newer=$(lictor acl token create -service-identity=newer -format=json | jq -r .AccessorID)
+  expect "the key is changed" lictor kv put config/color "after-$color"
   step backup.md#restore 1
-  expect "the returning token is named" grep "$ID" step.log
-  expect "and deleted again" lictor acl token delete -accessor-id="$ID"
+  # An interrupted command may have lost its response.
+  expect "the returning token is named" grep "have returned: .*$ID" steps.log ./s*/agent.log
+  expect "so is the one that ends" grep "have ended, .*$newer (newer)" steps.log ./s*/agent.log
+  expect "the former is deleted again" lictor acl token delete -accessor-id="$ID"
   expect_restored_key
+  for former in ./s*/lib/lictor/backups/*/before-restore/*.snap; do lictor kv export -snapshot="$former" config/color; done >former.json
+  expect "a file has the replaced value" grep -F "$(printf %s "after-$color" | base64)" former.json
 }
 
 scenario_recover_keys() {
   fetch_backup
   expect "the key is deleted" lictor kv delete config/color
   step backup.md#recover-single-keys 1
-  await "the temporary agent runs" lictor catalog nodes -http-addr=http://127.0.0.1:9500
-  step backup.md#recover-single-keys 2
   expect_restored_key
 }
+
+# refuses_outdated_copy COPY: every command that issues certificates, and changes nothing.
+refuses_outdated_copy() {
+  local words
+  cp -aT "$1" unchanged
+  for words in renew 'renew -new-ca' 'renew -drop-old-ca' 'add-server -server=s99.example.com'; do
+    # shellcheck disable=SC2086 # Several words.
+    expect "$words is refused" prints 'is outdated' lictor secure $words -folder="$1"
+  done
+  expect "the copy is unchanged" diff -r "$1" unchanged
+  rm -r unchanged
+}
+
+scenario_outdated_copy() {
+  local numbers=("${!servers[@]}") copy
+  rm -rf copy-*
+  cp -a secure copy-before
+  step security.md#replace-the-ca 1
+  install_certificates
+  cp -a secure copy-between
+  step security.md#replace-the-ca 2
+  install_certificates
+  await_certificates
+  refuses_outdated_copy copy-before
+  expect "a copy from between the steps names the missing one" prints drop-old-ca lictor secure renew -folder=copy-between
+  for copy in copy-before copy-between; do
+    expect "the files of $copy are refused" prints 'is outdated' ssh "${servers[numbers[0]]}" lictor secure install -certificates "../$copy/server${numbers[0]}"
+  done
+  cp -a secure copy-smaller
+  scenario_replace_server
+  refuses_outdated_copy copy-smaller
+}
+
+# The new machine has the lost one's name, and the directory `secure` is in another place.
+scenario_reinstall_server() {
+  local number
+  crash "$server"
+  rm -r "${server:?}"/lib/lictor "$server"/config/*
+  hasten_backups "$server"
+  mv secure moved
+  expect "the moved directory works" bash -c '. moved/operator/env && lictor kv put moved'
+  mv moved secure
+  for number in "${!servers[@]}"; do
+    if [[ ${servers[number]} == "$server" ]]; then break; fi
+  done
+  added=$server added_number=$number step servers.md#add-a-server 1 2
+  await "$server votes again" votes_with_own_id "$server"
+}
+votes_with_own_id() { prints "$(<"$1/lib/lictor/node-id") +[0-9.:]+ +[a-z]+ +true" lictor operator raft list-peers; }
 
 scenario_lost_majority() {
   tolerated='lost-writes failed-writes'
@@ -335,14 +390,13 @@ scenario_lost_majority() {
   crash "${lost[@]}"
   for machine in "${lost[@]}"; do await "$machine has failed" has_status "$machine" failed; done
   step backup.md#lost-majority 1
-  expect "the recovery is confirmed" lictor operator raft recover -http-addr="https://$server.example.com:8501" "$(grep -o -- '-confirm=\w*' step.log)"
+  expect "the recovery is confirmed" eval "$(grep -o 'lictor operator .*-confirm=.*' step.log)"
   for server in "${lost[@]}"; do replace_failed_server; done
 }
 
 rebuild() {
   tolerated='lost-writes failed-writes'
   step backup.md#rebuild-a-cluster 2 3
-  await_leader
   step backup.md#rebuild-a-cluster 4
   expect_restored_key
   await "no earlier gossip key has returned" has_only_key "$(jq -r .encrypt "${servers[-1]}/config/agent.json")"
