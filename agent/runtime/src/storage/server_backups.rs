@@ -59,7 +59,7 @@ impl ServerBackups {
         &self,
         retention: Retention,
         now_ms: u64,
-        write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+        write: impl Fn(&mut dyn Write) -> io::Result<()>,
     ) -> Result<(), SaveError> {
         // A lower `backups.retain` makes room.
         self.retain(retention, now_ms)?;
@@ -70,7 +70,7 @@ impl ServerBackups {
     pub(crate) fn save_before_restore(
         &self,
         now_ms: u64,
-        write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+        write: impl Fn(&mut dyn Write) -> io::Result<()>,
     ) -> Result<PathBuf, SaveError> {
         let dir = self.dir.join(BEFORE_RESTORE);
         let path = self.save(&dir, now_ms, write)?;
@@ -99,62 +99,97 @@ impl ServerBackups {
         &self,
         dir: &Path,
         now_ms: u64,
-        write: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+        write: impl Fn(&mut dyn Write) -> io::Result<()>,
     ) -> Result<PathBuf, SaveError> {
         let directory = Directory::new(dir);
         directory.remove_partial(u64::MAX)?;
         let path = directory.next_path(now_ms)?;
         let write_file = || {
-            self.make_room(0, now_ms)?;
+            check_space(dir, 0)?;
             let (partial, file) = TemporaryFile::create(unverified_path(&path))?;
-            let mut writer = BufWriter::with_capacity(PIECE_BYTES, BackupWriter { file, backups: self, now_ms });
+            let mut writer = BufWriter::with_capacity(PIECE_BYTES, BackupWriter { file, dir });
             write(&mut writer)?;
             drop(writer.into_inner()?);
             partial.rename(&path)?;
             os::sync_directory_if_readable(dir)
         };
-        write_file().map_err(|source| SaveError::Write { dir: dir.to_owned(), source })?;
+        let result = write_file().or_else(|error| {
+            let is_short = error.kind() == io::ErrorKind::StorageFull;
+            if is_short && self.make_room(now_ms, &write, shortage)? { write_file() } else { Err(error) }
+        });
+        result.map_err(|source| SaveError::Write { dir: dir.to_owned(), source })?;
         Ok(path)
     }
 
-    /// Fails if writing this many bytes would use the disk's reserve.
-    fn make_room(&self, bytes: u64, now_ms: u64) -> io::Result<()> {
-        let Some(space) = DiskSpace::of(&self.dir) else { return Ok(()) };
-        let reserve = RESERVE_MAX.min(space.total_bytes / RESERVE_DIVISOR);
-        match (reserve + bytes).saturating_sub(space.free_bytes) {
-            0 => Ok(()),
-            shortage => self.free(shortage, now_ms),
-        }
-    }
-
-    /// Removes the oldest daily backups, but only if that frees enough.
-    fn free(&self, mut bytes: u64, now_ms: u64) -> io::Result<()> {
+    /// Removes the oldest daily backups if the whole new one then fits. Returns whether it does.
+    fn make_room(
+        &self,
+        now_ms: u64,
+        write: impl Fn(&mut dyn Write) -> io::Result<()>,
+        shortage: impl Fn(&Path, u64) -> u64,
+    ) -> io::Result<bool> {
         let files = Directory::new(&self.dir.join(DAILY)).files(now_ms).map_err(io::Error::other)?;
-        if files.iter().map(BackupFile::size).sum::<u64>() < bytes {
-            return Err(io::Error::other("less than a fifth of the disk, and less than 5 GiB, would stay free"));
+        let removable: u64 = files.iter().map(BackupFile::size).sum();
+        // Measuring a backup costs as much as writing it.
+        if removable <= shortage(&self.dir, 0) {
+            return Ok(false);
+        }
+        let mut size = ByteCount(0);
+        write(&mut size)?;
+        let mut missing = shortage(&self.dir, size.0);
+        if missing > removable {
+            return Ok(false);
         }
         for file in files {
-            fs::remove_file(file.path())?;
-            tracing::warn!(path = %file.path().display(), "removed a daily backup, since the disk is short of space");
-            bytes = bytes.saturating_sub(file.size());
-            if bytes == 0 {
+            if missing == 0 {
                 break;
             }
+            fs::remove_file(file.path())?;
+            tracing::warn!(path = %file.path().display(), "removed a daily backup, since the disk is short of space");
+            missing = missing.saturating_sub(file.size());
         }
+        Ok(true)
+    }
+}
+
+/// How many bytes of the disk's reserve a write of this size would use.
+fn shortage(dir: &Path, bytes: u64) -> u64 {
+    DiskSpace::of(dir).map_or(0, |space| {
+        let reserve = RESERVE_MAX.min(space.total_bytes / RESERVE_DIVISOR);
+        (reserve + bytes).saturating_sub(space.free_bytes)
+    })
+}
+
+fn check_space(dir: &Path, bytes: u64) -> io::Result<()> {
+    if shortage(dir, bytes) > 0 {
+        let reason = "less than a fifth of the disk, and less than 5 GiB, would stay free";
+        return Err(io::Error::new(io::ErrorKind::StorageFull, reason));
+    }
+    Ok(())
+}
+
+struct ByteCount(u64);
+
+impl Write for ByteCount {
+    fn write(&mut self, piece: &[u8]) -> io::Result<usize> {
+        self.0 += piece.len() as u64;
+        Ok(piece.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
         Ok(())
     }
 }
 
-/// Makes room before each write, and syncs after it.
+/// Checks the free space before each write, and syncs after it.
 struct BackupWriter<'a> {
     file: File,
-    backups: &'a ServerBackups,
-    now_ms: u64,
+    dir: &'a Path,
 }
 
 impl Write for BackupWriter<'_> {
     fn write(&mut self, piece: &[u8]) -> io::Result<usize> {
-        self.backups.make_room(piece.len() as u64, self.now_ms)?;
+        check_space(self.dir, piece.len() as u64)?;
         self.file.write_all(piece)?;
         self.file.sync_data()?;
         Ok(piece.len())
@@ -234,9 +269,13 @@ mod tests {
     fn daily_backups_are_removed_only_if_that_makes_room() {
         let server = Server::new();
         server.run(Retention { scheduled: 1, daily: 30 }, [24, 48, 72, 96]);
-        assert!(server.backups.free(7, 0).is_err());
+        // Each daily backup has two bytes, and the disk has none to spare.
+        let fits = |size| {
+            server.backups.make_room(0, |file| (0..size).try_for_each(|_| file.write_all(b"x")), |_, bytes| bytes)
+        };
+        assert!(!fits(7).unwrap());
         assert_eq!(server.hours(DAILY), [24, 48, 72]);
-        server.backups.free(3, 0).unwrap();
+        assert!(fits(3).unwrap());
         assert_eq!(server.hours(DAILY), [72]);
     }
 }

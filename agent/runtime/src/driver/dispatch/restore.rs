@@ -9,17 +9,18 @@ use lictor_api::call::Reply;
 use lictor_api::http::wire;
 use lictor_api::rpc::transport::RpcError;
 use lictor_api::rpc::{self, SAVE_BEFORE_RESTORE};
+use lictor_base::sync::lock;
 use lictor_core::archive::{self, ARCHIVE_MAX};
 use lictor_core::unserved::Unserved;
 use lictor_dispatch::authorize;
-use lictor_dispatch::forward::{CALL_TIMEOUT, confirmed_view};
-use lictor_dispatch::host::Host as _;
+use lictor_dispatch::forward::{self, CALL_TIMEOUT, confirmed_view, with_retries};
+use lictor_dispatch::host::{Attempt, Host as _, Operation};
 use lictor_dispatch::port::restore;
 use lictor_dispatch::servers::request::EncodedRequest;
 use lictor_dispatch::servers::{self, Policy, Prefer, Traffic, Urgency, Verdict};
 use lictor_migrate::snapshot::{self, Snapshot};
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 /// How long a client agent waits for a server to save the former data.
@@ -44,7 +45,18 @@ impl Dispatcher {
             Err(lost) => return Reply::text(500, lost.to_string()),
         };
         let token = self.speakers.secret_for(token);
-        let former = self.save_former_data(&token).await;
+        // The steps of a restore outlast an election, so this must too.
+        let attempt = || async {
+            match self.save_former_data(&token).await {
+                Err(RpcError::Unserved(reason)) => Attempt::Unserved(reason),
+                Err(RpcError::NotSent) => Attempt::Unserved(Unserved::Unreachable),
+                result => Attempt::Done(result),
+            }
+        };
+        let former = match with_retries(self, 0, Operation::Read, attempt).await {
+            Ok(result) => result.unwrap_or(Err(RpcError::Lost)),
+            Err(reason) => return forward::refusal(self, reason),
+        };
         let mut warnings = match restore::restore(self, &store, &restore::Origin::new(source, &meta), &token).await {
             Ok(warnings) => warnings,
             Err(reply) => return reply,
@@ -86,7 +98,12 @@ impl Dispatcher {
         authorize::authorize_backup(self, &view, token).map_err(RpcError::Denied)?;
         let Some(backups) = self.own_backups() else { return Ok(None) };
         let source = self.backup_source();
-        let save = move || backups.save_before_restore(clock::unix_ms(), |file| archive::write(&view, source, file));
+        let save = move || {
+            // A save removes the partial files of earlier ones.
+            static SAVING: Mutex<()> = Mutex::new(());
+            let _saving = lock(&SAVING);
+            backups.save_before_restore(clock::unix_ms(), |file| archive::write(&view, source.clone(), file))
+        };
         let saved = tokio::task::spawn_blocking(save).await.map_err(|_stopped| Unserved::Busy)?;
         let node = &self.facts().node_name;
         let path = saved.map_err(|error| RpcError::Denied(format!("{node} {error}")))?;
