@@ -290,12 +290,9 @@ impl Site<'_> {
 
     /// docs/security.md, "Encrypt gossip".
     async fn rotate_key(&self) -> Result<()> {
-        let config = read_config(&self.files[&1])?;
-        let old = config["encrypt"].as_str().ok_or("the first server has no gossip key")?;
-        let new = self.operator.run_alone(&["keygen"]).await?;
-        for flag in [format!("-install={new}"), format!("-use={new}"), format!("-remove={old}")] {
-            self.operator.run(&self.clients[0], &["keyring", &flag]).await?;
-        }
+        self.operator.run(&self.clients[0], &["keyring", "-rotate"]).await?;
+        let keys = self.operator.run(&self.clients[0], &["keyring", "-list"]).await?;
+        let new = keys.split_whitespace().find(|word| word.ends_with('=')).ok_or("no gossip key is listed")?;
         // For new servers, and for those that lose their data directory.
         self.files.values().try_for_each(|files| edit(files, |config| config["encrypt"] = json!(new)))
     }

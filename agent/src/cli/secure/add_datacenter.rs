@@ -114,7 +114,7 @@ fn already_added(
     let name = &folder.cluster.datacenter;
     let known = folder.servers();
     if let Some(new) = servers.iter().find(|server| !known.values().any(|known| known == *server)) {
-        let add = folder.command(&format!("add-server -datacenter={name} -server={new}"));
+        let add = folder.add_command(new);
         return Err(CommandError::Refused(format!("{name} exists already, without {new}: run {add}")));
     }
     let dirs =

@@ -58,6 +58,14 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let installed = flag_value(matches, "installed").map(PathBuf::from).or_else(|| install_dir(&config, &model));
     let installed = installed.unwrap_or_else(|| dir.clone());
     if is_repeated {
+        let path = dir.join(CONFIG);
+        let saved: Value = files::read_json(&path)?;
+        if wan.first().is_some_and(|address| saved["advertise_addr_wan"] != json!(address)) {
+            return Err(CommandError::Refused(format!(
+                "{address} is a server already, with another -wan-address: change advertise_addr_wan in {}",
+                path.display()
+            )));
+        }
         report += &format!("==> {address} is a server already, and keeps its files in {}\n", dir.display());
     } else {
         let rings = connection::probe_any(matches, environment, &folder, &primary::keyring_request());
@@ -65,7 +73,16 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         if let Some(Ok(key)) = rings.map(|rings| primary::gossip_key(&rings)) {
             config["encrypt"] = key.into();
         }
-        peers::update(&mut config, &folder, number);
+        // If the cluster is yet to form, this server may become its first leader, which creates the management token.
+        if folder.servers().len() < peers::FIRST_SERVERS
+            && let Some(token) = folder.setting("/acl/tokens/initial_management")
+            && files::read(&folder.operator().join(folder::MANAGEMENT_TOKEN))
+                .is_ok_and(|current| current.trim() == token)
+            && outdated::presented_certificates(&folder).is_empty()
+        {
+            config["acl"]["tokens"]["initial_management"] = token.into();
+        }
+        peers::join_settings(&mut config, &folder, number);
         let join = config["retry_join"].take();
         servers.insert(number, address.clone());
         folder.cluster.servers = servers.into_values().collect();

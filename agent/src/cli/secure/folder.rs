@@ -15,6 +15,7 @@ use lictor_api::ca::agents::{self, CertificateOptions, PemPair};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Display;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
@@ -161,6 +162,13 @@ impl Folder {
             return format!("lictor secure {words}");
         }
         format!("lictor secure {words} -folder={}", quoted(&self.path))
+    }
+
+    /// The command that adds a server to this datacenter.
+    pub(super) fn add_command(&self, server: impl Display) -> String {
+        let datacenter =
+            if self.is_first() { String::new() } else { format!(" -datacenter={}", self.cluster.datacenter) };
+        self.command(&format!("add-server{datacenter} -server={server}"))
     }
 
     /// The name by which its servers' certificates differ from all others.

@@ -2,7 +2,7 @@
 
 use super::files::{self, PRIVATE};
 use super::folder::{CLUSTER, Folder, MANAGEMENT_TOKEN};
-use super::{HTTPS_PORT, quoted};
+use super::{HTTPS_PORT, quoted, random_uuid};
 use crate::cli::args::shell_word;
 use crate::cli::tls::authority_files;
 use crate::cli::verb::CommandError;
@@ -20,7 +20,7 @@ const TARGETS: &str = "      - targets: ";
 pub(super) fn create(folder: &Folder) -> Result<(), CommandError> {
     let [ca, _] = folder.ca_files();
     let [addresses, targets] = server_lines(folder);
-    let variables = format!("{addresses}\n{}\n", path_lines(folder));
+    let variables = format!("{addresses}\n{}\n", path_lines(folder)?);
     let ca = json!(ca.file_name().unwrap_or_default().to_string_lossy());
     let cluster = json!(folder.cluster.datacenter);
     let prometheus = format!(
@@ -54,19 +54,23 @@ fn server_lines(folder: &Folder) -> [String; 2] {
     [format!("{ADDRESS}'{first}'\n{SERVERS}'{}'", urls.join(",")), format!("{TARGETS}{}", json!(targets))]
 }
 
-/// The lines that name files, for a shell. They find the directory after it has moved.
-fn path_lines(folder: &Folder) -> String {
+/// The lines that name files, for a shell. They find the directory after it has moved, by an ID that only its copies have.
+fn path_lines(folder: &Folder) -> Result<String, CommandError> {
     let [ca, _] = authority_files(&folder.cluster.domain).map(|name| shell_word(&name));
     let original = quoted(&folder.operator());
-    format!(
+    let id = random_uuid()?;
+    Ok(format!(
         r#"# Only bash and zsh know where this file is.
-for lictor_operator in "$(dirname -- "${{BASH_SOURCE:-$0}}")" {original} secure/operator; do
-  if [ -f "$lictor_operator/{CLUSTER}" ] && [ -f "$lictor_operator/{VARIABLES}" ]; then break; fi
+lictor_operator=
+for lictor_candidate in "$(dirname -- "${{BASH_SOURCE:-$0}}")" {original} secure/operator; do
+  if [ -f "$lictor_candidate/{CLUSTER}" ] && grep -qs {id} "$lictor_candidate/{VARIABLES}"; then
+    lictor_operator=$(CDPATH='' cd -- "$lictor_candidate" > /dev/null && pwd)
+    break
+  fi
 done
-lictor_operator=$(CDPATH='' cd -- "$lictor_operator" > /dev/null && pwd || printf %s "$lictor_operator")
-{CA}"$lictor_operator"/{ca}
+{CA}"${{lictor_operator:?the directory has moved, so read this file with bash}}"/{ca}
 {TOKEN}"$lictor_operator/{MANAGEMENT_TOKEN}")""#
-    )
+    ))
 }
 
 /// Replaces the absolute paths that earlier releases have written, unless the operator has changed them.
@@ -78,7 +82,7 @@ fn update_paths(folder: &Folder) -> Result<(), CommandError> {
     let mut lines = Vec::from_iter(old.lines().map(str::to_owned));
     let is_generated = |pair: &[String]| names(&pair[0], CA, &ca) && names(&pair[1], TOKEN, MANAGEMENT_TOKEN);
     let Some(at) = lines.windows(2).position(is_generated) else { return Ok(()) };
-    lines.splice(at..at + 2, [path_lines(folder)]);
+    lines.splice(at..at + 2, [path_lines(folder)?]);
     files::write(&folder.operator(), VARIABLES, PRIVATE, &(lines.join("\n") + "\n"))
 }
 

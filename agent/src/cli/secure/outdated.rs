@@ -61,15 +61,16 @@ pub(super) fn refuse(
             Some(voters) => return Err(outdated(format!("it lacks the server {}", voters.join(" and ")))),
             None => {
                 let name = &folder.cluster.datacenter;
-                let cause = if responding.is_empty() { "responds" } else { "accepts the token" };
-                report += &format!("==> No server of {name} {cause}, so make sure that {path} is the current copy\n");
+                report += &format!(
+                    "==> The servers of {name} could not be read, so make sure that {path} is the current copy\n"
+                );
             }
         }
     }
     Ok(report)
 }
 
-/// The names of the live voters that are none of the folder's servers. `None` if no server lists them.
+/// The names of the live voters that are none of the folder's servers. `None` if that is unknown.
 fn unknown_voters(
     matches: &ArgMatches,
     environment: &Environment,
@@ -95,6 +96,10 @@ fn unknown_voters(
     };
     let mut voters = peers["Servers"].as_array()?.clone();
     voters.retain(|voter| voter["Voter"] == true && is_alive(voter) && !is_listed(voter));
+    // A server that responds but could not be read, as with an expired certificate, may be one of them.
+    if (1..=responding.len() - selves.len()).contains(&voters.len()) {
+        return None;
+    }
     Some(voters.iter().map(|voter| voter["Node"].as_str().unwrap_or_default().to_owned()).collect())
 }
 

@@ -5,15 +5,19 @@ use super::folder::Folder;
 use super::{install_command, install_dir};
 use crate::cli::verb::CommandError;
 use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
 
 const BOOTSTRAP: [&str; 2] = ["bootstrap", "bootstrap_expect"];
+/// The usual size of a cluster.
+pub(super) const FIRST_SERVERS: usize = 3;
 
-/// Lets this many empty servers form a cluster.
+/// Lets this many empty servers form a cluster. With 0, the server can only join one.
 pub(super) fn bootstrap_settings(config: &mut Value, servers: usize) {
     if let Some(settings) = config.as_object_mut() {
         settings.retain(|key, _| !BOOTSTRAP.contains(&key.as_str()));
     }
     match servers {
+        0 => {}
         1 => config["bootstrap"] = true.into(),
         count => config["bootstrap_expect"] = count.into(),
     }
@@ -26,24 +30,27 @@ pub(super) fn update_all(folder: &Folder) -> Result<String, CommandError> {
         return Ok(String::new());
     }
     let mut report = String::new();
-    for (number, address) in folder.servers() {
+    let mut configs = BTreeMap::new();
+    for number in folder.servers().into_keys() {
+        match files::read_json::<Map<String, Value>>(&folder.server_dir(number).join(CONFIG)) {
+            Ok(config) => configs.extend([(number, Value::Object(config))]),
+            Err(error) => report += &format!("==> {error}, so its list of servers was not updated\n"),
+        }
+    }
+    let founders = founders(folder, &configs);
+    for (number, old) in configs {
         let dir = folder.server_dir(number);
-        let old = match files::read_json::<Map<String, Value>>(&dir.join(CONFIG)) {
-            Ok(old) => Value::Object(old),
-            Err(error) => {
-                report += &format!("==> {error}, so its list of servers was not updated\n");
-                continue;
-            }
-        };
         let mut new = old.clone();
-        update(&mut new, folder, number);
+        bootstrap_settings(&mut new, if founders.contains(&number) { founders.len() } else { 0 });
+        join_settings(&mut new, folder, number);
         if new != old {
             files::write(&dir, CONFIG, PRIVATE, &files::json(&new))?;
         }
         if forms_cluster_alone(&old) && !forms_cluster_alone(&new) {
             let install = install_command(&dir, install_dir(&new, &dir).as_deref(), " -replace");
             report += &format!(
-                "==> With its former files, {address} forms a second cluster if it loses its data. Upload {} again, and run: {install}\n",
+                "==> With its former files, the first server forms a second cluster if it loses its data. Upload {} again, and \
+                 run: {install}\n",
                 dir.display()
             );
         }
@@ -51,18 +58,25 @@ pub(super) fn update_all(folder: &Folder) -> Result<String, CommandError> {
     Ok(report)
 }
 
+/// The servers that form a cluster if all of them are empty: those that could before, and others until there are three.
+/// Their number is also the intended size, which a server that is added before another retires must not raise.
+fn founders(folder: &Folder, configs: &BTreeMap<usize, Value>) -> Vec<usize> {
+    let forms_cluster = |config: &Value| config["bootstrap"] == true || config["bootstrap_expect"].as_u64() > Some(0);
+    let (mut founders, others): (Vec<_>, Vec<_>) =
+        folder.servers().into_keys().partition(|number| configs.get(number).is_some_and(forms_cluster));
+    founders.extend(others.into_iter().take(FIRST_SERVERS.saturating_sub(founders.len())));
+    // An added server may be the only one before it has joined the one that it replaces.
+    if founders.len() == 1 && founders != [1] { Vec::new() } else { founders }
+}
+
 fn forms_cluster_alone(config: &Value) -> bool {
     config["bootstrap"] == true || config["bootstrap_expect"] == 1
 }
 
-/// An added server gets no `bootstrap_expect`. That is also the intended size, which a server that is added before another
-/// retires must not raise.
-pub(super) fn update(config: &mut Value, folder: &Folder, number: usize) {
+/// Lists the other servers in `retry_join`.
+pub(super) fn join_settings(config: &mut Value, folder: &Folder, number: usize) {
     let mut others = folder.servers();
     others.remove(&number);
-    if config["bootstrap"] == true || config["bootstrap_expect"].as_u64().is_some_and(|count| count > 0) {
-        bootstrap_settings(config, others.len() + 1);
-    }
     let servers = folder.all_servers().into_values().chain(folder.cluster.servers.clone());
     let generated = Vec::from_iter(servers.map(|server| json!(server)));
     // The operator's own entries stay, such as a cloud provider.

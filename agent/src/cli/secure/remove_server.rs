@@ -31,7 +31,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
     folder.cluster.removed.extend(numbers);
     if folder.servers().is_empty() {
-        let add = folder.command("add-server -server=ADDRESS");
+        let add = folder.add_command("ADDRESS");
         return Err(CommandError::Refused(format!("{address} is the last server: first run {add}")));
     }
     folder.save()?;

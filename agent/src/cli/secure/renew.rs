@@ -91,7 +91,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         return Err(CommandError::Refused(format!(
             "{unknown} is not a server in {}: add it with {}",
             folder.path.display(),
-            folder.command(&format!("add-server -server={unknown}"))
+            folder.add_command(unknown)
         )));
     }
     servers.retain(|(.., address)| selected.is_empty() || selected.contains(address));
@@ -145,7 +145,7 @@ fn set_gossip_key(folders: &[Folder], key: &str, bootstraps: bool) -> Result<Str
             report += &secret::write(folder, name)?;
         }
     }
-    Ok(report + "==> This is for servers that form a new cluster. For running agents, use lictor keyring -rotate\n")
+    Ok(report + "==> This is for servers that form a new cluster. For running agents, use lictor keyring\n")
 }
 
 /// Adds what only the first servers of a datacenter get, unless this server was removed.
@@ -155,7 +155,7 @@ fn with_bootstrap(mut config: Value, folder: &Folder, number: usize) -> Result<V
         return Ok(config);
     }
     peers::bootstrap_settings(&mut config, servers.len());
-    peers::update(&mut config, folder, number);
+    peers::join_settings(&mut config, folder, number);
     if config["primary_datacenter"].as_str().is_none_or(|primary| folder.is_of(primary)) {
         let token = files::read(&folder.operator().join(MANAGEMENT_TOKEN))?;
         merge(&mut config, json!({"acl": {"tokens": {"initial_management": token.trim()}}}));

@@ -34,7 +34,7 @@ fn the_servers_files_follow_their_list() {
     edited["retry_join"] = json!(["provider=aws"]);
     write(&folder.join("server1/agent.json"), &edited.to_string());
     let report = succeed(&folder, &["add-server", "-server", &second]);
-    assert!(report.contains("No server of dc1 responds") && report.contains("install -replace"), "{report}");
+    assert!(report.contains("could not be read") && report.contains("install -replace"), "{report}");
 
     // As after an interruption before the last file.
     succeed(&folder, &["add-server", "-server", &third]);
@@ -45,11 +45,30 @@ fn the_servers_files_follow_their_list() {
     assert!(is_equal(&folder, &complete));
 
     succeed(&folder, &["add-server", "-server", &fourth]);
+    let expected = [1, 2, 3, 4].map(|number| config(&folder, number)["bootstrap_expect"].clone());
+    assert_eq!(json!(expected), json!([3, 3, 3, null]));
     succeed(&folder, &["remove-server", "-server", &second]);
     let settings =
         |number| ["bootstrap", "bootstrap_expect", "retry_join"].map(|key| config(&folder, number)[key].clone());
     assert_eq!(json!(settings(1)), json!([null, 3, [third, fourth, "provider=aws"]]));
-    assert_eq!(json!(settings(4)), json!([null, null, [first, third, "provider=aws"]]));
+    assert_eq!(json!(settings(4)), json!([null, 3, [first, third, "provider=aws"]]));
+}
+
+#[tokio::test]
+async fn servers_that_are_added_before_the_first_start_form_the_cluster() {
+    let cluster = Cluster::new();
+    let folder = cluster.dir.join("secure");
+    for (command, host) in [("init", 1), ("add-server", 2), ("add-server", 3)] {
+        succeed(&folder, &[command, "-server", &cluster.ip(host).to_string()]);
+    }
+    let token = fs::read_to_string(folder.join("operator/management-token")).unwrap();
+    let servers = [1, 2, 3].map(|host| {
+        assert_eq!(config(&folder, host.into())["acl"]["tokens"]["initial_management"], token.trim());
+        let name = format!("server{host}");
+        cluster.agent(host, &name, &[&format!("-config-dir={}", folder.join(&name).display())])
+    });
+    let put = || lictor(Some(&servers[2]), &["kv", "put", "-token", token.trim(), "a", "1"]);
+    until("a write", async || (put().0 == 0).then_some(())).await;
 }
 
 #[test]
@@ -75,6 +94,12 @@ fn the_variables_follow_a_moved_folder() {
     fs::create_dir(&elsewhere).unwrap();
     fs::rename(&earlier, elsewhere.join("secure")).unwrap();
     check("sh", &elsewhere, "secure");
+
+    // Whichever shell `sh` is, it never takes the files of another folder.
+    fs::rename(&folder, elsewhere.join("other")).unwrap();
+    let script = r#". other/operator/env; echo "$CONSUL_CACERT""#;
+    let output = Command::new("sh").args(["-c", script]).current_dir(&elsewhere).output().unwrap();
+    assert!(!output.status.success() || String::from_utf8(output.stdout).unwrap().contains("/other/operator/"));
 }
 
 #[tokio::test]
@@ -98,7 +123,7 @@ async fn an_outdated_copy_is_refused_and_unchanged() {
     }
 
     let smaller = copy(&secure.folder, "smaller");
-    assert!(!succeed(&secure.folder, &["add-server", &second]).contains("No server"));
+    assert!(!succeed(&secure.folder, &["add-server", &second]).contains("could not be read"));
     secure.servers.push(secure.agent(2, "server2", &secure.folder.join("server2"), &[]));
     secure.healthy().await;
     refuse(&smaller, &["renew"], "it lacks the server server2");

@@ -66,7 +66,9 @@ fn the_files_are_valid_and_fit_the_package() {
         write(&dir.join("name.hcl"), "node_name = \"web1\"");
         let (code, _, warnings) = lictor(None, &["validate", dir.to_str().unwrap()]);
         // The files of a server are not installed on this machine.
-        let is_expected = |line: &str| line.contains("/etc/lictor.d/") && line.contains("cannot be read");
+        let is_expected = |line: &str| {
+            (line.contains("/etc/lictor.d/") && line.contains("cannot be read")) || line.contains("two servers")
+        };
         assert!(code == 0 && warnings.lines().all(is_expected), "{warnings}");
     }
 }
@@ -82,7 +84,9 @@ async fn an_added_server_votes_and_reloads_a_renewed_certificate() {
     for log in secure.servers.iter().map(Agent::log) {
         let banner = ["HTTPS: 127.", "TLS: verify_incoming", "ACLs: enabled, default deny"];
         // A cluster that began with one server warns when the tests select Paxos.
-        let warns = log.lines().any(|line| line.contains("WARN") && !line.contains("runs Raft although"));
+        let warns = log.lines().any(|line| {
+            line.contains("WARN") && !["runs Raft although", "two servers"].iter().any(|text| line.contains(text))
+        });
         assert!(banner.iter().all(|line| log.contains(line)) && !warns, "{log}");
     }
     assert_eq!(secure.admin_request("GET", "/v1/agent/members", Value::Null).await.matches(r#""acls":"1""#).count(), 2);
