@@ -357,7 +357,7 @@ scenario_outdated_copy() {
   install_certificates
   await_certificates
   refuses_outdated_copy copy-before
-  expect "a copy from between the steps names the missing one" prints drop-old-ca lictor secure renew -folder=copy-between
+  expect "a copy from between the steps is refused" prints 'is outdated' lictor secure renew -folder=copy-between
   for copy in copy-before copy-between; do
     expect "the files of $copy are refused" prints 'is outdated' ssh "${servers[numbers[0]]}" lictor secure install -certificates "../$copy/server${numbers[0]}"
   done

@@ -18,8 +18,10 @@ const DAILY: &str = "daily";
 const BEFORE_RESTORE: &str = "before-restore";
 const RESTORES_RETAINED: usize = 30;
 const DAY_MS: u64 = 86_400_000;
-/// Backups leave this share of the disk free, but need not leave more bytes than this.
-const RESERVE_DIVISOR: u64 = 5;
+const SCHEDULED_RESERVE: Reserve =
+    Reserve { divisor: 5, reason: "less than a fifth of the disk, and less than 5 GiB, would stay free" };
+/// Smaller, since no other file has that data.
+const RESTORE_RESERVE: Reserve = Reserve { divisor: 20, reason: "the disk is nearly full" };
 const RESERVE_MAX: u64 = 5 << 30;
 /// Bytes between two syncs. One sync of a whole backup would delay those of the log.
 const PIECE_BYTES: usize = 256 << 10;
@@ -63,7 +65,7 @@ impl ServerBackups {
     ) -> Result<(), SaveError> {
         // A lower `backups.retain` makes room.
         self.retain(retention, now_ms)?;
-        self.save(&self.dir, now_ms, write).map(drop)
+        self.save(&self.dir, SCHEDULED_RESERVE, now_ms, write).map(drop)
     }
 
     /// Returns the file's path.
@@ -73,7 +75,7 @@ impl ServerBackups {
         write: impl Fn(&mut dyn Write) -> io::Result<()>,
     ) -> Result<PathBuf, SaveError> {
         let dir = self.dir.join(BEFORE_RESTORE);
-        let path = self.save(&dir, now_ms, write)?;
+        let path = self.save(&dir, RESTORE_RESERVE, now_ms, write)?;
         Directory::new(&dir).retain(RESTORES_RETAINED)?;
         Ok(path)
     }
@@ -98,6 +100,7 @@ impl ServerBackups {
     fn save(
         &self,
         dir: &Path,
+        reserve: Reserve,
         now_ms: u64,
         write: impl Fn(&mut dyn Write) -> io::Result<()>,
     ) -> Result<PathBuf, SaveError> {
@@ -105,9 +108,9 @@ impl ServerBackups {
         directory.remove_partial(u64::MAX)?;
         let path = directory.next_path(now_ms)?;
         let write_file = || {
-            check_space(dir, 0)?;
+            reserve.check(dir, 0)?;
             let (partial, file) = TemporaryFile::create(unverified_path(&path))?;
-            let mut writer = BufWriter::with_capacity(PIECE_BYTES, BackupWriter { file, dir });
+            let mut writer = BufWriter::with_capacity(PIECE_BYTES, BackupWriter { file, dir, reserve });
             write(&mut writer)?;
             drop(writer.into_inner()?);
             partial.rename(&path)?;
@@ -115,7 +118,11 @@ impl ServerBackups {
         };
         let result = write_file().or_else(|error| {
             let is_short = error.kind() == io::ErrorKind::StorageFull;
-            if is_short && self.make_room(now_ms, &write, shortage)? { write_file() } else { Err(error) }
+            if is_short && self.make_room(now_ms, &write, |bytes| reserve.shortage(dir, bytes))? {
+                write_file()
+            } else {
+                Err(error)
+            }
         });
         result.map_err(|source| SaveError::Write { dir: dir.to_owned(), source })?;
         Ok(path)
@@ -126,17 +133,17 @@ impl ServerBackups {
         &self,
         now_ms: u64,
         write: impl Fn(&mut dyn Write) -> io::Result<()>,
-        shortage: impl Fn(&Path, u64) -> u64,
+        shortage: impl Fn(u64) -> u64,
     ) -> io::Result<bool> {
         let files = Directory::new(&self.dir.join(DAILY)).files(now_ms).map_err(io::Error::other)?;
         let removable: u64 = files.iter().map(BackupFile::size).sum();
         // Measuring a backup costs as much as writing it.
-        if removable <= shortage(&self.dir, 0) {
+        if removable <= shortage(0) {
             return Ok(false);
         }
         let mut size = ByteCount(0);
         write(&mut size)?;
-        let mut missing = shortage(&self.dir, size.0);
+        let mut missing = shortage(size.0);
         if missing > removable {
             return Ok(false);
         }
@@ -152,20 +159,29 @@ impl ServerBackups {
     }
 }
 
-/// How many bytes of the disk's reserve a write of this size would use.
-fn shortage(dir: &Path, bytes: u64) -> u64 {
-    DiskSpace::of(dir).map_or(0, |space| {
-        let reserve = RESERVE_MAX.min(space.total_bytes / RESERVE_DIVISOR);
-        (reserve + bytes).saturating_sub(space.free_bytes)
-    })
+/// The share of the disk that a backup leaves free, up to [`RESERVE_MAX`].
+#[derive(Clone, Copy)]
+struct Reserve {
+    divisor: u64,
+    reason: &'static str,
 }
 
-fn check_space(dir: &Path, bytes: u64) -> io::Result<()> {
-    if shortage(dir, bytes) > 0 {
-        let reason = "less than a fifth of the disk, and less than 5 GiB, would stay free";
-        return Err(io::Error::new(io::ErrorKind::StorageFull, reason));
+impl Reserve {
+    /// How many of its bytes a write of this size would use.
+    fn shortage(self, dir: &Path, bytes: u64) -> u64 {
+        DiskSpace::of(dir).map_or(0, |space| {
+            let reserve = RESERVE_MAX.min(space.total_bytes / self.divisor);
+            (reserve + bytes).saturating_sub(space.free_bytes)
+        })
     }
-    Ok(())
+
+    fn check(self, dir: &Path, bytes: u64) -> io::Result<()> {
+        if self.shortage(dir, bytes) > 0 {
+            Err(io::Error::new(io::ErrorKind::StorageFull, self.reason))
+        } else {
+            Ok(())
+        }
+    }
 }
 
 struct ByteCount(u64);
@@ -185,11 +201,12 @@ impl Write for ByteCount {
 struct BackupWriter<'a> {
     file: File,
     dir: &'a Path,
+    reserve: Reserve,
 }
 
 impl Write for BackupWriter<'_> {
     fn write(&mut self, piece: &[u8]) -> io::Result<usize> {
-        check_space(self.dir, piece.len() as u64)?;
+        self.reserve.check(self.dir, piece.len() as u64)?;
         self.file.write_all(piece)?;
         self.file.sync_data()?;
         Ok(piece.len())
@@ -270,9 +287,8 @@ mod tests {
         let server = Server::new();
         server.run(Retention { scheduled: 1, daily: 30 }, [24, 48, 72, 96]);
         // Each daily backup has two bytes, and the disk has none to spare.
-        let fits = |size| {
-            server.backups.make_room(0, |file| (0..size).try_for_each(|_| file.write_all(b"x")), |_, bytes| bytes)
-        };
+        let fits =
+            |size| server.backups.make_room(0, |file| (0..size).try_for_each(|_| file.write_all(b"x")), |bytes| bytes);
         assert!(!fits(7).unwrap());
         assert_eq!(server.hours(DAILY), [24, 48, 72]);
         assert!(fits(3).unwrap());

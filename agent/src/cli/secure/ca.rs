@@ -51,8 +51,9 @@ pub(super) fn drop_old(folders: &[Folder]) -> Result<String, CommandError> {
         return Ok(format!("==> There was no old CA left to drop. A replacement begins with: {begin}\n{steps}"));
     }
     let current = agents::signing_certificate(&all).map_err(refused)?;
-    for (server, certificate) in folders.iter().flat_map(presented_certificates) {
-        if is_signed_by(&certificate, &all.certificate) && !is_signed_by(&certificate, &current) {
+    let presented = Vec::from_iter(folders.iter().flat_map(presented_certificates));
+    for (server, certificate) in &presented {
+        if is_signed_by(certificate, &all.certificate) && !is_signed_by(certificate, &current) {
             return Err(CommandError::Refused(format!(
                 "{server} still presents a certificate of the old CA: install its new files, reload it, and repeat this"
             )));
@@ -61,7 +62,14 @@ pub(super) fn drop_old(folders: &[Folder]) -> Result<String, CommandError> {
     let [ca_name, _] = authority_files(&folder.cluster.domain);
     folder.keep_copy(&ca_file, &ca_name)?;
     files::write(&folder.operator(), &ca_name, PUBLIC, &current)?;
-    Ok(steps)
+    let servers = folders.iter().flat_map(|folder| folder.servers().into_values());
+    let unseen = servers.filter(|server| !presented.iter().any(|(seen, _)| seen == server));
+    let note = |server| {
+        format!(
+            "==> {server} was not checked. With a certificate of the old CA, it stays outside until it has its files\n"
+        )
+    };
+    Ok(unseen.map(note).chain([steps]).collect())
 }
 
 /// Empty unless a replacement is unfinished.

@@ -206,9 +206,8 @@ impl Folder {
         files::write(&self.operator(), &copy, PRIVATE, &files::read(file)?)
     }
 
-    /// The CAs of which [`Self::keep_copy`] has copies, in PEM.
-    pub(super) fn former_cas(&self) -> String {
-        let [name, _] = authority_files(&self.cluster.domain);
+    /// The content of all copies that [`Self::keep_copy`] has made of files whose names end like this.
+    pub(super) fn copies_of(&self, name: &str) -> String {
         let entries = std::fs::read_dir(self.operator()).into_iter().flatten().flatten();
         let copies = entries.filter(|entry| entry.file_name().to_string_lossy().ends_with(&format!("-{name}")));
         copies.filter_map(|copy| files::read(&copy.path()).ok()).collect()

@@ -4,11 +4,14 @@
 
 use super::address::Address;
 use super::connection::{self, PROBE_TIMEOUT};
+use super::files::{self, CERTIFICATE};
 use super::folder::Folder;
 use super::{HTTPS_PORT, certificates};
 use crate::cli::args::is_on;
+use crate::cli::tls::authority_files;
 use crate::cli::verb::{CommandError, Environment};
 use clap::{Arg, ArgMatches};
+use lictor_api::ca::agents;
 use lictor_client::Request;
 use lictor_config::flags::switch;
 use lictor_gossip::MemberStatus;
@@ -46,19 +49,32 @@ pub(super) fn refuse(
             ))
         };
         // A server that was off may still have a certificate of a CA that this folder has dropped.
-        let known = folder.cluster.authority.clone() + &folder.former_cas();
+        let [ca_name, _] = authority_files(&folder.cluster.domain);
+        let known = folder.cluster.authority.clone() + &folder.copies_of(&ca_name);
         let presented = presented_certificates(folder);
         if let Some((server, _)) = presented.iter().find(|(_, certificate)| !is_signed_by(certificate, &known)) {
             return Err(outdated(format!("{server} has a certificate of a CA that it lacks")));
+        }
+        if !is_on(matches, "drop-old-ca")
+            && let Some((server, _)) =
+                presented.iter().find(|(_, certificate)| continues_replacement(folder, certificate))
+        {
+            return Err(outdated(format!("it still trusts an old CA, and another copy has renewed {server} since")));
         }
         // The chart decides which servers there are.
         if folder.cluster.secret.is_some() {
             continue;
         }
         let responding = Vec::from_iter(presented.into_iter().map(|(server, _)| server));
+        // Such a datacenter would not get the new CA.
+        if (is_on(matches, "new-ca") || is_on(matches, "drop-old-ca"))
+            && let Some(name) = unknown_datacenter(matches, environment, folder, &responding, folders)
+        {
+            return Err(outdated(format!("it lacks the datacenter {name}")));
+        }
         match unknown_voters(matches, environment, folder, &responding, added) {
             Some(voters) if voters.is_empty() => {}
-            Some(voters) => return Err(outdated(format!("it lacks the server {}", voters.join(" and ")))),
+            Some(voters) => return Err(outdated(format!("it lacks these voters: {}", voters.join(", ")))),
             None => {
                 let name = &folder.cluster.datacenter;
                 report += &format!(
@@ -68,6 +84,35 @@ pub(super) fn refuse(
         }
     }
     Ok(report)
+}
+
+/// Whether the folder is in the middle of a replacement of the CA, and has not issued this certificate of the new one.
+/// Dropping the old CA renews the certificates, and shows in no other way.
+fn continues_replacement(folder: &Folder, certificate: &CertificateDer<'static>) -> bool {
+    let signing = folder.ca().ok().and_then(|ca| agents::signing_certificate(&ca).ok()).unwrap_or_default();
+    if certificates(&folder.cluster.authority).len() < 2 || !is_signed_by(certificate, &signing) {
+        return false;
+    }
+    let current = folder
+        .servers()
+        .into_keys()
+        .filter_map(|number| files::read(&folder.server_dir(number).join(CERTIFICATE)).ok());
+    let issued: String = current.chain([folder.copies_of(CERTIFICATE)]).collect();
+    !certificates(&issued).contains(certificate)
+}
+
+/// A datacenter that the folder's servers know, and that is none of `all`.
+fn unknown_datacenter(
+    matches: &ArgMatches,
+    environment: &Environment,
+    folder: &Folder,
+    responding: &[Address],
+    all: &[Folder],
+) -> Option<String> {
+    let list =
+        |server| connection::probe(matches, environment, folder, server, Request::get("/v1/catalog/datacenters"));
+    let names: Vec<String> = serde_json::from_value(responding.iter().find_map(list)?).ok()?;
+    names.into_iter().find(|name| !all.iter().any(|known| known.is_of(name)))
 }
 
 /// The names of the live voters that are none of the folder's servers. `None` if that is unknown.

@@ -164,6 +164,12 @@ async fn a_secondary_is_maintained_from_the_folder() {
     shows(&secure, &secure.servers[0], "/v1/catalog/node/dc2-server2?dc=dc2", "lan_ipv4").await;
     shows(&secure, &servers[1], "/v1/status/peers", &servers[1].ip.to_string()).await;
 
+    // As in a copy from before the secondary.
+    let [listed, hidden] = ["dc2-cluster.json", "hidden"].map(|name| folder.join("operator").join(name));
+    fs::rename(&listed, &hidden).unwrap();
+    refuse(folder, &["renew", "-new-ca"], "it lacks the datacenter dc2");
+    fs::rename(&hidden, &listed).unwrap();
+
     // An invitation for the primary does not also admit a machine here.
     let dir = secure.invited("web2");
     let mut config: Value = serde_json::from_slice(&fs::read(dir.join("agent.json")).unwrap()).unwrap();

@@ -109,13 +109,14 @@ async fn an_outdated_copy_is_refused_and_unchanged() {
     let unchanged = copy(&secure.folder, "unchanged");
     renew(&secure, "-new-ca").await;
     let between = copy(&secure.folder, "between");
+    assert!(succeed(&between, &["renew"]).contains("-drop-old-ca -folder="));
     renew(&secure, "-drop-old-ca").await;
     let second = format!("-server={}", secure.cluster.ip(2));
     for command in [&["renew"][..], &["renew", "-new-ca"], &["add-server", &second]] {
         refuse(&before, command, "has a certificate of a CA that it lacks");
+        refuse(&between, command, "it still trusts an old CA");
     }
     assert!(is_equal(&before, &unchanged));
-    assert!(succeed(&between, &["renew"]).contains("-drop-old-ca -folder="));
     let installed = copy(&secure.folder.join("server1"), "installed");
     for outdated in [&before, &between] {
         let source = outdated.join("server1").display().to_string();
@@ -126,7 +127,7 @@ async fn an_outdated_copy_is_refused_and_unchanged() {
     assert!(!succeed(&secure.folder, &["add-server", &second]).contains("could not be read"));
     secure.servers.push(secure.agent(2, "server2", &secure.folder.join("server2"), &[]));
     secure.healthy().await;
-    refuse(&smaller, &["renew"], "it lacks the server server2");
+    refuse(&smaller, &["renew"], "it lacks these voters: server2");
     succeed(&smaller, &["renew", "-force"]);
     succeed(&smaller, &["add-server", &second]);
     succeed(&smaller, &["renew"]);
@@ -143,7 +144,10 @@ async fn a_server_that_missed_the_new_ca_says_so_and_is_renewed() {
     write(&secure.folder.join("server3/agent.json"), &settings.to_string());
     secure.servers[2].kill();
     for flag in ["-new-ca", "-drop-old-ca"] {
-        succeed(&secure.folder, &["renew", flag]);
+        assert_eq!(
+            succeed(&secure.folder, &["renew", flag]).matches("was not checked").count(),
+            usize::from(flag != "-new-ca")
+        );
         for server in &secure.servers[..2] {
             let reload =
                 async || secure.send_request(server, &secure.root, "PUT", "/v1/agent/reload", Value::Null).await;

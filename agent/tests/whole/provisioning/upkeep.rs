@@ -261,6 +261,10 @@ async fn automatic_backups_leave_room_and_survive_a_rebuild() {
     let file = secure.cluster.dir.join("backup.snap").display().to_string();
     manage(&secure, &["snapshot", "save", &file]);
     let report = manage(&secure, &["snapshot", "restore", &file]);
+    assert!(report.contains("The former data is saved"), "{report}");
+    fs::write(dir.join("more"), vec![0; 140 << 10]).unwrap();
+    let report = manage(&secure, &["snapshot", "restore", &file]);
+    fs::remove_file(dir.join("more")).unwrap();
     assert!(report.contains("Warning: the former data was not saved: server1 cannot save"), "{report}");
 
     // The ballast becomes the oldest of two daily backups, whose removal makes room.
