@@ -66,6 +66,7 @@ pub(super) enum ProbeResult {
         token: Token,
         target: &'static str,
         status: u16,
+        is_empty: bool,
     },
 }
 
@@ -302,10 +303,9 @@ impl World {
         let Some(number) = self.begin_probe(node) else { return };
         let request = Call { token: token.secret(), ..call(Method::Get, target, "") };
         self.spawn(node, Origin::Own, async move |host| {
-            TaskOutput::Probe(
-                number,
-                ProbeResult::Token { token, target, status: dispatch::serve(&*host, &request).await.0.status },
-            )
+            let (reply, _) = dispatch::serve(&*host, &request).await;
+            let is_empty = reply.body.trim_ascii() == b"{}";
+            TaskOutput::Probe(number, ProbeResult::Token { token, target, status: reply.status, is_empty })
         });
     }
 

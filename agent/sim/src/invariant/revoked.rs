@@ -14,7 +14,7 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let discovery = &sim.world.discovery;
     let mut timelines = BTreeMap::new();
     for probe in &discovery.probes {
-        let Some((ended, ProbeResult::Token { token, target, status })) = &probe.ended else { continue };
+        let Some((ended, ProbeResult::Token { token, target, status, is_empty })) = &probe.ended else { continue };
         let accessor = token.accessor();
         let timeline = timelines
             .entry(accessor)
@@ -25,7 +25,9 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
         };
         let held = |since: Option<u64>| since.is_some_and(|since| since <= cached_at);
         let is_revoked = || !exists.value && held(discovery.acknowledged_at(exists.from));
-        if *status == 200 && held(probe.conditions.reaches_leader) && is_revoked() {
+        // Where a lookup times out, `down_policy = "deny"` grants nothing, which leaves a list empty.
+        let is_accepted = *status == 200 && (probe.has_fallback || !is_empty);
+        if is_accepted && held(probe.conditions.reaches_leader) && is_revoked() {
             return Err(format!("{target} accepts a token that is gone since {} ms: {probe:?}", exists.from / MS));
         }
         if exists.value && *status == 403 && held(probe.conditions.faultless) {
