@@ -360,6 +360,8 @@ impl World {
             |node: &Node| !node.wanted || (self.is_awake(node) && has_disk(node) && !node.has_lost_address());
         let is_connected = self.net.cut.is_empty() && self.firewalled.is_empty();
         let is_faultless = !restored && is_connected && self.net.delay.1 <= MS && self.nodes.iter().all(is_healthy);
+        let mut servers = self.nodes.iter().filter(|node| node.server && node.wanted);
+        let all_servers_respond = is_connected && servers.all(|server| self.is_awake(server));
         let agents = self.nodes.iter().enumerate().filter(|(_, node)| node.wanted && self.is_awake(node));
         let conditions = agents.map(|(at, node)| {
             let before = before.get(&(at, node.life)).copied().unwrap_or_default();
@@ -368,7 +370,9 @@ impl World {
             let member = !node.server || self.process(at).is_some_and(|process| process.view.leader.is_some());
             let connected =
                 member && self.net.reaches(at, leader) && self.net.reaches(leader, at) && self.sees(at, leader);
-            let reaches_leader = since(connected && self.trusts(leader, at), before.reaches_leader);
+            // A load balancer may lead a request to a silent server, and the agent has no other address to try.
+            let chooses_server = node.gossips || !node.is_behind_balancer || all_servers_respond;
+            let reaches_leader = since(connected && chooses_server && self.trusts(leader, at), before.reaches_leader);
             // After a start, a server may have to be added and sent a snapshot.
             let starting = node.server && self.process(at).is_some_and(|process| !process.view.caught_up);
             // A server that leaves gets no more entries, and keeps its subscribers until it exits.

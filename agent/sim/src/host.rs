@@ -3,7 +3,7 @@
 //! While a task is polled, its requests are collected here. The world carries them out (`sim/src/task.rs`), stores the
 //! responses here, and polls the task again.
 
-use super::connection::Pool;
+use super::connection::{BALANCER, Pool};
 use super::node::Process;
 use super::rpc::{PortFault, Request};
 use super::stream::Outbox;
@@ -81,6 +81,8 @@ pub(super) struct SimHost {
     pub(super) port_fault: Mutex<PortFault>,
     /// Its requests and frames on connections of this kind are lost without an error.
     pub(super) silent_connections: Mutex<Option<ConnectionKind>>,
+    /// Each open subscription has a clone.
+    pub(super) subscriptions: Arc<()>,
     /// Whether its machine reaches others from another address than the one that it advertises.
     pub(super) has_lost_address: AtomicBool,
     /// Set in worlds that charge time.
@@ -137,6 +139,7 @@ impl SimHost {
             pool: Pool::default(),
             port_fault: Mutex::default(),
             silent_connections: Mutex::default(),
+            subscriptions: Arc::default(),
             has_lost_address: AtomicBool::new(false),
             is_charged: AtomicBool::new(false),
             poll_state: Mutex::new(poll_state),
@@ -373,7 +376,10 @@ impl Host for SimHost {
             return Err(RpcError::Lost);
         }
         let result = self.send(server, Request::Unary { path, body }, timeout).await;
-        if result == Err(RpcError::NotSent) {
+        // The end of a subscription removes its connection. A new one beside it could lead to another server.
+        let has_subscription = to == ConnectionKey { server: BALANCER, kind: ConnectionKind::Shared }
+            && Arc::strong_count(&self.subscriptions) > 1;
+        if result == Err(RpcError::NotSent) && !has_subscription {
             self.pool.close(|key, _| key == to);
         }
         result

@@ -55,6 +55,7 @@ impl Pipes {
             outgoing: self.responses,
             incoming: self.requests,
             connection: None,
+            _subscription: None,
         }
     }
 }
@@ -66,6 +67,8 @@ pub(super) struct StreamEnd {
     incoming: Pipe,
     /// With the pool that must not use it again, if a new one may lead to another server.
     connection: Option<(Connection, Option<Pool>)>,
+    /// Counts the agent's end among its subscriptions.
+    _subscription: Option<Arc<()>>,
 }
 
 impl StreamEnd {
@@ -131,8 +134,14 @@ impl Subscriber for SimHost {
         let pool = (server == BALANCER).then(|| self.pool.clone());
         let (server, connection) = self.connect(ConnectionKey { server, kind: ConnectionKind::Shared }).await?;
         let connection = Some((connection, pool));
-        let stream =
-            StreamEnd { peer: server.ip(), outbox, outgoing: pipes.requests, incoming: pipes.responses, connection };
+        let stream = StreamEnd {
+            peer: server.ip(),
+            outbox,
+            outgoing: pipes.requests,
+            incoming: pipes.responses,
+            connection,
+            _subscription: Some(Arc::clone(&self.subscriptions)),
+        };
         let extension = self.state.servers().lock().timing().timeout_extension();
         self.send(server, request, Duration::from_nanos(CONNECT_TIMEOUT) + extension).await?.body?;
         Ok(stream)
