@@ -90,10 +90,11 @@ pub fn violated_invariants(sim: &Simulation) -> Vec<(&'static str, String)> {
 /// Whether the invariants hold that are about the end of a run.
 pub(super) fn has_recovered(sim: &Simulation) -> bool {
     let has_responded = progress::check(sim).is_ok() && unless_restored(sim, waiters::check).is_ok();
-    has_converged(sim) && has_responded && background::check(sim).is_ok()
+    has_converged(sim) && has_responded
 }
 
 /// Whether the cluster has converged after the faults.
 pub(super) fn has_converged(sim: &Simulation) -> bool {
-    membership::check(sim).is_ok() && catalog::check(sim).is_ok() && state_machine::ends_equal(sim).is_ok()
+    let has_agreed = membership::check(sim).is_ok() && catalog::check(sim).is_ok();
+    has_agreed && state_machine::ends_equal(sim).is_ok() && background::check(sim).is_ok()
 }
