@@ -355,7 +355,9 @@ impl World {
         let Some(leader) = leader else { return };
         let restore = self.process(leader).and_then(|process| process.view.store.last_restore());
         let restored = std::mem::replace(&mut self.discovery.last_restore, restore) != restore;
-        let has_disk = |node: &Node| !node.disk.is_full() && node.disk.slowness() == 0;
+        // A snapshot from the leader occupies the disk for seconds, during which the server applies no entries.
+        let is_installing = |node: &Node| node.process.as_ref().is_some_and(|process| process.is_installing());
+        let has_disk = |node: &Node| !node.disk.is_full() && node.disk.slowness() == 0 && !is_installing(node);
         let is_healthy =
             |node: &Node| !node.wanted || (self.is_awake(node) && has_disk(node) && !node.has_lost_address());
         let is_connected = self.net.cut.is_empty() && self.firewalled.is_empty();

@@ -350,9 +350,7 @@ impl World {
         if process.writing.is_empty() {
             return;
         }
-        let install =
-            |job: &Job| job.state.is_some() && job.writes.iter().any(|write| matches!(write, Write::Install(_)));
-        let installs = process.writing.iter().any(install);
+        let installs = process.is_installing();
         let mut wait = span / 20;
         if process.writing.iter().any(|job| job.sync) {
             wait = span + self.nodes[node].disk.slowness();

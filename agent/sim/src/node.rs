@@ -154,6 +154,12 @@ impl Process {
     pub(super) fn push(&mut self, lane: Lane, event: Event) {
         self.inbox[lane as usize].push_back(event);
     }
+
+    /// Whether its disk is writing a snapshot from the leader.
+    pub(super) fn is_installing(&self) -> bool {
+        let is_install = |write: &consensus::Write| matches!(write, consensus::Write::Install(_));
+        self.writing.iter().any(|job| job.state.is_some() && job.writes.iter().any(is_install))
+    }
 }
 
 impl Node {
