@@ -1,8 +1,8 @@
 //! The instances of one Service, with the names of consul-k8s.
 
-use super::Settings;
 use super::annotations::Annotations;
 use super::objects::{ANNOTATION, Decoded, Endpoint, Node, Port, Service, ServiceType, SliceContent};
+use super::{Settings, names};
 use lictor_client::rows::{Locality, Port as NamedPort, Weights, nullable};
 use lictor_cloud::k8s::Key;
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
@@ -211,10 +211,11 @@ struct Template<'a> {
 }
 
 impl<'a> Template<'a> {
-    fn new(settings: &Settings, (namespace, name): &Key, service: &'a Service, nodes: Nodes<'a>) -> Self {
+    fn new(settings: &Settings, key: &Key, service: &'a Service, nodes: Nodes<'a>) -> Self {
+        let (namespace, name) = key;
         let annotations = Annotations::of(settings, service);
         let ports = &service.spec.ports;
-        let default_name = || if settings.no_suffix { name.clone() } else { format!("{name}-{namespace}") };
+        let default_name = || if settings.no_suffix { name.clone() } else { names::default_name(key) };
         let texts = annotations.meta.into_iter().chain([SOURCE, (NAMESPACE, namespace), (SERVICE, name)]);
         let meta = ports.iter().map(|port| (format!("port-{}", port.name), port.port.to_string()));
         let registration = Registration {

@@ -2,6 +2,7 @@
 
 use super::annotations::AnnotationError;
 use super::instances::{Instance, Registration, ServiceError, Skip};
+use super::names::DefaultNames;
 use lictor_cloud::k8s::Key;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -52,6 +53,7 @@ pub(super) struct Mirror {
     ids: BTreeMap<Key, Vec<Id>>,
     skipped: BTreeMap<Key, Skip>,
     ignored: BTreeMap<Key, Vec<AnnotationError>>,
+    pub(super) default_names: DefaultNames,
     /// The namespaces that cannot be read, and why. Their instances stay.
     unknown: BTreeMap<String, String>,
     stored: BTreeMap<Id, Row>,
@@ -173,7 +175,8 @@ impl Mirror {
         let failed: BTreeMap<_, _> =
             refused.chain(self.skipped.iter().map(|(key, skip)| (key, &skip.error as _))).collect();
         let ignored = self.ignored.iter().flat_map(|(key, errors)| errors.iter().map(move |error| (key, error as _)));
-        let services = failed.into_iter().chain(ignored);
+        let misnamed = self.default_names.errors().map(|(key, error)| (key, error as _));
+        let services = failed.into_iter().chain(misnamed).chain(ignored);
         let services = services.map(|((namespace, name), error)| format!("Service {namespace}/{name}: {error}"));
         self.unknown
             .iter()

@@ -11,6 +11,7 @@ mod instances;
 #[cfg(feature = "malformed")]
 pub(crate) mod malformed;
 mod mirror;
+mod names;
 mod objects;
 pub(crate) mod runner;
 mod source;

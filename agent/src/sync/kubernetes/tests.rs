@@ -250,6 +250,31 @@ fn a_wrong_annotation_is_reported_and_its_default_applies() {
 }
 
 #[test]
+fn a_default_name_that_is_shared_or_too_long_is_reported_and_stays_in_use() {
+    let mut sync = Fixture::listed();
+    let other = |sync: &mut Fixture, json: Value| {
+        let key = ("v2-shop".to_owned(), "web".to_owned());
+        sync.source.apply_service(ALL, Event::Changed(key, json.is_object().then(|| decode(&json.to_string()))));
+        sync.write();
+        sync.mirror.problems().concat()
+    };
+    sync.service("web-v2", &service("LoadBalancer", &[]));
+    let shared = "Service shop/web-v2: it shares the name web-v2-shop with v2-shop/web";
+    assert!(other(&mut sync, service("ClusterIP", &[])).starts_with(shared));
+    for remedy in
+        [service("ClusterIP", &[("name", "web-v2-shop")]), service("ClusterIP", &[("sync", "false")]), Value::Null]
+    {
+        other(&mut sync, service("ClusterIP", &[]));
+        assert_eq!(other(&mut sync, remedy), "");
+    }
+    sync.service(&"a".repeat(58), &service("LoadBalancer", &[]));
+    assert_eq!(other(&mut sync, Value::Null), "");
+    sync.service(&"a".repeat(59), &service("LoadBalancer", &[]));
+    assert!(other(&mut sync, Value::Null).contains("too long for DNS"));
+    assert_eq!(sync.instances().len(), 3);
+}
+
+#[test]
 fn a_refused_service_stops_no_other_and_one_change_is_one_operation() {
     let mut sync = Fixture::listed();
     let mut pods = Vec::from_iter((0..200).map(|host| (host, true)));
