@@ -97,14 +97,25 @@ pub(super) fn has_folder(matches: &ArgMatches) -> bool {
         || flag_value(matches, "folder").is_some_and(|path| Path::new(&path).exists())
 }
 
+/// As [`selected`], for a command that also works without a folder.
+pub(super) fn selected_if_any(matches: &ArgMatches, environment: &Environment) -> Result<Option<Folder>, CommandError> {
+    has_folder(matches).then(|| selected(matches, environment)).transpose()
+}
+
 /// A client whose requests go to the selected datacenter, with or without a folder.
 pub(super) fn open(matches: &ArgMatches, environment: &Environment) -> Result<Client, CommandError> {
-    if !has_folder(matches) {
-        return environment.client(matches);
-    }
+    open_with(matches, environment, selected_if_any(matches, environment)?.as_ref())
+}
+
+/// As [`open`], with the result of [`selected_if_any`].
+pub(super) fn open_with(
+    matches: &ArgMatches,
+    environment: &Environment,
+    folder: Option<&Folder>,
+) -> Result<Client, CommandError> {
+    let Some(folder) = folder else { return environment.client(matches) };
     // The environment may name an agent of another datacenter.
-    Ok(connect(matches, environment, &selected(matches, environment)?)?
-        .with_datacenter(flag_value(matches, "datacenter")))
+    Ok(connect(matches, environment, folder)?.with_datacenter(flag_value(matches, "datacenter")))
 }
 
 /// A client of the first server in the folder that responds, unless flags or the environment name an agent.

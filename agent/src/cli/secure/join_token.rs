@@ -52,25 +52,31 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             CommandError::Usage(format!("-server={server}: give an IP address or a DNS name, with an optional port"))
         })
     };
-    let servers = flag_values(matches, "server").iter().map(address).collect::<Result<_, _>>()?;
+    let mut servers: Vec<_> = flag_values(matches, "server").iter().map(address).collect::<Result<_, _>>()?;
     let parse = |valid: String| {
         parse_duration(&valid).map_err(|bad| CommandError::Usage(format!("-valid={valid}: {bad}; {NOTATION}")))
     };
     let validity = flag_value(matches, "valid").map(parse).transpose()?;
-    let node = match (flag_value(matches, "node"), flag_value(matches, "group")) {
-        (None, Some(_)) => return store(matches, environment, validity, servers),
-        (Some(node), None) => node,
-        _ => return Err(CommandError::Usage("Give either -node for one machine, or -group for many".to_owned())),
-    };
-    let validity = validity.unwrap_or(NODE_VALIDITY);
+    let node = flag_value(matches, "node");
+    if node.is_some() == flag_value(matches, "group").is_some() {
+        return Err(CommandError::Usage("Give either -node for one machine, or -group for many".to_owned()));
+    }
+    let folder = connection::selected_if_any(matches, environment)?;
+    // The pods of the chart's servers get new addresses at each restart, unlike its Services.
+    if let Some(folder) = folder.as_ref().filter(|folder| servers.is_empty() && folder.cluster.secret.is_some()) {
+        servers.clone_from(&folder.cluster.servers);
+    }
+    let validity = validity.or(node.as_ref().map(|_| NODE_VALIDITY));
     // Earlier servers would ignore a signed claim, and give out the gossip key.
-    if connection::has_folder(matches) && flag_values(matches, "service").is_empty() && !is_on(matches, "no-gossip") {
-        let folder = connection::selected(matches, environment)?;
-        if folder.operator().join(INVITATION_KEY).exists() {
-            return sign(folder, node, validity, servers);
+    let is_plain = flag_values(matches, "service").is_empty() && !is_on(matches, "no-gossip");
+    match (folder, node.zip(validity)) {
+        (Some(folder), Some((node, validity))) if is_plain && folder.operator().join(INVITATION_KEY).exists() => {
+            sign(folder, node, validity, servers)
+        }
+        (folder, _) => {
+            store(matches, &connection::open_with(matches, environment, folder.as_ref())?, validity, servers)
         }
     }
-    store(matches, environment, Some(validity), servers)
 }
 
 fn sign(folder: Folder, node: String, validity: Duration, mut servers: Vec<Address>) -> Result<Output, CommandError> {
@@ -102,12 +108,11 @@ fn sign(folder: Folder, node: String, validity: Duration, mut servers: Vec<Addre
 
 fn store(
     matches: &ArgMatches,
-    environment: &Environment,
+    client: &Client,
     validity: Option<Duration>,
     mut servers: Vec<Address>,
 ) -> Result<Output, CommandError> {
-    let client = connection::open(matches, environment)?;
-    let authority = authority(&client)?;
+    let authority = authority(client)?;
     let node = flag_value(matches, "node");
     let no_gossip = is_on(matches, "no-gossip");
     let definition = json!({
@@ -120,7 +125,7 @@ fn store(
     let mut stderr = format!("==> Stored the invitation {}\n", created.id);
     if let Some(group) = flag_value(matches, "group").filter(|_| !no_gossip) {
         // The invitation is stored by now, so a failure must not withhold it.
-        let others = invitations::list(&client).unwrap_or_default();
+        let others = invitations::list(client).unwrap_or_default();
         if others.iter().any(|other| other.group == group && other.no_gossip) {
             stderr += GIVES_KEY;
         }

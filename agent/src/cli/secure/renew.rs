@@ -145,7 +145,11 @@ fn set_gossip_key(folders: &[Folder], key: &str, bootstraps: bool) -> Result<Str
             report += &secret::write(folder, name)?;
         }
     }
-    Ok(report + "==> This is for servers that form a new cluster. For running agents, use lictor keyring\n")
+    let note = match folders[0].cluster.secret {
+        Some(_) => "==> New pods start with this key. Then delete the client agents' pods that are not ready\n",
+        None => "==> This is for servers that form a new cluster. For running agents, use lictor keyring\n",
+    };
+    Ok(report + note)
 }
 
 /// Adds what only the first servers of a datacenter get, unless this server was removed.

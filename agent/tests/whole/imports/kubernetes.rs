@@ -203,4 +203,11 @@ fn the_secret_follows_a_renewal_and_lacks_the_operators_keys() {
     assert!(String::from_utf8_lossy(&certificate).contains("lictor.example"));
     assert_eq!(read("secret.json").matches("PRIVATE KEY").count(), 2, "only the servers' key");
     assert!(run(&["add-server", "-server=10.0.0.1"]).2.contains("server.replicas"));
+
+    let invitation = run(&["join-token", "-node=app1"]).1;
+    let joined = cluster.dir.join("joined");
+    crate::provisioning::secure_ops::succeed(&joined, &["join", invitation.split_whitespace().last().unwrap()]);
+    let files: String =
+        fs::read_dir(joined).unwrap().map(|file| fs::read_to_string(file.unwrap().path()).unwrap()).collect();
+    assert!(files.contains("lictor.lictor.svc") && files.contains("lictor.example"), "{files}");
 }
