@@ -14,6 +14,13 @@ pub trait Agent {
     /// Any status is a response; the error says why there is none. Dropping the future cancels the request.
     fn send(&self, request: Request) -> impl Future<Output = Result<Response, ClientError>>;
 
+    /// As [`Self::send`], for a request that may arrive twice. If the transport opens a connection for it, later
+    /// requests leave the earlier connections too.
+    #[doc(hidden)]
+    fn send_on_new_connection(&self, request: Request) -> impl Future<Output = Result<Response, ClientError>> {
+        self.send(request)
+    }
+
     fn now(&self) -> Instant;
 
     fn sleep(&self, span: Duration) -> impl Future<Output = ()>;
@@ -37,6 +44,10 @@ pub trait Download: Agent {
 impl<A: Agent> Agent for &A {
     fn send(&self, request: Request) -> impl Future<Output = Result<Response, ClientError>> {
         A::send(self, request)
+    }
+
+    fn send_on_new_connection(&self, request: Request) -> impl Future<Output = Result<Response, ClientError>> {
+        A::send_on_new_connection(self, request)
     }
 
     fn now(&self) -> Instant {

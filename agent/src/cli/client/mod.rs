@@ -24,6 +24,7 @@ use lictor_runtime::os::clock;
 use lictor_runtime::serve::http::local::LocalApi;
 use options::name_override;
 use serde::de::DeserializeOwned;
+use std::cell::RefCell;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -33,6 +34,8 @@ use token::Token;
 /// Timeout of requests that stream until the user stops them.
 const FOREVER: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a request tries a new connection before it uses an open one.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum size of a response in bytes. Commands show much less; a value has at most 512 KiB unless configured
 /// otherwise.
 pub(crate) const BODY_MAX: usize = 256 << 20;
@@ -58,7 +61,9 @@ pub(crate) struct Client {
     /// The agent's URL, before a TLS server name replaces its host; `None` for a unix socket.
     url: Option<reqwest::Url>,
     token: Token,
-    http: reqwest::Client,
+    tls: rustls::ClientConfig,
+    /// The pool of connections.
+    http: RefCell<reqwest::Client>,
     failover: Failover,
     /// Replaces the network inside an agent.
     local: Option<LocalApi>,
@@ -71,13 +76,8 @@ impl Client {
     pub(crate) fn new(mut options: Options) -> Result<Self, ClientError> {
         lictor_pki::install_provider();
         let broken = |problem: String| ClientError::Option { option: "-http-addr", problem };
-        let mut builder = reqwest::Client::builder()
-            .connect_timeout(CONNECT_TIMEOUT)
-            .timeout(TIMEOUT)
-            .no_proxy()
-            .tls_backend_preconfigured(options.tls()?)
-            .redirect(reqwest::redirect::Policy::none())
-            .user_agent(concat!("lictor/", env!("CARGO_PKG_VERSION")));
+        let tls = options.tls()?;
+        let mut builder = pool_builder(tls.clone());
         if let Some(path) = &options.unix {
             builder = os::net::use_unix_socket(builder, path).map_err(broken)?;
         }
@@ -97,7 +97,8 @@ impl Client {
             failover: Failover::new(std::mem::take(&mut options.servers)),
             options,
             url,
-            http,
+            tls,
+            http: RefCell::new(http),
             local: None,
             runtime,
             saw_filtered: Arc::default(),
@@ -124,12 +125,13 @@ impl Client {
         let failed =
             |error| failure(&self.failover.address_of(&error).unwrap_or_else(|| self.options.address()), &error);
         let request = request.build().map_err(failed)?;
+        let http = self.http.borrow().clone();
         let response = match &self.local {
             Some(api) => api
                 .execute(request)
                 .await
                 .map_err(|error| ClientError::Broken { address: "this agent".to_owned(), cause: cause(&error) })?,
-            None => self.failover.send(&self.http, request).await.map_err(failed)?,
+            None => self.failover.send(&http, request).await.map_err(failed)?,
         };
         self.saw_filtered.fetch_or(response.headers().get(FILTERED).is_some_and(|value| value == "true"), Relaxed);
         Ok(response)
@@ -217,7 +219,7 @@ impl Client {
     }
 
     fn build(&self, token: &str, Request { method, path, query, body }: Request) -> reqwest::RequestBuilder {
-        let mut request = self.http.request(method, self.url(&path, &query)).body(body);
+        let mut request = self.http.borrow().request(method, self.url(&path, &query)).body(body);
         if !token.is_empty() {
             request = request.header("X-Consul-Token", token);
         }
@@ -316,6 +318,20 @@ impl Agent for Client {
         }
     }
 
+    /// Only without TLS, whose handshakes would burden servers that have many such clients.
+    async fn send_on_new_connection(&self, request: Request) -> Result<Response, ClientError> {
+        let is_plain_tcp = self.url.as_ref().is_some_and(|url| url.scheme() == "http");
+        if is_plain_tcp && let Ok(pool) = pool_builder(self.tls.clone()).build() {
+            let previous = self.http.replace(pool);
+            if let Ok(Ok(response)) = tokio::time::timeout(RECONNECT_TIMEOUT, self.send(request.clone())).await {
+                return Ok(response);
+            }
+            // Open connections outlast a failure of the name servers.
+            self.http.replace(previous);
+        }
+        self.send(request).await
+    }
+
     fn now(&self) -> Instant {
         clock::now()
     }
@@ -341,6 +357,16 @@ impl Download for Client {
         }
         Ok(Response::new(200, std::mem::take(response.headers_mut()), ""))
     }
+}
+
+fn pool_builder(tls: rustls::ClientConfig) -> reqwest::ClientBuilder {
+    reqwest::Client::builder()
+        .connect_timeout(CONNECT_TIMEOUT)
+        .timeout(TIMEOUT)
+        .no_proxy()
+        .tls_backend_preconfigured(tls)
+        .redirect(reqwest::redirect::Policy::none())
+        .user_agent(concat!("lictor/", env!("CARGO_PKG_VERSION")))
 }
 
 /// The response, if its status is 200.

@@ -96,6 +96,13 @@ impl Agent for AgentClient<'_> {
         self.client.send(request).await
     }
 
+    async fn send_on_new_connection(&self, request: Request) -> Result<Response, ClientError> {
+        match self.embedded {
+            Some(_) => self.send(request).await,
+            None => self.client.send_on_new_connection(request).await,
+        }
+    }
+
     fn now(&self) -> Instant {
         self.client.now()
     }
