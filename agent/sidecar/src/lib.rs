@@ -21,6 +21,7 @@ mod metrics;
 mod options;
 mod os;
 mod proxy;
+mod readiness;
 mod registration;
 mod reports;
 mod settings;
@@ -33,7 +34,7 @@ pub use error::Error;
 pub use options::{Options, Timer, TimerError};
 pub use settings::{MeshProxy, Protocol, Settings, UpstreamError, UpstreamSpec};
 
-use futures_util::future::{join, join_all, join4};
+use futures_util::future::{join, join_all, join5};
 use lictor_client::Agent;
 use lictor_runtime::os::open_files::OpenFiles;
 use mesh::{Mesh, MeshContext};
@@ -127,7 +128,7 @@ impl Sidecar {
         };
         let maintenance = async {
             if let Some(registration) = registration {
-                registration.maintain(phases).await;
+                registration.maintain(phases, &self.proxy.readiness).await;
             }
         };
         let watches = join_all(self.proxy.upstreams().map(|upstream| discovery::watch(agent, upstream)));
@@ -138,9 +139,14 @@ impl Sidecar {
                 None => {}
             }
         };
+        let confirmation = async {
+            if settings.metrics.is_some() {
+                self.proxy.readiness.confirm(agent, settings.service.as_ref(), phase.subscribe()).await;
+            }
+        };
         let discovery = async {
             let reports = reports::send(agent, &self.proxy.registry, settings.mesh.is_some());
-            join4(watches, lookups, discovery::apply_zone(agent, settings, &self.proxy), reports).await;
+            join5(watches, lookups, discovery::apply_zone(agent, settings, &self.proxy), reports, confirmation).await;
             std::future::pending().await
         };
         let (code, ()) = tokio::select! {

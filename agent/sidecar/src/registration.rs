@@ -2,6 +2,7 @@
 
 use crate::agent::Retry;
 use crate::definition::{Definition, HEARTBEAT_NOTES};
+use crate::readiness::Readiness;
 use lictor_catalog::model::{CheckId, Status};
 use lictor_client::rows::{Check, HealthEntry};
 use lictor_client::{Agent, ClientError, Request, check_update, race};
@@ -72,10 +73,13 @@ impl<'a, A: Agent> Registration<'a, A> {
     }
 
     /// Follows the phases, and returns after the last.
-    pub(crate) async fn maintain(mut self, mut phases: watch::Receiver<Phase>) {
+    pub(crate) async fn maintain(mut self, mut phases: watch::Receiver<Phase>, readiness: &Readiness) {
         let mut retry = Retry::new(format!("the registration of {:?}", self.service.id));
         loop {
             let phase = *phases.borrow_and_update();
+            if phase != Phase::Serving {
+                readiness.set_healthy(false);
+            }
             if phase == Phase::Stopped {
                 break;
             }
@@ -86,6 +90,9 @@ impl<'a, A: Agent> Registration<'a, A> {
                 match self.apply(phase).await {
                     Ok(()) => {
                         retry.succeeded();
+                        if let Some(is_healthy) = self.is_healthy.filter(|_| phase == Phase::Serving) {
+                            readiness.set_healthy(is_healthy);
+                        }
                         interval.await;
                     }
                     Err(error) => sleep(retry.failed(error)).await,
@@ -280,9 +287,9 @@ impl<'a, A: Agent> Registration<'a, A> {
 
     async fn update_heartbeat(&self, failure: Option<&str>) -> Result<bool, ClientError> {
         let status = if failure.is_some() { Status::Critical } else { Status::Passing };
-        let response =
-            self.agent.send(check_update(&self.service.heartbeat, status, failure.unwrap_or_default())).await?;
-        Ok(response.found()?.is_some())
+        let request = check_update(&self.service.heartbeat, status, failure.unwrap_or_default());
+        // The address may lead to the agent's successor by now, which must get the instance before this agent leaves.
+        Ok(self.agent.send_on_new_connection(request).await?.found()?.is_some())
     }
 
     async fn deregister(&self) -> Result<(), ClientError> {

@@ -39,6 +39,7 @@ pub(crate) use tls::{Credentials, Identity, Parameters, Peer, TlsMaterial};
 use crate::environment::{Environment, Inheritance};
 use crate::error::Error;
 use crate::options::Options;
+use crate::readiness::Readiness;
 use crate::settings::{Protocol, Settings};
 use crate::upstream::Upstream;
 use crate::{failover, metrics};
@@ -76,6 +77,7 @@ pub(crate) struct Proxy {
     /// The upstreams outside the mesh.
     upstreams: Vec<Arc<DirectRouter>>,
     pub(crate) registry: Arc<Registry>,
+    pub(crate) readiness: Arc<Readiness>,
     zone: OnceLock<String>,
     /// One for each upstream.
     listeners: Vec<Arc<TcpListener>>,
@@ -126,6 +128,7 @@ impl Proxy {
             options,
             upstreams,
             registry,
+            readiness: Arc::new(Readiness::new(settings.service.as_ref())),
             zone: OnceLock::new(),
             listeners,
             name_listeners,
@@ -172,7 +175,7 @@ impl Proxy {
         }
         runtime.spawn(sweep(Arc::clone(&self.registry), Arc::clone(&self.connections)));
         if let Some(listener) = &self.metrics {
-            runtime.spawn(serve_metrics(Arc::clone(listener), Arc::clone(&self.registry)));
+            runtime.spawn(serve_metrics(Arc::clone(listener), Arc::clone(&self.registry), Arc::clone(&self.readiness)));
         }
     }
 }
@@ -251,8 +254,12 @@ async fn sweep(registry: Arc<Registry>, connections: Arc<Connections>) {
     }
 }
 
-async fn serve_metrics(listener: Arc<TcpListener>, registry: Arc<Registry>) -> Infallible {
-    let page = move |path: &str| (path == "/metrics").then(|| (StatusCode::OK, metrics::render(&registry.upstreams())));
+async fn serve_metrics(listener: Arc<TcpListener>, registry: Arc<Registry>, readiness: Arc<Readiness>) -> Infallible {
+    let page = move |path: &str| match path {
+        "/metrics" => Some((StatusCode::OK, metrics::render(&registry.upstreams()))),
+        "/ready" => Some(readiness.response()),
+        _ => None,
+    };
     metrics_port::serve(&listener, page).await
 }
 

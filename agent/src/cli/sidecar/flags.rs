@@ -114,7 +114,7 @@ pub(crate) fn proxy_flags() -> [Arg; 9] {
         switch("access-log", "Log each request and connection with its instance"),
         switch("forwarded-for", "Add the client's address to X-Forwarded-For"),
         text("threads", "N", "Threads of the proxy [default: 1]"),
-        text("metrics", "[IP:]PORT", "Serve Prometheus metrics at /metrics"),
+        text("metrics", "[IP:]PORT", "Serve Prometheus metrics at /metrics, and a readiness probe at /ready"),
     ]
 }
 

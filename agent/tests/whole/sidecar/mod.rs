@@ -3,6 +3,7 @@
 mod endings;
 mod mesh;
 mod names;
+mod pods;
 mod servers;
 mod supervision;
 mod traffic;
