@@ -78,7 +78,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             && let Some(token) = folder.setting("/acl/tokens/initial_management")
             && files::read(&folder.operator().join(folder::MANAGEMENT_TOKEN))
                 .is_ok_and(|current| current.trim() == token)
-            && outdated::presented_certificates(&folder).is_empty()
+            && super::handshake::presented_certificates(&folder).is_empty()
         {
             config["acl"]["tokens"]["initial_management"] = token.into();
         }

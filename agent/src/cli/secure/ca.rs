@@ -3,7 +3,7 @@
 
 use super::files::{self, PRIVATE, PUBLIC};
 use super::folder::{CROSS_SIGNED, Folder};
-use super::outdated::{is_signed_by, presented_certificates};
+use super::handshake::{is_signed_by, presented_certificates};
 use super::{certificates, to_pem};
 use crate::cli::tls::{authority_files, now, refused};
 use crate::cli::verb::CommandError;

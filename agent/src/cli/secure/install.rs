@@ -1,8 +1,9 @@
 //! `secure install`: copies a server's files to where its agent reads them.
 
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
+use super::handshake::leads_to;
 use super::init::{merge, tls_settings};
-use super::outdated::{FORCE, leads_to};
+use super::outdated::FORCE;
 use super::{certificates, config_dir, config_dir_flag, shared_port, start_command};
 use crate::cli::args::{is_on, required};
 use crate::cli::verb::{CommandError, Environment, Output};

@@ -7,6 +7,7 @@ mod ca;
 mod connection;
 mod files;
 mod folder;
+mod handshake;
 pub(super) mod init;
 pub(super) mod install;
 pub(super) mod invitation;
