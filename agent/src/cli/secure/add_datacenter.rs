@@ -79,7 +79,8 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     for (index, (address, certificate)) in folder.cluster.servers.iter().zip(&certificates).enumerate() {
         let dir = folder.server_dir(index + 1);
         let installed = installed.as_ref().unwrap_or(&dir);
-        machine_settings(&mut config, &folder.cluster, address, installed);
+        machine_settings(&mut config, address, installed);
+        config["retry_join"] = json!(folder.cluster.others(address));
         if let Some(address) = wan.get(index) {
             config["advertise_addr_wan"] = json!(address);
         }

@@ -1,8 +1,10 @@
 //! `secure add-server`: the files of one more server, modelled on those of an existing one.
 
 use super::files::{self, CONFIG, PRIVATE};
+use super::folder::{self, Folder};
 use super::init::machine_settings;
-use super::{addresses, ca, connection, folder, install_dir, operator, outdated, peers, primary, server_steps};
+use super::outdated::{self, Change};
+use super::{addresses, ca, connection, install_dir, operator, peers, primary, server_steps};
 use crate::cli::args::{flag_value, flag_values, text};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
@@ -43,7 +45,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let wan = wan_addresses(matches, 1)?;
     let mut folder = connection::selected(matches, environment)?;
     folder.refuse_kubernetes()?;
-    let mut report = outdated::refuse(matches, environment, std::slice::from_ref(&folder), Some(address))?;
+    let mut report = outdated::refuse(matches, environment, std::slice::from_ref(&folder), Change::NewServer(address))?;
     let mut servers = folder.all_servers();
     // A server whose files are missing is added again under its number. A removed one keeps its files.
     let former = folder.servers().into_iter().find(|(_, server)| server == address).map(|(number, _)| number);
@@ -73,21 +75,13 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         if let Some(Ok(key)) = rings.map(|rings| primary::gossip_key(&rings)) {
             config["encrypt"] = key.into();
         }
-        // If the cluster is yet to form, this server may become its first leader, which creates the management token.
-        if folder.servers().len() < peers::FIRST_SERVERS
-            && let Some(token) = folder.setting("/acl/tokens/initial_management")
-            && files::read(&folder.operator().join(folder::MANAGEMENT_TOKEN))
-                .is_ok_and(|current| current.trim() == token)
-            && super::handshake::presented_certificates(&folder).is_empty()
-        {
+        if let Some(token) = initial_token(&folder) {
             config["acl"]["tokens"]["initial_management"] = token.into();
         }
         peers::join_settings(&mut config, &folder, number);
-        let join = config["retry_join"].take();
         servers.insert(number, address.clone());
         folder.cluster.servers = servers.into_values().collect();
-        machine_settings(&mut config, &folder.cluster, address, &installed);
-        config["retry_join"] = join;
+        machine_settings(&mut config, address, &installed);
         if let Some(address) = wan.first() {
             config["advertise_addr_wan"] = json!(address);
         }
@@ -106,6 +100,14 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     report += &peers::update_all(&folder)?;
     report += &operator::update(&folder)?;
     Ok(Output::text(report + &server_steps(address, &dir, &installed)))
+}
+
+/// The management token, if the cluster is yet to form. The new server may then be its first leader, which creates it.
+fn initial_token(folder: &Folder) -> Option<String> {
+    let token = folder.setting("/acl/tokens/initial_management")?;
+    let current = files::read(&folder.operator().join(folder::MANAGEMENT_TOKEN)).ok()?;
+    let is_small = folder.servers().len() < peers::FIRST_SERVERS;
+    (is_small && current.trim() == token && folder.presented().is_empty()).then_some(token)
 }
 
 /// The values of `-wan-address`: none, or one for each server.

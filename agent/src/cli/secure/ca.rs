@@ -3,7 +3,7 @@
 
 use super::files::{self, PRIVATE, PUBLIC};
 use super::folder::{CROSS_SIGNED, Folder};
-use super::handshake::{is_signed_by, presented_certificates};
+use super::handshake::is_signed_by;
 use super::{certificates, to_pem};
 use crate::cli::tls::{authority_files, now, refused};
 use crate::cli::verb::CommandError;
@@ -19,7 +19,9 @@ pub(super) fn add(folder: &Folder) -> Result<String, CommandError> {
     let steps =
         format!("==> A new CA has signed them. Once every server has its files, run: {}\n", drop_command(folder));
     let trusted = certificates(&old.certificate);
-    if trusted.len() > 1 && trusted.starts_with(&certificates(&agents::signing_certificate(&old).map_err(refused)?)) {
+    if folder.is_replacing_ca()
+        && trusted.starts_with(&certificates(&agents::signing_certificate(&old).map_err(refused)?))
+    {
         return Ok(format!("==> This continues an unfinished replacement, so no further CA was generated\n{steps}"));
     }
     let (new, cross_signed) = agents::generate_successor(&old, CA_DAYS, now()).map_err(refused)?;
@@ -46,12 +48,12 @@ pub(super) fn drop_old(folders: &[Folder]) -> Result<String, CommandError> {
          ==> Replace the invitations of groups, which still trust the old CA\n",
         ca_file.display()
     );
-    if certificates(&all.certificate).len() == 1 {
+    if !folder.is_replacing_ca() {
         let begin = folder.command("renew -new-ca");
         return Ok(format!("==> There was no old CA left to drop. A replacement begins with: {begin}\n{steps}"));
     }
     let current = agents::signing_certificate(&all).map_err(refused)?;
-    let presented = Vec::from_iter(folders.iter().flat_map(presented_certificates));
+    let presented = Vec::from_iter(folders.iter().flat_map(Folder::presented));
     for (server, certificate) in &presented {
         if is_signed_by(certificate, &all.certificate) && !is_signed_by(certificate, &current) {
             return Err(CommandError::Refused(format!(
@@ -74,7 +76,7 @@ pub(super) fn drop_old(folders: &[Folder]) -> Result<String, CommandError> {
 
 /// Empty unless a replacement is unfinished.
 pub(super) fn replacement_note(folder: &Folder) -> String {
-    if certificates(&folder.cluster.authority).len() < 2 {
+    if !folder.is_replacing_ca() {
         return String::new();
     }
     let command = drop_command(folder);

@@ -92,7 +92,7 @@ fn variable(environment: &Environment, name: &str) -> Option<String> {
 }
 
 /// Whether `-folder` is given, or its default exists.
-pub(super) fn has_folder(matches: &ArgMatches) -> bool {
+fn has_folder(matches: &ArgMatches) -> bool {
     matches.value_source("folder") != Some(ValueSource::DefaultValue)
         || flag_value(matches, "folder").is_some_and(|path| Path::new(&path).exists())
 }

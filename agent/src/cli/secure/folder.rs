@@ -4,20 +4,22 @@
 
 use super::address::Address;
 use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
-use super::quoted;
 use super::shared_port::SharedPort;
+use super::{certificates, handshake, quoted};
 use crate::cli::args::{required, text};
 use crate::cli::tls::{authority_files, now, refused};
 use crate::cli::verb::CommandError;
 use clap::{Arg, ArgMatches};
 use lictor_api::acl::invitation::ISSUER;
 use lictor_api::ca::agents::{self, CertificateOptions, PemPair};
+use rustls::pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 const DEFAULT_PATH: &str = "secure";
 const OPERATOR: &str = "operator";
@@ -54,6 +56,11 @@ impl Cluster {
     pub(super) const fn new(datacenter: String, domain: String, servers: Vec<Address>, authority: String) -> Self {
         Self { datacenter, domain, servers, removed: BTreeSet::new(), authority, secret: None, shared_port: None }
     }
+
+    /// The servers that one of a new datacenter joins.
+    pub(super) fn others(&self, address: &Address) -> Vec<&Address> {
+        self.servers.iter().filter(|server| *server != address).collect()
+    }
 }
 
 /// The files of one datacenter.
@@ -62,6 +69,7 @@ pub(super) struct Folder {
     pub(super) cluster: Cluster,
     /// The prefix of its files' names; empty for the datacenter of `secure init`.
     prefix: String,
+    presented: OnceLock<Vec<(Address, CertificateDer<'static>)>>,
 }
 
 pub(super) fn flag() -> Arg {
@@ -75,14 +83,14 @@ pub(super) fn datacenter_flag() -> Arg {
 impl Folder {
     /// The folder of a new primary datacenter.
     pub(super) const fn new(path: PathBuf, cluster: Cluster) -> Self {
-        Self { path, cluster, prefix: String::new() }
+        Self { path, cluster, prefix: String::new(), presented: OnceLock::new() }
     }
 
     pub(super) fn new_secondary(&self, datacenter: String, servers: Vec<Address>) -> Self {
         let domain = self.cluster.domain.clone();
         let authority = self.cluster.authority.clone();
         let prefix = format!("{datacenter}-");
-        Self { path: self.path.clone(), cluster: Cluster::new(datacenter, domain, servers, authority), prefix }
+        Self { prefix, ..Self::new(self.path.clone(), Cluster::new(datacenter, domain, servers, authority)) }
     }
 
     /// All datacenters: that of `secure init`, then the others by name.
@@ -137,7 +145,7 @@ impl Folder {
 
     fn read(path: PathBuf, prefix: String) -> Result<Self, CommandError> {
         let cluster = files::read_json(&path.join(OPERATOR).join(format!("{prefix}{CLUSTER}")))?;
-        let mut folder = Self { path, cluster, prefix };
+        let mut folder = Self { prefix, ..Self::new(path, cluster) };
         // The operator replaces the CA in its own file.
         let [ca, _] = folder.ca_files();
         if ca.exists() {
@@ -188,6 +196,16 @@ impl Folder {
     pub(super) fn ca(&self) -> Result<PemPair, CommandError> {
         let [_, key] = self.ca_files();
         Ok(PemPair { certificate: self.cluster.authority.clone(), key: files::read(&key)? })
+    }
+
+    /// Whether it still trusts an old CA beside the new one.
+    pub(super) fn is_replacing_ca(&self) -> bool {
+        certificates(&self.cluster.authority).len() > 1
+    }
+
+    /// The servers that responded when this was first called, each with its certificate.
+    pub(super) fn presented(&self) -> &[(Address, CertificateDer<'static>)] {
+        self.presented.get_or_init(|| handshake::presented_certificates(self))
     }
 
     /// Servers present these certificates after their own, for those who trust an earlier CA.

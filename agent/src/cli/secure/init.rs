@@ -87,7 +87,8 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
     for (&number, address) in &folder.servers() {
         let dir = folder.server_dir(number);
         let installed = installed.as_ref().unwrap_or(&dir);
-        machine_settings(&mut config, &folder.cluster, address, installed);
+        machine_settings(&mut config, address, installed);
+        config["retry_join"] = json!(folder.cluster.others(address));
         folder.certify(number, address, folder.server_days())?;
         files::write(&dir, CONFIG, PRIVATE, &files::json(&config))?;
         report += &server_steps(address, &dir, installed);
@@ -155,13 +156,11 @@ fn cluster_settings(cluster: &Cluster, management: &str, invitation_key: &str) -
 }
 
 /// Sets the addresses and paths of one server.
-pub(super) fn machine_settings(config: &mut Value, cluster: &Cluster, address: &Address, installed: &Path) {
-    let current = (1..).zip(&cluster.servers).filter(|(number, _)| !cluster.removed.contains(number));
-    let others: Vec<&Address> = current.map(|(_, server)| server).filter(|server| *server != address).collect();
+pub(super) fn machine_settings(config: &mut Value, address: &Address, installed: &Path) {
     let bind = if let Address::Ip(ip) = address { *ip } else { Ipv4Addr::UNSPECIFIED.into() };
     let settings = json!({
         "data_dir": config["data_dir"].as_str().unwrap_or(PACKAGE_DATA_DIR),
-        "bind_addr": bind, "retry_join": others, "addresses": {"https": bind},
+        "bind_addr": bind, "addresses": {"https": bind},
     });
     merge(config, settings);
     merge(config, tls_settings(installed));

@@ -66,7 +66,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if let Some(folder) = folder.as_ref().filter(|folder| servers.is_empty() && folder.cluster.secret.is_some()) {
         servers.clone_from(&folder.cluster.servers);
     }
-    let validity = validity.or(node.as_ref().map(|_| NODE_VALIDITY));
+    let validity = validity.or_else(|| node.is_some().then_some(NODE_VALIDITY));
     // Earlier servers would ignore a signed claim, and give out the gossip key.
     let is_plain = flag_values(matches, "service").is_empty() && !is_on(matches, "no-gossip");
     match (folder, node.zip(validity)) {

@@ -5,7 +5,7 @@
 use super::address::Address;
 use super::files::{self, CERTIFICATE};
 use super::folder::Folder;
-use super::handshake::{is_signed_by, presented_certificates, resolve};
+use super::handshake::{is_signed_by, resolve};
 use super::{certificates, connection};
 use crate::cli::args::is_on;
 use crate::cli::tls::authority_files;
@@ -15,7 +15,6 @@ use lictor_api::ca::agents;
 use lictor_client::Request;
 use lictor_config::flags::switch;
 use lictor_gossip::MemberStatus;
-use rustls::pki_types::CertificateDer;
 use serde_json::Value;
 use std::net::SocketAddr;
 
@@ -25,13 +24,21 @@ pub(super) fn flag() -> Arg {
     switch(FORCE, "Go on even if the directory lacks a CA or a server of the running cluster")
 }
 
-/// Refuses folders that are behind their datacenters. `added`: a server that the command adds. Returns a report of what
-/// could not be compared.
+/// What a command is about to do to the folders.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Change<'a> {
+    Renewal,
+    NewServer(&'a Address),
+    NewCa,
+    OldCaRemoval,
+}
+
+/// Refuses folders that are behind their datacenters. Returns a report of what could not be compared.
 pub(super) fn refuse(
     matches: &ArgMatches,
     environment: &Environment,
     folders: &[Folder],
-    added: Option<&Address>,
+    change: Change<'_>,
 ) -> Result<String, CommandError> {
     if is_on(matches, FORCE) {
         return Ok(String::new());
@@ -47,13 +54,13 @@ pub(super) fn refuse(
         // A server that was off may still have a certificate of a CA that this folder has dropped.
         let [ca_name, _] = authority_files(&folder.cluster.domain);
         let known = folder.cluster.authority.clone() + &folder.copies_of(&ca_name);
-        let presented = presented_certificates(folder);
+        let presented = folder.presented();
         if let Some((server, _)) = presented.iter().find(|(_, certificate)| !is_signed_by(certificate, &known)) {
             return Err(outdated(format!("{server} has a certificate of a CA that it lacks")));
         }
-        if !is_on(matches, "drop-old-ca")
-            && let Some((server, _)) =
-                presented.iter().find(|(_, certificate)| continues_replacement(folder, certificate))
+        if change != Change::OldCaRemoval
+            && folder.is_replacing_ca()
+            && let Some(server) = renewed_elsewhere(folder)
         {
             return Err(outdated(format!("it still trusts an old CA, and another copy has renewed {server} since")));
         }
@@ -61,13 +68,14 @@ pub(super) fn refuse(
         if folder.cluster.secret.is_some() {
             continue;
         }
-        let responding = Vec::from_iter(presented.into_iter().map(|(server, _)| server));
+        let responding = Vec::from_iter(presented.iter().map(|(server, _)| server.clone()));
         // Such a datacenter would not get the new CA.
-        if (is_on(matches, "new-ca") || is_on(matches, "drop-old-ca"))
+        if matches!(change, Change::NewCa | Change::OldCaRemoval)
             && let Some(name) = unknown_datacenter(matches, environment, folder, &responding, folders)
         {
             return Err(outdated(format!("it lacks the datacenter {name}")));
         }
+        let added = if let Change::NewServer(address) = change { Some(address) } else { None };
         match unknown_voters(matches, environment, folder, &responding, added) {
             Some(voters) if voters.is_empty() => {}
             Some(voters) => return Err(outdated(format!("it lacks these voters: {}", voters.join(", ")))),
@@ -82,19 +90,18 @@ pub(super) fn refuse(
     Ok(report)
 }
 
-/// Whether the folder is in the middle of a replacement of the CA, and has not issued this certificate of the new one.
-/// Dropping the old CA renews the certificates, and shows in no other way.
-fn continues_replacement(folder: &Folder, certificate: &CertificateDer<'static>) -> bool {
+/// A server with a certificate of the new CA that this folder has not issued. Dropping the old CA renews the
+/// certificates, and shows in no other way.
+fn renewed_elsewhere(folder: &Folder) -> Option<&Address> {
     let signing = folder.ca().ok().and_then(|ca| agents::signing_certificate(&ca).ok()).unwrap_or_default();
-    if certificates(&folder.cluster.authority).len() < 2 || !is_signed_by(certificate, &signing) {
-        return false;
-    }
     let current = folder
         .servers()
         .into_keys()
         .filter_map(|number| files::read(&folder.server_dir(number).join(CERTIFICATE)).ok());
     let issued: String = current.chain([folder.copies_of(CERTIFICATE)]).collect();
-    !certificates(&issued).contains(certificate)
+    let issued = certificates(&issued);
+    let is_foreign = |certificate| is_signed_by(certificate, &signing) && !issued.contains(certificate);
+    folder.presented().iter().find(|(_, certificate)| is_foreign(certificate)).map(|(server, _)| server)
 }
 
 /// A datacenter that the folder's servers know, and that is none of `all`.

@@ -3,8 +3,9 @@
 use super::files::{self, CONFIG, PRIVATE};
 use super::folder::{self, Folder, MANAGEMENT_TOKEN};
 use super::init::merge;
+use super::outdated::{self, Change};
 use super::shared_port::{self, SharedPort};
-use super::{addresses, ca, operator, outdated, peers, secret};
+use super::{addresses, ca, operator, peers, secret};
 use crate::cli::args::{flag_value, is_on, text, texts};
 use crate::cli::tls::{days, now, valid_days};
 use crate::cli::verb::{CommandError, Environment, Output};
@@ -62,16 +63,19 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         None => Folder::all(matches),
     };
     let folders = read_folders()?;
-    let mut report = outdated::refuse(matches, environment, &folders, None)?;
+    let change = match (is_on(matches, "new-ca"), is_on(matches, "drop-old-ca")) {
+        (true, _) => Change::NewCa,
+        (_, true) => Change::OldCaRemoval,
+        _ => Change::Renewal,
+    };
+    let mut report = outdated::refuse(matches, environment, &folders, change)?;
     if let Some(key) = matches.get_one::<String>("gossip-key") {
         return Ok(Output::text(report + &set_gossip_key(&folders, key, is_on(matches, "bootstrap"))?));
     }
-    let ca_steps = if is_on(matches, "new-ca") {
-        ca::add(&folders[0])?
-    } else if is_on(matches, "drop-old-ca") {
-        ca::drop_old(&folders)?
-    } else {
-        ca::replacement_note(&folders[0])
+    let ca_steps = match change {
+        Change::NewCa => ca::add(&folders[0])?,
+        Change::OldCaRemoval => ca::drop_old(&folders)?,
+        _ => ca::replacement_note(&folders[0]),
     };
     // With the CAs that they have now.
     let mut folders = read_folders()?;

@@ -17,7 +17,7 @@ const SET_BY_CHART: [&str; 6] = ["addresses", "bind_addr", "bootstrap", "bootstr
 pub(super) fn write(folder: &Folder, name: &str) -> Result<String, CommandError> {
     let dir = folder.model_server()?;
     let Cluster { datacenter, domain, .. } = &folder.cluster;
-    let mut data = json!({"server-name": format!("server.{datacenter}.{domain}")});
+    let mut data = json!({"server-name": folder.server_name()});
     for file in [CA, CERTIFICATE, KEY] {
         data[file] = files::read(&dir.join(file))?.into();
     }
