@@ -305,7 +305,12 @@ impl Folder {
     /// Also writes the settings of the shared port, whose names the certificate has.
     pub(super) fn certify(&self, number: usize, address: &Address, days: u32) -> Result<(), CommandError> {
         self.install(number, &self.issue(number, address, days)?)?;
-        self.cluster.shared_port.as_ref().map_or(Ok(()), |port| port.write(&self.server_dir(number), address))
+        self.shared_port().map_or(Ok(()), |port| port.write(&self.server_dir(number), address))
+    }
+
+    /// `None` also on Kubernetes, where the chart has the port's settings, and the folder only its names.
+    pub(super) fn shared_port(&self) -> Option<&SharedPort> {
+        self.cluster.shared_port.as_ref().filter(|_| self.cluster.secret.is_none())
     }
 
     /// The first half of [`Self::certify`], which writes nothing.

@@ -32,7 +32,7 @@ pub(crate) fn arguments(command: Command) -> Command {
             text("datacenter", "NAME", "Datacenter").default_value("dc1"),
             text("domain", "NAME", "Domain of the cluster").default_value("consul"),
         ])
-        .args(shared_port::flags().map(|flag| flag.conflicts_with("secret")))
+        .args(shared_port::flags())
         .after_help(
             "Generates a CA, certificates, a gossip key, tokens and each server's configuration. Copy each \
              server's directory to its machine, and keep the originals. Never overwrites a file.",
@@ -61,18 +61,17 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
     }
     let installed = secret.as_ref().map(|_| secret::MOUNT.to_owned()).or_else(|| flag_value(matches, "installed"));
     let installed = installed.map(PathBuf::from);
-    let mut shared_port = None;
-    SharedPort::update(&mut shared_port, matches)?;
+    let mut cluster = Cluster { secret, ..Cluster::new(datacenter, domain, servers, String::new()) };
+    SharedPort::update(&mut cluster, matches)?;
     if path.exists() {
         return Err(CommandError::Refused(format!("{} already exists.", path.display())));
     }
 
-    let new = CaOptions { name: format!("{domain} agents"), days: CA_DAYS, ..CaOptions::default() };
+    let new = CaOptions { name: format!("{} agents", cluster.domain), days: CA_DAYS, ..CaOptions::default() };
     let ca = agents::generate_ca(&new, now()).map_err(refused)?;
     let signer = jwt::Signer::new().ok_or_else(no_randomness)?;
     let management = random_uuid()?;
-    let folder =
-        Folder::new(path, Cluster { secret, shared_port, ..Cluster::new(datacenter, domain, servers, ca.certificate) });
+    let folder = Folder::new(path, Cluster { authority: ca.certificate, ..cluster });
     let mut config = cluster_settings(&folder.cluster, &management, &signer.public_pem())?;
 
     let operator = folder.operator();

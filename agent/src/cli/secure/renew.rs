@@ -79,10 +79,9 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     };
     // With the CAs that they have now.
     let mut folders = read_folders()?;
-    let has_port_flags = SharedPort::update(&mut folders[0].cluster.shared_port, matches)?;
+    let has_port_flags = SharedPort::update(&mut folders[0].cluster, matches)?;
     if has_port_flags {
         folders.truncate(1);
-        folders[0].refuse_kubernetes()?;
         folders[0].save()?;
     }
     let folder = &folders[0];
@@ -118,7 +117,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
     report += &operator::update(folder)?;
     steps.dedup();
-    steps.extend(folder.cluster.shared_port.iter().filter(|_| has_port_flags).map(SharedPort::steps));
+    steps.extend(folder.shared_port().filter(|_| has_port_flags).map(SharedPort::steps));
     let mut output = Output::text(report + &steps.concat() + &ca_steps + &folder.lifetime_note(days));
     if agents::days_left(&folder.cluster.authority, now()) + 1 < u64::from(days) {
         let replace = folder.command("renew -new-ca");

@@ -2,6 +2,7 @@
 
 use super::address::Address;
 use super::files::{self, PUBLIC};
+use super::folder::Cluster;
 use crate::cli::args::{flag_values, texts};
 use crate::cli::verb::CommandError;
 use clap::{Arg, ArgMatches};
@@ -43,7 +44,7 @@ pub(super) fn flags() -> [Arg; 2] {
 
 impl SharedPort {
     /// Applies the flags to the stored settings. Each replaces its list. Returns whether any was given.
-    pub(super) fn update(stored: &mut Option<Self>, matches: &ArgMatches) -> Result<bool, CommandError> {
+    pub(super) fn update(cluster: &mut Cluster, matches: &ArgMatches) -> Result<bool, CommandError> {
         let names: Option<Vec<_>> = flag_values(matches, NAME).iter().map(|name| Address::parse(name)).collect();
         let names = names.ok_or_else(|| {
             CommandError::Usage(format!("-{NAME} must be a DNS name or an IP address, without a port"))
@@ -55,6 +56,12 @@ impl SharedPort {
                 "-{NETWORK}={invalid} is not a network with optional ports, such as 10.8.0.0/16 or 10.8.0.0/16:8000-8999"
             )));
         }
+        if cluster.secret.is_some() && !networks.is_empty() {
+            return Err(CommandError::Usage(format!(
+                "-{NETWORK} does not apply on Kubernetes: set sharedPort.networks of the chart"
+            )));
+        }
+        let stored = &mut cluster.shared_port;
         let is_given = !names.is_empty() || !networks.is_empty();
         if !names.is_empty() {
             stored.get_or_insert_default().names = names;

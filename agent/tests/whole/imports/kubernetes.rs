@@ -196,11 +196,14 @@ fn the_secret_follows_a_renewal_and_lacks_the_operators_keys() {
     }
     assert_eq!(run(&["init", "-secret=lictor", "-server=lictor.lictor.svc", "-server=lictor.example"]).0, 0);
     let first = secret();
-    assert!(run(&["renew"]).1.contains("kubectl apply"));
+    assert!(run(&["renew", "-shared-name=a", "-shared-network=10.0.0.0/8"]).2.contains("sharedPort.networks"));
+    assert!(run(&["renew", "-shared-name=lictor-shared.lictor.svc"]).1.contains("kubectl apply"));
     assert_ne!(first["key.pem"], secret()["key.pem"]);
     assert_eq!(first["client.json"], secret()["client.json"]);
     let certificate = lictor_pki::certificates(secret()["certificate.pem"].as_str().unwrap().as_bytes()).remove(0);
-    assert!(String::from_utf8_lossy(&certificate).contains("lictor.example"));
+    for name in ["lictor.example", "lictor-shared.lictor.svc"] {
+        assert!(String::from_utf8_lossy(&certificate).contains(name));
+    }
     assert_eq!(read("secret.json").matches("PRIVATE KEY").count(), 2, "only the servers' key");
     assert!(run(&["add-server", "-server=10.0.0.1"]).2.contains("server.replicas"));
 
