@@ -60,6 +60,8 @@ jobs:
             packages: mariadb-server pgbouncer postgresql redis-server
           - script: kubernetes
             binary: true
+            packages: buildah busybox-static containerd debootstrap netavark runc tini
+            prepare: cargo build --release --locked --package lictor-dist
           - script: mesh-limits
             binary: true
           - script: no-gossip

@@ -55,17 +55,25 @@ server:
     name: ""
     annotations: {}
 
-# The servers' HTTPS API and web UI (8501), and gRPC with TLS (8503). `dns` and `dnsFallback` take the same values.
+# The servers' HTTPS API and web UI (8501), and gRPC with TLS (8503). The other Services take the same values, except `serverPort`.
 api:
   type: ClusterIP
+  # Whether it also has the port at which invited agents join (8300). If null, only a ClusterIP without `externalIPs` has it.
+  serverPort: null
   clusterIP: ""
   annotations: {}
   labels: {}
-  # By port: `https` and `grpc` here, and `dns` below.
+  # By port: `https`, `grpc` and `server` here, `https` in `sharedPort`, and `dns` in the other two.
   nodePorts: {}
   # As in a Service, also: externalIPs, externalTrafficPolicy, ipFamilies, ipFamilyPolicy, loadBalancerClass, loadBalancerIP
   # and trafficDistribution.
   loadBalancerSourceRanges: []
+
+# The Service RELEASE-shared (8511), at which applications register without an agent.
+sharedPort:
+  # Switches it on. The servers run the applications' checks only here, such as in 10.244.0.0/16:8000-8999.
+  # A change restarts the servers. See "Register without a sidecar" in docs/kubernetes.md.
+  networks: []
 
 # The DNS (53) of the servers that are ready: see `server.readyWithoutQuorum`. It needs no token.
 dns:
@@ -119,9 +127,10 @@ tokens: {}
 # Limits who may connect to the pods. The lists hold peers of a NetworkPolicy, such as {ipBlock: {cidr: 10.0.0.0/16}}.
 networkPolicy:
   enabled: false
-  # Who may use the API, gRPC, DNS and metrics; anyone if it is empty. Include CoreDNS and Prometheus.
+  # Who may use the API, the shared port, gRPC, DNS and metrics; anyone if it is empty. Include CoreDNS and Prometheus.
   clients: []
-  # Agents and servers of other datacenters that are not pods of this release.
+  # Invited pods, other agents, and servers of other datacenters, such as
+  # {namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: shop}}}. The pods of this release need no entry.
   members: []
 
 # For the Prometheus Operator. Enabling it restarts the agents.

@@ -50,14 +50,7 @@ cgroup_manager = "cgroupfs"
 events_logger = "file"
 END
 
-# A cgroup outlives its namespaces, and can only be removed once it is empty.
-remove_cgroup() {
-  echo 1 >"/sys/fs/cgroup$TEST_CGROUP/cgroup.kill"
-  for _ in {1..50}; do
-    find "/sys/fs/cgroup$TEST_CGROUP" -depth -type d -delete 2>/dev/null && return
-    sleep 0.1
-  done
-  echo "The cgroup $TEST_CGROUP remains." >&2
-}
-trap remove_cgroup EXIT
+# shellcheck source=.ci/support/lib/cgroup.sh
+. "$(dirname "$0")/cgroup.sh"
+trap 'remove_cgroup "/sys/fs/cgroup$TEST_CGROUP"' EXIT
 DOCKER_HOST=unix:///run/docker.sock "$@"

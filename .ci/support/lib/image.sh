@@ -24,12 +24,12 @@ build_image() {
     fail "the image is not built: $(tail "$tools/containers/build.log")"
 }
 
-# archive_image BINARY: builds the image as $tools/containers/lictor.tar, for `docker load`. Needs `lictor-manual` beside BINARY.
+# archive_image BINARY [NAME]: builds the image as $tools/containers/lictor.tar, for `docker load`. Needs `lictor-manual` beside BINARY.
 archive_image() (
   package=$(mktemp -d)
   trap 'rm -r "$package"' EXIT
   COMPRESSION=none "$here/../dist/deb" "$1" "$(dirname "$1")/lictor-manual" "$package"
   cp "$here/../dist/entrypoint" "$package"
   build_image "$package"
-  buildah push --quiet "$LICTOR_IMAGE" "docker-archive:$tools/containers/lictor.tar:lictor:latest"
+  buildah push --quiet "$LICTOR_IMAGE" "docker-archive:$tools/containers/lictor.tar:${2:-lictor:latest}"
 )

@@ -37,8 +37,9 @@ isolate() {
   export HOME=$work PATH=$work/bin:$PATH CHECKPOINT_DISABLE=1 AWS_EC2_METADATA_DISABLED=true
 }
 
+# finish [STATUS]
 finish() {
-  local status=$? started
+  local status=${1-$?} started
   mapfile -t started < <(jobs -p)
   { ((${#started[@]} == 0)) || kill -KILL "${started[@]}" || true; wait; } 2>/dev/null
   if ((status == 0)); then rm -rf "$work"; else echo "The logs are in $work" >&2; fi

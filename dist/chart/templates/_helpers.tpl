@@ -119,6 +119,7 @@ spec:
 {{- end }}
 
 {{/* The fields of an agent's container. "listeners" are open to other pods, "config" has its defaults, and "preStop" is a command. */}}
+{{/* The lists of "fragment" add to those of the user's configuration. */}}
 {{- define "lictor.agent" -}}
 env:
   - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
@@ -146,6 +147,9 @@ command:
   {{- end }}
   {{- $config = mergeOverwrite $config .config .values.config }}
   - {{ print "-hcl=" (toJson $config) | replace "$" "$$" | quote }}
+  {{- with .fragment }}
+  - {{ print "-hcl=" (toJson .) | replace "$" "$$" | quote }}
+  {{- end }}
   {{- range .listeners }}
   - '-hcl=addresses { {{ . }} = "127.0.0.1 $(POD_IP)" }'
   {{- end }}
@@ -188,7 +192,7 @@ metadata:
   {{- include "lictor.metadata" (dict "root" .root "component" .component "name" .name "labels" $service.labels) | nindent 2 }}
   annotations: {{ mergeOverwrite (dict "consul.hashicorp.com/service-sync" "false") ($service.annotations | default dict) | toJson }}
 spec:
-  {{- range $field, $value := omit $service "labels" "annotations" "nodePorts" }}
+  {{- range $field, $value := omit $service "labels" "annotations" "nodePorts" "serverPort" "networks" }}
   {{- with $value }}
   {{ $field }}: {{ toJson . }}
   {{- end }}

@@ -1,8 +1,8 @@
 {{- if .Values.client.enabled }}
 {{- $config := dict "ports" (dict "grpc" 8502) }}
 {{- $it := dict "root" . "component" "client" "values" .Values.client "files" (list "client.json") "config" $config "listeners" (list "http" "grpc" "dns") }}
-{{- /* Nodes send requests to a terminating pod until they have updated their rules. */}}
-{{- $_ := set $it "preStop" (list "sleep" "5") }}
+{{- /* Nodes send requests to a terminating pod until they have updated their rules, and sidecars then move to the new agent. */}}
+{{- $_ := set $it "preStop" (list "sleep" "10") }}
 {{ include "lictor.account" $it }}
 ---
 apiVersion: apps/v1

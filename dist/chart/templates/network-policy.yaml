@@ -12,7 +12,8 @@ spec:
     - from: {{ toJson . }}
       ports: [{port: 8300}, {port: 8301}, {port: 8301, protocol: UDP}, {port: 8302}, {port: 8302, protocol: UDP}]
     {{- end }}
-    - ports: [{port: 8500}, {port: 8501}, {port: 8502}, {port: 8503}, {port: 8600}, {port: 8600, protocol: UDP}, {port: 9102}]
+    - ports: [{port: 8500}, {port: 8501}, {port: 8502}, {port: 8503}, {port: 8600}, {port: 8600, protocol: UDP}, {port: 9102}
+        {{- if (.Values.sharedPort).networks }}, {port: 8511}{{ end }}]
       {{- with .Values.networkPolicy.clients }}
       from: {{ toJson . }}
       {{- end }}

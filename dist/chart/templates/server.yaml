@@ -1,6 +1,13 @@
 {{- $files := list "server.json" "certificate.pem" "key.pem" }}
 {{- $config := dict "skip_leave_on_interrupt" false "ports" (dict "grpc_tls" 8503) "ui_config" (dict "enabled" true) }}
+{{- /* Secrets of earlier builds do not enable them. */}}
+{{- $_ := set $config "backups" (dict "interval" "1h") }}
 {{- $it := dict "root" . "component" "server" "values" .Values.server "files" $files "config" $config "listeners" (list "https" "grpc_tls" "dns") }}
+{{- $networks := (.Values.sharedPort).networks }}
+{{- if $networks }}
+{{- $_ := set $it "fragment" (dict "ports" (dict "shared_https" 8511) "monitor" (dict "allow" $networks)) }}
+{{- $_ := set $it "listeners" (append $it.listeners "shared_https") }}
+{{- end }}
 {{- $set := print .Release.Name "-server" }}
 {{- $_ := set $it "preStop" (list "sh" "-c" (.Files.Get "stop.sh") "stop.sh" .Release.Namespace $set) }}
 {{- $readyWithoutQuorum := .Values.server.readyWithoutQuorum }}
@@ -79,6 +86,16 @@ spec:
   ports:
     - {name: https, port: 8501{{ include "lictor.nodePort" (dict "service" .Values.api "name" "https") }}}
     - {name: tls-grpc, port: 8503{{ include "lictor.nodePort" (dict "service" .Values.api "name" "grpc") }}}
+    {{- $isInternal := and (eq (.Values.api.type | default "ClusterIP") "ClusterIP") (not .Values.api.externalIPs) }}
+    {{- if kindIs "bool" .Values.api.serverPort | ternary .Values.api.serverPort $isInternal }}
+    - {name: server, port: 8300{{ include "lictor.nodePort" (dict "service" .Values.api "name" "server") }}}
+    {{- end }}
+{{- if $networks }}
+---
+{{ include "lictor.service" (dict "root" . "component" "server" "name" (print .Release.Name "-shared") "service" .Values.sharedPort) }}
+  ports:
+    - {name: https, port: 8511{{ include "lictor.nodePort" (dict "service" .Values.sharedPort "name" "https") }}}
+{{- end }}
 {{- range $suffix, $service := dict "dns" .Values.dns "dns-fallback" .Values.dnsFallback }}
 {{- $nodePort := include "lictor.nodePort" (dict "service" $service "name" "dns") }}
 ---
