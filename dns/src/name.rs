@@ -224,9 +224,9 @@ fn inside(labels: &[&str], kind: RecordType, settings: &Settings) -> Option<(Sub
     }
     let (last, before) = parts.split_last()?;
     if word == "virtual" {
-        // The one suffix it may have names a peer, never a datacenter; there is no peering yet.
-        let peer = suffixes.first().map(|peer| peer.to_ascii_lowercase());
-        return (suffixes.len() <= 1).then(|| (Subject::Virtual(last.to_ascii_lowercase()), peer));
+        // A lone suffix names a peer, never a datacenter; there is no peering yet.
+        let elsewhere = datacenter(suffixes)?.filter(|place| suffixes.len() == 1 || foreign(place));
+        return Some((Subject::Virtual(last.to_ascii_lowercase()), elsewhere.map(str::to_ascii_lowercase)));
     }
     let elsewhere = datacenter(suffixes)?.filter(foreign);
     let subject = match word.as_str() {
@@ -379,6 +379,10 @@ mod tests {
             ("web.ingress.dc2.consul.", "ingress web in dc2"),
             ("web.virtual.consul.", "virtual web"),
             ("web.virtual.peer1.consul.", "virtual web in peer1"),
+            ("web.virtual.dc1.consul.", "virtual web in dc1"),
+            ("web.virtual.dc1.dc.consul.", "virtual web"),
+            ("web.virtual.default.ns.default.ap.dc1.dc.consul.", "virtual web"),
+            ("web.virtual.dc2.dc.consul.", "virtual web in dc2"),
             ("geo.web.query.consul.", "query geo.web"),
             ("_geo._tcp.query.consul.", "query geo"),
             ("_geo.web._tcp.query.consul.", "query geo.web"),
