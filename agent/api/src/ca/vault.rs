@@ -156,16 +156,18 @@ impl Session<'_> {
     }
 
     /// Sends a request in the root's namespace. The token may have expired since it was checked, so a denied request is
-    /// repeated once in a new session.
+    /// repeated in a new session. That happens twice, since checking a token may spend its last use.
     async fn send_with_retry(&self, path: String, body: Option<Value>) -> Result<Value, VaultError> {
         let namespace = &self.settings.root_namespace;
-        match self.send(namespace, path, body.clone()).await {
-            Err(VaultError::Status { status: 403, path, .. }) => {
-                let session = Box::pin(self.vault.session(self.settings)).await?;
-                session.send(namespace, path, body).await
+        let mut result = self.send(namespace, path.clone(), body.clone()).await;
+        for _ in 0..2 {
+            if !matches!(result, Err(VaultError::Status { status: 403, .. })) {
+                break;
             }
-            result => result,
+            let session = Box::pin(self.vault.session(self.settings)).await?;
+            result = session.send(namespace, path.clone(), body.clone()).await;
         }
+        result
     }
 
     async fn pki(&self, path: &str, body: Option<Value>) -> Result<Value, VaultError> {
@@ -270,6 +272,9 @@ mod tests {
     struct MockState {
         logins: u32,
         valid_token: Option<String>,
+        /// Of each token, as `token_num_uses`; 0 is no limit.
+        uses_max: u32,
+        uses: u32,
     }
 
     impl CaEnvironment for Arc<Mutex<MockState>> {
@@ -282,10 +287,17 @@ mod tests {
             let status = match request.path {
                 "auth/approle/login" => {
                     state.logins += 1;
+                    state.uses = 0;
                     state.valid_token = Some(state.logins.to_string());
                     200
                 }
-                "auth/token/lookup-self" | "pki/allowed" if state.valid_token.as_deref() == Some(request.token) => 200,
+                "auth/token/lookup-self" | "pki/allowed" if state.valid_token.as_deref() == Some(request.token) => {
+                    state.uses += 1;
+                    if state.uses == state.uses_max {
+                        state.valid_token = None;
+                    }
+                    200
+                }
                 _ => 403,
             };
             let body = json!({"auth": {"client_token": state.valid_token}});
@@ -324,6 +336,14 @@ mod tests {
         for _ in 0..2 {
             request("allowed").unwrap();
             assert_eq!(state.lock().unwrap().logins, 2);
+        }
+
+        for uses_max in 2..6 {
+            state.lock().unwrap().valid_token = None;
+            state.lock().unwrap().uses_max = uses_max;
+            for _ in 0..10 {
+                request("allowed").unwrap();
+            }
         }
     }
 }
