@@ -103,6 +103,21 @@ impl ChainNode {
     }
 }
 
+impl Chain {
+    /// Whether an override has changed its protocol. `connect_timeout` is that of the overrides it was requested with.
+    #[doc(hidden)]
+    pub fn has_other_protocol(&self, connect_timeout: TextDuration) -> bool {
+        // Only the hash shows which overrides had an effect, so it is compared with each that leaves the protocol.
+        let has_hash = |mode: &str, connect_timeout| {
+            let mesh_gateway = MeshGateway { mode: mode.to_owned() };
+            ChainOverrides { mesh_gateway, protocol: String::new(), connect_timeout }.digest()
+                == self.customization_hash
+        };
+        let is_explained = |mode| has_hash(mode, connect_timeout) || has_hash(mode, TextDuration::default());
+        !self.customization_hash.is_empty() && !["", "none", "local", "remote"].into_iter().any(is_explained)
+    }
+}
+
 impl ChainOverrides {
     /// Eight hexadecimal digits. They are part of Envoy's cluster names, and so of metrics, and therefore equal
     /// Consul's: FNV-1 over each field's name and value, combined as by Go's `hashstructure`.
@@ -118,5 +133,25 @@ impl ChainOverrides {
             ^ field("OverrideProtocol", fnv(self.protocol.as_bytes()))
             ^ field("OverrideConnectTimeout", fnv(&self.connect_timeout.0.to_le_bytes()));
         format!("{hash:x}").chars().take(8).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::mesh::{ChainRequest, ConfigEntries, SignedDuration};
+
+    #[test]
+    fn only_an_override_of_the_protocol_counts_as_one() {
+        for (protocol, expected) in [("", false), ("tcp", false), ("http", true)] {
+            for (mode, timeout) in [("", 0), ("", 1000), ("local", 0), ("remote", 1000)] {
+                let connect_timeout = SignedDuration(timeout);
+                let mesh_gateway = MeshGateway { mode: mode.to_owned() };
+                let overrides = ChainOverrides { mesh_gateway, protocol: protocol.to_owned(), connect_timeout };
+                let request = ChainRequest { service: "web".to_owned(), datacenter: "dc1".to_owned(), overrides };
+                let chain = ConfigEntries::default().compile(&request, "consul").unwrap();
+                assert_eq!(chain.has_other_protocol(connect_timeout), expected, "{protocol:?} {mode:?} {timeout}");
+            }
+        }
     }
 }

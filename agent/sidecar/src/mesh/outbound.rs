@@ -38,7 +38,7 @@ impl OutboundConfig {
     ) -> Self {
         let chain = &*outbound.chain;
         // An override of the protocol does not apply to the other proxy, which may still relay TCP.
-        let ends_at_proxy = is_http(&chain.protocol) && chain.customization_hash.is_empty();
+        let ends_at_proxy = is_http(&chain.protocol) && !chain.has_other_protocol(settings.connect_timeout());
         let keep_alive = if ends_at_proxy { KeepAlive::MeshProxy } else { KeepAlive::Server };
         let is_http = is_http(&chain.protocol) || forces_http;
         let protocol = if is_http { Protocol::Http } else { Protocol::Tcp };

@@ -144,6 +144,12 @@ impl UpstreamConfiguration {
 }
 
 impl UpstreamConfig {
+    /// As it overrides that of a chain; zero if it is not set.
+    #[doc(hidden)]
+    pub fn connect_timeout(&self) -> crate::mesh::TextDuration {
+        crate::mesh::SignedDuration(self.connect_timeout_ms.max(0).saturating_mul(1_000_000))
+    }
+
     fn validate(&self) -> Result<(), Invalid> {
         let check = self.passive_health_check.iter().filter_map(|check| check.validate().err());
         let limits = self.limits.iter().filter_map(|limits| limits.validate().err());
