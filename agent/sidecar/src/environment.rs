@@ -11,6 +11,7 @@ use std::net::SocketAddr;
 
 /// Without `::1`, on which some versions of httpx fail. The proxy passes that address through.
 const LOOPBACK: &str = "localhost,127.0.0.1";
+const BYPASS: &str = "no_proxy makes the program bypass -http-proxy and any mesh for";
 /// In order of precedence.
 const HTTP_VARIABLES: [&str; 4] = ["http_proxy", "HTTP_PROXY", "all_proxy", "ALL_PROXY"];
 /// Node and gRPC fall back on `http_proxy` for their tunnels.
@@ -100,20 +101,31 @@ impl Inheritance<'_> {
 }
 
 impl Environment {
+    /// Both spellings of `no_proxy` usually have the same entries.
+    fn warn(&mut self, warning: String) {
+        if !self.warnings.contains(&warning) {
+            self.warnings.push(warning);
+        }
+    }
+
     /// Removes the entries that cover all services, unless they also keep hosts from a proxy that the program still has.
     fn set_exceptions(&mut self, name: &'static str, hosts: &str, domains: &[String], has_other_proxy: bool) {
         let mut entries = Vec::new();
         for entry in hosts.split([',', ' ']).filter(|entry| !entry.is_empty()) {
-            let coverage = Coverage::of(entry, domains);
-            match coverage {
-                Coverage::AllServices if !has_other_proxy => continue,
-                Coverage::AllServices => self.bypass = Some("no_proxy or NO_PROXY"),
-                Coverage::OneService | Coverage::Nothing => {}
-            }
-            if coverage != Coverage::Nothing {
-                self.warnings.push(format!(
-                    "{name} makes the program bypass -http-proxy and any mesh for {entry}; remove that entry"
-                ));
+            match Coverage::of(entry, domains) {
+                Coverage::AllServices if !has_other_proxy => {
+                    self.warn(format!(
+                        "the entry {entry} is removed from no_proxy, so calls by name go to -http-proxy, or to a proxy that \
+                         the program sets itself; to call a service directly, list its whole name in no_proxy"
+                    ));
+                    continue;
+                }
+                Coverage::AllServices => {
+                    self.bypass = Some("no_proxy or NO_PROXY");
+                    self.warn(format!("{BYPASS} {entry}; remove that entry"));
+                }
+                Coverage::OneService => self.warn(format!("{BYPASS} {entry}")),
+                Coverage::Nothing => {}
             }
             entries.push(entry);
         }

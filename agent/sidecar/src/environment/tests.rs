@@ -43,6 +43,14 @@ fn no_proxy_gains_loopback_and_loses_what_covers_all_services() {
 }
 
 #[test]
+fn a_removed_entry_gets_one_warning_with_the_way_out() {
+    let [warning] = &inherit("no_proxy=.corp,.consul").0.warnings[..] else { panic!("not one warning") };
+    assert!(warning.contains("entry .consul is removed") && warning.contains("list its whole name"), "{warning}");
+    let [warning] = &inherit("no_proxy=vault.service.consul").0.warnings[..] else { panic!("not one warning") };
+    assert!(!warning.contains("remove"), "{warning}");
+}
+
+#[test]
 fn each_inherited_http_proxy_is_replaced_and_becomes_the_next_hop() {
     for name in HTTPS_VARIABLES {
         let variables = &format!("{name}=user:secret@squid:3128");
