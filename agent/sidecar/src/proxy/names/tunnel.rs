@@ -28,6 +28,8 @@ use tokio::time::timeout;
 
 /// A client that is silent for this long waits for the server to speak first.
 const DETECTION_TIMEOUT: Duration = Duration::from_secs(1);
+/// A proxy asks for credentials before it connects, so a slower one wants none.
+const CHALLENGE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longer than Linux tries to connect, so that the next hop's own error comes first.
 const HOP_TIMEOUT: Duration = Duration::from_secs(150);
 
@@ -83,9 +85,10 @@ async fn open(router: &NameRouter, head: &mut request::Parts, owner: &Owner) -> 
         return Ok(());
     }
     if matches!(&target, Target::Host(address) if router.names.hosts.next_hops.depends_on_content(address)) {
+        let for_tls = await_challenge(&*destination, head.clone()).await?;
         let inner = router.for_tunnel(target.clone());
         let head = head.clone();
-        owner.spawn(|owner| pass_by_content(upgrade, inner, target, head, owner));
+        owner.spawn(|owner| pass_by_content(upgrade, inner, target, head, for_tls, owner));
         return Ok(());
     }
     // Here the response can report a failure to connect.
@@ -98,12 +101,26 @@ async fn open(router: &NameRouter, head: &mut request::Parts, owner: &Owner) -> 
     Ok(())
 }
 
-/// Selects the next hop by the client's first bytes.
+/// Fails if the next hop for HTTPS asks for the client's credentials, which it cannot once the tunnel is accepted.
+/// Node is not asked: it sends no `User-Agent`, answers no challenge, and may want the other next hop.
+async fn await_challenge(destination: &dyn Destination, mut head: request::Parts) -> Result<Option<Tunnel>, Refusal> {
+    if !destination.is_proxy() || !head.headers.contains_key(header::USER_AGENT) {
+        return Ok(None);
+    }
+    match timeout(CHALLENGE_TIMEOUT, Tunnel::open(destination, &mut head)).await {
+        Ok(Err(refusal)) if !refusal.challenges.is_empty() => Err(refusal),
+        Ok(opened) => Ok(opened.ok()),
+        Err(_elapsed) => Ok(None),
+    }
+}
+
+/// Selects the next hop by the client's first bytes. `for_tls` is open already, through the next hop for HTTPS.
 async fn pass_by_content(
     upgrade: OnUpgrade,
     router: Arc<NameRouter>,
     target: Target,
     mut head: request::Parts,
+    mut for_tls: Option<Tunnel>,
     owner: Owner,
 ) {
     static LOG_THROTTLE: OncePerMinute = OncePerMinute::new();
@@ -114,8 +131,12 @@ async fn pass_by_content(
         && !client.unread.starts_with(b"PRI ")
     {
         head.extensions.insert(PlainTunnel);
+        for_tls = None;
     }
     let open = async {
+        if let Some(tunnel) = for_tls {
+            return Ok(tunnel);
+        }
         let destination = router.resolve(&target, &head).await?;
         Tunnel::open(&*destination, &mut head).await
     };

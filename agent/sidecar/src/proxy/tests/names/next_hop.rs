@@ -85,3 +85,39 @@ async fn plain_http_in_a_tunnel_does_not_go_to_the_proxy_for_https() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_challenge_of_the_proxy_for_https_reaches_its_client_but_not_node() {
+    let tunnels = Arc::new(Mutex::new(0));
+    let counted = Arc::clone(&tunnels);
+    let hop = instance(move |mut stream| {
+        let counted = Arc::clone(&counted);
+        async move {
+            if !read_until(&mut stream, "\r\n\r\n").await.contains(CREDENTIALS) {
+                let challenge = b"HTTP/1.1 407 No\r\nproxy-authenticate: Basic\r\ncontent-length: 0\r\n\r\n";
+                return stream.write_all(challenge).await.unwrap();
+            }
+            *counted.lock().unwrap() += 1;
+            stream.write_all(b"HTTP/1.0 200 Established\r\n\r\nnext hop\n").await.unwrap();
+            echo(stream).await;
+        }
+    });
+    let host = format!("127.1:{}", mirror().port());
+    run_behind(&format!("https_proxy={hop}"), &[], Options::default(), async |fixture| {
+        let connect = async |headers: &str, start: &str| {
+            let mut client = TcpStream::connect(fixture.private).await.unwrap();
+            client.write_all(format!("CONNECT {host} HTTP/1.1\r\n{headers}\r\n{start}").as_bytes()).await.unwrap();
+            let head = read_until(&mut client, "\r\n\r\n").await;
+            if head.starts_with("HTTP/1.1 200") { read_until(&mut client, "\n").await } else { head }
+        };
+        let plain = "GET / HTTP/1.1\r\n\r\n";
+        assert_eq!(connect("", plain).await, "HTTP/1.1 200 OK\r\n");
+        let refusal = connect("User-Agent: curl\r\n", "").await.to_lowercase();
+        assert!(refusal.starts_with("http/1.1 407") && refusal.contains("proxy-authenticate: basic"), "{refusal}");
+        let authenticated = format!("User-Agent: curl\r\n{CREDENTIALS}");
+        assert_eq!(connect(&authenticated, "\x16\x03\x01").await, "next hop\n");
+        assert_eq!(*tunnels.lock().unwrap(), 1, "credentials may be valid only once");
+        assert_eq!(connect(&authenticated, plain).await, "HTTP/1.1 200 OK\r\n");
+    })
+    .await;
+}
