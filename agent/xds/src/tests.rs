@@ -325,6 +325,17 @@ fn what_passes_through_is_authorized_or_closed() {
 }
 
 #[test]
+fn what_passes_through_meets_no_limit() {
+    let resources = Resources::of(&transparent(0, Health::Passing, true));
+    let cluster = resources.decode::<Cluster>(Kind::Cluster, "original-destination");
+    let limits = &cluster.circuit_breakers.unwrap().thresholds[0];
+    assert_eq!([limits.max_connections, limits.max_pending_requests], [Some(u32::MAX); 2]);
+    let chain = resources.decode::<Listener>(Kind::Listener, OUTBOUND_LISTENER).default_filter_chain.unwrap();
+    let proxy = crate::proto::listener::TcpProxy::decode(&*chain.filters[0].typed_config.as_ref().unwrap().value);
+    assert_eq!(proxy.unwrap().idle_timeout, Some(std::time::Duration::ZERO.into()));
+}
+
+#[test]
 fn health_changes_only_endpoints() {
     let [before, after] =
         [Health::Passing, Health::Critical].map(|health| Resources::of(&transparent(0, health, true)));

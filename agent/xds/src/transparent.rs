@@ -4,17 +4,20 @@ use crate::clusters::{CLUSTER_PROVIDED, ORIGINAL_DST};
 use crate::ext_authz::Stage;
 use crate::generator::{Generator, OWN_SETTINGS};
 use crate::listeners::{OUTBOUND, UpstreamFilters};
-use crate::proto::cluster::Cluster;
+use crate::proto::cluster::{CircuitBreakers, Cluster, TcpKeepalive, Thresholds, UpstreamConnectionOptions};
 use crate::proto::core::Any;
 use crate::proto::listener::{CidrRange, Filter, FilterChain, FilterChainMatch, ListenerFilter};
 use crate::proto::route::RouteAction;
 use lictor_mesh::EXT_AUTHZ;
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
+use std::time::Duration;
 
 const ORIGINAL_DESTINATION: &str = "original-destination";
 /// What never passes through: virtual addresses, and the listener's own, to which it would connect without end.
 const CLOSED_NETWORKS: [(Ipv4Addr, u32); 2] = [(Ipv4Addr::new(240, 0, 0, 0), 4), (Ipv4Addr::LOCALHOST, 32)];
+/// Earlier than clouds' NAT gateways forget an idle connection, which is after four minutes or more.
+const KEEPALIVE: TcpKeepalive = TcpKeepalive { keepalive_time: Some(180) };
 
 impl Generator<'_> {
     pub(crate) fn outbound_listener(&mut self, upstreams: &BTreeMap<Ipv4Addr, UpstreamFilters>, passes_through: bool) {
@@ -44,7 +47,11 @@ impl Generator<'_> {
     }
 
     fn passthrough_chain(&mut self) -> Option<FilterChain> {
-        let action = RouteAction::to(ORIGINAL_DESTINATION.to_owned());
+        // Without the proxy, these connections would meet no limit, so Envoy's defaults must not apply.
+        let idle_timeout = Some(Duration::ZERO.into());
+        let limit = Some(u32::MAX);
+        let thresholds = vec![Thresholds { max_connections: limit, max_pending_requests: limit, max_requests: None }];
+        let action = RouteAction { idle_timeout, ..RouteAction::to(ORIGINAL_DESTINATION.to_owned()) };
         let mut filters = vec![self.tcp_proxy(&format!("upstream.{ORIGINAL_DESTINATION}"), action)];
         if let Err(error) = self.add_authorization(&mut filters, Stage::Outbound, false) {
             self.resources
@@ -54,6 +61,9 @@ impl Generator<'_> {
         self.add_cluster(&Cluster {
             discovery_type: Some(ORIGINAL_DST),
             lb_policy: CLUSTER_PROVIDED,
+            circuit_breakers: Some(CircuitBreakers { thresholds }),
+            // The program's own probes end at the proxy, so only these find a peer that has vanished.
+            upstream_connection_options: Some(UpstreamConnectionOptions { tcp_keepalive: Some(KEEPALIVE) }),
             ..Cluster::new(ORIGINAL_DESTINATION.to_owned(), None)
         });
         Some(FilterChain { filters, ..FilterChain::default() })

@@ -35,6 +35,8 @@ pub(crate) struct Cluster {
     pub(crate) common_lb_config: Option<CommonLbConfig>,
     #[prost(string, tag = "28")]
     pub(crate) alt_stat_name: String,
+    #[prost(message, optional, tag = "30")]
+    pub(crate) upstream_connection_options: Option<UpstreamConnectionOptions>,
     #[prost(bool, tag = "32")]
     pub(crate) ignore_health_on_host_removal: bool,
     #[prost(message, optional, tag = "33")]
@@ -88,6 +90,21 @@ pub(crate) struct RingHashLbConfig {
 pub(crate) struct LeastRequestLbConfig {
     #[prost(message, optional, tag = "1")]
     pub(crate) choice_count: Option<u32>,
+}
+
+/// `envoy.config.cluster.v3.UpstreamConnectionOptions`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct UpstreamConnectionOptions {
+    #[prost(message, optional, tag = "1")]
+    pub(crate) tcp_keepalive: Option<TcpKeepalive>,
+}
+
+/// `envoy.config.core.v3.TcpKeepalive`
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct TcpKeepalive {
+    /// In seconds.
+    #[prost(message, optional, tag = "2")]
+    pub(crate) keepalive_time: Option<u32>,
 }
 
 /// `envoy.config.cluster.v3.CircuitBreakers`
