@@ -71,6 +71,9 @@ pub struct Registration {
     pub datacenter: String,
     #[serde(skip)]
     pub is_node_ipv6: bool,
+    /// The address from which its agent runs exposed checks.
+    #[serde(skip)]
+    pub check_source: Option<std::net::IpAddr>,
 }
 
 impl Registration {

@@ -137,7 +137,8 @@ impl Resource {
         Ok(match self {
             Self::Registration(_) => {
                 let is_node_ipv6 = response.header("x-lictor-node-family") == Some("ipv6");
-                Data::Registration(Arc::new(Registration { is_node_ipv6, ..decode_lenient(response)? }))
+                let check_source = response.header("x-lictor-check-source").and_then(|address| address.parse().ok());
+                Data::Registration(Arc::new(Registration { is_node_ipv6, check_source, ..decode_lenient(response)? }))
             }
             Self::Roots => {
                 let roots: Roots = decode_lenient(response)?;

@@ -20,12 +20,14 @@ use lictor_local::Change;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use std::collections::BTreeMap;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// On responses of `connect/intentions/match`: `allow` or `deny`, for connections that no intention matches.
 const DEFAULT_POLICY: &str = "x-lictor-default-intention-policy";
 
 const MATCH: &str = "/v1/connect/intentions/match";
+const OWN_SERVICE: &str = "/v1/agent/service/{id}";
 /// How long a read waits for the leader, and then for any server.
 const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// The delay before central defaults are read again after a failure.
@@ -83,6 +85,21 @@ pub(super) fn with_default_policy<H: Host>(host: &H, request: &RequestContext<'_
     let by_acl = || reply.header(DEFAULT_POLICY).is_none().then(|| config.acl.allows_by_default());
     let Some(allows) = host.state().options().intentions_allow().or_else(by_acl) else { return reply };
     reply.without(&[DEFAULT_POLICY]).with(DEFAULT_POLICY, if allows { "allow" } else { "deny" })
+}
+
+/// Tells a proxy from which address exposed checks reach it. In another network namespace, that is not the advertised one.
+pub(super) fn with_check_source<H: Host>(host: &H, request: &RequestContext<'_>, reply: Reply) -> Reply {
+    if reply.status != 200 || request.route.pattern.template() != OWN_SERVICE {
+        return reply;
+    }
+    let local = host.local();
+    let has_exposed_checks =
+        |service: &&Arc<Service>| Proxy::of(service).is_some_and(|proxy| proxy.exposed_checks.is_some());
+    let proxy = local.services.get(&*request.rest).filter(has_exposed_checks);
+    match proxy.and_then(|proxy| host.source_address(proxy.address.trim_matches(['[', ']']).parse().ok()?)) {
+        Some(source) => reply.with("x-lictor-check-source", source.to_string()),
+        None => reply,
+    }
 }
 
 /// Makes an internal request with the client's token. Boxed, because it recurses into `dispatch::serve`.

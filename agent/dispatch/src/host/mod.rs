@@ -22,7 +22,7 @@ use lictor_catalog::{Authority, Command, Index, Scope};
 use lictor_config::facts::Facts;
 use lictor_core::effect::Answer;
 use lictor_core::view::{LocalView, View};
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -135,6 +135,11 @@ pub trait Host: Sized + Sync {
     /// Subscribes the client cache to a view.
     fn cache_view(&self, scope: Scope) {
         self.state().cache().subscribe(scope, self.now());
+    }
+
+    /// The address from which this machine connects to another.
+    fn source_address(&self, _: IpAddr) -> Option<IpAddr> {
+        None
     }
 
     /// Whether timers and probes may accompany a forwarded request.

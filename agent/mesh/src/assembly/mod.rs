@@ -229,7 +229,7 @@ impl<'a> Assembly<'a> {
         });
         let mut upstreams: Vec<_> = all(upstreams)?;
         self.limit_clusters(&mut upstreams);
-        let exposed = if is_denied { Arc::default() } else { exposed_paths(&own.proxy) };
+        let exposed = if is_denied { Arc::default() } else { exposed_paths(own) };
         Ok(Sidecar { inbound, upstreams: upstreams.into(), exposed, redirection })
     }
 
@@ -251,7 +251,7 @@ impl<'a> Assembly<'a> {
             self.warnings.push(format!("the upstream {name:?} gets no traffic: {problem}"));
             None
         } else if upstream.is_service() {
-            let connect_timeout = SignedDuration(settings.connect_timeout_ms.max(0).saturating_mul(1_000_000));
+            let connect_timeout = settings.connect_timeout();
             let protocol = settings.protocol.to_lowercase();
             let overrides = ChainOverrides { mesh_gateway: upstream.mesh_gateway.clone(), protocol, connect_timeout };
             self.outbound(name, overrides, remote, context)?
@@ -432,13 +432,14 @@ fn has_same_listener(a: &Upstream, b: &Upstream) -> bool {
 }
 
 /// The paths of `Expose.Paths`, then those of exposed checks.
-fn exposed_paths(proxy: &Proxy) -> Arc<[ExposedPath]> {
+fn exposed_paths(Registration { proxy, check_source, .. }: &Registration) -> Arc<[ExposedPath]> {
     let checks = proxy.exposed_checks.clone().unwrap_or_default();
-    let agent = checks.agent_address.parse::<IpAddr>().ok().filter(|address| !address.is_loopback());
+    let addresses: BTreeSet<IpAddr> = checks.agent_address.parse().into_iter().chain(*check_source).collect();
+    let agent = addresses.iter().copied().filter(|address| !address.is_loopback());
     let agent = agent.map(|address| Network(address, if address.is_ipv4() { 32 } else { 128 }));
     let loopback = [Network(Ipv4Addr::new(127, 0, 0, 0).into(), 8), Network(Ipv6Addr::LOCALHOST.into(), 128)];
     let exposed = |definition: ExposePath| {
-        let clients = loopback.into_iter().chain(agent).filter(|_| definition.parsed_from_check).collect();
+        let clients = loopback.into_iter().chain(agent.clone()).filter(|_| definition.parsed_from_check).collect();
         ExposedPath { definition, clients }
     };
     proxy.expose.paths.iter().cloned().chain(checks.paths).map(exposed).collect()

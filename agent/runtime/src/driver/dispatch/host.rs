@@ -2,7 +2,7 @@
 
 use super::Dispatcher;
 use crate::limits::rates::RateExceeded;
-use crate::net::join;
+use crate::net::{dial, join};
 use crate::os::clock::{self, time_until};
 use crate::os::throttle::throttled;
 use crate::os::{machine, task};
@@ -29,7 +29,7 @@ use lictor_dispatch::dispatch::leaves::{self, KeyGenerator};
 use lictor_dispatch::host::{Attempt, ClusterMember, Host, Operation};
 use lictor_dispatch::servers::state::Timing;
 use lictor_dispatch::state::State;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -58,6 +58,11 @@ impl KeyGenerator for Dispatcher {
 impl Host for Dispatcher {
     fn facts(&self) -> &Facts {
         &self.handle.facts
+    }
+
+    fn source_address(&self, destination: IpAddr) -> Option<IpAddr> {
+        // This only selects a route: no packet is sent, and any port will do.
+        Some(dial::udp((destination, 1).into()).ok()?.local_addr().ok()?.ip())
     }
 
     fn view(&self) -> Arc<View> {
