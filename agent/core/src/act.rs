@@ -91,6 +91,9 @@ pub enum AgentAction {
     /// Returns the tokens of all registrations.
     #[doc(hidden)]
     ListRegistrationTokens,
+    /// Returns the host and the port to which a check connects.
+    #[doc(hidden)]
+    ShowCheckEndpoint(CheckId),
     /// Returns this agent's gossip keys.
     #[doc(hidden)]
     ListOwnKeys,

@@ -315,6 +315,10 @@ impl Agent {
             AgentAction::ListRegistrationTokens => {
                 effects.push(Effect::Answer { ticket, answer: Answer::RegistrationTokens(self.registry.tokens()) });
             }
+            AgentAction::ShowCheckEndpoint(id) => {
+                let answer = Answer::CheckEndpoint(self.registry.check_endpoint(&id));
+                effects.push(Effect::Answer { ticket, answer });
+            }
             AgentAction::CheckPromptness => {
                 let answer = Answer::Prompt(self.role.as_ref().is_some_and(Role::is_prompt));
                 effects.push(Effect::Answer { ticket, answer });

@@ -236,6 +236,9 @@ pub enum Answer {
     OwnKeys(Vec<Key>),
     #[doc(hidden)]
     RegistrationTokens(Vec<lictor_local::RegistrationToken>),
+    /// `None` if there is no such check, or it connects to nothing.
+    #[doc(hidden)]
+    CheckEndpoint(Option<(String, u16)>),
 }
 
 /// A member's response to a keyring operation.

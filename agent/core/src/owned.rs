@@ -339,6 +339,10 @@ impl LocalRegistry {
         }
     }
 
+    pub(crate) fn check_endpoint(&self, id: &CheckId) -> Option<(String, u16)> {
+        self.local.check_endpoint(id)
+    }
+
     /// Fails the requests that wait for a check that was removed, or no longer runs.
     fn fail_removed_checks(&mut self) {
         for (ticket, check) in self.awaited_runs.extract_if(.., |(_, check)| !self.local.is_periodic(check)) {

@@ -7,7 +7,7 @@ use super::effect::Effect;
 use super::state::{Key, Local};
 use crate::checks::{CheckSpec, Kind, Target};
 use lictor_catalog::mesh::{ExposePath, ExposedChecks, Proxy};
-use lictor_catalog::model::{ServiceKind, folded};
+use lictor_catalog::model::{CheckId, ServiceKind, folded};
 use lictor_catalog::{Check, Service};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -167,6 +167,12 @@ impl Local {
             self.exposure.unassigned.insert(check);
         }
         ports
+    }
+
+    /// The host and the port in a check's definition, even if it goes through a proxy.
+    #[doc(hidden)]
+    pub fn check_endpoint(&self, id: &CheckId) -> Option<(String, u16)> {
+        self.spec_of(&id.folded())?.kind.endpoint()
     }
 
     fn spec_of(&self, check: &Key) -> Option<&Arc<CheckSpec>> {

@@ -98,6 +98,7 @@ pub(super) const TABLE: &[(&str, &[Property])] = &[
     ("/v1/acl/tokens", &[CopiedRead]),
     ("/v1/acl/why", &[]),
     ("/v1/agent/check/deregister/{check}", &[AnyId, Registration]),
+    ("/v1/agent/check/endpoint/{check}", &[OneAgent]),
     ("/v1/agent/check/fail/{check}", &[Registration]),
     ("/v1/agent/check/history/{check}", &[]),
     ("/v1/agent/check/pass/{check}", &[Registration]),

@@ -349,7 +349,9 @@ pub(crate) fn act<H: Host>(host: &H, act: &AgentAction, caller: &Caller, permiss
     }
     let permitted = match act {
         AgentAction::Local(change) => acl::permit_change(change, &host.local(), &caller.may),
-        AgentAction::RunCheck(check) => acl::permit_run(check, &host.local(), &caller.may),
+        AgentAction::RunCheck(check) | AgentAction::ShowCheckEndpoint(check) => {
+            acl::permit_run(check, &host.local(), &caller.may)
+        }
         // These need only the permission of their route, which has been checked.
         AgentAction::Fire(_)
         | AgentAction::Join(_)

@@ -10,6 +10,7 @@ use crate::host::{Attempt, Host};
 use crate::wan;
 use lictor_api::acl::{self, Caller};
 use lictor_api::call::{AgentAction, Call, Reply, WriteAnswer};
+use lictor_api::http::wire::CheckEndpoint;
 use lictor_api::http::{self, answer, keyring};
 use lictor_catalog::mesh::IntentionChange;
 use lictor_catalog::{Command, MeshCommand, Node, Outcome, TxnOp, TxnPut};
@@ -60,6 +61,10 @@ pub fn action_response(answer: Answer, facts: &Facts, call: &Call) -> Attempt<Re
         | Answer::Credentials(_)
         | Answer::OwnKeys(_)
         | Answer::RegistrationTokens(_) => Reply::empty(200),
+        Answer::CheckEndpoint(Some((host, port))) => {
+            Reply::json(http::wire::shown(&CheckEndpoint::new(host, port), pretty))
+        }
+        Answer::CheckEndpoint(None) => Reply::text(404, "This agent has no such check that connects to an address"),
         Answer::Transferred => Reply::json(r#"{"Success":true}"#),
         Answer::CannotOperate(reason) => Reply::text(500, reason.to_string()),
         Answer::Recovery(Ok(prospect)) => answer::recovery(&prospect, pretty),

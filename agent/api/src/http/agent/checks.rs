@@ -39,6 +39,10 @@ pub fn deregister(_: &Context<'_>, _: &Call, id: &str) -> Result<Plan, Reply> {
     Ok(Plan::local(Change::DeregisterCheck(id.into())))
 }
 
+pub fn endpoint(_: &Context<'_>, _: &Call, id: &str) -> Result<Plan, Reply> {
+    Ok(Plan::Act(AgentAction::ShowCheckEndpoint(id.into())))
+}
+
 /// Runs a check now.
 pub fn run(_: &Context<'_>, _: &Call, id: &str) -> Result<Plan, Reply> {
     Ok(Plan::Act(AgentAction::RunCheck(id.into())))

@@ -127,6 +127,13 @@ pub(super) const SERVICES: &[Route] = &[
     agent_put("/v1/agent/check/run/{check}", Filtered, Body::None, agent::checks::run)
         .says("Runs a check of this agent now, and responds when that is done; an addition to Consul's API", &[], &[])
         .or(&[NOT_FOUND, words(500, "The check is of a type that cannot be run, such as TTL or alias.")]),
+    get("/v1/agent/check/endpoint/{check}", Filtered, Agent, agent::checks::endpoint)
+        .says(
+            "Where a check connects, for a token that may write it; an addition to Consul's API",
+            &[],
+            one::<crate::http::wire::CheckEndpoint>(),
+        )
+        .or(&[NOT_FOUND]),
     get("/v1/agent/check/history/{check}", Filtered, Catalog, agent::checks::history)
         .says(
             "The last changes of a check's status, the oldest first; an addition to Consul's API",

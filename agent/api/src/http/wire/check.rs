@@ -84,6 +84,21 @@ impl WireCheck<'_> {
     }
 }
 
+/// Where a check connects.
+#[doc(hidden)]
+#[derive(JsonSchema, Serialize)]
+#[serde(rename_all = "PascalCase")]
+pub struct CheckEndpoint {
+    host: String,
+    port: u16,
+}
+
+impl CheckEndpoint {
+    pub const fn new(host: String, port: u16) -> Self {
+        Self { host, port }
+    }
+}
+
 /// The interval or timeout of a check. If it is not set, a check that was registered alone has `0s`, one of a service
 /// or of the servers an empty text.
 struct Timing<'a> {

@@ -58,8 +58,8 @@ pub(super) use acl::{
     WireToken,
 };
 pub use agent::{AgentService, WireMember, own_service};
-pub use check::WireCheck;
 pub(super) use check::WireTransition;
+pub use check::{CheckEndpoint, WireCheck};
 pub use connect::Leaf;
 pub(super) use connect::{WireConfiguration, WireRoots};
 pub use coordinate::{WireCoordinate, WirePlace};
