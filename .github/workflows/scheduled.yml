@@ -75,7 +75,7 @@ jobs:
             packages: containernetworking-plugins iptables
           - script: transparent
             binary: true
-            packages: redis-server
+            packages: busybox-static containerd docker.io iptables redis-server runc tini
           # The gate skips it without root.
           - script: production
             binary: true

@@ -6,8 +6,9 @@ import threading
 from pathlib import Path
 
 from cluster import AGENT, SERVERS, Cluster, counters, expect, run, until, wait
+from namespace import Namespace
 
-WEB = "10.0.0.2"
+WEB = "172.30.0.2"
 REDIRECT = f"-proxy-uid=101 -proxy-id=web-sidecar-proxy -token-file=web.token -consul-dns-ip={AGENT} -consul-dns-port=8600"
 
 
@@ -32,21 +33,13 @@ def is_reachable(host: str) -> bool:
     return bool(run(f"curl -gs -m 3 http://{host}:8080/", check=False))
 
 
-class Workload:
+class Workload(Namespace):
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
-        pid = cluster.start("namespace", "unshare --net sleep infinity")
-        wait("the namespace", lambda: Path(f"/proc/{pid}/comm").read_text() == "sleep\n")
-        self.namespace = f"/proc/{pid}/ns/net"
-        self.enter = f"nsenter --net={self.namespace}"
-        run(f"ip link add web type veth peer name eth0 netns {pid}")
-        run("ip link set web master lan up")
-        run("ip address add fd00::1/64 dev lan nodad")
-        self.inside(f"ip address add {WEB}/24 dev eth0")
+        # The agent reaches it from this network, and advertises an address of another.
+        super().__init__(cluster, "web", "172.30.0")
+        run("ip address add fd00::1/64 dev web nodad")
         self.inside("ip address add fd00::2/64 dev eth0 nodad")
-        self.inside("ip link set lo up")
-        self.inside("ip link set eth0 up")
-        self.inside(f"ip route add default via {AGENT}")
         Path("resolv.conf").write_text(f"nameserver {AGENT}\n")
         run("mount --bind resolv.conf /etc/resolv.conf")
         Path("site").mkdir()
@@ -57,9 +50,6 @@ class Workload:
         cluster.register("web", 8080, proxy, Address=WEB, Check={"HTTP": f"http://{WEB}:8080/", "Interval": "1s"})
         cluster.start_envoy("web", 19000, prefix=f"{self.enter} setpriv --reuid=101 --regid=101 --clear-groups")
         self.outside = f"{AGENT}:{serve('outside', AGENT)}"
-
-    def inside(self, command: str) -> str:
-        return run(f"{self.enter} {command}")
 
     def fetch(self, target: str) -> str:
         return run(f"{self.enter} curl -s -m 3 http://{target}", check=False)
@@ -100,6 +90,24 @@ def rules(web: Workload) -> None:
     web.redirect("-remove")
     web.redirect("-remove")
     expect("-remove restores the earlier rules", web.inside("nft list ruleset"), before)
+    web.redirect(REDIRECT)
+
+
+def checks(web: Workload) -> None:
+    def status(check: str) -> object:
+        return web.cluster.get("agent/checks")[check]["Status"]
+
+    targets = {"port": f"{WEB}:8080", "elsewhere": web.outside}
+    for name, target in targets.items():
+        web.cluster.put("agent/check/register", {"Name": name, "ServiceID": "web", "TCP": target, "Interval": "1s"})
+    named = [line.split('"')[1] for line in web.redirect(REDIRECT).splitlines() if "the check" in line]
+    expect("only the check that the rules fail is named", named, ["port"])
+    until("the others pass", lambda: status("service:web") == status("elsewhere") == "passing")
+    expect("it fails", status("port"), "critical")
+    expect("its way out ends the warning", "the check" in web.redirect(f"{REDIRECT} -exclude-inbound-port=8080"), False)
+    until("and lets it pass", lambda: status("port") == "passing")
+    for name in targets:
+        web.cluster.put(f"agent/check/deregister/{name}")
     web.redirect(REDIRECT)
 
 
@@ -214,7 +222,7 @@ def outages(web: Workload) -> None:
 def test(cluster: Cluster) -> None:
     agents = set(cluster.processes)
     web = Workload(cluster)
-    for step in [rules, addresses, subscribe, changes, chains, churn, outages]:
+    for step in [rules, checks, addresses, subscribe, changes, chains, churn, outages]:
         step(web)
     expect("the connection to Redis has outlasted all that", run("redis-cli publish news last"), "1")
     expect("Envoy has rejected nothing", web.stats("update_rejected"), {})

@@ -4,10 +4,12 @@ import os
 import sys
 
 import acceptance
+import machine
 import scale
 from cluster import Cluster
 
-PARTS = {"acceptance": [acceptance.test], "scale": [scale.measure], "all": [acceptance.test, scale.measure]}
+ACCEPTANCE = [machine.test, acceptance.test]
+PARTS = {"acceptance": ACCEPTANCE, "scale": [scale.measure], "all": [*ACCEPTANCE, scale.measure]}
 
 if not os.environ.get("ISOLATED") or sys.argv[-1] not in PARTS:
     sys.exit("usage: .ci/transparent BINARY [acceptance | scale]")

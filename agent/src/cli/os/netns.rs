@@ -1,9 +1,9 @@
-//! The packet filter and the listeners of a network namespace of Linux.
+//! The packet filter, the addresses and the listeners of a network namespace of Linux.
 
 use lictor_base::cause::cause;
-use std::collections::BTreeSet;
 use std::io::{self, Write as _};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::ops::RangeInclusive;
 use std::process::{Command, Stdio};
 
 #[derive(Debug, thiserror::Error)]
@@ -40,23 +40,110 @@ impl Namespace {
         written.map_err(failed)
     }
 
-    /// The TCP ports that other machines can connect to; `None` if they cannot be read.
-    pub(crate) fn listening_ports(&self) -> Option<BTreeSet<u16>> {
-        // The status is ignored, because a kernel without IPv6 lacks the second file.
-        let tables = self.command("cat").args(["/proc/net/tcp", "/proc/net/tcp6"]).output().ok()?.stdout;
-        (!tables.is_empty()).then(|| String::from_utf8_lossy(&tables).lines().filter_map(listening_port).collect())
+    /// The status is ignored, because a kernel without IPv6 lacks some files.
+    fn output(&self, program: &str, arguments: &[&str]) -> Option<String> {
+        let output = self.command(program).args(arguments).output().ok()?;
+        (output.status.success() || !output.stdout.is_empty()).then(|| String::from_utf8_lossy(&output.stdout).into())
+    }
+
+    /// Those of TCP; `None` if they cannot be read.
+    pub(crate) fn listeners(&self) -> Option<Vec<Listener>> {
+        Some(self.output("cat", &["/proc/net/tcp", "/proc/net/tcp6"])?.lines().filter_map(Listener::parse).collect())
+    }
+
+    /// Without loopback.
+    pub(crate) fn addresses(&self) -> Vec<IpAddr> {
+        let tables = self.output("cat", &["/proc/net/fib_trie", "/proc/net/if_inet6"]).unwrap_or_default();
+        addresses(&tables).filter(|address| !address.is_loopback()).collect()
+    }
+
+    /// The ports whose destination another program's rules translate, as for a container. `None` if that is unknown.
+    pub(crate) fn translated_ports(&self) -> Option<Vec<RangeInclusive<u16>>> {
+        let ruleset = self.output("nft", &["list", "ruleset"])?;
+        // nftables does not list the rules of legacy iptables.
+        let legacy = self.output("iptables-save", &[]).unwrap_or_default();
+        let tables = ruleset.split("\n}").filter(|table| !table.trim_start().starts_with("table inet lictor "));
+        Some(tables.chain([&*legacy]).flat_map(str::lines).flat_map(translated_ports).collect())
     }
 }
 
-fn listening_port(row: &str) -> Option<u16> {
-    const LISTEN: &str = "0A";
-    let [_, local, _, LISTEN, ..] = Vec::from_iter(row.split_whitespace())[..] else { return None };
-    let (address, port) = local.split_once(':')?;
-    // The address is printed as words of 32 bits in the machine's byte order.
-    let word = |at| u32::from_str_radix(address.get(at..at + 8)?, 16).ok().map(u32::to_ne_bytes);
-    let address = match (0..address.len()).step_by(8).map(word).collect::<Option<Vec<_>>>()?.as_slice() {
-        [octets] => IpAddr::from(*octets),
-        words => IpAddr::from(<[u8; 16]>::try_from(words.as_flattened()).ok()?),
+pub(crate) struct Listener {
+    pub(crate) address: SocketAddr,
+    pub(crate) user: u32,
+}
+
+impl Listener {
+    /// From a row of `/proc/net/tcp`.
+    fn parse(row: &str) -> Option<Self> {
+        const LISTEN: &str = "0A";
+        let [_, local, _, LISTEN, _, _, _, user, ..] = Vec::from_iter(row.split_whitespace())[..] else { return None };
+        let (address, port) = local.split_once(':')?;
+        // The address is printed as words of 32 bits in the machine's byte order.
+        let word = |at| u32::from_str_radix(address.get(at..at + 8)?, 16).ok().map(u32::to_ne_bytes);
+        let address = match (0..address.len()).step_by(8).map(word).collect::<Option<Vec<_>>>()?.as_slice() {
+            [octets] => IpAddr::from(*octets),
+            words => IpAddr::from(<[u8; 16]>::try_from(words.as_flattened()).ok()?),
+        };
+        let address = SocketAddr::new(address.to_canonical(), u16::from_str_radix(port, 16).ok()?);
+        Some(Self { address, user: user.parse().ok()? })
+    }
+
+    pub(crate) fn accepts(&self, address: SocketAddr) -> bool {
+        self.address == address || (self.address.ip().is_unspecified() && self.address.port() == address.port())
+    }
+}
+
+/// In `fib_trie`, the line after an address gives its kind. Each line of `if_inet6` begins with one in hexadecimal.
+fn addresses(tables: &str) -> impl Iterator<Item = IpAddr> {
+    let mut last = None;
+    tables.lines().map(str::trim).filter_map(move |line| {
+        if let Some(address) = line.strip_prefix("|-- ") {
+            last = address.parse().ok();
+        }
+        match u128::from_str_radix(line.get(..32).unwrap_or_default(), 16) {
+            Ok(bits) => Some(Ipv6Addr::from_bits(bits).into()),
+            Err(_) => last.filter(|_| line == "/32 host LOCAL"),
+        }
+    })
+}
+
+/// The TCP ports of a rule of nftables or iptables, if it translates their destination.
+fn translated_ports(rule: &str) -> Vec<RangeInclusive<u16>> {
+    let rule = rule.to_ascii_lowercase();
+    let Some((_, rest)) = rule.split_once("dport").filter(|_| rule.contains("dnat") && rule.contains("tcp")) else {
+        return Vec::new();
     };
-    if address.to_canonical().is_loopback() { None } else { u16::from_str_radix(port, 16).ok() }
+    let range = |word: &str| {
+        let (first, last) = word.split_once([':', '-']).unwrap_or((word, word));
+        Some(first.parse().ok()?..=last.parse().ok()?)
+    };
+    // A list is `dport { 80, 90-99 }` or `--dports 80,90:99`.
+    let words = rest.trim_start_matches('s').split([' ', ',', '{']).filter(|word| !word.is_empty());
+    words.map_while(range).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn published_ports_are_found_in_both_syntaxes() {
+        for (rule, expected) in [
+            (r#"iifname != "docker0" tcp dport 81 counter packets 0 bytes 0 dnat to 172.17.0.2:80"#, vec![81..=81]),
+            ("tcp dport { 80, 90-99 } dnat ip to 10.0.0.1", vec![80..=80, 90..=99]),
+            ("-A DOCKER ! -i docker0 -p tcp -m tcp --dport 81 -j DNAT --to-destination 172.17.0.2:80", vec![81..=81]),
+            ("-A A -p tcp -m multiport --dports 80,90:99 -j DNAT --to-destination 10.0.0.1", vec![80..=80, 90..=99]),
+            ("udp dport 81 dnat to 172.17.0.2:80", vec![]),
+            ("tcp dport 81 accept", vec![]),
+        ] {
+            assert_eq!(translated_ports(rule), expected, "{rule}");
+        }
+    }
+
+    #[test]
+    fn only_local_addresses_are_those_of_the_namespace() {
+        let tables = "  |-- 10.0.0.0\n     /24 link UNICAST\n  |-- 10.0.0.2\n     /32 host LOCAL\n\
+                      fd000000000000000000000000000002 02 40 00 82     eth0\n";
+        assert_eq!(Vec::from_iter(addresses(tables).map(|address| address.to_string())), ["10.0.0.2", "fd00::2"]);
+    }
 }

@@ -18,7 +18,7 @@ fn only_numbers_and_networks_become_rules() {
             "-exclude-outbound-port=80:90",
             "tcp dport 80-90 return\n    ip protocol tcp tcp flags & (syn | ack) == syn redirect to :15001",
         ),
-        ("-exclude-inbound-port=22", "tcp dport 22 return\n    meta nfproto ipv6"),
+        ("-exclude-inbound-port=22", "tcp dport 22 return\n    tcp flags & (syn | ack) == syn reject"),
         ("-exclude-outbound-cidr=10.1.2.3/8", "ip daddr 10.0.0.0/8 return"),
         ("-consul-dns-ip=10.0.0.1", "  ip protocol { tcp, udp } th dport 53 dnat ip to 10.0.0.1\n"),
         ("-consul-dns-port=8600", "ip daddr 127.0.0.1 ip protocol { tcp, udp } th dport 53 dnat ip to 127.0.0.1:8600"),
@@ -30,6 +30,7 @@ fn only_numbers_and_networks_become_rules() {
     {
         assert!(with(flag).unwrap_err().contains(flag.split('=').next().unwrap()), "{flag}");
     }
+    assert!(!with("-exclude-uid=7").unwrap().contains("prerouting"), "nothing inbound is translated");
     assert!(print(None, "-proxy-inbound-port=1").unwrap_err().contains("-proxy-uid is required"));
     assert!(print(None, "-proxy-uid=1").unwrap_err().contains("either -proxy-id"));
     assert_eq!(print(None, "-remove").unwrap(), "table inet lictor\ndelete table inet lictor\n");
@@ -51,7 +52,12 @@ async fn a_registration_names_the_ports() {
     for node in ["", "one"] {
         let of = |id| print(Some(&agent), &format!("-proxy-uid=101 -node-name={node} -proxy-id={id}"));
         let rules = until("the rules", async || of("web-sidecar-proxy").ok()).await;
-        for rule in ["to :15002", "to :20001", "9102 return", "9103 return"] {
+        for rule in [
+            "to :15002",
+            "local tcp dport 21000 tcp flags & (syn | ack) == syn dnat to :20001",
+            "9102 return",
+            "9103 return",
+        ] {
             assert!(rules.contains(rule), "{rules}");
         }
         assert!(of("web").unwrap_err().contains("No sidecar proxy"));

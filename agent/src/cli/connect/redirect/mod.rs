@@ -1,6 +1,8 @@
-//! `connect redirect-traffic`: has the kernel redirect the TCP connections of a network namespace to a transparent proxy.
+//! `connect redirect-traffic`: redirects the outbound TCP connections of a network namespace to a transparent proxy, and
+//! refuses the inbound ones that would bypass it.
 
 mod rules;
+mod warnings;
 
 use crate::cli::args::{flag_value, is_on, text, texts};
 use crate::cli::client::{self, Client};
@@ -81,7 +83,7 @@ pub(super) fn arguments(command: Command) -> Command {
     ]);
     client::options(command.after_help(
         "Replaces the table `inet lictor` of nftables. On a machine's own network, exclude SSH and the agent, or they \
-         become unreachable. UDP and outbound IPv6 do not pass through the proxy.",
+         become unreachable. UDP, outbound IPv6 and forwarded traffic, as of containers, do not pass through the proxy.",
     ))
 }
 
@@ -110,15 +112,23 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         return execute(REMOVAL.to_owned(), "removed");
     }
     let mut rules = read_flags(matches)?;
-    let mut stderr = String::new();
+    let listeners = namespace.listeners();
+    let mut warnings = Vec::new();
     if let Some(id) = flag_value(matches, "proxy-id") {
-        let proxy = registration(&environment.client(matches)?, &id, flag_value(matches, "node-name"))?;
+        let client = environment.client(matches)?;
+        let node = flag_value(matches, "node-name");
+        let proxy = registration(&client, &id, node.as_deref())?;
         use_ports_of(&proxy, &mut rules)?;
         if !proxy.is_transparent() {
-            stderr += "Warning: outbound connections fail until the proxy has the mode \"transparent\"\n";
+            warnings.push("outbound connections fail until the proxy has the mode \"transparent\"".to_owned());
+        }
+        // Only the proxy's own agent knows where its checks connect.
+        if let Some(listeners) = listeners.as_deref().filter(|_| node.is_none()) {
+            warnings.extend(warnings::of_checks(&client, &proxy, &namespace, listeners, &rules));
         }
     }
-    stderr.extend(captured_ports(&namespace, &rules));
+    warnings.extend(warnings::of_ports(&namespace, listeners.as_deref(), &rules));
+    let stderr = warnings.iter().flat_map(|warning| ["Warning: ", warning, "\n"]).collect();
     Ok(Output { stderr, ..execute(rules.to_string(), "applied")? })
 }
 
@@ -137,6 +147,7 @@ fn read_flags(matches: &ArgMatches) -> Result<Rules, Error> {
         Some(_) if inbound_port != 0 || outbound_port != default_port => Err(Error::PortsWithId),
         _ => Ok(Rules {
             inbound_port,
+            registered_port: inbound_port,
             outbound_port,
             dns_ip: matches.get_one("consul-dns-ip").copied(),
             dns_port: port("consul-dns-port"),
@@ -148,7 +159,7 @@ fn read_flags(matches: &ArgMatches) -> Result<Rules, Error> {
     }
 }
 
-fn registration(client: &Client, id: &str, node: Option<String>) -> Result<Registration, CommandError> {
+fn registration(client: &Client, id: &str, node: Option<&str>) -> Result<Registration, CommandError> {
     let read = |path, name: &str| {
         let response = client.send_ok(Request::get(path).name(name).query("merge-central-config", ""));
         response
@@ -156,7 +167,7 @@ fn registration(client: &Client, id: &str, node: Option<String>) -> Result<Regis
             .map_err(CommandError::context("Error reading the proxy"))
     };
     let Some(node) = node else { return Ok(decode(&read("/v1/agent/service/", id)?)?) };
-    let listing = read("/v1/catalog/node-services/", &node)?;
+    let listing = read("/v1/catalog/node-services/", node)?;
     let service = listing["Services"].as_array().into_iter().flatten().find(|service| service["ID"] == id);
     Ok(decode(service.ok_or_else(|| Error::NotProxy(id.to_owned()))?)?)
 }
@@ -170,6 +181,7 @@ fn use_ports_of(registration: &Registration, rules: &mut Rules) -> Result<(), Er
     let proxy = &registration.proxy;
     let listeners: Listeners = decode(&proxy.config.clone().into_iter().collect())?;
     rules.inbound_port = if listeners.bind_port == 0 { registration.port } else { listeners.bind_port };
+    rules.registered_port = registration.port;
     rules.outbound_port = registration.outbound_port();
     if registration.kind != ServiceKind::ConnectProxy.as_str() || rules.inbound_port == 0 {
         return Err(Error::NotProxy(registration.id.clone()));
@@ -184,18 +196,4 @@ fn use_ports_of(registration: &Registration, rules: &mut Rules) -> Result<(), Er
         }
     }
     Ok(())
-}
-
-/// A warning about the listeners that other machines no longer reach.
-fn captured_ports(namespace: &Namespace, rules: &Rules) -> Option<String> {
-    let Some(ports) = namespace.listening_ports() else {
-        return Some("Warning: the listening ports that these rules capture cannot be read\n".to_owned());
-    };
-    let ports = Vec::from_iter(ports.into_iter().filter(|port| rules.captures(*port)).map(|port| port.to_string()));
-    (!ports.is_empty()).then(|| {
-        format!(
-            "Warning: these rules capture the listening ports {}; -exclude-inbound-port keeps one reachable, without intentions\n",
-            ports.join(", ")
-        )
-    })
 }

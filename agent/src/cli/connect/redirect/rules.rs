@@ -13,7 +13,10 @@ const OPENS: &str = "tcp flags & (syn | ack) == syn";
 pub(super) type Ports = RangeInclusive<u16>;
 
 pub(super) struct Rules {
+    /// Where the proxy listens.
     pub(super) inbound_port: u16,
+    /// Where its callers connect.
+    pub(super) registered_port: u16,
     pub(super) outbound_port: u16,
     pub(super) dns_ip: Option<Ipv4Addr>,
     pub(super) dns_port: Option<u16>,
@@ -27,7 +30,11 @@ pub(super) struct Rules {
 impl Rules {
     /// Whether other machines no longer reach the listener on this port.
     pub(super) fn captures(&self, port: u16) -> bool {
-        port != self.inbound_port && !self.excluded_inbound.iter().any(|ports| ports.contains(&port))
+        ![self.inbound_port, self.registered_port].contains(&port) && !self.is_excluded(port)
+    }
+
+    fn is_excluded(&self, port: u16) -> bool {
+        self.excluded_inbound.iter().any(|ports| ports.contains(&port))
     }
 
     fn outbound(&self) -> Vec<String> {
@@ -50,17 +57,18 @@ impl Rules {
         Some(format!("ip daddr {ip} {QUERIES} dnat ip to {ip}:{port}"))
     }
 
-    fn inbound(&self) -> Vec<String> {
-        let mut rules = Vec::from_iter(self.excluded_inbound.iter().map(exclusion));
-        rules.push(format!("ip protocol tcp {OPENS} redirect to :{}", self.inbound_port));
-        rules
+    /// Unlike `redirect`, this keeps the address, which may be an interface's second.
+    fn translation(&self) -> Option<String> {
+        let Self { inbound_port, registered_port, .. } = *self;
+        (![0, inbound_port].contains(&registered_port) && !self.is_excluded(registered_port))
+            .then(|| format!("fib daddr type local tcp dport {registered_port} {OPENS} dnat to :{inbound_port}"))
     }
 
-    /// IPv6 is not redirected, so its connections would bypass the intentions.
-    fn inbound_ipv6(&self) -> Vec<String> {
+    /// Unlike NAT, a filter also sees untracked connections, and leaves forwarded ones alone.
+    fn inbound(&self) -> Vec<String> {
         let mut rules = vec!["iif lo return".to_owned(), format!("tcp dport {} return", self.inbound_port)];
         rules.extend(self.excluded_inbound.iter().map(exclusion));
-        rules.push(format!("meta nfproto ipv6 {OPENS} reject with tcp reset"));
+        rules.push(format!("{OPENS} reject with tcp reset"));
         rules
     }
 }
@@ -77,11 +85,13 @@ fn exclusion(ports: &Ports) -> String {
 impl fmt::Display for Rules {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{REMOVAL}table inet lictor {{")?;
-        for (name, hook, rules) in [
-            ("outbound", "nat hook output priority -100", self.outbound()),
-            ("inbound", "nat hook prerouting priority -100", self.inbound()),
-            ("inbound_ipv6", "filter hook input priority 0", self.inbound_ipv6()),
-        ] {
+        // Other programs translate at -100, where the order of loading would decide.
+        let chains = [
+            ("outbound", "nat hook output priority -101", self.outbound()),
+            ("bind_port", "nat hook prerouting priority -101", Vec::from_iter(self.translation())),
+            ("inbound", "filter hook input priority 0", self.inbound()),
+        ];
+        for (name, hook, rules) in chains.iter().filter(|(.., rules)| !rules.is_empty()) {
             writeln!(f, "  chain {name} {{\n    type {hook};\n    {}\n  }}", rules.join("\n    "))?;
         }
         writeln!(f, "}}")
