@@ -86,7 +86,7 @@ test_updates() {
   local pod nodes
   pod=$(kubectl get pods --selector=app=web -o 'jsonpath={.items[0].metadata.name}')
   nodes=$(lictor catalog nodes -service=web)
-  kill -KILL "$(pgrep --full "^lictor sidecar .*-bind=$(kubectl get pod "$pod" -o 'jsonpath={.status.podIP}') ")"
+  kill -KILL "$(pgrep --oldest --full "^lictor sidecar .*-bind=$(kubectl get pod "$pod" -o 'jsonpath={.status.podIP}') ")"
   await "a killed sidecar is restarted" kubectl wait "pod/$pod" '--for=jsonpath={.status.containerStatuses[0].restartCount}=1'
   await "it is ready again" kubectl wait "pod/$pod" --for=condition=Ready
   expect "it is the same node" test "$(lictor catalog nodes -service=web)" = "$nodes"

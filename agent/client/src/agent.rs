@@ -14,8 +14,8 @@ pub trait Agent {
     /// Any status is a response; the error says why there is none. Dropping the future cancels the request.
     fn send(&self, request: Request) -> impl Future<Output = Result<Response, ClientError>>;
 
-    /// As [`Self::send`], for a request that may arrive twice. If the transport opens a connection for it, later
-    /// requests leave the earlier connections too.
+    /// As [`Self::send`], for a request that may arrive twice. A 404 on a new connection may come from another agent,
+    /// so all other requests then move to new connections too.
     #[doc(hidden)]
     fn send_on_new_connection(&self, request: Request) -> impl Future<Output = Result<Response, ClientError>> {
         self.send(request)

@@ -171,6 +171,16 @@ impl Definition {
     }
 }
 
+/// The body of a registration, with this port for its proxy in the mesh.
+pub(crate) fn with_proxy_port(mut body: Value, port: Option<u16>) -> Value {
+    if let Some((port, sidecar)) = port.zip(body.pointer_mut("/Connect/SidecarService")) {
+        let mut fields = Fields::of(Some(sidecar.take()));
+        fields.set("Port", port);
+        *sidecar = fields.0.into();
+    }
+    body
+}
+
 fn heartbeat_check(id: &str) -> Value {
     json!({
         "CheckID": id,

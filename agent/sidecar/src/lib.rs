@@ -40,7 +40,7 @@ use lictor_runtime::os::open_files::OpenFiles;
 use mesh::{Mesh, MeshContext};
 use os::program::Program;
 use proxy::Proxy;
-use registration::{Phase, Registration};
+use registration::{Phase, ProxyStatus, Registration};
 use std::cell::Cell;
 use std::pin::pin;
 use supervisor::{Events, Supervisor};
@@ -99,9 +99,8 @@ impl Sidecar {
         let agent_exit = pin!(agent_exit);
         let mut events = Events::new(agent_exit, self.proxy.options.stop_signal)?;
         let settings = &self.settings;
-        let is_reachable = Cell::new(settings.mesh.is_none());
-        let mut registration =
-            settings.service.as_ref().map(|service| Registration::new(agent, service, &is_reachable));
+        let status = Cell::new(ProxyStatus { is_reachable: settings.mesh.is_none(), port: None });
+        let mut registration = settings.service.as_ref().map(|service| Registration::new(agent, service, &status));
         let early_exit = tokio::select! {
             checked = startup::check(agent, settings, &self.proxy, registration.as_mut()) => checked.map(|()| None)?,
             code = events.stop_before_start(settings) => Some(code),
@@ -117,7 +116,7 @@ impl Sidecar {
             let mut supervisor =
                 Supervisor { settings, proxy: &self.proxy, events: &mut events, phase: &phase, deadline: None };
             // It outlives the supervision, since its listeners may hold data.
-            let mut mesh = settings.mesh.as_ref().map(|source| Mesh::new(agent, source, &context, &is_reachable));
+            let mut mesh = settings.mesh.as_ref().map(|source| Mesh::new(agent, source, &context, &status));
             let code = match &mut mesh {
                 Some(mesh) => self.supervise_in_mesh(agent, &mut supervisor, mesh).await,
                 None => supervisor.run(self.program.as_ref()).await,

@@ -1,7 +1,7 @@
 //! Keeps the agent's registration in line with the program's phase.
 
 use crate::agent::Retry;
-use crate::definition::{Definition, HEARTBEAT_NOTES};
+use crate::definition::{Definition, HEARTBEAT_NOTES, with_proxy_port};
 use crate::readiness::Readiness;
 use lictor_catalog::model::{CheckId, Status};
 use lictor_client::rows::{Check, HealthEntry};
@@ -35,11 +35,19 @@ pub(crate) enum Phase {
     Stopped,
 }
 
+/// What the service's proxy in the mesh tells its registration.
+#[derive(Clone, Copy)]
+pub(crate) struct ProxyStatus {
+    /// False while it does not listen.
+    pub(crate) is_reachable: bool,
+    /// The port that an agent has assigned. Another agent would choose its own, at which callers would fail for a while.
+    pub(crate) port: Option<u16>,
+}
+
 pub(crate) struct Registration<'a, A> {
     agent: &'a A,
     pub(crate) service: &'a Definition,
-    /// False while the service's proxy in the mesh does not listen.
-    is_reachable: &'a Cell<bool>,
+    proxy: &'a Cell<ProxyStatus>,
     /// The agent has the registration of the current run of the program.
     is_current: bool,
     /// Whether that is [`Definition::waiting_body`]; `None` while a change of it is unconfirmed.
@@ -58,11 +66,11 @@ fn reason(check: &Check) -> &str {
 }
 
 impl<'a, A: Agent> Registration<'a, A> {
-    pub(crate) const fn new(agent: &'a A, service: &'a Definition, is_reachable: &'a Cell<bool>) -> Self {
+    pub(crate) const fn new(agent: &'a A, service: &'a Definition, proxy: &'a Cell<ProxyStatus>) -> Self {
         Self {
             agent,
             service,
-            is_reachable,
+            proxy,
             is_current: false,
             is_waiting: None,
             was_sent: false,
@@ -130,7 +138,7 @@ impl<'a, A: Agent> Registration<'a, A> {
                     self.heartbeat().await?;
                 }
                 // The heartbeat may have found a new token.
-                let sender = Self::new(self.agent, self.service, self.is_reachable);
+                let sender = Self::new(self.agent, self.service, self.proxy);
                 race(self.register(), sender.send_heartbeats()).await?;
                 match self.log_health().await {
                     Err(error) if error.is_denied() => Ok(()),
@@ -188,7 +196,8 @@ impl<'a, A: Agent> Registration<'a, A> {
         let checks_node_address = self.service.checks_node_address && !is_waiting;
         request.query.extend(checks_node_address.then(|| ("check-node-address", String::new())));
         let token_version = self.agent.token_version();
-        let body = if is_waiting { &self.service.waiting_body() } else { &self.service.body };
+        let body = if is_waiting { self.service.waiting_body() } else { self.service.body.clone() };
+        let body = &with_proxy_port(body, self.proxy.get().port);
         self.is_waiting = self.is_waiting.filter(|_| !has_other_checks);
         let replaces_checks = !self.is_current || has_other_checks;
         let response = self.agent.send(request.query("replace-existing-checks", replaces_checks).json(body)).await?;
@@ -268,7 +277,8 @@ impl<'a, A: Agent> Registration<'a, A> {
                 "the program listens on loopback, but not at {address}, where its clients connect; bind it to 0.0.0.0, or give -address or -check"
             );
         }
-        if is_healthy == self.is_healthy || failure.is_some_and(|check| reason(check).is_empty()) {
+        let has_not_run = self.is_healthy.is_none() && failure.is_some_and(|check| reason(check).is_empty());
+        if is_healthy == self.is_healthy || has_not_run {
             return Ok(());
         }
         self.is_healthy = is_healthy;
@@ -281,7 +291,7 @@ impl<'a, A: Agent> Registration<'a, A> {
 
     /// Returns whether the agent has the check.
     async fn heartbeat(&self) -> Result<bool, ClientError> {
-        let failure = (!self.is_reachable.get()).then_some("The proxy does not accept connections; see its log.");
+        let failure = (!self.proxy.get().is_reachable).then_some("The proxy does not accept connections; see its log.");
         self.update_heartbeat(failure).await
     }
 

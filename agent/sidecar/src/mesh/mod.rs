@@ -21,6 +21,7 @@ mod targets;
 
 use crate::error::Error;
 use crate::proxy::{Credentials, Parameters, Proxy, TlsMaterial};
+use crate::registration::ProxyStatus;
 use crate::settings::{MeshProxy, Settings};
 use futures_util::StreamExt as _;
 use lictor_catalog::mesh::TlsParameters;
@@ -63,8 +64,7 @@ pub(crate) struct Mesh<'a> {
     material: Option<TlsMaterial>,
     /// The warnings of the last snapshot, so that each is logged once.
     warnings: BTreeSet<String>,
-    /// Set while the public listener is open.
-    is_reachable: &'a Cell<bool>,
+    status: &'a Cell<ProxyStatus>,
 }
 
 impl<'a> Mesh<'a> {
@@ -72,7 +72,7 @@ impl<'a> Mesh<'a> {
         agent: &'a impl Agent,
         source: &'a MeshProxy,
         context: &'a MeshContext<'a>,
-        is_reachable: &'a Cell<bool>,
+        status: &'a Cell<ProxyStatus>,
     ) -> Self {
         Self {
             snapshots: snapshots::follow(agent, source),
@@ -80,7 +80,7 @@ impl<'a> Mesh<'a> {
             context,
             material: None,
             warnings: BTreeSet::new(),
-            is_reachable,
+            status,
         }
     }
 
@@ -145,7 +145,9 @@ impl<'a> Mesh<'a> {
 
     fn open(&mut self) -> Result<(), Error> {
         let result = self.listeners.open();
-        self.is_reachable.set(self.listeners.is_reachable());
+        let is_reachable = self.listeners.is_reachable();
+        let port = self.context.snapshot.borrow().as_ref().map(|snapshot| snapshot.registration.port);
+        self.status.set(ProxyStatus { is_reachable, port: port.filter(|_| is_reachable) });
         result
     }
 

@@ -30,6 +30,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use token::Token;
+use tokio::sync::Notify;
 
 /// Timeout of requests that stream until the user stops them.
 const FOREVER: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
@@ -64,6 +65,7 @@ pub(crate) struct Client {
     tls: rustls::ClientConfig,
     /// The pool of connections.
     http: RefCell<reqwest::Client>,
+    pool_replaced: Notify,
     failover: Failover,
     /// Replaces the network inside an agent.
     local: Option<LocalApi>,
@@ -99,6 +101,7 @@ impl Client {
             url,
             tls,
             http: RefCell::new(http),
+            pool_replaced: Notify::new(),
             local: None,
             runtime,
             saw_filtered: Arc::default(),
@@ -124,8 +127,8 @@ impl Client {
     async fn execute(&self, request: reqwest::RequestBuilder) -> Result<reqwest::Response, ClientError> {
         let failed =
             |error| failure(&self.failover.address_of(&error).unwrap_or_else(|| self.options.address()), &error);
-        let request = request.build().map_err(failed)?;
-        let http = self.http.borrow().clone();
+        let (http, request) = request.build_split();
+        let request = request.map_err(failed)?;
         let response = match &self.local {
             Some(api) => api
                 .execute(request)
@@ -139,8 +142,12 @@ impl Client {
 
     /// Sends a request with this token, and reads the whole response.
     async fn exchange(&self, token: &str, request: Request) -> Result<Response, ClientError> {
+        self.read(self.build(token, request)).await
+    }
+
+    async fn read(&self, request: reqwest::RequestBuilder) -> Result<Response, ClientError> {
         let address = self.options.address();
-        let mut response = self.execute(self.build(token, request)).await?;
+        let mut response = self.execute(request).await?;
         let mut body = Vec::new();
         while let Some(chunk) = self.chunk(&mut response).await? {
             if body.len() + chunk.len() > BODY_MAX {
@@ -218,8 +225,13 @@ impl Client {
         })
     }
 
-    fn build(&self, token: &str, Request { method, path, query, body }: Request) -> reqwest::RequestBuilder {
-        let mut request = self.http.borrow().request(method, self.url(&path, &query)).body(body);
+    fn build(&self, token: &str, request: Request) -> reqwest::RequestBuilder {
+        self.build_for(&self.http.borrow(), token, request)
+    }
+
+    fn build_for(&self, pool: &reqwest::Client, token: &str, request: Request) -> reqwest::RequestBuilder {
+        let Request { method, path, query, body } = request;
+        let mut request = pool.request(method, self.url(&path, &query)).body(body);
         if !token.is_empty() {
             request = request.header("X-Consul-Token", token);
         }
@@ -314,6 +326,7 @@ impl Agent for Client {
             tokio::select! {
                 result = self.exchange(&token, request.clone()) => return result,
                 () = self.token.changed.notified() => {}
+                () = self.pool_replaced.notified() => {}
             }
         }
     }
@@ -322,13 +335,17 @@ impl Agent for Client {
     async fn send_on_new_connection(&self, request: Request) -> Result<Response, ClientError> {
         let is_plain_tcp = self.url.as_ref().is_some_and(|url| url.scheme() == "http");
         if is_plain_tcp && let Ok(pool) = pool_builder(self.tls.clone()).build() {
-            let previous = self.http.replace(pool);
-            if let Ok(Ok(response)) = tokio::time::timeout(RECONNECT_TIMEOUT, self.send(request.clone())).await {
+            self.reload_token().await;
+            let exchange = self.read(self.build_for(&pool, &self.token.secret(), request.clone()));
+            if let Ok(Ok(response)) = tokio::time::timeout(RECONNECT_TIMEOUT, exchange).await {
+                if response.status == 404 {
+                    self.http.replace(pool);
+                    self.pool_replaced.notify_waiters();
+                }
                 return Ok(response);
             }
-            // Open connections outlast a failure of the name servers.
-            self.http.replace(previous);
         }
+        // Open connections outlast a failure of the name servers.
         self.send(request).await
     }
 

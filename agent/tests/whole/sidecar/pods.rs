@@ -6,11 +6,10 @@ use crate::provisioning::invitations::Operator;
 use crate::support::cluster::until;
 use crate::support::production::Secure;
 use nix::sys::signal::Signal::SIGTERM;
+use serde_json::{Value, json};
 use std::net::{Ipv4Addr, TcpListener};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
-
-const RULES: &str = r#"service "web" { policy = "write" } node_prefix "" { policy = "read" }"#;
 
 /// A sidecar whose probe is at port 9102 of this host.
 fn pod(secure: &Secure, host: u8, flags: &str) -> Sidecar {
@@ -102,21 +101,33 @@ async fn an_instance_moves_to_the_successor_of_its_agent_before_that_leaves() {
     let (target, targets) = watch::channel(Some(old.ip));
     let ip = secure.cluster.ip(20);
     service(ip, targets).await;
-    let token = secure.token("web", RULES).await;
-    let mut sidecar = pod(&secure, 21, &format!("-http-addr={ip}:8500 -name=web -id=web -drain=0s -token={token}"));
+    let identity = json!({"ServiceIdentities": [{"ServiceName": "web"}]});
+    let token: Value = serde_json::from_str(&secure.admin_request("PUT", "/v1/acl/token", identity).await).unwrap();
+    // It takes the first port for a proxy, which the new agent has free.
+    let neighbour = json!({"Name": "db", "Port": 1, "Connect": {"SidecarService": {}}});
+    secure.put(&old, &secure.root, "/v1/agent/service/register", neighbour).await;
+    let _program = TcpListener::bind((secure.cluster.ip(21), 8080)).unwrap();
+    let flags = "-connect -name=web -id=web -address=IP -port=8080 -check=tcp://IP:8080 -drain=0s -grace=1s";
+    let token = token["SecretID"].as_str().unwrap();
+    let mut sidecar = pod(&secure, 21, &format!("-http-addr={ip}:8500 {flags} -token={token}"));
     probe(&secure, 21, "ready").await;
 
     target.send_replace(Some(new.ip));
     web_becomes(&secure, &["passing", "passing"]).await;
+    let proxies = secure.admin_request("GET", "/v1/catalog/service/web-sidecar-proxy", Value::Null).await;
+    let proxies: Vec<Value> = serde_json::from_str(&proxies).unwrap();
+    assert!(proxies.iter().all(|proxy| proxy["ServicePort"] == 21001), "{proxies:?}");
     old.stop().await;
     web_becomes(&secure, &["passing"]).await;
 
-    // While no new connection works, the heartbeats take the open one.
+    // While no new connection works, the heartbeats take an open one, also after the blocking queries have returned.
     target.send_replace(None);
     let check = async |method, path: &str| {
-        secure.send_request(&new, &secure.root, method, &format!("/v1/agent/{path}"), serde_json::Value::Null).await.0
+        secure.send_request(&new, &secure.root, method, &format!("/v1/agent/{path}"), Value::Null).await.0
     };
-    for _ in 0..2 {
+    for protocol in ["http", "tcp"] {
+        let defaults = json!({"Kind": "service-defaults", "Name": "web", "Protocol": protocol});
+        secure.admin_request("PUT", "/v1/config", defaults).await;
         assert_eq!(check("PUT", "check/fail/sidecar:web").await, 200);
         until("a heartbeat", async || (check("GET", "health/service/id/web").await == 200).then_some(())).await;
     }
