@@ -236,7 +236,7 @@ kinds! {
         "No [catalog sync](../kubernetes.md#failures) has held the lock of its node for 20 s."
         "The instances of this node are no longer updated. Start `lictor sync kubernetes`, or read its log. If it is no longer wanted, deregister the node and run `lictor kv delete lictor-sync/NODE`.";
     SyncIncomplete "sync-incomplete" Warning "Catalog sync incomplete"
-        "A catalog sync skips a Service."
+        "A catalog sync skips a Service, or cannot use its annotations or its default name."
         "Correct the Service's annotations, or give the sync the missing permission. Its log lists all problems, and it retries every minute.";
     Overloaded "overloaded" Warning "Server overloaded"
         "Requests have [waited for a server](../servers.md#overload) for half a second or more, again and again for 5 s. It names the callers that cause most of the load."

@@ -151,7 +151,10 @@ impl Source {
             let converted = service.map(|service| convert(settings, key, service, slices, nodes));
             mirror.set_service(key, converted.unwrap_or(Ok(Vec::new())));
             let annotations = service.and_then(|service| Some(Annotations::of(settings, service.as_ref().ok()?)));
-            let has_default_name = annotations.as_ref().is_some_and(|found| found.is_synced && found.name.is_none());
+            let is_alias =
+                matches!(service, Some(Ok(service)) if matches!(service.spec.r#type, ServiceType::ExternalName));
+            let has_default_name =
+                !is_alias && annotations.as_ref().is_some_and(|found| found.is_synced && found.name.is_none());
             // Without the suffix, Services of several namespaces are meant to share a name.
             mirror.default_names.set(key, has_default_name && !settings.no_suffix);
             mirror.set_ignored(key, annotations.map(|annotations| annotations.errors).unwrap_or_default());

@@ -261,9 +261,12 @@ fn a_default_name_that_is_shared_or_too_long_is_reported_and_stays_in_use() {
     sync.service("web-v2", &service("LoadBalancer", &[]));
     let shared = "Service shop/web-v2: it shares the name web-v2-shop with v2-shop/web";
     assert!(other(&mut sync, service("ClusterIP", &[])).starts_with(shared));
-    for remedy in
-        [service("ClusterIP", &[("name", "web-v2-shop")]), service("ClusterIP", &[("sync", "false")]), Value::Null]
-    {
+    for remedy in [
+        service("ExternalName", &[]),
+        service("ClusterIP", &[("name", "web-v2-shop")]),
+        service("ClusterIP", &[("sync", "false")]),
+        Value::Null,
+    ] {
         other(&mut sync, service("ClusterIP", &[]));
         assert_eq!(other(&mut sync, remedy), "");
     }
