@@ -16,6 +16,8 @@ use std::time::Duration;
 const ORIGINAL_DESTINATION: &str = "original-destination";
 /// What never passes through: virtual addresses, and the listener's own, to which it would connect without end.
 const CLOSED_NETWORKS: [(Ipv4Addr, u32); 2] = [(Ipv4Addr::new(240, 0, 0, 0), 4), (Ipv4Addr::LOCALHOST, 32)];
+/// As long as Linux tries.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(130);
 /// Earlier than clouds' NAT gateways forget an idle connection, which is after four minutes or more.
 const KEEPALIVE: TcpKeepalive = TcpKeepalive { keepalive_time: Some(180) };
 
@@ -64,7 +66,7 @@ impl Generator<'_> {
             circuit_breakers: Some(CircuitBreakers { thresholds }),
             // The program's own probes end at the proxy, so only these find a peer that has vanished.
             upstream_connection_options: Some(UpstreamConnectionOptions { tcp_keepalive: Some(KEEPALIVE) }),
-            ..Cluster::new(ORIGINAL_DESTINATION.to_owned(), None)
+            ..Cluster::new(ORIGINAL_DESTINATION.to_owned(), Some(CONNECT_TIMEOUT))
         });
         Some(FilterChain { filters, ..FilterChain::default() })
     }

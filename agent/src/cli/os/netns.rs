@@ -57,13 +57,13 @@ impl Namespace {
         addresses(&tables).filter(|address| !address.is_loopback()).collect()
     }
 
-    /// The ports whose destination another program's rules translate, as for a container. `None` if that is unknown.
-    pub(crate) fn translated_ports(&self) -> Option<Vec<RangeInclusive<u16>>> {
+    /// What other programs' rules translate, as for a container. `None` if that is unknown.
+    pub(crate) fn publications(&self) -> Option<Vec<Publication>> {
         let ruleset = self.output("nft", &["list", "ruleset"])?;
         // nftables does not list the rules of legacy iptables.
         let legacy = self.output("iptables-save", &[]).unwrap_or_default();
         let tables = ruleset.split("\n}").filter(|table| !table.trim_start().starts_with("table inet lictor "));
-        Some(tables.chain([&*legacy]).flat_map(str::lines).flat_map(translated_ports).collect())
+        Some(tables.chain([&*legacy]).flat_map(str::lines).filter_map(Publication::parse).collect())
     }
 }
 
@@ -107,19 +107,34 @@ fn addresses(tables: &str) -> impl Iterator<Item = IpAddr> {
     })
 }
 
-/// The TCP ports of a rule of nftables or iptables, if it translates their destination.
-fn translated_ports(rule: &str) -> Vec<RangeInclusive<u16>> {
-    let rule = rule.to_ascii_lowercase();
-    let Some((_, rest)) = rule.split_once("dport").filter(|_| rule.contains("dnat") && rule.contains("tcp")) else {
-        return Vec::new();
-    };
-    let range = |word: &str| {
-        let (first, last) = word.split_once([':', '-']).unwrap_or((word, word));
-        Some(first.parse().ok()?..=last.parse().ok()?)
-    };
-    // A list is `dport { 80, 90-99 }` or `--dports 80,90:99`.
-    let words = rest.trim_start_matches('s').split([' ', ',', '{']).filter(|word| !word.is_empty());
-    words.map_while(range).collect()
+/// The TCP ports whose destination a rule translates.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Publication {
+    /// `None` unless the rule is for one address.
+    address: Option<IpAddr>,
+    ports: Vec<RangeInclusive<u16>>,
+}
+
+impl Publication {
+    /// From a rule of nftables or iptables.
+    fn parse(rule: &str) -> Option<Self> {
+        let rule = rule.to_ascii_lowercase();
+        let (_, rest) = rule.split_once("dport").filter(|_| rule.contains("dnat") && rule.contains("tcp"))?;
+        let range = |word: &str| {
+            let (first, last) = word.split_once([':', '-']).unwrap_or((word, word));
+            Some(first.parse().ok()?..=last.parse().ok()?)
+        };
+        // A list is `dport { 80, 90-99 }` or `--dports 80,90:99`.
+        let words = rest.trim_start_matches('s').split([' ', ',', '{']).filter(|word| !word.is_empty());
+        let address = rule.split_whitespace().skip_while(|word| !["daddr", "-d"].contains(word)).nth(1);
+        let address = address.and_then(|text| text.trim_end_matches("/32").parse().ok());
+        Some(Self { address, ports: words.map_while(range).collect() })
+    }
+
+    pub(crate) fn covers(&self, target: SocketAddr) -> bool {
+        self.address.is_none_or(|address| address == target.ip())
+            && self.ports.iter().any(|ports| ports.contains(&target.port()))
+    }
 }
 
 #[cfg(test)]
@@ -136,7 +151,12 @@ mod tests {
             ("udp dport 81 dnat to 172.17.0.2:80", vec![]),
             ("tcp dport 81 accept", vec![]),
         ] {
-            assert_eq!(translated_ports(rule), expected, "{rule}");
+            assert_eq!(Publication::parse(rule).map(|found| found.ports).unwrap_or_default(), expected, "{rule}");
+        }
+        for rule in ["ip daddr 10.0.0.5 tcp dport 22 dnat to 10.1.0.2", "-A A -d 10.0.0.5/32 -p tcp --dport 22 -j DNAT"]
+        {
+            let covers = |target: &str| Publication::parse(rule).unwrap().covers(target.parse().unwrap());
+            assert_eq!(["10.0.0.5:22", "10.0.0.1:22", "0.0.0.0:22"].map(covers), [true, false, false], "{rule}");
         }
     }
 

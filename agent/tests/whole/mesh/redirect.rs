@@ -1,6 +1,7 @@
 //! The rules that `connect redirect-traffic` prints. `.ci/transparent` applies them.
 
 use crate::support::cluster::{Agent, Cluster, lictor, until};
+use crate::support::production::Secure;
 use serde_json::json;
 
 fn print(agent: Option<&Agent>, flags: &str) -> Result<String, String> {
@@ -34,6 +35,25 @@ fn only_numbers_and_networks_become_rules() {
     assert!(print(None, "-proxy-inbound-port=1").unwrap_err().contains("-proxy-uid is required"));
     assert!(print(None, "-proxy-uid=1").unwrap_err().contains("either -proxy-id"));
     assert_eq!(print(None, "-remove").unwrap(), "table inet lictor\ndelete table inet lictor\n");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_writer_learns_where_a_check_connects_and_no_password() {
+    let secure = Secure::new(1).await;
+    let agent = secure.client(11, "a").await;
+    let checks = json!([
+        {"CheckID": "http", "HTTP": "http://user:secret@127.0.0.1:81/health", "Interval": "1h"},
+        {"CheckID": "url", "TCP": "amqp://user:secret@127.0.0.1:5672", "Interval": "1h"},
+        {"CheckID": "ttl", "TTL": "1h"},
+    ]);
+    let token = secure.service_token("web").await;
+    secure.put(&agent, &token, "/v1/agent/service/register", json!({"Name": "web", "Checks": checks})).await;
+    let endpoint = async |token: &str, id: &str| {
+        secure.send_request(&agent, token, "GET", &format!("/v1/agent/check/endpoint/{id}"), json!(null)).await
+    };
+    assert_eq!(endpoint(&token, "http").await, (200, r#"{"Host":"127.0.0.1","Port":81}"#.to_owned()));
+    assert_eq!([endpoint(&token, "url").await.0, endpoint(&token, "ttl").await.0], [404, 404]);
+    assert_eq!(endpoint(&secure.service_token("db").await, "http").await.0, 403);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

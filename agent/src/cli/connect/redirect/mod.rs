@@ -1,8 +1,8 @@
 //! `connect redirect-traffic`: redirects the outbound TCP connections of a network namespace to a transparent proxy, and
 //! refuses the inbound ones that would bypass it.
 
+mod impact;
 mod rules;
-mod warnings;
 
 use crate::cli::args::{flag_value, is_on, text, texts};
 use crate::cli::client::{self, Client};
@@ -10,6 +10,7 @@ use crate::cli::os::netns::Namespace;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgMatches, Command, value_parser};
+use impact::Impact;
 use ipnet::IpNet;
 use lictor_catalog::model::ServiceKind;
 use lictor_client::Request;
@@ -112,8 +113,8 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         return execute(REMOVAL.to_owned(), "removed");
     }
     let mut rules = read_flags(matches)?;
-    let listeners = namespace.listeners();
     let mut warnings = Vec::new();
+    let mut own_agent = None;
     if let Some(id) = flag_value(matches, "proxy-id") {
         let client = environment.client(matches)?;
         let node = flag_value(matches, "node-name");
@@ -122,12 +123,11 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         if !proxy.is_transparent() {
             warnings.push("outbound connections fail until the proxy has the mode \"transparent\"".to_owned());
         }
-        // Only the proxy's own agent knows where its checks connect.
-        if let Some(listeners) = listeners.as_deref().filter(|_| node.is_none()) {
-            warnings.extend(warnings::of_checks(&client, &proxy, &namespace, listeners, &rules));
-        }
+        own_agent = node.is_none().then_some((client, proxy));
     }
-    warnings.extend(warnings::of_ports(&namespace, listeners.as_deref(), &rules));
+    let impact = Impact::of(&rules, &namespace);
+    warnings.extend(impact.on_checks(own_agent.as_ref()));
+    warnings.extend(impact.on_ports());
     let stderr = warnings.iter().flat_map(|warning| ["Warning: ", warning, "\n"]).collect();
     Ok(Output { stderr, ..execute(rules.to_string(), "applied")? })
 }

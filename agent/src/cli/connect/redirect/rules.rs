@@ -30,7 +30,7 @@ pub(super) struct Rules {
 impl Rules {
     /// Whether other machines no longer reach the listener on this port.
     pub(super) fn captures(&self, port: u16) -> bool {
-        ![self.inbound_port, self.registered_port].contains(&port) && !self.is_excluded(port)
+        port != self.inbound_port && !self.is_excluded(port)
     }
 
     fn is_excluded(&self, port: u16) -> bool {

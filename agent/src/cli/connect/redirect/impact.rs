@@ -1,0 +1,144 @@
+//! What the rules would do to the listeners of a namespace, and to the agent's checks of them.
+
+use super::rules::Rules;
+use crate::cli::client::Client;
+use crate::cli::os::netns::{Listener, Namespace, Publication};
+use lictor_client::Request;
+use lictor_mesh::Registration;
+use serde::Deserialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
+
+/// The types of checks that open a TCP connection.
+const CONNECTING: [&str; 4] = ["http", "tcp", "grpc", "h2ping"];
+const NOT_EXAMINED: &str = "only -proxy-id at the proxy's own agent shows which checks these rules fail; add \
+                            -exclude-inbound-port for the ports of checks, also of exposed ones";
+const EXPOSE: &str = "use an HTTP or gRPC check without TLS, and set Expose.Checks for the proxy";
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Check {
+    #[serde(rename = "ServiceID")]
+    service_id: String,
+    #[serde(rename = "Type")]
+    kind: String,
+    #[serde(default)]
+    exposed_port: u16,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Endpoint {
+    host: String,
+    port: u16,
+}
+
+pub(super) struct Impact<'a> {
+    rules: &'a Rules,
+    namespace: &'a Namespace,
+    /// `None` if they cannot be read, as for `publications`.
+    listeners: Option<Vec<Listener>>,
+    publications: Option<Vec<Publication>>,
+}
+
+impl<'a> Impact<'a> {
+    pub(super) fn of(rules: &'a Rules, namespace: &'a Namespace) -> Self {
+        Self { rules, namespace, listeners: namespace.listeners(), publications: namespace.publications() }
+    }
+
+    fn is_published(&self, address: SocketAddr) -> bool {
+        self.publications.iter().flatten().any(|publication| publication.covers(address))
+    }
+
+    /// Names the listeners that other machines no longer reach, and those that NAT keeps open.
+    pub(super) fn on_ports(&self) -> Vec<String> {
+        let Some(listeners) = &self.listeners else {
+            return vec!["the listening ports that these rules capture cannot be read".to_owned()];
+        };
+        let list = |is_published: bool| {
+            let addresses = listeners.iter().map(|listener| listener.address).filter(|address| {
+                !address.ip().is_loopback()
+                    && self.rules.captures(address.port())
+                    && self.is_published(*address) == is_published
+            });
+            let ports = BTreeSet::from_iter(addresses.map(|address| address.port()));
+            (!ports.is_empty()).then(|| Vec::from_iter(ports.iter().map(u16::to_string)).join(", "))
+        };
+        let exception = if self.publications.is_none() { ", unless a container engine publishes them" } else { "" };
+        let captured = list(false).map(|ports| {
+            format!(
+                "these rules capture the listening ports {ports}{exception}; -exclude-inbound-port keeps one reachable, \
+                 without intentions"
+            )
+        });
+        let published = list(true).map(|ports| {
+            format!("NAT rules publish the ports {ports}, which stay reachable without intentions; stop publishing one to close it")
+        });
+        captured.into_iter().chain(published).collect()
+    }
+
+    /// Names the checks that the rules would fail or falsify. Only the proxy's own agent knows where they connect.
+    pub(super) fn on_checks(&self, own_agent: Option<&(Client, Registration)>) -> Vec<String> {
+        let is_other_namespace = self.namespace.0.is_some();
+        let Some((client, proxy)) = own_agent else {
+            return Vec::from_iter(is_other_namespace.then(|| NOT_EXAMINED.to_owned()));
+        };
+        let addresses = client.addresses();
+        // At a published port, the listener is the container engine's.
+        let mut listeners = self.listeners.iter().flatten().filter(|listener| !self.is_published(listener.address));
+        match listeners.find(|listener| addresses.iter().any(|address| listener.accepts(*address))) {
+            // An agent in the namespace connects over loopback, which stays open.
+            Some(agent) if self.rules.excluded_users.contains(&agent.user) => Vec::new(),
+            Some(Listener { user, .. }) => vec![format!(
+                "these rules redirect the agent's connections, so its TCP checks pass for dead programs; add -exclude-uid={user}"
+            )],
+            // It is reached at a unix socket.
+            None if addresses.is_empty() && !is_other_namespace => Vec::new(),
+            None => self.on_outside_checks(client, proxy),
+        }
+    }
+
+    /// For an agent outside the namespace.
+    fn on_outside_checks(&self, client: &Client, proxy: &Registration) -> Vec<String> {
+        let checks: BTreeMap<String, Check> = match client.get("/v1/agent/checks", &[]) {
+            Ok(checks) => checks,
+            Err(error) => return vec![format!("the checks that these rules would fail cannot be read: {error}")],
+        };
+        let own_addresses = self.namespace.addresses();
+        // Those of the machine may lead into the namespace.
+        let entrances = self.namespace.0.as_ref().and_then(|_| Namespace(None).publications()).unwrap_or_default();
+        let closed = |port: u16| {
+            self.rules.captures(port).then(|| {
+                format!("will fail, because these rules close its port {port}; {EXPOSE}, or add -exclude-inbound-port={port}")
+            })
+        };
+        let problem = |id: &str, check: &Check| {
+            let is_own = !check.service_id.is_empty() && check.service_id == proxy.proxy.destination_service_id;
+            if check.exposed_port != 0 {
+                let is_named = !proxy.address.is_empty() && proxy.address.parse::<IpAddr>().is_err();
+                let remedy = "may be refused, because its proxy has a host name; register the proxy with an IP address";
+                return (is_own && is_named).then(|| remedy.to_owned());
+            }
+            // The agent is of an earlier release, or the token may not write the check's service.
+            let Some(targets) = targets(client, id) else {
+                return closed(proxy.proxy.local_service_port).filter(|_| is_own);
+            };
+            if let Some(target) = targets.iter().find(|target| own_addresses.contains(&target.ip())) {
+                return closed(target.port());
+            }
+            let published = targets.iter().find(|target| is_own && entrances.iter().any(|one| one.covers(**target)))?;
+            let port = published.port();
+            Some(format!("will fail if the published port {port} leads to one that these rules close; {EXPOSE}"))
+        };
+        let connecting =
+            checks.iter().filter(|(_, check)| CONNECTING.contains(&&*check.kind) && check.service_id != proxy.id);
+        connecting.filter_map(|(id, check)| Some(format!("the check {id:?} {}", problem(id, check)?))).collect()
+    }
+}
+
+/// Where a check connects; `None` if the agent does not tell.
+fn targets(client: &Client, id: &str) -> Option<Vec<SocketAddr>> {
+    let response = client.send_ok(Request::get("/v1/agent/check/endpoint/").key(id)).ok()?;
+    let Endpoint { host, port } = response.json().ok()?;
+    Some(format!("{host}:{port}").to_socket_addrs().into_iter().flatten().collect())
+}
