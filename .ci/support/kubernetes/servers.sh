@@ -188,16 +188,17 @@ test_new_volume() {
 
 test_recovery() {
   lictor kv put saved yes
-  cut_off 1 2
+  kill -STOP "$(pgrep --newest --full '^lictor agent -node=lictor-server-1 ')" "$(pgrep --newest --full '^lictor agent -node=lictor-server-2 ')"
   await "no server is ready" kubectl wait --namespace lictor --for=condition=Ready=false pod/lictor-server-0
   kubectl port-forward --namespace lictor pod/lictor-server-0 8501 >port-forward.log 2>&1 &
   await "port-forward works without a quorum" curl -fk https://localhost:8501/v1/agent/ready
   local -x CONSUL_HTTP_ADDR=https://localhost:8501
-  guide "Recover from a lost majority" 2>confirmation || true
-  grep -o 'lictor operator raft recover .*' confirmation | bash -e
+  # It refuses until gossip has lost the others.
+  await "the survivor asks for a confirmation" prints 'lictor operator raft recover -confirm=[0-9a-f]+' \
+    bash -c "$(block kubernetes.md "Recover from a lost majority")"
+  bash -ec "${BASH_REMATCH[0]}"
   CONSUL_HTTP_ADDR=https://lictor.lictor.svc:8501
   block kubernetes.md "Replace a server's volume" | sed 's/server-1/server-{1,2}/g' | bash -e >>guide.log
-  nft delete table ip cut
   await "three voters after a lost majority" voters 3
 
   guide "Fetch backups"

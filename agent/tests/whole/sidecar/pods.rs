@@ -34,7 +34,7 @@ async fn a_pod_is_ready_once_callers_find_it_and_stays_so_without_servers() {
     let mut operator = Operator::new(1).await;
     let (invitation, id) = operator.invite("-group=web -service=web -no-gossip");
     let member = format!("{invitation} -bind=IP -client=IP");
-    let web = format!("{member} -name=web -id=web -address=IP -port=8080 -check-interval=200ms -drain=1m");
+    let web = format!("{member} -name=web -id=web -address=IP -port=8080 -check-interval=1s -drain=1m");
     let secure = &operator.secure;
     let listen = |secure: &Secure, host| TcpListener::bind((secure.cluster.ip(host), 8080)).unwrap();
 
@@ -48,12 +48,13 @@ async fn a_pod_is_ready_once_callers_find_it_and_stays_so_without_servers() {
     assert_eq!(probe(secure, 22, "not ready").await, 503);
     let port = listen(secure, 22);
     probe(secure, 22, "ready").await;
-    let _caller = pod(secure, 23, &member);
+    let caller = format!("{member} -http-proxy=0");
+    let _caller = pod(secure, 23, &caller);
     probe(secure, 23, "ready").await;
 
     operator.manage(&format!("secure revoke -invitation={id}"));
     let _refused_port = listen(secure, 24);
-    let refused = [pod(secure, 24, &web), pod(secure, 25, &member)];
+    let refused = [pod(secure, 24, &web), pod(secure, 25, &caller)];
     for (sidecar, host) in refused.iter().zip([24, 25]) {
         sidecar.logs("starting without it").await;
         assert_eq!(probe(secure, host, "").await, 503);
