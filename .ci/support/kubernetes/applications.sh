@@ -7,6 +7,7 @@ calls() { kubectl logs caller; }
 has_instances() { [[ $(get "health/service/$1?passing" | jq length) == "$2" ]]; }
 has_pods() { [[ $(kubectl get pods --selector="app=$1" -o name | wc -l) == "$2" ]]; }
 are_registered() { has_instances web 3 && has_instances classic 1 && has_instances orders 1; }
+has_no_invited_nodes() { get catalog/nodes | jq -en 'input | all(.Node | test("^(web|caller)-") | not)'; }
 apply() { kubectl apply -f "$here/support/kubernetes/applications.yaml" --selector="app=$1"; }
 
 create_token() {
@@ -56,7 +57,7 @@ start_applications() {
 
 stop_applications() {
   kubectl delete deployments,pods --all >/dev/null
-  await "the pods' nodes are gone" prints '^0$' sh -c 'lictor catalog nodes | grep -cE "^(web|caller)-"'
+  await "the pods' nodes are gone" has_no_invited_nodes
   lictor services deregister -http-addr="https://$(address lictor-shared):8511" -tls-server-name=lictor-shared.lictor.svc -id=orders
 }
 

@@ -86,6 +86,8 @@ start_nodes() {
       exec nsenter --user --target "$user_namespace" unshare --net --mount --pid --ipc --uts --cgroup --fork --kill-child --mount-proc \
         tini -- ../nodes/bin/node.sh "$number"
     ) >"$name.log" 2>&1 &
+    # The cgroup ends it, which the shell need not report.
+    disown
     await "$name has a network namespace" has_own_namespace $! net
     ip link add name "$name" type veth peer name eth0 netns $!
     ip link set "$name" up

@@ -2,7 +2,7 @@
 
 # remove_cgroup DIRECTORY: ends its processes. A cgroup outlives its namespaces, and can only be removed once it is empty.
 remove_cgroup() {
-  echo 1 >"$1/cgroup.kill"
+  echo 1 >"${1:?}/cgroup.kill"
   for _ in {1..50}; do
     find "$1" -depth -type d -delete 2>/dev/null && return
     sleep 0.1

@@ -49,6 +49,7 @@ class Machine:
         until(f"{order}: programs pass through the proxy", lambda: fetch(NOBODY, f"{OTHER}:8080") == "other")
         handshake = run(f"{outside} curl -kv -m 3 https://{SECOND}:20000/", check=False)
         expect(f"{order}: the registered port leads to the proxy at the second address", "Request CERT" in handshake)
+        until(f"{order}: programs reach the published port", lambda: fetch(NOBODY, f"{FIRST}:8081") == "container")
         self.cluster.entry("mesh", "mesh", TransparentProxy={"MeshDestinationsOnly": True})
         until(f"{order}: Docker's NAT bypasses no MeshDestinationsOnly", lambda: not fetch(NOBODY, f"{FIRST}:8081"))
         self.cluster.entry("mesh", "mesh")
