@@ -60,10 +60,10 @@ impl Namespace {
     /// What other programs' rules translate, as for a container. `None` if that is unknown.
     pub(crate) fn publications(&self) -> Option<Vec<Publication>> {
         let ruleset = self.output("nft", &["list", "ruleset"])?;
-        // nftables does not list the rules of legacy iptables.
-        let legacy = self.output("iptables-save", &[]).unwrap_or_default();
+        // nftables does not list the rules of legacy iptables, whose program has either name.
+        let legacy = ["iptables-legacy-save", "iptables-save"].iter().find_map(|program| self.output(program, &[]));
         let tables = ruleset.split("\n}").filter(|table| !table.trim_start().starts_with("table inet lictor "));
-        Some(tables.chain([&*legacy]).flat_map(str::lines).filter_map(Publication::parse).collect())
+        Some(tables.chain(legacy.as_deref()).flat_map(str::lines).filter_map(Publication::parse).collect())
     }
 }
 
@@ -112,7 +112,7 @@ fn addresses(tables: &str) -> impl Iterator<Item = IpAddr> {
 pub(crate) struct Publication {
     /// `None` unless the rule is for one address.
     address: Option<IpAddr>,
-    ports: Vec<RangeInclusive<u16>>,
+    pub(crate) ports: Vec<RangeInclusive<u16>>,
 }
 
 impl Publication {

@@ -198,8 +198,7 @@ async fn request_tunnel(stream: &mut Stream, hop: &Address, head: &request::Part
         if status.is_success() {
             return Ok(());
         }
-        let reason =
-            format!("the inherited proxy {hop} responded {status}; check its rules, and the credentials in its URL");
+        let reason = format!("the inherited proxy {hop} responded {status}; check its rules, and the credentials");
         let challenges = response.headers().get_all(header::PROXY_AUTHENTICATE).iter().cloned().collect();
         Err(Refusal { rejection: Rejection::new(status, reason), challenges })
     };

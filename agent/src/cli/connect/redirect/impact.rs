@@ -55,26 +55,33 @@ impl<'a> Impact<'a> {
         let Some(listeners) = &self.listeners else {
             return vec!["the listening ports that these rules capture cannot be read".to_owned()];
         };
-        let list = |is_published: bool| {
-            let addresses = listeners.iter().map(|listener| listener.address).filter(|address| {
-                !address.ip().is_loopback()
-                    && self.rules.captures(address.port())
-                    && self.is_published(*address) == is_published
-            });
-            let ports = BTreeSet::from_iter(addresses.map(|address| address.port()));
-            (!ports.is_empty()).then(|| Vec::from_iter(ports.iter().map(u16::to_string)).join(", "))
-        };
+        let addresses = listeners.iter().map(|listener| listener.address);
+        let public = addresses.filter(|address| !address.ip().is_loopback() && !self.is_published(*address));
         let exception = if self.publications.is_none() { ", unless a container engine publishes them" } else { "" };
-        let captured = list(false).map(|ports| {
+        let captured = self.list(public.map(|address| address.port())).map(|ports| {
             format!(
                 "these rules capture the listening ports {ports}{exception}; -exclude-inbound-port keeps one reachable, \
                  without intentions"
             )
         });
-        let published = list(true).map(|ports| {
-            format!("NAT rules publish the ports {ports}, which stay reachable without intentions; stop publishing one to close it")
+        let published = self.publications.iter().flatten().flat_map(|publication| publication.ports.clone()).flatten();
+        let published = self.list(published).map(|ports| {
+            format!(
+                "NAT rules publish the ports {ports}, which other machines can still reach without intentions; stop \
+                 publishing one to close it"
+            )
         });
         captured.into_iter().chain(published).collect()
+    }
+
+    /// Those of these ports that the rules do not leave open, with neighbours joined into ranges.
+    fn list(&self, ports: impl Iterator<Item = u16>) -> Option<String> {
+        let ports = Vec::from_iter(BTreeSet::from_iter(ports.filter(|port| self.rules.captures(*port))));
+        let runs = ports.chunk_by(|port, next| port + 1 == *next).map(|run| match run {
+            [first, _, .., last] => format!("{first}:{last}"),
+            few => Vec::from_iter(few.iter().map(u16::to_string)).join(", "),
+        });
+        (!ports.is_empty()).then(|| Vec::from_iter(runs).join(", "))
     }
 
     /// Names the checks that the rules would fail or falsify. Only the proxy's own agent knows where they connect.
@@ -114,21 +121,24 @@ impl<'a> Impact<'a> {
         };
         let problem = |id: &str, check: &Check| {
             let is_own = !check.service_id.is_empty() && check.service_id == proxy.proxy.destination_service_id;
+            let targets = targets(client, id);
+            let is_entrance = |target: &&SocketAddr| is_own && entrances.iter().any(|one| one.covers(**target));
+            if let Some(port) = targets.iter().flatten().find(is_entrance).map(SocketAddr::port) {
+                return Some(format!(
+                    "will fail if the published port {port} leads into the namespace; check the namespace's own address and \
+                     port, {EXPOSE}"
+                ));
+            }
             if check.exposed_port != 0 {
                 let is_named = !proxy.address.is_empty() && proxy.address.parse::<IpAddr>().is_err();
                 let remedy = "may be refused, because its proxy has a host name; register the proxy with an IP address";
                 return (is_own && is_named).then(|| remedy.to_owned());
             }
-            // The agent is of an earlier release, or the token may not write the check's service.
-            let Some(targets) = targets(client, id) else {
-                return closed(proxy.proxy.local_service_port).filter(|_| is_own);
-            };
-            if let Some(target) = targets.iter().find(|target| own_addresses.contains(&target.ip())) {
-                return closed(target.port());
+            match targets {
+                Some(targets) => closed(targets.iter().find(|target| own_addresses.contains(&target.ip()))?.port()),
+                // The agent is of an earlier release, or the token may not write the check's service.
+                None => closed(proxy.proxy.local_service_port).filter(|_| is_own),
             }
-            let published = targets.iter().find(|target| is_own && entrances.iter().any(|one| one.covers(**target)))?;
-            let port = published.port();
-            Some(format!("will fail if the published port {port} leads to one that these rules close; {EXPOSE}"))
         };
         let connecting =
             checks.iter().filter(|(_, check)| CONNECTING.contains(&&*check.kind) && check.service_id != proxy.id);
