@@ -54,6 +54,7 @@ test_services() {
   for value in type=LoadBalancer type=NodePort 'externalIPs={10.0.0.1}' serverPort=false; do
     expect "api.$value does not publish it" prints '^8501 8503$' ports lictor --set "api.$value"
   done
+  expect "Helm warns of that" prints 'WARNING.*api.serverPort' helm install lictor "$here/../dist/chart" --dry-run=client --set api.type=NodePort
   expect "unless the value is set" prints 8300 ports lictor --set api.type=NodePort,api.serverPort=true,api.nodePorts.server=30300
   expect "the shared port is closed" prints '^$' ports lictor-shared
   expect "the policy admits it when it is open" prints 'port: 8511' helm template "$here/../dist/chart" \

@@ -204,3 +204,10 @@ spec:
 {{- define "lictor.nodePort" -}}
 {{ with get ((.service).nodePorts | default dict) .name }}, nodePort: {{ int . }}{{ end }}
 {{- end }}
+
+{{/* Empty unless the Service of the API has the server port. */}}
+{{- define "lictor.hasServerPort" -}}
+{{- $api := .root.Values.api }}
+{{- $isInternal := and (eq ($api.type | default "ClusterIP") "ClusterIP") (not $api.externalIPs) }}
+{{- if kindIs "bool" $api.serverPort | ternary $api.serverPort $isInternal }}true{{ end }}
+{{- end }}

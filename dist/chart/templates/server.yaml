@@ -86,8 +86,7 @@ spec:
   ports:
     - {name: https, port: 8501{{ include "lictor.nodePort" (dict "service" .Values.api "name" "https") }}}
     - {name: tls-grpc, port: 8503{{ include "lictor.nodePort" (dict "service" .Values.api "name" "grpc") }}}
-    {{- $isInternal := and (eq (.Values.api.type | default "ClusterIP") "ClusterIP") (not .Values.api.externalIPs) }}
-    {{- if kindIs "bool" .Values.api.serverPort | ternary .Values.api.serverPort $isInternal }}
+    {{- if include "lictor.hasServerPort" (dict "root" .) }}
     - {name: server, port: 8300{{ include "lictor.nodePort" (dict "service" .Values.api "name" "server") }}}
     {{- end }}
 {{- if $networks }}
