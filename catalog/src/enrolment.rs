@@ -73,11 +73,12 @@ impl InvitationStatus {
     }
 }
 
-/// One that has ended stays as long as it has machines, so that these can still be revoked together.
+/// An invitation that the servers store. After it has ended, it stays as long as it has machines, so that these can
+/// still be revoked together.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Invitation {
     pub(crate) id: Uuid,
-    /// Of its secret, which is stored nowhere.
+    /// The digest of the invitation's secret. The secret itself is stored nowhere.
     pub(crate) digest: Digest,
     pub(crate) invitee: Invitee,
     services: Vec<String>,
@@ -188,11 +189,11 @@ impl<T> MachineTokens<T> {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Machine {
     pub(crate) name: NodeName,
-    /// Of the secret ID in its data directory.
+    /// The digest of the secret ID in the machine's data directory.
     pub(crate) digest: Digest,
     pub(crate) invitation: Uuid,
     pub(crate) accessors: Option<MachineTokens<Uuid>>,
-    /// Of its enrolment or its revocation. Earlier invitations cannot take its name.
+    /// The log index at which the machine was enrolled or revoked. Earlier invitations cannot take its name.
     pub(crate) index: Index,
 }
 
@@ -211,6 +212,7 @@ impl Machine {
     }
 }
 
+/// A replicated write to the tables of invitations and machines.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EnrolmentCommand {
     Invite(Box<Invitation>),
@@ -234,6 +236,7 @@ pub enum EnrolmentCommand {
     RemoveNodes(Vec<NodeName>),
 }
 
+/// Why the store refused an `EnrolmentCommand`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum EnrolmentRefusal {
     #[error(

@@ -19,9 +19,9 @@ use uuid::Uuid;
 pub struct SharedVersion {
     /// The primary's cluster.
     pub cluster: Uuid,
-    /// Its [`Store::last_restore`]: a restore brings back earlier indexes.
+    /// The primary's [`Store::last_restore`], which is needed because a restore brings back earlier indexes.
     pub restore: Option<u64>,
-    /// Its [`Store::shared_index`].
+    /// The primary's [`Store::shared_index`].
     pub index: Index,
 }
 

@@ -49,7 +49,7 @@ pub enum InstanceChange {
 pub enum Timeout {
     /// The check becomes critical, with this output.
     Expiry(String),
-    /// Its instance is deregistered.
+    /// The check's instance is deregistered.
     Removal,
 }
 

@@ -13,7 +13,7 @@ use uuid::Uuid;
 /// Several operations, in order: all or none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Txn {
-    /// They are refused unless this lock is still held.
+    /// A lock that must still be held; otherwise all operations are refused.
     pub fence: Option<Sequencer>,
     /// What is to be done.
     pub ops: Vec<TxnOp>,
@@ -98,11 +98,11 @@ pub struct TxnFailure {
 /// Why an operation failed. The HTTP API formats the message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TxnFault {
-    /// It is not there.
+    /// The operation's target does not exist.
     Missing(TxnThing),
-    /// It was not set, since its index is not the expected one.
+    /// The target was not set, since its index is not the expected one.
     StaleSet(TxnThing),
-    /// It was not removed, since its index is not the expected one.
+    /// The target was not removed, since its index is not the expected one.
     StaleRemove(TxnThing),
     /// The key is there, and must not be.
     KeyExists(String),
@@ -112,9 +112,9 @@ pub enum TxnFault {
     OtherIndex {
         /// The key.
         key: String,
-        /// Its `modify_index`.
+        /// The key's `modify_index`.
         found: Index,
-        /// What that should be.
+        /// The index that the operation expected.
         wanted: Index,
     },
     /// `check-session` names a key that does not exist.

@@ -26,7 +26,7 @@ impl PolicyTemplate {
     pub const ALL: [Self; 6] =
         [Self::ApiGateway, Self::Dns, Self::Node, Self::NomadClient, Self::NomadServer, Self::Service];
 
-    /// Its name.
+    /// The template's name in the API, such as `builtin/service`.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Service => "builtin/service",
@@ -38,7 +38,7 @@ impl PolicyTemplate {
         }
     }
 
-    /// Its id, which is Consul's.
+    /// The template's fixed id, which is the same as in Consul.
     pub const fn id(self) -> Uuid {
         Uuid::from_u128(match self {
             Self::Service => 3,
@@ -67,7 +67,7 @@ impl PolicyTemplate {
         matches!(self, Self::Service | Self::Node | Self::ApiGateway)
     }
 
-    /// Its rules for the service or node with this name.
+    /// The rules that the template grants to the service or node with this name.
     pub fn rules(self, name: &str) -> Vec<Rule> {
         let every = Rule::every;
         match self {

@@ -1,5 +1,13 @@
 //! Access control: what rules say ([`Rule`]), what a token may do by all of its rules together ([`Rights`]), and what
 //! each command and each query needs of them.
+//!
+//! This module only decides. It never changes the store, looks up a token's secret or parses the text of a policy;
+//! `lictor-api` does the last two. Commands are authorized before they are proposed, so log entries carry no token.
+//!
+//! `rule.rs` defines resources, levels of access and rules, and `identity.rs` generates the rules of the built-in
+//! templates. `rights.rs` merges a token's rules into `Rights`, which implements this file's `Authorizer`. In
+//! `needs.rs`, `Command::permit` and `Query::permit` check a whole request against an `Authorizer`. A query also
+//! consults it for each row, and leaves out the rows that the token may not read.
 
 mod identity;
 mod needs;

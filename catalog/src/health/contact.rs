@@ -22,7 +22,7 @@ pub enum Contact {
     /// Nothing has tried the address.
     #[default]
     Unknown,
-    /// It responds, if only with an error.
+    /// The instance responds, if only with an error.
     Responds,
 }
 

@@ -54,7 +54,7 @@ pub struct Verdict {
 pub enum Decision {
     /// With its output.
     Status(Status, String),
-    /// It is no longer known whether the instance is reachable, or fails its callers.
+    /// The check is removed, since it is no longer known whether the instance is reachable, or fails its callers.
     Unknown,
     /// The instance, or the node of a ping, has been critical for too long.
     Deregister,

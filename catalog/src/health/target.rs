@@ -88,7 +88,7 @@ impl Target {
         &self.check
     }
 
-    /// Its status in the catalog.
+    /// The status of the target's check in the catalog; `None` if the catalog lacks that check.
     pub fn status(&self) -> Option<Status> {
         self.is_recorded.then_some(self.check.status)
     }

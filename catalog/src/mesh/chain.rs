@@ -81,7 +81,7 @@ document! {
         mesh_gateway: MeshGateway = "MeshGateway",
         subset: Subset = "Subset",
         transparent_proxy: TransparentProxy = "TransparentProxy",
-        /// Its SNI is the `ExternalSNI` of its `service-defaults`.
+        /// Whether the target's SNI is the `ExternalSNI` of its `service-defaults`.
         external: bool = "External" omitempty,
         sni: String = "SNI" omitempty,
         /// The name of its cluster.

@@ -12,7 +12,7 @@ document! {
     /// The config entries that one proxy's settings depend on.
     CentralDefaults {
         proxy: ProxyDefaults = "ProxyDefaults",
-        /// Those of the proxy's destination, or of the gateway itself.
+        /// The `service-defaults` of the proxy's destination, or of the gateway itself.
         service: ServiceDefaults = "ServiceDefaults",
         /// By upstream, for those whose `service-defaults` name a protocol.
         protocols: BTreeMap<String, String> = "UpstreamProtocols",
@@ -133,7 +133,7 @@ fn passive_health_check(service: &ServiceDefaults, config: &UpstreamConfig) -> V
 }
 
 impl Upstream {
-    /// Its override, and the defaults of all upstreams.
+    /// The central settings for this upstream: its own override, then the defaults of all upstreams.
     fn configs<'a>(&self, defaults: &'a CentralDefaults) -> [Option<&'a UpstreamConfig>; 2] {
         let configuration = defaults.service.upstream_config.as_ref();
         let is_own =

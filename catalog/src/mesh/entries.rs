@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// A stored config entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConfigRow {
-    /// Its content.
+    /// The content of the config entry, without its indexes.
     pub entry: Arc<ConfigEntry>,
     /// The entry of the log that created it.
     pub create_index: Index,
@@ -38,7 +38,7 @@ pub struct ConfigEntries {
     intention_ids: OrdMap<String, Arc<str>>,
     /// The [weight](ConfigEntry::weight) of each entry.
     weights: OrdMap<RowKey, usize>,
-    /// Their sums, in the order of [`Kind::ALL`].
+    /// The sum of the weights for each kind, in the order of [`Kind::ALL`].
     totals: [u64; Kind::ALL.len()],
     /// The last change of any entry.
     pub(crate) index: Index,

@@ -25,10 +25,10 @@ document! {
         /// `allow` or `deny`; empty if there are permissions.
         action: String = "Action" omitempty,
         permissions: Vec<Permission> = "Permissions" omitempty,
-        /// That of its entry.
+        /// The JWT requirement of the `service-intentions` entry that contains this intention.
         jwt: Option<JwtRequirement> = "JWT" omitempty,
         meta: Meta = "Meta" omitempty,
-        /// Of those that match a connection, the highest decides.
+        /// Among the intentions that match a connection, the one with the highest precedence decides.
         precedence: i64 = "Precedence",
         create_index: u64 = "CreateIndex",
         modify_index: u64 = "ModifyIndex",

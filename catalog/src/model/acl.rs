@@ -81,9 +81,9 @@ pub struct Grants {
 /// The permissions of a service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceIdentity {
-    /// Its name.
+    /// The name of the service.
     pub service: String,
-    /// The datacenters where they apply; empty for all.
+    /// The datacenters where the permissions apply; empty for all.
     pub datacenters: Vec<String>,
 }
 
@@ -116,7 +116,7 @@ pub struct AclRole {
     pub name: String,
     /// Free text.
     pub description: String,
-    /// Its permissions.
+    /// The permissions that the role gives to its tokens.
     pub grants: Grants,
     /// The entry of the log that created it.
     pub create_index: Index,
@@ -127,7 +127,7 @@ pub struct AclRole {
 /// An ACL token.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Token {
-    /// Its public, random id.
+    /// The token's public, random id.
     pub accessor: Uuid,
     /// Unique. A client that presents it has the token's permissions.
     pub secret: Secret,
@@ -136,7 +136,7 @@ pub struct Token {
     pub digest: [u8; 32],
     /// Free text.
     pub description: String,
-    /// Its permissions.
+    /// The permissions that the token gives to its holder.
     pub grants: Grants,
     /// Whether it is valid only in this datacenter.
     pub local: bool,
@@ -178,7 +178,7 @@ pub struct TokenSpelling {
 pub struct AuthMethod {
     /// Unique.
     pub name: String,
-    /// Its type: `jwt`.
+    /// The type of the method: `jwt` or `kubernetes`.
     pub kind: String,
     /// Free text.
     pub display_name: String,

@@ -49,7 +49,7 @@ macro_rules! kinds {
             /// Every kind.
             pub const ALL: &[Self] = &[$(Self::$kind),+];
 
-            /// Its stable name in the API, the log and metrics.
+            /// The condition's stable name in the API, the log and metrics.
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$kind => $name,)+ }
             }

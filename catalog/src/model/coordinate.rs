@@ -65,7 +65,7 @@ impl Coordinate {
         self.height
     }
 
-    /// Its own estimate of its relative error, from 0 to 1.5.
+    /// The coordinate's own estimate of its relative error, from 0 to 1.5.
     pub const fn error(&self) -> f64 {
         self.error
     }
@@ -99,6 +99,6 @@ impl Coordinate {
 pub struct NodeCoordinate {
     /// The node.
     pub node: NodeName,
-    /// Its place.
+    /// The node's position, from which round-trip times to other nodes are estimated.
     pub coordinate: Coordinate,
 }

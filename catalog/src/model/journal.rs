@@ -20,29 +20,29 @@ pub struct JournalEntry {
 pub enum Event {
     /// A node was added, changed, or removed with everything on it.
     Node {
-        /// Its name.
+        /// The name of the node.
         node: NodeName,
         /// The kind of change.
         turn: Turn,
     },
     /// An instance of a service was added, changed or removed.
     Service {
-        /// Its node.
+        /// The node of the instance.
         node: NodeName,
-        /// Its id.
+        /// The id of the instance.
         id: ServiceId,
-        /// Its service.
+        /// The name of the instance's service.
         service: ServiceName,
         /// The kind of change.
         turn: Turn,
     },
     /// The status of a check changed.
     Check {
-        /// Its node.
+        /// The node of the check.
         node: NodeName,
-        /// Its id.
+        /// The id of the check.
         id: CheckId,
-        /// Its name.
+        /// The name of the check.
         name: Arc<str>,
         /// The service that it is about; empty for the node.
         service: ServiceName,
@@ -62,9 +62,9 @@ pub enum Event {
     },
     /// The leader observed a change of a server's state.
     Server {
-        /// Its name.
+        /// The name of the server.
         node: NodeName,
-        /// Its new state.
+        /// The server's new state.
         state: ServerState,
     },
 }
@@ -72,27 +72,27 @@ pub enum Event {
 /// The kind of a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Turn {
-    /// It was added.
+    /// The row was added.
     Came,
-    /// It was modified.
+    /// The row was modified.
     Changed,
-    /// It was removed.
+    /// The row was removed.
     Went,
 }
 
 /// A server's state, as its leader sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ServerState {
-    /// It has become the leader.
+    /// The server has become the leader.
     Leads,
-    /// It follows the leader closely.
+    /// The server follows the leader closely.
     Follows,
-    /// Its log lags behind the leader's by more than the limit.
+    /// The server's log lags behind the leader's by more than the limit.
     Trails {
         /// By how many entries, when that was noticed.
         entries: u64,
     },
-    /// It does not respond to the leader.
+    /// The server does not respond to the leader.
     Silent,
 }
 
@@ -140,7 +140,7 @@ impl EventKind {
 }
 
 impl Event {
-    /// Its kind.
+    /// The kind of this event, without its details.
     pub const fn kind(&self) -> EventKind {
         match self {
             Self::Node { .. } => EventKind::Node,

@@ -69,10 +69,10 @@ impl ServiceCheck {
 /// What becomes of the keys that a session holds when it ends.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Behavior {
-    /// They stay, unlocked.
+    /// The keys stay, unlocked.
     #[default]
     Release,
-    /// They are deleted.
+    /// The keys are deleted.
     Delete,
 }
 

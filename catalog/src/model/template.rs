@@ -108,9 +108,9 @@ fn strings(service: &mut ServiceQuery) -> Vec<(String, &mut String)> {
 /// What is wrong with a text that is to be filled in. The texts are Consul's.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum BadText {
-    /// Its syntax is invalid.
+    /// The text has invalid syntax.
     Format(String),
-    /// It refers to an unknown variable or function.
+    /// The text refers to an unknown variable or function.
     Evaluation(String),
 }
 

@@ -29,7 +29,7 @@ pub enum AclQuery {
     Tokens(WantedTokens),
     /// One token.
     Token {
-        /// Its accessor.
+        /// The token's public id.
         accessor: Uuid,
         /// Unix time in ms, to leave it out if it has expired.
         now_ms: u64,
@@ -50,9 +50,9 @@ pub enum AclQuery {
 /// What a policy or role is found by.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum AclBy {
-    /// Its id.
+    /// The id of the policy or role.
     Id(Uuid),
-    /// Its name.
+    /// The name of the policy or role.
     Name(String),
 }
 
@@ -76,9 +76,9 @@ pub struct WantedTokens {
 pub struct Linked {
     /// The row.
     pub row: AclRow,
-    /// Its policies, by id and name.
+    /// The id and name of each policy that the row links to.
     pub policies: Vec<(Uuid, String)>,
-    /// Its roles, by id and name.
+    /// The id and name of each role that the row links to.
     pub roles: Vec<(Uuid, String)>,
 }
 

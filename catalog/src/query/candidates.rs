@@ -13,7 +13,7 @@ use std::sync::Arc;
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate<'a> {
     service: &'a Arc<Service>,
-    /// Its node's and its own. Passing ones may be missing.
+    /// The checks of the instance's node, and those of the instance. Passing checks may be missing.
     checks: [&'a [Arc<Check>]; 2],
     is_retained: bool,
 }

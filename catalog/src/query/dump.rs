@@ -16,7 +16,7 @@ pub struct NodeDump {
     pub node: Arc<Node>,
     /// The instances on it, by id.
     pub services: Vec<Arc<Service>>,
-    /// Its own checks and those of its services, by id.
+    /// The checks of the node and of its services, by id.
     pub checks: Vec<Arc<Check>>,
     /// Pairs of a service on this node and the folded name of a service that it certainly or probably looks up.
     pub asks: Vec<(ServiceName, Arc<str>)>,

@@ -37,7 +37,7 @@ pub struct Execution {
 pub struct Executed {
     /// The service that was looked up.
     pub service: String,
-    /// Its instances, in the order in which they should be tried.
+    /// The instances of the service, in the order in which they should be tried.
     pub instances: Vec<Instance>,
     /// How long a DNS answer may be cached; empty: as long as any answer about the service.
     pub dns_ttl: Ttl,

@@ -83,13 +83,13 @@ impl<'a> Scan<'a> {
 pub enum NodeKey<'a> {
     Name(&'a str),
     Address(IpAddr),
-    /// A key of their metadata, and its value.
+    /// Nodes whose metadata has this key with this value.
     Meta(&'a str, &'a str),
-    /// Those with an instance of it.
+    /// Nodes with an instance of this service.
     Service(&'a str),
-    /// Those with an instance that has it. The search may cost as much as its limit, even if it finds none.
+    /// Nodes with an instance that has this tag. The search may cost as much as its limit, even if it finds none.
     Tag(&'a str),
-    /// Those with a check that does not pass.
+    /// Nodes with a check that does not pass.
     Failing,
 }
 

@@ -26,9 +26,9 @@ pub struct Summary {
     pub nodes: Vec<NodeDump>,
     /// The services of each gateway.
     pub links: Vec<GatewayService>,
-    /// That of the subject.
+    /// The protocol of the query's subject.
     pub protocol: String,
-    /// Those with the subject as their source or destination.
+    /// The intentions with the query's subject as their source or destination.
     intentions: Vec<Intention>,
     /// Empty without a subject.
     consumers: Consumers,

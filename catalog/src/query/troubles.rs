@@ -83,7 +83,7 @@ pub enum Cause {
     SeveralPrimaries {
         /// The service.
         service: ServiceName,
-        /// These instances.
+        /// The instances that each claim to be the primary.
         instances: Vec<(Arc<Node>, Arc<Service>)>,
         /// How many instances the service has.
         of: usize,

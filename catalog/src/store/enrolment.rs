@@ -13,13 +13,15 @@ use imbl::OrdMap;
 use std::sync::Arc;
 use uuid::Uuid;
 
+/// The stored invitations and the machines that have enrolled with them, with their secondary indexes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Enrolments {
     pub(super) invitations: OrdMap<Uuid, Arc<Invitation>>,
     digests: OrdMap<Digest, Uuid>,
     /// By folded name.
     pub(crate) machines: OrdMap<Arc<str>, Arc<Machine>>,
-    /// Those that are not revoked: by their agent token's accessor, and by invitation in the order of their enrolment.
+    /// The machines that are not revoked: by their agent token's accessor, and by invitation in the order of their
+    /// enrolment.
     by_accessor: OrdMap<Uuid, Arc<Machine>>,
     by_invitation: OrdMap<Uuid, OrdMap<Index, Arc<Machine>>>,
     /// The index of the last change, or 0 without rows, so that a backup's header shows whether it has any.
@@ -192,7 +194,8 @@ impl Store {
         Ok(())
     }
 
-    /// Its machines are removed rather than revoked, so that those which have its replacement can return.
+    /// Revokes an invitation. With `with_machines`, its machines are removed rather than revoked, so that those which
+    /// have a replacement for the invitation can enrol again.
     fn revoke_invitation(
         &mut self,
         id: Uuid,

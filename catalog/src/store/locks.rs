@@ -23,7 +23,7 @@ pub(super) enum LockError {
     NoSession,
     /// Another session holds it.
     Held,
-    /// Its lock-delay is still running.
+    /// The key's lock-delay is still running.
     Delayed,
 }
 

@@ -238,7 +238,8 @@ impl Store {
         self.services.name(name).is_none() && self.services.in_mesh(name).next().is_none()
     }
 
-    /// Those of these folded names that had instances, and have none now. `evidence` adds to the names in the journal.
+    /// The services among these folded names that had instances, and have none now. A service is known to have had
+    /// instances if the journal or `evidence` names it.
     fn lost_among<'a>(
         &'a self,
         names: impl Iterator<Item = Arc<str>>,

@@ -22,7 +22,7 @@ const ADDRESSED_KINDS: [Kind; 5] =
 
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Mesh {
-    /// Its index also rises with the other fields.
+    /// The config entries. The index of this table also rises when the other fields change.
     pub(crate) entries: ConfigEntries,
     /// The offsets of virtual addresses, by folded service name.
     pub(crate) addresses: OrdMap<Arc<str>, u32>,

@@ -12,7 +12,7 @@ use uuid::Uuid;
 #[derive(Clone, Default, PartialEq)]
 pub(crate) struct Prepared {
     rows: OrdMap<Uuid, Arc<PreparedQuery>>,
-    /// Those with a name, and the one template without.
+    /// The queries that have a name, and the one template that may have none.
     by_name: OrdMap<Arc<str>, Uuid>,
     by_session: OrdSet<(Uuid, Uuid)>,
     /// The index of the table's last change.

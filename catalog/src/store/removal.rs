@@ -12,7 +12,8 @@ const KIND: &str = "_deregister";
 
 #[doc(hidden)]
 impl Check {
-    /// Its ID has the date, and a random part so that no other check can occupy it.
+    /// A check that requests the deregistration of `instance`. Its ID has the date, and a random part so that no other
+    /// check can occupy it.
     pub fn removal_request(instance: &Service, unix_ms: u64, id: Uuid) -> Self {
         Self {
             node: instance.node.clone(),

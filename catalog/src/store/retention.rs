@@ -27,10 +27,10 @@ pub(super) enum State {
     Passing,
     Warning,
     Critical,
-    /// It refuses the connection of a check.
+    /// The instance refuses the connection of a check.
     Closed,
     Maintenance,
-    /// Its node was removed at this log time. The agent may only be restarting.
+    /// The instance's node was removed at this log time. The agent may only be restarting.
     Departed(u64),
 }
 
@@ -60,13 +60,13 @@ pub(super) struct Row {
 pub(super) enum NodeState {
     #[default]
     Live,
-    /// It will be lost at this log time.
+    /// The node has failed, and will count as lost at this log time.
     Failed(u64),
     Lost,
 }
 
 impl NodeState {
-    /// Of a node that has failed at this log time.
+    /// The state at `now_ms` of a node that failed at `failed_ms`. Both are log times.
     pub(super) const fn after_failure(failed_ms: u64, now_ms: u64) -> Self {
         let lost_ms = failed_ms.saturating_add(RETENTION_MS);
         if now_ms < lost_ms { Self::Failed(lost_ms) } else { Self::Lost }

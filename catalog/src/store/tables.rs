@@ -23,7 +23,7 @@ use std::sync::Arc;
 pub(super) struct Table {
     /// The first byte of its payloads. Unique among all [kinds](super::snapshot::Kind).
     pub(super) number: u8,
-    /// Its name in a [`Census`](super::Census): Consul's, if Consul has such rows.
+    /// The table's name in a [`Census`](super::Census): the same as in Consul, if Consul has such rows.
     pub(super) name: &'static str,
     /// The first snapshot format that has it.
     pub(super) format: u32,

@@ -1,4 +1,15 @@
 //! A config entry of any kind: decoding, validation, storage format and permissions.
+//!
+//! This module sees one entry at a time, and never reads the store or another entry. The rules between entries are in
+//! `mesh/graph.rs`, and their table is in `mesh/entries.rs`.
+//!
+//! `ConfigEntry::decode` finds the `Kind`, decodes the fields in any spelling and fills in defaults.
+//! `ConfigEntry::validate` then checks the rules of that kind, and `Kind::permit` the caller's permission. In the log
+//! and in snapshots an entry is its JSON text, so that kinds and fields can be added without another layout.
+//!
+//! The `kinds!` table in this file names the type of each kind. Those types, with their defaults and rules, are in
+//! `defaults.rs` (services and proxies), `routing.rs` and `resolver.rs` (the discovery chain), `intentions.rs`,
+//! `gateway.rs` (ingress and terminating), `api_gateway.rs`, `jwt.rs` and `settings.rs` (the whole mesh).
 
 pub(super) mod api_gateway;
 pub(super) mod defaults;
@@ -48,7 +59,7 @@ macro_rules! kinds {
             /// Every kind.
             pub const ALL: &[Self] = &[$(Self::$kind),*];
 
-            /// Its name in the API.
+            /// The kind's name in the API, such as `service-defaults`.
             pub const fn as_str(self) -> &'static str {
                 match self {
                     $(Self::$kind => $word,)*
@@ -63,7 +74,7 @@ macro_rules! kinds {
         }
 
         impl ConfigEntry {
-            /// Its kind.
+            /// The kind of this entry.
             pub const fn kind(&self) -> Kind {
                 match self {
                     $(Self::$kind(_) => Kind::$kind,)*
@@ -180,19 +191,19 @@ impl<'de> Deserialize<'de> for Kind {
 /// Why a value is not a config entry.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DecodeError {
-    /// It is not an object.
+    /// The value is not an object.
     #[error("'' expected a map, got '{0}'")]
     NotObject(&'static str),
-    /// It has no `Kind`.
+    /// The object has no key `Kind`.
     #[error("Payload does not contain a kind/Kind key at the top level")]
     NoKind,
-    /// Its `Kind` is unknown.
+    /// The value of `Kind` names no known kind.
     #[error("invalid config entry kind: {0}")]
     Kind(String),
     /// A value has the wrong type.
     #[error(transparent)]
     Field(#[from] weak::Error),
-    /// It has keys that its kind does not have.
+    /// The object has keys that its kind does not define.
     #[error(transparent)]
     Keys(Invalid),
 }
@@ -301,7 +312,7 @@ impl ConfigEntry {
     }
 }
 
-/// Keys that clients send back from a response, and those that name the only namespace, are no problem.
+/// How deeply the objects and lists of a value are nested.
 fn depth(value: &Value) -> usize {
     match value {
         Value::Array(items) => 1 + items.iter().map(depth).max().unwrap_or(0),
@@ -310,6 +321,8 @@ fn depth(value: &Value) -> usize {
     }
 }
 
+/// The error message for an unknown key. Keys that clients send back from a response, and those that name the only
+/// namespace or partition, are accepted.
 fn key_problem(unknown: &UnknownKey<'_>) -> Option<String> {
     let UnknownKey { path, key, value } = unknown;
     let is_top = path == key;

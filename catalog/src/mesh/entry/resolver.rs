@@ -171,7 +171,7 @@ impl ServiceResolver {
 }
 
 impl ResolverFailover {
-    /// Its targets in order, in whichever form they were written.
+    /// The failover targets in order, whether they were written as `Datacenters`, as `Targets` or as one service.
     pub(in crate::mesh) fn references(&self) -> impl Iterator<Item = TargetReference> {
         let at = |datacenter: &str| TargetReference {
             service: self.service.clone(),

@@ -133,7 +133,7 @@ impl ServiceRouter {
 }
 
 impl Route {
-    /// Its conditions; `None` if it matches every request.
+    /// The route's conditions on an HTTP request; `None` if it matches every request.
     pub fn http(&self) -> Option<&HttpMatch> {
         self.matcher.as_ref()?.http.as_ref()
     }
