@@ -47,6 +47,7 @@ pub enum ReviewError {
     Annotation(RequestError),
 }
 
+/// The service account that a reviewed token belongs to. Binding rules see its fields below `serviceaccount`.
 #[derive(Debug, Default, Serialize)]
 pub struct ServiceAccount {
     pub(super) namespace: String,

@@ -179,7 +179,8 @@ fn label_by_field(block: &mut Value) {
     }
 }
 
-/// Of keys that differ only in case Consul takes the last, but a map does not show which that was.
+/// Refuses a key that is written twice in different case. Consul takes the last, but a map does not show which that
+/// was.
 fn written_once(map: &Map<String, Value>, word: &str) -> Result<(), RulesError> {
     match map.keys().filter(|key| key.to_lowercase() == word).count() {
         0 | 1 => Ok(()),

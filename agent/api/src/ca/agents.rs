@@ -132,7 +132,7 @@ pub fn generate_successor(old: &PemPair, days: u32, unix_s: u64) -> Result<(PemP
     Ok((new, pem::certificate(&cross_signed)))
 }
 
-/// Of several CA certificates, the one that belongs to the key, in PEM.
+/// The certificate in `authority` that belongs to its key, in PEM. The pair may hold several CA certificates.
 #[doc(hidden)]
 pub fn signing_certificate(authority: &PemPair) -> Result<String, SigningError> {
     issuer_of(authority).map(|(root, _)| pem::certificate(&root))

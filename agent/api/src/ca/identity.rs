@@ -13,6 +13,8 @@ use x509_parser::extensions::GeneralName;
 /// The common name of a cluster's root, before its trust domain.
 pub(super) const ROOT_NAME: &str = "lictor ";
 
+/// The kind of peer that a certificate identifies. Reading it verifies nothing: the certificate must be verified
+/// already.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Identity {
     Agent(AgentIdentity),

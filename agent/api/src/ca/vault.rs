@@ -34,7 +34,7 @@ pub trait CaEnvironment: Debug + Send + Sync {
     fn compute(&self, work: &mut dyn FnMut());
 }
 
-/// It may hold credentials, so it is not `Debug`.
+/// One request to Vault's HTTP API. It may hold credentials, so it is not `Debug`.
 pub struct VaultRequest<'a> {
     /// Below `/v1/`.
     pub path: &'a str,
@@ -44,6 +44,7 @@ pub struct VaultRequest<'a> {
     pub body: Option<Value>,
 }
 
+/// Why an operation with Vault failed: incomplete settings, a failed request, or an unusable response.
 #[derive(Debug, thiserror::Error)]
 pub enum VaultError {
     #[error("must provide a Vault token or configure a Vault auth method")]
@@ -65,6 +66,7 @@ pub enum VaultError {
     OtherRoot(String),
 }
 
+/// The client for Vault. It caches the tokens of its logins, and does its I/O through a `CaEnvironment`.
 #[derive(Debug)]
 pub struct Vault {
     pub(super) environment: Box<dyn CaEnvironment>,

@@ -221,6 +221,7 @@ pub fn verdict(intention: Option<&Intention>, allows_by_default: bool, options: 
     Verdict { authorized: intention.allows_connection(), reason }
 }
 
+/// Whether a service may connect to the target, and the intention or default policy that decides it.
 #[derive(JsonSchema, Serialize)]
 #[schemars(rename = "Authorization")]
 #[serde(rename_all = "PascalCase")]

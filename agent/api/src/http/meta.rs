@@ -11,6 +11,7 @@ pub const OTHER_NODES: &str = "x-lictor-other-nodes";
 /// A server whose state is at least this old may be partitioned from its leader.
 pub const CUT_OFF_AGE: Duration = Duration::from_millis(500);
 
+/// The outcome of a forwarded request, as far as the status and headers of its response show it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResponseKind {
     Success,
@@ -38,6 +39,7 @@ impl ResponseKind {
     }
 }
 
+/// What the status and headers of a response report about its outcome, and about the state that it was read from.
 #[derive(Clone, Copy, Debug)]
 pub struct ResponseMeta {
     pub kind: ResponseKind,

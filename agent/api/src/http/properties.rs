@@ -21,7 +21,7 @@ pub enum Property {
     Discovery,
     /// A read may return rows of another datacenter than it names.
     Failover,
-    /// It looks up one service, so a blocking query shows that its client depends on that.
+    /// The route looks up one service, so a blocking query shows that its client depends on that service.
     Dependency,
     /// A write may change DNS answers, which the agent that forwarded it must show at once.
     ChangesDns,

@@ -18,6 +18,7 @@ pub struct CallerReport {
     pub instances: Vec<InstanceResults>,
 }
 
+/// How many of a caller's recent requests to one instance have succeeded and failed.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
 pub struct InstanceResults {

@@ -1,6 +1,13 @@
 //! The table of all routes, with one submodule for each subject. Dispatch, the responses 404, 405 and OPTIONS,
-//! `/v1/openapi.json` and the permission that a request needs are all derived from it. The handlers that need
-//! the table are here, so that no other module of `http` depends on it.
+//! `/v1/openapi.json` and the permission that a request needs are all derived from it.
+//!
+//! A route names its method, path, permission, kind of body and handler, and whether the agent or the servers serve it.
+//! It also carries its description for the OpenAPI document. The table never executes a request: a handler returns a
+//! `Plan`, which `lictor-dispatch` executes.
+//!
+//! Each subject's file, such as `kv.rs`, lists its routes with the constructors of `entries.rs` and the shared response
+//! descriptions of `responses.rs`. This file joins the lists into `ROUTES` at compile time, and `find.rs` matches a
+//! request against them. The handlers that need the table are here, so that no other module of `http` depends on it.
 
 mod acl;
 mod agent;

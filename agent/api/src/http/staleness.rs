@@ -5,6 +5,7 @@ use crate::call::{Call, Reply};
 use lictor_base::time::parse_duration;
 use std::time::Duration;
 
+/// The limits that a request sets on the age of its response, in its parameters and in `Cache-Control`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AgeLimits {
     pub is_cached: bool,

@@ -18,6 +18,7 @@ pub(super) struct Report<'a> {
     usage: BTreeMap<&'a str, Usage>,
 }
 
+/// The numbers of nodes, services and service instances in one datacenter.
 #[derive(Default, JsonSchema, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Usage {

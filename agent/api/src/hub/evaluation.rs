@@ -50,7 +50,7 @@ pub(super) enum Lane {
     /// Deltas for subscriptions, which barriers wait for.
     Deltas,
     Large,
-    /// These may have to wait for memory.
+    /// Evaluations that reserve memory before they run, and so may have to wait for it.
     Bulk,
     /// As `Bulk`, for lists that are encoded already and so take little work.
     Lists,

@@ -24,6 +24,7 @@ pub const BATCH_MAX: usize = 1000;
 /// Maximum size of a finding's text, in bytes.
 pub const TEXT_MAX: usize = 1024;
 
+/// A monitor's request to the leader: its votes, and the targets whose assignments it needs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Report {
     pub token: Secret,
@@ -36,6 +37,7 @@ pub struct Report {
     pub votes: Vec<Vote>,
 }
 
+/// A monitor's latest result for one target.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Vote {
     pub target: u64,
@@ -50,6 +52,7 @@ pub struct Vote {
     pub contact: Contact,
 }
 
+/// The outcome of one run of a target's test, or the monitor's refusal to run it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     /// `None` if the monitor refuses the target.
@@ -58,6 +61,7 @@ pub struct Finding {
     pub text: String,
 }
 
+/// The leader's response to a `Report`.
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Response {
     NotLeader,
@@ -67,6 +71,7 @@ pub enum Response {
     Accepted(Acceptance),
 }
 
+/// The response to a report that the leader has accepted, with the changes to the monitor's targets.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Acceptance {
     /// Changes when the leader has lost the monitor's votes.
@@ -79,6 +84,7 @@ pub struct Acceptance {
     pub assignments: Vec<Assignment>,
 }
 
+/// A target that the leader assigns to a monitor, with the test to run.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Assignment {
     pub target: u64,

@@ -17,6 +17,7 @@ pub enum RefreshRequest {
     Server { cluster: Option<Uuid> },
 }
 
+/// The current gossip keys and CAs, for an agent that may have missed a change of them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RefreshResponse {
     /// The primary key first. Empty without encryption, or if the caller may not have them.

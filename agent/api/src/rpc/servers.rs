@@ -11,6 +11,7 @@ use uuid::Uuid;
 /// No request. The response is a [`ServerList`].
 pub const SERVERS: &str = "/servers";
 
+/// The live servers of a cluster with its identity, feature level and size, which other agents learn by gossip.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct ServerList {
     pub cluster: Lineage,

@@ -35,6 +35,7 @@ pub struct ConnectionKey {
     pub kind: ConnectionKind,
 }
 
+/// An encoded request to a path of the server port, with the connection to send it on.
 #[derive(Clone)]
 pub struct RpcRequest {
     pub to: ConnectionKey,
@@ -44,6 +45,7 @@ pub struct RpcRequest {
     pub timeout: Duration,
 }
 
+/// A server's response or refusal, with hints on where and when to send the next request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RpcResponse<B = Bytes> {
     /// The server's leader. A refusal names none.

@@ -79,6 +79,7 @@ impl Update {
     }
 }
 
+/// What an `Update` tells a client agent: the rows of a view, that nothing has changed, or why a view is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Content {
     /// No view has changed whose watch was sent earlier and is still open.

@@ -34,6 +34,7 @@ pub fn is_remote(path: &str) -> bool {
     matches!(path, REQUEST | REQUEST_WITH_AGE | HELLO | SAVE)
 }
 
+/// The request by which a server introduces itself to a server of another datacenter.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Greeting {
     pub from: Hello,
@@ -41,6 +42,7 @@ pub struct Greeting {
     pub to: String,
 }
 
+/// A request to a server of another datacenter. Each variant has its own type of response.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
     /// The response is whether the server leads.
@@ -64,6 +66,7 @@ pub enum Request {
 /// On a response to a write: a `Store::shared_index` that includes it.
 pub const SHARED_INDEX: &str = "x-lictor-shared-index";
 
+/// A request for the rows of one scope in another datacenter, as far as the token may read them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartRequest {
     pub scope: Scope,

@@ -1,6 +1,14 @@
 //! `/v1/acl/...` and `/v1/agent/token/...`: access control. With ACLs disabled, these endpoints respond with 401.
 //!
-//! Writes are parsed and validated on the leader, which knows every policy and role that they link to.
+//! The handlers parse and validate a request, and return a `Plan`. They never do I/O or change the store. Definitions
+//! are validated on the leader, which knows every policy and role that they link to; elsewhere their handlers return
+//! `Plan::Leader`. Resolving a request's token and parsing rules belong to `crate::acl`.
+//!
+//! `policies.rs`, `roles.rs` and `tokens.rs` serve those rows, and `grants.rs` parses what a role or token links to.
+//! `templates.rs` shows the built-in policy templates. `methods.rs` serves auth methods and binding rules, by which
+//! `login.rs` exchanges an external identity for a token. `invitations.rs` serves the invitations with which machines
+//! enrol, `rights.rs` tests a token's permissions, and `agent.rs` replaces the agent's own tokens. This file has the
+//! shared parsers and error responses, including the denial that other routes use too.
 
 pub mod agent;
 mod grants;

@@ -8,6 +8,7 @@ use lictor_core::view::{CONSUL_LEVEL, VERSION};
 use lictor_gossip::{Member, MemberStatus};
 use std::collections::BTreeMap;
 
+/// An agent's statistics as text, by section and then by key.
 pub type Stats = BTreeMap<&'static str, BTreeMap<&'static str, String>>;
 
 fn section<const N: usize>(pairs: [(&'static str, String); N]) -> BTreeMap<&'static str, String> {

@@ -27,7 +27,7 @@ const REGEX_ERRORS: [&str; 7] = [
 const REPETITIONS_MAX: u64 = 1000;
 /// Envoy's limit.
 const RING_SIZE_MAX: u64 = 8 << 20;
-/// Those of Envoy's `StatusCode`.
+/// The HTTP status codes that Envoy's enumeration `StatusCode` defines.
 const ENVOY_STATUSES: [RangeInclusive<u64>; 12] = [
     100..=100,
     200..=208,

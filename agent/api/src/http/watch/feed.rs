@@ -27,11 +27,11 @@ pub struct MalformedResponseError;
 /// What a client knows about a row.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ClientState {
-    /// It has the row with this hash.
+    /// The client has the row with this hash.
     Present(u64),
-    /// It knows that the row is gone.
+    /// The client knows that the row is gone.
     Deleted,
-    /// It may have missed the last event about the row.
+    /// The client may have missed the last event about the row.
     Uncertain,
 }
 

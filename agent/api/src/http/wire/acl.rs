@@ -386,7 +386,7 @@ pub(in crate::http) struct WireTemplate {
     template_name: &'static str,
     /// The JSON schema of the template's variables.
     schema: &'static str,
-    /// Its rules.
+    /// The rules of the policies that are generated from the template.
     template: String,
     description: &'static str,
 }

@@ -17,7 +17,7 @@ pub struct WireInvitation {
     /// Empty if it is for a group.
     pub node: String,
     pub services: Vec<String>,
-    /// Its machines never get the gossip key.
+    /// Whether machines that enrol with this invitation never get the gossip key.
     pub no_gossip: bool,
     /// `valid`, `used`, `expired` or `revoked`.
     pub status: String,
@@ -69,7 +69,7 @@ pub struct WireMachine {
     pub node: String,
     #[serde(rename = "InvitationID")]
     pub invitation: Uuid,
-    /// Those of its tokens, the agent token first. Empty if the machine is revoked.
+    /// The accessor IDs of the machine's tokens, the agent token first. Empty if the machine is revoked.
     #[serde(rename = "AccessorIDs")]
     pub accessors: Vec<Uuid>,
 }

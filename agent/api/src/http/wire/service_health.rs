@@ -13,7 +13,7 @@ pub enum ServiceHealth {
     Degraded,
     /// A trouble comes from an earlier release, which does not judge services.
     Unknown,
-    /// It has no instance, and only its callers suggest that it should.
+    /// The service has no instance, and only its callers suggest that it should have one.
     Missing,
     /// Every instance is in maintenance.
     Maintenance,

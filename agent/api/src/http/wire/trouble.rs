@@ -41,7 +41,8 @@ pub struct WireTrouble {
     pub touches: Vec<String>,
     /// The services that look up this service.
     pub asked_by: Vec<String>,
-    /// Those of `AskedBy` that were only inferred, as the only other service of a node with a look-up.
+    /// The services in `AskedBy` that were only inferred: each was the only other service of a node from which an
+    /// unidentified caller looked up this service.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub probably_asked_by: Vec<String>,
     /// The nodes from which unidentified callers look up this service.
@@ -61,6 +62,7 @@ pub struct WireTrouble {
     pub local: bool,
 }
 
+/// A service instance that fails because of a trouble.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct FailingInstance {

@@ -23,11 +23,12 @@ pub struct WireMonitoredCheck {
     pub votes: Vec<WireVote>,
 }
 
+/// The result that one monitor, or one caller of the instance, reports for a check.
 #[derive(Debug, JsonSchema, Serialize)]
 #[schemars(rename = "Vote")]
 #[serde(rename_all = "PascalCase")]
 pub struct WireVote {
-    /// Its node; empty if the token may not read that.
+    /// The node of the monitor or caller; empty if the token may not read that node.
     pub monitor: String,
     pub zone: String,
     /// A check's status, or `pending`, `refused`, `ignored` or `unlisted`.
