@@ -32,6 +32,7 @@ const CLIENT_COOKIE: usize = 8;
 /// The option that carries extended errors (RFC 8914 §2).
 const EXTENDED_ERROR: u16 = 15;
 
+/// The transport on which a query arrived, which limits the size of its reply. TLS counts as `Tcp`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Transport {
     Udp,

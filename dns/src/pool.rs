@@ -63,7 +63,7 @@ pub(crate) struct Pool {
 pub(crate) struct Member {
     pub(crate) service: Arc<Service>,
     pub(crate) weight: u16,
-    /// They follow those of the previous member.
+    /// The random numbers that select this member. The range begins where that of the previous member ends.
     tickets: Range<u64>,
 }
 

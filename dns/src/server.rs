@@ -1,7 +1,15 @@
-//! The listeners. A UDP query that needs no waiting is answered by the thread that received it; the others are answered
-//! by a limited number of tasks. Only this module uses sockets, threads, tasks and randomness.
+//! The listeners, and the client for recursors. Only this module uses sockets, threads, tasks and the system's
+//! randomness; its system calls are in `crate::os`.
 //!
-//! Over TCP and TLS, hickory-server decodes each query into its `Request`, and [`Handler`] answers it.
+//! It never looks up a name in the catalog itself: `crate::message` computes each reply from the rows of a `Source`.
+//!
+//! A UDP query that needs no waiting is answered by the thread that received it (`udp.rs`), which applies the rate
+//! limit (`limiter.rs`) and reuses recent replies (`reply_cache.rs`). A query that must wait for rows or for a recursor
+//! is answered by a task. This file limits the number of waiting queries and the time to fetch rows. `resolver.rs`
+//! forwards queries to recursors, and caches their replies.
+//!
+//! Over TCP and TLS, each connection is a task (`tcp.rs`). hickory-server decodes each query into its `Request`, and
+//! [`Handler`] answers it. `outbox.rs` collects the responses to pipelined queries into one write.
 
 mod handler;
 mod limiter;

@@ -58,7 +58,7 @@ impl Target {
         })
     }
 
-    /// Those of the service's instances that an SRV answer would list by default, with their ports.
+    /// Selects the instances that an SRV answer for the service would list by default, each with its port.
     pub fn select(&self, instances: impl Iterator<Item = Instance>, settings: &Settings) -> Vec<(Instance, u16)> {
         let instances: Vec<_> = instances.collect();
         let selection = Selection::of(self.tag.as_deref(), instances.iter().map(|instance| &*instance.service));

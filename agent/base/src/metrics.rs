@@ -62,7 +62,7 @@ pub const BOUNDS: [f64; 14] =
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Histogram {
     pub buckets: [u64; BOUNDS.len() + 1],
-    /// Their sum in seconds.
+    /// The sum of all recorded durations, in seconds.
     pub sum: f64,
 }
 

@@ -58,7 +58,7 @@ impl ConfigError {
         Self::Twice { file: file.into(), key: key.into(), first: first.into(), second: second.into() }
     }
 
-    /// Its text, or those of all errors that it stands for.
+    /// The message of this error, or one message for each error that it contains.
     #[doc(hidden)]
     pub fn texts(&self) -> Vec<String> {
         match self {

@@ -60,7 +60,7 @@ pub(crate) struct Key {
     pub path: String,
     /// Offset in bytes.
     pub at: usize,
-    /// Its value, if that is a string.
+    /// The key's value, if that is a string.
     pub text: Option<String>,
     /// The blocks that its value consists of.
     pub blocks: Vec<Block>,

@@ -12,6 +12,8 @@ use std::ops::RangeInclusive;
 const METADATA: Ipv6Addr = Ipv6Addr::new(0xfd00, 0xec2, 0, 0, 0, 0, 0, 0x254);
 const THRESHOLD_MAX: u64 = 1000;
 
+/// The settings of an agent that runs checks for other nodes: the networks and ports that it may connect to, its
+/// database logins, its token and its thresholds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MonitorConfig {
     allow: Vec<(IpNet, RangeInclusive<u16>)>,

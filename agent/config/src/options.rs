@@ -40,7 +40,8 @@ pub struct Options {
 }
 
 impl Options {
-    /// Their warnings are in `config` already.
+    /// Reads the options from settings that are known to be valid. Warnings are discarded, since `config` already has
+    /// them.
     pub(crate) fn read(settings: &Settings<'_>, host: &Host, config: &Resolved) -> Self {
         // Invalid settings have been refused by now.
         let shared_listeners = SharedListener::read(settings, host).unwrap_or_default();

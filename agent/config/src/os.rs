@@ -33,7 +33,7 @@ mod unix {
     }
 }
 
-/// These serve only unix sockets, which an agent on Windows refuses.
+/// Stubs for Windows. Users, groups and modes are needed only for unix sockets, which an agent on Windows refuses.
 #[cfg(windows)]
 mod windows {
     pub(crate) use user_id as group_id;

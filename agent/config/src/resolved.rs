@@ -172,7 +172,7 @@ impl AclConfig {
 /// How a client agent resolves tokens while no server is reachable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DownPolicy {
-    /// It keeps using its cache.
+    /// The agent keeps using its cached tokens.
     #[default]
     ExtendCache,
     Deny,
@@ -398,6 +398,7 @@ impl LogLevel {
     }
 }
 
+/// The `limits` block: bounds on the size and rate of requests, and on HTTP connections.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Limits {
     pub kv_max_value_size: usize,
@@ -423,9 +424,9 @@ pub struct Rate {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Enforcement {
     Disabled,
-    /// They are served, counted and logged.
+    /// Excess requests are served, counted and logged.
     Permissive,
-    /// They are refused.
+    /// Excess requests are refused.
     Enforcing,
 }
 

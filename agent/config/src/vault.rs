@@ -57,6 +57,7 @@ pub struct VaultServer {
     pub skip_verify: bool,
 }
 
+/// How a server authenticates to Vault: with a fixed token, or by logging in with an auth method.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Credentials {
     Token(Secret),

@@ -169,6 +169,7 @@ impl Leaf {
 /// Sorted by address.
 pub type Instances = Arc<[Instance]>;
 
+/// An instance of a service as a proxy needs it: the address to connect to, its health and its weight.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Instance {
     /// An IP address without brackets, or a host name.
@@ -196,7 +197,8 @@ pub enum Health {
 }
 
 impl Instance {
-    /// Its port may be 0. As in Consul, an instance in another datacenter is reached at its tagged address `wan`.
+    /// Converts a row of the health API. The resulting port may be 0. As in Consul, an instance in another datacenter
+    /// is reached at its tagged address `wan`.
     pub fn new(HealthEntry { mut node, mut service, checks, retained, .. }: HealthEntry, is_remote: bool) -> Self {
         if !is_remote {
             service.tagged_addresses.clear();

@@ -25,6 +25,7 @@ pub struct Snapshot {
     pub warnings: Arc<[String]>,
 }
 
+/// The kind of a proxy, with the part of its snapshot that only this kind has.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Role {
     Sidecar(Sidecar),
@@ -33,10 +34,13 @@ pub enum Role {
     MeshGateway(MeshGateway),
 }
 
+/// The state of a proxy beside one service: what it accepts for that service, and where it sends the service's
+/// requests.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Sidecar {
     pub inbound: Inbound,
-    /// Those of the registration, then the implicit ones. After a change, each stays as it was until it is complete.
+    /// The upstreams of the registration, then the implicit ones. After a change, each keeps its previous value until
+    /// the new one is complete.
     pub upstreams: Arc<[(Upstream, UpstreamConfig, Outbound)]>,
     /// The paths that are served without TLS and intentions.
     pub exposed: Arc<[ExposedPath]>,
@@ -66,6 +70,7 @@ impl Redirection {
     }
 }
 
+/// An HTTP path of the local service that the sidecar serves without TLS and intentions.
 #[derive(Clone, Debug, PartialEq)]
 pub struct ExposedPath {
     pub definition: ExposePath,
@@ -88,6 +93,7 @@ impl Network {
     }
 }
 
+/// The state of an ingress gateway: its certificate, its config entry, and the services behind its listeners.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Ingress {
     pub leaf: Arc<Leaf>,
@@ -107,6 +113,7 @@ pub struct MeshGateway {
     pub unknown: BTreeSet<String>,
 }
 
+/// A service or subset in a mesh gateway's own datacenter, to which the gateway forwards connections.
 #[derive(Clone, Debug, PartialEq)]
 pub struct LocalTarget {
     pub instances: Instances,
@@ -139,7 +146,7 @@ pub struct LinkedService {
     pub link: GatewayService,
     pub inbound: Inbound,
     pub protocol: String,
-    /// Its entry, or the defaults.
+    /// The service's `service-resolver` entry, or the defaults if it has none.
     pub resolver: Arc<ServiceResolver>,
     /// By subset. The empty name has all instances.
     pub instances: BTreeMap<String, Instances>,

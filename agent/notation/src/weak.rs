@@ -31,7 +31,7 @@ impl serde::de::Error for Error {
 /// A key that the type does not have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnknownKey<'a> {
-    /// That of the enclosing object, then the key as written.
+    /// The path of the enclosing object, followed by the key as written.
     pub path: String,
     pub key: &'a str,
     pub value: &'a Value,

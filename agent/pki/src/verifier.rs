@@ -13,11 +13,11 @@ use std::sync::OnceLock;
 #[derive(Debug)]
 pub enum ServerTrust {
     Anyone,
-    /// Those that the machine trusts, under the requested name.
+    /// Servers whose certificate the machine trusts, and is valid for the requested name.
     System,
-    /// Those that this store trusts, under the requested name.
+    /// Servers whose certificate this store trusts, and is valid for the requested name.
     Named(TrustStore),
-    /// Those that this store trusts, under any name.
+    /// Servers whose certificate this store trusts, whatever name it has.
     AnyName(TrustStore),
 }
 

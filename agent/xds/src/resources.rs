@@ -212,7 +212,7 @@ impl Resources {
         &self.by_kind[kind as usize]
     }
 
-    /// Of several resources with one name, the first stays.
+    /// Adds a resource, unless one of this kind and name exists already. Returns the resource that is stored.
     pub(crate) fn add(&mut self, kind: Kind, name: &str, encoded: EncodedResource) -> &mut EncodedResource {
         self.by_kind[kind as usize].entry(name.to_owned()).or_insert(encoded)
     }

@@ -16,7 +16,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-/// These keep a response below gRPC's 4 MiB, and the sum of the weights within 31 bits.
+/// Maximum number of endpoints of a target. With `LABEL_MAX`, it keeps a response below gRPC's 4 MiB, and the sum of
+/// the weights within 31 bits.
 pub(super) const ENDPOINTS_MAX: usize = 10_000;
 const LABEL_MAX: usize = 64;
 

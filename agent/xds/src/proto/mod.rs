@@ -1,7 +1,14 @@
 //! The messages of Envoy's v3 API, with only the fields that are used.
 //!
-//! The members of a `oneof` are optional fields, which is the same on the wire: set at most one. An enumeration is an `i32`
-//! with constants beside its user, and a message without used fields is `()`.
+//! They are declared with prost's derive macros, not generated at build time, so each tag must match Envoy's `.proto`
+//! files. The members of a `oneof` are optional fields, which is the same on the wire: set at most one. An enumeration
+//! is an `i32` with constants beside its user, and a message without used fields is `()`. This module never decides
+//! what a proxy is sent: the rest of the crate fills in the messages.
+//!
+//! `discovery.rs` has the requests and responses of a stream. They carry the resources of `listener.rs`, `route.rs` and
+//! `cluster.rs`, which embed the extensions of `tls.rs`, `rbac.rs`, `ext_authz.rs` and `access_log.rs`. `core.rs` has
+//! the values that many messages contain. This file has their constructors, and `Named`, which packs a message into an
+//! `Any`.
 
 pub(crate) mod access_log;
 pub(crate) mod cluster;
