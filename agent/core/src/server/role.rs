@@ -1,7 +1,16 @@
 //! What a server does besides being an agent: it holds a replica, bootstraps a cluster or waits to be added to one, and
 //! while it leads it does the leader's work.
 //!
-//! No socket, disk or clock: messages, membership changes and time come in, effects go out.
+//! A `Role` never uses a socket, a disk or a clock: messages, membership changes and time come in, and effects go out.
+//! `Role::finish` ends each turn, and shows the order of the work.
+//!
+//! - Before there is a replica, `bootstrap` forms a cluster or waits for a leader, and `history` prevents a second one.
+//! - At every server, `membership` tracks the members of gossip, and `integrity` connects the verifier of the log.
+//!   `foreign` and `conditions` report problems with other servers.
+//! - At the leader, `leader` makes the catalog match gossip and the voters match the live servers, and `sessions`
+//!   expires sessions. `upgrade` decides when the feature level rises.
+//! - On an operator's request, `operate` transfers leadership or removes a server, `leave` takes this server out, and
+//!   `recovery` makes it the only voter after the loss of a quorum.
 
 mod bootstrap;
 mod conditions;

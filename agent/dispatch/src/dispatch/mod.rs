@@ -1,5 +1,20 @@
 //! Handles a request: finds its route, and executes the handler's plan here or forwards the request to a server that
 //! can.
+//!
+//! The routes and their handlers are in `lictor_api`. This module owns the order of the steps, and never opens a socket
+//! or a file itself: it acts through the `Host`.
+//!
+//! A request enters at `serve`, `serve_shared` or `serve_forwarded`, which find its route and apply the rate limit.
+//! `dispatch` waits for admission, and retries `attempt`. An attempt goes to another datacenter, to a client agent's
+//! cache and servers (`client`), or to the bridge. Otherwise `execute` authorizes the request and runs its handler. It
+//! forwards a plan that needs the leader, and passes most others to a submodule:
+//!
+//! - `read` executes reads, and `blocking` moves a blocking query when its server is no longer current.
+//! - `write` executes commands and actions. `invitations` and `verify` add steps to some writes.
+//! - `composite` executes plans of several steps, some of them in `ca`, `removal`, `topics` and `keys`.
+//! - `leaves`, `readiness`, `shared` and `troubles` each serve a few special routes.
+//!
+//! With `translate_wan_addrs`, `translate` then gives the rows of other datacenters their WAN addresses.
 
 mod blocking;
 pub(crate) mod ca;

@@ -1,7 +1,18 @@
 //! The server port without its transport: which caller may use which path, and the requests with one response.
 //!
 //! The runtime and the simulator call [`admit`] for every request, and [`serve`] for an [`Endpoint::Unary`]. A
-//! certificate only opens the port. The token is checked where the request is executed, as for HTTP.
+//! certificate only opens the port. The token is checked where the request is executed, as for HTTP. This module never
+//! reads a socket: TLS, framing and the streams of the other endpoints belong to the host.
+//!
+//! `admit` maps the path to an `Endpoint`, and checks it against the peer's identity and greeting, which `connection`
+//! holds. `serve` decodes the body, and passes the request on. A forwarded HTTP request goes to `crate::dispatch`, and
+//! a request for a view to `crate::cache::views`. The submodules serve these:
+//!
+//! - `submission`: the commands that agents submit.
+//! - `restore`: the restore of a backup, which passes through the log in steps.
+//! - `enrol`: certificates and settings for new agents, and the current gossip keys and CAs for enrolled ones.
+//! - `servers`: the list of servers.
+//! - `wan`: the requests of other datacenters.
 
 mod connection;
 pub mod enrol;

@@ -1,4 +1,14 @@
 //! Snapshot archives. Consul's and lictor's have the same layout, and differ in the format of `state.bin`.
+//!
+//! `unpack` reads either kind into a `Store` in memory, and checks all of it before it returns. It never changes a
+//! cluster: restoring the store is the caller's work.
+//!
+//! For a snapshot of Consul, `state` reads the records, which `record` decodes from msgpack. It passes each by its type
+//! to `catalog`, `acl`, `authority` or `mesh`, which convert it to rows. `listed` converts the rows of Consul's HTTP
+//! API in the same way, for the bridge.
+//!
+//! An invalid row is skipped, and noted in the `Report`. If the row may deny access, as a policy or an intention may,
+//! the whole snapshot is refused instead. So is one with an unknown type of record.
 
 mod acl;
 mod authority;

@@ -1,4 +1,14 @@
 //! The invariants of every simulation run, one file each. The tests and the program `simulate` check the same ones.
+//!
+//! Each file has a function `check`, which reads what a `Simulation` has recorded and describes a violation. A check
+//! never injects a fault or advances the simulation. `INVARIANTS` lists the checks, and `violated_invariants` runs
+//! them. A run that has restored a backup skips those that a return to an earlier state would violate.
+//!
+//! - Consensus: `cluster`, `election`, `matching`, `completeness`, `state_machine`, `acknowledged` and `once`.
+//! - Reads and locks: `linearizable`, `stale`, `indexes`, `waiters`, `watchers`, `locks`, `holders` and `reboots`.
+//! - Discovery: `checks`, `answers`, `targets`, `deploys`, `registered`, `withdrawn`, `heartbeats` and `honesty`.
+//! - Tokens and background tasks: `revoked` and `background`.
+//! - Failures and recovery: `endings`, `progress`, `failover`, `membership`, `catalog` and `critical`.
 
 mod acknowledged;
 mod answers;

@@ -1,5 +1,13 @@
-//! What monitors check and how they vote: a `Worker` at each monitor, and a `Tally` at the leader, which also counts the
-//! reports of callers.
+//! What monitors check and how they vote: a `Worker` at each monitor, and a `Tally` at the leader, which also counts
+//! the reports of callers.
+//!
+//! This state is only in memory, so a new leader collects the votes anew. It never runs a probe, sends a request or
+//! writes to the catalog. The tasks of the parent module do that, and pass in the results and the time.
+//!
+//! At a monitor, `worker` schedules the assigned targets, and collects their results as votes for the next report. At
+//! the leader, `tally` receives the reports and assigns the targets. It has one `Poll` (`poll`) for each target, which
+//! finds the majority and decides on a verdict. `callers` turns the reports of callers into votes, and decides for how
+//! long these remove an instance.
 
 mod callers;
 mod poll;
@@ -23,6 +31,7 @@ use tokio::sync::futures::Notified;
 /// Operators filter these lines by the module `agent.state`.
 const LOG: &str = "lictor_api::state";
 
+/// An agent's state for monitoring. Every agent has one; only a monitor uses the worker, and only the leader the tally.
 #[derive(Debug, Default)]
 pub struct Monitoring {
     config: Mutex<Arc<MonitorConfig>>,

@@ -1,4 +1,14 @@
-//! What an agent knows of its servers.
+//! What an agent knows of its servers, and the choice of a connection for each request.
+//!
+//! This module never opens a connection, waits or reads a clock. The parent module sends the requests, and passes in
+//! its observations with the time.
+//!
+//! `Servers` shares one `ServerTable` (`table`) between requests and tasks. A caller describes its request in a
+//! `Policy` (`policy`), and the table chooses a server and a connection. The result returns as an `Observation`, which
+//! updates that server's `ServerRecord` (`record`), and so the order of later attempts.
+//!
+//! `home` has a client agent's home server and the state of its subscription. `dial_limiter` limits the connections
+//! that its background work opens, and `timing` computes the delays that grow with the cluster.
 
 mod dial_limiter;
 mod home;
