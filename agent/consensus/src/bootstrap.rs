@@ -228,9 +228,10 @@ impl Bootstrap {
         out
     }
 
-    /// It is on disk that this server belongs to a cluster: it never promises anything again, and refuses proposals of
-    /// other clusters. Without these refusals, a wiped server that proposed a cluster to members of its old one would
-    /// wait for them forever.
+    /// Notes that this server's membership of `cluster` is on disk.
+    ///
+    /// From then on the server never promises anything again, and refuses proposals of other clusters. Without these
+    /// refusals, a wiped server that proposed a cluster to members of its old one would wait for them forever.
     pub const fn joined(&mut self, cluster: Uuid) {
         self.joined = Some(cluster);
     }

@@ -24,7 +24,7 @@ pub(crate) struct Trailing {
 #[derive(Debug)]
 struct Recipient {
     snapshot: u64,
-    /// It needs the entries after this index.
+    /// The peer needs the entries after this index.
     position: u64,
     silent_ticks: u64,
 }

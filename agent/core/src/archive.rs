@@ -65,6 +65,7 @@ pub struct Configuration {
     pub servers: Vec<Server>,
 }
 
+/// A voter or learner of the cluster that wrote a backup, as `meta.json` lists it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub struct Server {

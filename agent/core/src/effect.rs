@@ -58,6 +58,7 @@ pub struct ServerClaim {
     pub supersedes: Option<Uuid>,
 }
 
+/// An output of the state machine, which does no I/O itself. The host must carry effects out in order.
 #[derive(Debug)]
 pub enum Effect {
     Packet {
@@ -246,7 +247,7 @@ pub enum Answer {
 pub struct KeyringReport {
     pub name: NodeName,
     pub is_server: bool,
-    /// Its gossip keys, the primary one first.
+    /// The member's gossip keys, the primary key first.
     pub keys: Result<Vec<Key>, String>,
 }
 

@@ -43,11 +43,11 @@ pub struct ReplicaReport {
     pub(crate) voters: Vec<EngineId>,
     /// The last epoch in which this process has led.
     pub(crate) led: Option<u64>,
-    /// Its leader, once it has applied an entry of that one.
+    /// The sender's leader, once the sender has applied an entry of that leader.
     pub(crate) leader: Option<EngineId>,
-    /// The index and the fingerprint of its last committed entry.
+    /// The index and the fingerprint of the sender's last committed entry.
     pub(crate) committed: Option<(Index, u32)>,
-    /// An index at which it has committed another entry than the receiver.
+    /// An index at which the sender and the receiver have committed different entries.
     pub(crate) conflict: Option<Index>,
     /// From a leader: the log time at which all replicas take their next digest.
     pub(crate) digest_time_ms: Option<u64>,

@@ -49,7 +49,7 @@ pub struct UpgradeStatus {
 pub struct ServerLevel {
     #[serde(rename = "ID")]
     pub id: Uuid,
-    /// Its ID, if gossip does not know it.
+    /// The server's node name, or its ID if gossip does not know the server.
     pub name: String,
     pub alive: bool,
     /// Null if it is not known.

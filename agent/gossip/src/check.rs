@@ -28,9 +28,9 @@ pub(super) enum CheckPurpose {
     Exited(u16),
     /// Several other members have failed, so the target may have too.
     Sweep,
-    /// It holds the id or the name of an agent that wants to join.
+    /// The target holds the id or the name of an agent that wants to join.
     JoinConflict,
-    /// It has this agent's id and a later counter, at another address.
+    /// The target has this agent's id and a later counter, at another address.
     DuplicateId,
     /// The target had failed and has sent a message again, but may still be unreachable.
     Rejoin,

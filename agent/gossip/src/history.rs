@@ -18,7 +18,7 @@ pub struct ClusterHistory {
     former_addresses: Vec<SocketAddr>,
     /// The checksum of `retry_join` when a server was last alive.
     retry_join: Option<u32>,
-    /// Its checksum in this run, which is not stored.
+    /// The checksum of `retry_join` in this run. This field is not persisted.
     configured: u32,
     /// The clusters that the agent has left without a live server, the latest first.
     lost_clusters: Vec<Lineage>,

@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub(super) struct Link {
     pub(super) lineage: Lineage,
-    /// That agent first.
+    /// The members of the other cluster, the linked agent first.
     pub(super) members: Vec<Member>,
     updated: Instant,
 }

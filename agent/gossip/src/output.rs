@@ -86,7 +86,7 @@ pub enum MemberEvent {
     Joined(Member),
     Left(Member),
     Failed(Member),
-    /// Its tags, address or name changed.
+    /// The member's tags, address or name changed.
     Updated(Member),
     /// No longer on the list.
     Reaped(Member),

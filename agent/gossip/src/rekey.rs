@@ -25,7 +25,7 @@ const RESERVATION_TTL: Duration = Duration::from_secs(10);
 pub struct KeyResponse {
     pub id: Uuid,
     pub name: NodeName,
-    /// Its keys, the primary key first.
+    /// The member's gossip keys, the primary key first.
     pub keys: Result<Vec<Key>, KeyResponseError>,
 }
 

@@ -36,7 +36,7 @@ pub(super) struct Entry {
     /// The case-folded name under which it was last reported to the host.
     reported: Option<Arc<str>>,
     pub(super) conflicts_with: Option<Uuid>,
-    /// Its share of the table's digest.
+    /// The member's share of the table's digest.
     digest: Digest,
 }
 
@@ -56,7 +56,7 @@ impl Entry {
         }
     }
 
-    /// Its row in a push/pull, without the metadata.
+    /// The member's row in a push/pull, without the metadata.
     pub(super) fn to_row(&self, now: Instant) -> Row {
         let down_for = if self.is_live() { Duration::ZERO } else { now.since(self.since) };
         Row {
@@ -103,7 +103,7 @@ impl Entry {
 /// The effect of an update on a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Transition {
-    /// It is alive, and was dead or unknown before.
+    /// The member is alive, and was dead or unknown before.
     CameUp,
     WentDown,
     Changed,

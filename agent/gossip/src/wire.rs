@@ -68,9 +68,9 @@ pub(crate) enum Item {
 /// Checksums of a list of members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Digest {
-    /// Of the live members and their metadata.
+    /// The checksum of the live members and their metadata.
     pub(crate) live: u32,
-    /// Of all members with their states, and the clock of user events.
+    /// The checksum of all members with their states, and of the clock of user events.
     pub(crate) all: u32,
 }
 
@@ -149,7 +149,7 @@ impl PushPull {
 /// Where the address of a request came from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum JoinKind {
-    /// It is, or was, the address of a member.
+    /// The address is, or was, that of a member.
     #[default]
     Remembered,
     /// `retry_join`.
@@ -185,6 +185,7 @@ pub(crate) struct Deferral {
     pub(crate) delay: Duration,
 }
 
+/// A request to an agent's gossip port over TCP.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
     /// A join, sent before the first gossip packet.
@@ -210,6 +211,7 @@ impl Request {
     }
 }
 
+/// The response to a `Request`, on the same TCP connection.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Response {
     State(PushPull),

@@ -8,6 +8,7 @@ use lictor_catalog::model::CheckId;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
+/// An output of the local state, which does no I/O itself. The host must carry effects out in order.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Effect {
     /// Write these records durably, in order, then call [`super::Local::persisted`] with the ticket. Without a ticket,

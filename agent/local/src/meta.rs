@@ -9,6 +9,7 @@ const VALUE_MAX: usize = 512;
 /// Reserved for Consul's own keys.
 const RESERVED: &str = "consul-";
 
+/// Why a service's metadata is refused. The messages are Consul's, which speak of a node even for a service.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidMeta {
     #[error("Node metadata cannot contain more than 64 key/value pairs")]
@@ -17,6 +18,7 @@ pub enum InvalidMeta {
     Pair { key: String, value: String, fault: PairFault },
 }
 
+/// What is wrong with one key or value of the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PairFault {
     #[error("Key cannot be blank")]
@@ -31,6 +33,7 @@ pub enum PairFault {
     ValueLong,
 }
 
+/// Why a service's weights are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidWeights {
     #[error("Passing must be greater than 0")]

@@ -14,6 +14,7 @@ use serde_json::value::RawValue;
 const FORMAT: u32 = 1;
 const MAGIC: &str = "lictor-record";
 
+/// What a record of the local state on disk holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RecordKind {
     Service,

@@ -21,7 +21,7 @@ pub type DeniedServices = Arc<BTreeSet<Key>>;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ServiceState {
     key: Key,
-    /// Those in effect.
+    /// The tags in effect, which may differ from those in the service's definition.
     tags: Vec<String>,
     defined: Option<DefinedTags>,
     is_denied: bool,

@@ -67,6 +67,7 @@ pub type WithdrawnServices = Arc<BTreeSet<Key>>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct SyncTicket(pub u64);
 
+/// An output of anti-entropy: a request to the servers, whose result returns with its ticket, or a metric or log line.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SyncEffect {
     /// Read all rows of this node from the leader and pass them to [`Sync::fetched`].
@@ -129,7 +130,7 @@ enum Unit {
 /// The result of reading this node's rows.
 #[derive(Debug)]
 pub enum FetchResult {
-    /// They have not changed since the last read.
+    /// The node's rows have not changed since the last read.
     Unchanged,
     Rows(Box<Store>),
 }
@@ -150,7 +151,7 @@ struct LastRefusal {
     kind: ConditionKind,
     subject: String,
     message: String,
-    /// It has happened again since the catalog was last read.
+    /// Whether the refusal has happened again since the catalog was last read.
     has_recurred: bool,
 }
 

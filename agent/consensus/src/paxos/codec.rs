@@ -167,7 +167,7 @@ pub(super) struct ElectionStatus {
     pub(super) rank: Option<Rank>,
 }
 
-/// Of the servers that could be elected, the greatest goes first.
+/// The order of candidates: among the servers that could be elected, the one with the greatest rank goes first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Rank {
     pub(super) priority: u32,
@@ -211,7 +211,7 @@ impl Record for SnapshotHandle {
 }
 
 impl Entry {
-    /// Its size, as it counts towards the limits on memory and on messages.
+    /// The size of the entry, as it counts towards the limits on memory and on messages.
     pub(super) fn cost(&self) -> usize {
         ENTRY_COST + self.command().map_or(0, Bytes::len)
     }

@@ -26,9 +26,10 @@ pub(super) struct Instance {
     configuration: Configuration,
     /// On a proposer: the acceptors whose promise it holds.
     promised: BTreeSet<Peer>,
-    /// Those of them that were sent its log, with the number of the last message. The crate does not know of pieces.
+    /// The acceptors in `promised` that were sent the proposer's log, each with the number of the last message. The
+    /// adapter numbers them, since the crate does not know that a log is sent in pieces.
     synced: BTreeMap<Peer, Sequence>,
-    /// What its `Prepare`s say.
+    /// A ballot whose leader has given up its lease for this proposer. Each `Prepare` names it.
     succeeds: Option<Ballot>,
 }
 

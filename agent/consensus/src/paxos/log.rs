@@ -34,7 +34,7 @@ pub(super) fn pieces(entries: impl IntoIterator<Item = Entry>, may_end: impl Fn(
 struct LogStart {
     index: u64,
     ballot: Ballot,
-    /// Of all entries up to it.
+    /// The total cost of all entries up to `index`.
     total_cost: u64,
 }
 

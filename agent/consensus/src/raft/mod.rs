@@ -86,7 +86,7 @@ struct PendingBatch {
     sync: bool,
     /// The vote record once this batch is written.
     vote: Vote,
-    /// It contains a term or a vote that the disk does not have yet.
+    /// Whether the batch contains a term or a vote that the disk does not have yet.
     has_unsynced_vote: bool,
     /// Total size of its entries.
     bytes: usize,

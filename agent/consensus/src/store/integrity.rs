@@ -13,9 +13,9 @@ pub enum Integrity {
     Intact = 0,
     /// An invalid last write was discarded. A power failure tore it, or it was acknowledged and then damaged.
     Torn = 1,
-    /// Its end is missing in a way that no power failure explains.
+    /// The end of the log is missing in a way that no power failure explains.
     Shortened = 2,
-    /// Its committed data differs from that of a majority.
+    /// The log's committed data differs from that of a majority.
     Diverged = 3,
 }
 

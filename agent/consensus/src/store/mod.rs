@@ -185,7 +185,7 @@ pub enum WriteError {
     /// again.
     #[error("consensus log: no space left on the disk ({0}); free some, writing goes on by itself")]
     Full(io::Error),
-    /// It is unknown what is on disk. The process must end: a failed sync must never be retried, since the kernel
+    /// The content of the disk is unknown. The process must end: a failed sync must never be retried, since the kernel
     /// forgets the failure.
     #[error(
         "consensus log: {call} failed ({cause}); the disk cannot be trusted, the agent stops: check it, then restart"

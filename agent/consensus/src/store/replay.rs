@@ -27,7 +27,7 @@ pub(super) struct Replayed {
     tail: Option<(u64, Vec<u8>)>,
     /// Size in bytes of the incomplete write that follows the last frame.
     discarded: usize,
-    /// That write is a whole provisional frame, or a frame with a sector that was never written.
+    /// Whether the discarded write is a whole provisional frame, or a frame with a sector that was never written.
     is_interrupted: bool,
     /// Length of the last segment's file, and what the last checkpoint says that it has at least.
     file_length: u64,

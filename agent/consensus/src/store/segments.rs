@@ -52,7 +52,7 @@ impl Manifest {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Extent {
     pub(super) length: u64,
-    /// Its records from this index on, if any, have been replaced.
+    /// The index from which the segment's records, if it has any there, have been replaced.
     end: u64,
 }
 

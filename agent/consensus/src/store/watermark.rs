@@ -22,9 +22,9 @@ pub(super) struct Watermark {
 /// Which acknowledged frames a stored watermark is certain to cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Coverage {
-    /// It is of format 1, whose writers skipped it at times.
+    /// No frame is certain to be covered: the watermark has format 1, whose writers skipped it at times.
     Uncertain,
-    /// It is of another boot, or of an unknown one.
+    /// The watermark is from another boot, or from an unknown one. It is synced only after provisional frames.
     ProvisionalFrames,
     AllFrames,
 }

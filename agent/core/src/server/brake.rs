@@ -43,10 +43,10 @@ struct Absence {
     since: Instant,
     /// `None` while it is only suspect.
     failed_at: Option<Instant>,
-    /// Whether the brake applies to it. That lasts until gossip has it again.
+    /// Whether the brake applies to the agent. That lasts until gossip has the agent again.
     is_doubted: bool,
     grace_end: Instant,
-    /// Its last contact with a server after `since`.
+    /// The agent's last contact with a server after `since`.
     contact: Option<Instant>,
     verdict: Verdict,
 }

@@ -9,15 +9,15 @@ use lictor_gossip::{Member, MemberStatus};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
     Alive,
-    /// It runs, and waits to be removed.
+    /// The server runs, and waits to be removed.
     Leaving,
-    /// It has missed a probe.
+    /// The server has missed a probe.
     Suspect,
-    /// Its node runs, but has not proved yet that it is this server.
+    /// The server's node runs, but has not proved yet that it is this server.
     Unconfirmed,
-    /// Its node has failed, is unknown, or runs with another log.
+    /// The server's node has failed, is unknown, or runs with another log.
     Failed,
-    /// Its node has left, or runs as a client agent.
+    /// The server's node has left, or runs as a client agent.
     Retired,
 }
 

@@ -26,7 +26,7 @@ pub struct ServerTags {
     pub algorithm: Algorithm,
     /// The highest feature level that it supports.
     pub level: u32,
-    /// It wants to leave, and waits to be removed from the voters.
+    /// Whether the server wants to leave, and waits to be removed from the voters.
     pub leaving: bool,
     /// How far its log reaches; announced while it knows no leader.
     pub log_end: Option<LogEnd>,
@@ -46,6 +46,7 @@ pub struct Own<'a> {
     pub server: Option<OwnServer>,
 }
 
+/// What this server announces about itself in its gossip tags. Other members read them as `ServerTags`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OwnServer {
     pub port: u16,

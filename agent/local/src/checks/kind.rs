@@ -27,6 +27,7 @@ pub struct TlsOptions {
     pub skip_verify: bool,
 }
 
+/// What a check does, with the settings that belong to that kind. A check has exactly one kind.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Kind {
     Ttl(Duration),

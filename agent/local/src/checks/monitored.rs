@@ -139,6 +139,7 @@ pub fn spec(name: &str, test: &Test) -> Result<CheckSpec, Unsupported> {
     })
 }
 
+/// Why monitors cannot run a check.
 #[derive(Debug, thiserror::Error)]
 pub enum Unsupported {
     #[error("monitors run only HTTP, TCP, gRPC and H2PING checks, and use no unix sockets")]

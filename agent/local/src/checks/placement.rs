@@ -7,6 +7,7 @@
 use lictor_catalog::model::{Check, CheckDefinition};
 use serde::{Deserialize, Serialize};
 
+/// Whether a check was defined inside its service or on its own, which decides how unset durations are shown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Placement {
     /// Also checks that no agent runs, such as maintenance.

@@ -16,6 +16,7 @@ const PATTERN_TEXT_MAX: usize = 64 << 10;
 /// How much of a response is quoted in a check's output, in bytes.
 const QUOTE_MAX: usize = 200;
 
+/// Why a check's `Expect`, or the URL of a database in its `TCP`, is refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidProtocol {
     #[error("Expect needs an HTTP check, or a TCP check without a protocol")]

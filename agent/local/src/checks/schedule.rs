@@ -390,7 +390,7 @@ impl Checks {
         self.pools[pool].first().map(|(at, _)| *at)
     }
 
-    /// Of the pools below their limit, the one whose first check is due earliest.
+    /// The pool whose first check is due earliest, among the pools below their limit.
     fn next_pool(&self) -> Option<usize> {
         (0..POOL_LIMITS.len())
             .filter(|pool| self.pools[*pool].running < POOL_LIMITS[*pool] && self.pools[*pool].first().is_some())

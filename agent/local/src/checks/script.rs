@@ -7,6 +7,7 @@ use lictor_catalog::Status;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
+/// The program that a script check runs, followed by its arguments. No shell interprets them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScriptCheck {
     pub args: Vec<String>,

@@ -9,9 +9,10 @@ use lictor_catalog::health::PRIMARY_SUFFIX;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
+/// The target of a TCP check. With the URL of a database as its address, the check also speaks that protocol.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TcpCheck {
-    /// `host:port`
+    /// `host:port`, or the URL of a unix socket or a database.
     pub address: String,
     pub use_tls: bool,
     pub tls: TlsOptions,

@@ -6,6 +6,7 @@ use lictor_catalog::Status;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
+/// The target of a UDP check, which passes if it does not respond, and fails if it refuses the datagram.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UdpCheck {
     /// `host:port`

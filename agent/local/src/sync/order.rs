@@ -13,11 +13,11 @@ type Positions = BTreeMap<Key, u64>;
 pub(super) struct WriteOrder {
     /// The additions that the catalog may lack, by the folded name of their service.
     additions: BTreeMap<Key, Positions>,
-    /// That name, for each of their instances.
+    /// The folded name of the service, for each instance in `additions`.
     names: BTreeMap<Key, Key>,
     /// The withdrawals that the catalog may lack.
     withdrawals: Positions,
-    /// Those that wait, by the folded name of their service.
+    /// The withdrawals that wait for an addition, by the folded name of their service.
     waiting: BTreeMap<Key, Positions>,
 }
 

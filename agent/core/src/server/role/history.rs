@@ -9,9 +9,10 @@ use lictor_gossip::{Member, MemberStatus};
 pub enum History {
     #[default]
     None,
-    /// Its first attempt to join may find one. [`AgentAction::EndSearch`](crate::act::AgentAction::EndSearch) follows that.
+    /// The server's first attempt to join may find a cluster.
+    /// [`AgentAction::EndSearch`](crate::act::AgentAction::EndSearch) follows that attempt.
     Unknown,
-    /// It remembers other members.
+    /// The server remembers other members.
     Peers,
     /// The remains of a log are in its data directory.
     Log,

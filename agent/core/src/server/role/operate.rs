@@ -35,13 +35,13 @@ pub(super) struct Operation {
 
 #[derive(Clone, Copy)]
 enum Goal {
-    /// To this voter, or to the one whose log reaches furthest.
+    /// Hand leadership to this voter, or to the one whose log reaches furthest.
     Transfer(Option<EngineId>),
-    /// All log stores that the configuration has of this node.
+    /// Remove all log stores that the configuration has of this node.
     Remove(Uuid),
-    /// That the other servers store this one's hold. Any server accepts this request.
+    /// Have the other servers store this server's hold on the feature level. Any server accepts this request.
     Hold,
-    /// The highest feature level.
+    /// Finish an upgrade by raising the feature level to the highest one.
     Finish,
 }
 

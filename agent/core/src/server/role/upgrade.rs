@@ -173,8 +173,11 @@ fn hold_of(server: &Member) -> Option<u32> {
     server.tags.get(HOLD_TAG)?.parse().ok()
 }
 
-/// These levels rise once every living server supports them. Segments also wait for the others, since no earlier release
-/// can open them: stopping the last server for its upgrade must not rule out a downgrade.
+/// The level to which the cluster may rise without a delay, if that is above `current`.
+///
+/// Levels up to `UNDELAYED_LEVEL_MAX` rise once every living server supports them. `SEGMENTS_LEVEL` also waits for the
+/// absent servers, since no earlier release can open segments: stopping the last server for its upgrade must not rule
+/// out a downgrade.
 pub(in crate::server) fn undelayed_level(
     members: &[Member],
     current: u32,
