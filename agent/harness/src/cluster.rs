@@ -16,7 +16,9 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 use tempfile::TempDir;
 
+/// Any error of the harness. Tests and examples only report it, so it has no variants.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
+/// The result of an operation of the harness.
 pub type Result<T> = std::result::Result<T, Error>;
 
 /// Maximum time for anything that should happen by itself.
@@ -56,7 +58,7 @@ pub fn lictor() -> Result<PathBuf> {
 pub struct Cluster {
     /// The program of commands, and of agents that are made from now on.
     pub program: PathBuf,
-    /// Their value of `consensus`; at first that of `LICTOR_CONSENSUS`.
+    /// The `consensus` setting of agents that are made from now on; at first the value of `LICTOR_CONSENSUS`.
     pub consensus: Option<String>,
     /// The directory of data and logs.
     pub dir: PathBuf,
@@ -73,7 +75,7 @@ pub struct Cluster {
 pub struct Agent {
     pub ip: Ipv4Addr,
     pub name: String,
-    /// Its data directory. Its log is next to it.
+    /// The agent's data directory. The agent's log file is next to it.
     pub dir: PathBuf,
     /// The program of its next start.
     pub program: PathBuf,

@@ -38,7 +38,7 @@ pub enum BadFile {
 impl Folder {
     pub const ALL: [Self; 3] = [Self::Services, Self::Checks, Self::CheckStates];
 
-    /// Its path in the data directory.
+    /// The folder's path, relative to the data directory.
     pub const fn path(self) -> &'static str {
         match self {
             Self::Services => "services",

@@ -14,7 +14,7 @@ use serde_json::json;
 use std::sync::{Arc, Mutex};
 
 pub(super) const SERVICE: &str = "direct";
-/// Of every instance. In an SRV record, it stands for the shared node.
+/// The address of every instance. In an SRV record, it stands for the shared node.
 pub(super) const ADDRESS: [u8; 4] = [10, 77, 0, 1];
 pub(super) const TTL: u64 = 5 * SECOND;
 /// Also the time after which the balancer tries another server.
@@ -30,7 +30,7 @@ struct Request {
 }
 
 struct Application {
-    /// It identifies the instance.
+    /// The port identifies the instance, since all instances have the same address.
     port: u16,
     is_registered: bool,
     next_step: u64,

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::OnceCell;
 
-/// It leads each new connection to any server that runs, and never closes one.
+/// The address of the load balancer, which leads each new connection to any server that runs, and never closes one.
 pub(super) const BALANCER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 255, 0, 1)), RPC_PORT);
 /// The name by which the load balancer finds the servers that run.
 pub(super) const BACKENDS_NAME: &str = "backends.test";

@@ -108,7 +108,8 @@ impl World {
         }
     }
 
-    /// It is charged even if the client has given up, which a server learns only after it has signed.
+    /// Charges a server for a TLS handshake, even if the client has given up: a server learns that only after it has
+    /// signed.
     pub(super) fn charge_handshake(&mut self, node: usize) {
         self.charge(node, HANDSHAKE);
         if let Some(costs) = &mut self.costs {

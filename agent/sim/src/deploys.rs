@@ -16,7 +16,7 @@ const INTERVAL_MAX: u64 = 600 * MS;
 /// The deploys at one agent.
 pub(super) struct Deployer {
     node: usize,
-    /// It edits a file and reloads, instead of sending requests.
+    /// Whether the deployer edits a file and reloads the agent, instead of sending requests.
     uses_files: bool,
     last_version: u16,
     last_request: Option<usize>,

@@ -35,7 +35,7 @@ use std::time::Duration;
 pub(super) const SERVICES: [(&str, usize); 5] =
     [("web", 1), ("extra", 0), (revocation::SERVICE, 2), (deploys::SERVICE, 1), (applications::SERVICE, 1)];
 const INTERVAL: u64 = 50 * MS;
-/// Of so many probes, few look up the targets of a current answer.
+/// In this many probes, only two may look up the targets of a current answer.
 const TARGETS_EVERY: usize = 16;
 const TEMPORARY_TOKENS: usize = 3;
 
@@ -73,7 +73,7 @@ pub(super) enum ProbeResult {
 /// Since when each of these conditions has held for an agent without interruption.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Conditions {
-    /// It can send requests to a leader.
+    /// The agent can send requests to a leader.
     pub(super) reaches_leader: Option<u64>,
     /// There is a leader and no fault or restore, and gossip has converged between that agent and the servers.
     pub(super) faultless: Option<u64>,

@@ -31,7 +31,7 @@ const LARGE: usize = 16 << 10;
 /// The links between datacenters.
 #[derive(Default)]
 pub(super) struct Links {
-    /// Of each link and direction, in bytes per second.
+    /// The bandwidth of each link in each direction, in bytes per second.
     bandwidth: Option<u64>,
     /// When the large messages from one datacenter to another will have been sent.
     idle_at: BTreeMap<(Option<usize>, Option<usize>), u64>,

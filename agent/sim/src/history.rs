@@ -79,9 +79,9 @@ pub enum OpResult {
     Given(String),
     /// A read's value, its `ModifyIndex` and the response's index.
     Found { value: Option<String>, modified: u64, index: u64 },
-    /// It certainly did not happen.
+    /// The operation certainly did not take effect.
     Failed(String),
-    /// It may have happened.
+    /// The operation may have taken effect.
     Unknown,
     /// Any other response.
     Replied,
@@ -108,22 +108,23 @@ pub struct Seen {
     pub sight: Observation,
 }
 
+/// An event or a state of one node, which the simulator records for the invariants.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Observation {
-    /// It was elected, whether or not it became ready to lead.
+    /// The server was elected, whether or not it became ready to lead.
     Elected { epoch: u64 },
-    /// It leads, and has applied everything committed before.
+    /// The server leads, and has applied everything committed before.
     Leads { epoch: u64 },
-    /// Its state at an index.
+    /// The hash of the server's state at an index.
     State { applied: Index, hash: u64 },
-    /// It belongs to this cluster.
+    /// The server belongs to this cluster.
     Cluster(Uuid),
-    /// It published a lower index than before.
+    /// The server published a lower index than before.
     WentBack { from: Index, to: Index },
-    /// Its disk filled while it led a healthy cluster, as the first of these operations began.
+    /// The server's disk filled while it led a healthy cluster, as the first of these operations began.
     LeaderDiskFull { operations: std::ops::RangeInclusive<usize> },
-    /// It stopped by itself.
+    /// The agent stopped by itself.
     Ended(String),
-    /// It could not start.
+    /// The agent could not start.
     Dead(String),
 }

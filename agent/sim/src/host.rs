@@ -79,7 +79,7 @@ pub(super) struct SimHost {
     pub(super) outbox: Outbox,
     pub(super) pool: Pool,
     pub(super) port_fault: Mutex<PortFault>,
-    /// Its requests and frames on connections of this kind are lost without an error.
+    /// The kind of connection on which this host's requests and frames are lost without an error.
     pub(super) silent_connections: Mutex<Option<ConnectionKind>>,
     /// Each open subscription has a clone.
     pub(super) subscriptions: Arc<()>,

@@ -56,7 +56,7 @@ pub(super) const fn unix_ms(global: u64) -> u64 {
 /// A simulated machine.
 pub struct Node {
     pub name: String,
-    /// Its earlier names.
+    /// The node's earlier names.
     pub formerly: Vec<String>,
     pub id: Uuid,
     pub ip: IpAddr,
@@ -81,7 +81,7 @@ pub struct Node {
     pub process: Option<Process>,
     /// Whether its DNS staleness settings depend on its number, instead of being the defaults.
     pub(super) varies_dns: bool,
-    /// It may change only while no process runs.
+    /// Whether the agent takes part in gossip. This may change only while no process runs.
     pub(super) gossips: bool,
     /// Without gossip: whether it reaches the servers through a load balancer.
     pub(super) is_behind_balancer: bool,
@@ -100,9 +100,9 @@ pub struct Node {
     /// How far its wall clock is ahead.
     pub(super) date_error_ms: i64,
     pub(super) reconnect_timeout: Duration,
-    /// That of its group, if it has no tokens of its own.
+    /// The invitation of the node's group, if the node has no tokens of its own.
     pub(super) invitation: Option<lictor_catalog::model::Secret>,
-    /// Its keyring file. Empty without encryption.
+    /// The keys in the node's keyring file. Empty without encryption.
     pub(super) gossip_keys: Vec<lictor_gossip::Key>,
     /// The cluster of `peers`.
     pub(super) lineage: Option<Lineage>,

@@ -22,16 +22,16 @@ pub(super) enum Token {
     Dns,
     /// Expires after a minute.
     Expiring,
-    /// Of the client agent with this number.
+    /// The token of the client agent with this number.
     Agent(usize),
-    /// Of the service at this position in [`SERVICES`].
+    /// The token of the service at this position in [`SERVICES`].
     Service(usize),
     /// Created and deleted during the run.
     Temporary(usize),
 }
 
 impl Token {
-    /// Those that the servers' configuration names.
+    /// The tokens that the servers' configuration names.
     pub(super) const CONFIGURED: [Self; 3] = [Self::Management, Self::Servers, Self::Dns];
 
     pub(super) fn of_service(name: &str) -> Self {

@@ -271,7 +271,7 @@ impl<'a, H: Host> DnsLookup<'a, H> {
         rows
     }
 
-    /// Those of the DNS token; `None` if this server does not know it.
+    /// The permissions of the DNS token; `None` if this server does not know the token.
     fn permissions(&self) -> Option<Permissions> {
         let host = self.host;
         if !host.facts().config.server {

@@ -90,7 +90,7 @@ enum Step {
     /// The leader is just writing a timeout of one of its checks.
     Wait,
     Write,
-    /// It changes nothing in the catalog.
+    /// The command changes nothing in the catalog, so it gets this outcome without a write.
     Respond(Outcome),
 }
 

@@ -53,7 +53,7 @@ pub struct PeerConnection {
     hello: OnceLock<Hello>,
     /// The cluster that the peer expects at this address. Earlier releases name none.
     lineage: OnceLock<Lineage>,
-    /// Its datacenter, if it has greeted as a server of another one.
+    /// The peer's datacenter, if the peer has greeted as a server of another datacenter.
     remote: OnceLock<String>,
     pub(super) subscribed: AtomicBool,
     /// The `Instant` from which the next contact is recorded.

@@ -18,7 +18,7 @@ pub(crate) fn server_members(local: &LocalView) -> impl Iterator<Item = &Member>
     local.members.iter().filter(|member| member.is_live() && member.is_server()).take(SERVERS_MAX)
 }
 
-/// Their gossip addresses.
+/// The gossip addresses of the live servers, at most `SERVERS_MAX`.
 pub(crate) fn live_servers<H: Host>(host: &H) -> Vec<SocketAddr> {
     server_members(&host.local()).map(|member| member.address).collect()
 }

@@ -8,6 +8,7 @@ use lictor_api::rpc::{self, Answered, AskedPart, Forwarded, Submission, Submitte
 use lictor_catalog::Store;
 use std::time::Duration;
 
+/// A request to the server port. Releases may serve it under different paths, so its encoding depends on the path.
 pub trait Request: Sync {
     type Response: Send;
 

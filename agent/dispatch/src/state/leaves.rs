@@ -37,7 +37,7 @@ pub(crate) struct CachedLeaf {
     pub(crate) leaf: Leaf,
     /// The version of the roots that was read before the certificate was signed.
     pub(crate) roots: RootsVersion,
-    /// Those of an ingress gateway, also as read before it was signed.
+    /// The host names of an ingress gateway, as they were read before the certificate was signed.
     pub(crate) hosts: Option<Hosts>,
     pub(crate) issued: Instant,
     pub(crate) renew_at: Instant,

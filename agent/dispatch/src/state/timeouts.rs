@@ -46,7 +46,7 @@ pub(crate) struct Timeouts {
 struct Ttl {
     check: Arc<Check>,
     span: Duration,
-    /// Its place in the queue; `None` once the catalog has its expiry.
+    /// When the TTL expires, which is also the check's key in `queue`; `None` once the catalog has the expiry.
     deadline: Option<Instant>,
     heard: Option<Instant>,
     written: Instant,

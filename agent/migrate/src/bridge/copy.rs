@@ -49,7 +49,7 @@ impl List {
         }
     }
 
-    /// Its rows and their index; `None` if this release of Consul lacks it.
+    /// Reads the rows of this list and their index; `None` if this release of Consul lacks the list.
     async fn read<H: Host>(
         self,
         context: &Context<'_, H>,

@@ -88,13 +88,13 @@ pub(super) struct Plan {
 /// What a node waits for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Wait {
-    /// One of the clusters to register it.
+    /// The node waits for one of the clusters to register it.
     Owner,
-    /// The gossip of the cluster that has its rows to learn of its agent.
+    /// The node waits for the gossip of the cluster that has its rows to learn of its agent.
     Gossip,
-    /// One of its two live agents to stop.
+    /// The node waits for one of its two live agents to stop.
     OneSide,
-    /// Its agent to remove the marks of the mirror that it has taken over.
+    /// The node waits for its agent to remove the marks of the mirror that the agent has taken over.
     Takeover,
 }
 

@@ -29,7 +29,8 @@ const OTHER_DATACENTER: Reason = Reason::changed(
     "they name the old datacenter but not this one, and do not apply there",
 );
 
-/// Of all indexes that Consul records, only this one cannot be derived from the rows.
+/// Imports the index of the ACL bootstrap. No other index that Consul records is needed, since the others can be
+/// derived from the rows.
 pub(super) fn bootstrap_index(state: &mut State, record: &Value) -> Result<(), RowError> {
     let row = Object::of(record)?;
     if row.string("Key")? == "acl-token-bootstrap" {

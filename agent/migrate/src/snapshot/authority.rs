@@ -138,7 +138,8 @@ impl Authorities {
 }
 
 impl Root {
-    /// It is trusted for as long as Consul would have kept it.
+    /// Converts a replaced root, which stays trusted for as long as Consul would have kept it: twice the lifetime of a
+    /// leaf certificate.
     fn retired(&self, active: &Authority) -> Option<RetiredRoot> {
         let Self { serial, create_index, .. } = *self;
         let root = authority::without_key(active.trust_domain, &self.certificate)?;

@@ -160,7 +160,8 @@ fn instances(world: &World) -> Vec<Instance> {
     found
 }
 
-/// Those that run, and those that have died without a deregistration.
+/// The instances of the applications without an agent: those that run, and those that have died without a
+/// deregistration.
 fn applications(world: &World) -> impl Iterator<Item = Instance> {
     let live = BTreeSet::from_iter(world.discovery.applications.iter().flat_map(Applications::ports));
     let registered = in_catalog(world, applications::SERVICE).map(|row| row.service.port);

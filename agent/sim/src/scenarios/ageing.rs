@@ -16,7 +16,8 @@ use uuid::Uuid;
 const TIMEOUT: u64 = 20 * SECOND;
 const CLIENTS: usize = 4;
 const DAY_MS: i64 = 86_400_000;
-/// Its death must be detected, and a paused machine may bring it back.
+/// The time within which a dead machine must be forgotten. This is several timeouts, since the death must be detected
+/// first, and a paused machine may bring the member back.
 const FORGOTTEN_WITHIN: u64 = 8 * TIMEOUT;
 
 impl World {

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 pub(super) const CLIENT: usize = 3;
-/// Its `down_policy` is `deny`.
+/// The client agent whose `down_policy` is `deny`.
 pub(super) const STRICT_CLIENT: usize = 5;
 const WEB: &str = "/v1/health/service/web?passing";
 

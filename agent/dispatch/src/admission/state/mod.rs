@@ -47,7 +47,7 @@ pub enum Class {
 impl Class {
     pub const ALL: [Self; 5] = [Self::Health, Self::Subscription, Self::Read, Self::Write, Self::Background];
 
-    /// Its label in metrics.
+    /// The label of this class in metrics.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Health => "health",

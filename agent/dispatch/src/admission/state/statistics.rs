@@ -34,7 +34,7 @@ pub(super) enum WaitEnd {
 pub struct ClassSamples([Sample; 3]);
 
 impl ClassSamples {
-    /// Their delays in ms, the refused ones, and the abandoned ones.
+    /// The samples in this order: the delays of the requests in ms, the refused requests, and the abandoned requests.
     pub const fn into_array(self) -> [Sample; 3] {
         self.0
     }

@@ -32,6 +32,7 @@ const WAIT: Duration = Duration::from_secs(30);
 /// How long a request waits for the copy of a new row.
 pub(crate) const COPY_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Why a request to Consul failed, or why the bridge cannot work with that cluster.
 #[derive(Debug, thiserror::Error)]
 pub enum ConsulError {
     #[error("Consul does not respond: {0}")]
@@ -50,6 +51,7 @@ pub enum ConsulError {
     Replaced,
 }
 
+/// A client of Consul's HTTP API, for the bridge's own requests or for those of one of this cluster's clients.
 pub struct Consul<'a, H> {
     host: &'a H,
     state: &'a BridgeState,

@@ -29,7 +29,7 @@ pub(super) enum Rows {
     All,
     /// As `All`, but the copy serves while Consul fails.
     IfAvailable,
-    /// Those of the nodes that have no agent here.
+    /// The rows of the nodes that have no agent in this cluster.
     OfOtherNodes,
 }
 

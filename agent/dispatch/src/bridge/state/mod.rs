@@ -17,7 +17,7 @@ use std::sync::{Mutex, MutexGuard};
 
 /// Reaches Consul over HTTP.
 pub trait Transport: Debug + Send + Sync {
-    /// Its caller limits the time.
+    /// Sends one request to Consul at `address`. The caller must apply a timeout.
     fn send<'a>(
         &'a self,
         to: &'a Connection,
@@ -29,6 +29,7 @@ pub trait Transport: Debug + Send + Sync {
     fn compute(&self, work: &mut dyn FnMut());
 }
 
+/// Why a request to Consul got no response. The variant tells whether Consul may have received it.
 #[derive(Debug, thiserror::Error)]
 pub enum SendError {
     #[error("{0}")]
@@ -38,6 +39,7 @@ pub enum SendError {
     Lost(String),
 }
 
+/// A server's state for the bridge, in memory only: its transport and link to Consul, its queries, and its findings.
 #[derive(Debug)]
 pub struct BridgeState {
     pub(crate) transport: Box<dyn Transport>,
@@ -46,6 +48,7 @@ pub struct BridgeState {
     findings: Mutex<Findings>,
 }
 
+/// What the leader has found while it runs the bridge, for the status that operators read. Findings are not replicated.
 #[derive(Debug, Default)]
 pub struct Findings {
     pub machines: Option<Machines>,

@@ -47,9 +47,9 @@ impl Confirmation {
 pub(crate) enum Relation {
     /// Indexes and fingerprints are comparable.
     Comparable,
-    /// It replaces everything seen before.
+    /// The server's state replaces everything seen before.
     Successor,
-    /// It has been replaced.
+    /// The server's state has been replaced by one seen before.
     Superseded,
 }
 

@@ -33,7 +33,7 @@ pub(crate) struct RemoteRows {
 }
 
 impl RemoteRows {
-    /// Their age this long after the fetch.
+    /// The age of the rows when `elapsed` has passed since the fetch.
     pub(crate) const fn age_after(&self, elapsed: Duration) -> Duration {
         self.source_age.saturating_add(elapsed)
     }

@@ -154,7 +154,7 @@ pub(super) enum Replacement {
     Whole {
         fingerprint: u64,
     },
-    /// They are added. Deleted rows are not listed, and show only in the fingerprint.
+    /// The response's rows are added to the view's. Deleted rows are not listed, and show only in the fingerprint.
     Additions {
         fingerprint: u64,
     },

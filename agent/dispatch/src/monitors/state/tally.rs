@@ -51,7 +51,7 @@ pub(crate) struct Tally {
     monitors: BTreeMap<Arc<str>, Monitor>,
     polls: BTreeMap<u64, Poll>,
     by_group: BTreeMap<TargetGroup, Vec<u64>>,
-    /// They end the verdicts on addresses that monitors no longer test.
+    /// The verdicts of `Decision::Unknown` that end earlier ones on addresses that monitors no longer test.
     withdrawals: BTreeMap<TargetGroup, Vec<Verdict>>,
     /// The state that the targets are from.
     source: Option<TargetVersion>,

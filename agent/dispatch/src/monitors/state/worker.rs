@@ -21,7 +21,7 @@ struct LastRun {
 
 #[derive(Debug, Default)]
 pub(crate) struct Worker {
-    /// Their keys are the IDs of the targets.
+    /// The schedule of the targets' checks, whose keys are the IDs of the targets.
     pub(crate) checks: Checks,
     targets: BTreeMap<u64, Option<LastRun>>,
     /// Targets whose assignment has not arrived.

@@ -25,6 +25,7 @@ pub enum Traffic {
     Blocking,
 }
 
+/// Whether a client waits for a request. A client agent limits the connections that background requests open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Urgency {
     /// A client of this agent waits for the response.
@@ -36,14 +37,15 @@ pub enum Urgency {
 /// Whether a request may be retried after its response was lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// It changes nothing: repeat it.
+    /// The request changes nothing, so it is retried.
     Read,
-    /// It must not happen twice: the outcome stays unknown.
+    /// The request must not be applied twice, so it is not retried and its outcome stays unknown.
     Write,
-    /// It may happen twice: repeat it. If that fails too, the outcome stays unknown.
+    /// The request may be applied twice, so it is retried. If that fails too, the outcome stays unknown.
     Repeatable,
 }
 
+/// The properties of a request that decide which servers it tries, on which connections, and whether it is retried.
 #[derive(Clone, Copy, Debug)]
 pub struct Policy<'a> {
     pub prefer: Prefer,

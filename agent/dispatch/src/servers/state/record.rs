@@ -13,7 +13,7 @@ const RECONNECT: Backoff = Backoff::new(Duration::from_millis(50), Duration::fro
 /// Why a server is tried after others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Problem {
-    /// It responds, but has no leader or an old state, or is overloaded.
+    /// The server responds, but has no leader or an old state, or is overloaded.
     NotServing,
     /// Nothing has arrived from it since a request.
     Silent,

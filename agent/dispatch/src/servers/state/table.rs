@@ -47,7 +47,7 @@ pub(crate) enum Observation {
     Arrival(ConnectionKind),
     /// A request or its result is too large for the shared connection, and moves to the other one.
     Move,
-    /// It was in contact with a leader at this time.
+    /// The server was in contact with a leader at this time.
     Confirmation(Instant),
     RetryAfter(Duration),
     Problem(Problem),
@@ -73,6 +73,8 @@ impl Choice {
     }
 }
 
+/// The servers of this datacenter, with what this agent has observed of each. The table chooses the connection for each
+/// request, but sends nothing.
 #[derive(Debug)]
 pub struct ServerTable {
     /// The last list of members. It is long, and rarely changes.

@@ -17,9 +17,9 @@ pub(super) struct Schedule {
     servers: Vec<SocketAddr>,
     /// The last examination has found a problem with the servers.
     has_problem: bool,
-    /// It has found one although the home server sent heartbeats.
+    /// The last examination has found a problem although the home server sent heartbeats.
     has_other_problem: bool,
-    /// It has covered only the home server.
+    /// The last examination has covered only the home server.
     is_partial: bool,
     /// What the home server's clock said about this machine's then.
     skew: Option<Condition>,

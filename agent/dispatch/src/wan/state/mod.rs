@@ -41,7 +41,7 @@ pub struct Federation {
 #[derive(Debug, Default)]
 struct State {
     view: Arc<WanView>,
-    /// Of other datacenters, by the address of their server port.
+    /// The servers of other datacenters, by the address of their server port.
     servers: BTreeMap<SocketAddr, Server>,
     secondaries: Vec<SecondaryStatus>,
 }

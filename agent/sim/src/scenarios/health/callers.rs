@@ -8,7 +8,7 @@ use lictor_api::call::Method;
 use lictor_base::rng::Rng;
 use serde_json::{Value, json};
 
-/// Its node, its token's service, and how many of ten requests fail at the instance on each node.
+/// A caller's node, the service of its token, and how many of its ten requests fail at the instance on each node.
 type Caller = (usize, &'static str, fn(usize) -> u32);
 
 impl World {

@@ -9,7 +9,7 @@ struct Fleet {
     world: World,
     /// The ID of the running instance on each machine, and the kind of its check.
     instances: BTreeMap<usize, (String, u64)>,
-    /// Of all instances so far.
+    /// The machine of every instance so far, by the instance's ID.
     machines: BTreeMap<String, usize>,
     is_in_outage: bool,
     has_monitors: bool,
