@@ -332,7 +332,8 @@ pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens:
 /// Where an agent that has not joined yet may find servers.
 struct ServerCandidates {
     addresses: Vec<SocketAddr>,
-    /// Their port is assumed to be this agent's `ports.server`, although their gossip port differs from this agent's.
+    /// Whether the servers' port may be wrong: it is assumed to be this agent's `ports.server`, although the gossip
+    /// port of a server differs from this agent's.
     is_port_uncertain: bool,
 }
 

@@ -18,6 +18,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use uuid::Uuid;
 
+/// Any failure to set up or run light agents.
 pub type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// What the light agents of one cluster have in common.

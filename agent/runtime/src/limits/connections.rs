@@ -53,9 +53,10 @@ enum Place {
     Ordinary,
     /// Also between its queries.
     Watcher,
-    /// It has a watcher's place until its first request shows what it is.
+    /// The connection takes a watcher's slot until its first request shows whether it is a blocking query.
     Undecided,
-    /// It counts for no address.
+    /// A connection to the shared port, which may come through a load balancer. It counts toward the total of watchers,
+    /// and toward the limit of no address.
     Balanced,
 }
 

@@ -15,6 +15,7 @@ use std::time::Duration;
 const RESPONSE_SIZE_MAX: usize = 1 << 20;
 pub(crate) const BUSY_DELAY: Duration = Duration::from_millis(50);
 
+/// Any failure of a request to Docker or Podman, or an unusable `DOCKER_HOST`.
 pub type DockerError = Box<dyn Error + Send + Sync>;
 
 /// Where Docker listens: `DOCKER_HOST`, or its default.
@@ -28,6 +29,7 @@ pub fn is_socket_lost() -> bool {
     matches!(host().split_once("://"), Some((SCHEME, path)) if is_dead_mount(path))
 }
 
+/// A client of one Docker or Podman engine. It uses no TLS and no proxy, and opens a connection for each request.
 pub struct Docker {
     client: Client,
     /// A URL without a slash at its end.

@@ -1,6 +1,17 @@
 //! All that depends on the operating system, by subject. No other module of this crate names a system's interface.
 //!
 //! Where a subject has little in common between the systems, `windows/` has its own file with the same items.
+//!
+//! This is the lowest layer but for `console`: it uses no other module of the crate.
+//!
+//! - Child processes: `exec` starts a program, and `process` and `group` control it with the processes that it starts.
+//!   `init` reaps orphans as PID 1, and `watchdog` ends a program whose sidecar was killed.
+//! - This process: `clock`, `signals` and `task`. `service_manager` and `notify_relay` report to systemd or Windows.
+//! - Resources: `open_files` raises and divides the limit of open files, `exhaustion` recognizes a lack of resources,
+//!   and `machine` describes the machine. `throttle` limits the rate of log lines.
+//! - Files and sockets: `fs`, `socket`, `unix_socket`, `syslog` and `docker`.
+//!
+//! `support` names the settings that this system cannot serve.
 
 pub mod clock;
 pub(crate) mod docker;

@@ -27,7 +27,7 @@ const DESCRIPTORS_MAX: usize = 253;
 /// How long the program's last messages may delay the sidecar's exit.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Of the lines that are not relayed.
+/// The prefixes of the lines that are not relayed.
 type Prefixes = &'static [&'static str];
 
 /// Relays on a thread of its own until it is dropped.

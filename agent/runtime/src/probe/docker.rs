@@ -23,7 +23,7 @@ pub(super) struct UnfinishedPrograms(Mutex<VecDeque<Program>>);
 
 #[derive(Debug)]
 struct Program {
-    /// Its container and its arguments.
+    /// The container in which the program runs, and the program's arguments.
     command: (String, Vec<String>),
     id: String,
 }

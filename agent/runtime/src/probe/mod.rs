@@ -2,6 +2,12 @@
 //!
 //! Every probe ends with an outcome, within its timeout and a short grace period, and keeps no more output than
 //! requested. A lack of resources in the agent itself is never reported as a failure of the checked service.
+//!
+//! `lictor_local` schedules the checks, and passes each probe that is due to the `Prober`, which runs it in its own
+//! task. Each kind has a file: `http` (with `connection`, `redirect` and `proxy`), `http2` for gRPC and HTTP/2 pings,
+//! `dialogue` for TCP and databases, `ping`, `script` and `docker`. `stream` opens connections with or without TLS,
+//! `pool` holds the sessions and connections that are reused, and `matching` compares output with `expect` on other
+//! threads.
 
 mod connection;
 mod dialogue;

@@ -22,7 +22,8 @@ type Digests = BTreeMap<String, u64>;
 pub(crate) struct Reloader {
     sources: Box<dyn ConfigSource>,
     paths: Vec<PathBuf>,
-    /// These three are as of the last reload, successful or not.
+    /// The time and size of each configuration file. Like `tls` and `digests`, this is as of the last reload,
+    /// successful or not.
     files: Vec<(PathBuf, Option<SystemTime>, u64)>,
     tls: TlsConfig,
     digests: Digests,

@@ -27,6 +27,7 @@ pub(crate) const QUEUE: usize = 16;
 /// Maximum time until a server accepts the stream or a frame.
 pub(super) const TIMEOUT: Duration = Duration::from_millis(1500);
 
+/// The client's end of a subscription: sends frames to a server and reads the server's frames.
 pub struct ClientEnd {
     requests: Sender<BodyItem>,
     responses: FrameReader<Incoming>,

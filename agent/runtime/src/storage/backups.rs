@@ -15,6 +15,7 @@ const DIGITS: usize = 19;
 /// Bytes that [`Directory::probe`] writes: an empty file can be created on a full disk.
 const PROBE_BYTES: usize = 64 << 10;
 
+/// A failed operation in a directory of snapshots, with the path that it concerned.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {action} {}: {}; check its permissions and the free space", path.display(), cause(source))]
 pub struct DirectoryError {
@@ -74,6 +75,7 @@ impl BackupFile {
     }
 }
 
+/// A directory of snapshots. The value holds only the path, and caches nothing about the files.
 pub struct Directory<'a>(&'a Path);
 
 impl<'a> Directory<'a> {

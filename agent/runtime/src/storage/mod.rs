@@ -1,4 +1,15 @@
 //! The data directory, and the threads that write to it.
+//!
+//! Start at `datadir`, which locks the directory and lists its files. Two threads do the frequent writes. Each puts all
+//! that is queued into one transaction, and neither retries a failed sync:
+//!
+//! - `disk` writes a server's log store, which `log_store` opens. Its format belongs to `lictor_consensus`.
+//! - `writer` writes the local services and checks to `records`. It also retries the small files that a full disk has
+//!   refused, which wait in `deferred`.
+//!
+//! `peers`, `wan_peers`, `keyring`, `tokens`, `hold` and `duplicate` read and write small files. `backups` manages a
+//! directory of snapshots, and `server_backups` arranges a server's own. `takeover` converts the data directory of a
+//! Consul agent, and leaves Consul's files as they are.
 
 #[doc(hidden)]
 pub mod backups;

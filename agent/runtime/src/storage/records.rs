@@ -20,7 +20,8 @@ use std::path::{Path, PathBuf};
 
 /// Records by name.
 const RECORDS: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("records");
-/// Those of [`RecordKind::ServiceState`]. Among the others, earlier releases would report them as damaged.
+/// The records of [`RecordKind::ServiceState`]. They have their own table, since earlier releases would report them as
+/// damaged in `RECORDS`.
 const SERVICE_STATES: TableDefinition<'static, &str, &[u8]> = TableDefinition::new("service-states");
 /// The number of batches so far.
 const COMMITS: TableDefinition<'static, (), u64> = TableDefinition::new("commits");

@@ -44,9 +44,9 @@ pub(super) struct TlsContexts {
 pub struct PeerTrust {
     /// The connection is encrypted.
     pub is_secret: bool,
-    /// It may send the requests of an agent.
+    /// The peer may send the requests of an agent.
     pub as_agent: bool,
-    /// It may take part in consensus.
+    /// The peer may take part in consensus.
     pub as_server: bool,
 }
 

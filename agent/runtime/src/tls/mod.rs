@@ -1,6 +1,13 @@
-//! TLS for the HTTP API and between agents, with the certificates that the configuration names. They are read again with it:
-//! new connections get the new ones, open ones go on while their client is trusted.
-//! If a file cannot be used, the last good ones stay.
+//! TLS for the HTTP API, gRPC, DNS and the connections between agents.
+//!
+//! `Tls` holds the agent's certificates and the CAs that it trusts, and performs the handshakes. The files that the
+//! configuration names are read again at each reload. New connections get the new certificates, and open ones continue
+//! while their client is trusted. If a file cannot be used, the last good certificates stay.
+//!
+//! `files` reads and checks the files, and `contexts` builds rustls's acceptors and connectors from them. `cluster`
+//! verifies clients of the server port when the cluster's own CA signs for agents, and `server_cas` holds the CAs that
+//! an invited agent has from the servers. `session` keeps a connection from outliving the certificate that opened it.
+//! Certificates are not requested or renewed here, but in `background::enrol`.
 
 mod cluster;
 mod contexts;

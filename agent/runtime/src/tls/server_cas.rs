@@ -30,7 +30,7 @@ fn to_pem(certificates: &[CertificateDer<'_>]) -> String {
 }
 
 impl ServerCas {
-    /// Its name in the data directory.
+    /// The name of the file in the data directory that persists these CAs.
     pub const FILE: &str = "server-cas.json";
 
     /// A configured CA that is newer than all of the servers' stays trusted: the operator is introducing it.

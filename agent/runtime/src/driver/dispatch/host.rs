@@ -1,4 +1,4 @@
-//! The I/O that the request path of `lictor_api` needs, on real threads, sockets and clocks.
+//! The I/O that the request path of `lictor_dispatch` needs, on real threads, sockets and clocks.
 
 use super::Dispatcher;
 use crate::limits::rates::RateExceeded;

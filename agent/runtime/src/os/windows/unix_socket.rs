@@ -16,9 +16,11 @@ pub(crate) fn bind(_path: &Path) -> io::Result<StdUnixListener> {
     unsupported()
 }
 
+/// Stands in for the standard library's unix listener. It has no values, since binding always fails.
 #[derive(Debug)]
 pub enum StdUnixListener {}
 
+/// Stands in for tokio's unix listener. It has no values, since binding always fails.
 #[derive(Debug)]
 pub enum UnixListener {}
 

@@ -97,7 +97,7 @@ pub(super) struct Connection {
     socket: ArcSwapOption<Socket>,
     pacer: Pacer,
     slot: Slot,
-    /// It carries the subscription of an agent whose home this server is.
+    /// Whether the connection carries the subscription of an agent whose home is this server.
     is_home: AtomicBool,
 }
 
