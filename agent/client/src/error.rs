@@ -2,6 +2,7 @@
 
 use crate::TIMEOUT;
 
+/// Why a request to an agent has failed. `kind` classifies the failure, and `is_temporary` says whether to retry.
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     #[error(
@@ -49,6 +50,7 @@ pub enum ClientError {
     Invalid(String),
 }
 
+/// The class of a `ClientError`, by which a caller decides whether to retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ErrorKind {
     /// The same request may succeed later.
@@ -101,7 +103,7 @@ impl ClientError {
             .map_or_else(|| self.to_string(), |rule| format!("{self}; add this rule to the token: {rule}"))
     }
 
-    /// Its text for a proxy, where a status could otherwise be taken for that of an upstream.
+    /// The message that a proxy shows. It attributes a status to the agent, since it could be taken for an upstream's.
     pub fn reason(&self) -> String {
         match self {
             Self::Status { status, body, .. } => format!("the agent responded {status} ({body:.1024})"),

@@ -1,6 +1,13 @@
 //! The client side of the HTTP API, for the sidecar, the xDS server and the commands.
 //!
 //! The crate has no I/O and needs no particular runtime: an [`Agent`] supplies the transport and the clock.
+//!
+//! A caller builds a `Request`, sends it through the `Agent`, and gets a `Response` with any status, or a `ClientError`
+//! that says whether a retry can succeed. `rows` has the types into which responses are decoded, and `endpoints` the
+//! requests that several clients send.
+//!
+//! Two mechanisms build on that. `Watch` repeats a blocking query, and `lock` contends for a lock in Consul's formats.
+//! `ProblemLog` keeps a loop that retries from logging the same problem each time.
 
 mod agent;
 mod endpoints;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use http::HeaderMap;
 use serde::Deserialize;
 
-/// It has no `Debug`, as it may contain a private key.
+/// A complete response with any status. The type has no `Debug`, since the body may contain a private key.
 pub struct Response {
     pub status: u16,
     pub body: Bytes,

@@ -30,12 +30,13 @@ pub struct HealthEntry {
 }
 
 impl HealthEntry {
-    /// That of the service, or else that of its node.
+    /// The address of the service, or that of its node if the service has none.
     pub fn address(&self) -> &str {
         if self.service.address.is_empty() { &self.node.address } else { &self.service.address }
     }
 }
 
+/// A node of the catalog.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 #[non_exhaustive]
@@ -47,6 +48,7 @@ pub struct Node {
     pub tagged_addresses: BTreeMap<String, String>,
 }
 
+/// One instance of a service. An empty `address` stands for the address of its node.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 #[non_exhaustive]
@@ -70,6 +72,7 @@ pub struct Service {
     pub locality: Option<Locality>,
 }
 
+/// A further address of an instance, listed under a tag such as `lan` or `wan`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct TaggedAddress {
@@ -77,6 +80,7 @@ pub struct TaggedAddress {
     pub port: u16,
 }
 
+/// A named port of an instance that has several.
 #[derive(Clone, Debug, Default, Hash, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Port {
@@ -85,6 +89,7 @@ pub struct Port {
     pub default: bool,
 }
 
+/// The relative share of traffic that an instance gets while it is passing, and while it has a warning.
 #[derive(Clone, Debug, Default, Hash, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Weights {
@@ -92,6 +97,7 @@ pub struct Weights {
     pub warning: u16,
 }
 
+/// The region and the zone in which an instance runs.
 #[derive(Clone, Debug, Default, Hash, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Locality {
@@ -99,6 +105,7 @@ pub struct Locality {
     pub zone: String,
 }
 
+/// A health check with its latest result. `service` is the ID of an instance, and is empty for a check of the node.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 #[non_exhaustive]
@@ -119,6 +126,7 @@ pub struct Check {
     pub definition: serde_json::Value,
 }
 
+/// An entry of the key/value store. `session` is the session that holds its lock, if any.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(rename_all = "PascalCase")]
 #[non_exhaustive]
@@ -153,6 +161,7 @@ pub struct AgentSelf {
     pub stats: BTreeMap<String, BTreeMap<String, serde_json::Value>>,
 }
 
+/// The `Config` object of `agent/self`: the agent's datacenter, name and version.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 #[non_exhaustive]
@@ -162,6 +171,7 @@ pub struct AgentConfig {
     pub version: String,
 }
 
+/// The `Member` object of `agent/self`. `addr` is the IP address that the agent advertises.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 #[non_exhaustive]

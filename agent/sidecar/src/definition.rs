@@ -64,6 +64,7 @@ pub struct ConnectOptions {
     pub upstreams: Vec<UpstreamSpec>,
 }
 
+/// Why the service that the sidecar is to register has no valid definition.
 #[derive(Debug, thiserror::Error)]
 pub enum DefinitionError {
     #[error("the service definition is invalid: {}", .0.to_string().trim_end())]

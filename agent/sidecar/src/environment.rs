@@ -32,7 +32,7 @@ pub(crate) struct Environment {
 /// The sidecar's own variables.
 pub(crate) struct Inheritance<'a> {
     pub(crate) read: &'a dyn Fn(&str) -> Option<String>,
-    /// Those of `-http-proxy`.
+    /// The addresses on which `-http-proxy` listens. A variable that names one of them is not a next hop.
     pub(crate) listeners: &'a [SocketAddr],
 }
 

@@ -6,6 +6,7 @@ use lictor_client::ClientError;
 use std::io;
 use std::net::SocketAddr;
 
+/// Why the sidecar cannot start or continue. A program that runs and then fails gives an exit code instead.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error("the program {0:?} is not in PATH; give its path, and its arguments as separate words")]

@@ -12,6 +12,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// gRPC servers close connections that ping more often than every five minutes.
 const PING_INTERVAL: Duration = Duration::from_secs(360);
 
+/// A timeout or interval that `Options::set` sets, for one upstream or for all.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Timer {
     Connect,
@@ -21,6 +22,7 @@ pub enum Timer {
     Removal,
 }
 
+/// Why the value of a `Timer` is not a valid `[UPSTREAM=]DURATION`.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TimerError {
     #[error("write a duration such as 500ms, 10s or 1m, or UPSTREAM=DURATION")]
@@ -29,6 +31,8 @@ pub enum TimerError {
     Upstream(String),
 }
 
+/// The sidecar's optional settings, in addition to `Settings`: timers, the access log, the stop signal, the upstreams
+/// to wait for, and the HTTP proxy.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     /// An empty name stands for all upstreams.

@@ -6,6 +6,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::num::NonZeroUsize;
 use std::time::Duration;
 
+/// What a sidecar does: the program that it runs, the service that it registers, and the upstreams that it proxies.
+/// Each of the three is optional.
 #[derive(Debug)]
 pub struct Settings {
     /// The program and its arguments; empty if it is started elsewhere.
@@ -39,6 +41,7 @@ pub enum MeshProxy {
     Unregistered(Box<lictor_mesh::Registration>),
 }
 
+/// How the proxy treats the traffic of an upstream, and so the unit that it balances.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Protocol {
     /// Each connection is balanced.
@@ -60,6 +63,7 @@ pub struct UpstreamSpec {
     pub failover: Vec<String>,
 }
 
+/// Why a text is not a valid upstream of the form `[TAG.]NAME:PORT[:DC][+DC]...`.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UpstreamError {
     #[error("write NAME:PORT or TAG.NAME:PORT, such as db:5432")]
@@ -89,7 +93,8 @@ impl UpstreamSpec {
         name.eq_ignore_ascii_case(&self.service) || name.rsplit_once('.').is_some_and(is_tagged)
     }
 
-    /// Its tag and name, read as the name of one service with a dot; `None` if it has no tag.
+    /// The same upstream with `TAG.NAME` read as the name of one service, since a name may contain a dot. `None` if the
+    /// upstream has no tag.
     #[doc(hidden)]
     pub fn dotted(&self) -> Option<Self> {
         Some(Self { service: format!("{}.{}", self.tag.as_ref()?, self.service), tag: None, ..self.clone() })

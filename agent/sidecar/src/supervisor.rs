@@ -105,7 +105,7 @@ enum Shutdown {
     NotRequested,
     /// The program gets this signal after the drain.
     Draining(Signal),
-    /// It is killed at this time.
+    /// The program has been signalled, and is killed at this time if it still runs.
     Signalled(Instant),
     Killed,
 }

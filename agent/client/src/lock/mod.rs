@@ -83,7 +83,9 @@ impl<'a> Session<'a> {
     }
 }
 
-/// Its session is renewed while [`Lock::acquire`], [`Lock::lost`] or [`Lock::hold`] runs.
+/// A contender for a lock, with its session.
+///
+/// The session is renewed only while [`Lock::acquire`], [`Lock::lost`] or [`Lock::hold`] runs.
 pub struct Lock<'a, A> {
     agent: &'a A,
     slots: Slots,

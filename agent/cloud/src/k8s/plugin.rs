@@ -35,7 +35,8 @@ pub(super) struct Credentials {
 }
 
 impl Credentials {
-    /// Those without an expiry are valid until the API server refuses them.
+    /// Whether the credentials last beyond `VALIDITY_MIN`. Without an expiry, they are valid until the API server
+    /// refuses them.
     #[expect(clippy::disallowed_methods, reason = "the expiry is by the wall clock, and plugins are not simulated")]
     fn are_valid(&self) -> bool {
         let deadline = SystemTime::now() + VALIDITY_MIN;

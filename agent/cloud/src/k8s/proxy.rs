@@ -45,7 +45,7 @@ pub(super) fn client(
 #[derive(Debug)]
 struct Verifier {
     cluster: ServerTrust,
-    /// Of the API server.
+    /// The host of the API server.
     host: ServerName<'static>,
     /// The name in the API server's certificate.
     tls_name: ServerName<'static>,

@@ -44,7 +44,7 @@ pub enum Event<T> {
 #[derive(Deserialize)]
 struct List<'a> {
     metadata: Metadata,
-    /// It may be null, but a document without it is no list.
+    /// The field may be null but must be present, since a document without it is not a list.
     #[serde(borrow, deserialize_with = "Option::deserialize")]
     items: Option<Vec<&'a RawValue>>,
 }

@@ -32,9 +32,9 @@ const WEIGHT_SCALE: f64 = 1000.0;
 /// The state of an instance that has been an outlier, and has served nothing since.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Suspicion {
-    /// It first was one at this time, which a few bad requests can cause too.
+    /// The instance first became an outlier at this time. A few bad requests can cause that too.
     Unconfirmed(Instant),
-    /// It has failed again, but the other instances were not seen to serve then.
+    /// The instance has failed again, but the other instances were not seen to serve at that time.
     FailsWithOthers,
     FailsAlone,
 }

@@ -52,7 +52,7 @@ pub(crate) enum Outcome {
     Success(Duration),
     /// A streamed response or a TCP connection has begun after this time. Another outcome follows.
     Started(Duration),
-    /// It has ended without an error.
+    /// The streamed response or the TCP connection has ended without an error.
     Finished,
     /// Normal for some protocols, and a fault for others: the instance has sent something and closed first, perhaps with
     /// "too many clients", or the client has closed without a response.

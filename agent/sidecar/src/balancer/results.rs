@@ -20,7 +20,7 @@ pub(crate) enum Fault {
 pub(crate) struct Results {
     pub(crate) successes: u32,
     pub(crate) failures: u32,
-    /// Of the last failure.
+    /// The cause of the last failure.
     pub(crate) fault: Fault,
 }
 

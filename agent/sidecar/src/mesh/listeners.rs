@@ -68,7 +68,8 @@ pub(super) struct Listeners<'a> {
     context: &'a MeshContext<'a>,
     targets: Targets<'a>,
     listeners: BTreeMap<SocketAddr, Listener>,
-    /// It outlives a listener, so that open connections get new intentions even if the port has changed.
+    /// The state of inbound traffic. It outlives a listener, so that open connections get new intentions even if the
+    /// port has changed.
     inbound: Option<Arc<Inbound>>,
     /// The intentions as they were compiled, since that takes long if there are many.
     policy: Option<(Arc<Intentions>, Arc<Policy>)>,

@@ -52,7 +52,8 @@ pub(super) fn ambiguity(head: &request::Parts) -> Option<&'static str> {
     (codings.count() > 1).then_some("the request has a transfer coding other than chunked")
 }
 
-/// These bytes with the target of their request line percent-encoded, if hyper would refuse it as it is.
+/// Percent-encodes the target of the request line in `start`, the first bytes of a request. Returns `None` unless hyper
+/// would refuse the target as it is.
 pub(super) fn escape_target(start: &[u8]) -> Option<Vec<u8>> {
     let first =
         start.iter().position(|byte| !byte.is_ascii() || b"\r\"<>`".contains(byte)).filter(|at| start[*at] != b'\r')?;

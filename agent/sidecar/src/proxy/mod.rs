@@ -1,4 +1,16 @@
-//! The listeners of the upstreams and of the metrics, on their own threads.
+//! The sidecar's proxy: the listeners of the upstreams, of `-http-proxy` and of the metrics, on their own threads.
+//!
+//! The module owns the connections of clients and those to instances. It never sends a request to the agent: the main
+//! thread watches the catalog and updates each `Upstream`, whose `balancer` picks the instances.
+//!
+//! `connection` reads an HTTP request, `router` picks its upstream, `forward` tries instances, and `endpoint` pools
+//! their connections. At `-http-proxy`, `names` finds the upstream by the name in the request. `headers`, `body` and
+//! `trailers` pass the message on, and `exchange` reports how it ended. For TCP, `tcp` connects to an instance and
+//! `relay` copies the bytes. A `stream` is plain, or uses the mesh's mutual TLS (`tls`).
+//!
+//! `connections` tracks each connection until its last byte is delivered, so that an exit can wait for it. `idle`,
+//! `keep_alive` and `link` end connections that are unused or dead, and `private` keeps an authenticated one from being
+//! shared. `threads` runs the proxy, and `registry` lists the current upstreams.
 
 mod body;
 mod connection;
@@ -81,7 +93,7 @@ pub(crate) struct Proxy {
     zone: OnceLock<String>,
     /// One for each upstream.
     listeners: Vec<Arc<TcpListener>>,
-    /// Those of `-http-proxy`. The program uses the last.
+    /// The listeners of `-http-proxy`, with their addresses. The program uses the last.
     name_listeners: Vec<(Arc<TcpListener>, SocketAddr)>,
     metrics: Option<Arc<TcpListener>>,
     pub(crate) runtime: Handle,

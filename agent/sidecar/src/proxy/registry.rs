@@ -6,7 +6,7 @@ use arc_swap::ArcSwap;
 use std::sync::Arc;
 
 pub(crate) struct Registry {
-    /// Those with a port of their own. In the mesh they change with the configuration.
+    /// The upstreams that have a port of their own. In the mesh they change with the configuration.
     pub(crate) declared: ArcSwap<Vec<Arc<Upstream>>>,
     pub(crate) names: Option<Arc<Names>>,
 }

@@ -38,7 +38,7 @@ impl Identity {
         Some(Self { uri: uri.to_owned(), datacenter: decode(datacenter)?, service: decode(service)? })
     }
 
-    /// Of the peer of a finished handshake. A SPIFFE certificate has exactly one URI.
+    /// Reads the peer's identity from its certificate after the handshake. A SPIFFE certificate has exactly one URI.
     fn of(connection: &CommonState, trust_domain: &str) -> io::Result<Self> {
         let certificate = connection.peer_certificates().and_then(<[_]>::first);
         let parsed = certificate.and_then(|certificate| x509_parser::parse_x509_certificate(certificate).ok());

@@ -76,7 +76,7 @@ impl Port {
     }
 }
 
-/// It labels metrics, so no two values have the same text.
+/// The text of a port labels metrics, so no two ports may have the same text.
 impl fmt::Display for Port {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
