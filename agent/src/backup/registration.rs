@@ -24,7 +24,8 @@ pub(super) struct Registration<'a, A> {
     client: &'a A,
     settings: &'a Settings,
     id: String,
-    /// That of the registration. The agent writes to the catalog with the token that registered.
+    /// The version of the token that registered the service; `None` while it is not registered. The agent writes to the
+    /// catalog with that token, so a new token needs a new registration.
     token_version: Cell<Option<u64>>,
 }
 

@@ -1,4 +1,14 @@
 //! Copies services from another system into the catalog.
+//!
+//! Each sync is a client of the HTTP API, and copies in one direction: it never changes the other system.
+//!
+//! - `docker` registers the containers of one engine with the local agent, which runs their checks.
+//! - `kubernetes` writes the Services of one cluster to one node of the catalog. A lock selects the process that
+//!   writes.
+//!
+//! Both have the same structure: `runner` watches the source, `instances` converts its objects, and `mirror` computes
+//! the writes that remove the difference. Their flags are in `cli/sync/`. This file has the rules for names and tags
+//! that both use.
 
 pub(crate) mod docker;
 pub(crate) mod kubernetes;

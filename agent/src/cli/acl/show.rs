@@ -24,10 +24,10 @@ pub(super) fn flags() -> [Arg; 2] {
 
 /// An object that can be shown.
 pub(super) trait Printable: Serialize {
-    /// Its lines. `meta`: with the hash and the indexes.
+    /// The object as lines of text. With `meta`, they include the hash and the indexes.
     fn text(&self, meta: bool) -> String;
 
-    /// Its lines in a list.
+    /// The object as an entry of a list: by default its text and a blank line.
     fn entry(&self, meta: bool) -> String {
         self.text(meta) + "\n"
     }

@@ -1,4 +1,12 @@
-//! Requests to an agent.
+//! The commands' connection to an agent: the transport of `lictor_client`, over TCP, TLS or a unix socket.
+//!
+//! `options` reads the flags and environment variables, and `Client` is built from them. A `Client` has its own
+//! runtime, so a command can block on a request. Inside an agent, it can use the agent's `LocalApi` instead of the
+//! network.
+//!
+//! `token` supplies the token of each request, and follows changes of `-token-file`. `failover` tries the next server
+//! in `LICTOR_SERVERS`, but only if no connection opens, so it never delivers a request twice. `error` converts a
+//! failure of the transport into a `ClientError`, and `file_body` streams a file as the body of a request.
 
 mod error;
 mod failover;

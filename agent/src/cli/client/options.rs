@@ -202,7 +202,8 @@ impl Options {
         Ok(())
     }
 
-    /// Its token and certificates, for servers that connect to these addresses by themselves.
+    /// Converts the options into a `Connection` with their token and certificates, for servers that connect to
+    /// `addresses` by themselves.
     pub(crate) fn into_connection(mut self, addresses: &[String]) -> Result<Connection, ClientError> {
         let pem = |option, path: &PathBuf| {
             read_file(option, path).map(|pem| String::from_utf8_lossy(&pem).into_owned() + "\n")

@@ -1,4 +1,12 @@
 //! `connect`: the service mesh's proxies and its certificate authority.
+//!
+//! These commands configure and start proxies. The proxy itself is Envoy or `lictor_sidecar`, and the agent serves xDS.
+//!
+//! - `envoy` writes Envoy's bootstrap configuration, can register a gateway, and runs Envoy.
+//! - `proxy` runs the sidecar's proxy with Consul's flags.
+//! - `grpc` prints the bootstrap file with which gRPC clients use xDS without a proxy.
+//! - `redirect` installs the nftables rules that send a network namespace's traffic to a transparent proxy.
+//! - `ca` reads and replaces the configuration of the CA.
 
 mod ca;
 mod envoy;

@@ -2,6 +2,14 @@
 //!
 //! A running agent knows its own conditions, so [`agent`] asks it. [`machine`] examines what an agent would start with, and
 //! needs none. [`service`] follows one service from its registration to DNS. Nothing is changed.
+//!
+//! `run` first queries the agent, and `target` determines whether it runs on this machine. `datacenters` and
+//! `duplicates` look for problems that the agent's conditions do not show. For a service, `name` parses the argument,
+//! `ports` tries the registered ports, `resolution` compares the responses of `dns` with the catalog, and `related`
+//! selects the findings about the cluster that may explain the failure.
+//!
+//! Each step adds to one `Report` (`report`), which also records what could not be examined and determines the exit
+//! code.
 
 mod agent;
 mod datacenters;

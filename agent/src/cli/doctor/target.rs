@@ -37,7 +37,7 @@ pub(super) struct Settings {
 pub(super) enum Location {
     Local,
     Remote,
-    /// It responds here, but knows itself by another address or port, as behind NAT or a tunnel.
+    /// The agent responds on this machine, but knows itself by another address or port, as behind NAT or a tunnel.
     Unknown,
 }
 

@@ -33,7 +33,7 @@ pub(super) struct Report<'a> {
 
 /// What the troubles say of the services, by their names in lower case.
 pub(super) struct Verdicts {
-    /// Of those that are not healthy.
+    /// The health of each service that is not healthy.
     pub(super) health: BTreeMap<String, ServiceHealth>,
     /// The selected ones that have lost their last instance.
     pub(super) lost: Vec<String>,

@@ -46,7 +46,7 @@ impl Namespace {
         (output.status.success() || !output.stdout.is_empty()).then(|| String::from_utf8_lossy(&output.stdout).into())
     }
 
-    /// Those of TCP; `None` if they cannot be read.
+    /// The TCP listeners of the namespace; `None` if they cannot be read.
     pub(crate) fn listeners(&self) -> Option<Vec<Listener>> {
         Some(self.output("cat", &["/proc/net/tcp", "/proc/net/tcp6"])?.lines().filter_map(Listener::parse).collect())
     }

@@ -78,7 +78,7 @@ impl Invitation {
         self.node.is_none()
     }
 
-    /// Its settings, for an agent whose files are in `dir`.
+    /// The configuration with which a client agent enrols by this invitation. `dir` holds the agent's files.
     pub(super) fn settings(&self, dir: &Path) -> Value {
         let Self { node, token, no_gossip, cluster } = self;
         let mut settings = json!({

@@ -1,4 +1,16 @@
 //! `secure`: creates and maintains a cluster with TLS, encrypted gossip and default deny.
+//!
+//! The commands share the folder that `init` creates, with the cluster's keys and each server's files. `folder` defines
+//! its layout, and `files` writes it so that other users cannot read a secret.
+//!
+//! - Servers: `add_server`, `remove_server`, `add_datacenter` and `renew` change the folder, and `install` copies a
+//!   server's files to where its agent reads them. `ca` replaces the CA. `peers`, `shared_port`, `operator` and
+//!   `secret` generate particular files.
+//! - Client agents: `join_token` issues an `invitation`, and `join` puts it into an agent's configuration.
+//!   `invitations` lists the stored ones, and `revoke` withdraws the access of an invitation or a machine.
+//! - The running cluster: `connection` reaches it with the folder's credentials, and `handshake` reads the servers'
+//!   certificates. `outdated` detects an outdated copy of the folder, and `primary` gets what a secondary datacenter
+//!   needs.
 
 pub(super) mod add_datacenter;
 pub(super) mod add_server;

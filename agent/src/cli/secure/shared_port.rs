@@ -21,7 +21,7 @@ const PORT: u16 = 8511;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct SharedPort {
-    /// Those of the load balancer, which every server's certificate has.
+    /// The names and addresses of the load balancer. Every server's certificate lists them.
     pub(super) names: Vec<Address>,
     /// For `monitor.allow`.
     networks: Vec<String>,

@@ -14,7 +14,8 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 const PREFIX: &str = "lictor-sidecar-";
-/// Its owner locks it, and then writes the digest of its purpose.
+/// The file that shows whether a directory is in use. The owning process locks it, and then writes the digest of the
+/// directory's purpose.
 const OWNER_FILE: &str = "owner";
 
 /// A private directory that is removed with this value, unless it is left to a successor.

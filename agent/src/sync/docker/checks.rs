@@ -26,7 +26,7 @@ pub(super) enum Health {
     Stopping,
     Stopped,
     Removed,
-    /// It runs, but no longer has the port or address of an instance.
+    /// The container runs, but no longer has the port or address of an instance.
     Unpublished,
     /// The engine reports a state that this release does not know.
     Unknown,
@@ -90,7 +90,8 @@ pub(super) struct ServiceCheck {
 }
 
 impl ServiceCheck {
-    /// Of several kinds, the one that registrator would choose applies.
+    /// Reads the check that the labels define. If they define several kinds, the one that registrator would choose
+    /// applies.
     pub(super) fn of(labels: PortLabels<'_>, adds_tcp: bool) -> Result<Option<Self>, LabelError> {
         let wants_tcp = labels.get("CHECK_TCP").map(|label| parse_bool(label.value) != Some(false));
         let kind = if let Some(kind) = http(labels, "CHECK_HTTP", "http")? {

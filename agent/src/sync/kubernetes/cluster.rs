@@ -66,9 +66,9 @@ pub(super) async fn may_read_nodes(cluster: &Cluster) -> bool {
 /// The UIDs that identify a cluster, as far as they may be read.
 #[derive(Clone, Default, PartialEq)]
 pub(super) struct ClusterId {
-    /// Of the namespace `kube-system`, which cannot be deleted.
+    /// The UID of the namespace `kube-system`, which cannot be deleted.
     namespace: Option<String>,
-    /// Of the API server's own Service, which it creates anew if it is deleted.
+    /// The UID of the API server's own Service. The API server creates that Service anew if it is deleted.
     pub(super) service: Option<String>,
 }
 

@@ -49,7 +49,8 @@ pub(super) struct Registration {
 }
 
 impl Registration {
-    /// Its Service. consul-k8s records only the namespace, so the name may be empty.
+    /// The namespace and name of the instance's Service. consul-k8s records only the namespace, so the name may be
+    /// empty.
     pub(super) fn owner(&self) -> Key {
         [NAMESPACE, SERVICE].map(|key| self.meta.get(key).cloned().unwrap_or_default()).into()
     }

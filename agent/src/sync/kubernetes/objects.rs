@@ -26,7 +26,7 @@ pub(super) struct Service {
 #[serde(default)]
 pub(super) struct Metadata {
     pub(super) uid: String,
-    /// Those that begin with [`ANNOTATION`], by the rest of their name.
+    /// The annotations whose names begin with [`ANNOTATION`], keyed by the rest of the name.
     #[serde(deserialize_with = "annotations")]
     pub(super) annotations: BTreeMap<String, String>,
 }
@@ -152,7 +152,7 @@ pub(super) struct Reference {
 
 #[derive(PartialEq)]
 pub(super) struct Node {
-    /// Its external one, or else its internal one.
+    /// The node's external address, or else its internal one.
     pub(super) address: Option<String>,
     pub(super) region: String,
 }

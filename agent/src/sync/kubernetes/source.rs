@@ -58,7 +58,7 @@ impl<T: PartialEq> Collection<T> {
 
 #[derive(Default)]
 pub(super) struct Source {
-    /// Of the watches of Services and of slices.
+    /// The scopes in which Services and slices are watched: one for all namespaces, or one for each allowed namespace.
     scopes: Vec<String>,
     may_read_nodes: bool,
     services: Collection<Decoded<Service>>,

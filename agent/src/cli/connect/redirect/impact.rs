@@ -74,7 +74,8 @@ impl<'a> Impact<'a> {
         captured.into_iter().chain(published).collect()
     }
 
-    /// Those of these ports that the rules do not leave open, with neighbours joined into ranges.
+    /// Lists the `ports` that the rules do not leave open, with three or more neighbours joined into a range. `None` if
+    /// there are none.
     fn list(&self, ports: impl Iterator<Item = u16>) -> Option<String> {
         let ports = Vec::from_iter(BTreeSet::from_iter(ports.filter(|port| self.rules.captures(*port))));
         let runs = ports.chunk_by(|port, next| port + 1 == *next).map(|run| match run {
