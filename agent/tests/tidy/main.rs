@@ -3,6 +3,7 @@
 
 mod layers;
 mod page;
+mod prose;
 mod tiers;
 mod words;
 
