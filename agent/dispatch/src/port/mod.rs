@@ -6,11 +6,13 @@
 //!
 //! `admit` maps the path to an `Endpoint`, and checks it against the peer's identity and greeting, which `connection`
 //! holds. `serve` decodes the body, and passes the request on. A forwarded HTTP request goes to `crate::dispatch`, and
-//! a request for a view to `crate::cache::views`. The submodules serve these:
+//! a request for a view to `crate::cache::views`. The other submodules have these subjects:
 //!
 //! - `submission`: the commands that agents submit.
-//! - `restore`: the restore of a backup, which passes through the log in steps.
+//! - `restore`: the sending side of a backup's restore, which passes through the log in steps. It serves no path:
+//!   steps that arrive at the port go to `submission`.
 //! - `enrol`: certificates and settings for new agents, and the current gossip keys and CAs for enrolled ones.
+//!   The host calls it, not `serve`. Its paths need TLS, but no client certificate and no greeting.
 //! - `servers`: the list of servers.
 //! - `wan`: the requests of other datacenters.
 

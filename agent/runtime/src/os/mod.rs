@@ -1,12 +1,15 @@
-//! All that depends on the operating system, by subject. No other module of this crate names a system's interface.
+//! All that depends on the operating system, by subject. Only tests name a system's interface elsewhere in this crate.
 //!
 //! Where a subject has little in common between the systems, `windows/` has its own file with the same items.
 //!
-//! This is the lowest layer but for `console`: it uses no other module of the crate.
+//! The only other module of the crate that it uses is `crate::console`.
 //!
-//! - Child processes: `exec` starts a program, and `process` and `group` control it with the processes that it starts.
-//!   `init` reaps orphans as PID 1, and `watchdog` ends a program whose sidecar was killed.
-//! - This process: `clock`, `signals` and `task`. `service_manager` and `notify_relay` report to systemd or Windows.
+//! - Child processes: `exec` starts a program with the original limit of open files. `process` spawns a child, and
+//!   signals it or its process group. `group` kills that group on drop. `init` reaps orphans as PID 1, and `watchdog`
+//!   ends a program whose sidecar was killed. `hide_invitation` removes invitations from a child's environment.
+//! - This process: `clock`, `signals`, and `task`, which spawns tokio tasks.
+//! - Service managers: `service_manager` reports this process's state to systemd or Windows. On Linux, `notify_relay`
+//!   passes the messages of a sidecar's program on to systemd.
 //! - Resources: `open_files` raises and divides the limit of open files, `exhaustion` recognizes a lack of resources,
 //!   and `machine` describes the machine. `throttle` limits the rate of log lines.
 //! - Files and sockets: `fs`, `socket`, `unix_socket`, `syslog` and `docker`.

@@ -5,7 +5,8 @@
 //!
 //! `client` opens a connection and sends the greeting, `pool` shares it between callers, and `exchange` sends one
 //! request on it. `batch` combines small requests that are ready at the same time. `revocable` ends many connections at
-//! once, with the requests that wait on them.
+//! once, with the requests that wait on them. `client` also sends the requests of enrolment, on connections outside the
+//! pool.
 //!
 //! The long-lived streams are in `consensus`, for messages between servers, and in `subscription`, for updates of the
 //! client cache; `follow` is the subscription of earlier releases. `backup` downloads a backup, and `claims` probes a

@@ -1,13 +1,15 @@
-//! `acl`: manages tokens, policies, roles and logins.
+//! `acl`: manages tokens, policies, roles, auth methods and binding rules.
 //!
-//! The commands are clients of the HTTP API. The agent stores the objects and enforces the permissions.
+//! The commands are clients of the HTTP API. The agent stores the objects and enforces the permissions. `login` and
+//! `logout` are separate commands, in `cli::login`.
 //!
 //! `VERBS` lists the commands. Each kind of object has a file with its flags and requests: `token`, `policy`, `role`,
 //! `auth_method`, `binding_rule` and `templated_policy`. `bootstrap`, `agent_token` and `why` are single commands.
 //!
-//! `objects` defines the JSON of the objects, and `show` prints them as text or JSON. `grants` and `templates` read
-//! what a token or a role grants. This file has the shared requests, such as the one that completes the prefix of an
-//! ID.
+//! `objects` defines the JSON of the objects, and the text that is printed for each. `show` has the output flags, the
+//! choice of text or JSON, and the helpers that align lines. `grants` has the flags for what a token or a role grants,
+//! and `templates` parses files of templated policies. This file has the shared requests, such as the one that
+//! completes the prefix of an ID.
 
 pub(crate) mod agent_token;
 pub(crate) mod auth_method;
