@@ -13,6 +13,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the agent holds a blocking query if nothing changes.
 const WAIT: Duration = Duration::from_secs(60);
 
+/// A client of one agent's HTTP API.
 #[derive(Clone)]
 pub struct Agent {
     http: Client,
