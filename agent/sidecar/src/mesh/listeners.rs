@@ -290,44 +290,58 @@ pub(super) fn active_max(settings: &UpstreamConfig, protocol: &str) -> u64 {
     connections.into_iter().chain(requests).min().map_or(u64::MAX, |limit| positive(limit).unwrap_or_default())
 }
 
-fn parse_ip(text: &str) -> Result<IpAddr, String> {
+/// Why the built-in proxy cannot open a listener.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ListenerError {
+    #[error("{0:?} is no IP address")]
+    Address(String),
+    #[error("this proxy cannot apply {0}; remove it, or use Envoy")]
+    EnvoyJson(&'static str),
+    #[error("this proxy does not listen on Unix sockets; give LocalBindPort")]
+    UpstreamSocket,
+    #[error("this proxy does not connect to Unix sockets; give LocalServicePort")]
+    ServiceSocket,
+    #[error("Proxy.Config is invalid: {0}")]
+    Config(weak::Error),
+}
+
+fn parse_ip(text: &str) -> Result<IpAddr, ListenerError> {
     let text = text.trim_matches(['[', ']']);
     let ip = if text == "localhost" { Some(Ipv4Addr::LOCALHOST.into()) } else { text.parse().ok() };
-    ip.ok_or_else(|| format!("{text:?} is no IP address"))
+    ip.ok_or_else(|| ListenerError::Address(text.to_owned()))
 }
 
 /// Configuration in Envoy's own format may restrict traffic, so it cannot be ignored.
-fn refuse_envoy_json(settings: [(&str, &String); 2]) -> Result<(), String> {
+fn refuse_envoy_json(settings: [(&'static str, &String); 2]) -> Result<(), ListenerError> {
     let given = settings.into_iter().find(|(_, json)| !json.is_empty());
-    given.map_or(Ok(()), |(key, _)| Err(format!("this proxy cannot apply {key}; remove it, or use Envoy")))
+    given.map_or(Ok(()), |(key, _)| Err(ListenerError::EnvoyJson(key)))
 }
 
-pub(super) fn check_upstream(settings: &UpstreamConfig) -> Result<(), String> {
+pub(super) fn check_upstream(settings: &UpstreamConfig) -> Result<(), ListenerError> {
     refuse_envoy_json([
         ("envoy_listener_json", &settings.envoy_listener_json),
         ("envoy_cluster_json", &settings.envoy_cluster_json),
     ])
 }
 
-fn upstream_address(upstream: &Upstream, settings: &UpstreamConfig) -> Result<SocketAddr, String> {
+fn upstream_address(upstream: &Upstream, settings: &UpstreamConfig) -> Result<SocketAddr, ListenerError> {
     check_upstream(settings)?;
     if upstream.local_bind_port == 0 {
-        return Err("this proxy does not listen on Unix sockets; give LocalBindPort".to_owned());
+        return Err(ListenerError::UpstreamSocket);
     }
     let host = Some(&*upstream.local_bind_address).filter(|host| !host.is_empty());
     Ok(SocketAddr::new(parse_ip(host.unwrap_or("localhost"))?, upstream.local_bind_port))
 }
 
-fn public_settings(registration: &Registration) -> Result<(SocketAddr, PublicSettings), String> {
+fn public_settings(registration: &Registration) -> Result<(SocketAddr, PublicSettings), ListenerError> {
     let config = Value::from_iter(registration.proxy.config.clone());
-    let (settings, _): (PublicSettings, _) =
-        weak::decode(&config).map_err(|error| format!("Proxy.Config is invalid: {error}"))?;
+    let (settings, _): (PublicSettings, _) = weak::decode(&config).map_err(ListenerError::Config)?;
     refuse_envoy_json([
         ("envoy_public_listener_json", &settings.envoy_public_listener_json),
         ("envoy_local_cluster_json", &settings.envoy_local_cluster_json),
     ])?;
     if !registration.proxy.local_service_socket_path.is_empty() {
-        return Err("this proxy does not connect to Unix sockets; give LocalServicePort".to_owned());
+        return Err(ListenerError::ServiceSocket);
     }
     let ip = match &*settings.bind_address {
         "" => parse_ip(&registration.address).or_else(|_| parse_ip(registration.wildcard()))?,

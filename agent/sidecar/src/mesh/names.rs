@@ -3,7 +3,7 @@
 //! Each name is followed as a copy of this proxy with that one upstream, so that it waits for no other. Only its chain and its
 //! instances are read from the agent.
 
-use super::listeners::check_upstream;
+use super::listeners::{ListenerError, check_upstream};
 use super::outbound::OutboundConfig;
 use super::targets::Targets;
 use super::{MeshContext, snapshots};
@@ -16,7 +16,7 @@ use futures_util::stream::{self, LocalBoxStream, StreamExt as _};
 use http::StatusCode;
 use lictor_catalog::mesh::{CentralDefaults, ChainTarget, Proxy, Upstream};
 use lictor_client::{Agent, ClientError};
-use lictor_mesh::{Data, Leaf, Registration, Resource, Role, Roots, Snapshot, Source};
+use lictor_mesh::{Data, Leaf, Registration, Resource, Role, Roots, Snapshot, SnapshotError, Source};
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -131,21 +131,36 @@ async fn follow<'a>(
     let mut targets = Targets::new(context, Some(name.clone()));
     let resolutions = lictor_mesh::follow(Source::Id(String::new()), open).map(move |snapshot| -> Resolution {
         let config =
-            snapshot.map_err(|error| error.to_string()).and_then(|snapshot| configure(&snapshot, &spec, &mut targets));
+            snapshot.map_err(NameError::Snapshot).and_then(|snapshot| configure(&snapshot, &spec, &mut targets));
         Ok(Arc::new(config.map_err(|cause| Rejection::of_lookup(StatusCode::SERVICE_UNAVAILABLE, &name, cause))?))
     });
     resolutions.boxed_local()
 }
 
-fn configure(snapshot: &Snapshot, spec: &UpstreamSpec, targets: &mut Targets<'_>) -> Result<OutboundConfig, String> {
-    let Role::Sidecar(sidecar) = &snapshot.role else { return Err("this proxy is no sidecar".to_owned()) };
-    let (_, settings, outbound) = sidecar.upstreams.first().ok_or("it is no upstream")?;
+/// Why a name cannot be called in the mesh.
+#[derive(Debug, thiserror::Error)]
+enum NameError {
+    #[error(transparent)]
+    Snapshot(SnapshotError),
+    #[error(transparent)]
+    Listener(#[from] ListenerError),
+    #[error("this proxy is no sidecar")]
+    NoSidecar,
+    #[error("it is no upstream")]
+    NoUpstream,
+    #[error("a mesh gateway cannot select by tag; use the subsets of a service-resolver")]
+    TagAtGateway,
+}
+
+fn configure(snapshot: &Snapshot, spec: &UpstreamSpec, targets: &mut Targets<'_>) -> Result<OutboundConfig, NameError> {
+    let Role::Sidecar(sidecar) = &snapshot.role else { return Err(NameError::NoSidecar) };
+    let (_, settings, outbound) = sidecar.upstreams.first().ok_or(NameError::NoUpstream)?;
     check_upstream(settings)?;
     let datacenter = sidecar.inbound.leaf.datacenter();
     let has_gateway =
         |target: &ChainTarget| target.datacenter != datacenter && !matches!(&*target.mesh_gateway.mode, "" | "none");
     if spec.tag.is_some() && outbound.chain.targets.values().any(has_gateway) {
-        return Err("a mesh gateway cannot select by tag; use the subsets of a service-resolver".to_owned());
+        return Err(NameError::TagAtGateway);
     }
     // The responses name an unusable route.
     let config = OutboundConfig::new(targets, spec.listen, false, settings, outbound, datacenter, &mut Vec::new());

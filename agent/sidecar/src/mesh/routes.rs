@@ -1,6 +1,6 @@
 //! A discovery chain, compiled into what each request of an upstream needs.
 
-use super::matcher::Matcher;
+use super::matcher::{Matcher, RegexError};
 use super::path::replace_path;
 use crate::proxy::{ForwardingPolicy, HeaderChanges, Rejection, RetryPolicy};
 use http::{HeaderName, HeaderValue, StatusCode, Version, request};
@@ -87,12 +87,29 @@ impl RouteTable {
     }
 }
 
+/// Why a route of a chain is unusable.
+#[derive(Debug, thiserror::Error)]
+enum RouteError {
+    #[error("the chain has no node {0:?}")]
+    Node(String),
+    #[error("the chain has no target {0:?}")]
+    Target(String),
+    #[error("the node {0:?} is no resolver")]
+    NoResolver(String),
+    #[error("{0:?} is no header name")]
+    HeaderName(String),
+    #[error("the value of {0:?} is invalid")]
+    HeaderValue(String),
+    #[error(transparent)]
+    Regex(#[from] RegexError),
+}
+
 impl Route {
-    fn new(chain: &Chain, route: &ChainRoute, seed: u32) -> Result<Self, String> {
-        let node = |key: &str| chain.nodes.get(key).ok_or_else(|| format!("the chain has no node {key:?}"));
+    fn new(chain: &Chain, route: &ChainRoute, seed: u32) -> Result<Self, RouteError> {
+        let node = |key: &str| chain.nodes.get(key).ok_or_else(|| RouteError::Node(key.to_owned()));
         let any = HttpMatch::default();
         let settings = route.definition.destination.clone().unwrap_or_default();
-        let matcher = Matcher::of_route(route.definition.http().unwrap_or(&any)).map_err(|error| error.to_string())?;
+        let matcher = Matcher::of_route(route.definition.http().unwrap_or(&any))?;
         let next = node(&route.next_node)?;
         let mut destinations = Vec::new();
         let mut weight_end = 0;
@@ -129,12 +146,11 @@ impl Destination {
         route: &RouteDestination,
         split: &Split,
         weight_end: u64,
-    ) -> Result<Self, String> {
-        let resolver = node.resolver.as_ref().ok_or_else(|| format!("the node {:?} is no resolver", node.name))?;
+    ) -> Result<Self, RouteError> {
+        let resolver = node.resolver.as_ref().ok_or_else(|| RouteError::NoResolver(node.name.clone()))?;
         let ids = [&resolver.target].into_iter().chain(resolver.failover.iter().flat_map(|failover| &failover.targets));
-        let position = |id: &String| {
-            chain.targets.keys().position(|key| key == id).ok_or_else(|| format!("the chain has no target {id:?}"))
-        };
+        let position =
+            |id: &String| chain.targets.keys().position(|key| key == id).ok_or_else(|| RouteError::Target(id.clone()));
         // A negative time means no limit.
         let timeout = [route.request_timeout.0, resolver.request_timeout.0].into_iter().find(|nanos| *nanos != 0);
         // The route's changes come last, and so take precedence.
@@ -156,12 +172,12 @@ impl Destination {
     }
 }
 
-fn header_changes(modifiers: &HeaderModifiers) -> Result<HeaderChanges, String> {
-    let name = |name: &String| HeaderName::try_from(name).ok().ok_or_else(|| format!("{name:?} is no header name"));
+fn header_changes(modifiers: &HeaderModifiers) -> Result<HeaderChanges, RouteError> {
+    let name = |name: &String| HeaderName::try_from(name).ok().ok_or_else(|| RouteError::HeaderName(name.clone()));
     let pairs = |pairs: &BTreeMap<String, String>| {
         let value =
-            |key, value| HeaderValue::try_from(value).ok().ok_or_else(|| format!("the value of {key:?} is invalid"));
-        pairs.iter().map(|(key, text)| Ok((name(key)?, value(key, text)?))).collect::<Result<Vec<_>, String>>()
+            |key: &String, value| HeaderValue::try_from(value).ok().ok_or_else(|| RouteError::HeaderValue(key.clone()));
+        pairs.iter().map(|(key, text)| Ok((name(key)?, value(key, text)?))).collect::<Result<Vec<_>, RouteError>>()
     };
     Ok(HeaderChanges {
         remove: modifiers.remove.iter().map(name).collect::<Result<_, _>>()?,
