@@ -2,7 +2,7 @@
 //! address.
 
 use super::child::{self, Program};
-use super::client::{Client, Options, causes};
+use super::client::{Client, ClientError, Options, causes};
 use super::os::process::describe_exit;
 use super::verb::CommandError;
 use super::watch::{self, WatchQuery, Watcher};
@@ -36,6 +36,57 @@ enum Handler {
     Http { client: reqwest::Client, method: Method, url: Url },
 }
 
+/// What is wrong with the definition of a watch.
+#[derive(Debug, thiserror::Error)]
+enum DefinitionError {
+    #[error("expected a block, got {0}")]
+    NoBlock(Value),
+    #[error("invalid key {0:?}")]
+    UnknownKey(String),
+    #[error("{}", .0.to_string().lines().next().unwrap_or_default())]
+    Flag(clap::Error),
+    #[error(transparent)]
+    Query(#[from] CommandError),
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    #[error("args are missing: what is to run?")]
+    NoProgram,
+    #[error("http_handler_config is missing")]
+    NoHttpConfig,
+    #[error("http_handler_config: {0}")]
+    HttpConfig(#[from] HttpConfigError),
+    #[error("handler_type: {0:?} is neither script nor http")]
+    HandlerType(String),
+}
+
+#[derive(Debug, thiserror::Error)]
+enum HttpConfigError {
+    #[error("expected one block")]
+    NoBlock,
+    #[error("invalid key {0:?}")]
+    UnknownKey(String),
+    /// The value is left out, since a URL or header may hold a credential.
+    #[error("{key}: {source}")]
+    Value { key: String, source: Box<dyn std::error::Error + Send + Sync> },
+    #[error("path is missing: where is it to go?")]
+    NoPath,
+    #[error("{}", causes(.0))]
+    Client(#[from] reqwest::Error),
+}
+
+/// Why a handler has not taken a change.
+#[derive(Debug, thiserror::Error)]
+enum HandlerError {
+    #[error("{}", cause(.0))]
+    Start(#[from] std::io::Error),
+    #[error("{}", describe_exit(*.0))]
+    Exit(std::process::ExitStatus),
+    #[error("{url}: {}", causes(.source))]
+    Request { url: Url, source: reqwest::Error },
+    #[error("{url} answered {status}")]
+    Status { url: Url, status: reqwest::StatusCode },
+}
+
 /// All watches of the configuration, each as it is written and ready to start.
 ///
 /// # Errors
@@ -43,7 +94,7 @@ enum Handler {
 pub(crate) fn read(config: &Resolved) -> Result<Vec<(Value, Watch)>, CommandError> {
     let one = |watch: &Value| match watch {
         Value::Object(watch) => Watch::read(watch),
-        other => Err(format!("expected a block, got {other}")),
+        other => Err(DefinitionError::NoBlock(other.clone())),
     };
     let numbered = config.watches.iter().enumerate().map(|(position, watch)| match one(watch) {
         Ok(read) => Ok((watch.clone(), read)),
@@ -94,7 +145,7 @@ fn listed(value: &Value) -> &[Value] {
 
 impl Watch {
     /// Every key that does not describe the handler is a flag of `watch`.
-    fn read(watch: &Map<String, Value>) -> Result<Self, String> {
+    fn read(watch: &Map<String, Value>) -> Result<Self, DefinitionError> {
         let mut flags = Vec::new();
         let mut program = None;
         let mut http = None;
@@ -115,20 +166,18 @@ impl Watch {
         let matches =
             command.try_get_matches_from(flags).map_err(|error| match error.get(ContextKind::InvalidArg) {
                 Some(key) if error.kind() == ErrorKind::UnknownArgument => {
-                    format!("invalid key {:?}", key.to_string().trim_start_matches('-'))
+                    DefinitionError::UnknownKey(key.to_string().trim_start_matches('-').to_owned())
                 }
-                _ => error.to_string().lines().next().unwrap_or_default().to_owned(),
+                _ => DefinitionError::Flag(error),
             })?;
-        let watched = WatchQuery::read(&matches).map_err(|failure| failure.to_string())?;
-        let client = Options::read(&matches, &|_| None).and_then(Client::new).map_err(|error| error.to_string())?;
+        let watched = WatchQuery::read(&matches)?;
+        let client = Options::read(&matches, &|_| None).and_then(Client::new)?;
         let handler = match (kind.as_str(), program, http) {
             ("script", Some(program), _) => Handler::Program(program),
-            ("script", None, _) => return Err("args are missing: what is to run?".to_owned()),
-            ("http", _, Some(config)) => {
-                Handler::http(config).map_err(|error| format!("http_handler_config: {error}"))?
-            }
-            ("http", _, None) => return Err("http_handler_config is missing".to_owned()),
-            (kind, ..) => return Err(format!("handler_type: {kind:?} is neither script nor http")),
+            ("script", None, _) => return Err(DefinitionError::NoProgram),
+            ("http", _, Some(config)) => Handler::http(config)?,
+            ("http", _, None) => return Err(DefinitionError::NoHttpConfig),
+            (kind, ..) => return Err(DefinitionError::HandlerType(kind.to_owned())),
         };
         Ok(Self { client, watched, handler })
     }
@@ -168,59 +217,62 @@ impl Watch {
 }
 
 impl Handler {
-    fn http(config: &Value) -> Result<Self, String> {
-        let [Value::Object(config)] = listed(config) else { return Err("expected one block".to_owned()) };
+    fn http(config: &Value) -> Result<Self, HttpConfigError> {
+        let [Value::Object(config)] = listed(config) else { return Err(HttpConfigError::NoBlock) };
         let mut url = None;
         let mut method = Method::POST;
         let mut timeout = REQUEST_TIMEOUT;
         let mut skip_verify = false;
         let mut headers = HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static("application/json"))]);
         for (key, value) in config {
-            // Without the value, since a URL or header may hold a credential.
-            let wrong = |problem: &dyn std::fmt::Display| format!("{key}: {problem}");
+            let wrong = |source| HttpConfigError::Value { key: key.clone(), source };
             match (key.to_lowercase().as_str(), value) {
                 ("path", Value::String(text)) => {
-                    url = Some(with_host(text).parse::<Url>().map_err(|error| wrong(&error))?)
+                    url = Some(with_host(text).parse::<Url>().map_err(|error| wrong(Box::new(error)))?)
                 }
-                ("method", Value::String(text)) => method = text.parse().map_err(|error| wrong(&error))?,
-                ("timeout", Value::String(text)) => timeout = parse_duration(text).map_err(|error| wrong(&error))?,
+                ("method", Value::String(text)) => method = text.parse().map_err(|error| wrong(Box::new(error)))?,
+                ("timeout", Value::String(text)) => {
+                    timeout = parse_duration(text).map_err(|error| wrong(Box::new(error)))?
+                }
                 ("tls_skip_verify", Value::Bool(on)) => skip_verify = *on,
                 ("header", Value::Object(all)) => {
                     for (name, value) in
                         all.iter().flat_map(|(name, one)| listed(one).iter().map(move |one| (name, one)))
                     {
-                        let name: HeaderName = name.parse().map_err(|error| wrong(&error))?;
-                        headers.append(name, plain(value).parse().map_err(|error| wrong(&error))?);
+                        let name: HeaderName = name.parse().map_err(|error| wrong(Box::new(error)))?;
+                        headers.append(name, plain(value).parse().map_err(|error| wrong(Box::new(error)))?);
                     }
                 }
-                ("path" | "method" | "timeout" | "tls_skip_verify" | "header", _) => return Err(wrong(&"wrong type")),
-                _ => return Err(format!("invalid key {key:?}")),
+                ("path" | "method" | "timeout" | "tls_skip_verify" | "header", _) => {
+                    return Err(wrong("wrong type".into()));
+                }
+                _ => return Err(HttpConfigError::UnknownKey(key.clone())),
             }
         }
-        let url = url.ok_or("path is missing: where is it to go?")?;
+        let url = url.ok_or(HttpConfigError::NoPath)?;
         let tls = lictor_pki::client::config(
             if skip_verify { ServerTrust::Anyone } else { ServerTrust::System },
             None,
             lictor_pki::client::HTTP,
         );
         let client = reqwest::Client::builder().timeout(timeout).default_headers(headers);
-        let client = client.tls_backend_preconfigured(tls).build().map_err(|error| causes(&error))?;
+        let client = client.tls_backend_preconfigured(tls).build()?;
         Ok(Self::Http { client, method, url })
     }
 
-    async fn invoke(&self, index: &str, payload: String) -> Result<(), String> {
+    async fn invoke(&self, index: &str, payload: String) -> Result<(), HandlerError> {
         match self {
             Self::Program(program) => {
                 // New for each run, so that signals received between two runs do not affect the next one.
-                let mut signals = child::signals().map_err(|error| cause(&error))?;
-                let ran = program.run(("CONSUL_INDEX", index), payload.as_bytes(), &mut signals).await;
-                let status = ran.map_err(|error| cause(&error))?.status;
-                if status.success() { Ok(()) } else { Err(describe_exit(status)) }
+                let mut signals = child::signals()?;
+                let status = program.run(("CONSUL_INDEX", index), payload.as_bytes(), &mut signals).await?.status;
+                if status.success() { Ok(()) } else { Err(HandlerError::Exit(status)) }
             }
             Self::Http { client, method, url } => {
                 let request = client.request(method.clone(), url.clone()).header("X-Consul-Index", index).body(payload);
-                let status = request.send().await.map_err(|error| format!("{url}: {}", causes(&error)))?.status();
-                if status.is_success() { Ok(()) } else { Err(format!("{url} answered {status}")) }
+                let status =
+                    request.send().await.map_err(|source| HandlerError::Request { url: url.clone(), source })?.status();
+                if status.is_success() { Ok(()) } else { Err(HandlerError::Status { url: url.clone(), status }) }
             }
         }
     }
@@ -235,7 +287,7 @@ mod tests {
     fn what_is_wrong_with_a_watch_is_told() {
         let check = |watch: Value, expected: &str| {
             let read = Watch::read(watch.as_object().expect("an object"));
-            assert_eq!(read.map(drop).err().unwrap_or_default(), expected, "{watch}");
+            assert_eq!(read.err().map(|error| error.to_string()).unwrap_or_default(), expected, "{watch}");
         };
         check(json!({"type": "key", "key": "a", "args": ["true"]}), "");
         check(

@@ -6,7 +6,13 @@ use crate::cli::verb::CommandError;
 use lictor_config::file::{labelled, parse_once};
 use serde_json::{Map, Value};
 
-const SHAPE: &str = "a template is written TemplatedPolicy \"builtin/service\" { Name = \"web\" }";
+#[derive(Debug, thiserror::Error)]
+enum FileError {
+    #[error("{0}")]
+    Syntax(String),
+    #[error("a template is written TemplatedPolicy \"builtin/service\" {{ Name = \"web\" }}")]
+    Shape,
+}
 
 /// The templates in a file, or in standard input (`-`).
 pub(super) fn in_file(path: &str) -> Result<Vec<TemplatedPolicy>, CommandError> {
@@ -14,12 +20,12 @@ pub(super) fn in_file(path: &str) -> Result<Vec<TemplatedPolicy>, CommandError> 
     read(&text).map_err(|problem| CommandError::Usage(format!("{path}: {problem}")))
 }
 
-fn read(text: &str) -> Result<Vec<TemplatedPolicy>, String> {
+fn read(text: &str) -> Result<Vec<TemplatedPolicy>, FileError> {
     let mut found = Vec::new();
-    for (key, value) in &parse_once(text)? {
-        let blocks = labelled(value).filter(|_| key.eq_ignore_ascii_case("TemplatedPolicy")).ok_or(SHAPE)?;
+    for (key, value) in &parse_once(text).map_err(FileError::Syntax)? {
+        let blocks = labelled(value).filter(|_| key.eq_ignore_ascii_case("TemplatedPolicy")).ok_or(FileError::Shape)?;
         for (name, body) in blocks {
-            let template_variables = variables(body).ok_or(SHAPE)?;
+            let template_variables = variables(body).ok_or(FileError::Shape)?;
             found.push(TemplatedPolicy {
                 template_name: name.to_owned(),
                 template_variables,
@@ -74,8 +80,8 @@ mod tests {
             r#"TemplatedPolicy "builtin/service" { Names = "web" }"#,
             r#"TemplatedPolicy "builtin/service" { Name = 1 }"#,
         ] {
-            assert_eq!(read(text).expect_err(text), SHAPE);
+            assert!(matches!(read(text), Err(FileError::Shape)), "{text}");
         }
-        assert!(read("TemplatedPolicy {").expect_err("open").starts_with("At 1:"));
+        assert!(read("TemplatedPolicy {").expect_err("open").to_string().starts_with("At 1:"));
     }
 }

@@ -89,7 +89,7 @@ impl Client {
         let tls = options.tls()?;
         let mut builder = pool_builder(tls.clone());
         if let Some(path) = &options.unix {
-            builder = os::net::use_unix_socket(builder, path).map_err(broken)?;
+            builder = os::net::use_unix_socket(builder, path).map_err(|error| broken(error.to_string()))?;
         }
 
         let url = if options.unix.is_none() { options.base.parse().ok() } else { None };

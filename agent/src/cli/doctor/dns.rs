@@ -79,19 +79,32 @@ pub(super) fn can_serve(address: &str) -> bool {
     address.parse::<IpAddr>().is_ok() || (!is_numeric && address.split_terminator('.').all(is_label))
 }
 
+/// Why a query has no response.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum QueryError {
+    #[error(transparent)]
+    Encode(hickory_proto::ProtoError),
+    #[error("{server} does not respond over {protocol}")]
+    Timeout { server: SocketAddr, protocol: &'static str },
+    #[error("{server} over {protocol}: {}", cause(.source))]
+    Io { server: SocketAddr, protocol: &'static str, source: io::Error },
+    #[error("{server} does not speak DNS: {source}")]
+    Decode { server: SocketAddr, source: hickory_proto::serialize::binary::DecodeError },
+}
+
 /// Queries over UDP as resolvers do, and then over TCP, whose response has all records.
-pub(super) fn query(server: SocketAddr, name: &Name, kind: RecordType) -> Result<Response, String> {
+pub(super) fn query(server: SocketAddr, name: &Name, kind: RecordType) -> Result<Response, QueryError> {
     let mut message = Message::new(1, MessageType::Query, OpCode::Query);
     message.metadata.recursion_desired = true;
     message.add_query(Query::query(name.clone(), kind));
-    let request = message.to_vec().map_err(|error| error.to_string())?;
-    let failed = |protocol: &str, error: io::Error| match error.kind() {
-        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => format!("{server} does not respond over {protocol}"),
-        _ => format!("{server} over {protocol}: {}", cause(&error)),
+    let request = message.to_vec().map_err(QueryError::Encode)?;
+    let failed = |protocol, source: io::Error| match source.kind() {
+        io::ErrorKind::WouldBlock | io::ErrorKind::TimedOut => QueryError::Timeout { server, protocol },
+        _ => QueryError::Io { server, protocol, source },
     };
     over_udp(server, &request).map_err(|error| failed("UDP", error))?;
     let response = over_tcp(server, &request).map_err(|error| failed("TCP", error))?;
-    let response = Message::from_vec(&response).map_err(|error| format!("{server} does not speak DNS: {error}"))?;
+    let response = Message::from_vec(&response).map_err(|source| QueryError::Decode { server, source })?;
     let records = response.answers.iter().filter(|record| record.record_type() == kind).count();
     Ok(Response { code: response.metadata.response_code, records })
 }

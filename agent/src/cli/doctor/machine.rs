@@ -11,7 +11,7 @@ use lictor_base::cause::cause;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_config::{AgentArgs, ConfigError, HttpAddr, Resolved};
 use lictor_core::conditions::of_join;
-use lictor_gossip::{CompatibilityProbe, JoinError};
+use lictor_gossip::{CompatibilityProbe, JoinError, KeyLengthError};
 use lictor_runtime::background::{conditions, enrol};
 use lictor_runtime::net::sockets::{BindError, Sockets};
 use lictor_runtime::net::{gossip, join};
@@ -245,14 +245,21 @@ fn static_names(entries: Vec<String>, report: &mut Report) -> Vec<String> {
     names
 }
 
-fn inquiry(config: &Resolved) -> Result<CompatibilityProbe, String> {
-    let seed = datadir::random().map_err(|error| cause(&error))?;
-    let keys = if config.gossip_plaintext().outgoing {
-        Vec::new()
-    } else {
-        keyring::peek(config).map_err(|error| error.to_string())?
-    };
-    CompatibilityProbe::new(&keys, &config.datacenter, seed).map_err(|error| error.to_string())
+/// Why the members cannot be asked with this configuration's gossip key.
+#[derive(Debug, thiserror::Error)]
+enum InquiryError {
+    #[error("{}", cause(.0))]
+    Randomness(#[from] std::io::Error),
+    #[error(transparent)]
+    Keyring(#[from] keyring::KeyringFileError),
+    #[error(transparent)]
+    Key(#[from] KeyLengthError),
+}
+
+fn inquiry(config: &Resolved) -> Result<CompatibilityProbe, InquiryError> {
+    let seed = datadir::random()?;
+    let keys = if config.gossip_plaintext().outgoing { Vec::new() } else { keyring::peek(config)? };
+    Ok(CompatibilityProbe::new(&keys, &config.datacenter, seed)?)
 }
 
 /// Connects to the server port of these members, or to the addresses that an agent uses before or without gossip.

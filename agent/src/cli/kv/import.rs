@@ -8,7 +8,7 @@ use crate::cli::client;
 use crate::cli::progress::Progress;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
-use lictor_base::json::{Object, same};
+use lictor_base::json::{BadField, Object, same};
 use lictor_base::nearest::nearest;
 use lictor_client::Request;
 use lictor_config::encoding::base64;
@@ -92,25 +92,30 @@ fn entries(data: &[u8], prefix: &str) -> Result<Vec<Entry>, CommandError> {
 const FIELDS: [&str; 9] =
     ["key", "flags", "value", "session", "lockindex", "createindex", "modifyindex", "namespace", "partition"];
 
-fn entry(row: &Value) -> Result<Entry, String> {
-    let fields = Object::of(row).map_err(|error| error.to_string())?;
+#[derive(Debug, thiserror::Error)]
+enum EntryError {
+    #[error(transparent)]
+    Field(#[from] BadField),
+    #[error("unknown field {name:?}; did you mean {near:?}?")]
+    Misspelt { name: String, near: &'static str },
+    #[error("it has no key")]
+    NoKey,
+}
+
+fn entry(row: &Value) -> Result<Entry, EntryError> {
+    let fields = Object::of(row)?;
     // A misspelt field would lose the value, so it is refused. Other unknown fields are ignored.
     for (name, _) in fields.iter().filter(|(name, _)| !FIELDS.iter().any(|known| same(known, name))) {
         if let Some(near) = nearest(&name.to_lowercase(), FIELDS) {
-            return Err(format!("unknown field {name:?}; did you mean {near:?}?"));
+            return Err(EntryError::Misspelt { name: name.to_owned(), near });
         }
     }
-    let read = || {
-        Ok::<_, lictor_base::json::BadField>(Entry {
-            key: fields.string("key")?,
-            flags: fields.number("flags", u64::MAX)?.unwrap_or_default(),
-            value: fields.string("value")?,
-        })
+    let entry = Entry {
+        key: fields.string("key")?,
+        flags: fields.number("flags", u64::MAX)?.unwrap_or_default(),
+        value: fields.string("value")?,
     };
-    match read() {
-        Ok(entry) if entry.key.is_empty() => Err("it has no key".to_owned()),
-        read => read.map_err(|error| error.to_string()),
-    }
+    if entry.key.is_empty() { Err(EntryError::NoKey) } else { Ok(entry) }
 }
 
 fn size(entry: &Entry) -> usize {

@@ -6,7 +6,7 @@ use crate::cli::args::{flag_values, text, texts};
 use crate::cli::client;
 use clap::{ArgMatches, Command};
 use lictor_base::cause::cause;
-use lictor_base::time::parse_duration;
+use lictor_base::time::{ParseDurationError, parse_duration};
 use lictor_config::flags::switch;
 use lictor_config::{ConfigError, LogConfig, LogLevel, Rotation, Syslog};
 use lictor_runtime::console;
@@ -116,7 +116,26 @@ pub(super) enum SettingsError {
     #[error("{0} has several values; run one snapshot agent for each directory, each with its own -lock-key")]
     Repeated(String),
     #[error("{origin}: {problem}")]
-    Value { origin: String, problem: String },
+    Value { origin: String, problem: ValueError },
+}
+
+/// What is wrong with the text of one setting.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ValueError {
+    #[error("{text:?} is {expectation}")]
+    Unexpected { text: String, expectation: &'static str },
+    #[error("{0}; write for example 30m or 1h")]
+    Duration(#[from] ParseDurationError),
+    #[error("must be at least 1s, or 0 to save once")]
+    ShortInterval,
+    #[error("{}", cause(.0))]
+    Path(#[from] std::io::Error),
+    #[error("name a key, such as consul-snapshot/lock")]
+    EmptyKey,
+}
+
+fn unexpected(text: &str, expectation: &'static str) -> ValueError {
+    ValueError::Unexpected { text: text.to_owned(), expectation }
 }
 
 struct Value {
@@ -187,8 +206,7 @@ impl RawSettings {
         self.values.get(flag).map(|value| value.text.clone())
     }
 
-    /// `parse` returns the value, or what is wrong with its text.
-    fn get<T>(&self, flag: &str, default: &str, parse: fn(&str) -> Result<T, String>) -> Result<T, SettingsError> {
+    fn get<T>(&self, flag: &str, default: &str, parse: fn(&str) -> Result<T, ValueError>) -> Result<T, SettingsError> {
         let value = self.values.get(flag);
         parse(value.map_or(default, |value| &value.text)).map_err(|problem| {
             let origin = value.map_or_else(|| format!("-{flag}"), |value| value.origin.clone());
@@ -200,10 +218,10 @@ impl RawSettings {
 impl Settings {
     pub(super) fn new(given: &RawSettings) -> Result<Self, SettingsError> {
         let level = given.get("log-level", "info", |name| {
-            LogLevel::named(name).ok_or_else(|| format!("{name:?} is not trace, debug, info, warn or error"))
+            LogLevel::named(name).ok_or_else(|| unexpected(name, "not trace, debug, info, warn or error"))
         })?;
         let facility = given.get("syslog-facility", "LOCAL0", |name| {
-            Syslog::named(name).ok_or_else(|| format!("{name:?} is not a syslog facility, such as LOCAL0 or DAEMON"))
+            Syslog::named(name).ok_or_else(|| unexpected(name, "not a syslog facility, such as LOCAL0 or DAEMON"))
         })?;
         let syslog = given.get("syslog", "false", boolean)?.then_some(facility);
         let json = given.get("log-json", "false", boolean)?;
@@ -221,33 +239,33 @@ impl Settings {
     }
 }
 
-fn boolean(text: &str) -> Result<bool, String> {
-    text.parse().map_err(|_invalid| format!("{text:?} is neither true nor false"))
+fn boolean(text: &str) -> Result<bool, ValueError> {
+    text.parse().map_err(|_invalid| unexpected(text, "neither true nor false"))
 }
 
-fn number(text: &str) -> Result<usize, String> {
-    text.parse().map_err(|_invalid| format!("{text:?} is not a whole number of at least 0"))
+fn number(text: &str) -> Result<usize, ValueError> {
+    text.parse().map_err(|_invalid| unexpected(text, "not a whole number of at least 0"))
 }
 
-fn duration(text: &str) -> Result<Duration, String> {
-    parse_duration(text).map_err(|error| format!("{error}; write for example 30m or 1h"))
+fn duration(text: &str) -> Result<Duration, ValueError> {
+    Ok(parse_duration(text)?)
 }
 
-fn interval(text: &str) -> Result<Duration, String> {
+fn interval(text: &str) -> Result<Duration, ValueError> {
     match duration(text)? {
-        short if !short.is_zero() && short.as_secs() == 0 => Err("must be at least 1s, or 0 to save once".to_owned()),
+        short if !short.is_zero() && short.as_secs() == 0 => Err(ValueError::ShortInterval),
         interval => Ok(interval),
     }
 }
 
-fn directory(text: &str) -> Result<PathBuf, String> {
+fn directory(text: &str) -> Result<PathBuf, ValueError> {
     // Without a trailing slash, since the path is part of the service's ID.
-    std::path::absolute(text).map(|path| path.components().collect()).map_err(|error| cause(&error))
+    Ok(std::path::absolute(text)?.components().collect())
 }
 
-fn key(text: &str) -> Result<String, String> {
+fn key(text: &str) -> Result<String, ValueError> {
     match text.trim_start_matches('/') {
-        "" => Err("name a key, such as consul-snapshot/lock".to_owned()),
+        "" => Err(ValueError::EmptyKey),
         key => Ok(key.to_owned()),
     }
 }
