@@ -1,6 +1,7 @@
 //! House rules that no compiler knows, as a test. Each complaint names the file and the rule.
 #![expect(clippy::unwrap_used, reason = "tests")]
 
+mod errors;
 mod layers;
 mod page;
 mod prose;

@@ -11,7 +11,7 @@ const OVERVIEW_MIN: usize = 4;
 const PRONOUNS: &[&str] = &["It", "Its", "Of", "One that", "Ones", "That", "Their", "Theirs", "These", "They", "Those"];
 
 /// The source of the libraries and the program, without tests.
-fn product() -> Vec<(String, String)> {
+pub(crate) fn product() -> Vec<(String, String)> {
     let is_test =
         |name: &str| name.trim_end_matches(".rs").split(['/', '_']).any(|word| ["test", "tests"].contains(&word));
     let files = sources().into_iter().filter(|(name, _)| name.contains("/src/") && !is_test(name));
@@ -19,7 +19,7 @@ fn product() -> Vec<(String, String)> {
 }
 
 /// The files that the rules apply to. Those that are older than the rules stay as they are.
-fn covered(product: &[(String, String)]) -> impl Iterator<Item = &(String, String)> {
+pub(crate) fn covered(product: &[(String, String)]) -> impl Iterator<Item = &(String, String)> {
     let exempt = checkout::read("agent/tests/tidy/old-files.txt");
     product.iter().filter(move |(name, _)| !exempt.lines().any(|old| old == name))
 }
