@@ -20,7 +20,6 @@ mod tcp;
 mod udp;
 
 pub use handler::Handler;
-#[doc(hidden)]
 pub use resolver::exchange::relayed;
 #[cfg(test)]
 pub(crate) use tcp::TCP_MAX;
