@@ -3,6 +3,9 @@
 use crate::os;
 use std::io;
 
+/// An error of another crate, where an interface cannot name its type.
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
 /// The reason without the error's number: `no such file or directory`, `connection refused`. Spelled as Consul prints
 /// it, since scripts look for it.
 pub fn cause(error: &io::Error) -> String {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use lictor_base::cause::BoxError;
 use lictor_base::time::Instant;
 use lictor_catalog::model::Secret;
 use rustls::pki_types::CertificateDer;
@@ -21,7 +22,7 @@ pub trait Transport: Debug + Send + Sync {
     ///
     /// It must keep to [`REQUEST_TIMEOUT`] and [`RESPONSE_MAX`], and follow no redirect if the request has a token. The
     /// cause is shown to anonymous callers, so it must quote nothing of the request.
-    fn send(&self, request: Request) -> BoxFuture<'_, Result<(u16, Bytes), String>>;
+    fn send(&self, request: Request) -> BoxFuture<'_, Result<(u16, Bytes), BoxError>>;
 
     /// Runs a task to its end, even if the login that started it is cancelled.
     fn spawn(&self, task: BoxFuture<'static, ()>);
@@ -76,6 +77,7 @@ impl Endpoint {
 /// Why an identity provider gave no usable response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
+    /// The cause is text, since a failure is cached and compared.
     #[error("the request failed: {0}")]
     Transport(String),
     #[error("the response has status {0}")]
@@ -86,7 +88,7 @@ pub enum RequestError {
 
 /// The body of a successful response.
 pub(super) async fn fetch(transport: &dyn Transport, request: Request) -> Result<Bytes, RequestError> {
-    match transport.send(request).await.map_err(RequestError::Transport)? {
+    match transport.send(request).await.map_err(|cause| RequestError::Transport(cause.to_string()))? {
         (200..300, body) => Ok(body),
         (status, _) => Err(RequestError::Status(status)),
     }

@@ -4,6 +4,7 @@ use super::identity::ROOT_NAME;
 use super::{authority, pem};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use lictor_base::cause::BoxError;
 use lictor_base::sync::lock;
 use lictor_catalog::Authority;
 use lictor_catalog::mesh::or;
@@ -27,9 +28,9 @@ pub trait CaEnvironment: Debug + Send + Sync {
         &'a self,
         server: &'a VaultServer,
         request: VaultRequest<'a>,
-    ) -> BoxFuture<'a, Result<(u16, Bytes), String>>;
+    ) -> BoxFuture<'a, Result<(u16, Bytes), BoxError>>;
     /// A small text file.
-    fn read_file(&self, path: &str) -> Result<String, String>;
+    fn read_file(&self, path: &str) -> Result<String, BoxError>;
     /// Runs work that takes seconds, without delaying other tasks.
     fn compute(&self, work: &mut dyn FnMut());
 }
@@ -52,9 +53,9 @@ pub enum VaultError {
     #[error("must provide a valid path to a root PKI backend")]
     NoPath,
     #[error("Vault at {address} cannot be reached: {cause}")]
-    Transport { address: String, cause: String },
+    Transport { address: String, cause: BoxError },
     #[error("the credentials for Vault cannot be read: {0}")]
-    File(String),
+    File(BoxError),
     #[error("Vault responds to {path} with {status}: {reason}")]
     Status { path: String, status: u16, reason: String },
     #[error("Vault's response has no usable {0}: check Address and RootPKIPath")]
@@ -284,7 +285,7 @@ mod tests {
             &'a self,
             _: &'a VaultServer,
             request: VaultRequest<'a>,
-        ) -> BoxFuture<'a, Result<(u16, Bytes), String>> {
+        ) -> BoxFuture<'a, Result<(u16, Bytes), BoxError>> {
             let mut state = self.lock().unwrap();
             let status = match request.path {
                 "auth/approle/login" => {
@@ -306,8 +307,8 @@ mod tests {
             Box::pin(std::future::ready(Ok((status, body.to_string().into()))))
         }
 
-        fn read_file(&self, path: &str) -> Result<String, String> {
-            Err(format!("{path} does not exist"))
+        fn read_file(&self, path: &str) -> Result<String, BoxError> {
+            Err(format!("{path} does not exist").into())
         }
 
         fn compute(&self, work: &mut dyn FnMut()) {

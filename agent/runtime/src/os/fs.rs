@@ -1,7 +1,22 @@
-//! Permissions of log files, and free space.
+//! Errors that name their file, permissions of log files, and free space.
 
 use lictor_base::os::{FileOptions, options_with_mode};
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
+
+/// A failed operation on a file or directory.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {cause}", path.display())]
+pub(crate) struct FileError {
+    path: PathBuf,
+    cause: io::Error,
+}
+
+impl FileError {
+    pub(crate) fn new(path: impl Into<PathBuf>, cause: io::Error) -> Self {
+        Self { path: path.into(), cause }
+    }
+}
 
 /// Options that create a file which the owner's group may read too, as log collectors need.
 pub(crate) fn group_readable_file() -> FileOptions {

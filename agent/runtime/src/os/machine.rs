@@ -4,6 +4,7 @@
 //! The JSON has gopsutil's format, which Consul returns unchanged.
 
 use super::clock;
+use super::fs::FileError;
 use nix::sys::statvfs::statvfs;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -74,7 +75,7 @@ fn processors_from_sysctl(sysctl: impl Fn(&str) -> Option<String>) -> Option<Val
 /// The response of `agent/host`.
 pub fn host() -> Value {
     let mut errors = Vec::new();
-    let mut part = |name: &str, found: Result<Value, String>| {
+    let mut part = |name: &str, found: Result<Value, FileError>| {
         found.unwrap_or_else(|problem| {
             errors.push(format!("{name}: {problem}"));
             Value::Null
@@ -93,8 +94,8 @@ pub fn host() -> Value {
     })
 }
 
-fn read(path: &str) -> Result<String, String> {
-    fs::read_to_string(path).map_err(|error| format!("{path}: {error}"))
+fn read(path: &str) -> Result<String, FileError> {
+    fs::read_to_string(path).map_err(|error| FileError::new(path, error))
 }
 
 /// Parses lines of the form `Name:  123 kB`; values are in bytes.
@@ -184,8 +185,8 @@ fn processors(text: &str) -> Value {
     text.split("\n\n").filter_map(one).collect()
 }
 
-fn disk(path: &str) -> Result<Value, String> {
-    let found = statvfs(path).map_err(|error| format!("{path}: {error}"))?;
+fn disk(path: &str) -> Result<Value, FileError> {
+    let found = statvfs(path).map_err(|errno| FileError::new(path, std::io::Error::other(errno)))?;
     // The integer widths differ between systems.
     #[allow(clippy::useless_conversion, reason = "they are 32 bits wide on macOS")]
     let [unit, blocks, free, available, inodes, inodes_free] = [

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Method, header};
 use lictor_api::acl::transport::{REQUEST_TIMEOUT, RESPONSE_MAX, Request, Transport};
+use lictor_base::cause::BoxError;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_cloud::client::{Client, ClientError, Limits, Settings};
@@ -54,18 +55,21 @@ impl HttpTransport {
 }
 
 impl Transport for HttpTransport {
-    fn send(&self, request: Request) -> BoxFuture<'_, Result<(u16, Bytes), String>> {
+    fn send(&self, request: Request) -> BoxFuture<'_, Result<(u16, Bytes), BoxError>> {
         Box::pin(async {
             let url = lictor_base::redact::url(&request.endpoint.url);
             let url = url.split('?').next().unwrap_or_default();
-            let result = self.exchange(request).await.map_err(|error| error.to_string());
+            let result = self.exchange(request).await;
             // Cached keys hide an outage from the callers.
             match &result {
                 Ok((200..300, _)) => {}
                 Ok((status, _)) => throttled!(warn, url, status, "the issuer of an auth method refused a request"),
-                Err(cause) => throttled!(warn, url, cause, "a request to the issuer of an auth method failed"),
+                Err(error) => {
+                    let cause = error.to_string();
+                    throttled!(warn, url, cause, "a request to the issuer of an auth method failed");
+                }
             }
-            result
+            Ok(result?)
         })
     }
 

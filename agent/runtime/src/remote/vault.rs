@@ -1,15 +1,16 @@
 //! HTTP requests to Vault. They are rare, so each reads the TLS files and connects anew.
 
 use crate::net::lookup::lookup;
+use crate::os::fs::FileError;
 use crate::os::task::blocking;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http::{Method, Request, Response, header};
 use lictor_api::ca::vault::{CaEnvironment, VaultRequest};
+use lictor_base::cause::BoxError;
 use lictor_cloud::client::{Client, Limits, Settings};
 use lictor_config::vault::VaultServer;
 use reqwest::Url;
-use std::error::Error;
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
@@ -20,22 +21,22 @@ const LIMITS: Limits = Limits { timeout: Duration::from_secs(20), size: 1 << 20 
 #[derive(Debug)]
 pub(crate) struct Process;
 
-fn read(path: impl AsRef<Path>) -> Result<String, String> {
+fn read(path: impl AsRef<Path>) -> Result<String, FileError> {
     let path = path.as_ref();
     let content = fs::metadata(path).and_then(|file| match file.is_file() && file.len() <= LIMITS.size as u64 {
         true => fs::read_to_string(path),
         false => Err(std::io::Error::other("it is no regular file of at most 1 MiB")),
     });
-    content.map(|text| text + "\n").map_err(|error| format!("{}: {error}", path.display()))
+    content.map(|text| text + "\n").map_err(|error| FileError::new(path, error))
 }
 
 fn tls(
     VaultServer { ca_file, ca_path, cert_file, key_file, skip_verify, .. }: &VaultServer,
-) -> Result<Settings, String> {
+) -> Result<Settings, FileError> {
     let ca = match (&**ca_file, &**ca_path) {
         ("", "") => None,
         ("", dir) => {
-            let files = crate::tls::files_below(dir.as_ref()).map_err(|error| format!("{dir}: {error}"))?;
+            let files = crate::tls::files_below(dir.as_ref()).map_err(|error| FileError::new(dir, error))?;
             Some(files.into_iter().filter_map(|file| read(file).ok()).collect())
         }
         (file, _) => Some(read(file)?),
@@ -44,10 +45,8 @@ fn tls(
     Ok(Settings { ca: ca.map(String::into_bytes), identity, insecure: *skip_verify, ..Settings::default() })
 }
 
-type Failure = Box<dyn Error + Send + Sync>;
-
 /// A standby that cannot forward a request redirects it to the active server.
-async fn exchange(server: &VaultServer, request: VaultRequest<'_>) -> Result<(u16, Bytes), Failure> {
+async fn exchange(server: &VaultServer, request: VaultRequest<'_>) -> Result<(u16, Bytes), BoxError> {
     let url = Url::parse(&format!("{}/v1/{}", server.address, request.path))?;
     let mut response = send(server, url.clone(), &request).await?;
     if let Some(location) = response.headers().get(header::LOCATION).filter(|_| response.status().is_redirection()) {
@@ -56,7 +55,7 @@ async fn exchange(server: &VaultServer, request: VaultRequest<'_>) -> Result<(u1
     Ok((response.status().as_u16(), response.into_body()))
 }
 
-fn redirect_target(from: &Url, location: &str) -> Result<Url, Failure> {
+fn redirect_target(from: &Url, location: &str) -> Result<Url, BoxError> {
     let to = from.join(location)?;
     if to.scheme() == "https" || to.scheme() == from.scheme() {
         return Ok(to);
@@ -65,7 +64,7 @@ fn redirect_target(from: &Url, location: &str) -> Result<Url, Failure> {
         .into())
 }
 
-async fn send(server: &VaultServer, mut url: Url, request: &VaultRequest<'_>) -> Result<Response<Bytes>, Failure> {
+async fn send(server: &VaultServer, mut url: Url, request: &VaultRequest<'_>) -> Result<Response<Bytes>, BoxError> {
     let mut settings = tls(server)?;
     let mut head = Request::builder().header(header::HOST, url.authority()).header("x-vault-request", "true");
     if !server.server_name.is_empty() && url.scheme() == "https" {
@@ -88,12 +87,12 @@ impl CaEnvironment for Process {
         &'a self,
         server: &'a VaultServer,
         request: VaultRequest<'a>,
-    ) -> BoxFuture<'a, Result<(u16, Bytes), String>> {
-        Box::pin(async { exchange(server, request).await.map_err(|error| error.to_string()) })
+    ) -> BoxFuture<'a, Result<(u16, Bytes), BoxError>> {
+        Box::pin(exchange(server, request))
     }
 
-    fn read_file(&self, path: &str) -> Result<String, String> {
-        read(path)
+    fn read_file(&self, path: &str) -> Result<String, BoxError> {
+        Ok(read(path)?)
     }
 
     fn compute(&self, work: &mut dyn FnMut()) {

@@ -2,6 +2,7 @@
 //! waits here, and the [writer's thread](super::writer) tries again.
 
 use super::datadir;
+use crate::os::fs::FileError;
 use lictor_base::os::is_full;
 use lictor_base::sync::lock;
 use std::collections::BTreeMap;
@@ -40,14 +41,14 @@ pub(super) fn cancel(path: &Path) {
 }
 
 /// Writes the waiting files of a data directory. The error names the first that still fails.
-pub(super) fn retry(dir: &Path) -> Result<(), String> {
+pub(super) fn retry(dir: &Path) -> Result<(), FileError> {
     let mut failure = None;
     lock(&WAITING).retain(|path, content| {
         if !path.starts_with(dir) {
             return true;
         }
         let Err(error) = datadir::replace(path, content) else { return false };
-        failure.get_or_insert_with(|| format!("{}: {error}", path.display()));
+        failure.get_or_insert_with(|| FileError::new(path, error));
         true
     });
     failure.map_or(Ok(()), Err)

@@ -123,7 +123,8 @@ impl LocalWriter {
                 let now = clock::now();
                 if now >= retry_at {
                     retry_at = now + now.until_tick(RETRY_INTERVAL);
-                    handle.write_failure.store(deferred::retry(&dir).err().or(failed).map(Arc::new));
+                    let unwritten_file = deferred::retry(&dir).err().map(|error| error.to_string());
+                    handle.write_failure.store(unwritten_file.or(failed).map(Arc::new));
                 }
                 let has_forgotten = lock(&handle.has_forgotten_peers);
                 if *has_forgotten {

@@ -8,6 +8,7 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, poll_fn};
+use lictor_base::cause::BoxError;
 use serde_json::{Value, json};
 use std::task::Poll;
 
@@ -21,12 +22,12 @@ struct Network {
 }
 
 impl Transport for Arc<Mutex<Network>> {
-    fn send(&self, _: Request) -> BoxFuture<'_, Result<(u16, Bytes), String>> {
+    fn send(&self, _: Request) -> BoxFuture<'_, Result<(u16, Bytes), BoxError>> {
         self.lock().expect("unpoisoned").requests += 1;
         let response = poll_fn(|_| match &*self.lock().expect("unpoisoned") {
             Network { stalled: true, .. } => Poll::Pending,
             Network { body: Some(body), .. } => Poll::Ready(Ok((200, body.to_string().into()))),
-            Network { body: None, .. } => Poll::Ready(Err("refused".to_owned())),
+            Network { body: None, .. } => Poll::Ready(Err("refused".into())),
         });
         response.boxed()
     }

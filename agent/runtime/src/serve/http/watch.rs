@@ -89,8 +89,7 @@ async fn poll(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch, stream: 
         };
         let intervals = (1 + reply.body.len() / BYTES_PER_INTERVAL).min(INTERVALS_MAX);
         if reply.status != 200 {
-            let reason = String::from_utf8_lossy(&reply.body);
-            permit.send(WatchUpdate::Unavailable(format!("{}: {} {reason}", watch.name, reply.status)));
+            permit.send(unavailable(&watch, &reply));
         } else if last.as_ref() != Some(&reply.body) {
             last = Some(reply.body.clone());
             permit.send(WatchUpdate::Answer(number, reply));
@@ -113,8 +112,8 @@ async fn watch_blocking(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch
                 permit.send(WatchUpdate::Answer(number, reply));
                 index
             }
-            Err(error) => {
-                permit.send(WatchUpdate::Unavailable(format!("{}: {error}", watch.name)));
+            Err(refusal) => {
+                permit.send(unavailable(&watch, &refusal));
                 let delay = retry_delay(&*dispatcher, backoff.delay(&mut dispatcher.rng()));
                 tokio::time::sleep(delay).await;
                 continue;
@@ -138,15 +137,19 @@ async fn watch_blocking(dispatcher: Arc<Dispatcher>, number: usize, watch: Watch
     }
 }
 
-/// Reads once. Returns the response with the index to wait on next, or an error text for the client.
-async fn read(dispatcher: &Dispatcher, call: &Call, index: Option<u64>) -> Result<(u64, Reply), String> {
+/// Reads once. Returns the response with the index to wait on next, or the refusal.
+async fn read(dispatcher: &Dispatcher, call: &Call, index: Option<u64>) -> Result<(u64, Reply), Reply> {
     let mut call = call.clone();
     call.params.push("index", index.unwrap_or_default().to_string());
     let reply = dispatcher.serve(call).await;
     match reply.index() {
         Some(index) if matches!(reply.status, 200 | 404) => Ok((index, reply)),
-        _ => Err(format!("{} {}", reply.status, String::from_utf8_lossy(&reply.body))),
+        _ => Err(reply),
     }
+}
+
+fn unavailable(watch: &Watch, refusal: &Reply) -> WatchUpdate {
+    WatchUpdate::Unavailable(format!("{}: {} {}", watch.name, refusal.status, String::from_utf8_lossy(&refusal.body)))
 }
 
 /// The events of one stream, as the body of a response.
