@@ -163,7 +163,7 @@ impl<'de, const TEXT: bool> Deserialize<'de> for SignedDuration<TEXT> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let parse = |text: &str| {
             let (sign, rest) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
-            let span = parse_duration(or(rest, "0")).map_err(|_bad| format!("time: invalid duration {text:?}"))?;
+            let span = parse_duration(or(rest, "0")).map_err(|_bad| NumberError::Duration(text.to_owned()))?;
             Ok(i64::try_from(span.as_nanos()).unwrap_or(i64::MAX) * sign)
         };
         // The minimum has no notation that could be read again.
@@ -193,17 +193,26 @@ impl<'de> Deserialize<'de> for Weight {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let parse = |text: &str| match text.parse::<f64>() {
             Ok(percent) => Ok((percent * 100.0).round() as i64),
-            Err(_) => Err(format!("{text:?} is not a number")),
+            Err(_) => Err(NumberError::Percentage(text.to_owned())),
         };
         let hundredths = deserializer.deserialize_any(Scaled { factor: 100, parse })?;
         Ok(Self(i32::try_from(hundredths).unwrap_or(i32::MAX)))
     }
 }
 
+/// A string that does not stand for a number.
+#[derive(Debug, thiserror::Error)]
+enum NumberError {
+    #[error("time: invalid duration {0:?}")]
+    Duration(String),
+    #[error("{0:?} is not a number")]
+    Percentage(String),
+}
+
 /// Reads a number and multiplies it, or parses a string.
 struct Scaled {
     factor: i32,
-    parse: fn(&str) -> Result<i64, String>,
+    parse: fn(&str) -> Result<i64, NumberError>,
 }
 
 impl Visitor<'_> for Scaled {

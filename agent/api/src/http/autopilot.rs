@@ -1,7 +1,8 @@
 //! `/v1/operator/autopilot/...`: the settings of autopilot, and the health of the servers.
 
+use super::handler::checked_json;
 use super::openapi::body::AutopilotSettings;
-use super::{Context, options, parse_body_with, servers, wire};
+use super::{Context, options, servers, wire};
 use crate::call::{Call, Plan, Reply, Report, Survey, WriteAnswer};
 use lictor_base::json::{BadField, Object};
 use lictor_base::time::format_duration;
@@ -78,7 +79,7 @@ pub fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<
         options::go_u64(text).map(Index).ok_or_else(bad)
     });
     let cas = cas.transpose()?;
-    let value = parse_body_with::<AutopilotSettings>(call, bad)?;
+    let value = checked_json::<AutopilotSettings>(call).map_err(|error| bad(&error))?;
     let settings = Object::of(&value).and_then(|object| settings(&object)).map_err(|field| bad(&field))?;
     Ok(Plan::Write(Command::Autopilot { settings: Box::new(settings), cas }, WriteAnswer::Boolean))
 }

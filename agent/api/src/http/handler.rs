@@ -1,9 +1,11 @@
 //! The context of a handler, and helpers that parse ids and request bodies.
 
 use super::acl;
+use super::openapi::fields::{self, UnknownFieldError};
 use super::route::Permission;
 use crate::acl::Caller;
 use crate::call::{Call, Plan, Reply};
+use lictor_base::json::{TooManyValues, check_size};
 use lictor_base::time::Instant;
 use lictor_catalog::Authorizer;
 use lictor_catalog::acl::{Access, Noting, Resource};
@@ -59,29 +61,45 @@ pub(super) fn require_name(rest: &str, missing: &'static str) -> Result<String, 
     if rest.is_empty() { Err(Reply::text(400, missing)) } else { Ok(rest.to_owned()) }
 }
 
-/// Parses the body, and checks its field names against `T`. Like Go's decoder, it ignores what follows the first value.
-pub(super) fn parse_body<T: JsonSchema>(call: &Call) -> Result<Value, Reply> {
-    parse_body_with::<T>(call, |cause| decode_error(cause))
+/// Why the body of a request does not decode. Clients know the first two texts from Go's decoder.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum BodyError {
+    #[error("EOF")]
+    Empty,
+    #[error("unexpected EOF")]
+    Truncated,
+    #[error(transparent)]
+    TooLarge(#[from] TooManyValues),
+    #[error(transparent)]
+    Syntax(serde_json::Error),
+    #[error(transparent)]
+    UnknownField(#[from] UnknownFieldError),
+    #[error("the body is no JSON object")]
+    NoObject,
+    #[error(transparent)]
+    Document(#[from] lictor_notation::weak::Error),
 }
 
-/// As [`parse_body`], with `refuse` building the error response.
-pub(super) fn parse_body_with<T: JsonSchema>(
-    call: &Call,
-    refuse: impl Fn(&dyn Display) -> Reply,
-) -> Result<Value, Reply> {
-    let parsed = json(call).map_err(|cause| refuse(&cause))?;
-    super::openapi::fields::check::<T>(&parsed).map_err(|unknown| refuse(&unknown))?;
+/// As [`checked_json`], with the usual error response.
+pub(super) fn parse_body<T: JsonSchema>(call: &Call) -> Result<Value, Reply> {
+    checked_json::<T>(call).map_err(decode_error)
+}
+
+/// Parses the body, and checks its field names against `T`.
+pub(super) fn checked_json<T: JsonSchema>(call: &Call) -> Result<Value, BodyError> {
+    let parsed = json(call)?;
+    fields::check::<T>(&parsed)?;
     Ok(parsed)
 }
 
-/// The body as JSON. A truncated body gives the error text of Go's decoder.
-pub(super) fn json(call: &Call) -> Result<Value, String> {
+/// The body as JSON. Like Go's decoder, it ignores what follows the first value.
+pub(super) fn json(call: &Call) -> Result<Value, BodyError> {
     if call.body.iter().all(u8::is_ascii_whitespace) {
-        return Err("EOF".to_owned());
+        return Err(BodyError::Empty);
     }
-    lictor_base::json::check_size(&call.body).map_err(|error| error.to_string())?;
+    check_size(&call.body)?;
     let value = Value::deserialize(&mut serde_json::Deserializer::from_slice(&call.body));
-    value.map_err(|error| if error.is_eof() { "unexpected EOF".to_owned() } else { error.to_string() })
+    value.map_err(|error| if error.is_eof() { BodyError::Truncated } else { BodyError::Syntax(error) })
 }
 
 pub(super) fn decode_error(cause: impl Display) -> Reply {

@@ -13,6 +13,8 @@ use lictor_gossip::{Key, KeyringOperation};
 use schemars::JsonSchema;
 use serde::Serialize;
 use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::fmt::Display;
 
 /// Consul's name for the gossip pool of the servers of all datacenters.
 const WAN: &str = "WAN";
@@ -99,12 +101,12 @@ fn error_reply(errors: &[String]) -> Reply {
 }
 
 /// The results of a key operation at the members of one datacenter, or why it could not be reached.
-pub struct PoolResults {
+pub struct PoolResults<E> {
     pub datacenter: String,
-    pub holders: Result<Vec<KeyringReport>, String>,
+    pub holders: Result<Vec<KeyringReport>, E>,
 }
 
-impl PoolResults {
+impl<E> PoolResults<E> {
     pub fn is_complete(&self) -> bool {
         self.holders.as_ref().is_ok_and(|holders| holders.iter().all(|holder| holder.keys.is_ok()))
     }
@@ -112,12 +114,12 @@ impl PoolResults {
 
 /// The response to a key operation: the keys if `listed`, an empty body otherwise, or the members that failed.
 pub fn keyring_response(holders: &[KeyringReport], listed: bool, facts: &Facts, call: &Call) -> Reply {
-    let own = PoolResults { datacenter: facts.config.datacenter.clone(), holders: Ok(holders.to_vec()) };
+    let own = PoolResults::<Infallible> { datacenter: facts.config.datacenter.clone(), holders: Ok(holders.to_vec()) };
     merged_response(&[own], listed, facts, call)
 }
 
 /// As [`keyring_response`]. A list leaves out the datacenters that could not be reached, and names them in a header.
-pub fn merged_response(pools: &[PoolResults], listed: bool, facts: &Facts, call: &Call) -> Reply {
+pub fn merged_response(pools: &[PoolResults<impl Display>], listed: bool, facts: &Facts, call: &Call) -> Reply {
     let reached = pools.iter().filter_map(|pool| Some((pool.datacenter.as_str(), pool.holders.as_ref().ok()?)));
     let servers = reached.clone().flat_map(|(datacenter, holders)| {
         let in_wan = move |holder: &KeyringReport| KeyringReport {

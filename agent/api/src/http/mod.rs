@@ -53,4 +53,4 @@ pub mod watch;
 pub mod wire;
 
 pub use handler::{Context, Handler, pretty};
-use handler::{decode_error, parse_body, parse_body_with, require_name};
+use handler::{decode_error, parse_body, require_name};

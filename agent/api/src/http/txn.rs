@@ -3,10 +3,11 @@
 //! A body of the wrong shape is refused as a whole (400, 413). Invalid operations are reported as failed (409), as are
 //! those that the state refuses; the response lists all of them.
 
+use super::handler::checked_json;
 use super::openapi::body as b;
 use super::registration::{self, Bad};
 use super::session::{self, SessionIdError};
-use super::{Context, answer, lock, options, parse_body_with, refusal, wire};
+use super::{Context, answer, lock, options, refusal, wire};
 use crate::acl::{self, Caller};
 use crate::call::{Call, Plan, Reply, WriteAnswer};
 use base64::DecodeError;
@@ -74,7 +75,7 @@ fn parse_error(cause: impl std::fmt::Display) -> Reply {
 pub fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let fence = lock::fence(call)?;
-    let body = parse_body_with::<b::Operation>(call, |cause| parse_error(cause))?;
+    let body = checked_json::<b::Operation>(call).map_err(parse_error)?;
     let list = body.as_array().ok_or_else(|| parse_error("expected a list of operations"))?;
     if list.len() > OPS_MAX {
         let text = format!("Transaction contains too many operations ({} > {OPS_MAX})", list.len());

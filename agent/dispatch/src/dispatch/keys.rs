@@ -56,7 +56,7 @@ async fn run_everywhere<H: Host>(
     datacenters: &[String],
     order: &KeyringOperation,
     secret: &str,
-) -> Vec<PoolResults> {
+) -> Vec<PoolResults<WanError>> {
     let pool = async |datacenter: &String| {
         let members = if *datacenter == host.facts().config.datacenter {
             run_locally(host, order.clone()).await
@@ -66,7 +66,7 @@ async fn run_everywhere<H: Host>(
         };
         let holder = |Keys { name, is_server, keys }| KeyringReport { name: name.into(), is_server, keys };
         let holders = members.map(|members: Vec<Keys>| members.into_iter().map(holder).collect());
-        PoolResults { datacenter: datacenter.clone(), holders: holders.map_err(|error| error.to_string()) }
+        PoolResults { datacenter: datacenter.clone(), holders }
     };
     join_all(datacenters.iter().map(pool)).await
 }

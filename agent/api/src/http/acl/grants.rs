@@ -163,6 +163,6 @@ fn template(object: &Object<'_>, grantee: Grantee) -> Result<TemplatedPolicy, Re
         None => return Err(invalid("1 error occurred:\n\t* it needs a name in TemplateVariables\n\n".to_owned())),
         Some(variables) => variables.string("Name").map_err(field_error(grantee.kind()))?,
     };
-    templates::check(template, &name).map_err(invalid)?;
+    templates::check(template, &name).map_err(|error| invalid(error.to_string()))?;
     Ok(TemplatedPolicy { template, name, datacenters })
 }

@@ -1,12 +1,12 @@
 //! `/v1/acl/login` and `/v1/acl/logout`: exchanges an external identity for a token, and deletes that token.
 
 use super::methods::{fields, interpolate_identity};
-use super::{body_error, invalid_request, is_ready_leader, require_enabled, templates};
+use super::{body_error, invalid_request, is_ready_leader, parse_request, require_enabled, templates};
 use crate::acl::{Identity, Principal, Validator};
 use crate::call::filter::Filter;
 use crate::call::{Call, Login, Plan, Reply, Shown, Verification, WriteAnswer};
+use crate::http::Context;
 use crate::http::openapi::acl::LoginRequest;
-use crate::http::{Context, parse_body_with};
 use lictor_base::json::Object;
 use lictor_catalog::acl::{PolicyTemplate, is_identity_name};
 use lictor_catalog::model::{BindingRule, Grants, NodeIdentity, ServiceIdentity, TemplatedPolicy, Token};
@@ -18,8 +18,8 @@ pub fn login(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply>
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
-    let value = parse_body_with::<LoginRequest>(call, |cause| body_error(cause))?;
-    let request: LoginRequest = Object::decode(&value).map_err(|error| body_error(&error))?;
+    let value = parse_request::<LoginRequest>(call)?;
+    let request: LoginRequest = Object::decode(&value).map_err(body_error)?;
     let acl = context.view.store.acl();
     let missing = || Reply::text(403, format!("ACL not found: auth method {:?} not found", request.auth_method));
     let method = Arc::clone(acl.method(&request.auth_method).ok_or_else(missing)?);

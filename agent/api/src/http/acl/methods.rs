@@ -211,7 +211,7 @@ fn validate_rule(context: &Context<'_>, rule: &BindingRule) -> Result<(), Reply>
                 variable => variable.as_deref().unwrap_or_default(),
             };
             let name = interpolate_identity(variable, &blank, "x").map_err(|bad| failed(interpolation_error(&bad)))?;
-            templates::check(template, &name).map_err(failed)
+            templates::check(template, &name).map_err(|error| failed(error.to_string()))
         }
         kind => Err(invalid_binding(format!("invalid Binding Rule: unknown BindType {kind:?}"))),
     }

@@ -21,9 +21,10 @@ pub mod roles;
 pub mod templates;
 pub mod tokens;
 
+use super::Context;
+use super::handler::{BodyError, checked_json};
 use super::route::Permission;
 use super::wire::UNKNOWN_TOKEN;
-use super::{Context, parse_body_with};
 use crate::acl::{Caller, TokenError};
 use crate::call::{Call, Plan, Reply};
 use lictor_base::json::BadField;
@@ -43,6 +44,7 @@ pub const MISSING_RULE: &str = "x-lictor-missing-rule";
 pub(super) const ZERO_TIME: &str = "0001-01-01T00:00:00Z";
 /// The ids of built-in policies and tokens begin with this.
 const RESERVED_ID_PREFIX: &str = "00000000-0000-0000-0000-0000000000";
+const BODY_ERROR: &str = "Failed to decode request body";
 
 /// The response to a caller that lacks a permission.
 pub fn denied(caller: &Caller, right: &Right, permission: Permission) -> Reply {
@@ -78,24 +80,34 @@ fn is_ready_leader(context: &Context<'_>) -> Result<bool, Reply> {
 
 /// Parses the body of a policy, role, token and so on. `kind` is Consul's name for it in errors.
 fn parse_definition<T: JsonSchema>(call: &Call, kind: &'static str) -> Result<Value, Reply> {
-    parse_body_with::<T>(call, |cause| definition_error(kind, cause))
+    parse_with_prefix::<T>(call, &format!("{kind} decoding failed"))
 }
 
-/// Makes a decoding error begin like one of Go's, because Consul's clients match on the prefix.
-fn go_error_text(cause: impl Display) -> String {
-    let cause = cause.to_string();
-    let known = cause == "EOF" || cause.starts_with("json: unknown field");
-    if known { cause } else { format!("unexpected input: {cause}") }
+/// Parses any other body.
+fn parse_request<T: JsonSchema>(call: &Call) -> Result<Value, Reply> {
+    parse_with_prefix::<T>(call, BODY_ERROR)
+}
+
+/// `prefix` begins the text of an error. The rest begins like one of Go's, because Consul's clients match on both.
+fn parse_with_prefix<T: JsonSchema>(call: &Call, prefix: &str) -> Result<Value, Reply> {
+    checked_json::<T>(call).map_err(|error| match error {
+        BodyError::Empty | BodyError::UnknownField(_) => Reply::text(400, format!("{prefix}: {error}")),
+        _ => unexpected_input(prefix, error),
+    })
+}
+
+fn unexpected_input(prefix: &str, cause: impl Display) -> Reply {
+    Reply::text(400, format!("{prefix}: unexpected input: {cause}"))
 }
 
 /// The response to a definition that does not decode.
 fn definition_error(kind: &'static str, cause: impl Display) -> Reply {
-    Reply::text(400, format!("{kind} decoding failed: {}", go_error_text(cause)))
+    unexpected_input(&format!("{kind} decoding failed"), cause)
 }
 
 /// The response to any other body that does not decode.
-fn body_error(cause: &dyn Display) -> Reply {
-    Reply::text(400, format!("Failed to decode request body: {}", go_error_text(cause)))
+fn body_error(cause: impl Display) -> Reply {
+    unexpected_input(BODY_ERROR, cause)
 }
 
 /// The response to a field of the wrong type.

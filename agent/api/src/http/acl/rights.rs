@@ -5,7 +5,7 @@ use crate::acl::Principal;
 use crate::call::{Call, Plan, Reply};
 use crate::http::openapi::acl::AclQuestion;
 use crate::http::wire::UNKNOWN_TOKEN;
-use crate::http::{Context, parse_body_with, wire};
+use crate::http::{Context, wire};
 use lictor_base::json::Object;
 use lictor_catalog::Authorizer as _;
 use lictor_catalog::acl::{Access, Resource, Right};
@@ -30,14 +30,13 @@ pub(in crate::http) struct Decision {
 
 pub fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
-    let body = parse_body_with::<AclQuestion>(call, super::body_error)?;
+    let body = super::parse_request::<AclQuestion>(call)?;
     let questions = body.as_array().map(Vec::as_slice).unwrap_or_default();
     if questions.len() > QUESTIONS_MAX {
         return Err(Reply::text(400, format!("Refusing to process more than {QUESTIONS_MAX} authorizations at once")));
     }
-    let decisions = questions
-        .iter()
-        .map(|question| decide(context, Object::decode(question).map_err(|error| super::body_error(&error))?));
+    let decisions =
+        questions.iter().map(|question| decide(context, Object::decode(question).map_err(super::body_error)?));
     let decisions = decisions.collect::<Result<Vec<_>, Reply>>()?;
     Ok(Plan::Answer(wire::reply(context, call, &decisions)))
 }

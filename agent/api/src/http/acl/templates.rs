@@ -1,10 +1,11 @@
 //! `/v1/acl/templated-policies` and those below it: built-in templates from which policies are generated.
 
-use super::{body_error, require_enabled, require_present};
+use super::grants::ALLOWED_CHARACTERS;
+use super::{body_error, parse_request, require_enabled, require_present};
 use crate::call::{Call, Plan, Reply};
+use crate::http::Context;
 use crate::http::openapi::acl::Variables;
 use crate::http::wire::{self, WirePolicy, WireTemplate};
-use crate::http::{Context, parse_body_with};
 use lictor_base::json::Object;
 use lictor_catalog::acl::PolicyTemplate;
 use lictor_catalog::model::{AclPolicy, Grants, TemplatedPolicy};
@@ -34,8 +35,8 @@ pub fn preview(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, R
     require_enabled(context)?;
     let unknown = || Reply::text(400, format!("templated policy {name:?} does not exist"));
     let template = named(require_present(name, "templated policy Name")?).ok_or_else(unknown)?;
-    let body = parse_body_with::<Variables>(call, |cause| body_error(cause))?;
-    let given = Object::of(&body).and_then(|object| object.string("Name")).map_err(|bad| body_error(&bad))?;
+    let body = parse_request::<Variables>(call)?;
+    let given = Object::of(&body).and_then(|object| object.string("Name")).map_err(body_error)?;
     check(template, &given).map_err(|why| {
         Reply::text(400, format!("validation error for templated policy: {:?}: {why}", template.name()))
     })?;
@@ -48,11 +49,19 @@ pub fn preview(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, R
     Ok(Plan::Answer(wire::reply(context, call, &WirePolicy::from(&policy))))
 }
 
+/// A name with which a template cannot be filled in.
+#[derive(Debug, thiserror::Error)]
+#[error("{kind} identity {name:?} has an invalid name. {ALLOWED_CHARACTERS}")]
+pub(super) struct NameError {
+    kind: &'static str,
+    name: String,
+}
+
 /// Whether a template can be filled in with this name.
-pub(super) fn check(template: PolicyTemplate, name: &str) -> Result<(), String> {
+pub(super) fn check(template: PolicyTemplate, name: &str) -> Result<(), NameError> {
     if !template.takes_name() || lictor_catalog::acl::is_identity_name(name) {
         return Ok(());
     }
-    let what = if template == PolicyTemplate::Node { "node" } else { "service" };
-    Err(format!("{what} identity {name:?} has an invalid name. {}", super::grants::ALLOWED_CHARACTERS))
+    let kind = if template == PolicyTemplate::Node { "node" } else { "service" };
+    Err(NameError { kind, name: name.to_owned() })
 }

@@ -9,7 +9,7 @@ use crate::acl::{Principal, digest};
 use crate::call::{Call, Consistency, Plan, Reply, Shown, WriteAnswer};
 use crate::http::openapi::acl::{BootstrapRequest, TokenDefinition};
 use crate::http::wire::{self, UNKNOWN_TOKEN, WireExpanded};
-use crate::http::{Context, answer, options, parse_body_with};
+use crate::http::{Context, answer, options};
 use lictor_base::json::Object;
 use lictor_base::time::{format_duration, parse_duration};
 use lictor_catalog::command::SPELLING_LEVEL;
@@ -286,12 +286,12 @@ pub fn bootstrap(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Re
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
-    let body_error = |cause: &dyn std::fmt::Display| {
-        Reply::text(400, format!("Request decoding failed: {}", super::go_error_text(cause)))
-    };
-    let value = if call.body.is_empty() { Value::Null } else { parse_body_with::<BootstrapRequest>(call, body_error)? };
-    let secret =
-        Object::of(&value).and_then(|object| object.string("BootstrapSecret")).map_err(|bad| body_error(&bad))?;
+    let prefix = "Request decoding failed";
+    let value =
+        if call.body.is_empty() { Value::Null } else { super::parse_with_prefix::<BootstrapRequest>(call, prefix)? };
+    let secret = Object::of(&value)
+        .and_then(|object| object.string("BootstrapSecret"))
+        .map_err(|bad| super::unexpected_input(prefix, bad))?;
     if !secret.is_empty() && parse_id(&secret).is_none() {
         let whole = secret.len() == uuid::fmt::Hyphenated::LENGTH;
         return Err(invalid_request(if whole {

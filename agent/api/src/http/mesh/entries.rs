@@ -6,6 +6,7 @@ use crate::call::{Call, Encoding, Plan, Reply, WriteAnswer};
 use crate::http::{Context, options};
 use lictor_catalog::mesh::{ConfigEntry, DecodeError, Invalid, Kind, ProxyDefaults};
 use lictor_catalog::{Command, Index, MeshCommand, MeshQuery, Query};
+use std::fmt::Display;
 use std::sync::Arc;
 
 /// One entry (`kind/name`), those of a kind, or all.
@@ -23,15 +24,16 @@ pub fn read(context: &Context<'_>, call: &Call, path: &str) -> Result<Plan, Repl
 
 pub fn write(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
-    let decode_error = |cause: String| Reply::text(400, format!("Request decoding failed: {cause}"));
-    let mut entry = ConfigEntry::decode(&json(call).map_err(decode_error)?).map_err(|error| match error {
+    let decode_error = |cause: &dyn Display| Reply::text(400, format!("Request decoding failed: {cause}"));
+    let body = json(call).map_err(|error| decode_error(&error))?;
+    let mut entry = ConfigEntry::decode(&body).map_err(|error| match error {
         DecodeError::Kind(kind) if kind == "bound-api-gateway" => {
             Reply::text(403, "Permission denied: only writeable by controller")
         }
         DecodeError::Kind(kind) if kind == "sameness-group" => {
             invalid("sameness-groups are an enterprise-only feature")
         }
-        error => decode_error(error.to_string()),
+        error => decode_error(&error),
     })?;
     let cas = cas(call)?;
     prepare(&mut entry).and_then(|()| support::check(&entry)).map_err(invalid)?;

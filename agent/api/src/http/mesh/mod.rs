@@ -6,7 +6,7 @@ pub mod support;
 
 pub use intentions::{check, matched};
 
-use super::handler::json;
+use super::handler::{BodyError, json};
 use super::{Context, options, require_name};
 use crate::call::filter::shape;
 use crate::call::{Call, Encoding, Form, Method, Plan, Reply};
@@ -77,9 +77,10 @@ fn read(context: &Context<'_>, call: &Call, query: MeshQuery) -> Result<Plan, Re
 }
 
 /// The body as a document of the mesh. Unknown keys are ignored.
-fn document<T: DeserializeOwned>(call: &Call) -> Result<T, String> {
-    let value = Some(json(call)?).filter(|value| value.is_object()).ok_or("the body is no JSON object")?;
-    lictor_notation::weak::decode(&value).map(|(decoded, _)| decoded).map_err(|error| error.to_string())
+fn document<T: DeserializeOwned>(call: &Call) -> Result<T, BodyError> {
+    let value = Some(json(call)?).filter(|value| value.is_object()).ok_or(BodyError::NoObject)?;
+    let (document, _unknown_keys) = lictor_notation::weak::decode(&value)?;
+    Ok(document)
 }
 
 /// Consul answers with 500 whatever is wrong with a request that it could decode.
