@@ -233,10 +233,12 @@ impl SimHost {
 }
 
 impl ServerLookup for SimHost {
-    async fn look_up(&self, entry: &str) -> Result<Vec<SocketAddr>, String> {
+    type Error = std::io::Error;
+
+    async fn look_up(&self, entry: &str) -> Result<Vec<SocketAddr>, Self::Error> {
         match self.submit(TaskRequest::Lookup(entry.to_owned())).await {
             TaskResponse::Addresses(addresses) if !addresses.is_empty() => Ok(addresses),
-            _ => Err(format!("{entry:?} does not resolve")),
+            _ => Err(std::io::Error::other(format!("{entry:?} does not resolve"))),
         }
     }
 }
@@ -246,8 +248,8 @@ impl ClusterMember for SimHost {
         self.poll_state().cluster
     }
 
-    fn sign_intermediate(&self, root: &Authority, _: &str, _: &[u8]) -> Result<Authority, String> {
-        Ok(tls::intermediate(root, self.secret(), self.unix_ms()))
+    fn sign_intermediate(&self, root: &Authority, _: &str, _: &[u8]) -> Result<Authority, impl std::fmt::Display> {
+        Ok::<_, std::convert::Infallible>(tls::intermediate(root, self.secret(), self.unix_ms()))
     }
 }
 

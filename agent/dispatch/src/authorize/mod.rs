@@ -27,6 +27,7 @@ use lictor_api::http::acl::{MISSING_RULE, denied, token_error};
 use lictor_api::http::answer;
 use lictor_api::http::route::Permission;
 use lictor_api::rpc::Told;
+use lictor_api::rpc::wan::WanError;
 use lictor_catalog::acl::{Access, Denied, PolicyTemplate, Resource, Right};
 use lictor_catalog::model::{Grants, TemplatedPolicy};
 use lictor_catalog::{AclCommand, Authorizer as _, Index, Query, Scope, Store, query};
@@ -182,25 +183,51 @@ async fn freshest_identity<H: Host>(
     confirmed.ok().or_else(|| unconfirmed.into_iter().min_by_key(|(_, age)| *age))
 }
 
+/// Why a token does not have a permission.
+#[derive(Debug, thiserror::Error)]
+pub enum AccessError {
+    #[error(transparent)]
+    Token(#[from] TokenError),
+    #[error("{}", .0.lacks(.1))]
+    Lacks(Arc<Caller>, Right),
+}
+
+impl From<AccessError> for WanError {
+    fn from(error: AccessError) -> Self {
+        Self::Denied(error.to_string())
+    }
+}
+
 /// Checks in this server's state that a token may save a backup. That needs `acl:write`, since a backup holds all
 /// secrets.
-pub fn authorize_backup<H: Host>(host: &H, view: &View, secret: &str) -> Result<(), String> {
+pub fn authorize_backup<H: Host>(host: &H, view: &View, secret: &str) -> Result<(), AccessError> {
     require_write(host, view, secret, Resource::Acl, "")
 }
 
 /// Checks in this server's state that a token has `node:write` on this node.
-pub(crate) fn authorize_node_write<H: Host>(host: &H, view: &View, secret: &str, node: &str) -> Result<(), String> {
+pub(crate) fn authorize_node_write<H: Host>(
+    host: &H,
+    view: &View,
+    secret: &str,
+    node: &str,
+) -> Result<(), AccessError> {
     require_write(host, view, secret, Resource::Node, node)?;
     // Rules are case-sensitive, and the catalog is not.
     require_write(host, view, secret, Resource::Node, view.store.node(node).map_or(node, |row| &row.name))
 }
 
-fn require_write<H: Host>(host: &H, view: &View, secret: &str, resource: Resource, name: &str) -> Result<(), String> {
+fn require_write<H: Host>(
+    host: &H,
+    view: &View,
+    secret: &str,
+    resource: Resource,
+    name: &str,
+) -> Result<(), AccessError> {
     if !host.resolver().enabled() {
         return Ok(());
     }
-    let caller = identify_locally(host, view, secret).map_err(|error| error.to_string())?;
-    caller.may.ask(Access::Write, resource, name).map_err(|right| caller.lacks(&right))
+    let caller = identify_locally(host, view, secret)?;
+    caller.may.ask(Access::Write, resource, name).map_err(|right| AccessError::Lacks(caller, right))
 }
 
 /// Identifies the caller and checks the route's permission. Also returns the view that decided, which may be newer than

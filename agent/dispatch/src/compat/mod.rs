@@ -112,7 +112,7 @@ pub fn servers_differ(old: &LocalView, new: &LocalView, datacenter: &str) -> boo
 /// Checks in this server's state that a token may save a backup. That needs `acl:write`, since a backup holds all
 /// secrets.
 pub fn authorize_backup<H: Host>(host: &H, view: &View, secret: &str) -> Result<(), String> {
-    authorize::authorize_backup(&Adapter::new(host), view, secret)
+    authorize::authorize_backup(&Adapter::new(host), view, secret).map_err(|error| error.to_string())
 }
 
 /// Resolves a token from this server's state, the agent's cache or a server. If all fail, `down_policy` decides.

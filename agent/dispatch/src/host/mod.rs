@@ -22,6 +22,7 @@ use lictor_catalog::{Authority, Command, Index, Scope};
 use lictor_config::facts::Facts;
 use lictor_core::effect::Answer;
 use lictor_core::view::{LocalView, View};
+use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -154,7 +155,7 @@ pub trait ClusterMember: Host {
     fn cluster(&self) -> Option<Uuid>;
 
     /// Signs the CA of a secondary datacenter. The simulator does so without cryptography.
-    fn sign_intermediate(&self, root: &Authority, datacenter: &str, key: &[u8]) -> Result<Authority, String> {
-        intermediate::sign(root, datacenter, key, self.unix_ms() / 1000).map_err(|error| error.to_string())
+    fn sign_intermediate(&self, root: &Authority, datacenter: &str, key: &[u8]) -> Result<Authority, impl Display> {
+        intermediate::sign(root, datacenter, key, self.unix_ms() / 1000)
     }
 }

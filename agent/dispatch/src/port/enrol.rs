@@ -122,7 +122,8 @@ pub fn issuer<H: Host>(
     if view.is_outdated(host.now()) {
         return Err(Unserved::NoLeader.into());
     }
-    authorize_node_write(host, &view, &request.token, &request.node).map_err(EnrolmentError::Denied)?;
+    authorize_node_write(host, &view, &request.token, &request.node)
+        .map_err(|error| EnrolmentError::Denied(error.to_string()))?;
     let acl = view.store.acl();
     let token = acl.token_by(&digest(&request.token)).filter(|token| token.accessor != Token::ANONYMOUS);
     // Without `allow_tls`, neither the default policy nor the anonymous token is a credential.

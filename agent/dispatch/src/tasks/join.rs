@@ -10,6 +10,7 @@ use lictor_core::act::AgentAction;
 use lictor_core::effect::Answer;
 use lictor_gossip::{Lineage, Member, MemberStatus};
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -34,6 +35,18 @@ const REMEMBERED_SAMPLES: [usize; 2] = [3, 64];
 /// Attempts through remembered members by a server that lacks no voter.
 const REMEMBERED_ATTEMPTS: u32 = 8;
 
+/// Why an attempt to join has failed.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum JoinError {
+    /// The text of [`Answer::Joined`], with the cause for each address.
+    #[error("{0}")]
+    Unreached(String),
+    #[error("the agent did not respond in time")]
+    Timeout,
+    #[error("no member but this agent itself was reached")]
+    Alone,
+}
+
 /// A gossip pool to stay in.
 trait Pool: Sync {
     /// The prefix of its log lines.
@@ -48,11 +61,11 @@ trait Pool: Sync {
     fn has_joined(&self) -> bool;
 
     /// One round through all addresses, with fresh look-ups.
-    fn attempt(&mut self) -> impl Future<Output = Result<(), String>> + Send;
+    fn attempt(&mut self) -> impl Future<Output = Result<(), JoinError>> + Send;
 }
 
 /// Returns only if the agent has never joined, after `retry_max` intervals (0: never), with the last error.
-async fn maintain<H: Host, P: Pool>(host: &H, mut pool: P, interval: Duration, retry_max: u32) -> String {
+async fn maintain<H: Host, P: Pool>(host: &H, mut pool: P, interval: Duration, retry_max: u32) -> JoinError {
     let start = host.now();
     let interval = interval.max(FIRST_DELAY);
     // Twice the interval, since a backoff shortens its delays by up to half.
@@ -89,10 +102,10 @@ pub(super) async fn until<H: Host>(host: &H, interval: Duration, condition: impl
 }
 
 /// Returns how many other members were reached: 0 if an address is the agent's own, and no other responded.
-pub(crate) async fn request<H: Host>(host: &H, join: AgentAction) -> Result<usize, String> {
+pub(crate) async fn request<H: Host>(host: &H, join: AgentAction) -> Result<usize, JoinError> {
     match host.act(join, host.now() + ATTEMPT_TIMEOUT).await {
-        Answer::Joined(result) => result,
-        _ => Err("the agent did not respond in time".to_owned()),
+        Answer::Joined(result) => result.map_err(JoinError::Unreached),
+        _ => Err(JoinError::Timeout),
     }
 }
 
@@ -123,7 +136,7 @@ pub async fn run<H: ClusterMember>(
     gave_up(config.retry_max, &problem)
 }
 
-pub(crate) fn gave_up(tries: u32, problem: &str) -> String {
+pub(crate) fn gave_up(tries: u32, problem: &impl Display) -> String {
     format!("retry_join gave up after {tries} tries (retry_max): {problem}")
 }
 
@@ -158,7 +171,7 @@ impl<H: ClusterMember, F: FnOnce()> Lan<'_, H, F> {
         view.servers.is_empty() || voters.any(|voter| !live().any(|member| member.id == voter.id))
     }
 
-    async fn try_configured(&self) -> Option<Result<usize, String>> {
+    async fn try_configured(&self) -> Option<Result<usize, JoinError>> {
         let Self { host, names, .. } = self;
         if names.is_empty() || (self.is_confirmed && !self.lacks_servers()) {
             return None;
@@ -233,7 +246,7 @@ impl<H: ClusterMember, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
         self.has_joined
     }
 
-    async fn attempt(&mut self) -> Result<(), String> {
+    async fn attempt(&mut self) -> Result<(), JoinError> {
         let host = self.host;
         let had_servers = !self.lacks_servers();
         let configured = Notify::new();
@@ -268,7 +281,7 @@ impl<H: ClusterMember, F: FnOnce() + Send + Sync> Pool for Lan<'_, H, F> {
         match result.transpose()? {
             None => return Ok(()),
             Some(0) if !has_servers || host.cluster().is_none() => {
-                return Err("no member but this agent itself was reached".to_owned());
+                return Err(JoinError::Alone);
             }
             Some(count @ 1..) if !self.is_confirmed || (has_servers && !had_servers) => {
                 log_success("cluster", count, &self.names)
@@ -313,7 +326,7 @@ impl<H: Host> Pool for Wan<'_, H> {
         self.has_joined
     }
 
-    async fn attempt(&mut self) -> Result<(), String> {
+    async fn attempt(&mut self) -> Result<(), JoinError> {
         let count = request(self.host, AgentAction::JoinWan { names: self.names.to_vec(), configured: true }).await?;
         if !std::mem::replace(&mut self.has_joined, true) {
             log_success("WAN", count, self.names);

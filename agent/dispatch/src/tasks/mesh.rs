@@ -8,7 +8,7 @@ use lictor_api::http::mesh::entries::prepare;
 use lictor_api::http::refusal;
 use lictor_catalog::command::MESH_LEVEL;
 use lictor_catalog::mesh::ConfigEntry;
-use lictor_catalog::{Command, Index, MeshCommand, Outcome};
+use lictor_catalog::{Command, Index, MeshCommand, Outcome, Refusal};
 use lictor_core::effect::Answer;
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ pub async fn bootstrap<H: Host>(host: &H, entries: Vec<ConfigEntry>) {
         // An entry may depend on a later one, so retry until a round writes nothing.
         if refused.len() == pending.len() {
             for (entry, cause) in &refused {
-                report(entry, cause);
+                report(entry, &refusal::text(cause));
             }
             return;
         }
@@ -44,7 +44,7 @@ pub async fn bootstrap<H: Host>(host: &H, entries: Vec<ConfigEntry>) {
     }
 }
 
-async fn create<H: Host>(host: &H, entry: &Arc<ConfigEntry>) -> Result<(), String> {
+async fn create<H: Host>(host: &H, entry: &Arc<ConfigEntry>) -> Result<(), Refusal> {
     let mut batches = leader::Batches::default();
     loop {
         let view = host.view();
@@ -57,7 +57,7 @@ async fn create<H: Host>(host: &H, entry: &Arc<ConfigEntry>) -> Result<(), Strin
         drop(view);
         let command = Command::Mesh(MeshCommand::Put { entry: Arc::clone(entry), cas: Some(Index(0)) });
         if can_write && let Answer::Applied(outcome) = host.write(command, host.now() + CALL_TIMEOUT).await {
-            return if let Outcome::Refused(cause) = outcome { Err(refusal::text(&cause)) } else { Ok(()) };
+            return if let Outcome::Refused(cause) = outcome { Err(cause) } else { Ok(()) };
         }
         batches.next(host, applied).await;
     }

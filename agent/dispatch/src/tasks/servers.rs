@@ -25,7 +25,9 @@ use lictor_core::server::tags::ServerTags;
 use lictor_core::unserved::Unserved;
 use lictor_gossip::{Lineage, Member};
 use std::collections::BTreeSet;
+use std::error::Error;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// An earlier leader would take the node for that of a lost member.
@@ -37,16 +39,21 @@ const DISCOVERY: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_s
 
 /// Name servers, cloud providers and programs.
 pub trait ServerLookup: Sync {
+    type Error: Error + Send + Sync + 'static;
+
     /// The server ports to which one entry of the configuration leads.
-    fn look_up(&self, entry: &str) -> impl Future<Output = Result<Vec<SocketAddr>, String>> + Send;
+    fn look_up(&self, entry: &str) -> impl Future<Output = Result<Vec<SocketAddr>, Self::Error>> + Send;
 }
+
+/// Shared, since each search reports the last one until a provider runs again.
+type LookupError = Arc<dyn Error + Send + Sync>;
 
 #[derive(Debug, thiserror::Error)]
 enum SearchError {
     #[error("retry_join names no server")]
     NoEntries,
     #[error("{0}")]
-    Lookup(String),
+    Lookup(LookupError),
     #[error(
         "disable_gossip needs feature level {LEVEL}: upgrade all servers, and run `lictor operator upgrade finish`"
     )]
@@ -94,7 +101,7 @@ pub async fn run<H: Host>(host: &H, lookup: &impl ServerLookup, ready: impl FnOn
                 }
             }
             Err(error) if ready.is_some() && config.retry_max > 0 && is_overdue => {
-                return join::gave_up(config.retry_max, &error.to_string());
+                return join::gave_up(config.retry_max, error);
             }
             Err(error) => tracing::debug!(target: LOG, "the servers were not found: {error}"),
         }
@@ -196,7 +203,7 @@ struct Entries {
     /// Each with the addresses of its last successful look-up.
     all: Vec<(String, Vec<SocketAddr>)>,
     /// Why the last failed look-up has failed.
-    error: Option<String>,
+    error: Option<LookupError>,
     next_discovery: Instant,
     discovery_backoff: Backoff,
 }
@@ -229,7 +236,7 @@ impl Entries {
         for ((_, addresses), result) in due.into_iter().zip(results) {
             match result {
                 Ok(found) => *addresses = found,
-                Err(error) => self.error = Some(error),
+                Err(error) => self.error = Some(Arc::new(error)),
             }
         }
     }

@@ -6,6 +6,7 @@
 use crate::host::{Host, sleep};
 use crate::state::State;
 use crate::wan;
+use bytes::Bytes;
 use futures_util::future::join_all;
 use lictor_api::conditions::Source;
 use lictor_api::http::wan::{SecondaryStatus, WanStatus, primary};
@@ -50,6 +51,19 @@ impl Report {
     }
 }
 
+/// Why another datacenter has sent no report.
+#[derive(Debug, thiserror::Error)]
+enum ReportError {
+    #[error("its leader does not respond")]
+    Unreachable,
+    #[error(transparent)]
+    Request(WanError),
+    #[error("{path} responds there with {status} {}", String::from_utf8_lossy(body))]
+    Status { path: &'static str, status: u16, body: Bytes },
+    #[error(transparent)]
+    Decode(serde_json::Error),
+}
+
 /// The results of one round.
 #[derive(Default)]
 struct Findings {
@@ -86,15 +100,13 @@ fn restored_secondaries(store: &Store) -> impl Iterator<Item = &str> {
     tokens.filter_map(|token| token.description.strip_prefix(REPLICATION_TOKEN))
 }
 
-async fn request<H: Host>(host: &H, datacenter: &str) -> Result<Report, String> {
+async fn request<H: Host>(host: &H, datacenter: &str) -> Result<Report, ReportError> {
     let path = if host.resolver().enabled() { "/v1/acl/replication" } else { "/v1/operator/replication" };
     match wan::get(host, datacenter, path, TIMEOUT).await {
-        Ok(reply) if reply.status == 200 => serde_json::from_slice(&reply.body).map_err(|error| error.to_string()),
-        Ok(reply) => {
-            Err(format!("{path} responds there with {} {}", reply.status, String::from_utf8_lossy(&reply.body)))
-        }
-        Err(WanError::Unreachable { .. }) => Err("its leader does not respond".to_owned()),
-        Err(error) => Err(error.to_string()),
+        Ok(reply) if reply.status == 200 => serde_json::from_slice(&reply.body).map_err(ReportError::Decode),
+        Ok(reply) => Err(ReportError::Status { path, status: reply.status, body: reply.body }),
+        Err(WanError::Unreachable { .. }) => Err(ReportError::Unreachable),
+        Err(error) => Err(ReportError::Request(error)),
     }
 }
 

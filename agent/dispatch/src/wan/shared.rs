@@ -24,7 +24,7 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 /// confirmed could bring a deleted token back.
 async fn authorized_view<H: Host>(host: &H, token: &str) -> Result<Arc<View>, WanError> {
     let view = confirmed_view(host, host.now() + QUORUM_TIMEOUT).await?;
-    authorize::authorize_backup(host, &view, token).map_err(WanError::Denied)?;
+    authorize::authorize_backup(host, &view, token)?;
     let config = &host.facts().config;
     let own = &config.datacenter;
     let primary = primary(config, &view.store);
@@ -52,7 +52,7 @@ pub(crate) async fn update<H: ClusterMember>(
         view = host.view();
     }
     // The change may be the deletion of this token.
-    authorize::authorize_backup(host, &view, token).map_err(WanError::Denied)?;
+    authorize::authorize_backup(host, &view, token)?;
     let rows = view.store.shared_rows();
     let version = version(&view);
     let base = base.filter(|_| known.is_some_and(|known| known.restore == version.restore));
@@ -78,7 +78,7 @@ pub(crate) async fn intermediate<H: ClusterMember>(
     rotation::allows_intermediates(root).map_err(|error| failed(error.to_string()))?;
     let authority = host
         .sign_intermediate(root, datacenter, key)
-        .map_err(|cause| failed(if root.key.is_empty() { NO_KEY.to_owned() } else { cause }))?;
+        .map_err(|cause| failed(if root.key.is_empty() { NO_KEY.to_owned() } else { cause.to_string() }))?;
     tracing::info!(target: "lictor_api::forward", "signed an intermediate certificate for datacenter {datacenter:?}");
     Ok(Intermediate { root: root.id.clone(), authority: Arc::new(authority) })
 }

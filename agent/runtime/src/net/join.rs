@@ -106,9 +106,10 @@ impl ServerResolver {
 }
 
 impl ServerLookup for ServerResolver {
-    async fn look_up(&self, entry: &str) -> Result<Vec<SocketAddr>, String> {
-        let found = resolve_servers(&[entry.to_owned()], &self.facts, &self.mdns).await;
-        let mut addresses = found.map_err(|error| error.to_string())?;
+    type Error = ResolveError;
+
+    async fn look_up(&self, entry: &str) -> Result<Vec<SocketAddr>, ResolveError> {
+        let mut addresses = resolve_servers(&[entry.to_owned()], &self.facts, &self.mdns).await?;
         // A name may have records for a family that this machine lacks. While no address has a route, the link is down.
         let has_route = |address: &SocketAddr| super::dial::udp(*address).is_ok();
         if addresses.iter().any(has_route) {

@@ -26,7 +26,7 @@ use tokio::sync::OwnedSemaphorePermit;
 /// Maximum number of backups that an agent saves or restores at the same time.
 pub(super) const BACKUPS_MAX: usize = 4;
 
-/// The start of an archive, or the reason why the token is denied.
+/// The start of an archive, or the reason why the token is denied, which may be the text of another server.
 type SaveResult = Result<(Saved, ChannelBody), String>;
 
 impl Dispatcher {
@@ -98,7 +98,12 @@ impl Dispatcher {
         if !self.facts().config.server || view.leader.is_some() || view.store.index() == Index(0) {
             return Err(Unserved::NotCaughtUp);
         }
-        Ok(authorize::authorize_backup(self, &view, token).map(|()| stream_archive(self, view, Consistency::Stale)))
+        Ok(self.save_view(view, Consistency::Stale, token))
+    }
+
+    fn save_view(&self, view: Arc<View>, consistency: Consistency, token: &str) -> SaveResult {
+        authorize::authorize_backup(self, &view, token).map_err(|error| error.to_string())?;
+        Ok(stream_archive(self, view, consistency))
     }
 
     /// Saves the catalog for another agent, on behalf of a client with this token.
@@ -128,10 +133,7 @@ impl Dispatcher {
             Ok(Target::Here) => {
                 return match consistent_view(self, view, consistency, deadline).await {
                     // The agent that was called may know no tokens, or only cached ones.
-                    Ok(view) => Attempt::Done(
-                        authorize::authorize_backup(self, &view, token)
-                            .map(|()| stream_archive(self, view, consistency)),
-                    ),
+                    Ok(view) => Attempt::Done(self.save_view(view, consistency, token)),
                     Err(reason) => Attempt::Unserved(reason),
                 };
             }

@@ -95,7 +95,7 @@ impl Dispatcher {
     /// On a server: saves all that is committed in its data directory.
     pub(crate) async fn save_before_restore(&self, token: &str) -> Result<SavedFile, RpcError> {
         let view = confirmed_view(self, clock::now() + CALL_TIMEOUT).await?;
-        authorize::authorize_backup(self, &view, token).map_err(RpcError::Denied)?;
+        authorize::authorize_backup(self, &view, token).map_err(|error| RpcError::Denied(error.to_string()))?;
         let Some(backups) = self.own_backups() else { return Ok(None) };
         let source = self.backup_source();
         let save = move || {
