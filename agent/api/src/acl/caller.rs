@@ -7,6 +7,11 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use uuid::Uuid;
 
+/// Begins the text of a refusal for a missing permission. Released agents send no other sign of the cause.
+pub const PERMISSION_DENIED: &str = "Permission denied";
+/// Ends the text of a refusal for an unknown token.
+pub const TOKEN_NOT_FOUND: &str = "ACL not found";
+
 /// Permissions that are cheap to clone and compare, so that equal reads with equal permissions can share one response.
 #[derive(Clone, Debug, Default)]
 pub struct Permissions(
@@ -113,18 +118,18 @@ impl Caller {
         let lacks = format!("lacks permission '{}:{}'{on}", resource.word(), access.word());
         match &self.who {
             Principal::Anonymous => format!(
-                "Permission denied: anonymous token {lacks}. The anonymous token is used implicitly when a request does \
-                 not specify a token."
+                "{PERMISSION_DENIED}: anonymous token {lacks}. The anonymous token is used implicitly when a \
+                 request does not specify a token."
             ),
-            Principal::Anyone => format!("Permission denied: the client {lacks}"),
+            Principal::Anyone => format!("{PERMISSION_DENIED}: the client {lacks}"),
             // `down_policy` has decided.
             Principal::Token(accessor) if accessor.is_nil() => format!(
-                "Permission denied: token with AccessorID '{accessor}' {lacks}. This agent cannot resolve the token, because \
-                 it reaches no server with a leader; acl.down_policy applies until it does."
+                "{PERMISSION_DENIED}: token with AccessorID '{accessor}' {lacks}. This agent cannot resolve the \
+                 token, because it reaches no server with a leader; acl.down_policy applies until it does."
             ),
-            Principal::Token(accessor) => format!("Permission denied: token with AccessorID '{accessor}' {lacks}"),
+            Principal::Token(accessor) => format!("{PERMISSION_DENIED}: token with AccessorID '{accessor}' {lacks}"),
             Principal::Recovery(node) => {
-                format!("Permission denied: token with AccessorID 'agent-recovery:{node}' {lacks}")
+                format!("{PERMISSION_DENIED}: token with AccessorID 'agent-recovery:{node}' {lacks}")
             }
         }
     }
@@ -138,10 +143,10 @@ impl Caller {
 /// Why a secret does not resolve to a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error, serde::Serialize, serde::Deserialize)]
 pub enum TokenError {
-    #[error("ACL not found")]
+    #[error("{TOKEN_NOT_FOUND}")]
     Unknown,
     /// The token is unknown, and ACLs have not been bootstrapped yet.
-    #[error("ACL system must be bootstrapped before making any requests that require authorization: ACL not found")]
+    #[error("ACL system must be bootstrapped before making any requests that require authorization: {TOKEN_NOT_FOUND}")]
     Unfounded,
     /// `allow`, `deny` or `manage`, which named built-in tokens in older releases of Consul.
     #[error("Cannot resolve root ACL")]

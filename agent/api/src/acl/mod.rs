@@ -19,7 +19,7 @@ mod resolver;
 pub mod rules;
 pub mod transport;
 
-pub use caller::{ANYONE, Caller, Permissions, Principal, TokenError};
+pub use caller::{ANYONE, Caller, PERMISSION_DENIED, Permissions, Principal, TOKEN_NOT_FOUND, TokenError};
 pub use issuers::Issuers;
 pub use issuers::LoginError;
 pub use jwks::KeySource;

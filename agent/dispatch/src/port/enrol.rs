@@ -11,7 +11,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use lictor_api::acl::invitation::InvitationKind;
 use lictor_api::acl::jwt::{Claims, JwtConfigError, JwtError, JwtValidator};
-use lictor_api::acl::{Issuers, LoginError, digest};
+use lictor_api::acl::{Issuers, LoginError, PERMISSION_DENIED, digest};
 use lictor_api::ca::authority::certify_agent;
 use lictor_api::ca::identity::{AgentIdentity, TokenBinding};
 use lictor_api::ca::intermediate;
@@ -61,8 +61,8 @@ pub enum EnrolmentError {
     #[error(transparent)]
     Unserved(#[from] Unserved),
     #[error(
-        "Permission denied: a certificate needs a token with 'node:write' on {0:?}: enrol the agent by auto_config, or \
-         set auto_encrypt.allow_tls on the servers"
+        "{PERMISSION_DENIED}: a certificate needs a token with 'node:write' on {0:?}: enrol the agent by auto_config, \
+         or set auto_encrypt.allow_tls on the servers"
     )]
     NoCredential(NodeName),
     #[error("the invitation for {0:?} was used already: make a new one with `lictor secure join-token`")]

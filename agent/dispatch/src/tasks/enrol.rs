@@ -6,14 +6,15 @@ use crate::host::{Host, sleep, unless};
 use crate::servers::gossip;
 use crate::state::leaves::RENEWAL_BACKOFF;
 use crate::{forward, servers};
-use lictor_api::acl::TokenError;
+use lictor_api::acl::{PERMISSION_DENIED, TOKEN_NOT_FOUND};
+use lictor_api::rpc::transport::RpcError;
 use lictor_api::rpc::{AskedCertificate, Failed};
 use lictor_base::backoff::Backoff;
 use lictor_base::rng::Rng;
 use lictor_catalog::model::Secret;
 use lictor_config::facts::Facts;
+use std::fmt;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const RETRY: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_millis(1500));
@@ -70,36 +71,51 @@ impl Retry {
     }
 }
 
-/// The first response of one of these servers, or why they gave none.
-pub async fn first_response<T, F: Future<Output = Result<T, Failed>>>(
+/// The failure at each server, in the order in which they were tried.
+#[derive(Debug, thiserror::Error)]
+pub struct ServerFailures(Vec<(SocketAddr, RpcError)>);
+
+impl ServerFailures {
+    /// Whether a server has refused the agent or its request.
+    pub fn has_denial(&self) -> bool {
+        self.0.iter().any(|(_, error)| matches!(error, RpcError::Denied(_)))
+    }
+
+    /// Whether a server finds the token unknown, or for another node. All releases send only a text.
+    pub fn is_token_refused(&self) -> bool {
+        let names_token = |reason: &str| reason == TOKEN_NOT_FOUND || reason.starts_with(PERMISSION_DENIED);
+        self.0.iter().any(|(_, error)| matches!(error, RpcError::Denied(reason) if names_token(reason)))
+    }
+}
+
+/// Shows the last refusal, which says more than a server that does not answer.
+impl fmt::Display for ServerFailures {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (server, error) in self.0.iter().rev() {
+            if let Failed::Refused(reason) = error.clone().into() {
+                return write!(f, "{server}: {reason}");
+            }
+        }
+        match self.0.last() {
+            Some((server, _)) => write!(f, "{server} does not answer"),
+            None => f.write_str("no server is known: name some in retry_join"),
+        }
+    }
+}
+
+/// The first response of one of these servers.
+pub async fn first_response<T, E: Into<RpcError>, F: Future<Output = Result<T, E>>>(
     servers: Vec<SocketAddr>,
     request: impl Fn(SocketAddr) -> F,
-) -> Result<T, String> {
-    let mut refusal = None;
-    let mut failure = "no server is known: name some in retry_join".to_owned();
+) -> Result<T, ServerFailures> {
+    let mut failures = Vec::new();
     for server in servers {
         match request(server).await {
             Ok(response) => return Ok(response),
-            Err(Failed::Refused(reason)) => refusal = Some(format!("{server}: {reason}")),
-            Err(Failed::NotSent | Failed::Lost) => failure = format!("{server} does not answer"),
+            Err(error) => failures.push((server, error.into())),
         }
     }
-    Err(refusal.unwrap_or(failure))
-}
-
-/// Why no server has issued a certificate.
-#[derive(Debug, thiserror::Error)]
-pub enum CertificateError {
-    /// At least one server has refused the agent's token.
-    #[error("{0}")]
-    Token(String),
-    #[error("{0}")]
-    Other(String),
-}
-
-/// Whether the token is unknown, or is for another node. The refusals of all releases have only their text.
-fn refuses_token(reason: &str) -> bool {
-    reason == TokenError::Unknown.to_string() || reason.starts_with("Permission denied")
+    Err(ServerFailures(failures))
 }
 
 /// Requests a new certificate from one of these servers.
@@ -108,7 +124,7 @@ pub async fn obtain(
     facts: &Facts,
     servers: Vec<SocketAddr>,
     token: &Secret,
-) -> Result<(), CertificateError> {
+) -> Result<(), ServerFailures> {
     let config = &facts.config.tls.auto_encrypt;
     let request = AskedCertificate {
         datacenter: facts.config.datacenter.clone(),
@@ -118,15 +134,7 @@ pub async fn obtain(
         addresses: config.addresses.clone(),
         token: token.reveal().to_owned(),
     };
-    let is_token_refused = AtomicBool::new(false);
-    let send = async |server| {
-        let result = certificate.request(server, request.clone()).await;
-        is_token_refused
-            .fetch_or(matches!(&result, Err(Failed::Refused(reason)) if refuses_token(reason)), Ordering::Relaxed);
-        result
-    };
-    let result = first_response(servers, send).await;
-    result.map_err(if is_token_refused.into_inner() { CertificateError::Token } else { CertificateError::Other })
+    first_response(servers, |server| certificate.request(server, request.clone())).await
 }
 
 /// Replaces the certificate after two thirds of its life, and when a server rejects it: a restore can replace the CA.
@@ -165,10 +173,7 @@ async fn renew_now<H: Host>(host: &H, certificate: &impl AgentCertificate, invit
         };
         // A restarted agent may not have joined yet. If that lasts, it reports the condition `no-servers`.
         let is_joining = servers.is_empty();
-        if matches!(error, CertificateError::Token(_))
-            && invitation.is_usable()
-            && reenrolment.attempt(host, invitation, servers).await
-        {
+        if error.is_token_refused() && invitation.is_usable() && reenrolment.attempt(host, invitation, servers).await {
             continue;
         }
         configured = invitation.servers().await;

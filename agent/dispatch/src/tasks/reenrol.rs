@@ -101,11 +101,13 @@ impl Reenrolment {
                 change.rejoin(host).await;
                 self.has_succeeded = true;
             }
-            Err(problem) if *problem != self.last_problem => {
-                tracing::warn!(target: LOG, "the agent cannot enrol again: {problem}");
-                self.last_problem.clone_from(problem);
+            Err(failures) => {
+                let problem = failures.to_string();
+                if problem != self.last_problem {
+                    tracing::warn!(target: LOG, "the agent cannot enrol again: {problem}");
+                    self.last_problem = problem;
+                }
             }
-            Err(_) => {}
         }
         result.is_ok()
     }

@@ -1,6 +1,6 @@
 //! Catches up on gossip keys and CAs that have changed while the agent was away.
 
-use super::enrol::first_response;
+use super::enrol::{ServerFailures, first_response};
 use super::{LOG, join};
 use crate::forward::{self, CALL_TIMEOUT};
 use crate::host::{ClusterMember, sleep, with_timeout};
@@ -64,7 +64,7 @@ pub async fn run<H: ClusterMember>(host: &H, client: &impl RefreshClient) {
     }
 }
 
-async fn attempt<H: ClusterMember>(host: &H, client: &impl RefreshClient) -> Result<(), String> {
+async fn attempt<H: ClusterMember>(host: &H, client: &impl RefreshClient) -> Result<(), ServerFailures> {
     let config = &host.facts().config;
     // An agent without a key is being moved to or from encryption by its operator.
     let has_key = config.encrypt.is_some();

@@ -24,7 +24,7 @@ use lictor_catalog::model::{Condition, ConditionKind, HOST_NAME_META};
 use lictor_config::facts::Facts;
 use lictor_config::{AgentTokens, Introduction, Resolved};
 use lictor_dispatch::tasks;
-use lictor_dispatch::tasks::enrol::{AgentCertificate, CertificateError, Retry, first_response, obtain};
+use lictor_dispatch::tasks::enrol::{AgentCertificate, Retry, ServerFailures, first_response, obtain};
 use lictor_dispatch::tasks::reenrol::AgentInvitation as _;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateSec1KeyDer};
@@ -32,7 +32,6 @@ use serde_json::{Value, json};
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use uuid::Uuid;
@@ -67,11 +66,16 @@ pub(crate) enum AutoConfigError {
 /// Why one attempt at the servers has failed.
 #[derive(Debug, thiserror::Error)]
 enum AttemptError {
-    /// Only an operator can change that.
-    #[error("{0}")]
-    Refused(String),
-    #[error("{0}")]
-    Other(String),
+    #[error(transparent)]
+    Prepare(#[from] AutoConfigError),
+    #[error(transparent)]
+    Resolve(#[from] ResolveError),
+    #[error("no server responds")]
+    Timeout,
+    #[error(transparent)]
+    Settings(ServerFailures),
+    #[error("{failures}{hint}")]
+    Certificate { failures: ServerFailures, hint: &'static str },
 }
 
 /// Repeats a request until it succeeds. `subject` starts the log line about a failure.
@@ -83,10 +87,14 @@ async fn retry_until_success<T>(
     let mut retry = Retry::new(subject, Rng::new(clock::now().0));
     let mut saved = String::new();
     loop {
-        let (delay, problem) = match request().await {
+        let error = match request().await {
             Ok(response) => return response,
-            Err(AttemptError::Refused(reason)) => (retry.refused(&reason), reason),
-            Err(AttemptError::Other(problem)) => (retry.failed(&problem), problem),
+            Err(error) => error,
+        };
+        let problem = error.to_string();
+        let delay = match error {
+            AttemptError::Settings(failures) if failures.has_denial() => retry.refused(&problem),
+            _ => retry.failed(&problem),
         };
         // No port is open yet, so `doctor` can learn the reason only from the data directory.
         if let Some(dir) = config.data_dir.clone().filter(|_| problem != saved) {
@@ -132,11 +140,9 @@ pub(crate) async fn settings(config: &Resolved, introduction: &Introduction) -> 
 /// `None` if the agent starts with what it has.
 async fn move_to_invitation(config: &Resolved, introduction: &Introduction, saved: &Value) -> Option<Value> {
     invitation::request(config, introduction).ok().filter(|request| invitation::is_move_due(saved, request))?;
-    let attempt = async {
-        SettingsRequest::new(config, introduction).map_err(|error| AttemptError::Other(error.to_string()))?.send().await
-    };
+    let attempt = async { SettingsRequest::new(config, introduction)?.send().await };
     let result = tokio::time::timeout(MOVE_TIMEOUT, attempt).await;
-    let received = match result.unwrap_or_else(|_elapsed| Err(AttemptError::Other("no server responds".to_owned()))) {
+    let received = match result.unwrap_or(Err(AttemptError::Timeout)) {
         Ok(received) => received,
         Err(error) => {
             tracing::warn!("the agent keeps its tokens, and presents its invitation again at its next start: {error}");
@@ -202,16 +208,9 @@ impl<'a> SettingsRequest<'a> {
 
     /// Tries each server once.
     async fn send(&self) -> Result<Value, AttemptError> {
-        let servers = resolve(&self.introduction.servers, self.config.ports.server).await;
-        let servers = servers.map_err(|error| AttemptError::Other(error.to_string()))?;
-        let is_refused = AtomicBool::new(false);
-        let send = async |server| {
-            let result = request_from(&self.client, server, &self.message, self.machine).await;
-            is_refused.fetch_or(matches!(result, Err(RpcError::Denied(_))), Ordering::Relaxed);
-            Ok(result?)
-        };
-        let result = first_response(servers, send).await;
-        result.map_err(if is_refused.into_inner() { AttemptError::Refused } else { AttemptError::Other })
+        let servers = resolve(&self.introduction.servers, self.config.ports.server).await?;
+        let send = |server| request_from(&self.client, server, &self.message, self.machine);
+        first_response(servers, send).await.map_err(AttemptError::Settings)
     }
 }
 
@@ -302,17 +301,17 @@ pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens:
     let mdns = MdnsDiscovery::default();
     let certificate = Certificate::new(client, tls, config);
     let request = async || {
-        let found = find_servers(facts, &mdns).await.map_err(|error| AttemptError::Other(error.to_string()))?;
+        let found = find_servers(facts, &mdns).await?;
         let hint =
             if found.is_port_uncertain { "; if the servers have another ports.server, set it here too" } else { "" };
         match obtain(&certificate, facts, found.addresses, tokens.for_agent()).await {
-            Err(CertificateError::Token(_)) if certificate.invitation.is_usable() => {
+            Err(failures) if failures.is_token_refused() && certificate.invitation.is_usable() => {
                 // Servers then refuse the agent as revoked, and not as a stranger.
                 use_stored_certificate(tls, config);
                 client.hello_failed.notify_one();
                 Ok(())
             }
-            obtained => obtained.map_err(|problem| AttemptError::Other(format!("{problem}{hint}"))),
+            obtained => obtained.map_err(|failures| AttemptError::Certificate { failures, hint }),
         }
     };
     let stored = async {

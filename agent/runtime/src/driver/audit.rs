@@ -2,9 +2,9 @@
 
 use super::dispatch::Dispatcher;
 use crate::telemetry::audit::{Audit, Line};
-use lictor_api::acl::{Principal, TokenError};
+use lictor_api::acl::Principal;
 use lictor_api::call::{Call, Reply};
-use lictor_api::http::acl::MISSING_RULE;
+use lictor_api::http::acl::{MISSING_RULE, is_unknown_token};
 use lictor_api::http::route::{Permission, ServedBy};
 use lictor_api::http::routes::{self, Found};
 use lictor_dispatch::authorize;
@@ -38,11 +38,8 @@ impl<'a> AuditRecord<'a> {
 
     pub(crate) async fn finish(mut self, reply: &Reply) {
         self.line.record(reply);
-        // Some routes refuse a token with 500. It stays unknown even if it has arrived since.
-        if self.unresolved.is_some()
-            && matches!(reply.status, 403 | 500)
-            && reply.body.ends_with(TokenError::Unknown.to_string().as_bytes())
-        {
+        // A refused token stays unknown even if it has arrived since.
+        if is_unknown_token(reply) {
             self.unresolved = None;
         }
         let token_accepted = matches!(reply.status, 200 | 404 | 409) || reply.header(MISSING_RULE).is_some();

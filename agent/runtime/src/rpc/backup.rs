@@ -6,6 +6,7 @@ use crate::body::FrameReader;
 use crate::body::channel::ChannelBody;
 use bytes::Bytes;
 use http::{HeaderValue, StatusCode};
+use lictor_api::acl::{PERMISSION_DENIED, TOKEN_NOT_FOUND};
 use lictor_api::rpc::transport::ConnectionKind;
 use lictor_api::rpc::{self, AskedToSave, Failed, Saved};
 use lictor_core::unserved::Unserved;
@@ -36,7 +37,7 @@ impl BackupError {
         let is_denied = match denied {
             Some(denied) => denied == "true",
             // Servers of earlier releases send no such header, and tell a denial only by Consul's words.
-            None => reason.starts_with("Permission denied") || reason.ends_with("ACL not found"),
+            None => reason.starts_with(PERMISSION_DENIED) || reason.ends_with(TOKEN_NOT_FOUND),
         };
         if is_denied { Self::Denied(reason) } else { Self::Failed(Failed::Refused(reason)) }
     }

@@ -25,7 +25,7 @@ use super::Context;
 use super::handler::{BodyError, checked_json};
 use super::route::Permission;
 use super::wire::UNKNOWN_TOKEN;
-use crate::acl::{Caller, TokenError};
+use crate::acl::{Caller, PERMISSION_DENIED, TOKEN_NOT_FOUND, TokenError};
 use crate::call::{Call, Plan, Reply};
 use lictor_base::json::BadField;
 use lictor_catalog::acl::{Access, Resource, Right};
@@ -51,7 +51,7 @@ pub fn denied(caller: &Caller, right: &Right, permission: Permission) -> Reply {
     let terse = matches!(permission, Permission::ReadTersely(_))
         || right.resource == Resource::Event
         || (right.access, right.resource) == (Access::Read, Resource::Query);
-    let text = if terse { "Permission denied".to_owned() } else { caller.lacks(right) };
+    let text = if terse { PERMISSION_DENIED.to_owned() } else { caller.lacks(right) };
     Reply::text(403, text).with(MISSING_RULE, right.rule().to_string())
 }
 
@@ -63,6 +63,12 @@ pub fn token_error(why: TokenError, permission: Permission) -> Reply {
         (TokenError::Unknown | TokenError::Unfounded, _) => 403,
     };
     Reply::text(status, why.to_string())
+}
+
+/// Whether a response is that of [`token_error`] to an unknown token. Another agent may have made it, so only its text
+/// tells.
+pub fn is_unknown_token(reply: &Reply) -> bool {
+    matches!(reply.status, 403 | 500) && reply.body.ends_with(TOKEN_NOT_FOUND.as_bytes())
 }
 
 /// Fails with 401 if ACLs are disabled.
