@@ -48,7 +48,8 @@ impl Api {
         let status = code.map_or_else(|| http_status.to_string(), |code| format!("{http_status} ({code})"));
         match http_status {
             StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
-                Error::Denied { api, status, permissions: self.permissions }
+                let is_forbidden = http_status == StatusCode::FORBIDDEN;
+                Error::Denied { api, status, is_forbidden, permissions: self.permissions }
             }
             _ => Error::Status { api, status },
         }

@@ -2,7 +2,6 @@
 
 use crate::arguments::SyntaxError;
 use crate::client::ClientError;
-use http::StatusCode;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -27,7 +26,7 @@ pub enum Error {
     #[error("the request to {api} failed: {cause}")]
     Request { api: &'static str, cause: ClientError },
     #[error("{api} answered {status}: check the credentials, and that they allow {permissions}")]
-    Denied { api: &'static str, status: String, permissions: &'static str },
+    Denied { api: &'static str, status: String, is_forbidden: bool, permissions: &'static str },
     #[error("{api} answered {status}")]
     Status { api: &'static str, status: String },
     #[error("the response of {0} cannot be decoded: check the endpoint")]
@@ -45,6 +44,6 @@ pub enum Error {
 impl Error {
     /// Whether the credentials are valid, but lack a permission.
     pub fn is_forbidden(&self) -> bool {
-        matches!(self, Self::Denied { status, .. } if status.starts_with(StatusCode::FORBIDDEN.as_str()))
+        matches!(self, Self::Denied { is_forbidden: true, .. })
     }
 }

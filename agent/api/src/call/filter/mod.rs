@@ -37,6 +37,11 @@ impl FilterError {
     pub fn cause(&self) -> String {
         self.0.to_string()
     }
+
+    /// Whether the expression lacks an operator at this column.
+    pub(crate) fn lacks_operator_at(&self, column: usize) -> bool {
+        self.0 == CompileError::Syntax(parse::SyntaxError::no_operator(column))
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

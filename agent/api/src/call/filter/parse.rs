@@ -21,6 +21,14 @@ pub(super) struct SyntaxError {
     what: String,
 }
 
+const NO_OPERATOR: &str = "expected an operator: ==, !=, is, in, contains or matches";
+
+impl SyntaxError {
+    pub(super) fn no_operator(column: usize) -> Self {
+        Self { column, what: NO_OPERATOR.to_owned() }
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Operator {
     Equal,
@@ -278,7 +286,7 @@ impl Parser {
             let path = self.path(at, right)?;
             return Ok(Expr::Match { path, operator: Operator::Contains, negated, value });
         }
-        Err(self.error("expected an operator: ==, !=, is, in, contains or matches"))
+        Err(self.error(NO_OPERATOR))
     }
 
     /// Parses the rest of a comparison that began with its selector.

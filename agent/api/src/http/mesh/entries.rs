@@ -1,7 +1,7 @@
 //! `/v1/config`: config entries.
 
 use super::{invalid, json, support};
-use crate::call::filter::{Filter, shape};
+use crate::call::filter::{Filter, FilterError, shape};
 use crate::call::{Call, Encoding, Plan, Reply, WriteAnswer};
 use crate::http::{Context, options};
 use lictor_catalog::mesh::{ConfigEntry, DecodeError, Invalid, Kind, ProxyDefaults};
@@ -65,7 +65,7 @@ pub fn prepare(entry: &mut ConfigEntry) -> Result<(), Invalid> {
     let ConfigEntry::ServiceResolver(resolver) = entry else { return Ok(()) };
     for (name, subset) in resolver.subsets.iter().filter(|(_, subset)| !subset.filter.is_empty()) {
         Filter::compile(&subset.filter, shape::HEALTH).map_err(|bad| {
-            let cause = in_consuls_words(bad.cause(), &subset.filter);
+            let cause = in_consuls_words(&bad, &subset.filter);
             Invalid(format!("Filter for subset {name:?} is not a valid expression: {cause}"))
         })?;
     }
@@ -73,13 +73,13 @@ pub fn prepare(entry: &mut ConfigEntry) -> Result<(), Invalid> {
 }
 
 /// Only Consul's text for a filter that ends after a selector is known.
-fn in_consuls_words(cause: String, filter: &str) -> String {
+fn in_consuls_words(error: &FilterError, filter: &str) -> String {
     const EXPECTED: &str = r#""!=", ".", "==", "[", [ \t\r\n] or [a-zA-Z0-9_]"#;
     let offset = filter.len();
     let column = filter.len() + 1;
-    match cause.starts_with(&format!("1:{column}: expected an operator")) {
+    match error.lacks_operator_at(column) {
         true => format!("1:{column} ({offset}): no match found, expected: {EXPECTED}"),
-        false => cause,
+        false => error.cause(),
     }
 }
 
