@@ -42,4 +42,4 @@ pub use model::{
 pub use query::{Executed, Execution, Instance, MeshQuery, MeshRows, Query, Rows};
 pub use splitmix::SplitMix64;
 pub use store::{Applied, Damaged, Outcome, Refusal, Restore, Scope, Store, Touched, Watch};
-pub use txn::{Txn, TxnFailure, TxnFault, TxnLook, TxnOp, TxnPut, TxnResult, TxnRow, TxnThing};
+pub use txn::{Txn, TxnFailure, TxnFault, TxnLook, TxnOp, TxnPut, TxnResult, TxnRow, TxnTarget, TxnThing};

@@ -99,11 +99,11 @@ pub struct TxnFailure {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TxnFault {
     /// The operation's target does not exist.
-    Missing(TxnThing),
+    Missing(TxnTarget),
     /// The target was not set, since its index is not the expected one.
-    StaleSet(TxnThing),
+    StaleSet(TxnTarget),
     /// The target was not removed, since its index is not the expected one.
-    StaleRemove(TxnThing),
+    StaleRemove(TxnTarget),
     /// The key is there, and must not be.
     KeyExists(String),
     /// `check-index` names a key that does not exist.
@@ -138,9 +138,12 @@ pub enum TxnFault {
     Refused(Refusal),
 }
 
+/// The released name.
+pub use TxnTarget as TxnThing;
+
 /// The row that an operation refers to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TxnThing {
+pub enum TxnTarget {
     /// A key.
     Key(String),
     /// A node.

@@ -85,13 +85,16 @@ impl Authorizer for AllowAll {
     }
 }
 
+/// The released name.
+pub use RecordingAuthorizer as Noting;
+
 /// Decides as another authorizer does, and remembers whether a row was left out.
-pub struct Noting<'a> {
+pub struct RecordingAuthorizer<'a> {
     may: &'a dyn Authorizer,
     left_out: Cell<bool>,
 }
 
-impl<'a> Noting<'a> {
+impl<'a> RecordingAuthorizer<'a> {
     /// Nothing has been left out yet.
     #[must_use]
     pub fn new(may: &'a dyn Authorizer) -> Self {
@@ -105,7 +108,7 @@ impl<'a> Noting<'a> {
     }
 }
 
-impl Authorizer for Noting<'_> {
+impl Authorizer for RecordingAuthorizer<'_> {
     fn allows(&self, access: Access, resource: Resource, name: &str) -> bool {
         self.may.allows(access, resource, name)
     }

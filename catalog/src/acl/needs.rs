@@ -10,7 +10,7 @@ use crate::query::{MeshQuery, Query};
 use crate::replication::ReplicationCommand;
 use crate::shared_node::SharedNodeCommand;
 use crate::store::Store;
-use crate::txn::{Txn, TxnLook, TxnOp, TxnPut, TxnRow, TxnThing};
+use crate::txn::{Txn, TxnLook, TxnOp, TxnPut, TxnRow, TxnTarget};
 
 /// Why a request is denied.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,7 +20,7 @@ pub enum Denied {
     /// The denied operations of a transaction, by position, each with the permission that it lacks.
     Operations(Vec<(usize, Right)>),
     /// The row to remove does not exist, and the caller may not write its node.
-    Unknown(TxnThing),
+    Unknown(TxnTarget),
     /// Only the leader itself does this.
     Leader,
 }
@@ -267,12 +267,12 @@ fn deregister(what: &Deregister, store: &Store, permissions: &dyn Authorizer) ->
         Deregister::Node(_) => node_write?,
         Deregister::Service(_, id) => match store.service(node, id) {
             Some(service) => permissions.ask(Access::Write, Resource::Service, &service.name)?,
-            None => return Err(Denied::Unknown(TxnThing::Service(node.clone(), id.clone()))),
+            None => return Err(Denied::Unknown(TxnTarget::Service(node.clone(), id.clone()))),
         },
         Deregister::Check(_, id) => match store.check(node, id) {
             Some(check) if check.service_id.is_empty() => node_write?,
             Some(check) => permissions.ask(Access::Write, Resource::Service, &check.service_name)?,
-            None => return Err(Denied::Unknown(TxnThing::Check(node.clone(), id.clone()))),
+            None => return Err(Denied::Unknown(TxnTarget::Check(node.clone(), id.clone()))),
         },
     }
     Ok(())

@@ -32,8 +32,12 @@ pub use name::{CheckId, NodeName, ServiceId, ServiceName, folded, is_below};
 pub use node::{HOST_NAME_META, NO_GOSSIP_META, Node};
 pub use prepared::{Failover, FailoverTarget, PreparedQuery, ServiceQuery, Template};
 pub use service::{Connect, Locality, Service, ServiceAddress, ServiceKind, ServicePort, Weights};
-pub use session::{BadSequencer, Behavior, LOCK_DELAY_MAX, Sequencer, ServiceCheck, Session, Ttl};
-pub use template::{BadTemplate, BadText, interpolate};
+pub use session::{
+    Behavior, LOCK_DELAY_MAX, Sequencer, SequencerError, SequencerError as BadSequencer, ServiceCheck, Session, Ttl,
+};
+pub use template::{
+    InterpolationError, InterpolationError as BadText, TemplateError, TemplateError as BadTemplate, interpolate,
+};
 
 use serde::{Deserialize, Serialize};
 use std::fmt;

@@ -118,27 +118,27 @@ impl fmt::Display for Sequencer {
 
 /// A text that is not a sequencer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct BadSequencer;
+pub struct SequencerError;
 
-impl fmt::Display for BadSequencer {
+impl fmt::Display for SequencerError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("not a sequencer: expected <lock index>.<session>.<key>, as /v1/lock/sequencer/<key> gives it")
     }
 }
 
-impl std::error::Error for BadSequencer {}
+impl std::error::Error for SequencerError {}
 
 impl FromStr for Sequencer {
-    type Err = BadSequencer;
+    type Err = SequencerError;
 
     /// Takes only what [`fmt::Display`] writes: neither `+7` nor a UUID in braces, so that one sequencer has one text.
-    fn from_str(text: &str) -> Result<Self, BadSequencer> {
+    fn from_str(text: &str) -> Result<Self, SequencerError> {
         let read = || {
             let mut parts = text.splitn(3, '.');
             let lock_index = parts.next()?.parse().ok()?;
             let session = Uuid::try_parse(parts.next()?).ok()?;
             Some(Self { key: parts.next()?.to_owned(), lock_index, session })
         };
-        read().filter(|sequencer: &Self| sequencer.to_string() == text).ok_or(BadSequencer)
+        read().filter(|sequencer: &Self| sequencer.to_string() == text).ok_or(SequencerError)
     }
 }

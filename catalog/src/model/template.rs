@@ -15,7 +15,7 @@ const GROUPS_MAX: usize = 32;
 
 /// Why a query cannot be filled in. The texts are Consul's.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum BadTemplate {
+pub enum TemplateError {
     /// The regular expression is invalid or too large.
     Regexp(String),
     /// A string of `Service` has invalid syntax.
@@ -38,7 +38,7 @@ pub enum BadTemplate {
     },
 }
 
-impl fmt::Display for BadTemplate {
+impl fmt::Display for TemplateError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Regexp(cause) => write!(f, "Bad Regexp: {cause}"),
@@ -50,11 +50,11 @@ impl fmt::Display for BadTemplate {
     }
 }
 
-impl std::error::Error for BadTemplate {}
+impl std::error::Error for TemplateError {}
 
 impl PreparedQuery {
     /// The query that `name` asks for: itself, unless it is a template. Whether that fails does not depend on the name.
-    pub fn rendered(&self, name: &str) -> Result<Self, BadTemplate> {
+    pub fn rendered(&self, name: &str) -> Result<Self, TemplateError> {
         let mut query = self.clone();
         if !self.is_template() {
             return Ok(query);
@@ -107,24 +107,27 @@ fn strings(service: &mut ServiceQuery) -> Vec<(String, &mut String)> {
 
 /// What is wrong with a text that is to be filled in. The texts are Consul's.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum BadText {
+pub enum InterpolationError {
     /// The text has invalid syntax.
     Format(String),
     /// The text refers to an unknown variable or function.
     Evaluation(String),
 }
 
-impl fmt::Display for BadText {
+impl fmt::Display for InterpolationError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (Self::Format(cause) | Self::Evaluation(cause)) = self;
         f.write_str(cause)
     }
 }
 
-impl std::error::Error for BadText {}
+impl std::error::Error for InterpolationError {}
 
 /// Replaces each `${…}` in a text by the value of its expression. `$${` stands for a literal `${`.
-pub fn interpolate<'w>(text: &str, word: impl Fn(&str) -> Result<&'w str, BadText>) -> Result<String, BadText> {
+pub fn interpolate<'w>(
+    text: &str,
+    word: impl Fn(&str) -> Result<&'w str, InterpolationError>,
+) -> Result<String, InterpolationError> {
     let mut filled = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(at) = rest.find("${") {
@@ -138,12 +141,17 @@ pub fn interpolate<'w>(text: &str, word: impl Fn(&str) -> Result<&'w str, BadTex
         }
         filled.push_str(before);
         let end = after.find('}').ok_or_else(|| {
-            BadText::Format(format!("parse error at {}: expected \"}}\" but found end of string", position(text)))
+            InterpolationError::Format(format!(
+                "parse error at {}: expected \"}}\" but found end of string",
+                position(text)
+            ))
         })?;
         let expression = after[..end].trim();
         let before = &text[..text.len() - after.trim_start().len()];
         filled.push_str(word(expression).map_err(|bad| match bad {
-            BadText::Evaluation(cause) => BadText::Evaluation(format!("{}: {cause}", position(before))),
+            InterpolationError::Evaluation(cause) => {
+                InterpolationError::Evaluation(format!("{}: {cause}", position(before)))
+            }
             bad => bad,
         })?);
         rest = &after[end + 1..];
@@ -158,12 +166,12 @@ fn position(before: &str) -> String {
     format!("{}:{}", line + 1, rest.chars().count() + 1)
 }
 
-impl BadText {
-    fn at(self, text: &str, path: String) -> BadTemplate {
+impl InterpolationError {
+    fn at(self, text: &str, path: String) -> TemplateError {
         let text = text.to_owned();
         match self {
-            Self::Format(cause) => BadTemplate::Format { text, path, cause },
-            Self::Evaluation(cause) => BadTemplate::Evaluation { text, path, cause },
+            Self::Format(cause) => TemplateError::Format { text, path, cause },
+            Self::Evaluation(cause) => TemplateError::Evaluation { text, path, cause },
         }
     }
 }
@@ -176,13 +184,13 @@ struct Variables<'a> {
 }
 
 impl<'a> Variables<'a> {
-    fn new(template: &Template, prefix: &'a str, name: &'a str) -> Result<Self, BadTemplate> {
+    fn new(template: &Template, prefix: &'a str, name: &'a str) -> Result<Self, TemplateError> {
         let mut groups = Vec::new();
         if !template.regexp.is_empty() {
             let compiled: Result<Regex, _> = RegexBuilder::new(&template.regexp).size_limit(REGEXP_MAX).build();
-            let regexp = compiled.map_err(|bad| BadTemplate::Regexp(bad.to_string()))?;
+            let regexp = compiled.map_err(|bad| TemplateError::Regexp(bad.to_string()))?;
             if regexp.captures_len() > GROUPS_MAX + 1 {
-                return Err(BadTemplate::Regexp(format!("it has more than {GROUPS_MAX} groups")));
+                return Err(TemplateError::Regexp(format!("it has more than {GROUPS_MAX} groups")));
             }
             let found = regexp.captures(name);
             groups.extend(
@@ -192,7 +200,7 @@ impl<'a> Variables<'a> {
         Ok(Self { name, prefix, groups })
     }
 
-    fn evaluate(&self, expression: &str) -> Result<&str, BadText> {
+    fn evaluate(&self, expression: &str) -> Result<&str, InterpolationError> {
         match expression {
             "name.full" => Ok(self.name),
             "name.prefix" => Ok(self.prefix),
@@ -201,19 +209,20 @@ impl<'a> Variables<'a> {
                 _ => self.name,
             }),
             "agent.segment" => Ok(""),
-            "" => Err(BadText::Format("expected an expression between ${ and }".to_owned())),
+            "" => Err(InterpolationError::Format("expected an expression between ${ and }".to_owned())),
             other => match other.strip_suffix(')').and_then(|call| call.split_once('(')) {
                 Some((function, argument)) if function.trim() == "match" => {
                     let number = argument.trim().parse::<i64>();
-                    let number =
-                        number.map_err(|_bad| BadText::Format(format!("match takes a number, got {argument:?}")))?;
+                    let number = number.map_err(|_bad| {
+                        InterpolationError::Format(format!("match takes a number, got {argument:?}"))
+                    })?;
                     let group = usize::try_from(number).ok().and_then(|number| self.groups.get(number));
                     Ok(group.copied().unwrap_or_default())
                 }
                 Some((function, _)) => {
-                    Err(BadText::Evaluation(format!("unknown function called: {}", function.trim())))
+                    Err(InterpolationError::Evaluation(format!("unknown function called: {}", function.trim())))
                 }
-                None => Err(BadText::Evaluation(format!("unknown variable accessed: {other}"))),
+                None => Err(InterpolationError::Evaluation(format!("unknown variable accessed: {other}"))),
             },
         }
     }

@@ -5,7 +5,7 @@ use super::apply::Change;
 use super::{Outcome, Refusal, Store};
 use crate::command::{Deregister, KvCommand, Register};
 use crate::model::{Index, Node};
-use crate::txn::{Txn, TxnFailure, TxnFault, TxnLook, TxnOp, TxnPut, TxnResult, TxnRow, TxnThing};
+use crate::txn::{Txn, TxnFailure, TxnFault, TxnLook, TxnOp, TxnPut, TxnResult, TxnRow, TxnTarget};
 
 impl Store {
     pub(super) fn apply_txn(&mut self, txn: &Txn, change: &mut Change) -> Outcome {
@@ -38,9 +38,9 @@ impl Store {
             }
             TxnOp::Remove(what, index) => {
                 let target = match what {
-                    Deregister::Node(node) => TxnThing::Node(node.clone()),
-                    Deregister::Service(node, id) => TxnThing::Service(node.clone(), id.clone()),
-                    Deregister::Check(node, id) => TxnThing::Check(node.clone(), id.clone()),
+                    Deregister::Node(node) => TxnTarget::Node(node.clone()),
+                    Deregister::Service(node, id) => TxnTarget::Service(node.clone(), id.clone()),
+                    Deregister::Check(node, id) => TxnTarget::Check(node.clone(), id.clone()),
                 };
                 if index.is_some_and(|index| self.index_of(&target) != Some(index)) {
                     return Err(TxnFault::StaleRemove(target));
@@ -70,8 +70,8 @@ impl Store {
             KvCommand::Acquire { .. } if self.lock_of(&key).session.is_some() => TxnFault::Locked(key),
             KvCommand::Acquire { .. } => TxnFault::LockDelayed(key),
             KvCommand::Release { .. } => TxnFault::NotHeld(key),
-            KvCommand::DeleteCas { .. } => TxnFault::StaleRemove(TxnThing::Key(key)),
-            _ => TxnFault::StaleSet(TxnThing::Key(key)),
+            KvCommand::DeleteCas { .. } => TxnFault::StaleRemove(TxnTarget::Key(key)),
+            _ => TxnFault::StaleSet(TxnTarget::Key(key)),
         }
     }
 
@@ -79,7 +79,7 @@ impl Store {
     pub(crate) fn look(&self, look: &TxnLook) -> Result<Vec<TxnRow>, TxnFault> {
         let found = |target| self.row(&target).ok_or(TxnFault::Missing(target));
         let row = match look {
-            TxnLook::Key(key) => found(TxnThing::Key(key.clone()))?,
+            TxnLook::Key(key) => found(TxnTarget::Key(key.clone()))?,
             TxnLook::KeyOrEmpty(key) => {
                 self.key(key).cloned().map_or_else(|| TxnRow::EmptyKey(key.clone()), TxnRow::Key)
             }
@@ -102,29 +102,29 @@ impl Store {
             }
             TxnLook::NoKey(key) if self.key(key).is_some() => return Err(TxnFault::KeyExists(key.clone())),
             TxnLook::NoKey(_) => return Ok(Vec::new()),
-            TxnLook::Node(None, name) => found(TxnThing::Node(name.clone()))?,
+            TxnLook::Node(None, name) => found(TxnTarget::Node(name.clone()))?,
             TxnLook::Node(Some(id), name) => {
                 let node = self.node_by_id(*id).cloned().map(TxnRow::Node);
                 let name = || if name.is_empty() { id.to_string().into() } else { name.clone() };
-                node.ok_or_else(|| TxnFault::Missing(TxnThing::Node(name())))?
+                node.ok_or_else(|| TxnFault::Missing(TxnTarget::Node(name())))?
             }
-            TxnLook::Service(node, id) => found(TxnThing::Service(node.clone(), id.clone()))?,
-            TxnLook::Check(node, id) => found(TxnThing::Check(node.clone(), id.clone()))?,
+            TxnLook::Service(node, id) => found(TxnTarget::Service(node.clone(), id.clone()))?,
+            TxnLook::Check(node, id) => found(TxnTarget::Check(node.clone(), id.clone()))?,
         };
         Ok(vec![row])
     }
 
-    fn row(&self, target: &TxnThing) -> Option<TxnRow> {
+    fn row(&self, target: &TxnTarget) -> Option<TxnRow> {
         match target {
-            TxnThing::Key(key) => self.key(key).cloned().map(TxnRow::Key),
-            TxnThing::Node(name) => self.node(name).cloned().map(TxnRow::Node),
-            TxnThing::Service(node, id) => self.service(node, id).cloned().map(TxnRow::Service),
-            TxnThing::Check(node, id) => self.check(node, id).cloned().map(TxnRow::Check),
+            TxnTarget::Key(key) => self.key(key).cloned().map(TxnRow::Key),
+            TxnTarget::Node(name) => self.node(name).cloned().map(TxnRow::Node),
+            TxnTarget::Service(node, id) => self.service(node, id).cloned().map(TxnRow::Service),
+            TxnTarget::Check(node, id) => self.check(node, id).cloned().map(TxnRow::Check),
         }
     }
 
     /// The row's modify index; `None` if it does not exist.
-    fn index_of(&self, target: &TxnThing) -> Option<Index> {
+    fn index_of(&self, target: &TxnTarget) -> Option<Index> {
         Some(match self.row(target)? {
             TxnRow::Key(row) | TxnRow::KeyOnly(row) => row.entry().modify_index,
             TxnRow::EmptyKey(_) => Index(0),
@@ -159,10 +159,10 @@ fn registration(put: &TxnPut) -> Register {
     }
 }
 
-fn subject(put: &TxnPut) -> TxnThing {
+fn subject(put: &TxnPut) -> TxnTarget {
     match put {
-        TxnPut::Node(node) => TxnThing::Node(node.name.clone()),
-        TxnPut::Service(service) => TxnThing::Service(service.node.clone(), service.id.clone()),
-        TxnPut::Check(check) => TxnThing::Check(check.node.clone(), check.id.clone()),
+        TxnPut::Node(node) => TxnTarget::Node(node.name.clone()),
+        TxnPut::Service(service) => TxnTarget::Service(service.node.clone(), service.id.clone()),
+        TxnPut::Check(check) => TxnTarget::Check(check.node.clone(), check.id.clone()),
     }
 }

@@ -1,6 +1,6 @@
 //! What is wrong, why, since when, and what has changed: one scene at a time.
 
-use lictor_catalog::acl::{Access, Noting, Resource};
+use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
 use lictor_catalog::command::{Command, Deregister, Entry, KvCommand, Register};
 use lictor_catalog::health::PRIMARY_SUFFIX;
 use lictor_catalog::model::{Condition, ConditionKind, Dependency, EventKind, Node, ServerState};
@@ -380,9 +380,9 @@ fn a_list_counts_as_filtered_only_if_a_trouble_is_hidden() {
     }
     let seen = |scene: &Scene, resources| {
         let may = Only(resources);
-        let noting = Noting::new(&may);
-        let Rows::Troubles(troubles) = Query::Troubles.run(&scene.store, &noting).1 else { panic!("no troubles") };
-        (troubles, noting.left_out())
+        let recorder = RecordingAuthorizer::new(&may);
+        let Rows::Troubles(troubles) = Query::Troubles.run(&scene.store, &recorder).1 else { panic!("no troubles") };
+        (troubles, recorder.left_out())
     };
     let mut scene = Scene::new(8);
     scene.checked("consul on n1: alive passes");

@@ -8,7 +8,7 @@ use crate::call::{Call, Plan, Reply};
 use lictor_base::json::{TooManyValues, check_size};
 use lictor_base::time::Instant;
 use lictor_catalog::Authorizer;
-use lictor_catalog::acl::{Access, Noting, Resource};
+use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
 use lictor_catalog::model::NodeName;
 use lictor_config::facts::Facts;
 use lictor_core::view::{LocalView, View};
@@ -43,7 +43,7 @@ impl<'a> Context<'a> {
     }
 
     /// Adds the header that says that ACLs hid some rows, if they did and the caller may know it.
-    pub(super) fn filtered(&self, reply: Reply, seen: &Noting<'_>) -> Reply {
+    pub(super) fn filtered(&self, reply: Reply, seen: &RecordingAuthorizer<'_>) -> Reply {
         if seen.left_out() && self.speaker.hears_of_filters() { reply.with(acl::FILTERED, "true") } else { reply }
     }
 }

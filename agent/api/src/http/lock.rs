@@ -3,7 +3,7 @@
 
 use super::{Context, kv, options};
 use crate::call::{Call, Encoding, Form, Plan, Reply};
-use lictor_catalog::model::BadSequencer;
+use lictor_catalog::model::SequencerError;
 use lictor_catalog::{Query, Sequencer};
 
 /// The sequencer of the current holder; 404 while there is none. It blocks as a read of the key does.
@@ -15,5 +15,5 @@ pub fn sequencer(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, 
 /// `?sequencer=`: the write is applied only while this lock is held.
 pub(super) fn fence(call: &Call) -> Result<Option<Sequencer>, Reply> {
     let parsed = call.params.get("sequencer").map(str::parse).transpose();
-    parsed.map_err(|bad: BadSequencer| Reply::text(400, format!("Invalid sequencer: {bad}")))
+    parsed.map_err(|bad: SequencerError| Reply::text(400, format!("Invalid sequencer: {bad}")))
 }

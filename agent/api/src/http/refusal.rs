@@ -5,7 +5,7 @@ use lictor_catalog::enrolment::EnrolmentRefusal;
 use lictor_catalog::model::ServiceName;
 use lictor_catalog::shared_node::SharedNodeRefusal;
 use lictor_catalog::store::AclRefusal;
-use lictor_catalog::{AclKey, Refusal, TxnFault, TxnThing};
+use lictor_catalog::{AclKey, Refusal, TxnFault, TxnTarget};
 
 pub(super) const fn status(refusal: &Refusal) -> u16 {
     match refusal {
@@ -80,8 +80,8 @@ pub fn text(refusal: &Refusal) -> String {
         Refusal::Denied { why, rule: _ } | Refusal::Mesh(why) => why.clone(),
         Refusal::Bridged => "only Consul may write this until `lictor migrate bridge finish`".to_owned(),
         Refusal::Secondary => "only the primary datacenter may write this; try again".to_owned(),
-        Refusal::Unknown(TxnThing::Service(_, id)) => format!("Unknown service ID '{id}'"),
-        Refusal::Unknown(TxnThing::Check(_, id)) => format!("Unknown check ID '{id}'"),
+        Refusal::Unknown(TxnTarget::Service(_, id)) => format!("Unknown service ID '{id}'"),
+        Refusal::Unknown(TxnTarget::Check(_, id)) => format!("Unknown check ID '{id}'"),
         Refusal::Unknown(thing) => format!("{} doesn't exist", describe(thing)),
         Refusal::StaleSequencer { key, holder: Some(holder) } => {
             format!("stale sequencer: the lock on {key:?} is now held under the sequencer {holder}")
@@ -154,11 +154,11 @@ pub fn fault(fault: &TxnFault) -> String {
     }
 }
 
-fn describe(thing: &TxnThing) -> String {
+fn describe(thing: &TxnTarget) -> String {
     match thing {
-        TxnThing::Key(key) => format!("key {key:?}"),
-        TxnThing::Node(name) => format!("node {:?}", &**name),
-        TxnThing::Service(node, id) => format!("service {:?} on node {:?}", id.as_str(), &**node),
-        TxnThing::Check(node, id) => format!("check {:?} on node {:?}", id.as_str(), &**node),
+        TxnTarget::Key(key) => format!("key {key:?}"),
+        TxnTarget::Node(name) => format!("node {:?}", &**name),
+        TxnTarget::Service(node, id) => format!("service {:?} on node {:?}", id.as_str(), &**node),
+        TxnTarget::Check(node, id) => format!("check {:?} on node {:?}", id.as_str(), &**node),
     }
 }

@@ -9,7 +9,7 @@ use crate::call::{Form, Subject};
 use crate::http::wire::{self, Encoded};
 use bytes::Bytes;
 use lictor_base::time::Instant;
-use lictor_catalog::acl::Noting;
+use lictor_catalog::acl::RecordingAuthorizer;
 use lictor_catalog::store::PartHistory;
 use lictor_catalog::{Index, Query, Scope};
 use lictor_core::view::{LocalView, View};
@@ -112,9 +112,9 @@ impl Evaluator {
         is_needed: impl FnOnce(Index, Option<u64>) -> bool,
     ) -> Outcome {
         let (subject, encoding, permissions) = key;
-        let noting = Noting::new(permissions);
-        let (index, result) = ReadResult::evaluate(view, local, subject, encoding, &noting, &self.datacenter);
-        let filtered = noting.left_out();
+        let recorder = RecordingAuthorizer::new(permissions);
+        let (index, result) = ReadResult::evaluate(view, local, subject, encoding, &recorder, &self.datacenter);
+        let filtered = recorder.left_out();
         let encode = || result.encode(encoding, &self.datacenter);
         let hashed = (watched && needs_print(key, filtered)).then(encode);
         // Gateways watch only the list of services, and read the instances again when it returns.

@@ -4,7 +4,7 @@ use super::Found;
 use crate::acl::Permissions;
 use crate::call::{Encoding, Subject};
 use crate::http::wire::{self, Encoded, Selection};
-use lictor_catalog::acl::{Noting, Resource};
+use lictor_catalog::acl::{RecordingAuthorizer, Resource};
 use lictor_catalog::{Authorizer, Index, Query, Rows, Scope, Service, Store};
 use lictor_core::view::{LocalView, View};
 use lictor_gossip::UserEvent;
@@ -104,7 +104,7 @@ pub fn find(
     permissions: &Permissions,
     datacenter: &str,
 ) -> Found {
-    let noting = Noting::new(permissions);
-    let (index, result) = ReadResult::evaluate(view, local, subject, encoding, &noting, datacenter);
-    Found { index, encoded: result.encode(encoding, datacenter), filtered: noting.left_out(), view: Arc::clone(view) }
+    let recorder = RecordingAuthorizer::new(permissions);
+    let (index, result) = ReadResult::evaluate(view, local, subject, encoding, &recorder, datacenter);
+    Found { index, encoded: result.encode(encoding, datacenter), filtered: recorder.left_out(), view: Arc::clone(view) }
 }

@@ -4,7 +4,7 @@ use super::Key;
 use crate::call::{Form, Subject};
 use crate::http::wire::{Encoded, Fragment, Selection};
 use bytes::Bytes;
-use lictor_catalog::acl::Noting;
+use lictor_catalog::acl::RecordingAuthorizer;
 use lictor_catalog::store::{NodeRange, NodeVersions};
 use lictor_catalog::{Index, Query, Rows, Store};
 use std::hash::{BuildHasher as _, RandomState};
@@ -92,15 +92,15 @@ impl ListRead<'_> {
     /// A block, and its number of rows.
     fn block(&self, start: &Arc<str>, end: Option<&Arc<str>>) -> (Block, usize) {
         let (_, encoding, permissions) = self.key;
-        let noting = Noting::new(permissions);
-        let selection = Selection { store: self.store, query: self.query, encoding, permissions: &noting };
+        let recorder = RecordingAuthorizer::new(permissions);
+        let selection = Selection { store: self.store, query: self.query, encoding, permissions: &recorder };
         let (_, rows) = selection.run_within(&[NodeRange::new(start, end.map(|end| &**end))], self.datacenter);
         let count = node_names(&rows).len();
         let block = Block {
             start: Arc::clone(start),
             rows_max: 4 * count.max(self.block_rows),
             fragment: Fragment::new(self.query, &rows, encoding, self.datacenter, self.hasher),
-            filtered: noting.left_out(),
+            filtered: recorder.left_out(),
         };
         (block, count)
     }

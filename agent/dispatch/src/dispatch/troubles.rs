@@ -16,7 +16,7 @@ use lictor_api::http::meta::{KNOWN_LEADER, ResponseKind, ResponseMeta};
 use lictor_api::http::route::Route;
 use lictor_api::http::wire::{self, WireTrouble};
 use lictor_api::http::{self, Context, reports};
-use lictor_catalog::acl::{Access, Noting, Resource};
+use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_catalog::{AllowAll, Authorizer, Query, Rows};
 use lictor_core::view::LocalView;
@@ -60,17 +60,17 @@ pub(super) async fn complete<H: Host>(
         Err(_) => (Principal::Anonymous, Permissions::nothing()),
     };
     let active = conditions.active(host.now());
-    let noting = Noting::new(&permissions);
+    let recorder = RecordingAuthorizer::new(&permissions);
     let mut known = Vec::new();
     let mut announced = Vec::new();
     if !is_remote {
         // This agent's own conditions first: they may be why it knows no leader.
-        known = of_this_agent(host, &active, &noting);
+        known = of_this_agent(host, &active, &recorder);
         known.extend(no_leader_trouble(host, meta, &active, &permissions));
-        announced = of_members(&host.local(), host.facts().node_id, &noting);
+        announced = of_members(&host.local(), host.facts().node_id, &recorder);
     }
     announced.extend(reported);
-    let gaps = visibility_gaps(meta, &who, &permissions, noting.left_out() || hides_reports);
+    let gaps = visibility_gaps(meta, &who, &permissions, recorder.left_out() || hides_reports);
 
     let reply = reply.unwrap_or_else(|| {
         // The client's own index, so that it does not fall.
@@ -102,10 +102,10 @@ pub fn at_leader(context: &Context<'_>, active: &[Active]) -> Vec<WireTrouble> {
 
 /// The sources are in the order of their precision. A condition that several have is taken from the first.
 fn merge(known: Vec<WireTrouble>, stored: Vec<WireTrouble>, announced: Vec<WireTrouble>) -> Vec<WireTrouble> {
-    let mut noting = BTreeSet::new();
+    let mut recorder = BTreeSet::new();
     let mut troubles: Vec<_> = known.into_iter().chain(stored).chain(announced).collect();
     troubles.retain(|one| {
-        one.kind != WireTrouble::AGENT || noting.insert((one.node.to_lowercase(), one.condition.clone()))
+        one.kind != WireTrouble::AGENT || recorder.insert((one.node.to_lowercase(), one.condition.clone()))
     });
     troubles.sort_by_key(|trouble| Reverse(trouble.is_critical()));
     troubles
@@ -181,7 +181,7 @@ fn no_leader_trouble<H: Host>(
     Some(WireTrouble { kind: WireTrouble::CLUSTER.to_owned(), since, ..WireTrouble::of_agent("", &condition) })
 }
 
-fn of_this_agent<H: Host>(host: &H, active: &[Active], permissions: &Noting<'_>) -> Vec<WireTrouble> {
+fn of_this_agent<H: Host>(host: &H, active: &[Active], permissions: &RecordingAuthorizer<'_>) -> Vec<WireTrouble> {
     let name = &host.facts().node_name;
     let detailed = permissions.allows(Access::Read, Resource::Agent, name);
     let trouble = |active: &Active| {

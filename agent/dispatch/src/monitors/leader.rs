@@ -11,7 +11,7 @@ use lictor_api::http;
 use lictor_api::http::acl::FILTERED;
 use lictor_api::rpc;
 use lictor_api::rpc::monitor::{RELAYED_MONITOR, Report, Response};
-use lictor_catalog::acl::Noting;
+use lictor_catalog::acl::RecordingAuthorizer;
 use lictor_catalog::command::HEALTH_LEVEL;
 use lictor_catalog::model::{SERF_HEALTH, ServiceId, folded};
 use lictor_catalog::{Authorizer as _, Check, Status, Store};
@@ -91,7 +91,7 @@ pub(crate) fn protected<H: Host>(host: &H, node: Option<&str>) -> Option<Vec<Ser
 
 pub(crate) fn list<H: Host>(host: &H, call: &Call, caller: &Caller) -> Reply {
     let view = host.view();
-    let permissions = Noting::new(&caller.may);
+    let permissions = RecordingAuthorizer::new(&caller.may);
     let is_named = |key, name: &str| call.params.get(key).is_none_or(|wanted| folded(wanted) == folded(name));
     let is_service = |name: &str| is_named("service", name) && permissions.service_read(name);
     let is_selected = |check: &Check| {

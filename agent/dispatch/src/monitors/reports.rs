@@ -12,7 +12,7 @@ use lictor_api::http::acl::{FILTERED, denied};
 use lictor_api::http::route::Permission;
 use lictor_api::http::wire::WireTrouble;
 use lictor_api::http::{self, reports};
-use lictor_catalog::acl::{Access, Noting, Resource};
+use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
 use lictor_catalog::health::Target;
 use lictor_catalog::{Authorizer as _, Service, Store};
 use lictor_core::unserved::Unserved;
@@ -59,7 +59,7 @@ pub(crate) fn respond<H: Host>(host: &H, request: &RequestContext<'_>, caller: &
 }
 
 fn list<H: Host>(host: &H, store: &Store, tally: &Tally, call: &Call, caller: &Caller) -> Reply {
-    let permissions = Noting::new(&caller.may);
+    let permissions = RecordingAuthorizer::new(&caller.may);
     let selected: Option<BTreeSet<_>> =
         call.params.get("service").map(|name| store.endpoints_of(name).map(|one| one.name.folded()).collect());
     let is_selected = |target: &Target| {

@@ -59,7 +59,7 @@ pub(super) enum RowError {
     #[error(transparent)]
     Rules(#[from] lictor_api::acl::rules::RulesError),
     #[error("{0}")]
-    Template(lictor_catalog::model::BadTemplate),
+    Template(lictor_catalog::model::TemplateError),
     #[error(transparent)]
     Encoding(#[from] DecodeError),
     #[error(transparent)]

@@ -2,7 +2,7 @@
 
 use super::strategy::{ADDRESSES, PREPARED, queries, short_log};
 use super::{cases, restored, scope_of};
-use lictor_catalog::acl::{Access, Noting, Resource};
+use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
 use lictor_catalog::model::is_below;
 use lictor_catalog::query::{self, Candidate, Rows};
 use lictor_catalog::store::{NodeRange, PartHistory};
@@ -190,8 +190,8 @@ proptest! {
         let register = on_node("hidden");
         scanned.apply(Index(1000), &Entry { time_ms: 0, id: 0, command: Command::Register(Box::new(register)) });
         let [indexed, scanned] = [indexed, scanned].map(|store| {
-            let noting = Noting::new(&may);
-            (Query::Services { meta: Vec::new() }.run(&store, &noting), noting.left_out())
+            let recorder = RecordingAuthorizer::new(&may);
+            (Query::Services { meta: Vec::new() }.run(&store, &recorder), recorder.left_out())
         });
         prop_assert_eq!(indexed, scanned);
     }

@@ -14,7 +14,7 @@ use crate::http::{Context, options};
 use lictor_base::json::Object;
 use lictor_base::time::format_duration;
 use lictor_catalog::acl::is_identity_name;
-use lictor_catalog::model::{AuthMethod, BadText, BindingRule, interpolate};
+use lictor_catalog::model::{AuthMethod, BindingRule, InterpolationError, interpolate};
 use lictor_catalog::query::AclQuery;
 use lictor_catalog::{AclCommand, AclKey, AclRow, Command, Query};
 use serde_json::Value;
@@ -217,15 +217,16 @@ fn validate_rule(context: &Context<'_>, rule: &BindingRule) -> Result<(), Reply>
     }
 }
 
-fn interpolation_error(bad: &BadText) -> String {
+fn interpolation_error(bad: &InterpolationError) -> String {
     format!("error interpreting template: {bad}")
 }
 
 /// Substitutes an identity's variables into `text`. Empty ones become `blank`.
-pub(super) fn interpolate_identity(text: &str, identity: &Identity, blank: &str) -> Result<String, BadText> {
+pub(super) fn interpolate_identity(text: &str, identity: &Identity, blank: &str) -> Result<String, InterpolationError> {
     interpolate(text, |expression| {
         let value = identity.variable(expression);
-        let known = value.ok_or_else(|| BadText::Evaluation(format!("unknown variable accessed: {expression}")))?;
+        let known =
+            value.ok_or_else(|| InterpolationError::Evaluation(format!("unknown variable accessed: {expression}")))?;
         Ok(if known.is_empty() { blank } else { known })
     })
 }

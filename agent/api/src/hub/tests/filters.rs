@@ -6,7 +6,7 @@ use crate::call::filter::Filter;
 use crate::call::filter::shape::{self, Fields, Shape};
 use crate::http::wire::{self, AgentService};
 use lictor_base::rng::Rng;
-use lictor_catalog::acl::{Level, Noting, Resource, Rights, Rule};
+use lictor_catalog::acl::{Level, RecordingAuthorizer, Resource, Rights, Rule};
 use lictor_catalog::command::{LIVENESS_LEVEL, MeshCommand};
 use lictor_catalog::mesh::ConfigEntry;
 use lictor_catalog::model::{
@@ -210,9 +210,9 @@ fn readers(seeds: u64) -> impl Iterator<Item = (u64, Permissions)> {
 }
 
 fn assert_equals_full_scan(view: &Arc<View>, query: &Query, encoding: &Encoding, permissions: &Permissions) {
-    let noting = Noting::new(permissions);
-    let (index, all) = query.run(&view.store, &noting);
-    let expected = (index, noting.left_out(), wire::encode(query, &all, encoding, "dc1"));
+    let recorder = RecordingAuthorizer::new(permissions);
+    let (index, all) = query.run(&view.store, &recorder);
+    let expected = (index, recorder.left_out(), wire::encode(query, &all, encoding, "dc1"));
     let found = read(view, query, encoding, permissions);
     assert_eq!((found.index, found.filtered, found.encoded), expected, "{query:?}");
 }
@@ -330,8 +330,8 @@ fn a_filter_keeps_the_rows_whose_json_matches() {
         let rng = &mut Rng::new(seed);
         let view = catalog(rng);
         for (query, form, fields) in reads() {
-            let noting = Noting::new(permissions);
-            let (index, all) = query.run(&view.store, &noting);
+            let recorder = RecordingAuthorizer::new(permissions);
+            let (index, all) = query.run(&view.store, &recorder);
             let json = (form == Form::Plain).then(|| rows(&wire::encode(&query, &all, &Encoding::default(), "dc1")));
             for _ in 0..60 {
                 let source = expression(rng, fields, 2);
@@ -340,7 +340,7 @@ fn a_filter_keeps_the_rows_whose_json_matches() {
                     Encoding { form: form.clone(), filter: Some(Arc::clone(&filter)), ..Encoding::default() };
                 let found = read(&view, &query, &encoding, permissions);
                 let context = format!("seed {seed}, {query:?}: {source}");
-                assert_eq!((found.index, found.filtered), (index, noting.left_out()), "{context}");
+                assert_eq!((found.index, found.filtered), (index, recorder.left_out()), "{context}");
                 let is_equal = match &json {
                     Some(json) => json.iter().filter(|row| filter.keeps_json(row)).eq(&rows(&found.encoded)),
                     None => found.encoded == wire::encode(&query, &all, &encoding, "dc1"),

@@ -3,7 +3,7 @@
 use super::{Naive, fold};
 use lictor_catalog::command::{Command, Deregister, KvCommand, Register};
 use lictor_catalog::{
-    Index, Node, Outcome, Refusal, Txn, TxnFailure, TxnFault, TxnLook, TxnOp, TxnPut, TxnResult, TxnRow, TxnThing,
+    Index, Node, Outcome, Refusal, Txn, TxnFailure, TxnFault, TxnLook, TxnOp, TxnPut, TxnResult, TxnRow, TxnTarget,
 };
 use std::sync::Arc;
 
@@ -45,9 +45,9 @@ impl Naive {
             }
             TxnOp::Remove(what, wanted) => {
                 let thing = match what.clone() {
-                    Deregister::Node(node) => TxnThing::Node(node),
-                    Deregister::Service(node, id) => TxnThing::Service(node, id),
-                    Deregister::Check(node, id) => TxnThing::Check(node, id),
+                    Deregister::Node(node) => TxnTarget::Node(node),
+                    Deregister::Service(node, id) => TxnTarget::Service(node, id),
+                    Deregister::Check(node, id) => TxnTarget::Check(node, id),
                 };
                 let stale = wanted.is_some_and(|wanted| self.modified(&thing) != Some(wanted));
                 (Command::Deregister(what.clone()), thing, stale.then_some(TxnFault::StaleRemove as fn(_) -> _))
@@ -56,7 +56,7 @@ impl Naive {
         if let Some(fault) = stale {
             return Err(fault(thing));
         }
-        if let (TxnThing::Service(node, _) | TxnThing::Check(node, _), Command::Register(_)) = (&thing, &command)
+        if let (TxnTarget::Service(node, _) | TxnTarget::Check(node, _), Command::Register(_)) = (&thing, &command)
             && !self.nodes.contains_key(&fold(node))
         {
             return Err(TxnFault::Refused(Refusal::MissingNode { node: node.clone() }));
@@ -75,8 +75,8 @@ impl Naive {
         match (self.apply_kv(index, now, command), command) {
             (Outcome::Refused(refusal), _) => Err(TxnFault::Refused(refusal)),
             (Outcome::Key(key), _) => only(self, &key),
-            (Outcome::Matched(false), KvCommand::Cas { .. }) => Err(TxnFault::StaleSet(TxnThing::Key(key))),
-            (Outcome::Matched(false), KvCommand::DeleteCas { .. }) => Err(TxnFault::StaleRemove(TxnThing::Key(key))),
+            (Outcome::Matched(false), KvCommand::Cas { .. }) => Err(TxnFault::StaleSet(TxnTarget::Key(key))),
+            (Outcome::Matched(false), KvCommand::DeleteCas { .. }) => Err(TxnFault::StaleRemove(TxnTarget::Key(key))),
             (Outcome::Matched(false), KvCommand::Release { .. }) => Err(TxnFault::NotHeld(key)),
             (Outcome::Matched(false), _) => Err(match self.lock(&key).0 {
                 Some(_) => TxnFault::Locked(key),
@@ -98,14 +98,14 @@ impl Naive {
 
     fn look(&self, look: &TxnLook) -> Result<Vec<TxnRow>, TxnFault> {
         let thing = match look.clone() {
-            TxnLook::Key(key) => TxnThing::Key(key),
-            TxnLook::Node(None, name) => TxnThing::Node(name),
-            TxnLook::Service(node, id) => TxnThing::Service(node, id),
-            TxnLook::Check(node, id) => TxnThing::Check(node, id),
+            TxnLook::Key(key) => TxnTarget::Key(key),
+            TxnLook::Node(None, name) => TxnTarget::Node(name),
+            TxnLook::Service(node, id) => TxnTarget::Service(node, id),
+            TxnLook::Check(node, id) => TxnTarget::Check(node, id),
             TxnLook::Node(Some(id), name) => {
                 let node = self.nodes.values().find(|node| node.id == Some(id)).cloned();
                 let name = if name.is_empty() { id.to_string().into() } else { name };
-                let node = node.ok_or(TxnFault::Missing(TxnThing::Node(name)))?;
+                let node = node.ok_or(TxnFault::Missing(TxnTarget::Node(name)))?;
                 return Ok(vec![TxnRow::Node(Arc::new(node))]);
             }
             TxnLook::KeyOrEmpty(key) => {
@@ -135,18 +135,18 @@ impl Naive {
         self.row(&thing).map(|row| vec![row]).ok_or(TxnFault::Missing(thing))
     }
 
-    fn row(&self, thing: &TxnThing) -> Option<TxnRow> {
+    fn row(&self, thing: &TxnTarget) -> Option<TxnRow> {
         Some(match thing {
-            TxnThing::Key(key) => TxnRow::Key(self.kv.get(key)?.clone()),
-            TxnThing::Node(name) => TxnRow::Node(Arc::new(self.nodes.get(&fold(name))?.clone())),
-            TxnThing::Service(node, id) => {
+            TxnTarget::Key(key) => TxnRow::Key(self.kv.get(key)?.clone()),
+            TxnTarget::Node(name) => TxnRow::Node(Arc::new(self.nodes.get(&fold(name))?.clone())),
+            TxnTarget::Service(node, id) => {
                 TxnRow::Service(Arc::new(self.services.get(&(fold(node), fold(id)))?.clone()))
             }
-            TxnThing::Check(node, id) => TxnRow::Check(Arc::new(self.checks.get(&(fold(node), fold(id)))?.clone())),
+            TxnTarget::Check(node, id) => TxnRow::Check(Arc::new(self.checks.get(&(fold(node), fold(id)))?.clone())),
         })
     }
 
-    fn modified(&self, thing: &TxnThing) -> Option<Index> {
+    fn modified(&self, thing: &TxnTarget) -> Option<Index> {
         Some(match self.row(thing)? {
             TxnRow::Key(row) | TxnRow::KeyOnly(row) => row.entry().modify_index,
             TxnRow::Node(node) => node.modify_index,
@@ -181,7 +181,7 @@ impl Naive {
 }
 
 /// A service and a check are put on a node that is there.
-fn registration(put: &TxnPut) -> (Register, TxnThing) {
+fn registration(put: &TxnPut) -> (Register, TxnTarget) {
     let on = |node: &lictor_catalog::model::NodeName| Register {
         node: Node { name: node.clone(), ..Node::default() },
         skip_node_update: true,
@@ -189,15 +189,15 @@ fn registration(put: &TxnPut) -> (Register, TxnThing) {
     };
     match put {
         TxnPut::Node(node) => {
-            (Register { node: (**node).clone(), ..Register::default() }, TxnThing::Node(node.name.clone()))
+            (Register { node: (**node).clone(), ..Register::default() }, TxnTarget::Node(node.name.clone()))
         }
         TxnPut::Service(row) => (
             Register { service: Some((**row).clone()), ..on(&row.node) },
-            TxnThing::Service(row.node.clone(), row.id.clone()),
+            TxnTarget::Service(row.node.clone(), row.id.clone()),
         ),
         TxnPut::Check(row) => (
             Register { checks: vec![(**row).clone()], ..on(&row.node) },
-            TxnThing::Check(row.node.clone(), row.id.clone()),
+            TxnTarget::Check(row.node.clone(), row.id.clone()),
         ),
     }
 }
