@@ -15,8 +15,8 @@ use lictor_catalog::model::{CheckId, ServiceId};
 use lictor_catalog::{Check, Command, Coordinate, Node, Outcome as Applied, Refusal, Service, Store, TxnFault};
 use lictor_local::checks::{CheckSpec, Outcome, Run};
 use lictor_local::{
-    Acceptance, Change, Credential, DeniedServices, Effect as LocalEffect, FetchResult, Key, Local, LocalOptions,
-    Refused, ServiceSpec, Sync, SyncEffect, SyncError, SyncOptions, SyncTicket, WithdrawnServices,
+    Acceptance, AntiEntropy, Change, Credential, DeniedServices, Effect as LocalEffect, FetchResult, Key, Local,
+    LocalOptions, Refused, ServiceSpec, SyncEffect, SyncError, SyncOptions, SyncTicket, WithdrawnServices,
 };
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -70,7 +70,7 @@ struct PendingDrain {
 /// See the module documentation.
 pub struct LocalRegistry {
     local: Local,
-    sync: Sync,
+    sync: AntiEntropy,
     rng: Rng,
     /// By the ticket of their write to disk.
     unpersisted: BTreeMap<lictor_local::Ticket, UnpersistedRequest>,
@@ -126,7 +126,7 @@ impl LocalRegistry {
         let Settings { node, local, sync, services, checks } = settings;
         let mut registry = Self {
             local: Local::new(Arc::new(node), local),
-            sync: Sync::new(sync),
+            sync: AntiEntropy::new(sync),
             rng,
             unpersisted: BTreeMap::new(),
             applied: BTreeMap::new(),
@@ -307,7 +307,7 @@ impl LocalRegistry {
         let sync = &self.sync;
         let cannot_sync = self.is_sync_stopped || self.servers == ServerReachability::Unreachable;
         let is_done =
-            |pending: &mut PendingResponse| cannot_sync || pending.expires <= now || !sync.owes(&pending.service);
+            |pending: &mut PendingResponse| cannot_sync || pending.expires <= now || !sync.is_pending(&pending.service);
         self.answers.extend(self.unsynced.extract_if(.., is_done).map(|pending| (pending.ticket, Ok(()))));
     }
 

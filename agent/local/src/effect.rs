@@ -18,7 +18,7 @@ pub enum Effect {
     Start { run: Run, check: CheckId, probe: Probe },
     /// Cancel a run. Its outcome is still awaited.
     Stop(Run),
-    /// [`super::Local::view`] has changed: publish it, and tell [`super::Sync`].
+    /// [`super::Local::view`] has changed: publish it, and tell [`super::AntiEntropy`].
     Changed,
     /// For the log.
     Warn(String),

@@ -539,7 +539,7 @@ impl Local {
         if !self.checks.contains_key(&key) {
             return Err(Refused::UnknownCheck(id.to_string()));
         }
-        if !self.scheduler.hasten(now, &key) {
+        if !self.scheduler.run_now(now, &key) {
             return Err(Refused::NotRun(id.to_string()));
         }
         self.settle(now, effects);

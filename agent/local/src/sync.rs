@@ -70,13 +70,13 @@ pub struct SyncTicket(pub u64);
 /// An output of anti-entropy: a request to the servers, whose result returns with its ticket, or a metric or log line.
 #[derive(Clone, Debug, PartialEq)]
 pub enum SyncEffect {
-    /// Read all rows of this node from the leader and pass them to [`Sync::fetched`].
+    /// Read all rows of this node from the leader and pass them to [`AntiEntropy::fetched`].
     Fetch {
         ticket: SyncTicket,
         /// The fingerprint of the rows as they were last read, if that is still what is known.
         known: Option<u64>,
     },
-    /// Write this, and pass the answer to [`Sync::pushed`].
+    /// Write this, and pass the answer to [`AntiEntropy::pushed`].
     Push {
         ticket: SyncTicket,
         command: Command,
@@ -141,7 +141,7 @@ struct Push {
     command: Command,
     credential: Credential,
     since: Instant,
-    /// Sent before [`Sync::resync`]: its result may refer to an earlier token or catalog.
+    /// Sent before [`AntiEntropy::resync`]: its result may refer to an earlier token or catalog.
     outdated: bool,
 }
 
@@ -157,7 +157,7 @@ struct LastRefusal {
 
 /// The state of anti-entropy.
 #[derive(Debug)]
-pub struct Sync {
+pub struct AntiEntropy {
     options: SyncOptions,
     members: usize,
     /// What the catalog is believed to have; `None` until it was first read.
@@ -172,14 +172,14 @@ pub struct Sync {
     unsynced_since: BTreeMap<Key, Instant>,
     /// The pushes under way.
     pushes: BTreeMap<SyncTicket, Push>,
-    /// Pushes of [`Sync::submit`] that wait for an earlier push of their unit.
+    /// Pushes of [`AntiEntropy::submit`] that wait for an earlier push of their unit.
     queued: BTreeMap<SyncTicket, Push>,
     /// The fetch under way, and when it was sent.
     fetch: Option<(SyncTicket, Instant)>,
     /// Writes that were applied while the fetch was under way, which may have missed them.
     applied_during_fetch: Vec<Command>,
     next_full_sync: Option<Instant>,
-    /// Until when an agent that cannot read its rows trusts its own writes: see [`Sync::is_node_hidden`].
+    /// Until when an agent that cannot read its rows trusts its own writes: see [`AntiEntropy::is_node_hidden`].
     trust_writes_until: Instant,
     leader_known: bool,
     /// Whether this process has ever known which of its services the catalog has.
@@ -225,7 +225,7 @@ impl DelayedOutputs {
     }
 }
 
-impl Sync {
+impl AntiEntropy {
     pub fn new(options: SyncOptions) -> Self {
         Self {
             options,
@@ -342,7 +342,7 @@ impl Sync {
         self.advance(now, local, rng, effects);
     }
 
-    /// When [`Sync::timer`] has something to do.
+    /// When [`AntiEntropy::timer`] has something to do.
     pub fn deadline(&self) -> Option<Instant> {
         let full = self.next_full_sync.filter(|_| self.leader_known && self.fetch.is_none());
         let fetch = self.fetch.map(|(_, since)| since + RESPONSE_TIMEOUT);
@@ -356,7 +356,8 @@ impl Sync {
 
     /// Whether a service and its checks (the empty key: the node's own checks) have yet to reach the catalog.
     /// A push that was refused is ignored until it is repeated, and so is an addition that has failed.
-    pub fn owes(&self, service: &Key) -> bool {
+    #[doc(hidden)]
+    pub fn is_pending(&self, service: &Key) -> bool {
         let unit = Unit::Service(Arc::clone(service));
         self.dirty.contains(&unit)
             || self.order.has_withdrawal(service)

@@ -18,7 +18,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// An agent's local state, its anti-entropy, and a catalog that answers at once.
 struct Bench {
     local: Local,
-    sync: Sync,
+    sync: AntiEntropy,
     rng: Rng,
     store: Store,
     index: u64,
@@ -47,7 +47,7 @@ impl Bench {
         let node = Node { name: "n1".into(), address: "10.0.0.1".into(), ..Node::default() };
         Self {
             local: Local::new(Arc::new(node), LocalOptions::default()),
-            sync: Sync::new(options),
+            sync: AntiEntropy::new(options),
             rng: Rng::new(7),
             store: Store::default(),
             index: 0,

@@ -238,7 +238,7 @@ impl Upstream {
     /// Makes traffic prefer the failover targets until an attempt here succeeds.
     pub(crate) fn suspend(&self) {
         let was_suspended = self.state().probe_at.replace(clock::now() + PROBE_INTERVAL).is_some();
-        if !was_suspended && self.log_throttle.lets() {
+        if !was_suspended && self.log_throttle.allows() {
             tracing::warn!(upstream = %self.spec, "no instance is serving; failing over");
         }
     }
@@ -331,7 +331,7 @@ impl Upstream {
         static ON_DEMAND: OncePerMinute = OncePerMinute::new();
         self.count(|counters| counters.errors += 1);
         let throttle = if self.is_on_demand() { &ON_DEMAND } else { &self.log_throttle };
-        if self.options.logs_access || throttle.lets() {
+        if self.options.logs_access || throttle.allows() {
             tracing::warn!(upstream = %self.spec, "{error}");
         }
     }

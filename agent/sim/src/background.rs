@@ -107,7 +107,7 @@ async fn run(host: &SimHost, task: Task, Files { peers, cache, last_boot, boot }
         Task::RootsWatch => leaves::watch_roots(host, &host.state).await,
         Task::Cache => {
             let cache = host.state.cache();
-            cache.lock().heed(&host.resolver().secret_for_dns());
+            cache.lock().switch_token(&host.resolver().secret_for_dns());
             if let Some(CacheFiles { views, permissions }) = &*lock(cache_file) {
                 cache.lock().restore(views, host.now(), host.unix_ms()).expect("the agent's own file");
                 if let Some(permissions) = permissions {

@@ -106,9 +106,9 @@ pub mod json {
 
 pub mod local {
     pub use lictor_local::{
-        Acceptance, Change, ChecksById, Credential, Effect, FetchResult as Fetched, Local, LocalOptions,
-        ReceivedEvents as Heard, RecordDecodeError as BadRecord, RecordKey, RecordKind, Refused, ServiceSpec, Services,
-        Sync, SyncEffect, SyncError, SyncOptions, SyncTicket, Ticket, Write,
+        Acceptance, AntiEntropy as Sync, Change, ChecksById, Credential, Effect, FetchResult as Fetched, Local,
+        LocalOptions, ReceivedEvents as Heard, RecordDecodeError as BadRecord, RecordKey, RecordKind, Refused,
+        ServiceSpec, Services, SyncEffect, SyncError, SyncOptions, SyncTicket, Ticket, Write,
     };
 }
 

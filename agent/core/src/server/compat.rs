@@ -1,11 +1,14 @@
 //! Released functions that a server no longer needs. Most take a whole list of members, where it passes on only the changes.
 
 use super::reconcile::Reconciler;
+use super::reports::Reports;
 use super::role::Role;
 use super::roster::Roster;
-use super::voters::VoterPlanner;
+use super::voters::{Progress, VoterPlanner};
+use crate::view::Server;
 use lictor_base::time::Instant;
-use lictor_catalog::{Command, Store};
+use lictor_catalog::{Command, Index, Store};
+use lictor_consensus::Members;
 use lictor_gossip::Member;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -57,5 +60,25 @@ impl VoterPlanner {
     /// `_reap_after` has no effect: a voter that gossip has forgotten counts as failed.
     pub const fn new(me: Uuid, _reap_after: Duration) -> Self {
         Self::for_leader(me)
+    }
+
+    /// The configuration to change to, if it differs from `current`. One step at a time.
+    pub fn wish(
+        &mut self,
+        now: Instant,
+        current: &Members,
+        gossip: &[Member],
+        cluster: Uuid,
+        datacenter: &str,
+        progress: &Progress<'_>,
+    ) -> Option<Members> {
+        self.plan(now, current, gossip, cluster, datacenter, progress)
+    }
+}
+
+impl Reports {
+    /// The commands to propose now. `last`: the end of the leader's log.
+    pub fn wish(&mut self, now: Instant, servers: &[Server], last: Index, store: &Store) -> Vec<Command> {
+        self.plan(now, servers, last, store)
     }
 }

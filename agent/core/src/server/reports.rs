@@ -24,7 +24,7 @@ pub struct Reports {
 
 impl Reports {
     /// The commands to propose now. `last`: the end of the leader's log.
-    pub fn wish(&mut self, now: Instant, servers: &[Server], last: Index, store: &Store) -> Vec<Command> {
+    pub(super) fn plan(&mut self, now: Instant, servers: &[Server], last: Index, store: &Store) -> Vec<Command> {
         if store.feature_level() < JOURNAL_LEVEL || self.next.is_some_and(|next| now < next) {
             return Vec::new();
         }
@@ -100,7 +100,7 @@ mod tests {
                 store.apply(Index(index), &Entry { time_ms: 0, id: 0, command });
             };
             level.map(Command::FeatureLevel).into_iter().for_each(&mut apply);
-            let commands = reports.wish(at(now), &servers, Index(1000), &store);
+            let commands = reports.plan(at(now), &servers, Index(1000), &store);
             let mut apply = |command: Command| {
                 index += 1;
                 store.apply(Index(index), &Entry { time_ms: 0, id: 0, command });

@@ -1,4 +1,4 @@
-//! The leader's wishes against small stores and lists of members.
+//! The leader's plans against small stores and lists of members.
 
 use super::claims::Claims;
 use super::lineage;
@@ -53,17 +53,17 @@ impl TestLeader {
         self.store.apply(Index(self.index), &Entry { time_ms: 0, id: 0, command });
     }
 
-    fn wish(&mut self, now: u64, members: &[Member]) -> Vec<Command> {
+    fn plan(&mut self, now: u64, members: &[Member]) -> Vec<Command> {
         let now = Instant(0) + Duration::from_secs(now);
         self.reconciler.wish(now, members, &self.store, Uuid::from_u128(1), REAP)
     }
 
     /// Computes the writes and applies them; a second pass then finds nothing to write.
     fn settle(&mut self, now: u64, members: &[Member]) -> usize {
-        let commands = self.wish(now, members);
+        let commands = self.plan(now, members);
         let count = commands.len();
         commands.into_iter().for_each(|command| self.apply(command));
-        assert_eq!(self.wish(now, members), [], "a second pass finds nothing to do");
+        assert_eq!(self.plan(now, members), [], "a second pass finds nothing to do");
         count
     }
 
@@ -133,7 +133,7 @@ fn a_registration_that_is_ahead_in_the_log_keeps_its_metadata() {
         [("new", "web", 7, 1), ("moved", "web", 7, 2), ("renamed", "api", 7, 2), ("replaced", "api", 8, 2)]
     {
         let members = [Member { address: ([10, 0, 0, host], 8301).into(), ..member(name, id, MemberStatus::Alive) }];
-        let commands = leader.wish(0, &members);
+        let commands = leader.plan(0, &members);
         let node = Node {
             id: Some(members[0].id),
             name: name.into(),
@@ -229,17 +229,17 @@ fn a_long_list_is_gone_through_in_slices_and_the_dead_come_first() {
     let mut calls = 0;
     let mut writes = 0;
     while calls == 0 || !leader.reconciler.is_finished() {
-        let commands = leader.wish(0, &members);
+        let commands = leader.plan(0, &members);
         assert!(commands.len() <= 256);
         calls += 1;
         writes += commands.len();
         commands.into_iter().for_each(|command| leader.apply(command));
     }
     assert_eq!((calls, writes), (8, 2000), "each member is looked at once");
-    leader.wish(1, &members);
+    leader.plan(1, &members);
     members[3].status = MemberStatus::Dead;
     leader.reconciler.look_again();
-    assert_eq!(leader.wish(1, &members).len(), 1, "in the midst of a pass");
+    assert_eq!(leader.plan(1, &members).len(), 1, "in the midst of a pass");
 }
 
 #[test]
@@ -261,7 +261,7 @@ fn a_failed_node_goes_when_its_address_is_reused_but_only_once() {
     let former = member("former", 2, MemberStatus::Dead);
     let members = [Member { address: former.address, ..member("successor", 3, MemberStatus::Alive) }, former];
     for _ in 0..2 {
-        leader.wish(1, &members).into_iter().for_each(|command| leader.apply(command));
+        leader.plan(1, &members).into_iter().for_each(|command| leader.apply(command));
     }
     assert!(leader.store.node("former").is_none());
 
@@ -310,15 +310,15 @@ impl Default for Polls {
 }
 
 impl Polls {
-    fn wish(&mut self, now: u64, current: &Members, gossip: &[Member]) -> Option<Members> {
+    fn plan(&mut self, now: u64, current: &Members, gossip: &[Member]) -> Option<Members> {
         let progress = Progress { committed: Index(1000), matched: &self.matched, rules: &self.rules };
         let now = Instant(0) + Duration::from_secs(now);
-        let wish = self.electorate.wish(now, current, gossip, CLUSTER, "dc1", &progress);
-        if let Some(wish) = &wish {
+        let plan = self.electorate.plan(now, current, gossip, CLUSTER, "dc1", &progress);
+        if let Some(plan) = &plan {
             let goes = |m: &Member| m.status == MemberStatus::Left || m.tags.contains_key("leaving");
-            assert!(wish.voters.len() >= current.voters.len().min(3) || gossip.iter().any(goes));
+            assert!(plan.voters.len() >= current.voters.len().min(3) || gossip.iter().any(goes));
         }
-        wish
+        plan
     }
 
     fn caught_up(&mut self, engine: u64) {
@@ -334,12 +334,12 @@ fn a_new_server_learns_and_votes_once_it_is_stable() {
     let gossip = [server(1, 11, ALIVE), server(2, 12, ALIVE), server(3, 13, ALIVE), server(4, 14, ALIVE)];
     let three = servers(&[(1, 11), (2, 12), (3, 13)], &[]);
     let learning = servers(&[(1, 11), (2, 12), (3, 13)], &[(4, 14)]);
-    assert_eq!(polls.wish(0, &three, &gossip), Some(learning.clone()));
-    assert_eq!(polls.wish(100, &learning, &gossip), None, "it has not caught up");
+    assert_eq!(polls.plan(0, &three, &gossip), Some(learning.clone()));
+    assert_eq!(polls.plan(100, &learning, &gossip), None, "it has not caught up");
     polls.caught_up(14);
-    assert_eq!(polls.wish(200, &learning, &gossip), None, "it is not stable yet");
-    assert_eq!(polls.wish(209, &learning, &gossip), None);
-    assert_eq!(polls.wish(210, &learning, &gossip), Some(servers(&[(1, 11), (2, 12), (3, 13), (4, 14)], &[])));
+    assert_eq!(polls.plan(200, &learning, &gossip), None, "it is not stable yet");
+    assert_eq!(polls.plan(209, &learning, &gossip), None);
+    assert_eq!(polls.plan(210, &learning, &gossip), Some(servers(&[(1, 11), (2, 12), (3, 13), (4, 14)], &[])));
 }
 
 #[test]
@@ -347,17 +347,17 @@ fn a_failed_voter_stays_until_somebody_takes_its_place() {
     let mut polls = Polls::default();
     let mut gossip = vec![server(1, 11, ALIVE), server(2, 12, ALIVE), server(3, 13, MemberStatus::Dead)];
     let three = servers(&[(1, 11), (2, 12), (3, 13)], &[]);
-    assert_eq!(polls.wish(0, &three, &gossip), None);
+    assert_eq!(polls.plan(0, &three, &gossip), None);
     assert_eq!(
-        Polls::default().wish(0, &three, &gossip[..2]),
+        Polls::default().plan(0, &three, &gossip[..2]),
         None,
         "a new leader keeps a voter that it has never seen, too"
     );
     gossip.push(server(4, 14, ALIVE));
     let learning = servers(&[(1, 11), (2, 12), (3, 13)], &[(4, 14)]);
     polls.caught_up(14);
-    polls.wish(1, &learning, &gossip);
-    assert_eq!(polls.wish(20, &learning, &gossip), Some(servers(&[(1, 11), (2, 12), (4, 14)], &[])));
+    polls.plan(1, &learning, &gossip);
+    assert_eq!(polls.plan(20, &learning, &gossip), Some(servers(&[(1, 11), (2, 12), (4, 14)], &[])));
 }
 
 /// Five voters, of which the last two have failed.
@@ -377,8 +377,8 @@ fn failed_voters_are_removed_after_a_while_as_far_as_the_rules_allow() {
         (Autopilot { cleanup_dead_servers: false, ..Autopilot::default() }, None),
     ] {
         let mut polls = Polls { rules, ..Polls::default() };
-        assert_eq!([polls.wish(0, &five, &gossip), polls.wish(14, &five, &gossip)], [None, None]);
-        assert_eq!(polls.wish(15, &five, &gossip).map(|wish| wish.voters.len()), remaining);
+        assert_eq!([polls.plan(0, &five, &gossip), polls.plan(14, &five, &gossip)], [None, None]);
+        assert_eq!(polls.plan(15, &five, &gossip).map(|plan| plan.voters.len()), remaining);
     }
 }
 
@@ -387,12 +387,12 @@ fn a_voter_that_returns_in_time_or_still_responds_to_its_leader_stays() {
     let (five, mut gossip) = two_of_five_failed();
     let mut polls = Polls::default();
     polls.electorate.set_exempt([EngineId(15)].into());
-    assert_eq!(polls.wish(0, &five, &gossip), None);
+    assert_eq!(polls.plan(0, &five, &gossip), None);
     gossip[3].status = ALIVE;
-    assert_eq!(polls.wish(14, &five, &gossip), None);
+    assert_eq!(polls.plan(14, &five, &gossip), None);
     gossip[3].status = MemberStatus::Dead;
-    assert_eq!(polls.wish(15, &five, &gossip), None, "its second failure counts from now");
-    assert_eq!(polls.wish(30, &five, &gossip), Some(servers(&[(1, 11), (2, 12), (3, 13), (5, 15)], &[])));
+    assert_eq!(polls.plan(15, &five, &gossip), None, "its second failure counts from now");
+    assert_eq!(polls.plan(30, &five, &gossip), Some(servers(&[(1, 11), (2, 12), (3, 13), (5, 15)], &[])));
 }
 
 #[test]
@@ -400,11 +400,11 @@ fn who_left_goes_at_once_but_never_everybody() {
     let mut polls = Polls::default();
     let mut gossip = vec![server(1, 11, ALIVE), server(2, 12, MemberStatus::Left), server(3, 13, ALIVE)];
     let three = servers(&[(1, 11), (2, 12), (3, 13)], &[]);
-    assert_eq!(polls.wish(0, &three, &gossip), Some(servers(&[(1, 11), (3, 13)], &[])));
+    assert_eq!(polls.plan(0, &three, &gossip), Some(servers(&[(1, 11), (3, 13)], &[])));
     for member in &mut gossip {
         member.status = MemberStatus::Left;
     }
-    assert_eq!(polls.wish(0, &three, &gossip), None);
+    assert_eq!(polls.plan(0, &three, &gossip), None);
 }
 
 #[test]
@@ -413,10 +413,10 @@ fn an_emptied_log_on_the_same_node_replaces_its_own_former_self() {
     let gossip = [server(1, 11, ALIVE), server(2, 12, ALIVE), server(3, 23, ALIVE)];
     let three = servers(&[(1, 11), (2, 12), (3, 13)], &[]);
     let learning = servers(&[(1, 11), (2, 12), (3, 13)], &[(3, 23)]);
-    assert_eq!(polls.wish(0, &three, &gossip), Some(learning.clone()));
+    assert_eq!(polls.plan(0, &three, &gossip), Some(learning.clone()));
     polls.caught_up(23);
-    polls.wish(1, &learning, &gossip);
-    assert_eq!(polls.wish(20, &learning, &gossip), Some(servers(&[(1, 11), (2, 12), (3, 23)], &[])));
+    polls.plan(1, &learning, &gossip);
+    assert_eq!(polls.plan(20, &learning, &gossip), Some(servers(&[(1, 11), (2, 12), (3, 23)], &[])));
 }
 
 #[test]
@@ -427,12 +427,12 @@ fn strangers_are_not_added_and_dead_learners_go() {
     let mut elsewhere = server(5, 15, ALIVE);
     tag(&mut elsewhere).insert("dc".to_owned(), "dc2".to_owned());
     let one = servers(&[(1, 11)], &[]);
-    assert_eq!(polls.wish(0, &one, &[server(1, 11, ALIVE), foreign, elsewhere]), None);
+    assert_eq!(polls.plan(0, &one, &[server(1, 11, ALIVE), foreign, elsewhere]), None);
     let learning = servers(&[(1, 11)], &[(6, 16)]);
     let gossip = [server(1, 11, ALIVE), server(6, 16, MemberStatus::Dead)];
-    assert_eq!(polls.wish(0, &learning, &gossip), None);
-    assert_eq!(polls.wish(59, &learning, &gossip), None);
-    assert_eq!(polls.wish(60, &learning, &gossip), Some(one));
+    assert_eq!(polls.plan(0, &learning, &gossip), None);
+    assert_eq!(polls.plan(59, &learning, &gossip), None);
+    assert_eq!(polls.plan(60, &learning, &gossip), Some(one));
 }
 
 #[test]
@@ -442,10 +442,10 @@ fn whoever_is_about_to_leave_goes_first_and_is_not_added_again() {
     tag(&mut gossip[2]).insert("leaving".to_owned(), "1".to_owned());
     let two = servers(&[(1, 11), (2, 12)], &[]);
     let three = servers(&[(1, 11), (2, 12), (3, 13)], &[]);
-    assert_eq!(polls.wish(0, &three, &gossip), None, "a server that does not follow yet could not hear of its removal");
+    assert_eq!(polls.plan(0, &three, &gossip), None, "a server that does not follow yet could not hear of its removal");
     polls.caught_up(13);
-    assert_eq!(polls.wish(0, &three, &gossip), Some(two.clone()));
-    assert_eq!(polls.wish(0, &two, &gossip), None);
+    assert_eq!(polls.plan(0, &three, &gossip), Some(two.clone()));
+    assert_eq!(polls.plan(0, &two, &gossip), None);
 }
 
 #[test]
@@ -454,10 +454,10 @@ fn nobody_goes_without_whom_the_living_are_no_majority() {
     let mut gossip = vec![server(1, 11, ALIVE), server(2, 12, MemberStatus::Dead), server(3, 13, ALIVE)];
     tag(&mut gossip[2]).insert("leaving".to_owned(), "1".to_owned());
     let three = servers(&[(1, 11), (2, 12), (3, 13)], &[]);
-    assert_eq!(polls.wish(0, &three, &gossip), None, "one of the two that would stay is dead");
+    assert_eq!(polls.plan(0, &three, &gossip), None, "one of the two that would stay is dead");
     gossip[1].status = ALIVE;
     polls.caught_up(13);
-    assert_eq!(polls.wish(1, &three, &gossip), Some(servers(&[(1, 11), (2, 12)], &[])));
+    assert_eq!(polls.plan(1, &three, &gossip), Some(servers(&[(1, 11), (2, 12)], &[])));
 }
 
 #[test]
@@ -465,10 +465,10 @@ fn a_voter_that_gossip_has_forgotten_counts_as_failed() {
     let (five, gossip) = two_of_five_failed();
     let three = servers(&[(1, 11), (2, 12), (3, 13)], &[]);
     let mut polls = Polls::default();
-    assert_eq!(polls.wish(0, &five, &gossip), None);
-    assert_eq!(polls.wish(15, &five, &gossip[..3]), Some(three.clone()));
-    assert_eq!(polls.wish(16, &three, &gossip[..2]), None);
-    assert_eq!(polls.wish(2 * REAP.as_secs(), &three, &gossip[..2]), None);
+    assert_eq!(polls.plan(0, &five, &gossip), None);
+    assert_eq!(polls.plan(15, &five, &gossip[..3]), Some(three.clone()));
+    assert_eq!(polls.plan(16, &three, &gossip[..2]), None);
+    assert_eq!(polls.plan(2 * REAP.as_secs(), &three, &gossip[..2]), None);
 }
 
 #[test]
@@ -485,8 +485,8 @@ fn the_bootstrap_expect_of_any_voter_stands_in_for_min_quorum() {
             tag(member).insert("expect".to_owned(), expect.to_string());
         }
         let mut polls = Polls { rules: Autopilot { min_quorum, ..Autopilot::default() }, ..Polls::default() };
-        polls.wish(0, &five, &gossip);
-        assert_eq!(polls.wish(15, &five, &gossip).map(|wish| wish.voters.len()), remaining);
+        polls.plan(0, &five, &gossip);
+        assert_eq!(polls.plan(15, &five, &gossip).map(|plan| plan.voters.len()), remaining);
     }
 }
 
@@ -499,9 +499,9 @@ fn a_server_below_the_feature_level_is_neither_added_nor_promoted() {
         let mut polls = Polls::default();
         polls.electorate.set_level(14);
         polls.caught_up(12);
-        assert_eq!(polls.wish(0, &servers(&[(1, 11)], &[]), &gossip).is_some(), is_eligible);
-        polls.wish(1, &learning, &gossip);
-        assert_eq!(polls.wish(20, &learning, &gossip).is_some(), is_eligible);
+        assert_eq!(polls.plan(0, &servers(&[(1, 11)], &[]), &gossip).is_some(), is_eligible);
+        polls.plan(1, &learning, &gossip);
+        assert_eq!(polls.plan(20, &learning, &gossip).is_some(), is_eligible);
     }
 }
 
@@ -510,7 +510,7 @@ fn a_leader_never_removes_itself() {
     let mut polls = Polls::default();
     let mut gossip = vec![server(1, 11, ALIVE), server(2, 12, ALIVE), server(3, 13, ALIVE)];
     tag(&mut gossip[0]).insert("leaving".to_owned(), "1".to_owned());
-    assert_eq!(polls.wish(0, &servers(&[(1, 11), (2, 12), (3, 13)], &[]), &gossip), None);
+    assert_eq!(polls.plan(0, &servers(&[(1, 11), (2, 12), (3, 13)], &[]), &gossip), None);
 }
 
 #[test]
@@ -523,25 +523,25 @@ fn rules_are_kept() {
 
     let mut polls = with(Autopilot { max_trailing_logs: 9, ..rules.clone() });
     polls.caught_up(14);
-    polls.wish(0, &learning, &gossip);
-    assert_eq!(polls.wish(90, &learning, &gossip), None, "it is ten entries behind");
+    polls.plan(0, &learning, &gossip);
+    assert_eq!(polls.plan(90, &learning, &gossip), None, "it is ten entries behind");
 
     let mut polls = with(rules.clone());
     polls.caught_up(14);
-    polls.wish(0, &learning, &gossip);
-    assert_eq!(polls.wish(2, &learning, &gossip), None);
-    assert_eq!(polls.wish(3, &learning, &gossip), Some(servers(&[(1, 11), (2, 12), (4, 14)], &[])));
+    polls.plan(0, &learning, &gossip);
+    assert_eq!(polls.plan(2, &learning, &gossip), None);
+    assert_eq!(polls.plan(3, &learning, &gossip), Some(servers(&[(1, 11), (2, 12), (4, 14)], &[])));
 
     let mut polls = with(Autopilot { cleanup_dead_servers: false, ..rules });
     polls.caught_up(14);
-    polls.wish(0, &learning, &gossip);
+    polls.plan(0, &learning, &gossip);
     let four = servers(&[(1, 11), (2, 12), (3, 13), (4, 14)], &[]);
-    assert_eq!(polls.wish(3, &learning, &gossip), Some(four), "the dead one stays");
+    assert_eq!(polls.plan(3, &learning, &gossip), Some(four), "the dead one stays");
 
     let mut leaving = [server(1, 11, ALIVE), server(2, 12, ALIVE), server(3, 13, MemberStatus::Left)];
     tag(&mut leaving[2]).clear();
     let mut polls = with(Autopilot { min_quorum: 3, cleanup_dead_servers: false, ..Autopilot::default() });
-    assert_eq!(polls.wish(0, &three, &leaving), Some(servers(&[(1, 11), (2, 12)], &[])), "a leaving server is removed");
+    assert_eq!(polls.plan(0, &three, &leaving), Some(servers(&[(1, 11), (2, 12)], &[])), "a leaving server is removed");
 }
 
 fn elsewhere(member: Member) -> Member {
@@ -575,8 +575,8 @@ fn untrusted_gossip_ignores_an_exact_copy_of_an_external_node() {
         checks: vec![],
     })));
     for status in [MemberStatus::Alive, MemberStatus::Dead, MemberStatus::Left] {
-        assert_eq!(leader.wish(0, &[member("db", 2, status)]), []);
-        assert_eq!(leader.wish(0, &[member("other", 2, status)]), []);
+        assert_eq!(leader.plan(0, &[member("db", 2, status)]), []);
+        assert_eq!(leader.plan(0, &[member("other", 2, status)]), []);
     }
 }
 

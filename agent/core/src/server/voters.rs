@@ -80,7 +80,7 @@ impl VoterPlanner {
     }
 
     /// The configuration to change to, if it differs from `current`. One step at a time.
-    pub fn wish(
+    pub(super) fn plan(
         &mut self,
         now: Instant,
         current: &Members,

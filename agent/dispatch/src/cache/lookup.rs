@@ -55,7 +55,7 @@ impl ClientCache {
     pub(crate) fn token<H: Host>(&self, host: &H) -> String {
         let mut entries = self.lock();
         let token = host.resolver().secret_for_dns();
-        entries.heed(&token);
+        entries.switch_token(&token);
         token
     }
 

@@ -53,7 +53,7 @@ impl SettingsChange {
                 }
             }
         });
-        host.state().cache().want(|entries| entries.heed(&host.resolver().secret_for_dns()));
+        host.state().cache().want(|entries| entries.switch_token(&host.resolver().secret_for_dns()));
     }
 
     /// The agent may have missed a change of the gossip key, or have been invited to another cluster.

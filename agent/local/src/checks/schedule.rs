@@ -305,7 +305,7 @@ impl Checks {
     }
 
     /// Makes a check due now, unless it is running already. `false` if it is of a kind that is never run.
-    pub fn hasten(&mut self, now: Instant, key: &Arc<str>) -> bool {
+    pub(crate) fn run_now(&mut self, now: Instant, key: &Arc<str>) -> bool {
         let Some(check) = self.scheduled.get_mut(key) else { return false };
         match check.phase {
             Phase::Due(at) => {

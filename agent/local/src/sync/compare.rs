@@ -3,7 +3,7 @@
 use super::diff::ServiceDiff;
 use super::node::node_registration;
 use super::remote::{RemoteState, is_coordinate_outdated, same_service};
-use super::{Sync, Unit};
+use super::{AntiEntropy, Unit};
 use crate::credential::Credential;
 use crate::state::{Key, Local};
 use lictor_base::backoff::stretch;
@@ -20,7 +20,7 @@ const LEVEL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum time until the catalog has the changed output of a check that fails; longer in large clusters.
 const FAILURE_OUTPUT_DELAY_MAX: Duration = Duration::from_secs(10);
 
-impl Sync {
+impl AntiEntropy {
     /// The next write that brings the catalog closer to the local state of one unit, and whose token it needs; `None`
     /// if they match, or if it has to wait for the next full sync or for an addition.
     pub(super) fn next_write(

@@ -1,6 +1,6 @@
 //! How often the node's network coordinate is written.
 
-use super::Sync;
+use super::AntiEntropy;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::Coordinate;
@@ -11,7 +11,7 @@ const COORDINATES_PER_SECOND: u64 = 64;
 /// The time between the wall-clock times at which they are sent (Consul's `CoordinateUpdatePeriod`).
 const COORDINATE_PERIOD: Duration = Duration::from_secs(5);
 
-impl Sync {
+impl AntiEntropy {
     /// Updates the node's coordinate.
     pub fn set_coordinate(&mut self, now: Instant, coordinate: Coordinate) {
         self.coordinate = Some(coordinate);

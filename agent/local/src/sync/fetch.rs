@@ -1,7 +1,7 @@
 //! The read that begins a full sync: it replaces the copy of the catalog's rows.
 
 use super::remote::RemoteState;
-use super::{FetchResult, Sync, SyncEffect, SyncError, SyncTicket, Unit};
+use super::{AntiEntropy, FetchResult, SyncEffect, SyncError, SyncTicket, Unit};
 use crate::state::{Key, Local};
 use lictor_base::backoff::stretch;
 use lictor_base::rng::Rng;
@@ -14,14 +14,14 @@ const FULL_SYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// How often an agent that cannot read its rows writes them again.
 const UNSEEN_REWRITE_INTERVAL: Duration = Duration::from_secs(300);
 
-impl Sync {
+impl AntiEntropy {
     /// Whether this is the read that is under way, and not an abandoned one.
     #[doc(hidden)]
     pub fn awaits(&self, ticket: SyncTicket) -> bool {
         self.fetch.is_some_and(|(awaited, _)| awaited == ticket)
     }
 
-    /// Whether the catalog has yet to be read since the start, a refusal or [`Sync::resync`].
+    /// Whether the catalog has yet to be read since the start, a refusal or [`AntiEntropy::resync`].
     #[doc(hidden)]
     pub const fn needs_read(&self) -> bool {
         self.needs_read

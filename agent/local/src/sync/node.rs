@@ -2,7 +2,7 @@
 //! `serfHealth`, and removes the node when it leaves.
 
 use super::remote::{RemoteState, same_node};
-use super::{Sync, Unit};
+use super::{AntiEntropy, Unit};
 use lictor_base::time::Instant;
 use lictor_catalog::command::{Command, Deregister, Register};
 use lictor_catalog::{Check, Node, Status, Txn, TxnOp};
@@ -17,7 +17,7 @@ pub(super) fn node_registration(node: &Node, remote: &RemoteState) -> Option<Com
     Some(Command::Register(Box::new(Register { node: node.clone(), skip_node_update: false, service: None, checks })))
 }
 
-impl Sync {
+impl AntiEntropy {
     /// From now on, nothing is written but the removal of the node.
     #[doc(hidden)]
     pub fn remove_node(&mut self, now: Instant) {

@@ -1,7 +1,7 @@
 //! Writes to the catalog: those that clients submit, and the results of all.
 
 use super::compare::would_write_tags;
-use super::{IN_FLIGHT_MAX, LastRefusal, Push, Sync, SyncEffect, SyncError, SyncTicket, Unit};
+use super::{AntiEntropy, IN_FLIGHT_MAX, LastRefusal, Push, SyncEffect, SyncError, SyncTicket, Unit};
 use crate::credential::Credential;
 use crate::state::{Key, Local};
 use lictor_base::backoff::stretch;
@@ -16,7 +16,7 @@ use std::time::Duration;
 /// Maximum backoff after a refusal, which may last until an operator acts; longer in large clusters.
 const REFUSED_BACKOFF_MAX: Duration = Duration::from_secs(3);
 
-impl Sync {
+impl AntiEntropy {
     /// Queues a client's write to a service (the empty key: the node's checks) for the next turn. As a push, it cannot
     /// be overtaken by an earlier one, and nothing of the service is removed until its result is known.
     #[doc(hidden)]
@@ -27,7 +27,7 @@ impl Sync {
         ticket
     }
 
-    /// Drops a write of [`Sync::submit`], unless it has been sent.
+    /// Drops a write of [`AntiEntropy::submit`], unless it has been sent.
     #[doc(hidden)]
     pub fn cancel(&mut self, ticket: SyncTicket) {
         self.queued.remove(&ticket);

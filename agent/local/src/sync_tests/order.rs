@@ -65,7 +65,7 @@ fn each_kind_of_withdrawal_waits_for_each_kind_of_addition() {
             bench.change(withdrawal.clone());
             bench.answer();
             assert_eq!(bench.available("web"), ["old"], "{withdrawal:?} after {steps:?}");
-            assert!(bench.sync.owes(&"old".into()));
+            assert!(bench.sync.is_pending(&"old".into()));
             bench.out = delayed;
             bench.answer();
             assert_eq!(bench.available("web"), ["new"], "{withdrawal:?} after {steps:?}");
@@ -148,7 +148,7 @@ fn no_sequence_of_deploys_empties_the_service() {
                 3 if live.len() > 1 => bench.change(Change::DeregisterService(live.remove(1).into())),
                 4 if live.len() > 1 => bench.change(Change::DeregisterService(live.remove(0).into())),
                 5 if step % 8 == 0 => {
-                    bench.sync = Sync::new(SyncOptions::default());
+                    bench.sync = AntiEntropy::new(SyncOptions::default());
                     bench.out.clear();
                     bench.sync.leader_known(bench.now, &mut bench.local, &mut bench.rng, &mut bench.out);
                 }

@@ -28,7 +28,7 @@ pub fn restore(dispatcher: &Dispatcher) {
     let Some(dir) = &dispatcher.handle.facts.config.data_dir else { return };
     let Ok(bytes) = std::fs::read(dir.join(VIEWS)) else { return };
     let mut entries = dispatcher.followed.lock();
-    entries.heed(&dispatcher.speakers.secret_for_dns());
+    entries.switch_token(&dispatcher.speakers.secret_for_dns());
     if entries.restore(&bytes, clock::now(), clock::unix_ms()).is_err() {
         tracing::warn!("{} is damaged and ignored: the client cache starts empty", dir.join(VIEWS).display());
     } else if std::fs::read(dir.join(PERMISSIONS)).is_ok_and(|bytes| entries.restore_permissions(&bytes).is_err()) {

@@ -10,6 +10,7 @@ use crate::driver::hub::Hub;
 use crate::handle::Handle;
 use crate::net::join;
 use crate::net::mdns::MdnsDiscovery;
+use crate::os::exhaustion::OncePerMinute;
 use crate::reload::Reloadable;
 use crate::rpc::client::Client;
 use crate::serve::dns;
@@ -79,6 +80,13 @@ pub async fn resolve_configured(
 
 fn text(error: impl ToString) -> String {
     error.to_string()
+}
+
+impl OncePerMinute {
+    /// Whether a line may be logged now.
+    pub fn lets(&self) -> bool {
+        self.allows()
+    }
 }
 
 impl MdnsDiscovery {

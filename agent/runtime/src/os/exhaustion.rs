@@ -67,7 +67,8 @@ impl OncePerMinute {
     }
 
     /// Whether a line may be logged now.
-    pub fn lets(&self) -> bool {
+    #[doc(hidden)]
+    pub fn allows(&self) -> bool {
         self.0.admit(clock::now()).is_some()
     }
 }
@@ -98,6 +99,6 @@ mod tests {
     #[test]
     fn a_lack_is_told_once_in_a_while() {
         let told = OncePerMinute::new();
-        assert!(told.lets() && !told.lets());
+        assert!(told.allows() && !told.allows());
     }
 }

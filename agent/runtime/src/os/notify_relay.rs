@@ -100,7 +100,7 @@ fn run(socket: &UnixDatagram, manager: &SocketAddr, removed: Prefixes) {
     let log_throttle = OncePerMinute::new();
     while let Some(received) = Message::receive(socket).transpose() {
         if let Err(error) = received.and_then(|message| message.forward(manager, removed))
-            && log_throttle.lets()
+            && log_throttle.allows()
         {
             tracing::warn!("a message for the service manager is lost: {}", cause(&error));
         }

@@ -47,7 +47,7 @@ pub fn is_reserved(connection: &impl Descriptor) -> bool {
     static LOG_LIMIT: OncePerMinute = OncePerMinute::new();
     let Some(limit) = limit() else { return false };
     let reserved = u64::try_from(connection.as_raw_fd()).is_ok_and(|file| file >= limit - RESERVED.min(limit / 2));
-    if reserved && LOG_LIMIT.lets() {
+    if reserved && LOG_LIMIT.allows() {
         tracing::warn!("too many clients for {limit} open files: raise the limit (LimitNOFILE, ulimit -Hn)");
     }
     reserved

@@ -152,7 +152,7 @@ impl<F: FnOnce(Run, Outcome)> RunGuard<F> {
         let Some(done) = self.done.take() else { return };
         lock(&self.shared.running).remove(&self.run);
         if let Outcome::Lacking(what) = &outcome
-            && self.shared.log_limit.lets()
+            && self.shared.log_limit.allows()
         {
             tracing::warn!("checks keep their status and are tried again: {what}");
         }

@@ -213,7 +213,7 @@ impl Inbound {
             Err(error) if matches!(error.kind(), ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => {}
             Err(error) => {
                 self.config.load().local.count(|counters| counters.denied += 1);
-                if self.handshake_log_throttle.lets() {
+                if self.handshake_log_throttle.allows() {
                     tracing::warn!("refused a connection from {address}: {}", lictor_pki::explain(&error));
                 }
             }
@@ -253,7 +253,7 @@ impl Inbound {
 
     fn record_denial(&self, config: &InboundConfig, what: &str, source: &str, denial: &Denial) {
         config.local.count(|counters| counters.denied += 1);
-        if self.denial_log_throttle.lets() {
+        if self.denial_log_throttle.allows() {
             tracing::warn!("denied a {what} from {source:?} to {:?}: {denial}", self.service);
         }
     }

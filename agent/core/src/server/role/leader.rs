@@ -104,7 +104,7 @@ impl Role {
         let holds_level = replica.store().feature_level() < SEGMENTS_LEVEL;
         electorate.set_level(replica.store().feature_level());
         electorate.set_exempt(voters.filter(|engine| holds_level || replica.is_responsive(*engine, now)).collect());
-        let Some(target) = electorate.wish(now, &status.members, &self.servers, cluster, datacenter, &progress) else {
+        let Some(target) = electorate.plan(now, &status.members, &self.servers, cluster, datacenter, &progress) else {
             return electorate.has_failed_voter().then_some(SHORT_PASS_INTERVAL);
         };
         match replica.reconfigure(&target, now) {
@@ -153,7 +153,7 @@ impl Role {
         effects: &mut Vec<Effect>,
     ) -> Result<(), DivergenceError> {
         let (Some(replica), Some(leadership)) = (&mut self.replica, &mut self.leadership) else { return Ok(()) };
-        let commands = leadership.reports.wish(now, replica.servers(), replica.status().last, replica.store());
+        let commands = leadership.reports.plan(now, replica.servers(), replica.status().last, replica.store());
         if commands.is_empty() {
             return Ok(());
         }

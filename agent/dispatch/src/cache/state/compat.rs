@@ -17,6 +17,11 @@ impl super::ClientCache {
 }
 
 impl Entries {
+    /// Drops all views if they are for another token.
+    pub fn heed(&mut self, token: &str) {
+        self.switch_token(token);
+    }
+
     /// A view that can be served without a fetch.
     pub fn get(&mut self, scope: &Scope, now: Instant) -> Option<CachedRows> {
         self.without_fetch(scope, false, now)

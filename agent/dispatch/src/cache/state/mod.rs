@@ -332,7 +332,8 @@ impl Entries {
     }
 
     /// Drops all views if they are for another token.
-    pub fn heed(&mut self, token: &str) {
+    #[doc(hidden)]
+    pub fn switch_token(&mut self, token: &str) {
         if !self.is_for(token) {
             self.forget();
             token.clone_into(&mut self.token);

@@ -122,7 +122,7 @@ fn the_name_that_was_not_asked_for_the_longest_makes_room_and_an_unknown_one_tak
 fn parts_outlive_the_agent_for_the_same_token() {
     let mut entries = Entries::default();
     let catalog = catalog(&["a"]);
-    entries.heed("secret");
+    entries.switch_token("secret");
     entries.heard(at(100));
     entries.keep(scope("web"), Arc::new(catalog.part(&scope("web"))), at(100));
     entries.follow_another();
@@ -131,7 +131,7 @@ fn parts_outlive_the_agent_for_the_same_token() {
     assert!(entries.to_save(at(104), 1_001_000).is_none(), "nothing has changed");
     for (token, found) in [("secret", Some(Duration::from_secs(13))), ("other", None)] {
         let mut entries = Entries::default();
-        entries.heed(token);
+        entries.switch_token(token);
         entries.restore(&saved, at(5), 1_010_000).expect("sound");
         assert!(entries.get(&scope("web"), at(5)).is_none(), "servers are asked first");
         assert_eq!(entries.last(&scope("web"), at(5)).map(|cached| cached.age), found, "{token}");
@@ -400,7 +400,7 @@ fn neither_responses_nor_missing_names_evict_the_views_of_dns() {
         .for_each(|name| drop(cache_response(&mut cache, format!("large {name}"), &"x".repeat(1 << 20), (2, 0), 30)));
     assert!(cache.responses.len() < 64);
     assert!(cache.get(&scope("web"), at(30)).is_some() && cache.remote(&key(0), at(30)).is_some());
-    cache.heed("another token");
+    cache.switch_token("another token");
     assert!(cache.remote(&key(0), at(30)).is_none());
 }
 
@@ -497,7 +497,7 @@ fn permissions_are_saved_for_their_token_until_it_is_unknown() {
     assert_eq!((&file[..12], &file[16..48]), (&header[..], &lictor_api::acl::digest("")[..]));
     for (token, expected) in [("", Some(&Permissions::nothing())), ("other", None)] {
         let mut cache = Entries::default();
-        cache.heed(token);
+        cache.switch_token(token);
         cache.restore_permissions(&file).unwrap();
         assert_eq!(cache.permissions(), expected);
     }

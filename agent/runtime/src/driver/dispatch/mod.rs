@@ -304,7 +304,7 @@ impl Dispatcher {
             }
         }
         self.speakers.set_tokens(|tokens| *which.of(tokens) = secret);
-        self.followed.want(|entries| entries.heed(&self.speakers.secret_for_dns()));
+        self.followed.want(|entries| entries.switch_token(&self.speakers.secret_for_dns()));
         match which {
             AgentToken::Default | AgentToken::Agent | AgentToken::Files => {
                 self.handle.act(AgentAction::Resync, deadline).await
@@ -321,7 +321,7 @@ impl Dispatcher {
             let file = lock(file);
             self.speakers.set_tokens(|tokens| file.apply(tokens));
         }
-        self.followed.want(|entries| entries.heed(&self.speakers.secret_for_dns()));
+        self.followed.want(|entries| entries.switch_token(&self.speakers.secret_for_dns()));
         self.state.note_reload();
         let new = self.speakers.tokens();
         if (old.agent, old.default, old.files) != (new.agent, new.default, new.files) {

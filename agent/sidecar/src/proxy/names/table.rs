@@ -158,7 +158,7 @@ impl NameTable {
             result.send_replace(Some(resolution.clone()));
             if let Err(rejection) = resolution {
                 // Few clients show the response to a CONNECT.
-                if self.log_throttle.lets() {
+                if self.log_throttle.allows() {
                     tracing::warn!("{}", rejection.reason);
                 }
                 drop(resolutions);

@@ -144,7 +144,7 @@ async fn pass_by_content(
     drop(undelivered);
     match opened {
         Ok(tunnel) => tunnel.transfer(client, &owner).await,
-        Err(refusal) if LOG_THROTTLE.lets() => {
+        Err(refusal) if LOG_THROTTLE.allows() => {
             tracing::warn!("no tunnel to {}: {}", head.uri, refusal.rejection.reason)
         }
         Err(_) => {}
