@@ -3,13 +3,13 @@
 use super::host::{SimHost, decoded};
 use super::rpc::{CONNECT_TIMEOUT, Request};
 use lictor_api::rpc::refresh::{RefreshRequest, RefreshResponse};
+use lictor_api::rpc::settings::EnrolledSettings;
 use lictor_api::rpc::{AskedSettings, Failed};
 use lictor_catalog::model::Secret;
-use lictor_config::{AgentTokens, Introduction, Resolved};
+use lictor_config::{AgentToken, AgentTokens, Introduction, Resolved};
 use lictor_dispatch::host::Host as _;
 use lictor_dispatch::tasks::reenrol::{AgentInvitation, SettingsChange};
 use lictor_dispatch::tasks::refresh::RefreshClient;
-use serde_json::json;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -43,8 +43,10 @@ impl AgentInvitation for SimHost {
         let request = Request::Settings { request, machine: facts.node_id };
         let response = self.send(server, request, Duration::from_nanos(CONNECT_TIMEOUT)).await?;
         let AgentTokens { dns, files, .. } = self.resolver().tokens();
-        let old = json!({"acl": {"tokens": {"dns": dns, "config_file_service_registration": files}}});
-        Ok(SettingsChange::new(old, serde_json::from_slice(&response.body?).or(Err(Failed::Lost))?))
+        let mut old = EnrolledSettings::default();
+        old.set_token(AgentToken::Dns, dns.reveal());
+        old.set_token(AgentToken::Files, files.reveal());
+        Ok(SettingsChange::new(old, EnrolledSettings::parse(&response.body?).ok_or(Failed::Lost)?))
     }
 }
 

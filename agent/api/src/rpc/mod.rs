@@ -48,6 +48,7 @@ pub mod leader;
 pub mod monitor;
 pub mod refresh;
 pub mod servers;
+pub mod settings;
 pub mod status;
 pub mod transport;
 pub mod views;

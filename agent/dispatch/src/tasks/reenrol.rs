@@ -9,10 +9,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use lictor_api::call::AgentAction;
 use lictor_api::rpc::Failed;
+use lictor_api::rpc::settings::EnrolledSettings;
 use lictor_base::backoff::Backoff;
 use lictor_base::time::Instant;
 use lictor_config::AgentToken;
-use serde_json::Value;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -33,23 +33,21 @@ pub trait AgentInvitation: Sync {
 
 /// Two versions of the settings from the servers.
 pub struct SettingsChange {
-    old: Value,
-    new: Value,
+    old: EnrolledSettings,
+    new: EnrolledSettings,
 }
 
 impl SettingsChange {
-    pub const fn new(old: Value, new: Value) -> Self {
+    pub const fn new(old: EnrolledSettings, new: EnrolledSettings) -> Self {
         Self { old, new }
     }
 
     /// A token that the operator has set takes precedence, except the one that was refused.
     fn switch_tokens<H: Host>(&self, host: &H) {
         host.resolver().set_tokens(|tokens| {
-            for (kind, name) in AgentToken::ALL {
-                let [old, new] =
-                    [&self.old, &self.new].map(|settings| settings["acl"]["tokens"][name].as_str().unwrap_or_default());
-                if kind == AgentToken::Agent || kind.of(tokens).reveal() == old {
-                    *kind.of(tokens) = new.to_owned().into();
+            for (kind, _) in AgentToken::ALL {
+                if kind == AgentToken::Agent || kind.of(tokens).reveal() == self.old.token(kind) {
+                    *kind.of(tokens) = self.new.token(kind).to_owned().into();
                 }
             }
         });
@@ -58,10 +56,10 @@ impl SettingsChange {
 
     /// The agent may have missed a change of the gossip key, or have been invited to another cluster.
     async fn rejoin<H: Host>(&self, host: &H) {
-        if let Some(Ok(key)) = self.new["encrypt"].as_str().map(|key| STANDARD.decode(key)) {
+        if let Some(Ok(key)) = self.new.gossip_key().map(|key| STANDARD.decode(key)) {
             gossip::adopt_keys(host, vec![key.into()]).await;
         }
-        let servers: Vec<SocketAddr> = serde_json::from_value(self.new["retry_join"].clone()).unwrap_or_default();
+        let servers = self.new.servers();
         if !host.local().members.iter().any(|member| member.is_live() && servers.contains(&member.address)) {
             host.act(AgentAction::Join(servers.iter().map(ToString::to_string).collect()), host.now() + CALL_TIMEOUT)
                 .await;

@@ -16,19 +16,20 @@ use crate::storage::{deferred, keyring};
 use crate::tls::{Tls, TlsError};
 use lictor_api::acl::invitation::InvitationKind;
 use lictor_api::ca::{authority, pem};
+use lictor_api::rpc::settings::EnrolledSettings;
 use lictor_api::rpc::transport::RpcError;
 use lictor_api::rpc::{AskedCertificate, AskedSettings, Failed, Hello, VERSION};
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_catalog::model::{Condition, ConditionKind, HOST_NAME_META};
 use lictor_config::facts::Facts;
-use lictor_config::{AgentTokens, Introduction, Resolved};
+use lictor_config::{AgentToken, AgentTokens, Introduction, Resolved};
 use lictor_dispatch::tasks;
 use lictor_dispatch::tasks::enrol::{AgentCertificate, Retry, ServerFailures, first_response, obtain};
 use lictor_dispatch::tasks::reenrol::AgentInvitation as _;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateSec1KeyDer};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -130,15 +131,19 @@ pub(crate) async fn settings(config: &Resolved, introduction: &Introduction) -> 
         retry_until_success("waiting for settings from the servers", config, async || request.send().await).await;
     if let Some(file) = &file {
         // The keys of an earlier enrolment would take precedence over the new one.
-        keyring::discard_outdated(config, received["encrypt"].as_str().unwrap_or_default());
-        write(file, &received.to_string())?;
+        keyring::discard_outdated(config, received.gossip_key().unwrap_or_default());
+        write(file, &received.to_json())?;
     }
     Ok(with_local_settings(received, introduction))
 }
 
 /// Presents a group's invitation that has not issued the `saved` settings, so that its revocation reaches this machine.
 /// `None` if the agent starts with what it has.
-async fn move_to_invitation(config: &Resolved, introduction: &Introduction, saved: &Value) -> Option<Value> {
+async fn move_to_invitation(
+    config: &Resolved,
+    introduction: &Introduction,
+    saved: &EnrolledSettings,
+) -> Option<EnrolledSettings> {
     invitation::request(config, introduction).ok().filter(|request| invitation::is_move_due(saved, request))?;
     let attempt = async { SettingsRequest::new(config, introduction)?.send().await };
     let result = tokio::time::timeout(MOVE_TIMEOUT, attempt).await;
@@ -149,29 +154,31 @@ async fn move_to_invitation(config: &Resolved, introduction: &Introduction, save
             return None;
         }
     };
-    if received["acl"]["tokens"] != saved["acl"]["tokens"] {
+    if AgentToken::ALL.iter().any(|(kind, _)| received.token(*kind) != saved.token(*kind)) {
         tracing::info!("the machine has moved to its new invitation, and has new tokens");
     }
     invitation::warn_of_gossip_key(saved, &received);
-    keyring::discard_outdated(config, received["encrypt"].as_str().unwrap_or_default());
+    keyring::discard_outdated(config, received.gossip_key().unwrap_or_default());
     edit_settings(config, |saved| saved.clone_from(&received));
     Some(received)
 }
 
-fn is_superseded(saved: &Value, config: &Resolved, introduction: &Introduction) -> bool {
+fn is_superseded(saved: &EnrolledSettings, config: &Resolved, introduction: &Introduction) -> bool {
     invitation::request(config, introduction).is_ok_and(|request| invitation::renames(saved, &request))
 }
 
-fn read_settings(path: &Path) -> Result<Option<Value>, AutoConfigError> {
+fn read_settings(path: &Path) -> Result<Option<EnrolledSettings>, AutoConfigError> {
     match deferred::read(path) {
-        Ok(saved) => parse_settings(&saved).map(Some).ok_or_else(|| AutoConfigError::Damaged { path: path.to_owned() }),
+        Ok(saved) => {
+            EnrolledSettings::parse(&saved).map(Some).ok_or_else(|| AutoConfigError::Damaged { path: path.to_owned() })
+        }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(cause) => Err(AutoConfigError::Read { path: path.to_owned(), cause }),
     }
 }
 
 /// Changes the saved settings of a running agent. A failure is logged.
-fn edit_settings(config: &Resolved, edit: impl FnOnce(&mut Value)) {
+fn edit_settings(config: &Resolved, edit: impl FnOnce(&mut EnrolledSettings)) {
     // Two tasks edit them.
     static EDITING: Mutex<()> = Mutex::new(());
     let Some(path) = config.data_dir.as_ref().map(|dir| dir.join(FILE)) else { return };
@@ -182,7 +189,7 @@ fn edit_settings(config: &Resolved, edit: impl FnOnce(&mut Value)) {
         if old.as_ref() == Some(&new) {
             return Ok(());
         }
-        deferred::replace(&path, new.to_string().as_bytes()).map_err(|cause| AutoConfigError::Write { path, cause })
+        deferred::replace(&path, new.to_json().as_bytes()).map_err(|cause| AutoConfigError::Write { path, cause })
     });
     if let Err(error) = saved {
         tracing::warn!("the settings from the servers are not saved for the next start: {error}");
@@ -207,7 +214,7 @@ impl<'a> SettingsRequest<'a> {
     }
 
     /// Tries each server once.
-    async fn send(&self) -> Result<Value, AttemptError> {
+    async fn send(&self) -> Result<EnrolledSettings, AttemptError> {
         let servers = resolve(&self.introduction.servers, self.config.ports.server).await?;
         let send = |server| request_from(&self.client, server, &self.message, self.machine);
         first_response(servers, send).await.map_err(AttemptError::Settings)
@@ -220,20 +227,15 @@ async fn request_from(
     server: SocketAddr,
     request: &AskedSettings,
     machine: Uuid,
-) -> Result<Value, RpcError> {
-    let mut settings =
-        parse_settings(client.settings_for(server, request, Some(machine)).await?.as_bytes()).ok_or(RpcError::Lost)?;
-    invitation::record_issuer(&mut settings, request);
+) -> Result<EnrolledSettings, RpcError> {
+    let mut settings = EnrolledSettings::parse(client.settings_for(server, request, Some(machine)).await?.as_bytes())
+        .ok_or(RpcError::Lost)?;
+    settings.record_issuer(request);
     Ok(settings)
 }
 
 fn write(path: &Path, text: &str) -> Result<(), AutoConfigError> {
     replace(path, text.as_bytes()).map_err(|cause| AutoConfigError::Write { path: path.to_owned(), cause })
-}
-
-/// An empty file is a valid configuration, which would switch ACLs off.
-fn parse_settings(text: &[u8]) -> Option<Value> {
-    serde_json::from_slice::<Value>(text).ok().filter(|settings| settings["acl"]["enabled"].is_boolean())
 }
 
 /// The settings that servers gave to this agent at an earlier start, if they can be read.
@@ -248,7 +250,7 @@ pub fn saved_settings(config: &Resolved) -> Option<String> {
 #[doc(hidden)]
 pub fn enrolment_files(data_dir: &Path, token: &str) -> Vec<PathBuf> {
     match read_settings(&data_dir.join(FILE)) {
-        Ok(Some(saved)) if invitation::is_used(&saved, token) => vec![data_dir.join(CERTIFICATE), data_dir.join(FILE)],
+        Ok(Some(saved)) if saved.has_used(token) => vec![data_dir.join(CERTIFICATE), data_dir.join(FILE)],
         _ => Vec::new(),
     }
 }
@@ -267,22 +269,16 @@ fn machine_id(data_dir: Option<&Path>) -> Result<Uuid, AutoConfigError> {
 }
 
 /// The settings from the servers as a configuration, with what this machine adds to them.
-fn with_local_settings(mut settings: Value, introduction: &Introduction) -> String {
-    // All saved servers may have moved.
-    if let Some(members) = settings.get_mut("retry_join").and_then(Value::as_array_mut) {
-        members.extend(introduction.servers.iter().map(|server| Value::from(host_of(server))));
-    }
-    if settings["node_name"].is_string() {
-        settings["node_meta"] = json!({HOST_NAME_META: machine::host_name()});
-    }
-    settings.to_string()
+fn with_local_settings(settings: EnrolledSettings, introduction: &Introduction) -> String {
+    let hosts = introduction.servers.iter().map(|server| host_of(server));
+    settings.into_configuration(hosts, json!({HOST_NAME_META: machine::host_name()}))
 }
 
 /// Keeps the servers' addresses in the saved settings current. Runs for ever.
 pub(crate) async fn follow_servers(dispatcher: Arc<Dispatcher>) {
     let config = &dispatcher.handle.facts.config;
     tasks::enrol::follow_servers(&*dispatcher, |servers| {
-        tokio::task::block_in_place(|| edit_settings(config, |settings| settings["retry_join"] = json!(servers)));
+        tokio::task::block_in_place(|| edit_settings(config, |settings| settings.set_servers(servers)));
     })
     .await;
 }

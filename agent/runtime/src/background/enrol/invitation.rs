@@ -3,20 +3,14 @@
 use super::{AutoConfigError, FILE, edit_settings, machine_id, read_settings};
 use crate::net::join::resolve;
 use crate::rpc::client::Client;
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use lictor_api::acl::digest;
 use lictor_api::acl::invitation::InvitationKind;
+use lictor_api::rpc::settings::EnrolledSettings;
 use lictor_api::rpc::{AskedSettings, Failed};
 use lictor_catalog::enrolment::Invitee;
 use lictor_config::encoding::read_text;
 use lictor_config::{Introduction, Resolved};
 use lictor_dispatch::tasks::reenrol::{AgentInvitation, SettingsChange};
-use serde_json::{Value, json};
 use std::net::SocketAddr;
-
-/// The key of the record. It is no setting, so all releases ignore it in a configuration.
-const RECORD: &str = "enrolment";
 
 /// The request that presents an introduction.
 pub(super) fn request(config: &Resolved, introduction: &Introduction) -> Result<AskedSettings, AutoConfigError> {
@@ -35,30 +29,14 @@ pub(super) fn request(config: &Resolved, introduction: &Introduction) -> Result<
     })
 }
 
-fn fingerprint(token: &str) -> String {
-    STANDARD.encode(digest(token))
-}
-
-fn record_use(settings: &mut Value, request: &AskedSettings) {
-    let node = settings["node_name"].as_str().unwrap_or(&request.node);
-    let issuer = &settings[RECORD]["issuer"];
-    settings[RECORD] = json!({"invitation": fingerprint(&request.token), "node": node, "issuer": issuer});
-}
-
-/// Notes that the servers have sent these settings in response to this request.
-pub(super) fn record_issuer(settings: &mut Value, request: &AskedSettings) {
-    record_use(settings, request);
-    settings[RECORD]["issuer"] = fingerprint(&request.token).into();
-}
-
-/// Whether the servers may list the machine under another invitation of its group. Earlier releases recorded no issuer.
-pub(super) fn is_move_due(settings: &Value, request: &AskedSettings) -> bool {
+/// Whether the servers may list the machine under another invitation of its group.
+pub(super) fn is_move_due(settings: &EnrolledSettings, request: &AskedSettings) -> bool {
     matches!(InvitationKind::of(&request.token), Some(InvitationKind::Group(_)))
-        && settings[RECORD]["issuer"] != fingerprint(&request.token)
+        && !settings.is_issued_by(&request.token)
 }
 
-pub(super) fn warn_of_gossip_key(old: &Value, new: &Value) {
-    if old["disable_gossip"] == true && new["disable_gossip"] != true {
+pub(super) fn warn_of_gossip_key(old: &EnrolledSettings, new: &EnrolledSettings) {
+    if !old.gossips() && new.gossips() {
         tracing::warn!(
             "the new invitation has given this machine the gossip key, unlike its last one, and it gossips once it starts with \
              that. If -no-gossip was forgotten, invite it again with that flag, and replace the gossip key"
@@ -66,28 +44,24 @@ pub(super) fn warn_of_gossip_key(old: &Value, new: &Value) {
     }
 }
 
-pub(super) fn warn_of_new_name(saved: &Value) {
-    let name = saved["node_name"].as_str().or_else(|| saved[RECORD]["node"].as_str()).unwrap_or("FORMER_NAME");
+pub(super) fn warn_of_new_name(saved: &EnrolledSettings) {
+    let name = saved.node_name().or_else(|| saved.recorded_name()).unwrap_or("FORMER_NAME");
     tracing::warn!(
         "the invitation is for another group or node, so the agent enrols anew. Its former tokens stay valid until you run: \
          lictor secure revoke {name}"
     );
 }
 
-pub(super) fn is_used(settings: &Value, token: &str) -> bool {
-    settings[RECORD]["invitation"] == fingerprint(token)
-}
-
 /// Whether an unused invitation gives the agent another name, so that the saved settings do not apply.
-pub(super) fn renames(settings: &Value, request: &AskedSettings) -> bool {
-    let is_other_name = match (InvitationKind::of(&request.token), settings["node_name"].as_str()) {
+pub(super) fn renames(settings: &EnrolledSettings, request: &AskedSettings) -> bool {
+    let is_other_name = match (InvitationKind::of(&request.token), settings.node_name()) {
         (None, _) => false,
         (Some(InvitationKind::Group(group)), name) => {
             name.is_none_or(|name| !Invitee::Group(group.to_owned()).includes(name))
         }
-        (Some(_), _) => settings[RECORD]["node"].as_str().is_some_and(|name| name != &*request.node),
+        (Some(_), _) => settings.recorded_name().is_some_and(|name| name != &*request.node),
     };
-    is_other_name && !is_used(settings, &request.token)
+    is_other_name && !settings.has_used(&request.token)
 }
 
 pub(super) struct ConfiguredInvitation<'a> {
@@ -109,14 +83,14 @@ impl<'a> ConfiguredInvitation<'a> {
         self.request.is_some()
     }
 
-    fn saved_settings(&self) -> Option<Value> {
+    fn saved_settings(&self) -> Option<EnrolledSettings> {
         read_settings(&self.config.data_dir.as_ref()?.join(FILE)).ok()?
     }
 
     /// Called when the agent's token has worked, so that a spare invitation cannot undo a later revocation.
     pub(super) fn mark_used(&self) {
         if let Some(request) = &self.request {
-            edit_settings(self.config, |settings| record_use(settings, request));
+            edit_settings(self.config, |settings| settings.record_use(request));
         }
     }
 }
@@ -125,7 +99,7 @@ impl AgentInvitation for ConfiguredInvitation<'_> {
     fn is_usable(&self) -> bool {
         self.request.as_ref().is_some_and(|request| {
             matches!(InvitationKind::of(&request.token), Some(InvitationKind::Group(_)))
-                || self.saved_settings().is_some_and(|settings| !is_used(&settings, &request.token))
+                || self.saved_settings().is_some_and(|settings| !settings.has_used(&request.token))
         })
     }
 
@@ -142,11 +116,11 @@ impl AgentInvitation for ConfiguredInvitation<'_> {
         let new = super::request_from(self.client, server, request, machine).await?;
         let old = self.saved_settings().unwrap_or_default();
         edit_settings(self.config, |settings| settings.clone_from(&new));
-        match new["node_name"].as_str() {
+        match new.node_name() {
             Some(name) if name != self.config.node_name => Err(Failed::Refused(format!(
                 "the machine's ID has changed, so its name is now {name}: restart the agent"
             ))),
-            _ if new["disable_gossip"] == true && self.config.gossips() => {
+            _ if !new.gossips() && self.config.gossips() => {
                 let reason = "its new invitation is without gossip: restart it, and then replace the gossip key";
                 Err(Failed::Refused(reason.to_owned()))
             }
