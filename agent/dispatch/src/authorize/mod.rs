@@ -10,10 +10,13 @@
 
 mod execute;
 mod filtered;
+mod purpose;
 mod unresolved;
 
 pub(crate) use execute::{Grant, execute};
 pub(crate) use filtered::Filtered;
+pub use purpose::{AGENT_TOKEN, DNS_TOKEN, REPLICATION_TOKEN};
+pub(crate) use purpose::{SERVICE_TOKEN, TokenPurpose};
 
 use crate::bridge::consul;
 use crate::forward::{RequestContext, Target, confirmed_view, place_write};
@@ -36,11 +39,6 @@ use lictor_core::view::View;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-
-/// The description of an enrolled agent's DNS token, before its quoted node name.
-pub const DNS_TOKEN: &str = "Auto Config DNS Token for Node";
-/// The same for the token of its services.
-pub(crate) const SERVICE_TOKEN: &str = "Auto Config Service Token for Node";
 
 /// The grants of the DNS token that the leader creates.
 pub(crate) fn dns_grants() -> Grants {

@@ -31,7 +31,6 @@ use lictor_gossip::{Key, MemberStatus};
 use serde_json::json;
 use signed::Invitation;
 use std::sync::Arc;
-pub use tokens::AGENT_TOKEN;
 use uuid::Uuid;
 
 /// Maximum number of characters that a report quotes of a name from a stranger.

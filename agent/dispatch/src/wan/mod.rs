@@ -20,7 +20,7 @@ pub mod state;
 
 pub use calls::*;
 
-use crate::authorize::{DNS_TOKEN, SERVICE_TOKEN};
+use crate::authorize::TokenPurpose;
 use crate::host::{Host, Operation, sleep, unless};
 use crate::servers::request::{self, EncodedRequest, RemoteRowsRequest};
 use crate::wan::state::Federation;
@@ -77,7 +77,7 @@ fn discovery_token<H: Host>(host: &H, secret: &str) -> String {
     let find = |secret: &str| view.store.acl().token_by(&digest(secret));
     let is_replaced = find(secret).zip(find(shared.reveal())).is_some_and(|(token, original)| {
         let is_from_enrolment =
-            token.local && [DNS_TOKEN, SERVICE_TOKEN].iter().any(|purpose| token.description.starts_with(purpose));
+            token.local && matches!(TokenPurpose::of(token), Some(TokenPurpose::Dns | TokenPurpose::Service));
         // An operator may have narrowed it.
         let is_unedited = token.create_index == token.modify_index || token.grants == original.grants;
         is_from_enrolment && is_unedited && !token.has_expired(host.unix_ms())

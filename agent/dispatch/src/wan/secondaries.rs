@@ -3,6 +3,7 @@
 //!
 //! It reads their HTTP status of replication, which every release with federation has.
 
+use crate::authorize::TokenPurpose;
 use crate::host::{Host, sleep};
 use crate::state::State;
 use crate::wan;
@@ -18,8 +19,6 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// How `lictor secure` describes the token of a secondary, before its name.
-pub const REPLICATION_TOKEN: &str = "Replication to datacenter ";
 const INTERVAL: Duration = Duration::from_secs(4);
 const TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -97,7 +96,10 @@ pub async fn run<H: Host>(host: &H, state: &State) {
 /// A rebuilt primary knows its secondaries only by their tokens.
 fn restored_secondaries(store: &Store) -> impl Iterator<Item = &str> {
     let tokens = store.last_restore().into_iter().flat_map(|_| store.acl().tokens());
-    tokens.filter_map(|token| token.description.strip_prefix(REPLICATION_TOKEN))
+    tokens.filter_map(|token| match TokenPurpose::of(token) {
+        Some(TokenPurpose::Replication { secondary }) => Some(secondary),
+        _ => None,
+    })
 }
 
 async fn request<H: Host>(host: &H, datacenter: &str) -> Result<Report, ReportError> {

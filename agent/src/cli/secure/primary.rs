@@ -3,7 +3,7 @@
 use crate::cli::client::Client;
 use crate::cli::verb::CommandError;
 use lictor_client::Request;
-use lictor_dispatch::wan::secondaries::REPLICATION_TOKEN;
+use lictor_dispatch::authorize::REPLICATION_TOKEN;
 use lictor_gossip::MemberStatus;
 use serde_json::{Value, json};
 use std::net::SocketAddr;

@@ -3,9 +3,9 @@
 //! The accessors of an invitation's tokens are derived from it, so a retry finds them and creates no others. The last
 //! one is the receipt: a token without permissions, which records the machine and expires after the invitation.
 
-use super::tokens::{self, AGENT_TOKEN};
+use super::tokens;
 use super::{Credentials, EnrolmentError};
-use crate::authorize::DNS_TOKEN;
+use crate::authorize::{AGENT_TOKEN, DNS_TOKEN};
 use crate::forward::CALL_TIMEOUT;
 use crate::host::Host;
 use lictor_api::acl::digest;

@@ -1,14 +1,11 @@
 //! The tokens that enrolment creates. They get their accessors and secrets in [`complete`].
 
-use crate::authorize::{DNS_TOKEN, SERVICE_TOKEN};
+use crate::authorize::{AGENT_TOKEN, DNS_TOKEN, SERVICE_TOKEN, TokenPurpose};
 use crate::host::Host;
 use lictor_api::acl::{digest, generate_token_ids};
 use lictor_catalog::Store;
 use lictor_catalog::model::{Grants, NodeIdentity, NodeName, ServiceIdentity, Token};
 use std::sync::Arc;
-
-/// The description of an agent's token, before its quoted node name.
-pub const AGENT_TOKEN: &str = "Auto Config Token for Node";
 
 pub(super) fn described(purpose: &str, node: &NodeName, grants: Grants) -> Token {
     Token { description: format!("{purpose} {node:?}"), grants, ..Token::default() }
@@ -21,7 +18,7 @@ pub(super) fn agent<H: Host>(host: &H, node: &NodeName) -> Token {
 
 /// Whether it is the agent token of an enrolled machine.
 pub(super) fn is_from_enrolment(store: &Store, token: &Token) -> bool {
-    token.description.starts_with(AGENT_TOKEN) || store.enrolments().invitation_of(token.accessor).is_some()
+    TokenPurpose::of(token) == Some(TokenPurpose::Agent) || store.enrolments().invitation_of(token.accessor).is_some()
 }
 
 /// A copy of the servers' DNS token, so that it can be revoked with the machine.

@@ -1,0 +1,31 @@
+//! What lictor has created a token for. Released tokens record that only in their description.
+
+use lictor_catalog::model::Token;
+
+/// The description of an enrolled agent's token, before its quoted node name.
+pub const AGENT_TOKEN: &str = "Auto Config Token for Node";
+/// The same for its DNS token.
+pub const DNS_TOKEN: &str = "Auto Config DNS Token for Node";
+/// The same for the token of its services.
+pub(crate) const SERVICE_TOKEN: &str = "Auto Config Service Token for Node";
+/// How `lictor secure` describes the token of a secondary, before its name.
+pub const REPLICATION_TOKEN: &str = "Replication to datacenter ";
+
+/// The use of a token that enrolment or `lictor secure` has created.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TokenPurpose<'a> {
+    Agent,
+    Dns,
+    Service,
+    Replication { secondary: &'a str },
+}
+
+impl<'a> TokenPurpose<'a> {
+    pub(crate) fn of(token: &'a Token) -> Option<Self> {
+        if let Some(secondary) = token.description.strip_prefix(REPLICATION_TOKEN) {
+            return Some(Self::Replication { secondary });
+        }
+        let of_enrolment = [(AGENT_TOKEN, Self::Agent), (DNS_TOKEN, Self::Dns), (SERVICE_TOKEN, Self::Service)];
+        of_enrolment.into_iter().find_map(|(prefix, purpose)| token.description.starts_with(prefix).then_some(purpose))
+    }
+}
