@@ -91,14 +91,17 @@ pub(super) fn messages() -> Seeds {
     let stamp = Stamp { history, index: Some(Index(9)), age: Duration::from_millis(40) };
     let content = Content::Rows { scope: scope.clone(), whole: false, fingerprint: 7 };
     let view = AskedToFollow { scope: scope.clone(), known: Some((7, Index(3))) };
-    let fetch = ViewRequest { sent: 5, scope: scope.clone(), token: "secret".to_owned(), max_age: stamp.age };
+    let fetch = ViewRequest { sent: 5, scope: scope.clone(), token: "secret".to_owned().into(), max_age: stamp.age };
     let version = SharedVersion { cluster: Uuid::from_u128(7), restore: None, index: Index(9) };
     let changes = vec![SharedChange::DeleteAcl(AclKey::Token(Uuid::from_u128(3)))];
     let shared = wan::SharedUpdate { version, is_full: false, changes, roots: None, has_acls: true };
     vec![
         ("wan-hello", encode(&wan::Greeting { from: hello.clone(), to: "dc2".to_owned() }).to_vec()),
         ("wan-call", encode(&wan::Request::Call { call: call.clone().into(), budget_ms: 7, shared: true }).to_vec()),
-        ("wan-poll", encode(&wan::Request::Shared { known: Some(version), token: "secret".to_owned() }).to_vec()),
+        (
+            "wan-poll",
+            encode(&wan::Request::Shared { known: Some(version), token: "secret".to_owned().into() }).to_vec(),
+        ),
         ("wan-changes", encode(&Ok::<_, wan::WanError>(shared)).to_vec()),
         ("view", encode(&fetch).to_vec()),
         ("watch", encode(&Request::Watch { sent: 5, view, min_index: Index(8) }).to_vec()),

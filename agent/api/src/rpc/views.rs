@@ -5,6 +5,7 @@
 
 use super::status::ServerStatus;
 use super::{AskedToFollow, Failed};
+use lictor_catalog::model::Secret;
 use lictor_catalog::model::ServiceId;
 use lictor_catalog::{Index, Scope};
 use serde::{Deserialize, Serialize};
@@ -47,7 +48,7 @@ pub struct ViewRequest {
     /// The client's clock, in ns.
     pub sent: u64,
     pub scope: Scope,
-    pub token: String,
+    pub token: Secret,
     /// A server with an older state tries to confirm it with a quorum first.
     pub max_age: Duration,
 }

@@ -5,6 +5,7 @@
 
 use super::Hello;
 use crate::call::Call;
+use lictor_catalog::model::Secret;
 use lictor_catalog::replication::{Roots, SharedChange, SharedVersion};
 use lictor_catalog::{PreparedQuery, Scope};
 use lictor_core::unserved::Unserved;
@@ -52,15 +53,15 @@ pub enum Request {
     /// The response is a `Result` of the datacenter that the rows are from, and the rows.
     Part(PartRequest),
     /// As [`Self::Part`], for a prepared query of the caller's datacenter, which does not fail over again.
-    Failover { name: String, query: Box<PreparedQuery>, token: String, max_age: Duration },
+    Failover { name: String, query: Box<PreparedQuery>, token: Secret, max_age: Duration },
     /// The response is a `Result` with the [`Keys`] of each member.
-    Keys { order: KeyringOperation, token: String },
+    Keys { order: KeyringOperation, token: Secret },
     /// Waits briefly for a change after `known`. The response is a `Result` with a [`SharedUpdate`].
-    Shared { known: Option<SharedVersion>, token: String },
+    Shared { known: Option<SharedVersion>, token: Secret },
     /// Has the root sign this point on P-256. The response is a `Result` with an `Intermediate` without its key.
-    Intermediate { key: Vec<u8>, token: String },
+    Intermediate { key: Vec<u8>, token: Secret },
     /// The same with a signing request in PEM. It is sent only to a primary that uses Vault, and so knows it.
-    VaultIntermediate { request: String, token: String },
+    VaultIntermediate { request: String, token: Secret },
 }
 
 /// On a response to a write: a `Store::shared_index` that includes it.
@@ -70,7 +71,7 @@ pub const SHARED_INDEX: &str = "x-lictor-shared-index";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PartRequest {
     pub scope: Scope,
-    pub token: String,
+    pub token: Secret,
     /// A server with an older state confirms it with a quorum first.
     pub max_age: Duration,
 }

@@ -173,7 +173,7 @@ impl ClientCache {
         let request = |link: Link<'h, H>| async move {
             let server = link.server();
             let sent = self.lock().next_request(host.now());
-            let request = ViewRequest { sent, scope: scope.clone(), token: token.clone(), max_age };
+            let request = ViewRequest { sent, scope: scope.clone(), token: token.clone().into(), max_age };
             let response = request_view(host, link, request).await;
             match &response {
                 // Behind a load balancer, the subscription may have another server at the same address.
@@ -261,8 +261,12 @@ impl ClientCache {
     pub async fn fetch_from_leader<H: Host>(&self, host: &H, scope: &Scope) -> Result<Option<CachedRows>, RpcError> {
         let leader = host.view().leader_ahead(host.now()).ok_or(RpcError::NotSent)?;
         let token = self.token(host);
-        let request =
-            ViewRequest { sent: host.now().0, scope: scope.clone(), token: token.clone(), max_age: Duration::ZERO };
+        let request = ViewRequest {
+            sent: host.now().0,
+            scope: scope.clone(),
+            token: token.clone().into(),
+            max_age: Duration::ZERO,
+        };
         let (update, rows) = request_view(host, Link::to(host, leader, Traffic::Own, Urgency::Caller), request).await?;
         if !update.stamp.age.is_zero() {
             return Err(RpcError::Lost);
@@ -300,10 +304,10 @@ async fn request_view<H: Host>(host: &H, link: Link<'_, H>, request: ViewRequest
 /// Fetches a view from a server of an earlier release. Its age is known only if a quorum confirms it.
 async fn request_part<H: Host>(host: &H, link: Link<'_, H>, request: ViewRequest) -> Result<(Update, Store), RpcError> {
     let ViewRequest { sent, scope, token, .. } = request;
-    let Ok(caller) = authorize::identify(host, &host.view(), &token).await else {
+    let Ok(caller) = authorize::identify(host, &host.view(), token.reveal()).await else {
         return Ok((Update::without_history(sent, None, Duration::ZERO, Content::Denied(scope)), Store::default()));
     };
-    let mut request = AskedPart { scope, known: None, token, current: true };
+    let mut request = AskedPart { scope, known: None, token: token.reveal().to_owned(), current: true };
     let mut response = link.send(&request, READ_TIMEOUT).await;
     if matches!(response, Err(RpcError::Unserved(_))) {
         request.current = false;

@@ -182,7 +182,7 @@ async fn request<H: Host>(
     max_age: Duration,
 ) -> Result<RemoteRows, WanError> {
     let (datacenter, scope) = &fetch.key;
-    let request = PartRequest { scope: scope.clone(), token: token.to_owned(), max_age };
+    let request = PartRequest { scope: scope.clone(), token: token.to_owned().into(), max_age };
     let part = if host.facts().config.server {
         rows::part(host, datacenter, request).await
     } else {

@@ -72,13 +72,13 @@ pub(crate) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest, form
     if scope.estimate_size(&view.store) >= host.state().thresholds.large {
         // The hub has this state or a later one, and shares the work between agents.
         let watch = AskedToFollow { scope: scope.clone(), known: None };
-        let response = next_change(host, &watch, &token, format, None).await;
+        let response = next_change(host, &watch, token.reveal(), format, None).await;
         // Agents depend on fetches when there is no room for their watches.
         if let Some(response) = response.filter(|response| !matches!(response.content, Content::Overloaded(_))) {
-            return Ok(response.encode(host, &token, sent, age));
+            return Ok(response.encode(host, token.reveal(), sent, age));
         }
     }
-    let response = match rows::filtered(host, &view, &scope, &token) {
+    let response = match rows::filtered(host, &view, &scope, token.reveal()) {
         Ok(rows) => {
             let (fingerprint, rows) = match format {
                 Format::Rows | Format::LegacyDeltas => (rows.fingerprint().unwrap_or_default(), rows),
@@ -92,7 +92,7 @@ pub(crate) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest, form
         }
         Err(_) => Response::without_rows(view, Content::Denied(scope)),
     };
-    Ok(response.encode(host, &token, sent, age))
+    Ok(response.encode(host, token.reveal(), sent, age))
 }
 
 pub(crate) async fn identify<H: Host>(host: &H, secret: &str) -> Result<(Told, Duration), Unserved> {

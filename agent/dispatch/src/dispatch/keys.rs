@@ -61,7 +61,7 @@ async fn run_everywhere<H: Host>(
         let members = if *datacenter == host.facts().config.datacenter {
             run_locally(host, order.clone()).await
         } else {
-            let keys = Request::Keys { order: order.clone(), token: outgoing_token(host, secret) };
+            let keys = Request::Keys { order: order.clone(), token: outgoing_token(host, secret).into() };
             request(host, datacenter, keys, CALL_TIMEOUT).await
         };
         let holder = |Keys { name, is_server, keys }| KeyringReport { name: name.into(), is_server, keys };

@@ -17,14 +17,16 @@ pub(super) async fn serve<H: ClusterMember>(host: &H, from: &str, request: Reque
         }
         Request::Part(request) => rows::encode(rows::own_part(host, &request).await, with_age),
         Request::Failover { name, query, token, max_age } => {
-            rows::encode(rows::serve_failover(host, &name, *query, &token, max_age).await, with_age)
+            rows::encode(rows::serve_failover(host, &name, *query, token.reveal(), max_age).await, with_age)
         }
-        Request::Keys { order, token } => rpc::encode(&keys::serve(host, order, &token).await),
-        Request::Shared { known, token } => rpc::encode(&shared::update(host, known, &token).await),
+        Request::Keys { order, token } => rpc::encode(&keys::serve(host, order, token.reveal()).await),
+        Request::Shared { known, token } => rpc::encode(&shared::update(host, known, token.reveal()).await),
         Request::VaultIntermediate { request, token } => {
-            rpc::encode(&Box::pin(shared::vault_intermediate(host, from, &request, &token)).await)
+            rpc::encode(&Box::pin(shared::vault_intermediate(host, from, &request, token.reveal())).await)
         }
-        Request::Intermediate { key, token } => rpc::encode(&shared::intermediate(host, from, &key, &token).await),
+        Request::Intermediate { key, token } => {
+            rpc::encode(&shared::intermediate(host, from, &key, token.reveal()).await)
+        }
     })
 }
 

@@ -15,6 +15,7 @@ use lictor_api::rpc;
 use lictor_api::rpc::wan::{Request, SharedUpdate, WanError};
 use lictor_base::backoff::Backoff;
 use lictor_catalog::command::REPLICATION_LEVEL;
+use lictor_catalog::model::Secret;
 use lictor_catalog::model::Token;
 use lictor_catalog::replication::{Intermediate, ReplicationCommand, Roots, SharedChange, SharedRows, SharedVersion};
 use lictor_catalog::{Authority, Command, Index, Outcome, Store};
@@ -141,10 +142,10 @@ async fn write<H: Host>(host: &H, command: ReplicationCommand) -> Result<(), Err
 /// Sends a request with the replication token.
 async fn request<H: Host, T: serde::de::DeserializeOwned>(
     host: &H,
-    make: impl FnOnce(String) -> Request,
+    make: impl FnOnce(Secret) -> Request,
 ) -> Result<T, Error> {
-    let token = host.resolver().tokens().replication.reveal().to_owned();
-    if token.is_empty() && host.resolver().enabled() {
+    let token = host.resolver().tokens().replication;
+    if token.reveal().is_empty() && host.resolver().enabled() {
         return Err(Error::NoToken);
     }
     let request = make(token);

@@ -51,7 +51,7 @@ pub(crate) async fn part<H: Host>(host: &H, datacenter: &str, request: PartReque
         return own_part(host, &request).await;
     }
     let token = request.token;
-    let request = Request::Part(PartRequest { token: discovery_token(host, &token), ..request });
+    let request = Request::Part(PartRequest { token: discovery_token(host, token.reveal()).into(), ..request });
     let response = send(host, datacenter, Operation::Read, || (request.clone(), PART_TIMEOUT)).await;
     let view = host.view();
     // A server that is starting has not learnt of other datacenters yet.
@@ -61,7 +61,8 @@ pub(crate) async fn part<H: Host>(host: &H, datacenter: &str, request: PartReque
     // The caller would go on with the rows that it has cached for this token.
     if matches!(response, Err(WanError::Unreachable { .. })) && view.caught_up && view.age(host.now()) < OUTDATED_AFTER
     {
-        authorize::identify_locally(host, &view, &token).map_err(|error| WanError::Denied(error.to_string()))?;
+        authorize::identify_locally(host, &view, token.reveal())
+            .map_err(|error| WanError::Denied(error.to_string()))?;
     }
     decode(&response?)
 }
@@ -76,6 +77,7 @@ async fn view_within<H: Host>(host: &H, max_age: Duration) -> Result<(Arc<View>,
 /// over to.
 pub(crate) async fn own_part<H: Host>(host: &H, request: &PartRequest) -> Result<Part, WanError> {
     let PartRequest { scope, token, max_age } = request;
+    let token = token.reveal();
     let (view, age) = view_within(host, *max_age).await?;
     let permissions = authorize::permissions_for_scope(host, &view, scope, token)
         .map_err(|error| WanError::Denied(error.to_string()))?;
@@ -151,7 +153,7 @@ async fn fail_over<H: Host>(
     let datacenters = candidates(&query.service.failover, &known);
     let named = query.service.failover.datacenters.clone();
     let own_token = std::mem::take(&mut query.token);
-    let token = discovery_token(host, if own_token.is_empty() { token } else { &own_token });
+    let token = discovery_token(host, if own_token.is_empty() { token } else { &own_token }).into();
     query.service.connect |= execution.connect;
     let request = Request::Failover { name: execution.name.clone(), query: Box::new(query), token, max_age };
     let mut tried = 0;

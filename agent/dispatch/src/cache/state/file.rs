@@ -138,7 +138,7 @@ impl Entries {
                 (RemoteHeader { key: key.clone(), datacenter, confirmed_unix_ms }, Arc::clone(&rows.store))
             },
         );
-        let token_digest = digest(&self.token);
+        let token_digest = digest(self.token.reveal());
         let token_expires_ms = self.token_expires_ms;
         Some(Snapshot {
             header: Header { token_digest, token_expires_ms, history: self.position.history, evicted_index },
@@ -160,7 +160,7 @@ impl Entries {
     /// [`Malformed`]: the cache is unchanged.
     pub fn restore(&mut self, bytes: &[u8], now: Instant, unix_ms: u64) -> Result<(), Malformed> {
         let Snapshot { header, views, remote, .. } = Snapshot::decode(bytes)?;
-        if header.token_digest != digest(&self.token) {
+        if header.token_digest != digest(self.token.reveal()) {
             return Ok(());
         }
         self.position = Position { history: header.history, index: header.evicted_index, ..Position::default() };
@@ -208,7 +208,7 @@ impl Entries {
     pub fn restore_permissions(&mut self, bytes: &[u8]) -> Result<(), Malformed> {
         let (PERMISSIONS_FORMAT, content) = unseal(PERMISSIONS_MAGIC, bytes)? else { return Err(Malformed) };
         let (token_digest, rights): ([u8; 32], Rights) = rpc::decode(content)?;
-        if token_digest == digest(&self.token) {
+        if token_digest == digest(self.token.reveal()) {
             self.permissions = Some(rights.into());
         }
         Ok(())

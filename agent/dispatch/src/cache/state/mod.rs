@@ -32,6 +32,7 @@ use lictor_api::acl::Permissions;
 use lictor_api::rpc::AskedToFollow;
 use lictor_api::rpc::views::{Content, Request, Update};
 use lictor_base::time::Instant;
+use lictor_catalog::model::Secret;
 use lictor_catalog::model::Template;
 use lictor_catalog::store::Scope;
 use lictor_catalog::{Index, Store};
@@ -102,7 +103,7 @@ pub struct Entries {
     /// The highest index of any dropped view. A new view accepts no older state, since it may replace a dropped one.
     evicted_index: Index,
     /// The secret of the token that all views are filtered for.
-    token: String,
+    token: Secret,
     token_expires_ms: Option<u64>,
     /// What that token was last known to permit.
     permissions: Option<Permissions>,
@@ -170,7 +171,7 @@ impl Entries {
     }
 
     pub(crate) fn is_for(&self, token: &str) -> bool {
-        self.token == token
+        self.token.reveal() == token
     }
 
     pub(crate) const fn permissions(&self) -> Option<&Permissions> {
@@ -336,7 +337,7 @@ impl Entries {
     pub fn switch_token(&mut self, token: &str) {
         if !self.is_for(token) {
             self.forget();
-            token.clone_into(&mut self.token);
+            self.token = token.to_owned().into();
         }
     }
 

@@ -98,7 +98,7 @@ fn request(path: &str, token: &str) -> Bytes {
         "/save/2" | "/wan/save" => encode(&(save, token)),
         "/relay/save" => encode(&(save, token, "dc2")),
         "/relay/part" | "/relay/part/2" => {
-            encode(&(datacenter, wan::PartRequest { scope, token, max_age: Duration::MAX }))
+            encode(&(datacenter, wan::PartRequest { scope, token: token.to_owned().into(), max_age: Duration::MAX }))
         }
         "/wan/hello" => {
             let from = Hello { datacenter: "dc2".to_owned(), ..decode(&hello("db1", Uuid::nil())).unwrap() };
@@ -216,7 +216,7 @@ async fn a_server_of_another_datacenter_needs_a_token_and_never_reaches_consensu
     let reader = secure.token("reader", r#"acl = "read" operator = "write" mesh = "write""#).await;
     for (token, is_allowed) in [("", false), (&*reader, false), (&*secure.root, true)] {
         let key = lictor_agent::ca::authority::generate().unwrap().public;
-        let token = token.to_owned();
+        let token = lictor_catalog::model::Secret::from(token.to_owned());
         let requests =
             [wan::Request::Shared { known: None, token: token.clone() }, wan::Request::Intermediate { key, token }];
         for request in requests {
