@@ -64,8 +64,7 @@ pub(crate) async fn member(source: Option<IpAddr>, to: SocketAddr) -> io::Result
         source.map_or(Ok(()), |source| socket.bind((source, 0).into()))?;
         socket.connect(to).await
     };
-    let has_other_route =
-        source.is_some() && udp(to).and_then(|route| route.local_addr()).is_ok_and(|own| Some(own.ip()) != source);
+    let has_other_route = source.is_some_and(|source| routed_source(to).is_some_and(|routed| routed != source));
     if has_other_route { race(vec![source, None], connect).await } else { connect(source).await }
 }
 
@@ -92,6 +91,11 @@ pub(crate) fn udp(to: SocketAddr) -> io::Result<UdpSocket> {
     socket.set_nonblocking(true)?;
     socket.connect(to)?;
     Ok(socket)
+}
+
+/// The address from which the system would connect. This only selects a route, and sends no packet.
+pub(crate) fn routed_source(to: SocketAddr) -> Option<IpAddr> {
+    Some(udp(to).ok()?.local_addr().ok()?.ip())
 }
 
 /// Alternates the families, starting with the one that the resolver prefers.

@@ -61,8 +61,8 @@ impl Host for Dispatcher {
     }
 
     fn source_address(&self, destination: IpAddr) -> Option<IpAddr> {
-        // This only selects a route: no packet is sent, and any port will do.
-        Some(dial::udp((destination, 1).into()).ok()?.local_addr().ok()?.ip())
+        // Any port will do.
+        dial::routed_source((destination, 1).into())
     }
 
     fn view(&self) -> Arc<View> {
