@@ -8,6 +8,11 @@ pub fn certificate(der: &[u8]) -> String {
     wrapped("CERTIFICATE", der)
 }
 
+/// Several certificates in DER as one text.
+pub fn certificates(certificates: &[impl AsRef<[u8]>]) -> String {
+    certificates.iter().map(|der| certificate(der.as_ref())).collect()
+}
+
 /// A private key in SEC 1 form as text.
 pub fn key(sec1: &[u8]) -> String {
     wrapped("EC PRIVATE KEY", sec1)

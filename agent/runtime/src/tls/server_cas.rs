@@ -25,10 +25,6 @@ pub struct ServerCas {
     checksum: u32,
 }
 
-fn to_pem(certificates: &[CertificateDer<'_>]) -> String {
-    certificates.iter().map(|certificate| pem::certificate(certificate)).collect()
-}
-
 impl ServerCas {
     /// The name of the file in the data directory that persists these CAs.
     pub const FILE: &str = "server-cas.json";
@@ -37,8 +33,13 @@ impl ServerCas {
     fn new(configured: &[CertificateDer<'static>], mut advertised: Vec<CertificateDer<'static>>) -> Self {
         let newest = advertised.iter().filter_map(|authority| validity(authority)).max();
         advertised.extend(configured.iter().filter(|authority| validity(authority) > newest).cloned());
-        let trusted = to_pem(&advertised);
-        Self { format: FORMAT, configured: to_pem(configured), checksum: crc32c::crc32c(trusted.as_bytes()), trusted }
+        let trusted = pem::certificates(&advertised);
+        Self {
+            format: FORMAT,
+            configured: pem::certificates(configured),
+            checksum: crc32c::crc32c(trusted.as_bytes()),
+            trusted,
+        }
     }
 
     /// A file that cannot be used is ignored, with a warning.
@@ -61,7 +62,7 @@ impl ServerCas {
 
     /// The CAs that verify servers for an agent with these in its configuration.
     pub fn in_place_of(&self, configured: &[CertificateDer<'static>]) -> Vec<CertificateDer<'static>> {
-        let applies = !self.trusted.is_empty() && self.configured == to_pem(configured);
+        let applies = !self.trusted.is_empty() && self.configured == pem::certificates(configured);
         if applies { lictor_pki::certificates(self.trusted.as_bytes()) } else { configured.to_vec() }
     }
 }
@@ -101,7 +102,7 @@ impl Tls {
             return Ok(None);
         }
         let new = ServerCas::new(&self.material().rpc.authorities, advertised);
-        if new.trusted == to_pem(&self.material().server_authorities()) {
+        if new.trusted == pem::certificates(&self.material().server_authorities()) {
             return Ok(None);
         }
         self.change(|material| material.server_cas = new.clone())?;

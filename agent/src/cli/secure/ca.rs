@@ -1,13 +1,14 @@
 //! Replaces the CA in the folder in two steps, each of which can be repeated. Agents need none, since the old CA signs
 //! the new one.
 
+use super::certificates;
 use super::files::{self, PRIVATE, PUBLIC};
 use super::folder::{CROSS_SIGNED, Folder};
 use super::handshake::is_signed_by;
-use super::{certificates, to_pem};
 use crate::cli::tls::{authority_files, now, refused};
 use crate::cli::verb::CommandError;
 use lictor_api::ca::agents;
+use lictor_api::ca::pem;
 
 pub(super) const CA_DAYS: u32 = 3650;
 /// Verifiers limit the length of a chain.
@@ -32,7 +33,7 @@ pub(super) fn add(folder: &Folder) -> Result<String, CommandError> {
     folder.keep_copy(&ca_file, &ca_name)?;
     folder.keep_copy(&key_file, &key_name)?;
     // The key comes last, so that the old CA still signs after an interruption.
-    files::write(&folder.operator(), CROSS_SIGNED, PUBLIC, &to_pem(&chain))?;
+    files::write(&folder.operator(), CROSS_SIGNED, PUBLIC, &pem::certificates(&chain))?;
     files::write(&folder.operator(), &ca_name, PUBLIC, &(new.certificate + &old.certificate))?;
     files::write(&folder.operator(), &key_name, PRIVATE, &new.key)?;
     Ok(steps)

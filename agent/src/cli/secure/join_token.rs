@@ -3,7 +3,7 @@
 use super::address::Address;
 use super::folder::{self, Cluster, Folder, INVITATION_KEY};
 use super::invitation::Invitation;
-use super::{certificates, connection, files, invitations, no_randomness, random_uuid, to_pem};
+use super::{certificates, connection, files, invitations, no_randomness, random_uuid};
 use crate::cli::args::{flag_value, flag_values, is_on, text, texts};
 use crate::cli::client::{self, Client};
 use crate::cli::tls::now;
@@ -11,6 +11,7 @@ use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_api::acl::invitation::ISSUER;
 use lictor_api::acl::jwt;
+use lictor_api::ca::pem;
 use lictor_api::http::acl::invitations::is_plain_name;
 use lictor_api::http::wire::enrolment::NewInvitation;
 use lictor_base::time::{NOTATION, format_duration, parse_duration};
@@ -145,7 +146,7 @@ fn store(
 fn authority(client: &Client) -> Result<String, CommandError> {
     let mut authority = String::new();
     for path in client.ca_files() {
-        authority += &to_pem(&certificates(&files::read(path)?));
+        authority += &pem::certificates(&certificates(&files::read(path)?));
     }
     if authority.is_empty() || authority.len() > AUTHORITY_MAX {
         return Err(CommandError::Usage(

@@ -41,7 +41,6 @@ use super::os::{self, PACKAGE_CONFIG_DIR};
 use super::verb::CommandError;
 use address::Address;
 use clap::{Arg, ArgMatches};
-use lictor_api::ca::pem;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
@@ -111,10 +110,6 @@ fn config_dir(matches: &ArgMatches) -> Result<PathBuf, CommandError> {
 
 fn certificates(pem: &str) -> Vec<CertificateDer<'static>> {
     CertificateDer::pem_slice_iter(pem.as_bytes()).flatten().collect()
-}
-
-fn to_pem(certificates: &[CertificateDer<'_>]) -> String {
-    certificates.iter().map(|certificate| pem::certificate(certificate)).collect()
 }
 
 fn random<const N: usize>() -> Result<[u8; N], CommandError> {
