@@ -48,7 +48,7 @@ pub async fn read<H: KeyGenerator>(host: &H, state: &State, read: &LeafRead) -> 
     loop {
         let (roots, new_roots) = state.leaves.roots();
         let cached = state.leaves.current(&read.service, roots, host.now(), host.unix_ms());
-        let cached = cached.filter(|cached| gateway.hosts.is_none() || cached.hosts == gateway.hosts);
+        let cached = cached.filter(|cached| gateway.hosts == Hosts::Unknown || cached.hosts == gateway.hosts);
         is_hit &= cached.is_some();
         let current = match cached {
             Some(cached) => cached,
@@ -89,7 +89,7 @@ pub async fn read<H: KeyGenerator>(host: &H, state: &State, read: &LeafRead) -> 
 }
 
 /// Generates a key and has the leader sign it.
-async fn issue<H: KeyGenerator>(host: &H, read: &LeafRead, hosts: Option<Hosts>) -> Result<CachedLeaf, Reply> {
+async fn issue<H: KeyGenerator>(host: &H, read: &LeafRead, hosts: Hosts) -> Result<CachedLeaf, Reply> {
     let seen = host.now();
     let reply = next_response(host, ROOTS, "", &mut Cursor::new(RETRY)).await;
     let roots = RootsVersion { index: reply.index().filter(|_| reply.status == 200).ok_or(reply)?, seen };
@@ -147,15 +147,14 @@ async fn next_response<H: Host>(host: &H, path: &str, token: &str, cursor: &mut 
 struct GatewayWatch {
     /// `None` for other services.
     cursor: Option<Cursor>,
-    /// `None` until the entry has been read.
-    hosts: Option<Hosts>,
+    hosts: Hosts,
 }
 
 impl GatewayWatch {
     async fn start<H: Host>(host: &H, read: &LeafRead) -> Self {
         let is_gateway = (host.local().services.values())
             .any(|service| service.kind == ServiceKind::IngressGateway && *service.name == *read.service);
-        let mut watch = Self { cursor: is_gateway.then(|| Cursor::new(RETRY)), hosts: None };
+        let mut watch = Self { cursor: is_gateway.then(|| Cursor::new(RETRY)), hosts: Hosts::Unknown };
         if is_gateway {
             with_timeout(host, ENTRY_TIMEOUT, watch.next(host, read)).await;
         }
@@ -173,7 +172,7 @@ impl GatewayWatch {
             _ => None,
         };
         if let Some(entry) = entry {
-            self.hosts = Some(entry.certificate_hosts());
+            self.hosts = entry.certificate_hosts().map_or(Hosts::WithoutTls, Hosts::Names);
         }
     }
 }

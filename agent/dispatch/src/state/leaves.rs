@@ -13,8 +13,14 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 
-/// The host names of an ingress gateway; `None` without TLS.
-pub(crate) type Hosts = Option<BTreeSet<String>>;
+/// The host names that the certificate of an ingress gateway must have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Hosts {
+    /// The service is no gateway, or its entry has not been read.
+    Unknown,
+    WithoutTls,
+    Names(BTreeSet<String>),
+}
 
 /// Maximum number of services whose certificates one agent caches.
 const LEAVES_MAX: usize = 1024;
@@ -38,7 +44,7 @@ pub(crate) struct CachedLeaf {
     /// The version of the roots that was read before the certificate was signed.
     pub(crate) roots: RootsVersion,
     /// The host names of an ingress gateway, as they were read before the certificate was signed.
-    pub(crate) hosts: Option<Hosts>,
+    pub(crate) hosts: Hosts,
     pub(crate) issued: Instant,
     pub(crate) renew_at: Instant,
     pub(crate) expires: Instant,
@@ -199,7 +205,7 @@ mod tests {
         CachedLeaf {
             leaf,
             roots: roots(index, asked),
-            hosts: None,
+            hosts: Hosts::Unknown,
             issued,
             renew_at,
             expires,
