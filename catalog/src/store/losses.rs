@@ -95,7 +95,10 @@ impl Store {
 
     /// Whether a trouble will end when the log's time advances, or an expired miss is to be removed.
     pub fn has_misses(&self) -> bool {
-        self.misses().values().any(|misses| !misses.lookups.is_empty()) || !self.removable_misses().is_empty()
+        let has_recent = self.dependencies.reports(self.time_ms).any(|([_, by, _], reported_ms)| {
+            matches!(Attribution::decode(by), Attribution::Miss(_)) && self.is_recent_miss(reported_ms)
+        });
+        has_recent || !self.removable_misses().is_empty()
     }
 
     /// The folded names of the services that have a minimum, and have lost their last instance.
