@@ -172,6 +172,12 @@ impl Options {
         self.mass_failure_brake
     }
 
+    /// For the simulator, whose configurations set no option.
+    #[doc(hidden)]
+    pub fn defaults(config: &Resolved) -> Self {
+        Self::from_keys(config, |_| None)
+    }
+
     /// For the simulator, which reads no configuration files.
     #[doc(hidden)]
     pub const fn set_mass_failure_brake(&mut self, is_enabled: bool) {

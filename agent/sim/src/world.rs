@@ -432,7 +432,7 @@ impl World {
         let mut facts = self.nodes[node].facts(node, self.production);
         facts.config.join.retry_join =
             self.nodes[node].retry_join.clone().unwrap_or_else(|| self.default_retry_join(node));
-        let mut options = Options::from_debug(&facts.config);
+        let mut options = Options::defaults(&facts.config);
         options.set_mass_failure_brake(self.mass_failure_brake);
         if let Err(problem) = self.nodes[node].start(facts, options, now, rng, &mut self.logs, node) {
             self.trace.text(&problem);
