@@ -496,9 +496,20 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_truncated_entry_is_refused() {
+        let names = NodeIds::from([(7, Uuid::from_u128(7))]);
+        let change = Change::new(vec![(ChangeKind::Voter, 7)], &names);
+        let bytes = Entry { index: 9, term: 3, content: EntryContent::Change(change) }.encode();
+        assert!(Entry::decode(&bytes).is_ok());
+        for length in 0..bytes.len() {
+            assert!(Entry::decode(&bytes[..length]).is_err(), "{length} of {} bytes", bytes.len());
+        }
+    }
+
     proptest! {
         #[test]
-        fn foreign_bytes_are_refused_not_trusted(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn foreign_bytes_cause_no_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             if let Ok(Envelope(crate::Content::Raft(message))) = Envelope::decode(&bytes) {
                 let _ = message.into_engine(1, 2);
             }
