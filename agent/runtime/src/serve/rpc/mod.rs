@@ -36,7 +36,7 @@ use lictor_api::rpc::{
     self, AskedToSave, ENVELOPE_MAX, LEADER, LINEAGE, MACHINE, Malformed, Message, Paths, RETRY_AFTER, SHARED_BODY_MAX,
     Saved, Signature,
 };
-use lictor_catalog::store::Restore;
+use lictor_catalog::store::{Damaged, Restore};
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
 use lictor_consensus::{EngineId, Envelope};
 use lictor_core::event::Event;
@@ -446,7 +446,7 @@ async fn envelopes(
     // A sender without a cluster has nothing to send. Once it joins one, it greets again.
     let cluster = Some(caller.hello().and_then(|hello| hello.cluster).ok_or(BodyError::Broken)?);
     while let Some(bytes) = frames.next().await? {
-        let envelope = Envelope::decode(&bytes).or(Err(BodyError::Broken))?;
+        let envelope = decode_envelope(&bytes)?;
         // A full lane drops the message: Raft repeats what matters.
         let _ =
             dispatcher.handle.mailbox.push(Lane::Consensus, Event::Envelope { from, cluster, envelope, state: None });
@@ -460,20 +460,30 @@ async fn state(body: Incoming, dispatcher: &Dispatcher, caller: &PeerConnection)
     // As above: a sender without a cluster has nothing to send.
     let cluster = Some(caller.hello().and_then(|hello| hello.cluster).ok_or(BodyError::Broken)?);
     let encoded = frames.next().await?.ok_or(BodyError::Broken)?;
-    let envelope = Envelope::decode(&encoded).or(Err(BodyError::Broken))?;
+    let envelope = decode_envelope(&encoded)?;
     let mut restore = Restore::new();
     while let Some(chunk) = frames.rest().await? {
-        if let Err(damaged) = restore.feed(&chunk) {
-            throttled!(warn, "a state sent by a peer is damaged: {damaged}");
-            return Err(BodyError::Broken);
-        }
+        restore.feed(&chunk).map_err(damaged_state)?;
     }
-    let store = restore.finish().or(Err(BodyError::Broken))?;
+    let store = restore.finish().map_err(damaged_state)?;
     let event = Event::Envelope { from, cluster, envelope, state: Some(Box::new(store)) };
     match dispatcher.handle.mailbox.push(Lane::Consensus, event) {
         Ok(()) => Ok(reply(StatusCode::OK, Bytes::new())),
         Err(_) => Ok(reply(StatusCode::TOO_MANY_REQUESTS, Unserved::Busy.to_string())),
     }
+}
+
+/// The sender learns only that its stream has broken, so the cause is logged here.
+fn decode_envelope(bytes: &[u8]) -> Result<Envelope, BodyError> {
+    Envelope::decode(bytes).map_err(|error| {
+        throttled!(warn, "a peer's message is refused: {error}");
+        BodyError::Broken
+    })
+}
+
+fn damaged_state(damaged: Damaged) -> BodyError {
+    throttled!(warn, "a state sent by a peer is damaged: {damaged}");
+    BodyError::Broken
 }
 
 async fn bootstrap(body: Incoming, connection: &Connection) -> Result<PortResponse, PortError> {
