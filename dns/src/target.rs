@@ -65,12 +65,18 @@ impl Target {
         let port = |instance: &Service| {
             selection::port(instance, self.port.as_deref(), selection.port.or_else(|| self.numbered_port(instance)))
         };
-        let candidates =
-            instances.iter().filter(|one| port(&one.service).is_some() && selection.includes(&one.service, false));
+        let candidates = instances
+            .iter()
+            .filter(|instance| port(&instance.service).is_some() && selection.includes(&instance.service, false));
         let (chosen, _) = service::select_instances(settings, &self.service, candidates.map(Candidate::from));
         // They have kept their order.
         let mut chosen = chosen.iter().peekable();
-        let is_chosen = |one: &&Instance| chosen.next_if(|next| std::ptr::eq(next.service(), &one.service)).is_some();
-        instances.iter().filter(is_chosen).filter_map(|one| Some((one.clone(), port(&one.service)?))).collect()
+        let is_chosen =
+            |instance: &&Instance| chosen.next_if(|next| std::ptr::eq(next.service(), &instance.service)).is_some();
+        instances
+            .iter()
+            .filter(is_chosen)
+            .filter_map(|instance| Some((instance.clone(), port(&instance.service)?)))
+            .collect()
     }
 }

@@ -222,9 +222,9 @@ pub const fn isolates(kind: ConditionKind) -> bool {
 /// The value of the gossip tag for these conditions: the names of those that keep the agent from writing to the
 /// catalog.
 pub fn tag(active: &[Active]) -> String {
-    let blocks = |one: &&Active| {
-        let stops_elections = matches!(one.kind, ConditionKind::LogUnconfirmed | ConditionKind::ReplicaDiverged);
-        stops_elections || (one.condition.status == Status::Critical && BLOCKING_WRITES.contains(&one.kind))
+    let blocks = |active: &&Active| {
+        let stops_elections = matches!(active.kind, ConditionKind::LogUnconfirmed | ConditionKind::ReplicaDiverged);
+        stops_elections || (active.condition.status == Status::Critical && BLOCKING_WRITES.contains(&active.kind))
     };
     active.iter().filter(blocks).map(|active| active.kind.name()).collect::<Vec<_>>().join(",")
 }

@@ -481,7 +481,7 @@ impl Agent {
                 Output::Keys { ticket, listed, told } => {
                     let answer = Answer::Keys {
                         listed,
-                        holders: told.into_iter().map(|one| self.keyring_report(one)).collect(),
+                        holders: told.into_iter().map(|response| self.keyring_report(response)).collect(),
                     };
                     effects.push(Effect::Answer { ticket, answer });
                 }

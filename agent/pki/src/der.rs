@@ -29,7 +29,8 @@ pub(crate) fn sequence(elements: &[impl AsRef<[u8]>]) -> Vec<u8> {
 pub(crate) fn implicit_sequence(tag: yasna::Tag, elements: &[impl AsRef<[u8]>]) -> Vec<u8> {
     yasna::construct_der(|writer| {
         writer.write_tagged_implicit(tag, |writer| {
-            writer.write_sequence(|writer| elements.iter().for_each(|one| writer.next().write_der(one.as_ref())));
+            writer
+                .write_sequence(|writer| elements.iter().for_each(|element| writer.next().write_der(element.as_ref())));
         });
     })
 }

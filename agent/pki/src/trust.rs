@@ -127,10 +127,11 @@ fn verify_path(
 ) -> Result<(), webpki::Error> {
     let mut chain = vec![Normalized::new(certificate, Role::EndEntity)];
     chain.extend(intermediates.iter().map(|certificate| Normalized::new(certificate, Role::Intermediate)));
-    let intermediates: Vec<_> = chain[1..].iter().map(|one| CertificateDer::from(&one.der[..])).collect();
+    let intermediates: Vec<_> =
+        chain[1..].iter().map(|certificate| CertificateDer::from(&certificate.der[..])).collect();
     let wrapped: Vec<_> =
         ALGORITHMS.all.iter().map(|&algorithm| OriginalSignature { algorithm, chain: &chain }).collect();
-    let algorithms: Vec<_> = wrapped.iter().map(|one| one as &dyn SignatureVerificationAlgorithm).collect();
+    let algorithms: Vec<_> = wrapped.iter().map(|algorithm| algorithm as &dyn SignatureVerificationAlgorithm).collect();
     let end_entity = EndEntityCert::try_from(&chain[0].der)?;
     let check_uris = |path: &VerifiedPath<'_>| {
         if allows_uris(path, &chain, store) == Some(true) {
@@ -147,11 +148,12 @@ fn verify_path(
 /// Whether the constraints of each CA in a path allow the URIs of all certificates below it.
 fn allows_uris(path: &VerifiedPath<'_>, chain: &[Normalized<'_>], store: &TrustStore) -> Option<bool> {
     let mut below = vec![chain.first()?];
-    let allow_all =
-        |constraints: &UriConstraints, below: &[&Normalized<'_>]| below.iter().all(|one| constraints.allow(&one.der));
+    let allow_all = |constraints: &UriConstraints, below: &[&Normalized<'_>]| {
+        below.iter().all(|certificate| constraints.allow(&certificate.der))
+    };
     for intermediate in path.intermediate_certificates() {
         // By identity: certificates that differ only in these constraints are equal once they are normalized.
-        let issuer = chain.iter().find(|one| std::ptr::eq(&one.der[..], &intermediate.der()[..]))?;
+        let issuer = chain.iter().find(|certificate| std::ptr::eq(&certificate.der[..], &intermediate.der()[..]))?;
         if !issuer.uri_constraints.iter().all(|constraints| allow_all(constraints, &below)) {
             return Some(false);
         }

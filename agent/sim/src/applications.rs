@@ -84,7 +84,7 @@ impl Applications {
     /// The IDs of the instances whose status in the catalog is not the true one.
     pub(super) fn differences(&self, store: &Store) -> Vec<String> {
         let served = Vec::from_iter(
-            in_catalog(store).filter(|(_, status)| *status != Status::Critical).map(|(one, _)| one.port),
+            in_catalog(store).filter(|(_, status)| *status != Status::Critical).map(|(instance, _)| instance.port),
         );
         let missing = self.ports().filter(|port| !served.contains(port));
         missing.chain(served.iter().copied().filter(|port| self.ports().all(|live| live != *port))).map(id).collect()

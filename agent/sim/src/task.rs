@@ -263,9 +263,11 @@ impl World {
                 self.nodes[node].join_rounds.push(self.now);
                 let addresses = match name.as_str() {
                     SERVERS_NAME => self.other_servers(node).map(Node::rpc_address).collect(),
-                    BACKENDS_NAME => {
-                        self.other_servers(node).filter(|one| one.process.is_some()).map(Node::rpc_address).collect()
-                    }
+                    BACKENDS_NAME => self
+                        .other_servers(node)
+                        .filter(|server| server.process.is_some())
+                        .map(Node::rpc_address)
+                        .collect(),
                     _ => self.resolve_hosts(&[name]),
                 };
                 self.complete_request(node, id, TaskResponse::Addresses(addresses));

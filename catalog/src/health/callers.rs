@@ -49,7 +49,7 @@ impl Store {
             return -1;
         }
         let service = called_service(instance);
-        let is_proxy = |one: &Service| one.kind == ServiceKind::ConnectProxy;
+        let is_proxy = |instance: &Service| instance.kind == ServiceKind::ConnectProxy;
         let mut active = 0_usize;
         let mut ignored = 0;
         let mut passing = 0;

@@ -124,8 +124,11 @@ impl Proxy {
 fn passive_health_check(service: &ServiceDefaults, config: &UpstreamConfig) -> Value {
     let mut check = json!(config.passive_health_check);
     if let Some(fields) = check.as_object_mut() {
-        let position =
-            service.upstream_config.iter().flat_map(|all| &all.overrides).position(|one| std::ptr::eq(one, config));
+        let position = service
+            .upstream_config
+            .iter()
+            .flat_map(|all| &all.overrides)
+            .position(|upstream| std::ptr::eq(upstream, config));
         let parent = position.map_or_else(|| "Defaults".to_owned(), |at| format!("Overrides/{at}"));
         fields.extend(additions::numbers(&service.meta, &format!("/UpstreamConfig/{parent}/PassiveHealthCheck")));
     }

@@ -156,7 +156,7 @@ pub(crate) struct IntentionRef<'a> {
 impl<'a> IntentionRef<'a> {
     /// Copies intentions, the highest precedence first.
     pub(crate) fn collect(all: impl Iterator<Item = Self>, budget: &mut Budget) -> Result<Vec<Intention>, Overrun> {
-        sorted(all).map(|one| budget.charge(|| weight(&one)).map(|()| one)).collect()
+        sorted(all).map(|intention| budget.charge(|| weight(&intention)).map(|()| intention)).collect()
     }
 
     fn rank(&self) -> impl Ord + use<'a> {
@@ -200,7 +200,7 @@ impl ConfigEntries {
         service: &'a str,
     ) -> Box<dyn Iterator<Item = IntentionRef<'a>> + 'a> {
         match side {
-            Side::Source => Box::new(self.intention_refs().filter(|one| one.matches_source(service))),
+            Side::Source => Box::new(self.intention_refs().filter(|intention| intention.matches_source(service))),
             Side::Destination => {
                 let names = [service].into_iter().chain((service != WILDCARD).then_some(WILDCARD));
                 Box::new(names.filter_map(|name| self.get(Kind::ServiceIntentions, name)).flat_map(intentions_of))
@@ -210,7 +210,8 @@ impl ConfigEntries {
 
     /// The intention that decides about a connection.
     pub(crate) fn deciding_intention(&self, source: &str, destination: &str) -> Option<Intention> {
-        sorted(self.matching_refs(Side::Destination, destination).filter(|one| one.matches_source(source))).next()
+        sorted(self.matching_refs(Side::Destination, destination).filter(|intention| intention.matches_source(source)))
+            .next()
     }
 
     /// Whether the entry with exactly this destination may allow any request of the source; `None` if it does not decide.
@@ -223,13 +224,15 @@ impl ConfigEntries {
     /// The intention with exactly these names.
     pub fn intention(&self, source: &str, destination: &str) -> Option<Intention> {
         let row = self.get(Kind::ServiceIntentions, destination)?;
-        intentions_of(row).rfind(|one| one.source.peer.is_empty() && one.source.name == source).map(Intention::of)
+        intentions_of(row)
+            .rfind(|intention| intention.source.peer.is_empty() && intention.source.name == source)
+            .map(Intention::of)
     }
 
     /// The intention with this ID.
     pub fn intention_by_id(&self, id: &str) -> Option<Intention> {
         let row = self.get(Kind::ServiceIntentions, self.destination_of_intention(id)?)?;
-        intentions_of(row).rfind(|one| one.source.legacy_id == id).map(Intention::of)
+        intentions_of(row).rfind(|intention| intention.source.legacy_id == id).map(Intention::of)
     }
 }
 

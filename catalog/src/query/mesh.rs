@@ -206,10 +206,11 @@ impl MeshQuery {
     pub(crate) fn permit(&self, store: &Store, permissions: &dyn Authorizer) -> Result<(), Right> {
         let entries = store.config_entries();
         let read = |resource, name: &str| permissions.ask(Access::Read, resource, name);
-        let either_side = |one: &Intention| match reads_source(&one.source_peer, &one.source_name, permissions) {
-            true => Ok(()),
-            false => read(Resource::Intention, &one.destination_name),
-        };
+        let either_side =
+            |intention: &Intention| match reads_source(&intention.source_peer, &intention.source_name, permissions) {
+                true => Ok(()),
+                false => read(Resource::Intention, &intention.destination_name),
+            };
         match self {
             Self::Entry(kind, name) => {
                 kind.permit(Access::Read, name, permissions)?;
@@ -248,8 +249,11 @@ fn chain(store: &Store, request: &ChainRequest) -> (Index, MeshRows) {
 fn roots(store: &Store) -> (Index, MeshRows) {
     let index = store.authority().map_or(Index(0), |authority| authority.modify_index);
     let active = store.authority().cloned();
-    let own = store.intermediates().iter().filter(|one| active.as_ref().is_some_and(|root| root.id == one.root));
-    let own = own.map(|one| one.authority.certificate.clone()).collect();
+    let own = store
+        .intermediates()
+        .iter()
+        .filter(|intermediate| active.as_ref().is_some_and(|root| root.id == intermediate.root));
+    let own = own.map(|intermediate| intermediate.authority.certificate.clone()).collect();
     (index, MeshRows::Roots(active, store.rotation().cloned(), own))
 }
 

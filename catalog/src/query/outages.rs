@@ -13,8 +13,11 @@ use std::sync::Arc;
 
 /// One trouble for each service whose instances are all critical. `listed`: the troubles of services so far.
 pub(super) fn of_critical_services(store: &Store, listed: &[Trouble], permissions: &dyn Authorizer) -> Vec<Trouble> {
-    let explained: BTreeSet<_> =
-        listed.iter().filter(|trouble| lists_all_instances(trouble)).map(|one| folded(one.cause.name())).collect();
+    let explained: BTreeSet<_> = listed
+        .iter()
+        .filter(|trouble| lists_all_instances(trouble))
+        .map(|trouble| folded(trouble.cause.name()))
+        .collect();
     let trouble = |name: &str| {
         let service = &store.services.of_name(name).next()?.name;
         if !permissions.service_read(service) {

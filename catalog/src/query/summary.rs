@@ -85,10 +85,11 @@ impl Summary {
 
     /// The intention that decides about a connection to or from the subject.
     pub fn deciding(&self, source: &str, destination: &str) -> Option<&Intention> {
-        let matches = |one: &&Intention| {
-            one.matches_source(source)
-                && (one.destination_name == WILDCARD || folded(&one.destination_name) == folded(destination))
+        let matches = |intention: &&Intention| {
+            intention.matches_source(source)
+                && (intention.destination_name == WILDCARD
+                    || folded(&intention.destination_name) == folded(destination))
         };
-        self.intentions.iter().filter(matches).max_by_key(|one| one.precedence)
+        self.intentions.iter().filter(matches).max_by_key(|intention| intention.precedence)
     }
 }

@@ -300,14 +300,14 @@ fn of_minimums<'a>(store: &'a Store, permissions: &'a dyn Authorizer) -> impl It
         let instance = |[node, id]: &[Arc<str>; 2]| store.node(node).cloned().zip(store.service(node, id).cloned());
         let members = store.services.of_name(&key.service).chain(store.services.in_mesh(&key.service).filter(is_proxy));
         let (passing, of) =
-            store.retention.count(key, members.filter(|one| Uncounted(permissions).node_read(&one.node)));
+            store.retention.count(key, members.filter(|instance| Uncounted(permissions).node_read(&instance.node)));
         let cause = Cause::BelowMinimum {
             service: permissions.service_read(service).then(|| service.into())?,
             of_proxies: key.of_proxies,
             retained: pool
                 .retained()
                 .filter_map(instance)
-                .filter(|(_, one)| may_read_instance(permissions, one))
+                .filter(|(_, instance)| may_read_instance(permissions, instance))
                 .collect(),
             passing,
             minimum: passing + shortfall,

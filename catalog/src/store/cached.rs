@@ -136,7 +136,9 @@ impl Store {
     pub fn hide_definitions(&mut self) {
         for check in self.checks.clone().iter() {
             // An empty definition only marks a standalone check.
-            let Some(definition) = check.plain_definition().filter(|one| **one != CheckDefinition::default()) else {
+            let Some(definition) =
+                check.plain_definition().filter(|definition| **definition != CheckDefinition::default())
+            else {
                 continue;
             };
             let CheckDefinition { interval, timeout, deregister_after, .. } = *definition;

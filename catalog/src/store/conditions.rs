@@ -43,7 +43,8 @@ impl Store {
             let earlier = old.iter().find(|(earlier, _)| earlier.name == condition.name);
             (condition.clone(), earlier.map_or(now_ms, |(_, since_ms)| *since_ms))
         };
-        let new: Reported = conditions.iter().filter(|one| one.fits()).take(PER_NODE_MAX).map(dated).collect();
+        let new: Reported =
+            conditions.iter().filter(|condition| condition.fits()).take(PER_NODE_MAX).map(dated).collect();
         if new.is_empty() {
             self.remove_conditions(&key, change);
         } else if new != old {

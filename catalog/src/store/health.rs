@@ -226,8 +226,11 @@ impl Store {
         let Some(probe) = self.checks.of_instance(node, id).iter().find(|check| check.is_reachability()) else {
             return;
         };
-        let pool =
-            self.services.get(node, id).filter(|one| self.probed_for(one).is_some()).and_then(|one| self.pool_of(one));
+        let pool = self
+            .services
+            .get(node, id)
+            .filter(|instance| self.probed_for(instance).is_some())
+            .and_then(|instance| self.pool_of(instance));
         if !pool.is_some_and(|pool| self.retention.settings_of(&pool).is_probed) {
             self.remove_check(node, &probe.id.folded(), change);
             self.edit_row(key, change, |row| row.reachability = None);
@@ -416,7 +419,7 @@ impl Store {
         if let Some((status, output, contact)) = decision.result() {
             // Other instances may have failed since the leader has decided.
             if verdict.is_of_callers()
-                && !self.service(&node, &check.service_id).is_some_and(|one| self.is_removable(one))
+                && !self.service(&node, &check.service_id).is_some_and(|instance| self.is_removable(instance))
             {
                 return;
             }

@@ -153,8 +153,11 @@ impl Store {
     pub(super) fn update_session_checks(&mut self, change: &mut Change) {
         while let Some(node) = change.sessions.last().map(|session| session.node.clone()) {
             let by_name = |session: &Arc<Session>| (session.name.clone(), session.id);
-            let changed: BTreeMap<_, _> =
-                change.sessions.extract_if(.., |one| one.node == node).map(|one| by_name(&one)).collect();
+            let changed: BTreeMap<_, _> = change
+                .sessions
+                .extract_if(.., |session| session.node == node)
+                .map(|session| by_name(&session))
+                .collect();
             let node = node.folded();
             let checks: Vec<_> = self.checks.of_sessions(&node).cloned().collect();
             if checks.is_empty() {

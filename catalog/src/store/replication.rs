@@ -45,7 +45,10 @@ impl Store {
     #[doc(hidden)]
     pub fn retired_intermediates(&self) -> impl Iterator<Item = &Intermediate> {
         let retired = self.rotation().map_or(&[][..], |rotation| &rotation.retired);
-        self.secondary.intermediates.iter().filter(move |one| retired.iter().any(|retired| retired.root.id == one.root))
+        self.secondary
+            .intermediates
+            .iter()
+            .filter(move |intermediate| retired.iter().any(|retired| retired.root.id == intermediate.root))
     }
 
     /// The CA that signs certificates here: the newest intermediate, or else the root.

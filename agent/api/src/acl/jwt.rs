@@ -192,7 +192,7 @@ impl JwtValidator {
         check_fields(&object)?;
         // As in Consul, one text stands for a list.
         let texts = |name| match object.get(name) {
-            Some(Value::String(one)) => Ok(vec![one.clone()]),
+            Some(Value::String(text)) => Ok(vec![text.clone()]),
             _ => object.strings(name),
         };
         let keys = texts("JWTValidationPubKeys")?;
@@ -314,7 +314,7 @@ impl JwtValidator {
         let audiences: Option<Vec<&str>> = match &claims["aud"] {
             Value::Null => Some(Vec::new()),
             Value::Array(list) => list.iter().map(Value::as_str).collect(),
-            one => one.as_str().map(|one| vec![one]),
+            audience => audience.as_str().map(|audience| vec![audience]),
         };
         let audiences = audiences.ok_or(JwtError::Claims("aud must be a string or a list of strings"))?;
         // Every ID token has an audience, and Consul accepts any unless some are bound.

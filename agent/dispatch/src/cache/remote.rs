@@ -41,7 +41,7 @@ fn is_configured<H: Host>(host: &H, datacenter: &str) -> bool {
 /// Whether a client agent has to assume other datacenters. Without a server, it cannot know.
 fn may_be_federated<H: Host>(host: &H) -> bool {
     let members = &host.local().members;
-    members.iter().any(was_federated) || !members.iter().any(|one| one.is_live() && one.is_server())
+    members.iter().any(was_federated) || !members.iter().any(|member| member.is_live() && member.is_server())
 }
 
 /// Rows that need no request. `Ok(None)`: they must be [fetched](fetch).

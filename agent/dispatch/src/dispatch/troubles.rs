@@ -102,10 +102,10 @@ pub fn at_leader(context: &Context<'_>, active: &[Active]) -> Vec<WireTrouble> {
 
 /// The sources are in the order of their precision. A condition that several have is taken from the first.
 fn merge(known: Vec<WireTrouble>, stored: Vec<WireTrouble>, announced: Vec<WireTrouble>) -> Vec<WireTrouble> {
-    let mut recorder = BTreeSet::new();
+    let mut listed = BTreeSet::new();
     let mut troubles: Vec<_> = known.into_iter().chain(stored).chain(announced).collect();
-    troubles.retain(|one| {
-        one.kind != WireTrouble::AGENT || recorder.insert((one.node.to_lowercase(), one.condition.clone()))
+    troubles.retain(|trouble| {
+        trouble.kind != WireTrouble::AGENT || listed.insert((trouble.node.to_lowercase(), trouble.condition.clone()))
     });
     troubles.sort_by_key(|trouble| Reverse(trouble.is_critical()));
     troubles
@@ -197,7 +197,8 @@ fn of_this_agent<H: Host>(host: &H, active: &[Active], permissions: &RecordingAu
 /// The conditions that other agents announce by gossip, because they may be unable to write to the catalog.
 fn of_members(local: &LocalView, own_id: Uuid, permissions: &dyn Authorizer) -> Vec<WireTrouble> {
     let others = local.members.iter().filter(|member| member.id != own_id && member.is_live() && !member.is_foreign());
-    let announced = others.flat_map(|member| conditions::of_member(member).map(move |one| (&member.name, one)));
+    let announced =
+        others.flat_map(|member| conditions::of_member(member).map(move |condition| (&member.name, condition)));
     let visible = announced.filter(|(node, _)| permissions.node_read(node));
     visible.map(|(node, condition)| WireTrouble::of_agent(node, &condition)).collect()
 }

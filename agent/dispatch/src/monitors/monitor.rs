@@ -31,7 +31,7 @@ pub async fn run<H: Host, F: Future<Output = Outcome>>(
     loop {
         let (config, change) = state.monitoring().config();
         if config.is_enabled() {
-            let checks = check(host, state, |one| probe(one, Arc::clone(&config)));
+            let checks = check(host, state, |request| probe(request, Arc::clone(&config)));
             unless(change, Box::pin(join(checks, report(host, state, &config)))).await;
             *state.monitoring().worker() = Worker::default();
             state.conditions().set(Source::Monitor, None, host.now());
@@ -46,8 +46,8 @@ async fn check<H: Host, F: Future<Output = Outcome>>(host: &H, state: &State, pr
     let mut handles = BTreeMap::new();
     loop {
         let starts = state.monitoring().worker().checks.start_due(host.now(), 0);
-        for Start { run, probe: one, .. } in starts {
-            let (outcome, handle) = abortable(probe(one));
+        for Start { run, probe: request, .. } in starts {
+            let (outcome, handle) = abortable(probe(request));
             handles.insert(run, handle);
             running.push(outcome.map(move |outcome| (run, outcome.unwrap_or(Outcome::Stopped))));
         }

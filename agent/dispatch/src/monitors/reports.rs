@@ -60,8 +60,10 @@ pub(crate) fn respond<H: Host>(host: &H, request: &RequestContext<'_>, caller: &
 
 fn list<H: Host>(host: &H, store: &Store, tally: &Tally, call: &Call, caller: &Caller) -> Reply {
     let permissions = RecordingAuthorizer::new(&caller.may);
-    let selected: Option<BTreeSet<_>> =
-        call.params.get("service").map(|name| store.endpoints_of(name).map(|one| one.name.folded()).collect());
+    let selected: Option<BTreeSet<_>> = call
+        .params
+        .get("service")
+        .map(|name| store.endpoints_of(name).map(|instance| instance.name.folded()).collect());
     let is_selected = |target: &Target| {
         let check = target.check();
         // The catalog's own troubles have the removed ones, but a proxy only under its own name.
@@ -82,7 +84,7 @@ fn list<H: Host>(host: &H, store: &Store, tally: &Tally, call: &Call, caller: &C
     };
     let mut failures = tally.callers.failures(is_selected, host.now());
     let mut troubles = Vec::from_iter(failures.by_ref().take(LISTED_MAX).filter_map(trouble));
-    troubles.sort_by(|one, other| (&one.service, &one.instances).cmp(&(&other.service, &other.instances)));
+    troubles.sort_by(|trouble, other| (&trouble.service, &trouble.instances).cmp(&(&other.service, &other.instances)));
     if failures.next().is_some() {
         let output = format!("More than {LISTED_MAX} instances fail for their callers.");
         troubles.push(WireTrouble::of_visibility(

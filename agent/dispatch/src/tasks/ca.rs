@@ -104,12 +104,12 @@ fn issuers(store: &Store) -> Vec<&Authority> {
     match store.intermediates() {
         [] => std::iter::once(&**root)
             .chain(retired)
-            .chain(store.retired_intermediates().map(|one| &*one.authority))
+            .chain(store.retired_intermediates().map(|intermediate| &*intermediate.authority))
             .collect(),
         intermediates => {
             let own =
                 retired.filter(|retired| store.ca_provider().is_some() || retired.trust_domain != root.trust_domain);
-            intermediates.iter().rev().map(|one| &*one.authority).chain(own).collect()
+            intermediates.iter().rev().map(|intermediate| &*intermediate.authority).chain(own).collect()
         }
     }
 }

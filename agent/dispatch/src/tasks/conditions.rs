@@ -272,8 +272,8 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
             quiet_until = host.now();
         } else if intervals_left == 0 && host.now() >= quiet_until {
             let (found, digest) = examine_servers(host, schedule.servers_to_examine(host)).await;
-            is_skewed = found.iter().any(|one| one.kind() == Some(ConditionKind::ClockSkew));
-            let has_problem = found.iter().any(|one| one.kind() != Some(ConditionKind::ClockSkew));
+            is_skewed = found.iter().any(|condition| condition.kind() == Some(ConditionKind::ClockSkew));
+            let has_problem = found.iter().any(|condition| condition.kind() != Some(ConditionKind::ClockSkew));
             schedule.record(host, has_problem);
             if is_skewed && host.now() >= next_handover && date::hand_over_if_wrong(host).await {
                 next_handover = host.now() + HANDOVER_INTERVAL;
@@ -372,7 +372,8 @@ async fn examine_servers<H: Host>(host: &H, mut servers: Vec<SocketAddr>) -> (Ve
 
 /// Names the first server that does not respond.
 fn connection_failure(servers: &[SocketAddr], responses: &[Response], gossips: bool) -> Option<Condition> {
-    let (server, failure) = servers.iter().zip(responses).find_map(|(to, one)| Some((to, one.as_ref().err()?)))?;
+    let (server, failure) =
+        servers.iter().zip(responses).find_map(|(to, response)| Some((to, response.as_ref().err()?)))?;
     let condition = match failure {
         Failed::Refused(reason) => Condition::new(ConditionKind::ServerRefused, reason),
         Failed::NotSent | Failed::Lost => {

@@ -120,7 +120,9 @@ async fn send<H: Host>(
     let federation = host.state().federation();
     let mut tried = Vec::new();
     // The list is read again each time: when a whole datacenter freezes, its other servers are silent by now.
-    while let Some(server) = federation.servers(datacenter, host.now())?.into_iter().find(|one| !tried.contains(one)) {
+    while let Some(server) =
+        federation.servers(datacenter, host.now())?.into_iter().find(|server| !tried.contains(server))
+    {
         tried.push(server);
         let (request, timeout) = request();
         if timeout.is_zero() {

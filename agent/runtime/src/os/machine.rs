@@ -164,7 +164,7 @@ fn memory(text: &str) -> Value {
 
 /// One object for each processor. Lines are `name : value`, with a blank line between processors.
 fn processors(text: &str) -> Value {
-    let one = |block: &str| {
+    let processor = |block: &str| {
         let fields: BTreeMap<&str, &str> = block
             .lines()
             .filter_map(|line| line.split_once(':'))
@@ -182,7 +182,7 @@ fn processors(text: &str) -> Value {
             "cacheSize": whole("cache size"), "flags": flags, "microcode": text("microcode"),
         }))
     };
-    text.split("\n\n").filter_map(one).collect()
+    text.split("\n\n").filter_map(processor).collect()
 }
 
 fn disk(path: &str) -> Result<Value, FileError> {

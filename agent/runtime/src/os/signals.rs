@@ -35,7 +35,7 @@ fn survive(is_selected: fn(&i32) -> bool) -> io::Result<()> {
     use Signal::{SIGALRM, SIGHUP, SIGIO, SIGPROF, SIGUSR1, SIGUSR2, SIGVTALRM, SIGXCPU, SIGXFSZ};
     // Rust ignores SIGPIPE already.
     let signals =
-        [SIGHUP, SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGIO, SIGXCPU, SIGXFSZ].map(|one| one as i32);
+        [SIGHUP, SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGPROF, SIGIO, SIGXCPU, SIGXFSZ].map(|signal| signal as i32);
     #[cfg(target_os = "linux")]
     let signals = signals.into_iter().chain([nix::libc::SIGPWR]).chain(nix::libc::SIGRTMIN()..=nix::libc::SIGRTMAX());
     // Handlers outlive the runtime that installs them.

@@ -69,7 +69,7 @@ impl Writer {
             let Peers { lineage, addresses, history } = &self.stored;
             // In a full list, an addition displaces another address.
             let is_addition =
-                new.addresses.len() >= PEERS_MAX || addresses.iter().all(|one| new.addresses.contains(one));
+                new.addresses.len() >= PEERS_MAX || addresses.iter().all(|address| new.addresses.contains(address));
             if new.lineage != *lineage || new.history != *history || !is_addition || addresses.len() < LONG_LIST {
                 return self.write(dir, new);
             }

@@ -152,7 +152,7 @@ impl TlsMaterial {
     pub(super) fn defects(&self, unix_s: u64) -> Vec<TlsError> {
         let mut defects: Vec<_> =
             [&self.https, &self.rpc].into_iter().filter_map(|files| files.defect(unix_s)).collect();
-        defects.dedup_by_key(|one| one.to_string());
+        defects.dedup_by_key(|error| error.to_string());
         defects
     }
 
@@ -161,7 +161,7 @@ impl TlsMaterial {
         let files = [&self.https, &self.rpc].into_iter().filter_map(|files| files.own.as_ref());
         let mut expiring: Vec<TlsError> = files.filter_map(|own| own.expiring(unix_s)).collect();
         // Both are often the same file.
-        expiring.dedup_by_key(|one| one.to_string());
+        expiring.dedup_by_key(|error| error.to_string());
         expiring
     }
 
@@ -329,7 +329,7 @@ fn versions(port_config: &ListenerTls) -> Vec<&'static SupportedProtocolVersion>
 fn provider(port_config: &ListenerTls) -> CryptoProvider {
     let mut provider = lictor_pki::provider();
     let is_allowed =
-        |suite: CipherSuite| suite.as_str().is_some_and(|name| port_config.ciphers.iter().any(|one| one == name));
+        |suite: CipherSuite| suite.as_str().is_some_and(|name| port_config.ciphers.iter().any(|cipher| cipher == name));
     if !port_config.ciphers.is_empty() {
         provider.cipher_suites.retain(|suite| suite.tls13().is_some() || is_allowed(suite.suite()));
     }

@@ -16,7 +16,8 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let Some(applications) = &discovery.applications else { return Ok(()) };
     for ((_, before), (published, after)) in discovery.states.values().zip(discovery.states.values().skip(1)) {
         let was_passing = |port| in_catalog(before).any(|(old, status)| old.port == port && status == Status::Passing);
-        let expired = in_catalog(after).filter(|(one, status)| *status == Status::Critical && was_passing(one.port));
+        let expired =
+            in_catalog(after).filter(|(instance, status)| *status == Status::Critical && was_passing(instance.port));
         for (instance, _) in expired.filter(|_| before.last_restore() == after.last_restore()) {
             let own = applications.heartbeats.iter().filter(|heartbeat| heartbeat.port == instance.port);
             let last =

@@ -107,7 +107,9 @@ impl Replay {
             return Err(format!("{key} is held by {holder}, which ended"));
         }
         match (old.0, new.0) {
-            (Some(one), Some(other)) if one != other => Err(format!("{key} went from {one} to {other} at once")),
+            (Some(holder), Some(other)) if holder != other => {
+                Err(format!("{key} went from {holder} to {other} at once"))
+            }
             (None, Some(holder)) if new.1 != old.1 + 1 => {
                 Err(format!("{key} was locked by {holder}, its lock index went from {} to {}", old.1, new.1))
             }

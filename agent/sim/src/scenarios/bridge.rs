@@ -193,7 +193,10 @@ impl Move {
     }
 
     fn statuses(&self, operations: &[usize]) -> BTreeSet<Option<u16>> {
-        operations.iter().map(|one| self.lictor.history[*one].reply.as_ref().map(|reply| reply.status)).collect()
+        operations
+            .iter()
+            .map(|operation| self.lictor.history[*operation].reply.as_ref().map(|reply| reply.status))
+            .collect()
     }
 
     fn fault(&mut self) {
@@ -308,7 +311,7 @@ fn equal_watchers_share_a_connection_and_others_stay_within_the_limit() {
         assert_eq!(notices.contains("(0 now)") || notices == "[]", peak_max < LIMIT, "{notices}");
         all.set(&keys, 2);
         all.run(3 * SECOND);
-        assert!(watchers.iter().all(|one| all.lictor.history[*one].reply.as_ref().unwrap().body == "2"));
+        assert!(watchers.iter().all(|watcher| all.lictor.history[*watcher].reply.as_ref().unwrap().body == "2"));
         assert!(all.peak <= peak_max, "{} connections", all.peak);
     }
 }

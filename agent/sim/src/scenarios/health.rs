@@ -65,8 +65,8 @@ impl World {
 
     fn offered(&self) -> Vec<String> {
         let usable = query::instances(self.newest_store(), "web")
-            .filter(|one| one.status() == Status::Passing || one.is_retained());
-        usable.map(|one| format!("{}:80", one.service.address)).collect()
+            .filter(|instance| instance.status() == Status::Passing || instance.is_retained());
+        usable.map(|instance| format!("{}:80", instance.service.address)).collect()
     }
 
     /// Makes a running agent a monitor that reaches these addresses.

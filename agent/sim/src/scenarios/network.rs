@@ -166,7 +166,7 @@ impl Network {
             let id = self.world.nodes[*node].id;
             let members = self.world.process(*node).into_iter().flat_map(|process| process.local.members.iter());
             let listed: BTreeSet<_> =
-                members.filter(|one| one.is_live() && one.is_server()).map(|one| one.address).collect();
+                members.filter(|member| member.is_live() && member.is_server()).map(|member| member.address).collect();
             let health = |store: &Store| Some(store.check(&store.node_by_id(id)?.name, SERF_HEALTH)?.status);
             let passes = |cluster| self.store(cluster).and_then(health) == Some(Status::Passing);
             listed != self.world.hosts[NAMES[home]].iter().copied().collect() || !passes(home) || passes(1 - home)
@@ -221,22 +221,22 @@ impl Network {
         self.start_in_other_cluster(client);
     }
 
-    fn swap(&mut self, one: usize, other: usize) {
-        for (node, ip) in [(one, self.world.nodes[other].ip), (other, self.world.nodes[one].ip)] {
+    fn swap(&mut self, first: usize, second: usize) {
+        for (node, ip) in [(first, self.world.nodes[second].ip), (second, self.world.nodes[first].ip)] {
             self.world.crash(node, false);
             self.world.move_to(node, ip);
         }
     }
 
     fn swap_machines(&mut self) {
-        let [one, other] = [0, 1].map(|cluster| self.any(&self.machines(cluster)));
-        self.swap(one, other);
+        let [first, second] = [0, 1].map(|cluster| self.any(&self.machines(cluster)));
+        self.swap(first, second);
         self.start_all();
         self.run_up_to(40);
     }
 
     fn swap_servers(&mut self) {
-        self.servers(0).into_iter().zip(self.servers(1)).for_each(|(one, other)| self.swap(one, other));
+        self.servers(0).into_iter().zip(self.servers(1)).for_each(|(first, second)| self.swap(first, second));
         self.update_names();
         self.run_up_to(10);
     }
@@ -281,7 +281,7 @@ impl Network {
                     .conditions()
                     .active(now)
                     .iter()
-                    .any(|one| one.kind == ConditionKind::OtherCluster);
+                    .any(|active| active.kind == ConditionKind::OtherCluster);
                 let is_listed = process.local.members.iter().any(|member| member.is_foreign());
                 assert_eq!((is_reported, is_listed), (is_linked, is_linked), "{}: {path}", network.context);
             }

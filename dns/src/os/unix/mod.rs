@@ -46,7 +46,7 @@ pub(crate) struct Peer {
 
 impl Peer {
     fn of(message: &RecvMsg<'_, '_, SockaddrStorage>) -> Self {
-        let local = message.cmsgs().ok().and_then(|mut all| all.find_map(|one| packet_info::destination(&one)));
+        let local = message.cmsgs().ok().and_then(|mut all| all.find_map(|control| packet_info::destination(&control)));
         // The kernel always names the sender of a datagram. If it did not, port 0 would get no reply.
         let remote = message.address.unwrap_or_else(|| SocketAddr::from(([0; 4], 0)).into());
         Self { remote, local }

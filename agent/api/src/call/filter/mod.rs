@@ -241,7 +241,7 @@ impl Node {
             Self::All(parts) => parts.iter().all(|part| part.matches(row)),
             Self::Any(parts) => parts.iter().any(|part| part.matches(row)),
             Self::Not(inner) => !inner.matches(row),
-            Self::Match(one) => one.matches(row),
+            Self::Match(comparison) => comparison.matches(row),
         }
     }
 
@@ -249,7 +249,7 @@ impl Node {
         match self {
             Self::All(parts) | Self::Any(parts) => parts.iter().any(|part| part.names_any(fields)),
             Self::Not(inner) => inner.names_any(fields),
-            Self::Match(one) => one.path.iter().any(|step| fields.contains(&&*step.name)),
+            Self::Match(comparison) => comparison.path.iter().any(|step| fields.contains(&&*step.name)),
         }
     }
 

@@ -15,7 +15,7 @@ impl Node {
             Self::All(parts) => parts.iter().all(|part| part.matches_json(row)),
             Self::Any(parts) => parts.iter().any(|part| part.matches_json(row)),
             Self::Not(inner) => !inner.matches_json(row),
-            Self::Match(one) => one.matches_json(row, &one.path),
+            Self::Match(comparison) => comparison.matches_json(row, &comparison.path),
         }
     }
 }
@@ -48,7 +48,7 @@ impl Predicate {
             (Self::Bool(flag), Value::Bool(found)) => flag == found,
             (Self::Bool(flag), Value::Null) => !flag,
             (Self::Contains(part), Value::String(found)) => found.contains(part.as_str()),
-            (Self::Contains(part), Value::Array(found)) => found.iter().any(|one| one.as_str() == Some(part)),
+            (Self::Contains(part), Value::Array(found)) => found.iter().any(|item| item.as_str() == Some(part)),
             (Self::Contains(part), Value::Object(found)) => found.contains_key(part),
             (Self::Empty, Value::Null) => true,
             (Self::Empty, Value::String(found)) => found.is_empty(),
@@ -57,7 +57,7 @@ impl Predicate {
             (Self::Matches(regex), Value::String(found)) => regex.is_match(found),
             (Self::Matches(regex), Value::Null) => regex.is_match(""),
             (Self::Matches(regex), Value::Array(found)) => {
-                found.iter().filter_map(Value::as_str).any(|one| regex.is_match(one))
+                found.iter().filter_map(Value::as_str).any(|text| regex.is_match(text))
             }
             _ => false,
         }

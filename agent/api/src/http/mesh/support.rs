@@ -174,7 +174,10 @@ pub fn unsupported_extensions(entry: &ConfigEntry) -> impl Iterator<Item = (&str
         ConfigEntry::ProxyDefaults(defaults) => &defaults.envoy_extensions,
         _ => &[],
     };
-    extensions.iter().filter(|one| one.name != "builtin/ext-authz").map(|one| (&*one.name, one.may_restrict()))
+    extensions
+        .iter()
+        .filter(|extension| extension.name != "builtin/ext-authz")
+        .map(|extension| (&*extension.name, extension.may_restrict()))
 }
 
 /// Adds the warnings about a written entry to the response and the log.

@@ -88,14 +88,14 @@ fn response(text: &str, contents: &[Content], schemas: &mut SchemaGenerator) -> 
 }
 
 fn content(contents: &[Content], schemas: &mut SchemaGenerator) -> Map<String, Value> {
-    let one = |content: &Content| match content {
+    let media_type = |content: &Content| match content {
         Content::Json(make) => ("application/json".to_owned(), json!({"schema": make(schemas)})),
         Content::Media(kind) if kind.starts_with("text/") => {
             ((*kind).to_owned(), json!({"schema": {"type": "string"}}))
         }
         Content::Media(kind) => ((*kind).to_owned(), json!({})),
     };
-    contents.iter().map(one).collect()
+    contents.iter().map(media_type).collect()
 }
 
 /// The first word of the path after the version.

@@ -90,7 +90,7 @@ pub fn check<T: JsonSchema>(body: &Value) -> Result<(), UnknownFieldError> {
     let known = BodySchema::of::<T>();
     match body {
         Value::Array(items) => items.iter().try_for_each(|item| known.check_value(&known.root, item)),
-        one => known.check_value(&known.root, one),
+        value => known.check_value(&known.root, value),
     }
 }
 

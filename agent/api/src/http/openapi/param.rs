@@ -76,8 +76,8 @@ impl Param {
 
     /// The parameter in OpenAPI's notation.
     pub(super) fn to_openapi(self, location: &str) -> Value {
-        let one = self.kind.schema();
-        let schema = if self.repeatable { json!({"type": "array", "items": one}) } else { one };
+        let item = self.kind.schema();
+        let schema = if self.repeatable { json!({"type": "array", "items": item}) } else { item };
         let mut parameter =
             json!({"name": self.name, "in": location, "description": self.description, "schema": schema});
         if self.required || location == "path" {

@@ -424,17 +424,17 @@ pub fn acl_row(linked: &Linked, shown: Shown, pretty: bool) -> Vec<u8> {
 /// Encodes the result of an ACL query: a row, a list, or the error for a missing one.
 pub(super) fn rows(query: &Query, found: &[Linked], pretty: bool) -> Encoded {
     let Query::Acl(query) = query else { return Encoded::no("ACL not found") };
-    let one = |missing: &'static str| match found {
+    let single_row = |missing: &'static str| match found {
         [linked, ..] => Encoded::json(acl_row(linked, Shown::Plain, pretty)),
         [] => Encoded::no(missing),
     };
     match query {
-        AclQuery::Policy(_) => one("Requested policy does not exist: ACL not found"),
-        AclQuery::Role(_) => one("Requested role does not exist: ACL not found"),
-        AclQuery::Method(_) => one("Requested auth method does not exist: ACL not found"),
-        AclQuery::Binding(_) => one("Requested binding rule does not exist: ACL not found"),
-        AclQuery::Token { .. } if found.is_empty() => Encoded { status: 403, ..one(UNKNOWN_TOKEN) },
-        AclQuery::Token { .. } => one(UNKNOWN_TOKEN),
+        AclQuery::Policy(_) => single_row("Requested policy does not exist: ACL not found"),
+        AclQuery::Role(_) => single_row("Requested role does not exist: ACL not found"),
+        AclQuery::Method(_) => single_row("Requested auth method does not exist: ACL not found"),
+        AclQuery::Binding(_) => single_row("Requested binding rule does not exist: ACL not found"),
+        AclQuery::Token { .. } if found.is_empty() => Encoded { status: 403, ..single_row(UNKNOWN_TOKEN) },
+        AclQuery::Token { .. } => single_row(UNKNOWN_TOKEN),
         AclQuery::Policies
         | AclQuery::Roles { .. }
         | AclQuery::Tokens(_)

@@ -47,7 +47,7 @@ pub(super) fn encode(query: &Query, rows: &MeshRows, encoding: &Encoding, datace
         (MeshRows::Chain(Err(invalid)), _) => return Encoded { status: 500, ..Encoded::no(invalid.to_string()) },
         (MeshRows::TooLarge, _) => return Encoded { status: 500, ..Encoded::no(TOO_LARGE) },
         (MeshRows::Intentions(all), Some(MeshQuery::Intentions | MeshQuery::GatewayIntentions(_))) => {
-            list(&mut all.iter().filter(|one| filter.is_none_or(|filter| filter.keeps(one))).map(text))
+            list(&mut all.iter().filter(|intention| filter.is_none_or(|filter| filter.keeps(intention))).map(text))
         }
         (MeshRows::Intentions(found), _) => match (&encoding.form, found.first()) {
             (Form::Decision { default }, found) => {

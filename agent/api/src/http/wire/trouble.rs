@@ -230,7 +230,8 @@ impl WireTrouble {
                 ..Self::default()
             },
             Cause::SeveralPrimaries { service, instances: primaries, of } => {
-                let names = Vec::from_iter(primaries.iter().map(|(node, one)| format!("{} on {}", one.id, node.name)));
+                let names =
+                    Vec::from_iter(primaries.iter().map(|(node, primary)| format!("{} on {}", primary.id, node.name)));
                 let output = format!("{} instances pass as the primary, so writes can be lost: {}", names.len(), names.join(", "));
                 Self {
                     kind: Self::SERVICE.to_owned(),

@@ -132,7 +132,7 @@ impl Role {
             }
         };
         let mut servers: Vec<_> = ids.into_iter().map(server).collect();
-        servers.sort_by(|one, other| one.name.cmp(&other.name));
+        servers.sort_by(|server, other| server.name.cmp(&other.name));
         servers
     }
 

@@ -103,11 +103,11 @@ fn summary(results: &InstanceResults) -> String {
 /// Whether the caller's own network and requests work. The better half of the instances that do not fail decides: the
 /// best alone may have been lucky, and the worst may be beginning to fail too.
 fn is_served<'a>(results: impl Iterator<Item = &'a InstanceResults>) -> bool {
-    let mut others = Vec::from_iter(results.filter(|one| !one.has_failed()));
-    others.sort_by_key(|one| u64::from(one.failures) * 1000 / one.requests());
+    let mut others = Vec::from_iter(results.filter(|results| !results.has_failed()));
+    others.sort_by_key(|results| u64::from(results.failures) * 1000 / results.requests());
     others.truncate(others.len().div_ceil(2));
-    let failures: u64 = others.iter().map(|one| u64::from(one.failures)).sum();
-    !others.is_empty() && failures * REQUESTS_PER_FAILURE <= others.iter().map(|one| one.requests()).sum()
+    let failures: u64 = others.iter().map(|results| u64::from(results.failures)).sum();
+    !others.is_empty() && failures * REQUESTS_PER_FAILURE <= others.iter().map(|results| results.requests()).sum()
 }
 
 impl Callers {
@@ -126,8 +126,8 @@ impl Callers {
         let by_address: BTreeMap<_, _> = report
             .instances
             .iter()
-            .filter(|one| one.requests() > 0)
-            .map(|one| ((one.address.trim_matches(['[', ']']), one.port), one))
+            .filter(|results| results.requests() > 0)
+            .map(|results| ((results.address.trim_matches(['[', ']']), results.port), results))
             .collect();
         let results_of = |instance: &Service| {
             let host = or(&instance.address, &store.node(&instance.node)?.address).trim_matches(['[', ']']);
@@ -139,7 +139,7 @@ impl Callers {
         let is_local = |instance: &Service| instance.node.folded() == reporter.node;
         // An instance on the caller's own node does not show that its network works.
         let is_served_remotely =
-            is_served(reported.iter().filter(|(one, _)| !is_local(one)).map(|(_, results)| *results));
+            is_served(reported.iter().filter(|(instance, _)| !is_local(instance)).map(|(_, results)| *results));
         let is_served_anywhere = is_served(reported.iter().map(|(_, results)| *results));
         let has_spare_room = self.make_room(reporter.token)? < VOTES_MAX / 2;
         for (instance, results) in reported {
@@ -271,25 +271,25 @@ impl Callers {
         now: Instant,
     ) -> impl Iterator<Item = (&Target, String)> {
         let mut services = BTreeSet::new();
-        let listed = self.instances.values().filter(move |one| {
-            let target = &one.target;
-            one.is_suspected()
+        let listed = self.instances.values().filter(move |instance| {
+            let target = &instance.target;
+            instance.is_suspected()
                 && is_selected(target)
-                && (one.is_removed
-                    || one.fails_a_served_caller()
+                && (instance.is_removed
+                    || instance.fails_a_served_caller()
                     || services.insert(target.check().service_name.folded()))
         });
-        listed.map(move |one| {
-            let votes = one.votes.values();
+        listed.map(move |instance| {
+            let votes = instance.votes.values();
             let failures = || describe(votes.clone().filter(|vote| vote.has_failed), votes.clone().count());
-            let description = match one.removal.filter(|_| one.is_removed) {
+            let description = match instance.removal.filter(|_| instance.is_removed) {
                 Some((end, _)) => {
                     format!("has failed its callers, and is removed for another {} s", end.since(now).as_secs())
                 }
-                None if one.obstacle.is_empty() => failures(),
-                None => format!("{}; it stays, as {}", failures(), one.obstacle),
+                None if instance.obstacle.is_empty() => failures(),
+                None => format!("{}; it stays, as {}", failures(), instance.obstacle),
             };
-            (&one.target, description)
+            (&instance.target, description)
         })
     }
 }

@@ -130,7 +130,13 @@ impl Poll {
     fn majority(&self, now: Instant) -> Option<(Choice, impl Iterator<Item = &ReceivedVote> + Clone)> {
         let choices = self.ballots.iter().map(|ballot| self.choice(ballot, now));
         let choice = majority(choices.filter(|choice| *choice != Choice::Refused))?;
-        Some((choice, self.ballots.iter().filter(move |one| self.choice(one, now) == choice).flat_map(|one| &one.vote)))
+        Some((
+            choice,
+            self.ballots
+                .iter()
+                .filter(move |ballot| self.choice(ballot, now) == choice)
+                .flat_map(|ballot| &ballot.vote),
+        ))
     }
 
     /// The decision to write, if the votes differ from the catalog. `awaits_monitors`: others may be about to report.

@@ -222,7 +222,9 @@ impl Tally {
         let mut reached = BTreeMap::new();
         let key = |check: &Check, ballot: &Ballot| (check.service_name.folded(), Arc::clone(&ballot.monitor));
         for poll in self.polls.values().filter(|poll| poll.is_reachability()) {
-            for ballot in poll.ballots.iter().filter(|one| poll.choice(one, now) == Choice::Status(Status::Passing)) {
+            for ballot in
+                poll.ballots.iter().filter(|ballot| poll.choice(ballot, now) == Choice::Status(Status::Passing))
+            {
                 let check = poll.target.check();
                 // A monitor does not test the instances on its own node, but its network works if others reach them.
                 for key in [key(check, ballot), (check.service_name.folded(), check.node.folded())] {

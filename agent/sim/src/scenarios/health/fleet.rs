@@ -98,8 +98,8 @@ impl Fleet {
 
     fn offered(&self) -> Vec<(String, bool)> {
         let all = query::instances(self.world.newest_store(), "web");
-        let usable = all.filter(|one| one.status() == Status::Passing || one.is_retained());
-        usable.map(|one| (one.service.id.to_string(), one.is_retained())).collect()
+        let usable = all.filter(|instance| instance.status() == Status::Passing || instance.is_retained());
+        usable.map(|instance| (instance.service.id.to_string(), instance.is_retained())).collect()
     }
 
     fn live(&self) -> Vec<&str> {

@@ -264,10 +264,13 @@ impl<'s> Intention<'s> {
         let deciding = mesh.deciding(source, destination);
         Self {
             default_allow: mesh.allows_by_default,
-            allowed: deciding.map_or(mesh.allows_by_default, |one| one.allows_connection()),
-            has_permissions: deciding.is_some_and(|one| !one.permissions.is_empty()),
-            external_source: deciding.and_then(|one| one.meta.get("external-source")).map_or("", String::as_str),
-            has_exact: deciding.is_some_and(|one| one.source_name != WILDCARD && one.destination_name != WILDCARD),
+            allowed: deciding.map_or(mesh.allows_by_default, |intention| intention.allows_connection()),
+            has_permissions: deciding.is_some_and(|intention| !intention.permissions.is_empty()),
+            external_source: deciding
+                .and_then(|intention| intention.meta.get("external-source"))
+                .map_or("", String::as_str),
+            has_exact: deciding
+                .is_some_and(|intention| intention.source_name != WILDCARD && intention.destination_name != WILDCARD),
         }
     }
 }
