@@ -20,7 +20,6 @@ use lictor_local::Change;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// On responses of `connect/intentions/match`: `allow` or `deny`, for connections that no intention matches.
@@ -87,16 +86,22 @@ pub(super) fn with_default_policy<H: Host>(host: &H, request: &RequestContext<'_
     reply.without(&[DEFAULT_POLICY]).with(DEFAULT_POLICY, if allows { "allow" } else { "deny" })
 }
 
-/// Tells a proxy from which address exposed checks reach it. In another network namespace, that is not the advertised one.
-pub(super) fn with_check_source<H: Host>(host: &H, request: &RequestContext<'_>, reply: Reply) -> Reply {
+/// Adds what a proxy must know about its machine to its registration.
+pub(super) fn with_proxy_headers<H: Host>(host: &H, request: &RequestContext<'_>, mut reply: Reply) -> Reply {
     if reply.status != 200 || request.route.pattern.template() != OWN_SERVICE {
         return reply;
     }
     let local = host.local();
-    let has_exposed_checks =
-        |service: &&Arc<Service>| Proxy::of(service).is_some_and(|proxy| proxy.exposed_checks.is_some());
-    let proxy = local.services.get(&*request.rest).filter(has_exposed_checks);
-    match proxy.and_then(|proxy| host.source_address(proxy.address.trim_matches(['[', ']']).parse().ok()?)) {
+    let Some(service) = local.services.get(&*request.rest) else { return reply };
+    // A proxy's token need not read its node.
+    if service.kind != ServiceKind::Typical && host.facts().config.addresses.advertise.is_ipv6() {
+        reply = reply.with("x-lictor-node-family", "ipv6");
+    }
+    if Proxy::of(service).is_none_or(|proxy| proxy.exposed_checks.is_none()) {
+        return reply;
+    }
+    // Exposed checks reach a proxy in another network namespace from another address than the advertised one.
+    match service.address.trim_matches(['[', ']']).parse().ok().and_then(|address| host.source_address(address)) {
         Some(source) => reply.with("x-lictor-check-source", source.to_string()),
         None => reply,
     }
@@ -199,10 +204,7 @@ async fn proxy<H: Host>(host: &H, request: &RequestContext<'_>, read: Read, requ
         let hash = wire::content_hash(&service);
         if read.blocking.is_none_or(|blocking| blocking.min_index.0 != hash) || host.now() >= until {
             let encoded = wire::own_service(id, Some((&service, hash)), &read.encoding, datacenter);
-            let reply = answer::read_reply(&read, Index(hash), &encoded, answer::Freshness::default(), false);
-            // A proxy's token need not read its node.
-            let is_ipv6 = host.facts().config.addresses.advertise.is_ipv6();
-            return if is_ipv6 { reply.with("x-lictor-node-family", "ipv6") } else { reply };
+            return answer::read_reply(&read, Index(hash), &encoded, answer::Freshness::default(), false);
         }
         response = next_change(host, request, &read, &registered, watch, until).await;
     }

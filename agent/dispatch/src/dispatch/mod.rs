@@ -239,7 +239,7 @@ async fn dispatch<H: Host>(host: &H, request: &RequestContext<'_>) -> Result<Rep
     if reply.status == 500 && http::options::remote_datacenter(host.facts(), request.call).is_some() {
         reply = answer::failed_remote_read(reply, request.route);
     }
-    reply = composite::with_check_source(host, request, reply);
+    reply = composite::with_proxy_headers(host, request, reply);
     Ok(composite::with_default_policy(host, request, reply))
 }
 

@@ -1,6 +1,6 @@
 //! The mesh without traffic, in a production cluster: sidecar registrations, central defaults, DNS, and a restore.
 
-use crate::support::cluster::{Agent, lictor, until};
+use crate::support::cluster::{Agent, Cluster, lictor, until};
 use crate::support::dig;
 use crate::support::production::Secure;
 use hickory_proto::rr::RecordType;
@@ -112,4 +112,15 @@ async fn a_restore_brings_back_entries_and_both_roots() {
     }
     let leaf = read(&secure, &after, &secure.root, "/v1/agent/connect/ca/leaf/web").await.unwrap();
     assert_eq!(leaf["CertPEM"].as_str().unwrap().matches("BEGIN").count(), 2, "with the cross-signed root");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_proxy_learns_the_family_of_its_node_without_central_defaults() {
+    let cluster = Cluster::new();
+    let agent = cluster.agent(1, "app", &["-dev", "-advertise=::1", "-hcl=enable_central_service_config = false"]);
+    cluster.up(&agent).await;
+    let register = cluster.http.put(agent.url("/v1/agent/service/register"));
+    assert_eq!(register.body(with_sidecar("web", "").to_string()).send().await.unwrap().status(), 200);
+    let response = cluster.http.get(agent.url("/v1/agent/service/web-sidecar-proxy")).send().await.unwrap();
+    assert_eq!(response.headers()["x-lictor-node-family"], "ipv6");
 }
