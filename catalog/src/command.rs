@@ -73,7 +73,8 @@ pub const LIVENESS_LEVEL: u32 = 14;
 #[doc(hidden)]
 pub const ENROLMENT_LEVEL: u32 = 15;
 /// The feature level of [`SessionCommand::Reboot`] and [`Command::SharedNode`]. From it on, a percentage ignores the
-/// instances of lost nodes, and the revocation of a machine outlasts its next enrolment.
+/// instances of lost nodes, the revocation of a machine outlasts its next enrolment, and a new spelling of a service
+/// wakes the readers of virtual addresses.
 #[doc(hidden)]
 pub const FLEET_LEVEL: u32 = 16;
 

@@ -2,7 +2,7 @@
 
 use super::apply::Change;
 use super::{Outcome, Refusal, Store, Watch};
-use crate::command::{CaUpdate, MESH_LEVEL, MeshCommand};
+use crate::command::{CaUpdate, FLEET_LEVEL, MESH_LEVEL, MeshCommand};
 use crate::mesh::{ConfigEntries, ConfigEntry, IntentionChange, Invalid, Kind, Proxy, WILDCARD};
 use crate::model::{Authority, Index, RetiredRoot, Rotation, Secret, Service, ServiceKind, folded};
 use imbl::OrdMap;
@@ -74,18 +74,35 @@ impl Store {
         self.mesh.addresses.get(&*folded(service)).map(|offset| Ipv4Addr::from_bits(NETWORK.to_bits() | offset))
     }
 
-    /// Every virtual address with its service. The name is spelled as its instances have it, or else its entries,
-    /// because rules and certificates distinguish case.
+    /// Every virtual address with the [name](Self::spelled_name) of its service.
     pub(crate) fn virtual_addresses(&self) -> impl Iterator<Item = (String, Ipv4Addr)> {
-        self.mesh.addresses.keys().filter_map(|key| {
-            let name = match self.services.in_mesh(key).next() {
-                Some(instance) => Proxy::destination_of(instance).unwrap_or_else(|| instance.name.to_string()),
-                None => {
-                    ADDRESSED_KINDS.iter().find_map(|kind| self.mesh.entries.get(*kind, key))?.entry.name().to_owned()
-                }
-            };
-            Some((name, self.virtual_address(key)?))
-        })
+        self.mesh.addresses.keys().filter_map(|key| Some((self.spelled_name(key)?, self.virtual_address(key)?)))
+    }
+
+    /// A folded name as its instances spell it, or else its entries, because rules and certificates distinguish case.
+    fn spelled_name(&self, key: &str) -> Option<String> {
+        match self.services.in_mesh(key).next() {
+            Some(instance) => Some(Proxy::destination_of(instance).unwrap_or_else(|| instance.name.to_string())),
+            None => {
+                let row = ADDRESSED_KINDS.iter().find_map(|kind| self.mesh.entries.get(*kind, key))?;
+                Some(row.entry.name().to_owned())
+            }
+        }
+    }
+
+    /// The names of the services that these instances serve in the mesh, as they are spelled before a change.
+    pub(super) fn spellings<'a>(&self, instances: impl IntoIterator<Item = &'a Arc<Service>>) -> Vec<String> {
+        if self.feature_level < FLEET_LEVEL {
+            return Vec::new();
+        }
+        instances.into_iter().filter_map(|instance| self.spelled_name(&instance.mesh_name()?)).collect()
+    }
+
+    /// Wakes the readers of virtual addresses if a change of instances has altered one of these spellings.
+    pub(super) fn notice_respelling(&mut self, before: &[String], change: &mut Change) {
+        if before.iter().any(|old| self.spelled_name(&folded(old)).is_some_and(|new| new != *old)) {
+            self.entries_changed(change);
+        }
     }
 
     /// The number of services that have a virtual address.

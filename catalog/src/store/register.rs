@@ -136,9 +136,11 @@ impl Store {
         if let Some(old) = old.as_deref().filter(|old| old.name != row.name && self.feature_level >= LIVENESS_LEVEL) {
             self.health_changed(&row.node, &row.id, &old.name, change);
         }
+        let spellings = self.spellings(old.iter().chain([&row]));
         if let Some((left, last)) = self.services.insert(Arc::clone(&row)) {
             self.bump_left(left, last, change);
         }
+        self.notice_respelling(&spellings, change);
         self.services.index = change.index;
         self.bump_service(row.name.folded(), change);
         self.bump_node(&key, change);
@@ -284,7 +286,9 @@ impl Store {
     }
 
     fn take_service(&mut self, node: &str, id: &str, change: &mut Change) -> Option<Arc<Service>> {
+        let spellings = self.spellings(self.services.get(node, id));
         let (service, last) = self.services.remove(node, id)?;
+        self.notice_respelling(&spellings, change);
         self.health_changed(node, id, &service.name, change);
         self.services.index = change.index;
         self.services.list_index = change.index;

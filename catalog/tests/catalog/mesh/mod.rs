@@ -6,7 +6,7 @@ mod health;
 mod provider;
 
 use lictor_catalog::acl::{Access, Authorizer, Resource};
-use lictor_catalog::command::{Deregister, Entry, MESH_LEVEL, Register};
+use lictor_catalog::command::{Deregister, Entry, FLEET_LEVEL, MESH_LEVEL, Register};
 use lictor_catalog::mesh::{Chain, ChainRequest, ConfigEntry, Kind, Proxy, Side, Weight};
 use lictor_catalog::model::ServiceKind;
 use lictor_catalog::query::{EndpointQuery, Origin, qualified_name};
@@ -210,6 +210,27 @@ fn implicit_upstreams_are_what_a_service_may_call_and_read() {
     assert_eq!(names(&mesh, true), ["Api", "Paths"]);
     mesh.put(&intentions("*", json!({"Name": "web", "Action": "allow"}))).unwrap();
     assert_eq!(names(&mesh, false), ["Api", "Paths"]);
+}
+
+#[test]
+fn the_index_of_implicit_upstreams_rises_when_instances_spell_a_name_differently() {
+    let query = Query::Mesh(MeshQuery::ImplicitUpstreams { service: "web".to_owned(), allows_by_default: true });
+    let read = |mesh: &Mesh| match query.run(&mesh.0, &AllowAll) {
+        (index, Rows::Mesh(MeshRows::VirtualAddresses(addresses))) => (index, Vec::from_iter(addresses.into_keys())),
+        _ => panic!("no addresses"),
+    };
+    let mut mesh = Mesh::new();
+    mesh.apply(Command::FeatureLevel(FLEET_LEVEL));
+    mesh.put(&json!({"Kind": "service-defaults", "Name": "api", "Protocol": "http"})).unwrap();
+    let unchanged = read(&mesh);
+    mesh.sidecar("api");
+    mesh.deregister("api-proxy");
+    assert_eq!(read(&mesh), unchanged);
+
+    mesh.sidecar("Api");
+    assert_eq!(read(&mesh), (mesh.0.index(), vec!["Api".to_owned()]));
+    mesh.deregister("Api-proxy");
+    assert_eq!(read(&mesh), (mesh.0.index(), vec!["api".to_owned()]));
 }
 
 #[test]
