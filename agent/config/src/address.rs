@@ -1,10 +1,25 @@
 //! Addresses in the configuration: the machine's own, and the one advertised to other members.
 
 use super::error::ConfigError;
-use super::template;
+use super::template::{self, TemplateError};
 use ipnet::IpNet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
+
+/// Why the value of a setting yields no address.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum AddressError {
+    #[error(transparent)]
+    Template(#[from] TemplateError),
+    #[error("the template finds no address; this machine has {}", .0.join(", "))]
+    NotFound(Vec<String>),
+    #[error("{0:?} is not an IP address")]
+    NotIp(String),
+    #[error("unix:// needs a path after it")]
+    NoPath,
+    #[error("a unix socket is possible only for HTTP")]
+    UnixSocket,
+}
 
 /// What the configuration must know about the machine, gathered by the caller.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -162,14 +177,11 @@ impl Host {
     }
 
     /// Replaces each template by its value on this machine. As in Go, `{{-` and `-}}` trim the blanks next to them.
-    #[doc(hidden)]
-    pub fn expand(&self, text: &str) -> Result<String, String> {
+    pub(crate) fn expand_templates(&self, text: &str) -> Result<String, TemplateError> {
         let mut out = String::new();
         let mut rest = text;
         while let Some((before, after)) = rest.split_once("{{") {
-            let Some((template, after)) = after.split_once("}}") else {
-                return Err("the template has no end; }} is missing".to_owned());
-            };
+            let (template, after) = after.split_once("}}").ok_or(TemplateError::Unterminated)?;
             let (template, before) = match template.strip_prefix("- ") {
                 Some(template) => (template, before.trim_end()),
                 None => (template, before),
@@ -188,25 +200,24 @@ impl Host {
     }
 
     /// One address, possibly given by a template.
-    pub(crate) fn address(&self, text: &str) -> Result<IpAddr, String> {
-        let plain = self.expand(text)?;
+    pub(crate) fn address(&self, text: &str) -> Result<IpAddr, AddressError> {
+        let plain = self.expand_templates(text)?;
         let plain = plain.trim();
         if plain.is_empty() {
-            let found: Vec<String> =
-                self.interfaces.iter().map(|one| format!("{} {}", one.name, one.network)).collect();
-            return Err(format!("the template finds no address; this machine has {}", found.join(", ")));
+            let found = self.interfaces.iter().map(|one| format!("{} {}", one.name, one.network));
+            return Err(AddressError::NotFound(found.collect()));
         }
         let bare = plain.strip_prefix('[').and_then(|inner| inner.strip_suffix(']')).unwrap_or(plain);
-        bare.parse().map_err(|_not_an_address: std::net::AddrParseError| format!("{plain:?} is not an IP address"))
+        bare.parse().map_err(|_not_an_address: std::net::AddrParseError| AddressError::NotIp(plain.to_owned()))
     }
 
     /// A list of addresses and, where `unix` allows it, of `unix:///path`.
-    pub(crate) fn addresses(&self, text: &str, port: u16, unix: bool) -> Result<Vec<HttpAddr>, String> {
-        let plain = self.expand(text)?;
+    pub(crate) fn addresses(&self, text: &str, port: u16, unix: bool) -> Result<Vec<HttpAddr>, AddressError> {
+        let plain = self.expand_templates(text)?;
         let one = |word: &str| match word.strip_prefix("unix://") {
             Some(path) if unix && !path.is_empty() => Ok(HttpAddr::Unix(PathBuf::from(path))),
-            Some(_) if unix => Err("unix:// needs a path after it".to_owned()),
-            Some(_) => Err("a unix socket is possible only for HTTP".to_owned()),
+            Some(_) if unix => Err(AddressError::NoPath),
+            Some(_) => Err(AddressError::UnixSocket),
             None => self.address(word).map(|ip| HttpAddr::Tcp(SocketAddr::new(ip, port))),
         };
         plain.split_whitespace().map(one).collect()
@@ -244,7 +255,7 @@ mod tests {
         let lone = Host::new("h", &[("lo", [127, 0, 0, 1].into())]);
         check(&lone, "127.0.0.1 {{ GetPrivateIP }}", Ok("127.0.0.1 "));
         let error = lone.address("{{ GetPrivateIP }}").expect_err("there is none");
-        assert_eq!(error, "the template finds no address; this machine has lo 127.0.0.1/32");
+        assert_eq!(error.to_string(), "the template finds no address; this machine has lo 127.0.0.1/32");
     }
 
     #[test]

@@ -41,26 +41,38 @@ pub(super) fn read(settings: &Settings<'_>) -> Result<Vec<AuditFile>, ConfigErro
 const KEYS: [&str; 7] =
     ["delivery_guarantee", "format", "path", "rotate_bytes", "rotate_duration", "rotate_max_files", "type"];
 
-fn file(block: &Map<String, Value>) -> Result<AuditFile, String> {
-    let bad = |bad: BadField| bad.to_string();
+/// Why a `sink` block is refused.
+#[derive(Debug, thiserror::Error)]
+enum SinkError {
+    #[error(transparent)]
+    Field(#[from] BadField),
+    #[error("unknown key {0:?}; there are {keys}", keys = KEYS.join(", "))]
+    UnknownKey(String),
+    #[error("{key} must be {only:?}")]
+    Unsupported { key: &'static str, only: &'static str },
+    #[error("path must name a file")]
+    NoPath,
+}
+
+fn file(block: &Map<String, Value>) -> Result<AuditFile, SinkError> {
     let block = Object::from(block);
     if let Some((key, _)) = block.iter().find(|(key, _)| !KEYS.contains(key)) {
-        return Err(format!("unknown key {key:?}; there are {}", KEYS.join(", ")));
+        return Err(SinkError::UnknownKey(key.to_owned()));
     }
     for (key, only) in [("type", "file"), ("format", "json")] {
-        let given = block.string(key).map_err(bad)?;
+        let given = block.string(key)?;
         if !given.is_empty() && given != only {
-            return Err(format!("{key} must be {only:?}"));
+            return Err(SinkError::Unsupported { key, only });
         }
     }
-    let path = block.string("path").map_err(bad)?;
+    let path = block.string("path")?;
     if path.is_empty() {
-        return Err("path must name a file".to_owned());
+        return Err(SinkError::NoPath);
     }
-    let old_files = block.number("rotate_max_files", u32::MAX.into()).map_err(bad)?;
+    let old_files = block.number("rotate_max_files", u32::MAX.into())?;
     let rotation = Rotation {
-        bytes: block.number("rotate_bytes", 1 << 50).map_err(bad)?.unwrap_or_default(),
-        span: block.duration("rotate_duration").map_err(bad)?.unwrap_or(Duration::from_secs(24 * 3600)),
+        bytes: block.number("rotate_bytes", 1 << 50)?.unwrap_or_default(),
+        span: block.duration("rotate_duration")?.unwrap_or(Duration::from_secs(24 * 3600)),
         old_files: old_files.and_then(|files| usize::try_from(files).ok()).filter(|files| *files > 0),
     };
     Ok(AuditFile { path: path.into(), rotation })

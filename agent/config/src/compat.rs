@@ -1,7 +1,7 @@
-//! For released functions that take only a [`Resolved`]: its [`Options`] are parsed from [`Resolved::debug`].
+//! Released functions. Some take only a [`Resolved`], so its [`Options`] are parsed from [`Resolved::debug`].
 
 use super::debug::AS_WRITTEN;
-use super::{GrpcConfig, Options, Resolved};
+use super::{GrpcConfig, Host, Options, Resolved};
 use lictor_gossip::Plaintext;
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -18,6 +18,14 @@ impl Options {
         options.grpc = GrpcConfig::deserialize(&debug).unwrap_or_default();
         options.recursors = Vec::deserialize(&debug["DNSRecursors"]).unwrap_or_default();
         options
+    }
+}
+
+impl Host {
+    /// Replaces each template by its value on this machine.
+    #[doc(hidden)]
+    pub fn expand(&self, text: &str) -> Result<String, String> {
+        self.expand_templates(text).map_err(|error| error.to_string())
     }
 }
 

@@ -5,7 +5,7 @@ use super::dial::{unix_path, with_host};
 use super::error::ConfigError;
 use super::settings::Settings;
 use super::{Resolved, rules};
-use lictor_base::time::{NOTATION, parse_duration};
+use lictor_base::time::{NOTATION, ParseDurationError, parse_duration};
 use lictor_dns::{Near, Unhealthy};
 use std::collections::BTreeMap;
 use std::io;
@@ -59,14 +59,12 @@ pub struct Soa {
 
 /// Reads all settings except the recursors, which depend on the machine.
 pub(super) fn read(settings: &Settings<'_>) -> Result<DnsConfig, ConfigError> {
-    let service_ttl = by_service(settings, "dns_config.service_ttl", |text| {
-        parse_duration(text).map_err(|bad| format!("{bad}; {NOTATION}"))
-    })?;
+    let service_ttl = by_service(settings, "dns_config.service_ttl", |text| Ok(parse_duration(text)?))?;
     let unhealthy = by_service(settings, "dns_config.unhealthy", |text| match text {
         "nxdomain" => Ok(Unhealthy::Absent),
         "nodata" => Ok(Unhealthy::Empty),
         "all" => Ok(Unhealthy::All),
-        _ => Err(format!("{text:?} is not one of nxdomain, nodata and all")),
+        _ => Err(ValueError::Unhealthy(text.to_owned())),
     })?;
     let near = match settings.text("dns_config.near") {
         Some("_agent") => Near::Agent,
@@ -105,11 +103,20 @@ pub(super) fn read(settings: &Settings<'_>) -> Result<DnsConfig, ConfigError> {
     })
 }
 
+/// Why the value for a service is refused.
+#[derive(Debug, thiserror::Error)]
+enum ValueError {
+    #[error("{0}; {NOTATION}")]
+    Duration(#[from] ParseDurationError),
+    #[error("{0:?} is not one of nxdomain, nodata and all")]
+    Unhealthy(String),
+}
+
 /// Parses a map whose keys are service names.
 fn by_service<T>(
     settings: &Settings<'_>,
     path: &'static str,
-    read: impl Fn(&str) -> Result<T, String>,
+    read: impl Fn(&str) -> Result<T, ValueError>,
 ) -> Result<BTreeMap<String, T>, ConfigError> {
     let mut found = BTreeMap::new();
     for (service, text) in settings.map(path) {
@@ -147,7 +154,7 @@ impl Recursor {
 pub(crate) fn recursor_entries(settings: &Settings<'_>, host: &Host, warnings: &mut Vec<String>) -> Vec<String> {
     let mut entries: Vec<String> = Vec::new();
     for text in settings.texts("recursors") {
-        let expanded = match host.expand(&text) {
+        let expanded = match host.expand_templates(&text) {
             Ok(expanded) => expanded,
             Err(error) => {
                 warnings.push(format!("recursors: {text:?} is ignored: {error}"));

@@ -173,7 +173,7 @@ pub(crate) fn join(
                  that prints them"
             ));
         } else if entry.contains("{{") {
-            let addresses = host.expand(&entry).or_else(|problem| settings.refuse(path, problem))?;
+            let addresses = host.expand_templates(&entry).or_else(|error| settings.refuse(path, error.to_string()))?;
             found.extend(addresses.split_whitespace().map(str::to_owned));
         } else {
             found.push(entry);

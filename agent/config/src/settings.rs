@@ -100,7 +100,7 @@ impl Settings<'_> {
     }
 
     pub(super) fn address(&self, host: &Host, path: &str) -> Result<Option<IpAddr>, ConfigError> {
-        self.text(path).map(|text| host.address(text).or_else(|problem| self.refuse(path, problem))).transpose()
+        self.text(path).map(|text| host.address(text).or_else(|error| self.refuse(path, error.to_string()))).transpose()
     }
 
     /// The addresses in `addresses.http` or a similar key, or in `client_addr` if that is not set.
@@ -114,7 +114,7 @@ impl Settings<'_> {
         let Some(port) = port else { return Ok(Vec::new()) };
         let path = if self.text(own).is_some() { own } else { "client_addr" };
         let text = self.text(path).unwrap_or("127.0.0.1");
-        let mut found = host.addresses(text, port, unix).or_else(|problem| self.refuse(path, problem))?;
+        let mut found = host.addresses(text, port, unix).or_else(|error| self.refuse(path, error.to_string()))?;
         found.sort();
         found.dedup();
         // `::` covers both families, and no other socket can share its port.

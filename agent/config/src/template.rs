@@ -14,6 +14,63 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 /// Maximum depth of nested pipelines. It limits the recursion.
 const DEPTH_MAX: u32 = 16;
 
+/// What is wrong with a template, or missing on this machine.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum TemplateError {
+    #[error("the template has no end; }}}} is missing")]
+    Unterminated,
+    #[error("the text {0} in the template has no end")]
+    UnterminatedText(String),
+    #[error("the template closes a parenthesis that it did not open")]
+    UnopenedParenthesis,
+    #[error("the template lacks a closing parenthesis")]
+    UnclosedParenthesis,
+    #[error("the template has more than {DEPTH_MAX} parentheses within each other")]
+    TooDeep,
+    #[error("the template ends in interfaces where an address is wanted; add | attr \"address\"")]
+    EndsInList,
+    #[error("the template lacks a function, such as GetPrivateInterfaces")]
+    NoFunction,
+    #[error("{0:?} is no function of templates{hint}", hint = suggestion(.0))]
+    Function(String),
+    #[error("{0} in a template takes other arguments")]
+    Arguments(String),
+    #[error("this machine has no default route")]
+    NoDefaultRoute,
+    #[error("no interface {name:?} with an address; there are {}", known.join(", "))]
+    NoInterface { name: String, known: Vec<String> },
+    #[error("{0:?} in the template is not a number")]
+    Number(String),
+    #[error("{0:?} is no regular expression: {1}")]
+    Regex(String, regex_lite::Error),
+    #[error("{0:?} in the template is not a network")]
+    Network(String),
+    #[error("RFC {0} names no addresses here")]
+    Rfc(String),
+    #[error("type {0:?} in the template: there are only IP, IPv4 and IPv6")]
+    Type(String),
+    #[error("{0:?} in the template is no flag of an interface")]
+    Flag(String),
+    #[error("{0:?} in the template selects nothing; there are address, flags, name, network, port, rfc, size and type")]
+    Selector(String),
+    #[error("sort {0:?}: there are address, default, name, port, private, size and type")]
+    Sort(String),
+    #[error("unique {0:?}: there are only address and name")]
+    Unique(String),
+    #[error("{0:?} in the template is no attribute of {1}")]
+    Attribute(String, IpAddr),
+    #[error("math {0:?}: there are only address, network and mask")]
+    Operation(String),
+    #[error("math {operation:?} takes a number with its sign, such as \"+2\", not {value:?}")]
+    Operand { operation: String, value: String },
+    #[error("math \"mask\" takes the length of a mask, not {0:?}")]
+    Mask(String),
+}
+
+fn suggestion(function: &str) -> String {
+    nearest(function, FUNCTIONS).map_or_else(String::new, |near| format!("; did you mean {near}?"))
+}
+
 /// Arguments and results of functions.
 #[derive(Clone, Debug, PartialEq)]
 enum Value {
@@ -31,25 +88,20 @@ enum Token<'a> {
 }
 
 /// The value of a template on this machine: a text, which may be empty.
-///
-/// # Errors
-/// What is wrong with the template, or missing on this machine.
-pub(super) fn evaluate(host: &Host, template: &str) -> Result<String, String> {
+pub(super) fn evaluate(host: &Host, template: &str) -> Result<String, TemplateError> {
     let tokens = tokens(template)?;
     let mut evaluator = Evaluator { host, tokens: &tokens };
     let value = evaluator.pipeline(0)?;
     if !evaluator.tokens.is_empty() {
-        return Err("the template closes a parenthesis that it did not open".to_owned());
+        return Err(TemplateError::UnopenedParenthesis);
     }
     match value {
         Value::Text(text) => Ok(text),
-        Value::List(_) => {
-            Err("the template ends in interfaces where an address is wanted; add | attr \"address\"".to_owned())
-        }
+        Value::List(_) => Err(TemplateError::EndsInList),
     }
 }
 
-fn tokens(template: &str) -> Result<Vec<Token<'_>>, String> {
+fn tokens(template: &str) -> Result<Vec<Token<'_>>, TemplateError> {
     let mut found = Vec::new();
     let mut rest = template.trim_start();
     while let Some(first) = rest.chars().next() {
@@ -64,7 +116,7 @@ fn tokens(template: &str) -> Result<Vec<Token<'_>>, String> {
             (None, '"') => quoted(rest)?,
             (None, '`' | '\'') => match rest[1..].split_once(first) {
                 Some((text, _)) => (Token::Text(text.to_owned()), text.len() + 2),
-                None => return Err(format!("the text {rest} in the template has no end")),
+                None => return Err(TemplateError::UnterminatedText(rest.to_owned())),
             },
             _ => {
                 let ends = |c: char| c.is_whitespace() || matches!(c, '|' | '(' | ')' | '"' | '`' | '\'');
@@ -79,7 +131,7 @@ fn tokens(template: &str) -> Result<Vec<Token<'_>>, String> {
 }
 
 /// A text in double quotes, and its length including the quotes. A backslash escapes the next character.
-fn quoted(rest: &str) -> Result<(Token<'static>, usize), String> {
+fn quoted(rest: &str) -> Result<(Token<'static>, usize), TemplateError> {
     let mut text = String::new();
     let mut characters = rest.char_indices().skip(1);
     while let Some((at, c)) = characters.next() {
@@ -89,7 +141,7 @@ fn quoted(rest: &str) -> Result<(Token<'static>, usize), String> {
             c => text.push(c),
         }
     }
-    Err(format!("the text {rest} in the template has no end"))
+    Err(TemplateError::UnterminatedText(rest.to_owned()))
 }
 
 struct Evaluator<'a> {
@@ -105,7 +157,7 @@ impl<'a> Evaluator<'a> {
     }
 
     /// Evaluates a pipeline up to its end or the closing parenthesis.
-    fn pipeline(&mut self, depth: u32) -> Result<Value, String> {
+    fn pipeline(&mut self, depth: u32) -> Result<Value, TemplateError> {
         let mut value = self.command(None, depth)?;
         while self.tokens.first() == Some(&Token::Pipe) {
             self.next();
@@ -115,12 +167,12 @@ impl<'a> Evaluator<'a> {
     }
 
     /// Evaluates a function with its arguments, or a plain value.
-    fn command(&mut self, piped: Option<Value>, depth: u32) -> Result<Value, String> {
+    fn command(&mut self, piped: Option<Value>, depth: u32) -> Result<Value, TemplateError> {
         let function = match self.next() {
             Some(Token::Word(name)) => *name,
             Some(Token::Open) if piped.is_none() => return self.inner(depth),
             Some(Token::Text(text)) if piped.is_none() => return Ok(Value::Text(text.clone())),
-            _ => return Err("the template lacks a function, such as GetPrivateInterfaces".to_owned()),
+            _ => return Err(TemplateError::NoFunction),
         };
         let mut arguments = Vec::new();
         while !matches!(self.tokens.first(), None | Some(Token::Pipe | Token::Close)) {
@@ -135,14 +187,14 @@ impl<'a> Evaluator<'a> {
         call(self.host, function, &arguments)
     }
 
-    fn inner(&mut self, depth: u32) -> Result<Value, String> {
+    fn inner(&mut self, depth: u32) -> Result<Value, TemplateError> {
         if depth == DEPTH_MAX {
-            return Err(format!("the template has more than {DEPTH_MAX} parentheses within each other"));
+            return Err(TemplateError::TooDeep);
         }
         let value = self.pipeline(depth + 1)?;
         match self.next() {
             Some(Token::Close) => Ok(value),
-            _ => Err("the template lacks a closing parenthesis".to_owned()),
+            _ => Err(TemplateError::UnclosedParenthesis),
         }
     }
 }
@@ -169,7 +221,7 @@ const FUNCTIONS: [&str; 19] = [
     "unique",
 ];
 
-fn call(host: &Host, function: &str, arguments: &[Value]) -> Result<Value, String> {
+fn call(host: &Host, function: &str, arguments: &[Value]) -> Result<Value, TemplateError> {
     use Value::{List, Text};
     let first = |list: Vec<Interface>| Text(list.first().map(|one| one.ip().to_string()).unwrap_or_default());
     let all = |list: Vec<Interface>| Text(addresses(&list).join(" "));
@@ -178,7 +230,7 @@ fn call(host: &Host, function: &str, arguments: &[Value]) -> Result<Value, Strin
         ("GetDefaultInterfaces", []) => {
             let found: Vec<Interface> = host.interfaces.iter().filter(|one| one.default).cloned().collect();
             if found.is_empty() {
-                return Err("this machine has no default route".to_owned());
+                return Err(TemplateError::NoDefaultRoute);
             }
             List(found)
         }
@@ -213,23 +265,20 @@ fn call(host: &Host, function: &str, arguments: &[Value]) -> Result<Value, Strin
             match by.to_lowercase().as_str() {
                 "address" => list.dedup_by_key(|one| one.ip()),
                 "name" => list.dedup_by(|one, before| one.name == before.name),
-                _ => return Err(format!("unique {by:?}: there are only address and name")),
+                _ => return Err(TemplateError::Unique(by.clone())),
             }
             List(list)
         }
         ("math", [Text(operation), Text(value), List(list)]) => {
             List(list.iter().map(|one| apply_math(one, operation, value)).collect::<Result<_, _>>()?)
         }
-        _ if FUNCTIONS.contains(&function) => return Err(format!("{function} in a template takes other arguments")),
-        _ => {
-            let near = nearest(function, FUNCTIONS).map_or_else(String::new, |near| format!("; did you mean {near}?"));
-            return Err(format!("{function:?} is no function of templates{near}"));
-        }
+        _ if FUNCTIONS.contains(&function) => return Err(TemplateError::Arguments(function.to_owned())),
+        _ => return Err(TemplateError::Function(function.to_owned())),
     })
 }
 
-fn number(text: &str) -> Result<usize, String> {
-    text.parse().map_err(|_not_a_number: std::num::ParseIntError| format!("{text:?} in the template is not a number"))
+fn number(text: &str) -> Result<usize, TemplateError> {
+    text.parse().map_err(|_not_a_number: std::num::ParseIntError| TemplateError::Number(text.to_owned()))
 }
 
 fn addresses(list: &[Interface]) -> Vec<String> {
@@ -248,15 +297,15 @@ fn usable(host: &Host, private: bool) -> Vec<Interface> {
 
 /// The addresses of an interface, IPv4 before IPv6. The name is a regular expression, but an exact match takes
 /// precedence.
-fn named(host: &Host, name: &str) -> Result<Vec<Interface>, String> {
+fn named(host: &Host, name: &str) -> Result<Vec<Interface>, TemplateError> {
     let mut found: Vec<Interface> = host.interfaces.iter().filter(|one| one.name == name).cloned().collect();
     if found.is_empty() {
         found = select(&host.interfaces, "name", name, true)?;
     }
     if found.is_empty() && !host.is_any() {
-        let mut names: Vec<&str> = host.interfaces.iter().map(|one| one.name.as_str()).collect();
-        names.dedup();
-        return Err(format!("no interface {name:?} with an address; there are {}", names.join(", ")));
+        let mut known: Vec<String> = host.interfaces.iter().map(|one| one.name.clone()).collect();
+        known.dedup();
+        return Err(TemplateError::NoInterface { name: name.to_owned(), known });
     }
     found.sort_by(|a, b| {
         let local = |one: &Interface| within(NOT_FORWARDABLE, one.ip());
@@ -266,15 +315,15 @@ fn named(host: &Host, name: &str) -> Result<Vec<Interface>, String> {
 }
 
 /// The interfaces that match, or those that do not.
-fn select(list: &[Interface], by: &str, value: &str, wanted: bool) -> Result<Vec<Interface>, String> {
+fn select(list: &[Interface], by: &str, value: &str, wanted: bool) -> Result<Vec<Interface>, TemplateError> {
     let fits = selector(by, value)?;
     Ok(list.iter().filter(|one| fits(one) == wanted).cloned().collect())
 }
 
 type Selector = Box<dyn Fn(&Interface) -> bool>;
 
-fn selector(by: &str, value: &str) -> Result<Selector, String> {
-    let regex = || Regex::new(value).map_err(|error| format!("{value:?} is no regular expression: {error}"));
+fn selector(by: &str, value: &str) -> Result<Selector, TemplateError> {
+    let regex = || Regex::new(value).map_err(|error| TemplateError::Regex(value.to_owned(), error));
     let words: Vec<String> = value.to_lowercase().split('|').map(str::to_owned).collect();
     Ok(match by.to_lowercase().as_str() {
         "address" => {
@@ -293,14 +342,14 @@ fn selector(by: &str, value: &str) -> Result<Selector, String> {
         "network" => {
             let one = |text: &String| {
                 let network = text.parse::<IpNet>().or_else(|_address| text.parse::<IpAddr>().map(IpNet::from));
-                network.map_err(|_neither| format!("{text:?} in the template is not a network"))
+                network.map_err(|_neither| TemplateError::Network(text.clone()))
             };
             let networks: Vec<IpNet> = words.iter().map(one).collect::<Result<_, _>>()?;
             Box::new(move |one: &Interface| networks.iter().any(|network| network.contains(&one.ip())))
         }
         "rfc" | "rfcs" => {
             let one = |number: &String| RFCS.iter().find(|(known, _)| known == number).map(|(_, networks)| *networks);
-            let one = |number: &String| one(number).ok_or_else(|| format!("RFC {number} names no addresses here"));
+            let one = |number: &String| one(number).ok_or_else(|| TemplateError::Rfc(number.clone()));
             let networks: Vec<&str> = words.iter().map(one).collect::<Result<_, _>>()?;
             Box::new(move |one: &Interface| networks.iter().any(|networks| within(networks, one.ip())))
         }
@@ -310,7 +359,7 @@ fn selector(by: &str, value: &str) -> Result<Selector, String> {
         }
         "type" => {
             if let Some(unknown) = words.iter().find(|word| !["ip", "ipv4", "ipv6", "unix"].contains(&word.as_str())) {
-                return Err(format!("type {unknown:?} in the template: there are only IP, IPv4 and IPv6"));
+                return Err(TemplateError::Type(unknown.clone()));
             }
             Box::new(move |one: &Interface| {
                 let family = if one.ip().is_ipv4() { "ipv4" } else { "ipv6" };
@@ -322,15 +371,11 @@ fn selector(by: &str, value: &str) -> Result<Selector, String> {
                 words.iter().map(|word| flag(word)).collect::<Result<_, _>>()?;
             Box::new(move |one: &Interface| conditions.iter().all(|holds| holds(one)))
         }
-        _ => {
-            return Err(format!(
-                "{by:?} in the template selects nothing; there are address, flags, name, network, port, rfc, size and type"
-            ));
-        }
+        _ => return Err(TemplateError::Selector(by.to_owned())),
     })
 }
 
-fn flag(word: &str) -> Result<fn(&Interface) -> bool, String> {
+fn flag(word: &str) -> Result<fn(&Interface) -> bool, TemplateError> {
     Ok(match word {
         "broadcast" => |one| one.flags.contains(&Flag::Broadcast),
         "down" => |one| !one.is_up(),
@@ -343,7 +388,7 @@ fn flag(word: &str) -> Result<fn(&Interface) -> bool, String> {
         "up" => |one| one.is_up(),
         // No interface has an address of these kinds.
         "interface-local multicast" | "link-local multicast" | "unspecified" => |_| false,
-        _ => return Err(format!("{word:?} in the template is no flag of an interface")),
+        _ => return Err(TemplateError::Flag(word.to_owned())),
     })
 }
 
@@ -362,7 +407,7 @@ fn by_size(a: &Interface, b: &Interface) -> Ordering {
     a.network.prefix_len().cmp(&b.network.prefix_len())
 }
 
-fn sorted(mut list: Vec<Interface>, by: &str) -> Result<Vec<Interface>, String> {
+fn sorted(mut list: Vec<Interface>, by: &str) -> Result<Vec<Interface>, TemplateError> {
     let mut orders: Vec<(bool, Order)> = Vec::new();
     for clause in by.to_lowercase().split(',').map(str::trim) {
         let (descending, name) = match clause.strip_prefix('-') {
@@ -379,11 +424,7 @@ fn sorted(mut list: Vec<Interface>, by: &str) -> Result<Vec<Interface>, String> 
                 "private" => |a, b| within(SPECIAL_PURPOSE, b.ip()).cmp(&within(SPECIAL_PURPOSE, a.ip())),
                 "size" => by_size,
                 "type" => by_type,
-                _ => {
-                    return Err(format!(
-                        "sort {clause:?}: there are address, default, name, port, private, size and type"
-                    ));
-                }
+                _ => return Err(TemplateError::Sort(clause.to_owned())),
             },
         ));
     }
@@ -421,7 +462,7 @@ fn host_bits(network: IpNet, length: u8) -> u128 {
     all.checked_shr(length.into()).unwrap_or_default()
 }
 
-fn attribute(one: &Interface, name: &str) -> Result<String, String> {
+fn attribute(one: &Interface, name: &str) -> Result<String, TemplateError> {
     let ip = one.ip();
     let network = one.network;
     let width = usize::from(network.max_prefix_len());
@@ -451,17 +492,17 @@ fn attribute(one: &Interface, name: &str) -> Result<String, String> {
         "binary" => format!("{:0width$b}", bits(ip)),
         "uint32" if ip.is_ipv4() => bits(ip).to_string(),
         "uint128" if ip.is_ipv6() => bits(ip).to_string(),
-        _ => return Err(format!("{name:?} in the template is no attribute of {ip}")),
+        _ => return Err(TemplateError::Attribute(name.to_owned(), ip)),
     })
 }
 
-fn apply_math(one: &Interface, operation: &str, value: &str) -> Result<Interface, String> {
+fn apply_math(one: &Interface, operation: &str, value: &str) -> Result<Interface, TemplateError> {
     let ip = one.ip();
     let network = one.network;
     let hosts = host_bits(network, network.prefix_len());
     let signed = || match value.parse::<i64>() {
         Ok(number) if value.starts_with(['+', '-']) => Ok(i128::from(number)),
-        _ => Err(format!("math {operation:?} takes a number with its sign, such as \"+2\", not {value:?}")),
+        _ => Err(TemplateError::Operand { operation: operation.to_owned(), value: value.to_owned() }),
     };
     let (bits, length) = match operation.to_lowercase().as_str() {
         "address" => (bits(ip).wrapping_add_signed(signed()?), network.prefix_len()),
@@ -469,12 +510,12 @@ fn apply_math(one: &Interface, operation: &str, value: &str) -> Result<Interface
         "network" => ((bits(ip) & !hosts) | (0_u128.wrapping_add_signed(signed()?) & hosts), network.prefix_len()),
         "mask" => {
             let length = value.parse().ok().filter(|length| *length <= network.max_prefix_len());
-            let length = length.ok_or_else(|| format!("math \"mask\" takes the length of a mask, not {value:?}"))?;
+            let length = length.ok_or_else(|| TemplateError::Mask(value.to_owned()))?;
             (bits(ip) & !host_bits(network, length), length.min(network.prefix_len()))
         }
-        _ => return Err(format!("math {operation:?}: there are only address, network and mask")),
+        _ => return Err(TemplateError::Operation(operation.to_owned())),
     };
-    let moved = IpNet::new(address(bits, ip), length).map_err(|error| format!("math {operation:?}: {error}"))?;
+    let moved = IpNet::new(address(bits, ip), length).map_err(|_too_long| TemplateError::Mask(value.to_owned()))?;
     Ok(Interface { network: moved, ..one.clone() })
 }
 
@@ -617,7 +658,7 @@ mod tests {
     #[test]
     fn a_template_that_cannot_be_carried_out_says_why() {
         let check = |template: &str, expected: &str| {
-            let error = evaluate(&host(), template).expect_err(template);
+            let error = evaluate(&host(), template).expect_err(template).to_string();
             assert!(error.contains(expected), "{template}: {error}");
         };
         check("", "lacks a function");
@@ -635,10 +676,7 @@ mod tests {
         check(&"(".repeat(1000), "within each other");
         check("(GetPrivateIP", "lacks a closing parenthesis");
         check("GetPrivateIP )", "did not open");
-        assert_eq!(
-            evaluate(&Host::default(), "GetDefaultInterfaces"),
-            Err("this machine has no default route".to_owned())
-        );
+        assert_eq!(evaluate(&Host::default(), "GetDefaultInterfaces"), Err(TemplateError::NoDefaultRoute));
     }
 
     #[test]
