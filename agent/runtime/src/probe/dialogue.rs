@@ -105,7 +105,7 @@ async fn converse(
         sent = exchange.requests.len();
         let success = database.success(&exchange);
         if let Some(result) = exchange.result {
-            break result.map(|()| success);
+            break result.map(|()| success).map_err(|error| error.to_string());
         }
         match response.read_more().await {
             Ok(()) => {}

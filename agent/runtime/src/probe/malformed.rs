@@ -54,5 +54,5 @@ fn database_response(url: &str, bytes: &[u8]) -> Verdict {
     assert!(start.result.is_none() || start == whole);
     assert!(whole.requests.starts_with(&start.requests));
     let at_end = if whole.passes_if_closed { Ok(()) } else { Err("incomplete".to_owned()) };
-    whole.result.unwrap_or(at_end)
+    whole.result.map_or(at_end, |result| result.map_err(|error| error.to_string()))
 }

@@ -19,8 +19,9 @@ enum Protocol {
     Mysql,
 }
 
+/// The part that a server has in replication.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Role {
+pub enum Role {
     Primary,
     Replica,
 }
@@ -29,6 +30,31 @@ impl fmt::Display for Role {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(if *self == Self::Primary { "primary" } else { "replica" })
     }
+}
+
+/// Why the check of a database is critical. The texts are the server's, and are already quoted.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DatabaseError {
+    #[error("the response is not {0}'s")]
+    OtherProtocol(&'static str),
+    #[error("{0} refuses sessions: {1}")]
+    SessionRefused(&'static str, String),
+    #[error("MySQL refuses queries: {0}")]
+    QueryRefused(String),
+    #[error("Redis refuses the login with {0}")]
+    LoginRefused(String),
+    #[error("Redis responds with {0}")]
+    PingRefused(String),
+    #[error("Redis is a replica without a link to its master")]
+    NoLink,
+    #[error("Redis refuses writes: it has no replica, and min-replicas-to-write is set")]
+    NoReplica,
+    #[error("the Redis cluster is down (CLUSTERDOWN)")]
+    ClusterDown,
+    #[error("the server is a {found}, not a {wanted}")]
+    OtherRole { found: Role, wanted: Role },
+    #[error("the server's role is unknown: {0}")]
+    UnknownRole(String),
 }
 
 /// The target of a check.
@@ -50,7 +76,7 @@ pub struct Exchange {
     /// All that the client must have sent by now, including its goodbye. More of the response only extends it.
     pub requests: Vec<u8>,
     /// Passing, or critical with a reason. `None` if more of the response is needed.
-    pub result: Option<Result<(), String>>,
+    pub result: Option<Result<(), DatabaseError>>,
     /// Whether it passes if the server closes the connection now, as proxies do after a command that they do not know.
     pub passes_if_closed: bool,
     /// What the server has denied to the check, which may pass nevertheless.
@@ -154,10 +180,10 @@ impl Database {
     }
 
     /// The result for a server that serves. The error says why its role is not known.
-    fn judge_role(&self, found: Result<Role, &str>) -> Result<(), String> {
+    fn judge_role(&self, found: Result<Role, &str>) -> Result<(), DatabaseError> {
         match (self.role, found) {
-            (Some(role), Ok(found)) if role != found => Err(format!("the server is a {found}, not a {role}")),
-            (Some(_), Err(cause)) => Err(format!("the server's role is unknown: {cause}")),
+            (Some(wanted), Ok(found)) if wanted != found => Err(DatabaseError::OtherRole { found, wanted }),
+            (Some(_), Err(cause)) => Err(DatabaseError::UnknownRole(cause.to_owned())),
             _ => Ok(()),
         }
     }

@@ -1,7 +1,7 @@
 //! The handshake of MySQL and MariaDB. They block a host that abandons `max_connect_errors` handshakes, so the check
 //! completes each, without a password. A denied login does not count.
 
-use super::{Database, Exchange, decode};
+use super::{Database, DatabaseError, Exchange, decode};
 use crate::checks::protocol::{RESPONSE_MAX, quote};
 
 /// `CLIENT_LONG_PASSWORD`, `CLIENT_PROTOCOL_41`, `CLIENT_SECURE_CONNECTION` and `CLIENT_PLUGIN_AUTH`
@@ -16,13 +16,17 @@ const ED25519_SIGNATURE: [u8; 64] = [0; 64];
 /// cluster, is shutting down, lacks a thread, is in offline mode, or is a ProxySQL without backends.
 const OUTAGES: [u16; 7] = [1040, 1041, 1047, 1053, 1135, 3032, 9001];
 
-pub(super) fn judge(database: &Database, mut response: &[u8], exchange: &mut Exchange) -> Option<Result<(), String>> {
+pub(super) fn judge(
+    database: &Database,
+    mut response: &[u8],
+    exchange: &mut Exchange,
+) -> Option<Result<(), DatabaseError>> {
     let mut has_session = false;
     let result = loop {
         let (&[low, middle, high, sequence], rest) = response.split_first_chunk::<4>()?;
         let length = u32::from_le_bytes([low, middle, high, 0]) as usize;
         if length >= RESPONSE_MAX {
-            break Err("the response is not MySQL's".to_owned());
+            break Err(DatabaseError::OtherProtocol("MySQL"));
         }
         let body;
         (body, response) = rest.split_at_checked(length)?;
@@ -35,8 +39,11 @@ pub(super) fn judge(database: &Database, mut response: &[u8], exchange: &mut Exc
                 // After `#` comes a SQLSTATE.
                 let text = if let [b'#', _, _, _, _, _, text @ ..] = text { text } else { text };
                 let error = format!("{} (error {code})", quote(text));
+                if OUTAGES.contains(&code) && has_session {
+                    break Err(DatabaseError::QueryRefused(error));
+                }
                 if OUTAGES.contains(&code) {
-                    break Err(format!("MySQL refuses {}: {error}", if has_session { "queries" } else { "sessions" }));
+                    break Err(DatabaseError::SessionRefused("MySQL", error));
                 }
                 exchange.denial = Some(error);
                 break Ok(());
@@ -52,7 +59,7 @@ pub(super) fn judge(database: &Database, mut response: &[u8], exchange: &mut Exc
                 exchange.requests.extend(packet(next, &ED25519_SIGNATURE));
             }
             [0xfe | 1, ..] if is_greeted => exchange.requests.extend(packet(next, &[])),
-            _ => break Err("the response is not MySQL's".to_owned()),
+            _ => break Err(DatabaseError::OtherProtocol("MySQL")),
         }
     };
     if has_session {

@@ -1,6 +1,6 @@
 //! PostgreSQL's protocol 3.0, also as PgBouncer speaks it.
 
-use super::{Database, Exchange, Role, decode};
+use super::{Database, DatabaseError, Exchange, Role, decode};
 use crate::checks::protocol::{RESPONSE_MAX, quote};
 
 /// PgBouncer greets a client by itself, so only a query shows the state of its database.
@@ -18,7 +18,11 @@ const POOLER_REJECTIONS: [&str; 8] = [
     "SSL required",
 ];
 
-pub(super) fn judge(database: &Database, mut response: &[u8], exchange: &mut Exchange) -> Option<Result<(), String>> {
+pub(super) fn judge(
+    database: &Database,
+    mut response: &[u8],
+    exchange: &mut Exchange,
+) -> Option<Result<(), DatabaseError>> {
     exchange.requests = startup_message(database);
     let mut has_session = false;
     let mut role = Err("it does not say");
@@ -27,7 +31,7 @@ pub(super) fn judge(database: &Database, mut response: &[u8], exchange: &mut Exc
         let (&[kind, length @ ..], rest) = response.split_first_chunk::<5>()?;
         let Some(length) = (u32::from_be_bytes(length) as usize).checked_sub(4).filter(|length| *length < RESPONSE_MAX)
         else {
-            break Err("the response is not PostgreSQL's".to_owned());
+            break Err(DatabaseError::OtherProtocol("PostgreSQL"));
         };
         let body;
         (body, response) = rest.split_at_checked(length)?;
@@ -45,7 +49,7 @@ pub(super) fn judge(database: &Database, mut response: &[u8], exchange: &mut Exc
                 exchange.passes_if_closed = database.role.is_none();
             }
             (b'E', _) => break judge_error(database, body, exchange),
-            _ => break Err("the response is not PostgreSQL's".to_owned()),
+            _ => break Err(DatabaseError::OtherProtocol("PostgreSQL")),
         }
     };
     if has_session {
@@ -55,7 +59,7 @@ pub(super) fn judge(database: &Database, mut response: &[u8], exchange: &mut Exc
 }
 
 /// Judges an `ErrorResponse`. A server that rejects only this user or database serves others.
-fn judge_error(database: &Database, body: &[u8], exchange: &mut Exchange) -> Result<(), String> {
+fn judge_error(database: &Database, body: &[u8], exchange: &mut Exchange) -> Result<(), DatabaseError> {
     let field = |tag| body.split(|byte| *byte == 0).find_map(|field| field.strip_prefix(&[tag])).unwrap_or_default();
     let code = field(b'C');
     let text = String::from_utf8_lossy(field(b'M'));
@@ -67,7 +71,7 @@ fn judge_error(database: &Database, body: &[u8], exchange: &mut Exchange) -> Res
         _ => false,
     };
     if !is_serving {
-        return Err(format!("PostgreSQL refuses sessions: {error}"));
+        return Err(DatabaseError::SessionRefused("PostgreSQL", error));
     }
     database.judge_role(Err(exchange.denial.insert(error)))
 }

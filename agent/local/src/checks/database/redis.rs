@@ -1,6 +1,6 @@
 //! Redis's protocol RESP 2. Each command waits for the last reply, so that none is sent that must fail.
 
-use super::{Database, Exchange, Role, decode};
+use super::{Database, DatabaseError, Exchange, Role, decode};
 use crate::checks::protocol::{RESPONSE_MAX, quote};
 
 const FULL: &[u8] = b"ERR max number of clients";
@@ -20,7 +20,11 @@ impl Reply<'_> {
     }
 }
 
-pub(super) fn judge(database: &Database, mut response: &[u8], exchange: &mut Exchange) -> Option<Result<(), String>> {
+pub(super) fn judge(
+    database: &Database,
+    mut response: &[u8],
+    exchange: &mut Exchange,
+) -> Option<Result<(), DatabaseError>> {
     let Exchange { requests, passes_if_closed, denial, is_shard, .. } = exchange;
     let mut call = |words: &[&[u8]]| {
         requests.extend(format!("*{}\r\n", words.len()).bytes());
@@ -41,7 +45,7 @@ pub(super) fn judge(database: &Database, mut response: &[u8], exchange: &mut Exc
             // The rest of another error may repeat the command.
             let code = error.split(|byte| *byte == b' ').next().unwrap_or_default();
             let shown = if error.starts_with(FULL) { error } else { code };
-            return Some(Err(format!("Redis refuses the login with {}", quote(shown))));
+            return Some(Err(DatabaseError::LoginRefused(quote(shown))));
         }
     }
     match call(&[b"PING"])? {
@@ -50,8 +54,8 @@ pub(super) fn judge(database: &Database, mut response: &[u8], exchange: &mut Exc
         Reply::Error(error) if error.starts_with(b"NOAUTH") => {
             return Some(database.judge_role(Err("it asks for a password")));
         }
-        Reply::Error(error) => return Some(Err(format!("Redis responds with {}", quote(error)))),
-        _ => return Some(Err("the response is not Redis's".to_owned())),
+        Reply::Error(error) => return Some(Err(DatabaseError::PingRefused(quote(error)))),
+        _ => return Some(Err(DatabaseError::OtherProtocol("Redis"))),
     }
     *passes_if_closed = database.role.is_none();
 
@@ -59,7 +63,7 @@ pub(super) fn judge(database: &Database, mut response: &[u8], exchange: &mut Exc
     // A replica that has had a link still serves its copy, unless it has refused the `PING`.
     let needs_link = database.role.is_some() || replication.has("master_link_down_since_seconds:-1");
     if needs_link && replication.has("master_link_status:down") {
-        return Some(Err("Redis is a replica without a link to its master".to_owned()));
+        return Some(Err(DatabaseError::NoLink));
     }
     let roles = [("role:master", Role::Primary), ("role:slave", Role::Replica)];
     let Some((_, role)) = roles.into_iter().find(|(field, _)| replication.has(field)) else {
@@ -67,11 +71,11 @@ pub(super) fn judge(database: &Database, mut response: &[u8], exchange: &mut Exc
     };
     // The field exists only with `min-replicas-to-write`, whose value `INFO` does not show.
     if role == Role::Primary && database.role == Some(role) && replication.has("min_slaves_good_slaves:0") {
-        return Some(Err("Redis refuses writes: it has no replica, and min-replicas-to-write is set".to_owned()));
+        return Some(Err(DatabaseError::NoReplica));
     }
     *is_shard = call(&[b"INFO", b"cluster"])?.has("cluster_enabled:1");
     if *is_shard && call(&[b"CLUSTER", b"INFO"])?.has("cluster_state:fail") {
-        return Some(Err("the Redis cluster is down (CLUSTERDOWN)".to_owned()));
+        return Some(Err(DatabaseError::ClusterDown));
     }
     Some(database.judge_role(Ok(role)))
 }

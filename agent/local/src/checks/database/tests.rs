@@ -14,7 +14,7 @@ fn run(url: &str, response: &[&[u8]]) -> (String, Vec<u8>) {
         let part = database(url).exchange(&response[..cut]);
         assert!(part.result.is_none() && whole.requests.starts_with(&part.requests), "{url} {response:?} {cut}");
     }
-    (whole.result.unwrap().err().unwrap_or_default(), whole.requests)
+    (whole.result.unwrap().err().map(|error| error.to_string()).unwrap_or_default(), whole.requests)
 }
 
 /// An empty `reason` means passing.
