@@ -85,6 +85,17 @@ pub(super) struct Plan {
     pub(super) problems: Vec<String>,
 }
 
+/// Why a node is not mirrored.
+#[derive(Debug, thiserror::Error)]
+enum MirrorError {
+    #[error("it is alive on both sides; stop one of its agents")]
+    AliveOnBothSides,
+    #[error("{0} has its ID on the other side")]
+    SameId(String),
+    #[error("it is a server on the other side")]
+    Server,
+}
+
 /// What a node waits for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Wait {
@@ -162,7 +173,7 @@ impl Planner {
                     (Cluster::Lictor, Ok(self.orphan(&name, consul, lictor))),
                 ],
                 (true, true) if in_consul && self.waited(&name, Wait::OneSide) > OVERLAP_MAX => {
-                    vec![(Cluster::Lictor, Err("it is alive on both sides; stop one of its agents".to_owned()))]
+                    vec![(Cluster::Lictor, Err(MirrorError::AliveOnBothSides))]
                 }
                 (true, true) => Vec::new(),
             };
@@ -193,7 +204,7 @@ impl Planner {
         owner: &ClusterState,
         target: &ClusterState,
         cluster: Cluster,
-    ) -> Result<Option<Action>, String> {
+    ) -> Result<Option<Action>, MirrorError> {
         let Some(node) = owner.store.node(name) else { return Ok(self.orphan(name, owner, target)) };
         // Its new agent has not registered yet.
         if node.is_mirror() {
@@ -206,9 +217,9 @@ impl Planner {
             .filter(|same_id| same_id.name.folded() != *name && !same_id.is_mirror());
         match (same_id, target.members.get(name)) {
             (Some(same_id), _) if !owner.is_server(name) => {
-                return Err(format!("{} has its ID on the other side", same_id.name));
+                return Err(MirrorError::SameId(same_id.name.to_string()));
             }
-            (_, Some(member)) if member.is_server => return Err("it is a server on the other side".to_owned()),
+            (_, Some(member)) if member.is_server => return Err(MirrorError::Server),
             (_, Some(member)) => return Ok(Some(Action::Prune(member.name.clone()))),
             (_, None) => {}
         }
