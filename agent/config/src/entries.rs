@@ -1,6 +1,6 @@
 //! Config entries in files: one for `lictor config write`, or several in `config_entries.bootstrap`.
 
-use super::file;
+use super::file::{self, DocumentError};
 use super::raw::Raw;
 use super::signing::CaSettings;
 use lictor_base::json::Object;
@@ -10,8 +10,8 @@ use serde_json::Value;
 /// Why a text is not a config entry.
 #[derive(Debug, thiserror::Error)]
 pub enum EntryError {
-    #[error("{0}")]
-    Syntax(String),
+    #[error(transparent)]
+    Syntax(#[from] DocumentError),
     #[error(transparent)]
     Decode(#[from] DecodeError),
 }
@@ -56,6 +56,6 @@ fn listed(raw: &Raw) -> &[Value] {
 
 /// Decodes one entry from HCL, or from JSON if the text begins with a brace. It is not validated.
 pub fn parse(text: &str) -> Result<ConfigEntry, EntryError> {
-    let object = file::parse_once(text).map_err(EntryError::Syntax)?;
+    let object = file::parse_once(text)?;
     Ok(ConfigEntry::decode(&Value::Object(object))?)
 }

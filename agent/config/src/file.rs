@@ -2,9 +2,10 @@
 
 use super::encoding::decode;
 use super::error::ConfigError;
-use super::hcl;
+use super::hcl::{self, HclError};
 use super::raw::Raw;
 use super::tree::{Json, Repeated};
+use lictor_base::json::{TooManyValues, check_size};
 use serde::de::DeserializeSeed;
 use serde_json::{Map, Value};
 use std::borrow::Cow;
@@ -51,28 +52,31 @@ pub fn parse(
     format: Format,
     warnings: &mut Vec<String>,
 ) -> Result<Map<String, Value>, ConfigError> {
-    parse_bounded(name, text, format, warnings, usize::MAX)
+    let mut repeated = Repeated::new();
+    let map =
+        parse_bounded(text, format, &mut repeated, usize::MAX).map_err(|HclError { line, column, message }| {
+            ConfigError::Syntax { file: name.to_owned(), line, column, message }
+        })?;
+    warnings.extend(repeated.iter().map(|key| written_twice(name, key)));
+    Ok(map)
 }
 
 /// As [`parse`], with a limit for [`hcl::parse`].
 fn parse_bounded(
-    name: &str,
     text: &str,
     format: Format,
-    warnings: &mut Vec<String>,
+    repeated: &mut Repeated,
     containers: usize,
-) -> Result<Map<String, Value>, ConfigError> {
-    let syntax_error = |line, column, message| ConfigError::Syntax { file: name.to_owned(), line, column, message };
-    let mut repeated = Repeated::new();
+) -> Result<Map<String, Value>, HclError> {
     // HCL includes JSON.
-    let map = match if text.trim_start().starts_with('{') { Format::Json } else { format } {
-        Format::Hcl => hcl::parse(text, &mut repeated, containers)
-            .map_err(|error| syntax_error(error.line, error.column, error.message))?,
-        Format::Json if text.trim().is_empty() => Map::new(),
-        Format::Json => match json(text, &mut repeated) {
-            Ok(Value::Object(map)) => map,
+    match if text.trim_start().starts_with('{') { Format::Json } else { format } {
+        Format::Hcl => hcl::parse(text, repeated, containers),
+        Format::Json if text.trim().is_empty() => Ok(Map::new()),
+        Format::Json => match json(text, repeated) {
+            Ok(Value::Object(map)) => Ok(map),
             Ok(_) => {
-                return Err(syntax_error(1, 1, "a configuration file holds one JSON object, in braces".to_owned()));
+                let message = "a configuration file holds one JSON object, in braces".to_owned();
+                Err(HclError { line: 1, column: 1, message })
             }
             Err(error) => {
                 // The position is reported separately, so serde_json's own at the end of the message is cut off.
@@ -83,43 +87,51 @@ fn parse_bounded(
                     text.split_inclusive('\n').take(error.line().saturating_sub(1)).map(str::len).sum();
                 let at = text.floor_char_boundary((line_start + error.column()).saturating_sub(1));
                 let (line, column) = hcl::line_and_column(text, at);
-                return Err(syntax_error(line, column, message));
+                Err(HclError { line, column, message })
             }
         },
-    };
-    warnings.extend(repeated.iter().map(|key| written_twice(name, key)));
-    Ok(map)
+    }
+}
+
+/// Why a policy, a config entry or a similar document is refused.
+#[derive(Debug, thiserror::Error)]
+pub enum DocumentError {
+    #[error(transparent)]
+    Size(#[from] TooManyValues),
+    #[error("At {line}:{column}: {message}")]
+    Syntax { line: usize, column: usize, message: String },
+    #[error("there is text after the last brace")]
+    TrailingText,
+    #[error("{0} is written twice; the last one counts")]
+    Repeated(String),
 }
 
 /// Parses a text in HCL, or in JSON if it begins with a brace, in which each key may be written once.
-pub fn parse_once(text: &str) -> Result<Map<String, Value>, String> {
-    let (map, repeated) = parse_policy(text)?;
-    match repeated.first() {
-        Some(twice) => Err(twice.trim_start_matches(": ").to_owned()),
-        None => Ok(map),
-    }
+pub fn parse_once(text: &str) -> Result<Map<String, Value>, DocumentError> {
+    let (map, tolerated) = parse_policy(text)?;
+    tolerated.map_or(Ok(map), Err)
 }
 
-/// As [`parse_once`], with a warning for each key that is written twice, and for text after the end of JSON.
-pub fn parse_policy(text: &str) -> Result<(Map<String, Value>, Vec<String>), String> {
+/// As [`parse_once`], but accepts a key that is written twice, and text after the end of JSON. The first such mistake
+/// is returned with the result.
+pub fn parse_policy(text: &str) -> Result<(Map<String, Value>, Option<DocumentError>), DocumentError> {
     /// Enough for 32,000 rules of a policy.
     const CONTAINERS_MAX: usize = 1 << 16;
     let format = if text.trim_start().starts_with('{') { Format::Json } else { Format::Hcl };
-    let mut warnings = Vec::new();
+    let mut tolerated = None;
     let mut text = Cow::Borrowed(text);
     if matches!(format, Format::Json) {
-        text = strict_json(&text, &mut warnings).into();
-        lictor_base::json::check_size(text.as_bytes()).map_err(|error| error.to_string())?;
+        text = strict_json(&text, &mut tolerated).into();
+        check_size(text.as_bytes())?;
     }
-    let map = parse_bounded("", &text, format, &mut warnings, CONTAINERS_MAX).map_err(|error| match error {
-        ConfigError::Syntax { line, column, message, .. } => format!("At {line}:{column}: {message}"),
-        error => error.to_string(),
-    })?;
-    Ok((map, warnings))
+    let mut repeated = Repeated::new();
+    let map = parse_bounded(&text, format, &mut repeated, CONTAINERS_MAX)
+        .map_err(|HclError { line, column, message }| DocumentError::Syntax { line, column, message })?;
+    Ok((map, tolerated.or_else(|| repeated.pop_first().map(DocumentError::Repeated))))
 }
 
 /// HCL's JSON allows a comma before a closing bracket, and ends with its first object. Positions are preserved.
-fn strict_json(text: &str, warnings: &mut Vec<String>) -> String {
+fn strict_json(text: &str, tolerated: &mut Option<DocumentError>) -> String {
     let mut json = String::new();
     let mut depth = 0_usize;
     let mut in_string = false;
@@ -134,7 +146,7 @@ fn strict_json(text: &str, warnings: &mut Vec<String>) -> String {
             '}' | ']' if !in_string && depth > 1 => depth -= 1,
             '}' | ']' if !in_string => {
                 if !rest.trim().is_empty() {
-                    warnings.push("there is text after the last brace".to_owned());
+                    *tolerated = Some(DocumentError::TrailingText);
                 }
                 break;
             }
@@ -170,7 +182,7 @@ fn json(text: &str, repeated: &mut Repeated) -> Result<Value, serde_json::Error>
 
 /// The warning about a repeated key: its earlier value is lost, which is rarely intended.
 pub(super) fn written_twice(file: &str, key: &str) -> String {
-    format!("{file}: {key} is written twice; the last one counts")
+    format!("{file}: {}", DocumentError::Repeated(key.to_owned()))
 }
 
 /// A file, or every `.hcl` and `.json` file of a directory in alphabetical order (not its subdirectories).

@@ -64,7 +64,8 @@ pub enum Ignored {
 impl Rules {
     /// Reads a new policy. A word that no edition of Consul knows is refused: misspelt, it would protect nothing.
     pub fn parse(text: &str) -> Result<Self, RulesError> {
-        let parsed = Self::from_tree(&config::file::parse_once(text).map_err(RulesError::Syntax)?)?;
+        let tree = config::file::parse_once(text).map_err(|error| RulesError::Syntax(error.to_string()))?;
+        let parsed = Self::from_tree(&tree)?;
         let is_ignored_word = |word: &str| IGNORED_WORDS.contains(&word.to_lowercase().trim_end_matches("_prefix"));
         for ignored in &parsed.ignored {
             match ignored.clone() {
@@ -81,7 +82,8 @@ impl Rules {
     /// Reads a policy that Consul has stored, as Consul does: unknown words are ignored, and of a key that is written
     /// twice the last one applies.
     pub fn parse_stored(text: &str) -> Result<Self, RulesError> {
-        let (mut tree, _warnings) = config::file::parse_policy(text).map_err(RulesError::Syntax)?;
+        let (mut tree, _tolerated) =
+            config::file::parse_policy(text).map_err(|error| RulesError::Syntax(error.to_string()))?;
         // Releases that did not know these words took any value for them.
         let is_valid = |value: &Value| value.as_str().and_then(|word| level_of(Resource::Mesh, word)).is_some();
         tree.retain(|kind, value| !matches!(kind.as_str(), "mesh" | "peering") || is_valid(value));

@@ -3,13 +3,13 @@
 use super::objects::{TemplatedPolicy, Variables};
 use crate::cli::data;
 use crate::cli::verb::CommandError;
-use lictor_config::file::{labelled, parse_once};
+use lictor_config::file::{DocumentError, labelled, parse_once};
 use serde_json::{Map, Value};
 
 #[derive(Debug, thiserror::Error)]
 enum FileError {
-    #[error("{0}")]
-    Syntax(String),
+    #[error(transparent)]
+    Syntax(#[from] DocumentError),
     #[error("a template is written TemplatedPolicy \"builtin/service\" {{ Name = \"web\" }}")]
     Shape,
 }
@@ -22,7 +22,7 @@ pub(super) fn in_file(path: &str) -> Result<Vec<TemplatedPolicy>, CommandError> 
 
 fn read(text: &str) -> Result<Vec<TemplatedPolicy>, FileError> {
     let mut found = Vec::new();
-    for (key, value) in &parse_once(text).map_err(FileError::Syntax)? {
+    for (key, value) in &parse_once(text)? {
         let blocks = labelled(value).filter(|_| key.eq_ignore_ascii_case("TemplatedPolicy")).ok_or(FileError::Shape)?;
         for (name, body) in blocks {
             let template_variables = variables(body).ok_or(FileError::Shape)?;
