@@ -1,7 +1,7 @@
 //! The instances of one Service, with the names of consul-k8s.
 
 use super::annotations::Annotations;
-use super::objects::{ANNOTATION, Decoded, Endpoint, Node, Port, Service, ServiceType, SliceContent};
+use super::objects::{ANNOTATION, DecodeError, Decoded, Endpoint, Node, Port, Service, ServiceType, SliceContent};
 use super::{Settings, names};
 use lictor_client::rows::{Locality, Port as NamedPort, Weights, nullable};
 use lictor_cloud::k8s::Key;
@@ -78,7 +78,7 @@ pub(super) struct Instance {
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ServiceError {
     #[error("{0} is not understood: {1}")]
-    Undecodable(&'static str, String),
+    Undecodable(&'static str, DecodeError),
     #[error("the name consul is the servers': give it the annotation {ANNOTATION}name")]
     Reserved,
     #[error("none of its endpoints has the port {0:?}")]

@@ -7,11 +7,15 @@ use std::collections::BTreeMap;
 
 pub(super) const ANNOTATION: &str = "consul.hashicorp.com/service-";
 
-/// An object, or why it is not understood.
-pub(super) type Decoded<T> = Result<T, String>;
+/// Why an object is not understood. It is stored and compared in place of the object, so it keeps only a short message.
+#[derive(Clone, Debug, PartialEq, thiserror::Error)]
+#[error("{0}")]
+pub(super) struct DecodeError(String);
+
+pub(super) type Decoded<T> = Result<T, DecodeError>;
 
 pub(super) fn decode<T: DeserializeOwned>(json: &str) -> Decoded<T> {
-    serde_json::from_str(json).map_err(|error| format!("{:.200}", error.to_string()))
+    serde_json::from_str(json).map_err(|error| DecodeError(format!("{:.200}", error.to_string())))
 }
 
 #[derive(Deserialize, PartialEq)]
