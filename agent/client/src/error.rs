@@ -85,6 +85,12 @@ impl ClientError {
         self.kind() == ErrorKind::Denied
     }
 
+    /// Whether an agent has refused the token. Proxies and other servers also send 403, and only the text tells them apart.
+    pub fn is_token_refusal(&self) -> bool {
+        const MARKS: [&str; 3] = ["ACL", "Permission denied", "token"];
+        matches!(self, Self::Status { status: 403, body, .. } if MARKS.iter().any(|mark| body.contains(mark)))
+    }
+
     /// Whether the agent knows nothing of that name.
     pub const fn is_not_found(&self) -> bool {
         matches!(self, Self::Status { status: 404, .. })

@@ -65,6 +65,12 @@ fn reason(check: &Check) -> &str {
     if check.id.is_maintenance() { &check.notes } else { &check.output }
 }
 
+/// The address to which a TCP check could not connect. Agents report it only in the output, in Go's words.
+fn unreachable_address(check: &Check) -> Option<&str> {
+    let rest = check.output.strip_prefix("dial tcp")?;
+    Some(rest.split(' ').nth(1).unwrap_or_default().trim_end_matches(':'))
+}
+
 impl<'a, A: Agent> Registration<'a, A> {
     pub(crate) const fn new(agent: &'a A, service: &'a Definition, proxy: &'a Cell<ProxyStatus>) -> Self {
         Self {
@@ -259,16 +265,13 @@ impl<'a, A: Agent> Registration<'a, A> {
             .filter(|check| check.status == Status::Critical)
             .max_by_key(|check| reason(check).len());
         let is_healthy = Some(failure.is_none());
-        let is_refused =
-            self.service.checks_node_address && failure.is_some_and(|check| check.output.starts_with("dial tcp"));
-        if is_refused && self.is_healthy == Some(true) {
+        let unreachable = if self.service.checks_node_address { failure.and_then(unreachable_address) } else { None };
+        if unreachable.is_some() && self.is_healthy == Some(true) {
             // The node may have another address by now.
             self.token_version = None;
         }
-        let address = failure
-            .filter(|_| is_refused && !self.has_explained_address)
-            .and_then(|check| check.output.split(' ').nth(2)?.trim_end_matches(':').parse::<SocketAddr>().ok());
-        if let Some(address) = address
+        if !self.has_explained_address
+            && let Some(Ok(address)) = unreachable.map(str::parse::<SocketAddr>)
             && self.service.accepts_on("127.0.0.1").await
             && !self.service.accepts_on(&address.ip().to_string()).await
         {

@@ -148,16 +148,12 @@ fn failure(error: Option<ClientError>) -> Finding {
             format!("{address}: {cause}"),
             "Start the agent, or name its address with -http-addr. If it exits, or waits for its servers, its log says why.",
         ),
-        ClientError::Status { status: 403, body, .. }
-            if ["ACL", "Permission denied", "token"].iter().any(|text| body.contains(text)) =>
-        {
-            Finding::critical(
-                "token-refused",
-                "Token refused",
-                body,
-                "Give a valid token with -token, -token-file or CONSUL_HTTP_TOKEN.",
-            )
-        }
+        ClientError::Status { body, .. } if error.is_token_refusal() => Finding::critical(
+            "token-refused",
+            "Token refused",
+            body,
+            "Give a valid token with -token, -token-file or CONSUL_HTTP_TOKEN.",
+        ),
         ClientError::Status { status: 429, .. } => Finding::critical(
             "http-api",
             "The agent refuses requests",
