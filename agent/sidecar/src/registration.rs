@@ -129,7 +129,7 @@ impl<'a, A: Agent> Registration<'a, A> {
             Phase::Starting => self.register().await,
             Phase::Waiting => {
                 self.send(true).await?;
-                self.is_current = self.heartbeat().await?;
+                self.is_current = self.heartbeat().send().await?;
                 Ok(())
             }
             Phase::Serving => {
@@ -137,15 +137,15 @@ impl<'a, A: Agent> Registration<'a, A> {
                 if !self.is_current || self.is_waiting != Some(false) {
                     self.register().await?;
                 }
-                if !self.heartbeat().await? {
+                if !self.heartbeat().send().await? {
                     tracing::warn!("the agent has lost the service {:?}", self.service.id);
                     self.is_current = false;
                     self.register().await?;
-                    self.heartbeat().await?;
+                    self.heartbeat().send().await?;
                 }
                 // The heartbeat may have found a new token.
-                let sender = Self::new(self.agent, self.service, self.proxy);
-                race(self.register(), sender.send_heartbeats()).await?;
+                let heartbeat = self.heartbeat();
+                race(self.register(), heartbeat.repeat()).await?;
                 match self.log_health().await {
                     Err(error) if error.is_denied() => Ok(()),
                     result => result,
@@ -155,7 +155,7 @@ impl<'a, A: Agent> Registration<'a, A> {
                 let result = self.drain().await;
                 // An agent without servers may accept only the heartbeat, whose failure also ends the traffic.
                 if self.is_current && result.as_ref().is_err_and(ClientError::is_denied) {
-                    self.update_heartbeat(Some(DRAIN_REASON)).await?;
+                    self.heartbeat().update(Some(DRAIN_REASON)).await?;
                 }
                 result
             }
@@ -170,17 +170,9 @@ impl<'a, A: Agent> Registration<'a, A> {
         }
         let request = Request::put("/v1/agent/service/maintenance/").name(&self.service.id);
         self.agent.send(request.query("enable", true).query("reason", DRAIN_REASON)).await?.found()?;
-        self.is_current &= self.heartbeat().await?;
+        self.is_current &= self.heartbeat().send().await?;
         // With a deleted token, agents of earlier releases would not write the maintenance to the catalog.
         if self.is_current { self.register().await } else { Ok(()) }
-    }
-
-    /// Returns only with an error. Without servers, another request can take longer than the heartbeat's TTL.
-    async fn send_heartbeats(&self) -> Result<(), ClientError> {
-        loop {
-            sleep(HEARTBEAT_INTERVAL).await;
-            self.heartbeat().await?;
-        }
     }
 
     pub(crate) async fn register(&mut self) -> Result<(), ClientError> {
@@ -292,17 +284,8 @@ impl<'a, A: Agent> Registration<'a, A> {
         Ok(())
     }
 
-    /// Returns whether the agent has the check.
-    async fn heartbeat(&self) -> Result<bool, ClientError> {
-        let failure = (!self.proxy.get().is_reachable).then_some("The proxy does not accept connections; see its log.");
-        self.update_heartbeat(failure).await
-    }
-
-    async fn update_heartbeat(&self, failure: Option<&str>) -> Result<bool, ClientError> {
-        let status = if failure.is_some() { Status::Critical } else { Status::Passing };
-        let request = check_update(&self.service.heartbeat, status, failure.unwrap_or_default());
-        // The address may lead to the agent's successor by now, which must get the instance before this agent leaves.
-        Ok(self.agent.send_on_new_connection(request).await?.found()?.is_some())
+    const fn heartbeat(&self) -> Heartbeat<'a, A> {
+        Heartbeat { agent: self.agent, service: self.service, proxy: self.proxy }
     }
 
     async fn deregister(&self) -> Result<(), ClientError> {
@@ -322,6 +305,36 @@ impl<'a, A: Agent> Registration<'a, A> {
         };
         if timeout(DEREGISTRATION_TIMEOUT, attempts).await.is_err() {
             tracing::warn!("{:?} is not deregistered; the agent will remove it in about a minute", self.service.id);
+        }
+    }
+}
+
+/// Updates the TTL check that shows that the sidecar runs. It can do so while the [`Registration`] is being changed.
+struct Heartbeat<'a, A> {
+    agent: &'a A,
+    service: &'a Definition,
+    proxy: &'a Cell<ProxyStatus>,
+}
+
+impl<A: Agent> Heartbeat<'_, A> {
+    /// Returns whether the agent has the check.
+    async fn send(&self) -> Result<bool, ClientError> {
+        let failure = (!self.proxy.get().is_reachable).then_some("The proxy does not accept connections; see its log.");
+        self.update(failure).await
+    }
+
+    async fn update(&self, failure: Option<&str>) -> Result<bool, ClientError> {
+        let status = if failure.is_some() { Status::Critical } else { Status::Passing };
+        let request = check_update(&self.service.heartbeat, status, failure.unwrap_or_default());
+        // The address may lead to the agent's successor by now, which must get the instance before this agent leaves.
+        Ok(self.agent.send_on_new_connection(request).await?.found()?.is_some())
+    }
+
+    /// Returns only with an error. Without servers, another request can take longer than the heartbeat's TTL.
+    async fn repeat(&self) -> Result<(), ClientError> {
+        loop {
+            sleep(HEARTBEAT_INTERVAL).await;
+            self.send().await?;
         }
     }
 }
