@@ -171,7 +171,7 @@ fn listing(upstream: &Upstream, response: Response) -> Result<Listing, ClientErr
     Ok(listing)
 }
 
-fn denied(reason: &str, rule: Rule) -> Result<(), ClientError> {
+pub(crate) fn denied<T>(reason: &str, rule: Rule) -> Result<T, ClientError> {
     Err(ClientError::Filtered { reason: reason.to_owned(), missing_rule: rule.to_string() })
 }
 

@@ -4,6 +4,7 @@
 
 use crate::agent::{FailureLog, explain};
 use crate::definition::{Definition, HEARTBEAT_NOTES};
+use crate::discovery::denied;
 use crate::registration::Phase;
 use http::StatusCode;
 use lictor_base::backoff::Backoff;
@@ -96,10 +97,7 @@ async fn is_listed(agent: &impl Agent, service: &Definition) -> Result<bool, Cli
     let response = agent.send(request).await?.success()?;
     let entries: Vec<HealthEntry> = response.json()?;
     if entries.is_empty() && response.is_filtered() {
-        return Err(ClientError::Filtered {
-            reason: "the token may not read the instance's node".to_owned(),
-            missing_rule: Rule::every(Resource::Node, Level::Read).to_string(),
-        });
+        return denied("the token may not read the instance's node", Rule::every(Resource::Node, Level::Read));
     }
     Ok(entries.iter().any(|entry| entry.checks.iter().all(|check| check.status != Status::Critical)))
 }

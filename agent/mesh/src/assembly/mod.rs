@@ -456,9 +456,9 @@ fn or_default<T: Default>(result: Result<T, AssemblyError>) -> Result<T, Assembl
 
 /// A chain that leads straight to these instances.
 fn direct(service: &str, name: String, settings: &UpstreamConfig, instances: Instances, datacenter: &str) -> Outbound {
-    let connect_timeout = match settings.connect_timeout_ms {
-        ms @ 1.. => SignedDuration(ms.saturating_mul(1_000_000)),
-        _ => CONNECT_TIMEOUT,
+    let connect_timeout = match settings.connect_timeout() {
+        SignedDuration(0) => CONNECT_TIMEOUT,
+        configured => configured,
     };
     let service = service.to_owned();
     let datacenter = datacenter.to_owned();

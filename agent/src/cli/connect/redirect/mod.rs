@@ -162,9 +162,7 @@ fn read_flags(matches: &ArgMatches) -> Result<Rules, Error> {
 fn registration(client: &Client, id: &str, node: Option<&str>) -> Result<Registration, CommandError> {
     let read = |path, name: &str| {
         let response = client.send_ok(Request::get(path).name(name).query("merge-central-config", ""));
-        response
-            .and_then(|response| client.parse::<Value>(&response.body))
-            .map_err(CommandError::context("Error reading the proxy"))
+        response.and_then(|response| response.json::<Value>()).map_err(CommandError::context("Error reading the proxy"))
     };
     let Some(node) = node else { return Ok(decode(&read("/v1/agent/service/", id)?)?) };
     let listing = read("/v1/catalog/node-services/", node)?;
