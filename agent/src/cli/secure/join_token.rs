@@ -66,14 +66,14 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if let Some(folder) = folder.as_ref().filter(|folder| servers.is_empty() && folder.cluster.secret.is_some()) {
         servers.clone_from(&folder.cluster.servers);
     }
-    let validity = validity.or_else(|| node.is_some().then_some(NODE_VALIDITY));
     // Earlier servers would ignore a signed claim, and give out the gossip key.
     let is_plain = flag_values(matches, "service").is_empty() && !is_on(matches, "no-gossip");
-    match (folder, node.zip(validity)) {
-        (Some(folder), Some((node, validity))) if is_plain && folder.operator().join(INVITATION_KEY).exists() => {
-            sign(folder, node, validity, servers)
+    match (folder, node) {
+        (Some(folder), Some(node)) if is_plain && folder.operator().join(INVITATION_KEY).exists() => {
+            sign(folder, node, validity.unwrap_or(NODE_VALIDITY), servers)
         }
-        (folder, _) => {
+        (folder, node) => {
+            let validity = validity.or_else(|| node.is_some().then_some(NODE_VALIDITY));
             store(matches, &connection::open_with(matches, environment, folder.as_ref())?, validity, servers)
         }
     }
