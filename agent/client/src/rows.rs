@@ -1,4 +1,4 @@
-//! The rows of responses, as far as clients read them. Consul and earlier releases omit fields, so each has a default.
+//! The rows of responses, as far as clients read them. A field that Consul or an earlier release may omit has a default.
 
 use lictor_catalog::model::{CheckId, Status};
 use serde::de::IgnoredAny;
@@ -89,7 +89,8 @@ pub struct Port {
     pub default: bool,
 }
 
-/// The relative share of traffic that an instance gets while it is passing, and while it has a warning.
+/// The relative share of traffic that an instance gets while it is passing, and while it has a warning. Agents send both
+/// numbers or neither, and a default of zero would stop the traffic.
 #[derive(Clone, Debug, Default, Hash, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
 pub struct Weights {

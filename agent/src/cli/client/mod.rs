@@ -342,6 +342,7 @@ impl Agent for Client {
     /// Only without TLS, whose handshakes would burden servers that have many such clients.
     async fn send_on_new_connection(&self, request: Request) -> Result<Response, ClientError> {
         let is_plain_tcp = self.url.as_ref().is_some_and(|url| url.scheme() == "http");
+        // The connection needs a pool of its own: after a 404, the next requests must reach that same agent through it.
         if is_plain_tcp && let Ok(pool) = pool_builder(self.tls.clone()).build() {
             self.reload_token().await;
             let exchange = self.read(self.build_for(&pool, &self.token.secret(), request.clone()));
