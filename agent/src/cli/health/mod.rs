@@ -20,6 +20,7 @@ use lictor_client::rows::HealthEntry;
 use lictor_config::flags::switch;
 use report::{Report, Verdicts};
 use serde::Deserialize;
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use uuid::Uuid;
@@ -39,6 +40,20 @@ pub(crate) fn arguments(command: Command) -> Command {
         "The exit code is 0 if all instances pass (with -passing: at least one), 2 if one does not, there is none or a service is lost, \
          3 if ACLs may hide the instances that decide this, and 1 if the request fails.",
     )
+}
+
+/// The troubles for one report. They are read when they are first needed.
+#[derive(Default)]
+struct Troubles(OnceCell<Vec<WireTrouble>>);
+
+impl Troubles {
+    fn get(&self, client: &Client) -> Result<&[WireTrouble], ClientError> {
+        if let Some(troubles) = self.0.get() {
+            return Ok(troubles);
+        }
+        let troubles = client.block_on(troubles::read(client))?;
+        Ok(self.0.get_or_init(|| troubles))
+    }
 }
 
 /// The instances that the command line selects.
@@ -70,11 +85,11 @@ impl Selection {
     }
 
     /// The verdicts of the troubles are about whole services, so they apply only if no instance is left out.
-    fn verdicts(&self, client: &Client) -> Option<Verdicts> {
+    fn verdicts(&self, client: &Client, troubles: &Troubles) -> Option<Verdicts> {
         if self.only_passing || !self.tags.is_empty() {
             return None;
         }
-        let read = client.block_on(troubles::read(client));
+        let read = troubles.get(client);
         let troubles =
             read.inspect_err(|error| watch::warn(&format!("Warning: cannot read the troubles: {error}"))).ok()?;
         if troubles.iter().any(|trouble| trouble.condition == WireTrouble::NO_CATALOG) {
@@ -83,7 +98,7 @@ impl Selection {
         let lost = troubles.iter().filter(|trouble| trouble.condition == WireTrouble::NO_INSTANCES);
         let is_selected = |name: &String| self.service.as_ref().is_none_or(|own| folded(own) == **name);
         let lost = lost.map(|trouble| trouble.service.clone()).filter(is_selected).collect();
-        Some(Verdicts { health: ServiceHealth::of_services(&troubles), lost })
+        Some(Verdicts { health: ServiceHealth::of_services(troubles), lost })
     }
 
     /// The selected instances in a response from [`Self::path`].
@@ -119,7 +134,7 @@ fn add_times(client: &Client, instances: &mut [Instance]) -> Result<(), ClientEr
 }
 
 /// Whether ACLs may hide instances without a mark on the response, as they do from anonymous callers.
-fn may_hide_silently(client: &Client, names_datacenter: bool) -> Result<bool, ClientError> {
+fn may_hide_silently(client: &Client, troubles: &Troubles, names_datacenter: bool) -> Result<bool, ClientError> {
     #[derive(Deserialize)]
     struct Caller {
         #[serde(rename = "AccessorID")]
@@ -131,7 +146,7 @@ fn may_hide_silently(client: &Client, names_datacenter: bool) -> Result<bool, Cl
         Err(ClientError::Status { status: 401, .. }) => Ok(false),
         // A local token is anonymous in another datacenter, and the list of troubles does not show that.
         _ if names_datacenter => Ok(true),
-        _ => Ok(client.block_on(troubles::read(client))?.iter().any(|trouble| trouble.kind == WireTrouble::VISIBILITY)),
+        _ => Ok(troubles.get(client)?.iter().any(|trouble| trouble.kind == WireTrouble::VISIBILITY)),
     }
 }
 
@@ -146,11 +161,12 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let watched = WatchQuery::list(&selection.path());
     // Not retried, even in a watch: a wrong address or token is a mistake in the command.
     let first = watched.send(&client).map_err(CommandError::context("Error reading health"))?;
-    let may_hide = || may_hide_silently(&client, flag_value(matches, "datacenter").is_some());
-    let render = |body: &[u8], is_filtered: bool| -> Result<Output, CommandError> {
+    let may_hide =
+        |troubles: &Troubles| may_hide_silently(&client, troubles, flag_value(matches, "datacenter").is_some());
+    let render = |body: &[u8], troubles: &Troubles, is_filtered: bool| -> Result<Output, CommandError> {
         let instances = selection.instances(&client, body)?;
         Ok(Report {
-            verdicts: selection.verdicts(&client),
+            verdicts: selection.verdicts(&client, troubles),
             selection: &selection,
             votes: selection.votes(&client, &instances),
             reported: votes::reported(&client, selection.service.as_deref())
@@ -162,15 +178,17 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         .render(format, environment.bold))
     };
     if !is_on(matches, "watch") {
-        let may_hide = may_hide().map_err(CommandError::context("Error reading the caller's permissions"))?;
-        return render(&first.body, first.is_filtered() || may_hide);
+        let troubles = Troubles::default();
+        let may_hide = may_hide(&troubles).map_err(CommandError::context("Error reading the caller's permissions"))?;
+        return render(&first.body, &troubles, first.is_filtered() || may_hide);
     }
     let mut watcher = Watcher::new(&client, watched);
     let mut last = None;
     loop {
         let body = client.block_on(watcher.next(watch::warn))?;
+        let troubles = Troubles::default();
         // Permissions can change during a watch.
-        let output = render(body.as_bytes(), watcher.is_filtered() || may_hide().unwrap_or(true))?;
+        let output = render(body.as_bytes(), &troubles, watcher.is_filtered() || may_hide(&troubles).unwrap_or(true))?;
         if last.as_ref() == Some(&output) {
             continue;
         }
