@@ -6,7 +6,7 @@ mod rules;
 
 use crate::cli::args::{flag_value, is_on, text, texts};
 use crate::cli::client::{self, Client};
-use crate::cli::os::netns::Namespace;
+use crate::cli::os::netns::{Namespace, port_range};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgMatches, Command, value_parser};
@@ -89,11 +89,7 @@ pub(super) fn arguments(command: Command) -> Command {
 }
 
 fn parse_ports(text: &str) -> Result<Ports, Error> {
-    let (first, last) = text.split_once([':', '-']).unwrap_or((text, text));
-    match (first.parse(), last.parse()) {
-        (Ok(first), Ok(last)) if first <= last => Ok(first..=last),
-        _ => Err(Error::Ports),
-    }
+    port_range(text).ok_or(Error::Ports)
 }
 
 fn parse_network(text: &str) -> Result<IpNet, Error> {

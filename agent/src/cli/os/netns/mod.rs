@@ -6,7 +6,7 @@ mod listener;
 mod publication;
 
 pub(crate) use listener::Listener;
-pub(crate) use publication::Publication;
+pub(crate) use publication::{Publication, port_range};
 
 use addresses::addresses;
 use lictor_base::cause::cause;

@@ -3,6 +3,13 @@
 use std::net::{IpAddr, SocketAddr};
 use std::ops::RangeInclusive;
 
+/// Parses a port, or a range as iptables (`80:90`) or nftables (`80-90`) writes it.
+pub(crate) fn port_range(text: &str) -> Option<RangeInclusive<u16>> {
+    let (first, last) = text.split_once([':', '-']).unwrap_or((text, text));
+    let range = first.parse().ok()?..=last.parse().ok()?;
+    (!range.is_empty()).then_some(range)
+}
+
 /// The TCP ports whose destination a rule translates.
 #[derive(Debug, PartialEq)]
 pub(crate) struct Publication {
@@ -16,15 +23,11 @@ impl Publication {
     pub(super) fn parse(rule: &str) -> Option<Self> {
         let rule = rule.to_ascii_lowercase();
         let (_, rest) = rule.split_once("dport").filter(|_| rule.contains("dnat") && rule.contains("tcp"))?;
-        let range = |word: &str| {
-            let (first, last) = word.split_once([':', '-']).unwrap_or((word, word));
-            Some(first.parse().ok()?..=last.parse().ok()?)
-        };
         // A list is `dport { 80, 90-99 }` or `--dports 80,90:99`.
         let words = rest.trim_start_matches('s').split([' ', ',', '{']).filter(|word| !word.is_empty());
         let address = rule.split_whitespace().skip_while(|word| !["daddr", "-d"].contains(word)).nth(1);
         let address = address.and_then(|text| text.trim_end_matches("/32").parse().ok());
-        Some(Self { address, ports: words.map_while(range).collect() })
+        Some(Self { address, ports: words.map_while(port_range).collect() })
     }
 
     pub(crate) fn covers(&self, target: SocketAddr) -> bool {
