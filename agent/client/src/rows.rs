@@ -123,6 +123,8 @@ pub struct Check {
     pub status: Status,
     pub notes: String,
     pub output: String,
+    /// The port at which a proxy exposes the check, or 0.
+    pub exposed_port: u16,
     /// Empty unless the check was written to the catalog directly.
     pub definition: serde_json::Value,
 }

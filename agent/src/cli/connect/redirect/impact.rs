@@ -4,6 +4,7 @@ use super::rules::Rules;
 use crate::cli::client::Client;
 use crate::cli::os::netns::{Listener, Namespace, Publication};
 use lictor_client::Request;
+use lictor_client::rows::Check;
 use lictor_mesh::Registration;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,17 +15,6 @@ const CONNECTING: [&str; 4] = ["http", "tcp", "grpc", "h2ping"];
 const NOT_EXAMINED: &str = "only -proxy-id at the proxy's own agent shows which checks these rules fail; add \
                             -exclude-inbound-port for the ports of checks, also of exposed ones";
 const EXPOSE: &str = "use an HTTP or gRPC check without TLS, and set Expose.Checks for the proxy";
-
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Check {
-    #[serde(rename = "ServiceID")]
-    service_id: String,
-    #[serde(rename = "Type")]
-    kind: String,
-    #[serde(default)]
-    exposed_port: u16,
-}
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
@@ -108,42 +98,62 @@ impl<'a> Impact<'a> {
 
     /// For an agent outside the namespace.
     fn on_outside_checks(&self, client: &Client, proxy: &Registration) -> Vec<String> {
-        let checks: BTreeMap<String, Check> = match client.get("/v1/agent/checks", &[]) {
+        let mut checks: BTreeMap<String, Check> = match client.get("/v1/agent/checks", &[]) {
             Ok(checks) => checks,
             Err(error) => return vec![format!("the checks that these rules would fail cannot be read: {error}")],
         };
-        let own_addresses = self.namespace.addresses();
-        // Those of the machine may lead into the namespace.
-        let entrances = self.namespace.0.as_ref().and_then(|_| Namespace(None).publications()).unwrap_or_default();
-        let closed = |port: u16| {
-            self.rules.captures(port).then(|| {
-                format!("will fail, because these rules close its port {port}; {EXPOSE}, or add -exclude-inbound-port={port}")
-            })
+        checks.retain(|_, check| CONNECTING.contains(&&*check.kind) && check.service != proxy.id);
+        if checks.is_empty() {
+            return Vec::new();
+        }
+        let view = OutsideView {
+            rules: self.rules,
+            proxy,
+            own_addresses: self.namespace.addresses(),
+            entrances: self.namespace.0.as_ref().and_then(|_| Namespace(None).publications()).unwrap_or_default(),
         };
-        let problem = |id: &str, check: &Check| {
-            let is_own = !check.service_id.is_empty() && check.service_id == proxy.proxy.destination_service_id;
-            let targets = targets(client, id);
-            let is_entrance = |target: &&SocketAddr| is_own && entrances.iter().any(|one| one.covers(**target));
-            if let Some(port) = targets.iter().flatten().find(is_entrance).map(SocketAddr::port) {
-                return Some(format!(
-                    "will fail if the published port {port} leads into the namespace; check the namespace's own address and \
-                     port, {EXPOSE}"
-                ));
-            }
-            if check.exposed_port != 0 {
-                let is_named = !proxy.address.is_empty() && proxy.address.parse::<IpAddr>().is_err();
-                let remedy = "may be refused, because its proxy has a host name; register the proxy with an IP address";
-                return (is_own && is_named).then(|| remedy.to_owned());
-            }
-            match targets {
-                Some(targets) => closed(targets.iter().find(|target| own_addresses.contains(&target.ip()))?.port()),
-                // The agent is of an earlier release, or the token may not write the check's service.
-                None => closed(proxy.proxy.local_service_port).filter(|_| is_own),
-            }
+        let problems = checks.iter().filter_map(|(id, check)| Some((id, view.problem(check, targets(client, id))?)));
+        problems.map(|(id, problem)| format!("the check {id:?} {problem}")).collect()
+    }
+}
+
+/// The namespace as the checks of an agent outside it meet it.
+struct OutsideView<'a> {
+    rules: &'a Rules,
+    proxy: &'a Registration,
+    own_addresses: Vec<IpAddr>,
+    /// The published ports of the machine, which may lead into the namespace.
+    entrances: Vec<Publication>,
+}
+
+impl OutsideView<'_> {
+    /// What the rules do to a check that connects to `targets`.
+    fn problem(&self, check: &Check, targets: Option<Vec<SocketAddr>>) -> Option<String> {
+        let proxy = self.proxy;
+        let is_own = !check.service.is_empty() && check.service == proxy.proxy.destination_service_id;
+        let is_entrance = |target: &&SocketAddr| self.entrances.iter().any(|entrance| entrance.covers(**target));
+        if is_own && let Some(port) = targets.iter().flatten().find(is_entrance).map(SocketAddr::port) {
+            return Some(format!(
+                "will fail if the published port {port} leads into the namespace; check the namespace's own address and \
+                 port, {EXPOSE}"
+            ));
+        }
+        if check.exposed_port != 0 {
+            let is_named = !proxy.address.is_empty() && proxy.address.parse::<IpAddr>().is_err();
+            let remedy = "may be refused, because its proxy has a host name; register the proxy with an IP address";
+            return (is_own && is_named).then(|| remedy.to_owned());
+        }
+        let port = match targets {
+            Some(targets) => targets.iter().find(|target| self.own_addresses.contains(&target.ip()))?.port(),
+            // The agent is of an earlier release, or the token may not write the check's service.
+            None if is_own => proxy.proxy.local_service_port,
+            None => return None,
         };
-        let connecting =
-            checks.iter().filter(|(_, check)| CONNECTING.contains(&&*check.kind) && check.service_id != proxy.id);
-        connecting.filter_map(|(id, check)| Some(format!("the check {id:?} {}", problem(id, check)?))).collect()
+        self.rules.captures(port).then(|| {
+            format!(
+                "will fail, because these rules close its port {port}; {EXPOSE}, or add -exclude-inbound-port={port}"
+            )
+        })
     }
 }
 
