@@ -64,6 +64,9 @@ export const store = {
   cluster: {},
 };
 
+/** The name and the ID under which the leader registers each server. */
+export const SERVERS_SERVICE = 'consul';
+
 /**
  * Returns the key by which the stream identifies an instance.
  * @param {Pick<InstanceAddress, 'Node' | 'ID'>} instance

@@ -3,7 +3,7 @@
 import { html } from '../dom.js';
 import { capitalize, compareNames } from '../format.js';
 import { queryParameter } from '../router.js';
-import { allInstances, instanceKey, mayBeHidden, store, troublesAreCurrent } from '../store.js';
+import { allInstances, instanceKey, mayBeHidden, SERVERS_SERVICE, store, troublesAreCurrent } from '../store.js';
 import { filterLinks } from './controls.js';
 import { statusIcon } from './status.js';
 
@@ -42,7 +42,8 @@ function affectedServices({ Kind: kind, Node: node = '', Service: service, Touch
     return service ? [service] : [];
   }
   // `Touches` omits the servers' own service.
-  return store.instances.has(instanceKey({ Node: node, ID: 'consul' })) ? [...touches, 'consul'] : touches;
+  const isServer = store.instances.has(instanceKey({ Node: node, ID: SERVERS_SERVICE }));
+  return isServer ? [...touches, SERVERS_SERVICE] : touches;
 }
 
 /**

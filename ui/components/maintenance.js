@@ -4,7 +4,7 @@ import { drain, endMaintenance, isMaintenanceCheck } from '../api/maintenance.js
 import { writePermission } from '../api/permissions.js';
 import { byId, html } from '../dom.js';
 import { shellQuote } from '../format.js';
-import { agent, isRemote } from '../store.js';
+import { agent, isRemote, SERVERS_SERVICE } from '../store.js';
 import { confirmButton, copyButton, disabledReason, formField, reportWrite } from './controls.js';
 import { mutedParagraph, nodeName, resourceLink, section } from './elements.js';
 
@@ -30,7 +30,7 @@ export function maintenanceSection(node, checks, instance) {
   const own = maintenance.find((check) => check.ServiceID === (instance?.ID ?? ''));
   const inherited = instance && maintenance.find((check) => !check.ServiceID);
   // The leader registers the service `consul`, so no agent can drain it.
-  const isManaged = hasAgent(checks) && instance?.ID !== 'consul';
+  const isManaged = hasAgent(checks) && instance?.ID !== SERVERS_SERVICE;
   if (!own && !inherited && !isManaged) {
     return null;
   }

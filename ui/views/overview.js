@@ -28,6 +28,7 @@ import {
   isRemote,
   mayBeHidden,
   secondsSince,
+  SERVERS_SERVICE,
   store,
   troublesAreCurrent,
 } from '../store.js';
@@ -43,7 +44,7 @@ const RECENT_SECONDS = 600;
 export function overviewView() {
   const instances = allInstances();
   const { troubles } = store;
-  const workloads = instances.filter((instance) => instance.Service !== 'consul');
+  const workloads = instances.filter((instance) => instance.Service !== SERVERS_SERVICE);
   const maintenance = queryMaintenance();
   if (!workloads.length && !maintenance.length && isAllWell()) {
     return emptyCatalog();
