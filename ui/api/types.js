@@ -2,9 +2,10 @@
 // The agent describes the complete responses at `/v1/openapi.json`. Times are RFC 3339 strings.
 
 /** @typedef {'critical' | 'warning' | 'maintenance' | 'passing'} Status The API reports maintenance as critical. */
-/** @typedef {'down' | 'maintenance' | 'missing' | 'degraded' | 'unknown' | 'healthy'} Health Of a service. */
+/** @typedef {'down' | 'maintenance' | 'missing' | 'degraded' | 'unknown' | 'healthy'} Health The health of a service. */
 
 /**
+ * Where an instance runs.
  * @typedef {object} InstanceAddress
  * @property {string} Node
  * @property {string} ID
@@ -13,25 +14,28 @@
  */
 
 /**
+ * The status of an instance, and how it has changed.
  * @typedef {object} StatusHistory
  * @property {Status} Status
  * @property {string} [Since] When the status last changed.
- * @property {{Time: string, Status: Status}[]} [History] Oldest first.
+ * @property {{Time: string, Status: Status}[]} [History] The changes of the status, oldest first.
  */
 
 /**
+ * What lists show of an instance besides its address and status.
  * @typedef {object} InstanceDetails
  * @property {string} Service
  * @property {string[]} Tags
- * @property {string} [Kind] Such as `connect-proxy`. Absent for an ordinary service.
- * @property {string} [Source] The meta `external-source`.
+ * @property {string} [Kind] A kind such as `connect-proxy`; absent for an ordinary service.
+ * @property {string} [Source] The value of the metadata key `external-source`.
  * @property {Pick<Check, 'CheckID' | 'Name' | 'ServiceID' | 'Output'>} [Check] The worst check, unless all pass.
- *   Its output is truncated.
- * @property {boolean} [Retained] Whether discovery includes it although it fails.
- * @property {Check} [callerCheck] Added by the UI, if it fails for its callers and stays in discovery.
+ *   The agent truncates its output.
+ * @property {boolean} [Retained] Whether discovery includes the instance although it fails.
+ * @property {Check} [callerCheck] Added by the UI if the instance fails for its callers and stays in discovery.
  */
 
 /**
+ * A check that monitors run, with their votes.
  * @typedef {object} MonitoredCheck
  * @property {string} ServiceID
  * @property {string} Node
@@ -50,7 +54,7 @@
  * @property {string} Name
  * @property {Status} Status
  * @property {string} Output
- * @property {string} Notes Of a maintenance check, the reason.
+ * @property {string} Notes For a maintenance check, the reason of the maintenance.
  * @property {string} Type
  * @property {string} Interval
  * @property {string} ServiceID Empty for a node check.
@@ -58,6 +62,7 @@
  */
 
 /**
+ * An instance as the catalog stores it.
  * @typedef {object} Registration
  * @property {string} ID
  * @property {Record<string, string> | null} Meta
@@ -66,13 +71,15 @@
  */
 
 /**
+ * An instance with its node and its checks.
  * @typedef {object} ServiceEntry
  * @property {CatalogNode} Node
  * @property {Registration} Service
- * @property {Check[]} Checks Of the instance and its node.
+ * @property {Check[]} Checks The checks of the instance and of its node.
  */
 
 /**
+ * What is registered on a node.
  * @typedef {object} NodeDetails
  * @property {Registration[] | null} Services
  * @property {Check[] | null} Checks
@@ -89,8 +96,8 @@
  * An invitation that the servers store.
  * @typedef {object} Invitation
  * @property {string} ID
- * @property {string} Group Empty if it is for one node.
- * @property {string} Node Empty if it is for a group.
+ * @property {string} Group Empty if the invitation is for one node.
+ * @property {string} Node Empty if the invitation is for a group.
  * @property {string[]} Services
  * @property {boolean} NoGossip
  * @property {string} Status `valid`, `used`, `expired` or `revoked`.
@@ -104,25 +111,26 @@
  * @typedef {object} Trouble
  * @property {string} Kind `node`, `service`, `server`, `agent`, `cluster`, `visibility`, or one of a later release.
  * @property {Status} Status
- * @property {string} [Health] Of `Service`, or of those in `Touches`. Earlier releases do not send it.
+ * @property {string} [Health] The health of `Service`, or of the services in `Touches`. Earlier releases omit it.
  * @property {string} [Since]
  * @property {string} [Node]
  * @property {string} [Service]
  * @property {string} [Check] The name of a check, or a title.
  * @property {string} [Output]
- * @property {string} [Remedy] Commands in it are in backticks.
+ * @property {string} [Remedy] What to do, with commands in backticks.
  * @property {string} [Condition] A stable name, such as `disk-full`.
  * @property {InstanceAddress[]} [Instances] The failing instances.
  * @property {number} [Of] The service's total number of instances.
  * @property {string[]} [Touches] Services on the failing node.
  * @property {string[]} [AskedBy] Dependent services.
- * @property {string[]} [ProbablyAskedBy] Those of `AskedBy` that are only inferred.
+ * @property {string[]} [ProbablyAskedBy] The services in `AskedBy` whose dependence is only inferred.
  * @property {string[]} [AskedFrom] Dependent nodes.
  */
 
 /**
+ * An entry in the list of recent changes.
  * @typedef {object} Change
- * @property {string} [ID] Of the instance or check.
+ * @property {string} [ID] The ID of the instance or check.
  * @property {'check' | 'service' | 'node' | 'key' | 'server'} Kind
  * @property {number} Index
  * @property {string} Time
@@ -135,6 +143,7 @@
  */
 
 /**
+ * A server's part in consensus.
  * @typedef {object} Server
  * @property {string} ID
  * @property {string} Node
@@ -144,6 +153,7 @@
  */
 
 /**
+ * The leader and the servers of the datacenter.
  * @typedef {object} ClusterState
  * @property {string} [Leader]
  * @property {string} [LeaderlessSince]
@@ -153,6 +163,7 @@
  */
 
 /**
+ * An agent in the gossip pool.
  * @typedef {object} Member
  * @property {string} Name
  * @property {number} Status The gossip status code.
@@ -164,6 +175,7 @@
 /** @typedef {{Roots: {Active: boolean, NotAfter: string}[] | null}} MeshRoots */
 
 /**
+ * The feature level of the cluster, and when it will rise.
  * @typedef {object} Upgrade
  * @property {number} FeatureLevel
  * @property {number} SupportedLevel
@@ -187,12 +199,14 @@
  */
 
 /**
+ * A service that calls another, or that another calls.
  * @typedef {object} Dependency
  * @property {string} Name
- * @property {boolean} [Probable] Inferred from the caller being the only other service of its node.
+ * @property {boolean} [Probable] Whether the caller is inferred from being the only other service of its node.
  */
 
 /**
+ * The callers of a service, and the services that it calls.
  * @typedef {object} Topology
  * @property {Dependency[] | null} Downstreams
  * @property {Dependency[] | null} Upstreams
@@ -208,12 +222,13 @@
  */
 
 /**
+ * An entry of the key/value store.
  * @typedef {object} KeyEntry
  * @property {string} Key
- * @property {string | null} Value Base64.
+ * @property {string | null} Value The value in Base64.
  * @property {string} Flags A 64-bit integer, which the client keeps as a string.
  * @property {number} ModifyIndex
- * @property {string} [Session] The lock holder.
+ * @property {string} [Session] The session that holds the lock.
  */
 
 /**
@@ -238,8 +253,8 @@
 /**
  * A token, a policy or a role.
  * @typedef {object} AclObject
- * @property {string} [ID] Of a policy or role.
- * @property {string} [Name] Of a policy or role.
+ * @property {string} [ID] Only a policy or a role has this field.
+ * @property {string} [Name] Only a policy or a role has this field.
  * @property {string} [Description]
  * @property {number} [ModifyIndex]
  * @property {string} [AccessorID]
@@ -248,7 +263,7 @@
  * @property {string} [AuthMethod]
  * @property {string} [CreateTime]
  * @property {string} [ExpirationTime]
- * @property {string} [ExpirationTTL] Only to create a token.
+ * @property {string} [ExpirationTTL] Sent only to create a token.
  * @property {string} [Rules] Absent in lists.
  * @property {string[] | null} [Datacenters]
  * @property {Grant[]} [Policies]
@@ -279,12 +294,13 @@
  */
 
 /**
- * A condition on a header or a query parameter. Without a text, it must be present.
+ * A condition on a header or a query parameter. Without a text, it requires only that the name is present.
  * @typedef {{Name: string, Invert?: boolean}
  *   & Partial<Record<'Exact' | 'Prefix' | 'Suffix' | 'Contains' | 'Regex', string>>} ValueCondition
  */
 
 /**
+ * What an HTTP request must match.
  * @typedef {object} HttpConditions
  * @property {string} [PathExact]
  * @property {string} [PathPrefix]
@@ -309,6 +325,7 @@
  */
 
 /**
+ * How a route changes and repeats a request.
  * @typedef {object} RouteDestination
  * @property {string} [PrefixRewrite]
  * @property {string} [RequestTimeout]
@@ -328,6 +345,7 @@
  */
 
 /**
+ * The instances at which a discovery chain ends.
  * @typedef {object} ChainTarget
  * @property {string} Service
  * @property {string} [ServiceSubset]
@@ -337,9 +355,10 @@
  */
 
 /**
+ * A discovery chain: the path from a service's name to its instances.
  * @typedef {object} Chain
  * @property {string} Datacenter
- * @property {boolean} [Default] No config entry has shaped it.
+ * @property {boolean} [Default] Whether no config entry has shaped the chain.
  * @property {string} StartNode
  * @property {Record<string, ChainNode>} Nodes
  * @property {Record<string, ChainTarget>} Targets
