@@ -210,3 +210,15 @@ fn tests_do_not_sleep() {
         .collect();
     check("wait for the event, with a deadline:", &sleepers);
 }
+
+/// Tests of real processes cannot pause the clock, so each of their sleeps takes real time.
+#[test]
+fn a_sleep_among_real_processes_says_why() {
+    let mut sleeps = Vec::new();
+    for (name, text) in sources().into_iter().filter(|(name, _)| name.starts_with("agent/tests/whole/")) {
+        let pairs = text.lines().zip(text.lines().skip(1));
+        let unexplained = pairs.filter(|(above, line)| line.contains("sleep(") && !above.trim().starts_with("//"));
+        sleeps.extend(unexplained.map(|(_, line)| format!("{name}: {}", line.trim())));
+    }
+    check("wait for the event, or say in a comment above the sleep why time must pass:", &sleeps);
+}

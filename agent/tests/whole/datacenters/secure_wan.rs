@@ -59,6 +59,7 @@ async fn resolves(agent: &Agent, name: &str, to: &Agent) {
 /// Waits until `doctor` has a finding of this name, and returns its cause.
 async fn diagnosed(agent: &Agent, token: &str, name: &str) -> String {
     until(&format!("{name} at {}", agent.name), async || {
+        // Each attempt starts a process, which would keep a core busy without a pause.
         tokio::time::sleep(std::time::Duration::from_millis(500)).await;
         let (_, report, _) = lictor(Some(agent), &["doctor", "-format=json", &format!("-token={token}")]);
         let report: Value = serde_json::from_str(&report).unwrap();

@@ -27,6 +27,7 @@ fn finding<'a>(report: &'a Value, name: &str) -> Option<&'a Value> {
 /// Waits until `doctor` names this cause, and returns its text.
 async fn named(agent: &Agent, args: &[&str], name: &str) -> String {
     until(&format!("{name} at {}", agent.name), async || {
+        // Each attempt starts a process, which would keep a core busy without a pause.
         tokio::time::sleep(Duration::from_millis(500)).await;
         let (code, report) = doctor(Some(agent), args);
         let mut findings = report["Findings"].as_array().unwrap().iter();
@@ -40,6 +41,7 @@ async fn named(agent: &Agent, args: &[&str], name: &str) -> String {
 
 async fn healthy(agent: &Agent, args: &[&str]) {
     until(&format!("no problem at {}", agent.name), async || {
+        // Each attempt starts a process, which would keep a core busy without a pause.
         tokio::time::sleep(Duration::from_millis(500)).await;
         let (code, report) = doctor(Some(agent), args);
         eprintln!("{report}");

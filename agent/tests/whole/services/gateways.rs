@@ -160,6 +160,7 @@ async fn an_invited_agent_answers_from_all_it_knows_after_a_clean_stop() {
     assert_eq!(dig::resolve(client.ip, "db.node.consul", RecordType::A).await.unwrap().0, ResponseCode::NXDomain);
     // An agent learns what its DNS token permits within a few seconds of its start.
     until("the saved permissions", async || {
+        // Each attempt restarts the agent, so it needs time to learn them first.
         tokio::time::sleep(std::time::Duration::from_secs(2)).await;
         client.stop().await;
         let is_saved = client.dir.join("dns-permissions").exists();

@@ -73,6 +73,7 @@ async fn receive(case: Case, mut stream: TcpStream) -> Option<Vec<u8>> {
             0 => return (!has_length).then_some(received),
             count => received.extend(&chunk[..count]),
         }
+        // The reader must lag behind the sender.
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     Some(received)

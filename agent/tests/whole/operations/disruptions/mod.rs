@@ -129,6 +129,7 @@ impl Site {
         let before = self.proxy.count("/", status);
         self.proxy.set_refusal(Some(status));
         self.give_work(round).await;
+        // The length of the refusal is the fault under test.
         tokio::time::sleep(REFUSAL_TIME).await;
         until(&format!("a response {status}"), async || (self.proxy.count("/", status) > before).then_some(())).await;
         self.proxy.set_refusal(None);

@@ -73,6 +73,7 @@ async fn a_post_over_tcp_avoids_a_connection_that_the_service_may_be_closing() {
         responds(client, host, 200, "").await;
         let post = async || client.post(format!("http://{host}/")).send().await.unwrap().error_for_status().unwrap();
         let first = post().await;
+        // The connection must be idle for too long to be reused for a POST.
         tokio::time::sleep(Duration::from_millis(600)).await;
         assert_ne!(header(&post().await, "seen-peer"), header(&first, "seen-peer"), "{host}");
     }
