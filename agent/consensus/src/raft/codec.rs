@@ -498,7 +498,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn foreign_bytes_are_refused_not_trusted(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_cause_no_panic(bytes in proptest::collection::vec(any::<u8>(), 0..200)) {
             if let Ok(Envelope(crate::Content::Raft(message))) = Envelope::decode(&bytes) {
                 let _ = message.into_engine(1, 2);
             }
