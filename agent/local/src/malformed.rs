@@ -44,7 +44,7 @@ pub fn records() -> Seeds {
         boot: "b".to_owned(),
     };
     vec![
-        ("service", Record::Service { service: Box::new(service), token, is_sidecar: false }.encode()),
+        ("service", Record::Service { service: Box::new(service), token: token.into(), is_sidecar: false }.encode()),
         ("check", Record::Check { spec: Box::new(check.clone()), placement: Placement::Embedded }.encode()),
         ("standalone-check", Record::Check { spec: Box::new(check), placement: Placement::Standalone }.encode()),
         (

@@ -6,7 +6,7 @@
 use super::ports::AssignedPorts;
 use super::service_state::ServiceState;
 use crate::checks::{CheckSpec, Placement};
-use lictor_catalog::model::folded;
+use lictor_catalog::model::{Secret, folded};
 use lictor_catalog::{Service, Status};
 use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::value::RawValue;
@@ -58,7 +58,7 @@ impl RecordKey {
 pub(super) enum Record {
     Service {
         service: Box<Service>,
-        token: String,
+        token: Secret,
         /// Earlier releases ignore it, and so keep a sidecar when its service is deregistered.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_sidecar: bool,
@@ -193,7 +193,7 @@ mod tests {
         let service = serde_json::to_string(&Service::default()).unwrap();
         for (field, is_sidecar) in [("", false), (r#","is_sidecar":true"#, true)] {
             let stored = format!(r#"{{"Service":{{"service":{service},"token":"t"{field}}}}}"#);
-            let record = Record::Service { service: Box::default(), token: "t".to_owned(), is_sidecar };
+            let record = Record::Service { service: Box::default(), token: "t".to_owned().into(), is_sidecar };
             assert_eq!(serde_json::to_string(&record).unwrap(), stored);
             assert_eq!(serde_json::from_str::<Record>(&stored).unwrap(), record);
         }

@@ -13,7 +13,7 @@ pub fn service(service: Service, token: String) -> Write {
 /// A service, which goes with another one if it `is_sidecar`.
 pub fn registration(service: Service, token: String, is_sidecar: bool) -> Write {
     let id = service.id.clone();
-    put(RecordKind::Service, &id, &Record::Service { service: Box::new(service), token, is_sidecar })
+    put(RecordKind::Service, &id, &Record::Service { service: Box::new(service), token: token.into(), is_sidecar })
 }
 
 pub fn check(spec: &CheckSpec, placement: Placement) -> Write {

@@ -129,6 +129,7 @@ impl Local {
                     if self.services.contains_key(&key) {
                         writes.push(Write::Remove(RecordKey::new(RecordKind::Service, &key)));
                     } else {
+                        let token = token.reveal().to_owned();
                         let spec = ServiceSpec { service: *service, token, checks: Vec::new(), warnings: Vec::new() };
                         self.put_service(now, spec, false, Origin::Api, effects);
                         if is_sidecar {

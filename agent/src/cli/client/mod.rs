@@ -103,7 +103,7 @@ impl Client {
             .build()
             .map_err(|error| broken(format!("cannot start: {}", cause(&error))))?;
         Ok(Self {
-            token: Token::new(&options.token),
+            token: Token::new(options.token()),
             failover: Failover::new(std::mem::take(&mut options.servers)),
             options,
             url,
@@ -244,7 +244,7 @@ impl Client {
             request = request.header("X-Consul-Token", token);
         }
         if let Some((user, password)) = &self.options.user {
-            request = request.basic_auth(user, Some(password));
+            request = request.basic_auth(user, Some(password.reveal()));
         }
         request
     }

@@ -5,6 +5,7 @@ use clap::{Arg, ArgMatches, Command};
 use lictor_api::http::bridge::Connection;
 use lictor_base::boolean::parse_bool;
 use lictor_base::cause::cause;
+use lictor_catalog::model::Secret;
 use lictor_client::ClientError;
 use lictor_config::dial::with_host;
 use lictor_config::encoding::read_text;
@@ -51,9 +52,9 @@ pub(crate) struct Options {
     /// The servers that can take its place, beginning with itself.
     pub(super) servers: Vec<reqwest::Url>,
     pub(super) unix: Option<PathBuf>,
-    pub(super) token: String,
+    pub(super) token: Secret,
     pub(super) token_file: Option<PathBuf>,
-    pub(super) user: Option<(String, String)>,
+    pub(super) user: Option<(String, Secret)>,
     pub(super) ca_files: Vec<PathBuf>,
     pub(super) identity: Option<(PathBuf, PathBuf)>,
     pub(super) tls_name: Option<String>,
@@ -65,8 +66,8 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    pub(crate) const fn lacks_token(&self) -> bool {
-        self.token.is_empty()
+    pub(crate) fn lacks_token(&self) -> bool {
+        self.token().is_empty()
     }
 
     /// `env` looks up a variable; `LICTOR_X` takes precedence over `CONSUL_X`.
@@ -103,7 +104,7 @@ impl Options {
         let mut options = Self { verify, warnings, ..Self::default() };
         let address = flag_or_variable("http-addr", "HTTP_ADDR").unwrap_or_else(|| "127.0.0.1:8500".to_owned());
         options.set_address(&address, tls)?;
-        options.token = flag_or_variable("token", "HTTP_TOKEN").unwrap_or_default();
+        options.token = flag_or_variable("token", "HTTP_TOKEN").unwrap_or_default().into();
         // As in Consul, both flags take precedence over both variables.
         let has_flag = |flag| given(flag).is_some_and(|text| !text.is_empty());
         if let Some(path) =
@@ -111,14 +112,14 @@ impl Options {
         {
             let secret = read_token("-token-file", options.token_file.insert(PathBuf::from(&path)))?;
             if !secret.is_empty() {
-                options.token = secret;
-            } else if options.token.is_empty() {
+                options.token = secret.into();
+            } else if options.lacks_token() {
                 options.warnings.push(format!("the token file {path} is ignored, since it is empty"));
             }
         }
         options.user = variable("HTTP_AUTH").map(|text| match text.split_once(':') {
-            Some((user, password)) => (user.to_owned(), password.to_owned()),
-            None => (text, String::new()),
+            Some((user, password)) => (user.to_owned(), password.to_owned().into()),
+            None => (text, Secret::default()),
         });
         options.ca_files.extend(flag_or_variable("ca-file", "CACERT").map(PathBuf::from));
         if let Some(path) = flag_or_variable("ca-path", "CAPATH") {
@@ -153,7 +154,7 @@ impl Options {
     }
 
     pub(crate) fn token(&self) -> &str {
-        &self.token
+        self.token.reveal()
     }
 
     pub(crate) fn ca_files(&self) -> &[PathBuf] {
@@ -171,8 +172,8 @@ impl Options {
 
     /// Uses this token unless one was given.
     pub(crate) fn default_token(&mut self, token: &str) {
-        if self.token.is_empty() {
-            token.clone_into(&mut self.token);
+        if self.lacks_token() {
+            self.token = token.to_owned().into();
         }
     }
 
@@ -220,7 +221,7 @@ impl Options {
                 .map(|one| self.set_address(one, false).map(|()| self.base.clone()))
                 .collect::<Result<_, _>>()?,
             server_name: self.tls_name.unwrap_or_default(),
-            token: self.token,
+            token: self.token.reveal().to_owned(),
             index: 0,
         })
     }
@@ -327,7 +328,7 @@ pub(super) mod tests {
     #[test]
     fn the_token_of_a_flag_takes_precedence_over_the_file_of_a_variable() {
         assert_eq!(
-            options_of(&["--token=narrow"], &[("CONSUL_HTTP_TOKEN_FILE", "/absent")]).expect("options").token,
+            options_of(&["--token=narrow"], &[("CONSUL_HTTP_TOKEN_FILE", "/absent")]).expect("options").token(),
             "narrow"
         );
     }
@@ -372,8 +373,8 @@ pub(super) mod tests {
             ("CONSUL_PARTITION", "p1"),
         ];
         let options = options_of(&["--stale", "--datacenter=dc2"], &env).expect("options");
-        assert_eq!(options.token, "t");
-        assert_eq!(options.user, Some(("u".to_owned(), "p:q".to_owned())));
+        assert_eq!(options.token(), "t");
+        assert_eq!(options.user, Some(("u".to_owned(), "p:q".to_owned().into())));
         assert!(!options.verify);
         assert_eq!(options.ca_files, [PathBuf::from("/ca")]);
         assert_eq!(options.identity, Some(("/c".into(), "/k".into())));
