@@ -17,9 +17,13 @@ pub enum Folder {
     CheckStates,
 }
 
+/// The released name of [`FileError`].
+#[doc(hidden)]
+pub type BadFile = FileError;
+
 /// Why a file cannot be imported.
 #[derive(Debug, thiserror::Error)]
-pub enum BadFile {
+pub enum FileError {
     /// Without the text of the error, which may quote a token.
     #[error("it is not valid JSON from line {}, column {} on; register again what it held", .0.line(), .0.column())]
     Json(#[from] serde_json::Error),
@@ -48,7 +52,7 @@ impl Folder {
     }
 
     /// The records for a file of this folder, its own first. Those of a later folder replace them.
-    pub fn records(self, content: &[u8]) -> Result<Vec<Write>, BadFile> {
+    pub fn records(self, content: &[u8]) -> Result<Vec<Write>, FileError> {
         let mut value: Value = serde_json::from_slice(content)?;
         repair(&mut value);
         let file = Object::of(&value)?;
@@ -60,11 +64,11 @@ impl Folder {
     }
 }
 
-fn service(file: &Object<'_>) -> Result<Vec<Write>, BadFile> {
+fn service(file: &Object<'_>) -> Result<Vec<Write>, FileError> {
     // The oldest releases stored the service without an envelope.
     let service = read_service(&file.object("Service").ok().flatten().unwrap_or(*file))?;
     if service.id.is_empty() || service.name.is_empty() {
-        return Err(BadFile::NoId);
+        return Err(FileError::NoId);
     }
     let token = file.string("Token")?;
     let is_sidecar = file.boolean("LocallyRegisteredAsSidecar")?;
@@ -75,15 +79,15 @@ fn service(file: &Object<'_>) -> Result<Vec<Write>, BadFile> {
 }
 
 /// The check counts as registered over HTTP whatever its `Source`, so a script needs `enable_script_checks`.
-fn check(file: &Object<'_>) -> Result<Write, BadFile> {
-    let row = file.object("Check")?.ok_or(BadFile::NoId)?;
+fn check(file: &Object<'_>) -> Result<Write, FileError> {
+    let row = file.object("Check")?.ok_or(FileError::NoId)?;
     let id = CheckId::from(id(&row)?);
     let service_id = row.string("ServiceID")?;
     let Some(definition) = file.get("ChkType") else {
         if id == CheckId::maintenance_of(&service_id) {
             return Ok(records::maintenance(&service_id, &row.string("Notes")?));
         }
-        return Err(BadFile::NoDefinition(id));
+        return Err(FileError::NoDefinition(id));
     };
     let spec = CheckSpec {
         id,
@@ -100,12 +104,12 @@ fn check(file: &Object<'_>) -> Result<Write, BadFile> {
     Ok(records::check(&spec, if is_standalone { Placement::Standalone } else { Placement::Embedded }))
 }
 
-fn state(file: &Object<'_>) -> Result<Write, BadFile> {
+fn state(file: &Object<'_>) -> Result<Write, FileError> {
     let status = Status::parse(&file.string("Status")?).unwrap_or_default();
     let expires_ms = file.number("Expires", u64::MAX)?.unwrap_or_default().saturating_mul(1000);
     Ok(records::ttl_state(id(file)?, status, file.string("Output")?, expires_ms))
 }
 
-fn id(object: &Object<'_>) -> Result<String, BadFile> {
-    Some(object.string("CheckID")?).filter(|id| !id.is_empty()).ok_or(BadFile::NoId)
+fn id(object: &Object<'_>) -> Result<String, FileError> {
+    Some(object.string("CheckID")?).filter(|id| !id.is_empty()).ok_or(FileError::NoId)
 }
