@@ -111,7 +111,7 @@ impl Host {
     }
 
     pub(crate) fn is_any(&self) -> bool {
-        self.interfaces.first().is_some_and(|one| one.name == ANY_INTERFACE)
+        self.interfaces.first().is_some_and(|interface| interface.name == ANY_INTERFACE)
     }
 
     /// Private IPv4 addresses according to Consul: RFC 1918 and RFC 6598.
@@ -132,7 +132,7 @@ impl Host {
 
     fn unique(&self, wanted: impl Fn(&IpAddr) -> bool) -> Vec<IpAddr> {
         let mut found: Vec<IpAddr> = Vec::new();
-        for ip in self.interfaces.iter().filter(|one| one.is_up()).map(Interface::ip) {
+        for ip in self.interfaces.iter().filter(|interface| interface.is_up()).map(Interface::ip) {
             if wanted(&ip) && !found.contains(&ip) {
                 found.push(ip);
             }
@@ -204,7 +204,7 @@ impl Host {
         let plain = self.expand_templates(text)?;
         let plain = plain.trim();
         if plain.is_empty() {
-            let found = self.interfaces.iter().map(|one| format!("{} {}", one.name, one.network));
+            let found = self.interfaces.iter().map(|interface| format!("{} {}", interface.name, interface.network));
             return Err(AddressError::NotFound(found.collect()));
         }
         let bare = plain.strip_prefix('[').and_then(|inner| inner.strip_suffix(']')).unwrap_or(plain);
@@ -214,13 +214,13 @@ impl Host {
     /// A list of addresses and, where `unix` allows it, of `unix:///path`.
     pub(crate) fn addresses(&self, text: &str, port: u16, unix: bool) -> Result<Vec<HttpAddr>, AddressError> {
         let plain = self.expand_templates(text)?;
-        let one = |word: &str| match word.strip_prefix("unix://") {
+        let parse = |word: &str| match word.strip_prefix("unix://") {
             Some(path) if unix && !path.is_empty() => Ok(HttpAddr::Unix(PathBuf::from(path))),
             Some(_) if unix => Err(AddressError::NoPath),
             Some(_) => Err(AddressError::UnixSocket),
             None => self.address(word).map(|ip| HttpAddr::Tcp(SocketAddr::new(ip, port))),
         };
-        plain.split_whitespace().map(one).collect()
+        plain.split_whitespace().map(parse).collect()
     }
 }
 

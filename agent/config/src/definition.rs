@@ -139,7 +139,7 @@ pub(crate) fn to_request_body(what: DefinitionKind, definition: &Map<String, Val
             match key.and_then(|key| body.remove(&key)) {
                 Some(Value::Array(list)) => checks.extend(list),
                 Some(Value::Null) | None => {}
-                Some(one) => checks.push(one),
+                Some(check) => checks.push(check),
             }
         }
         if !checks.is_empty() {
@@ -196,8 +196,8 @@ impl Block {
 
 /// The block, or all blocks of a list.
 fn blocks(value: &Value) -> impl Iterator<Item = &Map<String, Value>> {
-    let one = value.as_object().into_iter();
-    one.chain(value.as_array().into_iter().flatten().filter_map(Value::as_object))
+    let single = value.as_object().into_iter();
+    single.chain(value.as_array().into_iter().flatten().filter_map(Value::as_object))
 }
 
 /// A parsed definition.

@@ -50,7 +50,7 @@ impl MeshBootstrap {
 fn listed(raw: &Raw) -> &[Value] {
     raw.get("config_entries.bootstrap").map_or(&[], |leaf| match &leaf.value {
         Value::Array(list) => list,
-        one => std::slice::from_ref(one),
+        entry => std::slice::from_ref(entry),
     })
 }
 

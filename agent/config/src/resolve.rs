@@ -488,10 +488,10 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
         autopilot: settings.autopilot()?,
         services: services
             .into_iter()
-            .flat_map(|one| one.spec.services())
+            .flat_map(|definition| definition.spec.services())
             .map(|spec| spec.located(locality.as_ref()))
             .collect(),
-        checks: checks.into_iter().filter_map(|one| one.spec.check()).collect(),
+        checks: checks.into_iter().filter_map(|definition| definition.spec.check()).collect(),
         watches: raw.value("watches").as_array().cloned().unwrap_or_default(),
         debug: Arc::from(""),
         warnings: Vec::new(),

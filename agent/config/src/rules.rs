@@ -272,11 +272,11 @@ pub(crate) fn write_from(settings: &Settings<'_>) -> Result<Vec<IpNet>, ConfigEr
 
 /// A list of networks in CIDR notation.
 pub(crate) fn networks(settings: &Settings<'_>, path: &str) -> Result<Vec<IpNet>, ConfigError> {
-    let one = |text: &String| {
+    let parse = |text: &String| {
         let help = "is not a network; write an address and a length, such as \"10.0.0.0/8\" or \"::1/128\"";
         text.parse().or_else(|_bad: AddrParseError| settings.refuse(path, format!("{text:?} {help}")))
     };
-    settings.texts(path).iter().map(one).collect()
+    settings.texts(path).iter().map(parse).collect()
 }
 
 /// Two listeners must not share an address; a wildcard covers every address.
@@ -303,13 +303,13 @@ fn ports(resolved: &Resolved, shared: &[SharedListener]) -> Result<(), ConfigErr
     let overlap = |a: SocketAddr, b: SocketAddr| {
         a.port() == b.port() && (a.ip() == b.ip() || a.ip().is_unspecified() || b.ip().is_unspecified())
     };
-    for (position, (first, one)) in taken.iter().enumerate() {
+    for (position, (first, address)) in taken.iter().enumerate() {
         for (second, other) in taken.iter().skip(position + 1) {
-            if overlap(*one, *other) && (first != second || one == other) {
+            if overlap(*address, *other) && (first != second || address == other) {
                 return Err(ConfigError::PortTwice {
                     first: (*first).to_owned(),
                     second: (*second).to_owned(),
-                    address: one.to_string(),
+                    address: address.to_string(),
                 });
             }
         }

@@ -223,12 +223,13 @@ const FUNCTIONS: [&str; 19] = [
 
 fn call(host: &Host, function: &str, arguments: &[Value]) -> Result<Value, TemplateError> {
     use Value::{List, Text};
-    let first = |list: Vec<Interface>| Text(list.first().map(|one| one.ip().to_string()).unwrap_or_default());
+    let first =
+        |list: Vec<Interface>| Text(list.first().map(|interface| interface.ip().to_string()).unwrap_or_default());
     let all = |list: Vec<Interface>| Text(addresses(&list).join(" "));
     Ok(match (function, arguments) {
         ("GetAllInterfaces" | ".", []) => List(host.interfaces.clone()),
         ("GetDefaultInterfaces", []) => {
-            let found: Vec<Interface> = host.interfaces.iter().filter(|one| one.default).cloned().collect();
+            let found: Vec<Interface> = host.interfaces.iter().filter(|interface| interface.default).cloned().collect();
             if found.is_empty() {
                 return Err(TemplateError::NoDefaultRoute);
             }
@@ -246,10 +247,11 @@ fn call(host: &Host, function: &str, arguments: &[Value]) -> Result<Value, Templ
         ("exclude", [Text(by), Text(value), List(list)]) => List(select(list, by, value, false)?),
         ("sort", [Text(by), List(list)]) => List(sorted(list.clone(), by)?),
         ("attr" | "Attr", [Text(name), List(list)]) => {
-            Text(list.first().map(|one| attribute(one, name)).transpose()?.unwrap_or_default())
+            Text(list.first().map(|interface| attribute(interface, name)).transpose()?.unwrap_or_default())
         }
         ("join", [Text(name), Text(between), List(list)]) => {
-            let values: Vec<String> = list.iter().map(|one| attribute(one, name)).collect::<Result<_, _>>()?;
+            let values: Vec<String> =
+                list.iter().map(|interface| attribute(interface, name)).collect::<Result<_, _>>()?;
             Text(values.join(between))
         }
         ("limit", [Text(count), List(list)]) => List(list.iter().take(number(count)?).cloned().collect()),
@@ -263,14 +265,14 @@ fn call(host: &Host, function: &str, arguments: &[Value]) -> Result<Value, Templ
         ("unique", [Text(by), List(list)]) => {
             let mut list = list.clone();
             match by.to_lowercase().as_str() {
-                "address" => list.dedup_by_key(|one| one.ip()),
-                "name" => list.dedup_by(|one, before| one.name == before.name),
+                "address" => list.dedup_by_key(|interface| interface.ip()),
+                "name" => list.dedup_by(|interface, before| interface.name == before.name),
                 _ => return Err(TemplateError::Unique(by.clone())),
             }
             List(list)
         }
         ("math", [Text(operation), Text(value), List(list)]) => {
-            List(list.iter().map(|one| apply_math(one, operation, value)).collect::<Result<_, _>>()?)
+            List(list.iter().map(|interface| apply_math(interface, operation, value)).collect::<Result<_, _>>()?)
         }
         _ if FUNCTIONS.contains(&function) => return Err(TemplateError::Arguments(function.to_owned())),
         _ => return Err(TemplateError::Function(function.to_owned())),
@@ -282,13 +284,15 @@ fn number(text: &str) -> Result<usize, TemplateError> {
 }
 
 fn addresses(list: &[Interface]) -> Vec<String> {
-    list.iter().map(|one| one.ip().to_string()).collect()
+    list.iter().map(|interface| interface.ip().to_string()).collect()
 }
 
 /// Reachable addresses, either the private or the public ones, the best first.
 fn usable(host: &Host, private: bool) -> Vec<Interface> {
-    let fits = |one: &&Interface| {
-        one.is_up() && !within(NOT_FORWARDABLE, one.ip()) && within(SPECIAL_PURPOSE, one.ip()) == private
+    let fits = |interface: &&Interface| {
+        interface.is_up()
+            && !within(NOT_FORWARDABLE, interface.ip())
+            && within(SPECIAL_PURPOSE, interface.ip()) == private
     };
     let mut found: Vec<Interface> = host.interfaces.iter().filter(fits).cloned().collect();
     found.sort_by(|a, b| by_default(a, b).then(by_type(a, b)).then(by_size(a, b)));
@@ -298,17 +302,18 @@ fn usable(host: &Host, private: bool) -> Vec<Interface> {
 /// The addresses of an interface, IPv4 before IPv6. The name is a regular expression, but an exact match takes
 /// precedence.
 fn named(host: &Host, name: &str) -> Result<Vec<Interface>, TemplateError> {
-    let mut found: Vec<Interface> = host.interfaces.iter().filter(|one| one.name == name).cloned().collect();
+    let mut found: Vec<Interface> =
+        host.interfaces.iter().filter(|interface| interface.name == name).cloned().collect();
     if found.is_empty() {
         found = select(&host.interfaces, "name", name, true)?;
     }
     if found.is_empty() && !host.is_any() {
-        let mut known: Vec<String> = host.interfaces.iter().map(|one| one.name.clone()).collect();
+        let mut known: Vec<String> = host.interfaces.iter().map(|interface| interface.name.clone()).collect();
         known.dedup();
         return Err(TemplateError::NoInterface { name: name.to_owned(), known });
     }
     found.sort_by(|a, b| {
-        let local = |one: &Interface| within(NOT_FORWARDABLE, one.ip());
+        let local = |interface: &Interface| within(NOT_FORWARDABLE, interface.ip());
         local(a).cmp(&local(b)).then(by_type(a, b)).then(by_size(a, b))
     });
     Ok(found)
@@ -317,7 +322,7 @@ fn named(host: &Host, name: &str) -> Result<Vec<Interface>, TemplateError> {
 /// The interfaces that match, or those that do not.
 fn select(list: &[Interface], by: &str, value: &str, wanted: bool) -> Result<Vec<Interface>, TemplateError> {
     let fits = selector(by, value)?;
-    Ok(list.iter().filter(|one| fits(one) == wanted).cloned().collect())
+    Ok(list.iter().filter(|interface| fits(interface) == wanted).cloned().collect())
 }
 
 type Selector = Box<dyn Fn(&Interface) -> bool>;
@@ -328,11 +333,11 @@ fn selector(by: &str, value: &str) -> Result<Selector, TemplateError> {
     Ok(match by.to_lowercase().as_str() {
         "address" => {
             let regex = regex()?;
-            Box::new(move |one: &Interface| regex.is_match(&text(one.network)))
+            Box::new(move |interface: &Interface| regex.is_match(&text(interface.network)))
         }
         "name" => {
             let regex = regex()?;
-            Box::new(move |one: &Interface| regex.is_match(&one.name))
+            Box::new(move |interface: &Interface| regex.is_match(&interface.name))
         }
         // Interfaces have no port; go-sockaddr compares with 0.
         "port" => {
@@ -340,36 +345,38 @@ fn selector(by: &str, value: &str) -> Result<Selector, TemplateError> {
             Box::new(move |_: &Interface| fits)
         }
         "network" => {
-            let one = |text: &String| {
+            let parse = |text: &String| {
                 let network = text.parse::<IpNet>().or_else(|_address| text.parse::<IpAddr>().map(IpNet::from));
                 network.map_err(|_neither| TemplateError::Network(text.clone()))
             };
-            let networks: Vec<IpNet> = words.iter().map(one).collect::<Result<_, _>>()?;
-            Box::new(move |one: &Interface| networks.iter().any(|network| network.contains(&one.ip())))
+            let networks: Vec<IpNet> = words.iter().map(parse).collect::<Result<_, _>>()?;
+            Box::new(move |interface: &Interface| networks.iter().any(|network| network.contains(&interface.ip())))
         }
         "rfc" | "rfcs" => {
-            let one = |number: &String| RFCS.iter().find(|(known, _)| known == number).map(|(_, networks)| *networks);
-            let one = |number: &String| one(number).ok_or_else(|| TemplateError::Rfc(number.clone()));
-            let networks: Vec<&str> = words.iter().map(one).collect::<Result<_, _>>()?;
-            Box::new(move |one: &Interface| networks.iter().any(|networks| within(networks, one.ip())))
+            let ranges = |number: &String| {
+                let found = RFCS.iter().find(|(known, _)| known == number);
+                found.map(|(_, networks)| *networks).ok_or_else(|| TemplateError::Rfc(number.clone()))
+            };
+            let networks: Vec<&str> = words.iter().map(ranges).collect::<Result<_, _>>()?;
+            Box::new(move |interface: &Interface| networks.iter().any(|networks| within(networks, interface.ip())))
         }
         "size" => {
             let size = number(value)?;
-            Box::new(move |one: &Interface| usize::from(one.network.prefix_len()) == size)
+            Box::new(move |interface: &Interface| usize::from(interface.network.prefix_len()) == size)
         }
         "type" => {
             if let Some(unknown) = words.iter().find(|word| !["ip", "ipv4", "ipv6", "unix"].contains(&word.as_str())) {
                 return Err(TemplateError::Type(unknown.clone()));
             }
-            Box::new(move |one: &Interface| {
-                let family = if one.ip().is_ipv4() { "ipv4" } else { "ipv6" };
+            Box::new(move |interface: &Interface| {
+                let family = if interface.ip().is_ipv4() { "ipv4" } else { "ipv6" };
                 words.iter().any(|word| word == "ip" || word == family)
             })
         }
         "flag" | "flags" => {
             let conditions: Vec<fn(&Interface) -> bool> =
                 words.iter().map(|word| flag(word)).collect::<Result<_, _>>()?;
-            Box::new(move |one: &Interface| conditions.iter().all(|holds| holds(one)))
+            Box::new(move |interface: &Interface| conditions.iter().all(|holds| holds(interface)))
         }
         _ => return Err(TemplateError::Selector(by.to_owned())),
     })
@@ -377,15 +384,17 @@ fn selector(by: &str, value: &str) -> Result<Selector, TemplateError> {
 
 fn flag(word: &str) -> Result<fn(&Interface) -> bool, TemplateError> {
     Ok(match word {
-        "broadcast" => |one| one.flags.contains(&Flag::Broadcast),
-        "down" => |one| !one.is_up(),
-        "forwardable" => |one| !within(NOT_FORWARDABLE, one.ip()),
-        "global unicast" => |one| !one.ip().is_loopback() && !within("169.254.0.0/16 fe80::/10", one.ip()),
-        "link-local unicast" => |one| within("169.254.0.0/16 fe80::/10", one.ip()),
-        "loopback" => |one| one.flags.contains(&Flag::Loopback) || one.ip().is_loopback(),
-        "multicast" => |one| one.flags.contains(&Flag::Multicast),
-        "point-to-point" => |one| one.flags.contains(&Flag::PointToPoint),
-        "up" => |one| one.is_up(),
+        "broadcast" => |interface| interface.flags.contains(&Flag::Broadcast),
+        "down" => |interface| !interface.is_up(),
+        "forwardable" => |interface| !within(NOT_FORWARDABLE, interface.ip()),
+        "global unicast" => {
+            |interface| !interface.ip().is_loopback() && !within("169.254.0.0/16 fe80::/10", interface.ip())
+        }
+        "link-local unicast" => |interface| within("169.254.0.0/16 fe80::/10", interface.ip()),
+        "loopback" => |interface| interface.flags.contains(&Flag::Loopback) || interface.ip().is_loopback(),
+        "multicast" => |interface| interface.flags.contains(&Flag::Multicast),
+        "point-to-point" => |interface| interface.flags.contains(&Flag::PointToPoint),
+        "up" => |interface| interface.is_up(),
         // No interface has an address of these kinds.
         "interface-local multicast" | "link-local multicast" | "unspecified" => |_| false,
         _ => return Err(TemplateError::Flag(word.to_owned())),
@@ -462,9 +471,9 @@ fn host_bits(network: IpNet, length: u8) -> u128 {
     all.checked_shr(length.into()).unwrap_or_default()
 }
 
-fn attribute(one: &Interface, name: &str) -> Result<String, TemplateError> {
-    let ip = one.ip();
-    let network = one.network;
+fn attribute(interface: &Interface, name: &str) -> Result<String, TemplateError> {
+    let ip = interface.ip();
+    let network = interface.network;
     let width = usize::from(network.max_prefix_len());
     let hosts = host_bits(network, network.prefix_len());
     // Networks of one or two addresses have no network or broadcast address: all are usable.
@@ -476,8 +485,8 @@ fn attribute(one: &Interface, name: &str) -> Result<String, TemplateError> {
     Ok(match name.to_lowercase().as_str() {
         "address" | "host" => ip.to_string(),
         "string" => text(network),
-        "name" => one.name.clone(),
-        "flags" => one.flags.iter().map(|flag| flag.name()).collect::<Vec<_>>().join("|"),
+        "name" => interface.name.clone(),
+        "flags" => interface.flags.iter().map(|flag| flag.name()).collect::<Vec<_>>().join("|"),
         "type" => if ip.is_ipv4() { "IPv4" } else { "IPv6" }.to_owned(),
         "port" => "0".to_owned(),
         "network" => text(network.trunc()),
@@ -496,9 +505,9 @@ fn attribute(one: &Interface, name: &str) -> Result<String, TemplateError> {
     })
 }
 
-fn apply_math(one: &Interface, operation: &str, value: &str) -> Result<Interface, TemplateError> {
-    let ip = one.ip();
-    let network = one.network;
+fn apply_math(interface: &Interface, operation: &str, value: &str) -> Result<Interface, TemplateError> {
+    let ip = interface.ip();
+    let network = interface.network;
     let hosts = host_bits(network, network.prefix_len());
     let signed = || match value.parse::<i64>() {
         Ok(number) if value.starts_with(['+', '-']) => Ok(i128::from(number)),
@@ -516,7 +525,7 @@ fn apply_math(one: &Interface, operation: &str, value: &str) -> Result<Interface
         _ => return Err(TemplateError::Operation(operation.to_owned())),
     };
     let moved = IpNet::new(address(bits, ip), length).map_err(|_too_long| TemplateError::Mask(value.to_owned()))?;
-    Ok(Interface { network: moved, ..one.clone() })
+    Ok(Interface { network: moved, ..interface.clone() })
 }
 
 /// Whether one of these networks, separated by blanks, contains the address.

@@ -65,7 +65,8 @@ fn matches_filters(
     }
     let Some(service) = event_filter("service", service_filter)? else { return Ok(true) };
     let tag = event_filter("tag", tag_filter)?;
-    let tagged = |found: &Service| tag.as_ref().is_none_or(|tag| found.tags.iter().any(|one| tag.is_match(one)));
+    let tagged =
+        |found: &Service| tag.as_ref().is_none_or(|tag| found.tags.iter().any(|candidate| tag.is_match(candidate)));
     Ok(services.values().any(|found| service.is_match(&found.name) && tagged(found)))
 }
 

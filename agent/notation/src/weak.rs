@@ -82,7 +82,7 @@ impl<'a> Decoder<'a, '_> {
         match self.value {
             Value::Null => &[],
             Value::Array(items) => items,
-            one => std::slice::from_ref(one),
+            single => std::slice::from_ref(single),
         }
     }
 

@@ -27,10 +27,10 @@ pub(crate) async fn send(agent: &impl Agent, registry: &Registry, is_mesh: bool)
     for tick in 1_u64.. {
         agent.sleep(TICK).await;
         sent.retain(|_, (last, _)| tick - *last < INTERVAL);
-        let is_reported = |one: &Upstream| {
-            one.spec.datacenter.is_none() && one.is_in_mesh() == is_mesh && !one.options.is_passthrough
+        let is_reported = |upstream: &Upstream| {
+            upstream.spec.datacenter.is_none() && upstream.is_in_mesh() == is_mesh && !upstream.options.is_passthrough
         };
-        for upstream in registry.upstreams().iter().filter(|one| is_reported(one)) {
+        for upstream in registry.upstreams().iter().filter(|upstream| is_reported(upstream)) {
             let results = upstream.results();
             let failing = results.iter().filter(|(_, results)| results.successes == 0).count();
             let summary = (failing, (results.len() - failing).min(SERVING_MAX));

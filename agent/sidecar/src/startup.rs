@@ -99,7 +99,9 @@ async fn attempt<A: Agent>(
     upstreams: &[Arc<Upstream>],
     registration: Option<&mut Registration<'_, A>>,
 ) -> Result<(), Error> {
-    for (upstream, loaded) in upstreams.iter().zip(join_all(upstreams.iter().map(|one| load(agent, one))).await) {
+    for (upstream, loaded) in
+        upstreams.iter().zip(join_all(upstreams.iter().map(|upstream| load(agent, upstream))).await)
+    {
         loaded.map_err(|source| Error::Discovery { upstream: upstream.spec.to_string(), source })?;
     }
     let Some(registration) = registration else { return Ok(()) };

@@ -152,12 +152,12 @@ fn maintenance_of(client: &Client, service: Option<&str>) -> Result<Vec<Maintena
 
 /// The node first, then services by id.
 fn from_checks(checks: impl Iterator<Item = Check>) -> Vec<Maintenance> {
-    let one = |check: Check| match &*check.id {
+    let maintenance = |check: Check| match &*check.id {
         NODE_MAINTENANCE => Some(Maintenance::Node { name: check.node, reason: check.notes }),
         _ if check.id.is_maintenance() => Some(Maintenance::Service { id: check.service, reason: check.notes }),
         _ => None,
     };
-    checks.filter_map(one).collect()
+    checks.filter_map(maintenance).collect()
 }
 
 fn show(found: &[Maintenance]) -> String {

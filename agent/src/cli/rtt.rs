@@ -78,7 +78,7 @@ fn servers(client: &Client) -> Result<Vec<NodeCoordinate>, client::ClientError> 
     let datacenters: Vec<Datacenter> = client.get("/v1/coordinate/datacenters", &[])?;
     let named = |Datacenter { datacenter, coordinates }| {
         Vec::into_iter(coordinates)
-            .map(move |one: NodeCoordinate| NodeCoordinate { node: format!("{}.{datacenter}", one.node), ..one })
+            .map(move |entry: NodeCoordinate| NodeCoordinate { node: format!("{}.{datacenter}", entry.node), ..entry })
     };
     Ok(datacenters.into_iter().flat_map(named).collect())
 }

@@ -82,7 +82,8 @@ fn first_line(output: &str) -> String {
 fn remedies(troubles: &[WireTrouble]) -> String {
     let mut seen = BTreeSet::new();
     let advised = troubles.iter().filter(|trouble| !trouble.remedy.is_empty() && seen.insert(&trouble.remedy));
-    let lines: Vec<_> = advised.map(|one| table::printable(&format!("{}: {}", one.check, one.remedy))).collect();
+    let lines: Vec<_> =
+        advised.map(|trouble| table::printable(&format!("{}: {}", trouble.check, trouble.remedy))).collect();
     if lines.is_empty() { String::new() } else { format!("\n{}\n", lines.join("\n")) }
 }
 

@@ -92,11 +92,11 @@ enum HandlerError {
 /// # Errors
 /// [`CommandError::Refused`] for the first that is not valid.
 pub(crate) fn read(config: &Resolved) -> Result<Vec<(Value, Watch)>, CommandError> {
-    let one = |watch: &Value| match watch {
+    let parse = |watch: &Value| match watch {
         Value::Object(watch) => Watch::read(watch),
         other => Err(DefinitionError::NoBlock(other.clone())),
     };
-    let numbered = config.watches.iter().enumerate().map(|(position, watch)| match one(watch) {
+    let numbered = config.watches.iter().enumerate().map(|(position, watch)| match parse(watch) {
         Ok(read) => Ok((watch.clone(), read)),
         Err(problem) => Err(CommandError::Refused(format!("watches: number {}: {problem}", position + 1))),
     });
@@ -237,7 +237,7 @@ impl Handler {
                 ("tls_skip_verify", Value::Bool(on)) => skip_verify = *on,
                 ("header", Value::Object(all)) => {
                     for (name, value) in
-                        all.iter().flat_map(|(name, one)| listed(one).iter().map(move |one| (name, one)))
+                        all.iter().flat_map(|(name, values)| listed(values).iter().map(move |value| (name, value)))
                     {
                         let name: HeaderName = name.parse().map_err(|error| wrong(Box::new(error)))?;
                         headers.append(name, plain(value).parse().map_err(|error| wrong(Box::new(error)))?);

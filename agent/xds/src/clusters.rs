@@ -84,7 +84,9 @@ impl Generator<'_> {
         let Some((target, instances)) = targets.next().flatten() else { return };
         let healthy: Vec<_> = targets
             .flatten()
-            .filter(|(other, instances)| instances.iter().any(|one| one.is_healthy(other.subset.only_passing)))
+            .filter(|(other, instances)| {
+                instances.iter().any(|instance| instance.is_healthy(other.subset.only_passing))
+            })
             .collect();
         let can_fail_over = !healthy.is_empty();
         let can_leave_datacenter = healthy.iter().any(|(other, _)| other.datacenter != target.datacenter);
@@ -112,8 +114,9 @@ impl Generator<'_> {
             return self.resources.mark_provisional(&name);
         }
         // If a failover target has healthy instances, it is preferred to this target's retained ones.
-        if can_fail_over && !instances.iter().any(|one| one.is_healthy(only_passing)) {
-            let released: Vec<_> = instances.iter().map(|one| Instance { is_retained: false, ..one.clone() }).collect();
+        if can_fail_over && !instances.iter().any(|instance| instance.is_healthy(only_passing)) {
+            let released: Vec<_> =
+                instances.iter().map(|instance| Instance { is_retained: false, ..instance.clone() }).collect();
             return self.add_eds_cluster(cluster, &released, only_passing);
         }
         self.add_eds_cluster(cluster, instances, only_passing);

@@ -205,7 +205,7 @@ impl Generator<'_> {
     fn authorization_configs(&mut self, stage: Stage, is_http: bool) -> Result<Vec<Any>, ExtensionError> {
         let extensions = self.snapshot.registration.proxy.envoy_extensions.iter();
         let mut configs = Vec::new();
-        for (number, extension) in extensions.filter(|one| one.name == EXT_AUTHZ).enumerate() {
+        for (number, extension) in extensions.filter(|extension| extension.name == EXT_AUTHZ).enumerate() {
             let arguments: Arguments = weak::decode(&extension.arguments.clone().into_iter().collect())?.0;
             if arguments.stage(is_http)? == stage {
                 let position = if arguments.insert_options.location == "First" { 0 } else { configs.len() };

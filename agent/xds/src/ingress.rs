@@ -38,7 +38,7 @@ impl Generator<'_> {
             let offers = offers(ingress, definition);
             let Some(first) = offers.first() else { continue };
             for offer in &offers {
-                let own = definition.services.iter().position(|one| one.name == offer.definition.name);
+                let own = definition.services.iter().position(|service| service.name == offer.definition.name);
                 let parents = ["/Defaults".to_owned()]
                     .into_iter()
                     .chain(own.map(|at| format!("/Listeners/{number}/Services/{at}")));

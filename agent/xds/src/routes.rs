@@ -137,7 +137,8 @@ fn retry_policy(destination: &RouteDestination) -> Option<RetryPolicy> {
 }
 
 pub(crate) fn hash_policies(balancer: Option<&LoadBalancer>) -> Vec<HashPolicy> {
-    let policies = balancer.filter(|balancer| balancer.is_hash_based()).into_iter().flat_map(|one| &one.hash_policies);
+    let policies =
+        balancer.filter(|balancer| balancer.is_hash_based()).into_iter().flat_map(|balancer| &balancer.hash_policies);
     let convert = |policy: &mesh::HashPolicy| {
         let name = policy.field_value.clone();
         let mut hashed = HashPolicy { terminal: policy.terminal, ..HashPolicy::default() };

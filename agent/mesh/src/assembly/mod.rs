@@ -149,8 +149,8 @@ impl<'a> Assembly<'a> {
         let mesh = or_default(read!(self, Resource::MeshEntry, MeshEntry));
         let is_sidecar = registration.kind == ServiceKind::ConnectProxy.as_str();
         // Gateways inherit the extensions of `proxy-defaults`, which are meant for sidecars.
-        let is_missing = |one: &&EnvoyExtension| {
-            if is_sidecar { !is_envoy || one.name != EXT_AUTHZ } else { !one.is_for_sidecars() }
+        let is_missing = |extension: &&EnvoyExtension| {
+            if is_sidecar { !is_envoy || extension.name != EXT_AUTHZ } else { !extension.is_for_sidecars() }
         };
         let is_denied = self.is_denied_by(registration.proxy.envoy_extensions.iter().filter(is_missing));
         let previous = previous.map(|snapshot| &snapshot.role);

@@ -50,8 +50,9 @@ impl Arrivals {
             let age = now.since(arrival.missing);
             let count = lictor.services_of(name).count();
             let is_starting = count < arrival.instances || lictor.checks_of(name).any(|check| awaits_result(check));
-            let is_refused =
-                lictor.conditions_of(name).any(|one| one.kind() == Some(ConditionKind::RegistrationRefused));
+            let is_refused = lictor
+                .conditions_of(name)
+                .any(|condition| condition.kind() == Some(ConditionKind::RegistrationRefused));
             let is_failing =
                 age < PROBLEM_MAX && (is_refused || (age >= START_MAX && count == 0 && arrival.instances > 0));
             if is_failing {

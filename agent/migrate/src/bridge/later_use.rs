@@ -52,8 +52,12 @@ pub(super) async fn find<H: Host>(
         lictor.store.nodes().filter(|node| has_lost_rows(node, &consul, lictor, finished)).map(|node| &*node.name),
     );
     written.extend((!nodes.is_empty()).then(|| format!("the catalog ({})", names(&nodes))));
-    let agents: BTreeSet<_> =
-        consul.members.values().filter(|one| one.is_alive && !one.is_server).map(|one| one.name.as_str()).collect();
+    let agents: BTreeSet<_> = consul
+        .members
+        .values()
+        .filter(|member| member.is_alive && !member.is_server)
+        .map(|member| member.name.as_str())
+        .collect();
     let written = (!written.is_empty())
         .then(|| format!("Consul has writes that lictor lacks, after the move has finished: {}", written.join(", ")));
     let agents = (!agents.is_empty())

@@ -74,10 +74,10 @@ pub(super) async fn read_lictor<H: Host>(
         .filter(|view| view.leading && view.store.bridge() == Some(bridge));
     let store = view.ok_or(BridgeError::Outdated)?.store.clone();
     let local = host.local();
-    let members = local.members.iter().map(|one| Member {
-        name: one.name.to_string(),
-        is_alive: one.is_live(),
-        is_server: one.is_server(),
+    let members = local.members.iter().map(|member| Member {
+        name: member.name.to_string(),
+        is_alive: member.is_live(),
+        is_server: member.is_server(),
     });
     Ok(ClusterState { store, members: by_name(members.collect()), ..ClusterState::default() })
 }

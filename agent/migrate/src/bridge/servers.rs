@@ -20,8 +20,9 @@ pub(super) fn conflict(node: &str, consul: &Store, lictor: &Store) -> Option<Str
             .then(|| (service.name.clone(), service.address.clone(), service.port, service.tags.clone(), is_critical))
     };
     let services = consul.services_of(node).chain(lictor.services_of(node)).map(|service| service.id.as_str());
-    let differs =
-        |id: &&str| *id != SERVERS_SERVICE && served(consul, id).is_none_or(|one| served(lictor, id) != Some(one));
+    let differs = |id: &&str| {
+        *id != SERVERS_SERVICE && served(consul, id).is_none_or(|instance| served(lictor, id) != Some(instance))
+    };
     let services: BTreeSet<_> = services.filter(differs).collect();
     (!services.is_empty()).then(|| {
         format!(

@@ -59,7 +59,11 @@ impl Policy {
 
     pub(super) fn new(intentions: &Intentions) -> Self {
         Self {
-            rules: intentions.by_source.iter().map(|one| (one.source_name.clone(), Rule::new(one))).collect(),
+            rules: intentions
+                .by_source
+                .iter()
+                .map(|intention| (intention.source_name.clone(), Rule::new(intention)))
+                .collect(),
             default: if intentions.allows_by_default { Ok(()) } else { Err(Denial::Default) },
         }
     }

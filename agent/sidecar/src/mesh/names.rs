@@ -44,7 +44,8 @@ impl Template {
         let upstream = Upstream { destination_name: spec.service.clone(), datacenter, ..Upstream::default() };
         // One upstream cannot exceed the limit, which is above that of an entry.
         let upstreams = self.registration.merge_upstreams(vec![upstream], &self.defaults).unwrap_or_default();
-        let envoy_extensions = own.envoy_extensions.iter().filter(|one| one.may_restrict()).cloned().collect();
+        let envoy_extensions =
+            own.envoy_extensions.iter().filter(|extension| extension.may_restrict()).cloned().collect();
         let proxy = Proxy { upstreams, envoy_extensions, ..Proxy::default() };
         Registration { proxy, ..Registration::clone(&self.registration) }
     }

@@ -145,9 +145,9 @@ impl Grants {
 
 /// Adds what is not there yet.
 fn add<T: PartialEq>(all: &mut Vec<T>, more: Vec<T>) {
-    for one in more {
-        if !all.contains(&one) {
-            all.push(one);
+    for item in more {
+        if !all.contains(&item) {
+            all.push(item);
         }
     }
 }

@@ -35,7 +35,7 @@ pub(super) trait Printable: Serialize {
 
 impl<T: Printable> Printable for Vec<T> {
     fn text(&self, meta: bool) -> String {
-        self.iter().map(|one| one.entry(meta)).collect()
+        self.iter().map(|object| object.entry(meta)).collect()
     }
 }
 

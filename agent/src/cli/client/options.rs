@@ -218,7 +218,7 @@ impl Options {
             ca: self.ca_files.iter().map(|path| pem("-ca-file", path)).collect::<Result<_, _>>()?,
             addresses: addresses
                 .iter()
-                .map(|one| self.set_address(one, false).map(|()| self.base.clone()))
+                .map(|address| self.set_address(address, false).map(|()| self.base.clone()))
                 .collect::<Result<_, _>>()?,
             server_name: self.tls_name.unwrap_or_default(),
             token: self.token.reveal().to_owned(),

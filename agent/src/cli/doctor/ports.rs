@@ -14,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_millis(500);
 pub(super) fn closed<'a>(usable: impl Iterator<Item = &'a HealthEntry>, on_agents_machine: bool) -> Option<Finding> {
     // Without a check, nothing claims that the instance works.
     let checked =
-        usable.filter(|entry| entry.service.port != 0 && entry.checks.iter().any(|one| !one.service.is_empty()));
+        usable.filter(|entry| entry.service.port != 0 && entry.checks.iter().any(|check| !check.service.is_empty()));
     let addresses =
         checked.filter_map(|entry| Some((entry, SocketAddr::new(entry.address().parse().ok()?, entry.service.port))));
     let tried = addresses.filter(|(_, address)| on_agents_machine || !address.ip().is_loopback()).take(TRIED_MAX);

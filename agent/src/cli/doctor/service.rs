@@ -71,7 +71,8 @@ impl Catalog {
 
     /// The number of SRV records that DNS should have. It merges instances with the same address.
     pub(super) fn records(&self, only_passing: bool) -> usize {
-        let endpoints = self.usable(only_passing).map(|one| (&one.node.name, &one.service.address, one.service.port));
+        let endpoints =
+            self.usable(only_passing).map(|entry| (&entry.node.name, &entry.service.address, entry.service.port));
         endpoints.collect::<BTreeSet<_>>().len()
     }
 }
@@ -247,7 +248,7 @@ fn registration(client: &Client, name: &str, access: Access) -> Finding {
 
 /// The instances that DNS leaves out, by kind of reason. They are critical if none is left.
 fn checks(Catalog { instances, is_filtered, .. }: &Catalog, only_passing: bool) -> Vec<Finding> {
-    let excluded: Vec<_> = instances.iter().filter_map(|one| Some((one, obstacle(one, only_passing)?))).collect();
+    let excluded: Vec<_> = instances.iter().filter_map(|entry| Some((entry, obstacle(entry, only_passing)?))).collect();
     let new = if excluded.len() == instances.len() && !is_filtered { Finding::critical } else { Finding::warning };
     let (maintenance, failing): (Vec<_>, Vec<_>) =
         excluded.into_iter().partition(|(_, check)| check.id.is_maintenance());

@@ -78,7 +78,8 @@ impl Selection {
     /// The monitored checks of these instances and their nodes.
     fn votes(&self, client: &Client, instances: &[Instance]) -> Vec<MonitoredCheck> {
         let Some(service) = self.service.as_ref().filter(|_| !instances.is_empty()) else { return Vec::new() };
-        let shown: BTreeSet<_> = instances.iter().flat_map(|one| [(&*one.node, &*one.id), (&*one.node, "")]).collect();
+        let shown: BTreeSet<_> =
+            instances.iter().flat_map(|instance| [(&*instance.node, &*instance.id), (&*instance.node, "")]).collect();
         let read = votes::of_service(client, service)
             .inspect_err(|error| watch::warn(&format!("Warning: cannot read the votes of monitors: {error}")));
         read.into_iter().flatten().filter(|check| shown.contains(&(&check.node, &check.service_id))).collect()
@@ -121,10 +122,11 @@ impl Selection {
 /// Fills in `since`, which Consul's endpoint lacks. It stays empty where the status has changed between the two reads.
 fn add_times(client: &Client, instances: &mut [Instance]) -> Result<(), ClientError> {
     // Filters are case-sensitive, and service names are not.
-    let condition = |one: &Instance| format!("Service.Service == {}", serde_json::json!(one.service));
+    let condition = |instance: &Instance| format!("Service.Service == {}", serde_json::json!(instance.service));
     let conditions: BTreeSet<String> = instances.iter().map(condition).collect();
     let dated: Vec<Instance> = client.get(ALL_INSTANCES, &[("filter", Vec::from_iter(conditions).join(" or "))])?;
-    let times: BTreeMap<_, _> = dated.iter().map(|one| ((&one.node, &one.id, one.status), &one.since)).collect();
+    let times: BTreeMap<_, _> =
+        dated.iter().map(|instance| ((&instance.node, &instance.id, instance.status), &instance.since)).collect();
     for instance in instances {
         if let Some(&since) = times.get(&(&instance.node, &instance.id, instance.status)) {
             instance.since.clone_from(since);

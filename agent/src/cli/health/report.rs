@@ -91,7 +91,8 @@ impl Report<'_> {
     }
 
     fn health_of(&self, service: &str) -> Option<ServiceHealth> {
-        let is_failed_server = |one: &Instance| one.service == SERVERS_SERVICE && one.status != Status::Passing;
+        let is_failed_server =
+            |instance: &Instance| instance.service == SERVERS_SERVICE && instance.status != Status::Passing;
         // The trouble of a node does not list the servers' own service, and that of a hidden instance is hidden too.
         let without_trouble = if service == SERVERS_SERVICE && self.instances.iter().any(is_failed_server) {
             ServiceHealth::Degraded

@@ -95,8 +95,15 @@ pub(super) fn list(matches: &ArgMatches, environment: &Environment) -> Result<Ou
     if intentions.is_empty() {
         return Ok(Output::stderr_line("There are no intentions.", 2));
     }
-    let row =
-        |one: Intention| vec![one.id, one.source_name, one.action, one.destination_name, one.precedence.to_string()];
+    let row = |intention: Intention| {
+        vec![
+            intention.id,
+            intention.source_name,
+            intention.action,
+            intention.destination_name,
+            intention.precedence.to_string(),
+        ]
+    };
     let rows: Vec<_> = intentions.into_iter().map(row).collect();
     Ok(Output::table(table::render(&["ID", "Source", "Action", "Destination", "Precedence"], &rows, environment.bold)))
 }
@@ -123,7 +130,8 @@ pub(super) fn matching(matches: &ArgMatches, environment: &Environment) -> Resul
     let context = CommandError::context("Error matching the connection");
     let found: BTreeMap<String, Option<Vec<Intention>>> =
         environment.client(matches)?.get(&format!("{PATH}/match"), &query).map_err(context)?;
-    let lines = found.into_values().flatten().flatten().map(|one| table::printable(&one.to_string()) + "\n");
+    let lines =
+        found.into_values().flatten().flatten().map(|intention| table::printable(&intention.to_string()) + "\n");
     Ok(Output::text(lines.collect::<String>()))
 }
 

@@ -128,13 +128,14 @@ fn suggestions(
             let nodes = unidentified_nodes.join(", ");
             notes += &format!("{service:?} is also looked up by unidentified programs on: {nodes}\n");
         }
-        let observed = downstreams.into_iter().flatten().filter(|one| EVIDENCE.contains(&one.source.as_str()));
-        let (probable, accepted): (Vec<_>, Vec<_>) = observed.partition(|one| one.probable && !allows_probable);
+        let observed = downstreams.into_iter().flatten().filter(|caller| EVIDENCE.contains(&caller.source.as_str()));
+        let (probable, accepted): (Vec<_>, Vec<_>) = observed.partition(|caller| caller.probable && !allows_probable);
         if probable.is_empty() && accepted.is_empty() {
             continue;
         }
         let mut entry = Entry::load(client, &service)?;
-        for Dependent { name, .. } in probable.iter().filter(|one| entry.deciding(&one.name, &wildcard).is_none()) {
+        for Dependent { name, .. } in probable.iter().filter(|caller| entry.deciding(&caller.name, &wildcard).is_none())
+        {
             notes += &format!(
                 "{name:?} probably uses {service:?}, which was looked up on its node. To allow it, add -probable.\n"
             );

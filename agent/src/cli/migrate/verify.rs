@@ -231,9 +231,9 @@ impl Table {
                     names.keys().map(|name| list(client, &format!("/v1/catalog/service/{}", escape(name)), &[]));
                 Ok(instances.collect::<Result<Vec<_>, _>>()?.concat())
             }
-            Source::Details(all, one) => {
+            Source::Details(all, prefix) => {
                 let rows = list(client, all, &[])?;
-                let details = rows.iter().map(|row| get(client, &format!("{one}{}", escape(&self.id(row))), &[]));
+                let details = rows.iter().map(|row| get(client, &format!("{prefix}{}", escape(&self.id(row))), &[]));
                 details.filter_map(Result::transpose).collect()
             }
             Source::ConfigEntries => {

@@ -33,7 +33,7 @@ pub(crate) fn remove_peer_arguments(command: Command) -> Command {
 pub(crate) fn remove_peer(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let given = |name: &'static str| matches.get_one::<String>(name).map(|value| (name, value.clone()));
     let (name, value) = match (given("id"), given("address")) {
-        (Some(one), None) | (None, Some(one)) => one,
+        (Some(flag), None) | (None, Some(flag)) => flag,
         (Some(_), Some(_)) => return Err(CommandError::Usage("cannot give both an address and id".to_owned())),
         (None, None) => {
             return Err(CommandError::Usage("an address or id is required for the peer to remove".to_owned()));

@@ -44,8 +44,9 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
     if servers.is_empty() {
         return Err(CommandError::Usage("Give the address of each server: -server=IP".to_owned()));
     }
-    let is_repeated =
-        |one: &&Address| matches!(one, Address::Name(_)) && servers.iter().filter(|other| other == one).count() > 1;
+    let is_repeated = |server: &&Address| {
+        matches!(server, Address::Name(_)) && servers.iter().filter(|other| other == server).count() > 1
+    };
     if let Some(name) = servers.iter().find(is_repeated) {
         return Err(CommandError::Usage(format!("-server={name} is given twice")));
     }

@@ -179,7 +179,7 @@ fn targets<'a>(
         ServiceType::ExternalName => Vec::new(),
         ServiceType::LoadBalancer => {
             let ingress = service.status.load_balancer.ingress.iter();
-            external(ingress.filter_map(|one| one.ip.as_ref().or(one.hostname.as_ref())).collect())?
+            external(ingress.filter_map(|point| point.ip.as_ref().or(point.hostname.as_ref())).collect())?
         }
         ServiceType::NodePort => {
             if let Some(cause) = nodes.error {

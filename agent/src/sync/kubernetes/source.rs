@@ -33,8 +33,8 @@ impl<T: PartialEq> Collection<T> {
         match event {
             Event::Listed(mut objects) => {
                 let former: BTreeMap<_, _> = self.objects.extract_if(.., |key, _| covers(scope, key)).collect();
-                for (one, other) in [(&objects, &former), (&former, &objects)] {
-                    let different = one.iter().filter(|(key, object)| other.get(*key) != Some(object));
+                for (side, other) in [(&objects, &former), (&former, &objects)] {
+                    let different = side.iter().filter(|(key, object)| other.get(*key) != Some(object));
                     different.for_each(|(key, object)| changed(key, object));
                 }
                 self.objects.append(&mut objects);

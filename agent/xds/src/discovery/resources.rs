@@ -70,28 +70,28 @@ pub struct Endpoints {
 impl Endpoints {
     /// The endpoints that DNS would list for a token with these permissions.
     pub fn of(target: &Target, instances: &[Instance], settings: &Settings, permissions: &dyn Authorizer) -> Self {
-        let visible = instances
-            .iter()
-            .filter(|one| permissions.service_read(&one.service.name) && permissions.node_read(&one.node.name));
+        let visible = instances.iter().filter(|instance| {
+            permissions.service_read(&instance.service.name) && permissions.node_read(&instance.node.name)
+        });
         let selected = target.select(visible.cloned(), settings);
         let count = selected.len();
         let mut usable: Vec<_> =
-            selected.into_iter().filter_map(|(one, port)| Some((address(&one, port)?, one))).collect();
+            selected.into_iter().filter_map(|(instance, port)| Some((address(&instance, port)?, instance))).collect();
         let omitted = count - usable.len();
         // DNS lists the weight 0 last, and xDS forbids it.
-        let has_weight = usable.iter().any(|(_, one)| one.weight() > 0);
-        usable.retain(|(_, one)| one.weight() > 0 || !has_weight);
-        let zone = preferred_zone(usable.iter().map(|(_, one)| one), settings);
-        let priority = |one: &Instance| u32::from(zone.is_some_and(|zone| !is_in(one, zone)));
+        let has_weight = usable.iter().any(|(_, instance)| instance.weight() > 0);
+        usable.retain(|(_, instance)| instance.weight() > 0 || !has_weight);
+        let zone = preferred_zone(usable.iter().map(|(_, instance)| instance), settings);
+        let priority = |instance: &Instance| u32::from(zone.is_some_and(|zone| !is_in(instance, zone)));
         // Of equal addresses the best stays, so that priority 0 is never left empty.
-        usable.sort_by_key(|(address, one)| (priority(one), Reverse(one.weight()), *address));
+        usable.sort_by_key(|(address, instance)| (priority(instance), Reverse(instance.weight()), *address));
         let mut seen = BTreeSet::new();
         usable.retain(|(address, _)| seen.insert(*address));
 
         let mut groups = BTreeMap::<_, Vec<_>>::new();
-        for (address, one) in usable.iter().take(ENDPOINTS_MAX) {
-            let (region, zone) = locality(one).map(|at| (label(&at.region), label(&at.zone))).unwrap_or_default();
-            let group = Group { priority: priority(one), region, zone, weight: one.weight().max(1).into() };
+        for (address, instance) in usable.iter().take(ENDPOINTS_MAX) {
+            let (region, zone) = locality(instance).map(|at| (label(&at.region), label(&at.zone))).unwrap_or_default();
+            let group = Group { priority: priority(instance), region, zone, weight: instance.weight().max(1).into() };
             groups.entry(group).or_default().push(*address);
         }
         Self {
@@ -159,7 +159,7 @@ fn preferred_zone<'a, 's>(
 ) -> Option<&'s model::Locality> {
     let Near::Zone(own) = &settings.near else { return None };
     let mut instances: Vec<_> = instances.cloned().collect();
-    instances.sort_by_key(|one| is_in(one, own));
+    instances.sort_by_key(|instance| is_in(instance, own));
     order::bring_zone(&mut instances, own);
     is_in(instances.first()?, own).then_some(own)
 }

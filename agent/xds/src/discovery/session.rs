@@ -104,7 +104,7 @@ impl Session {
         self.unacknowledged = self.unacknowledged.saturating_sub(is_reply.into());
         if let (Some(error), Ok(nonce)) = (error_detail, response_nonce.parse()) {
             let reason: Arc<str> = error.message.chars().take(REASON_MAX).collect::<String>().into();
-            for rejected in subscriptions.values_mut().filter(|one| one.sent == Some(nonce)) {
+            for rejected in subscriptions.values_mut().filter(|subscription| subscription.sent == Some(nonce)) {
                 rejected.rejection = Some(Arc::clone(&reason));
             }
         }
@@ -166,7 +166,10 @@ impl Session {
     pub fn response(&mut self) -> Option<Bytes> {
         let nonce = self.nonce + 1;
         // Endpoints come first, so that a listener never reopens to old ones.
-        let due = self.endpoints.values_mut().find(|one| one.sent.is_none() && one.content.is_some());
+        let due = self
+            .endpoints
+            .values_mut()
+            .find(|subscription| subscription.sent.is_none() && subscription.content.is_some());
         let (kind, resources) = if let Some(due) = due {
             // One service in each response, so that its size or its rejection affects no other.
             due.sent = Some(nonce);
@@ -176,11 +179,13 @@ impl Session {
         } else if let Some(all) = all_if_due(&mut self.clusters, nonce, resources::cluster) {
             (Kind::Cluster, all)
         } else {
-            let is_known = |name: &String| self.endpoints.get(name).is_some_and(|one| one.digest.is_some());
-            if self.listeners.iter().any(|(name, one)| one.is_resumed && !is_known(name)) {
+            let is_known =
+                |name: &String| self.endpoints.get(name).is_some_and(|subscription| subscription.digest.is_some());
+            if self.listeners.iter().any(|(name, subscription)| subscription.is_resumed && !is_known(name)) {
                 return None;
             }
-            let is_closed = |name: &str| self.endpoints.get(name).is_some_and(|one| one.closes_listener);
+            let is_closed =
+                |name: &str| self.endpoints.get(name).is_some_and(|subscription| subscription.closes_listener);
             (Kind::Listener, all_if_due(&mut self.listeners, nonce, |name| resources::listener(name, is_closed(name)))?)
         };
         self.nonce = nonce;
@@ -202,7 +207,7 @@ impl Session {
 
 /// All resources, if any is due: a client deletes the listeners and clusters that a response omits.
 fn all_if_due(subscriptions: &mut Subscriptions, nonce: u64, resource: impl Fn(&str) -> Any) -> Option<Vec<Any>> {
-    if subscriptions.values().all(|one| one.sent.is_some()) {
+    if subscriptions.values().all(|subscription| subscription.sent.is_some()) {
         return None;
     }
     for subscription in subscriptions.values_mut() {

@@ -47,7 +47,7 @@ fn children<'a>(message: &'a mut DynamicMessage, field: &str) -> Vec<&'a mut Dyn
     }
     match message.get_field_by_name_mut(field) {
         Some(Value::List(items)) => items.iter_mut().filter_map(Value::as_message_mut).collect(),
-        one => one.and_then(Value::as_message_mut).into_iter().collect(),
+        single => single.and_then(Value::as_message_mut).into_iter().collect(),
     }
 }
 
@@ -70,7 +70,7 @@ impl Generator<'_> {
     fn parse_override(&self, name: &'static str, text: &str) -> Result<DynamicMessage, OverrideError> {
         // Otherwise its own endpoints would undo the denial.
         let mut extensions = self.snapshot.registration.proxy.envoy_extensions.iter();
-        if extensions.any(|one| one.name != EXT_AUTHZ && one.may_restrict()) {
+        if extensions.any(|extension| extension.name != EXT_AUTHZ && extension.may_restrict()) {
             Err(OverrideError::Denied)
         } else {
             json::parse(name, text)

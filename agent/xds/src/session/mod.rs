@@ -137,7 +137,7 @@ impl Session {
         let accepted = resources.all(kind).iter().filter(|(name, encoded)| parents.is_delivered(name, encoded));
         parents.is_idle()
             && children.is_idle()
-            && accepted.flat_map(|(_, one)| &one.children).all(|name| children.wants(name))
+            && accepted.flat_map(|(_, encoded)| &encoded.children).all(|name| children.wants(name))
     }
 
     fn send(&mut self, kind: Kind, scope: Scope) -> Option<DeltaDiscoveryResponse> {

@@ -148,8 +148,8 @@ impl Model {
                 let best = [Variant::Whole, Variant::Without(bad.map(|(service, _)| service.to_owned()).collect())]
                     .into_iter()
                     .map(|variant| encoded.resource(name, &variant))
-                    .find(|one| self.accepts(one))
-                    .map(|one| one.version);
+                    .find(|resource| self.accepts(resource))
+                    .map(|resource| resource.version);
                 rejected += usize::from(best.as_ref() != Some(&encoded.version));
                 if best.is_some() || encoded.restricts {
                     assert_eq!(versions.get(name), best.as_ref(), "seed {seed}: {kind:?} {name}");

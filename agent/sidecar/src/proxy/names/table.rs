@@ -55,7 +55,7 @@ impl Entry {
     }
 
     fn any_upstream(&self, predicate: fn(&Upstream) -> bool) -> bool {
-        self.destination().is_some_and(|destination| destination.upstreams().iter().any(|one| predicate(one)))
+        self.destination().is_some_and(|destination| destination.upstreams().iter().any(|upstream| predicate(upstream)))
     }
 
     fn has_instances(&self) -> bool {

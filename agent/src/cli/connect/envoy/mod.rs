@@ -139,7 +139,7 @@ fn proxy_id(matches: &ArgMatches, environment: &Environment, client: &Client) ->
         (None, Some(service), _) => sidecar_of(client, service),
         (None, None, Some(kind)) => {
             let name = flag_value(matches, "service");
-            let is_named = |one: &Registration| name.as_ref().is_none_or(|name| *name == one.service);
+            let is_named = |proxy: &Registration| name.as_ref().is_none_or(|name| *name == proxy.service);
             Ok(find(client, kind, is_named)?.ok_or(Error::NoGateway(kind.as_str()))?)
         }
         (None, None, None) => Err(Error::NoProxy.into()),
@@ -148,7 +148,7 @@ fn proxy_id(matches: &ArgMatches, environment: &Environment, client: &Client) ->
 
 /// The ID of the proxy of the agent's service with this ID.
 pub(super) fn sidecar_of(client: &Client, service: String) -> Result<String, CommandError> {
-    let is_sidecar = |one: &Registration| one.proxy.destination_service_id.eq_ignore_ascii_case(&service);
+    let is_sidecar = |proxy: &Registration| proxy.proxy.destination_service_id.eq_ignore_ascii_case(&service);
     Ok(find(client, ServiceKind::ConnectProxy, is_sidecar)?.ok_or(Error::NoSidecar(service))?)
 }
 
@@ -162,7 +162,7 @@ fn find(
         client.get("/v1/agent/services", &[]).map_err(CommandError::context("Error listing the agent's services"))?;
     let services = services.values().filter_map(|service| Some(weak::decode::<Registration>(service).ok()?.0));
     let mut ids: Vec<String> =
-        services.filter(|one| one.kind == kind.as_str() && is_wanted(one)).map(|one| one.id).collect();
+        services.filter(|proxy| proxy.kind == kind.as_str() && is_wanted(proxy)).map(|proxy| proxy.id).collect();
     if ids.len() > 1 { Err(Error::Ambiguous(ids.join(", ")).into()) } else { Ok(ids.pop()) }
 }
 
