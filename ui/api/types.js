@@ -2,7 +2,7 @@
 // The agent describes the complete responses at `/v1/openapi.json`. Times are RFC 3339 strings.
 
 /** @typedef {'critical' | 'warning' | 'maintenance' | 'passing'} Status The API reports maintenance as critical. */
-/** @typedef {'down' | 'maintenance' | 'missing' | 'degraded' | 'unknown' | 'healthy'} Health The health of a service. */
+/** @typedef {'down' | 'maintenance' | 'missing' | 'degraded' | 'unknown' | 'healthy'} Health A service's health. */
 
 /**
  * Where an instance runs.
