@@ -103,7 +103,7 @@ impl Client {
             .build()
             .map_err(|error| broken(format!("cannot start: {}", cause(&error))))?;
         Ok(Self {
-            token: Token::new(&options.token),
+            token: Token::new(options.token()),
             failover: Failover::new(std::mem::take(&mut options.servers)),
             options,
             url,
@@ -244,7 +244,7 @@ impl Client {
             request = request.header("X-Consul-Token", token);
         }
         if let Some((user, password)) = &self.options.user {
-            request = request.basic_auth(user, Some(password));
+            request = request.basic_auth(user, Some(password.reveal()));
         }
         request
     }
@@ -342,6 +342,7 @@ impl Agent for Client {
     /// Only without TLS, whose handshakes would burden servers that have many such clients.
     async fn send_on_new_connection(&self, request: Request) -> Result<Response, ClientError> {
         let is_plain_tcp = self.url.as_ref().is_some_and(|url| url.scheme() == "http");
+        // The connection needs a pool of its own: after a 404, the next requests must reach that same agent through it.
         if is_plain_tcp && let Ok(pool) = pool_builder(self.tls.clone()).build() {
             self.reload_token().await;
             let exchange = self.read(self.build_for(&pool, &self.token.secret(), request.clone()));

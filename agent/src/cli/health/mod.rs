@@ -20,6 +20,7 @@ use lictor_client::rows::HealthEntry;
 use lictor_config::flags::switch;
 use report::{Report, Verdicts};
 use serde::Deserialize;
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 use uuid::Uuid;
@@ -39,6 +40,20 @@ pub(crate) fn arguments(command: Command) -> Command {
         "The exit code is 0 if all instances pass (with -passing: at least one), 2 if one does not, there is none or a service is lost, \
          3 if ACLs may hide the instances that decide this, and 1 if the request fails.",
     )
+}
+
+/// The troubles for one report. They are read when they are first needed.
+#[derive(Default)]
+struct Troubles(OnceCell<Vec<WireTrouble>>);
+
+impl Troubles {
+    fn get(&self, client: &Client) -> Result<&[WireTrouble], ClientError> {
+        if let Some(troubles) = self.0.get() {
+            return Ok(troubles);
+        }
+        let troubles = client.block_on(troubles::read(client))?;
+        Ok(self.0.get_or_init(|| troubles))
+    }
 }
 
 /// The instances that the command line selects.
@@ -63,18 +78,19 @@ impl Selection {
     /// The monitored checks of these instances and their nodes.
     fn votes(&self, client: &Client, instances: &[Instance]) -> Vec<MonitoredCheck> {
         let Some(service) = self.service.as_ref().filter(|_| !instances.is_empty()) else { return Vec::new() };
-        let shown: BTreeSet<_> = instances.iter().flat_map(|one| [(&*one.node, &*one.id), (&*one.node, "")]).collect();
+        let shown: BTreeSet<_> =
+            instances.iter().flat_map(|instance| [(&*instance.node, &*instance.id), (&*instance.node, "")]).collect();
         let read = votes::of_service(client, service)
             .inspect_err(|error| watch::warn(&format!("Warning: cannot read the votes of monitors: {error}")));
         read.into_iter().flatten().filter(|check| shown.contains(&(&check.node, &check.service_id))).collect()
     }
 
     /// The verdicts of the troubles are about whole services, so they apply only if no instance is left out.
-    fn verdicts(&self, client: &Client) -> Option<Verdicts> {
+    fn verdicts(&self, client: &Client, troubles: &Troubles) -> Option<Verdicts> {
         if self.only_passing || !self.tags.is_empty() {
             return None;
         }
-        let read = client.block_on(troubles::read(client));
+        let read = troubles.get(client);
         let troubles =
             read.inspect_err(|error| watch::warn(&format!("Warning: cannot read the troubles: {error}"))).ok()?;
         if troubles.iter().any(|trouble| trouble.condition == WireTrouble::NO_CATALOG) {
@@ -83,7 +99,7 @@ impl Selection {
         let lost = troubles.iter().filter(|trouble| trouble.condition == WireTrouble::NO_INSTANCES);
         let is_selected = |name: &String| self.service.as_ref().is_none_or(|own| folded(own) == **name);
         let lost = lost.map(|trouble| trouble.service.clone()).filter(is_selected).collect();
-        Some(Verdicts { health: ServiceHealth::of_services(&troubles), lost })
+        Some(Verdicts { health: ServiceHealth::of_services(troubles), lost })
     }
 
     /// The selected instances in a response from [`Self::path`].
@@ -106,10 +122,11 @@ impl Selection {
 /// Fills in `since`, which Consul's endpoint lacks. It stays empty where the status has changed between the two reads.
 fn add_times(client: &Client, instances: &mut [Instance]) -> Result<(), ClientError> {
     // Filters are case-sensitive, and service names are not.
-    let condition = |one: &Instance| format!("Service.Service == {}", serde_json::json!(one.service));
+    let condition = |instance: &Instance| format!("Service.Service == {}", serde_json::json!(instance.service));
     let conditions: BTreeSet<String> = instances.iter().map(condition).collect();
     let dated: Vec<Instance> = client.get(ALL_INSTANCES, &[("filter", Vec::from_iter(conditions).join(" or "))])?;
-    let times: BTreeMap<_, _> = dated.iter().map(|one| ((&one.node, &one.id, one.status), &one.since)).collect();
+    let times: BTreeMap<_, _> =
+        dated.iter().map(|instance| ((&instance.node, &instance.id, instance.status), &instance.since)).collect();
     for instance in instances {
         if let Some(&since) = times.get(&(&instance.node, &instance.id, instance.status)) {
             instance.since.clone_from(since);
@@ -119,7 +136,7 @@ fn add_times(client: &Client, instances: &mut [Instance]) -> Result<(), ClientEr
 }
 
 /// Whether ACLs may hide instances without a mark on the response, as they do from anonymous callers.
-fn may_hide_silently(client: &Client, names_datacenter: bool) -> Result<bool, ClientError> {
+fn may_hide_silently(client: &Client, troubles: &Troubles, names_datacenter: bool) -> Result<bool, ClientError> {
     #[derive(Deserialize)]
     struct Caller {
         #[serde(rename = "AccessorID")]
@@ -131,7 +148,7 @@ fn may_hide_silently(client: &Client, names_datacenter: bool) -> Result<bool, Cl
         Err(ClientError::Status { status: 401, .. }) => Ok(false),
         // A local token is anonymous in another datacenter, and the list of troubles does not show that.
         _ if names_datacenter => Ok(true),
-        _ => Ok(client.block_on(troubles::read(client))?.iter().any(|trouble| trouble.kind == WireTrouble::VISIBILITY)),
+        _ => Ok(troubles.get(client)?.iter().any(|trouble| trouble.kind == WireTrouble::VISIBILITY)),
     }
 }
 
@@ -146,11 +163,12 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let watched = WatchQuery::list(&selection.path());
     // Not retried, even in a watch: a wrong address or token is a mistake in the command.
     let first = watched.send(&client).map_err(CommandError::context("Error reading health"))?;
-    let may_hide = || may_hide_silently(&client, flag_value(matches, "datacenter").is_some());
-    let render = |body: &[u8], is_filtered: bool| -> Result<Output, CommandError> {
+    let may_hide =
+        |troubles: &Troubles| may_hide_silently(&client, troubles, flag_value(matches, "datacenter").is_some());
+    let render = |body: &[u8], troubles: &Troubles, is_filtered: bool| -> Result<Output, CommandError> {
         let instances = selection.instances(&client, body)?;
         Ok(Report {
-            verdicts: selection.verdicts(&client),
+            verdicts: selection.verdicts(&client, troubles),
             selection: &selection,
             votes: selection.votes(&client, &instances),
             reported: votes::reported(&client, selection.service.as_deref())
@@ -162,15 +180,17 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         .render(format, environment.bold))
     };
     if !is_on(matches, "watch") {
-        let may_hide = may_hide().map_err(CommandError::context("Error reading the caller's permissions"))?;
-        return render(&first.body, first.is_filtered() || may_hide);
+        let troubles = Troubles::default();
+        let may_hide = may_hide(&troubles).map_err(CommandError::context("Error reading the caller's permissions"))?;
+        return render(&first.body, &troubles, first.is_filtered() || may_hide);
     }
     let mut watcher = Watcher::new(&client, watched);
     let mut last = None;
     loop {
         let body = client.block_on(watcher.next(watch::warn))?;
+        let troubles = Troubles::default();
         // Permissions can change during a watch.
-        let output = render(body.as_bytes(), watcher.is_filtered() || may_hide().unwrap_or(true))?;
+        let output = render(body.as_bytes(), &troubles, watcher.is_filtered() || may_hide(&troubles).unwrap_or(true))?;
         if last.as_ref() == Some(&output) {
             continue;
         }
