@@ -241,11 +241,19 @@ impl Bench {
         show(&format!("after {length:?} without servers: agents that still answer"), answering as f64);
         let returned = Instant::now();
         self.start_servers(&[0, 1, 2]).await?;
-        show(
-            "  the servers return: to a change of health in 99 % of the caches, s",
-            self.change_health(returned).await?,
-        );
+        show("  the servers return: to their lists of members, s", returned.elapsed().as_secs_f64());
+        for percent in [50, 99] {
+            let have_returned = async || self.subscribers().iter().sum::<usize>() * 100 >= self.agents.len() * percent;
+            let seconds = Self::time_until(returned, "subscribers", Duration::from_millis(500), have_returned).await?;
+            show(&format!("  to {percent} % of the agents subscribed, s"), seconds);
+        }
+        show("  to a change of health in 99 % of the caches, s", self.change_health(returned).await?);
         show("  to all instances passing, s", self.all_in_catalog(returned).await?);
+        let cpu = self.servers.usage(0)?.cpu;
+        show(
+            "  CPU of the three servers until then, ms for each agent",
+            cpu.as_secs_f64() * 1e3 / self.agents.len() as f64,
+        );
         show("  to an even spread, s", self.evenly_spread(returned).await?);
         Ok(())
     }
