@@ -247,7 +247,6 @@ impl ServerTable {
 /// What is known of them.
 impl ServerTable {
     pub(crate) fn record(&mut self, server: SocketAddr, observation: Observation, now: Instant) {
-        let is_home = self.home_server() == Some(server);
         let record = self.records.entry(server).or_default();
         match observation {
             Observation::Request(kind) => record.note_request(kind, now),
@@ -255,9 +254,8 @@ impl ServerTable {
                 record.dial_failure = None;
                 self.dials.finish(server, now);
                 self.dials.note_contact();
-                if is_home {
-                    self.next_failover = None;
-                }
+                // The wait has ended during an outage, and all agents would try each server that has no leader yet.
+                self.next_failover = None;
             }
             Observation::DialFailure => {
                 if record.fail_dial(now, &mut self.rng) {
