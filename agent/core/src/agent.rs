@@ -297,8 +297,10 @@ impl Agent {
                 effects.push(Effect::Answer { ticket, answer: Answer::Doubted(doubted.unwrap_or_default()) });
             }
             AgentAction::ReportSilence(report) => {
-                self.with_role(|role| role.report_silence(&report, now));
-                effects.push(done);
+                let suspects = self.role.as_mut().and_then(|role| role.report_silence(&report, now));
+                effects.push(
+                    suspects.map_or(done, |suspects| Effect::Answer { ticket, answer: Answer::Suspects(suspects) }),
+                );
             }
             AgentAction::SetServers { cluster, servers, size } => {
                 self.gossip.assume_cluster(now, cluster, &servers);

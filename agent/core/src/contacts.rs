@@ -4,6 +4,10 @@ use lictor_base::time::Instant;
 use lictor_catalog::Node;
 use std::sync::Arc;
 use std::time::Duration;
+use uuid::Uuid;
+
+/// The agents that have neither had a recent contact nor failed, each with the silence that counts against it.
+pub type Suspects = Vec<(Uuid, Duration)>;
 
 /// One collection of contacts from the servers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -12,6 +16,8 @@ pub struct SilenceReport {
     pub(crate) contacts: Vec<(Arc<Node>, Option<Instant>)>,
     pub(crate) limit: Option<Duration>,
     pub(crate) reconnection_delay: Duration,
+    pub(crate) is_overloaded: bool,
+    pub(crate) suspects: Suspects,
 }
 
 impl SilenceReport {
@@ -24,6 +30,18 @@ impl SilenceReport {
         limit: Option<Duration>,
         reconnection_delay: Duration,
     ) -> Self {
-        Self { collected_at, contacts, limit, reconnection_delay }
+        Self { collected_at, contacts, limit, reconnection_delay, is_overloaded: false, suspects: Vec::new() }
+    }
+
+    /// Says whether a server has lately been too busy to accept the connection of an agent.
+    #[must_use]
+    pub fn with_overload(self, is_overloaded: bool) -> Self {
+        Self { is_overloaded, ..self }
+    }
+
+    /// Adds the suspects of the previous collection, which another leader may have made.
+    #[must_use]
+    pub fn with_suspects(self, suspects: Suspects) -> Self {
+        Self { suspects, ..self }
     }
 }

@@ -1,6 +1,7 @@
 //! Everything the agent does to the outside world: one closed enum, carried out in order by the runtime or the
 //! simulator.
 
+use crate::contacts::Suspects;
 use crate::order::{ClusterRecoveryError, OperationError, RecoveryPlan, Reloaded};
 use crate::report::ReplicaReport;
 use crate::unserved::Unserved;
@@ -240,6 +241,8 @@ pub enum Answer {
     /// `None` if there is no such check, or it connects to nothing.
     #[doc(hidden)]
     CheckEndpoint(Option<(String, u16)>),
+    /// The leader's response to a report of silence.
+    Suspects(Suspects),
 }
 
 /// A member's response to a keyring operation.

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 /// A list of node IDs. The response has those that have talked to the server lately, each with the time since then.
 pub const CONTACTS: &str = "/contacts";
-/// Maximum size of that list, in bytes.
+/// The leader's suspects, for its successor. The response says whether the server has lately turned an agent away.
+pub const SUSPECTS: &str = "/suspects";
+/// Maximum size of either list, in bytes.
 pub const CONTACTS_MAX: usize = 512 << 10;
 /// No request. The response is [`Promptness`].
 pub const PROMPTNESS: &str = "/promptness";

@@ -30,6 +30,7 @@
 //! | `/bootstrap` | one bootstrap message | 200 |
 //! | `/replica` | a `ReplicaReport` | 200 |
 //! | `/contacts` | node IDs | those that have talked to this server lately, each with the time since then |
+//! | `/suspects` | node IDs, each with the length of its silence | whether this server was lately too busy to accept a connection |
 //! | `/promptness` | nothing | whether this server could take over from a leader that lacks CPU time |
 //! | `/settings` | [`AskedSettings`], also without [`Hello`] | a configuration in JSON, or 403 or 503 with the reason as text |
 //! | `/certificate` | [`AskedCertificate`], also without [`Hello`] | the certificate in DER, or 403 or 503 with the reason as text |
@@ -187,7 +188,16 @@ impl Paths {
     /// The paths of this release.
     #[must_use]
     pub fn of_this_release() -> Self {
-        let others = [CALLS, REPLICA, ECHO, leader::CONTACTS, leader::PROMPTNESS, refresh::REFRESH, servers::SERVERS];
+        let others = [
+            CALLS,
+            REPLICA,
+            ECHO,
+            leader::CONTACTS,
+            leader::SUSPECTS,
+            leader::PROMPTNESS,
+            refresh::REFRESH,
+            servers::SERVERS,
+        ];
         let mut paths =
             [&PATHS[..], &views::PATHS, &wan::PATHS, &monitor::PATHS, &others, &[SAVE_BEFORE_RESTORE]].concat();
         paths.retain(|path| !RETIRED.contains(path));

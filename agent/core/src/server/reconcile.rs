@@ -27,7 +27,7 @@ use super::brake::{Brake, Verdict};
 use super::roster::Roster;
 use super::silence::SilenceDetector;
 use super::trust::GossipTrust;
-use crate::contacts::SilenceReport;
+use crate::contacts::{SilenceReport, Suspects};
 use lictor_base::time::Instant;
 use lictor_catalog::model::{SERF_HEALTH, SERVERS_SERVICE, folded};
 use lictor_catalog::{Command, Deregister, Node, Status, Store};
@@ -235,6 +235,10 @@ impl Reconciler {
     pub(super) fn update_silence(&mut self, report: &SilenceReport, store: &Store) -> bool {
         let rejudged = self.silence.update(report, store);
         self.add_rejudged(&rejudged)
+    }
+
+    pub(super) fn suspects(&self) -> Suspects {
+        self.silence.suspects()
     }
 
     fn add_rejudged(&mut self, agents: &[Uuid]) -> bool {

@@ -1,13 +1,16 @@
 //! Failure detection for agents without gossip, by their contacts with the servers.
 //!
-//! Only what this leader has observed counts: a new contact shows that an agent is alive, and silence throughout the limit
+//! Only what a leader has observed counts: a new contact shows that an agent is alive, and silence throughout the limit
 //! that it has failed. Until then, the catalog stays as it is. So an election, a restore or a pause of the leader neither
 //! fails nor revives a node. An agent that reports the loss of its address has failed too.
 //!
-//! `agent/dispatch/src/tasks/contacts.rs` collects the contacts.
+//! A leader continues the counts of its predecessor's [`Suspects`], so that repeated elections keep no dead node alive.
+//! While servers turn connections away, a live agent may be silent, and the counts advance slowly.
+//!
+//! `agent/dispatch/src/tasks/contacts.rs` collects the contacts, and passes the suspects to the other servers.
 
 use super::brake::{REPORT_GAP_MAX, Verdict};
-use crate::contacts::SilenceReport;
+use crate::contacts::{SilenceReport, Suspects};
 use lictor_base::time::Instant;
 use lictor_catalog::model::ConditionKind;
 use lictor_catalog::{Index, Node, Store};
@@ -15,21 +18,26 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Not replicated: a new leader begins anew.
+/// An overload makes failures take this many times as long. The counts do not stop, since it may never end.
+const OVERLOAD_FACTOR: u32 = 10;
+
+/// The observations of one leader. They are not replicated.
 #[derive(Debug, Default)]
 pub(super) struct SilenceDetector {
     /// By ID and creation, so that a node which is registered anew inherits no verdict.
     nodes: BTreeMap<(Uuid, Index), Observation>,
-    /// The first of the collections that have followed each other without a gap.
-    started: Instant,
+    /// How long the collections have followed each other without a gap. An overload slows this count too.
+    observed: Duration,
     collected_at: Instant,
     last_restore: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Observation {
-    /// The last contact, or the start of the observation if that is later. Time without observation is added.
-    silent_since: Instant,
+    /// The time that has counted since the last contact.
+    silence: Duration,
+    /// Whether the last collection had a recent contact.
+    is_heard: bool,
     verdict: Verdict,
 }
 
@@ -38,45 +46,58 @@ impl SilenceDetector {
     pub(super) fn update(&mut self, report: &SilenceReport, store: &Store) -> Vec<Uuid> {
         let now = report.collected_at;
         let elapsed = now.since(self.collected_at);
-        let unobserved = if report.limit.is_some() { Duration::ZERO } else { elapsed };
         if elapsed > REPORT_GAP_MAX || self.last_restore != store.last_restore() {
             self.nodes.clear();
         }
+        let slowed = if report.is_overloaded { elapsed / OVERLOAD_FACTOR } else { elapsed };
+        let counted = if report.limit.is_some() { slowed } else { Duration::ZERO };
+        self.observed += slowed;
+        let mut inherited = BTreeMap::new();
         if self.nodes.is_empty() {
-            self.started = now;
+            self.observed = Duration::ZERO;
+            inherited.extend(report.suspects.iter().copied());
         }
         self.collected_at = now;
         self.last_restore = store.last_restore();
-        let limit = report.limit.filter(|limit| now.since(self.started) >= *limit + report.reconnection_delay);
 
         let mut rejudged = Vec::new();
         let mut nodes = Vec::with_capacity(report.contacts.len());
         for (node, contact) in &report.contacts {
             let Some(id) = node.id else { continue };
             let key = (id, node.create_index);
-            let first = Observation { silent_since: now, verdict: Verdict::Undecided };
-            let old = self.nodes.get(&key).copied().unwrap_or(first);
-            let silent_since = now.min(old.silent_since + unobserved).max(contact.unwrap_or_default());
+            let (silence, old_verdict) = match self.nodes.get(&key) {
+                Some(old) => (old.silence.saturating_add(counted), old.verdict),
+                None => (inherited.get(&id).copied().unwrap_or_default(), Verdict::Undecided),
+            };
+            let contact_age = contact.map_or(Duration::MAX, |contact| now.since(contact));
+            let silence = silence.min(contact_age);
+            // An older contact, as from a server that was cut off, may be that of an agent which has died since.
+            let is_heard = contact_age <= REPORT_GAP_MAX;
+            let exceeds = |limit| silence >= limit && silence.max(self.observed) >= limit + report.reconnection_delay;
             // It may reach the servers from another address, while callers get the one that it has lost.
             let has_lost_address =
-                store.conditions_of(&node.name).any(|one| one.kind() == Some(ConditionKind::AddressLost));
-            // An older contact, as from a server that was cut off, may be that of an agent which has died since.
+                store.conditions_of(&node.name).any(|condition| condition.kind() == Some(ConditionKind::AddressLost));
             let verdict = if has_lost_address {
                 Verdict::Failed
-            } else if contact.is_some_and(|contact| now.since(contact) <= REPORT_GAP_MAX) {
+            } else if is_heard {
                 Verdict::Alive
-            } else if limit.is_some_and(|limit| now.since(silent_since) >= limit) {
+            } else if report.limit.is_some_and(exceeds) {
                 Verdict::Failed
             } else {
-                old.verdict
+                old_verdict
             };
-            if verdict != old.verdict {
+            if verdict != old_verdict {
                 rejudged.push(id);
             }
-            nodes.push((key, Observation { silent_since, verdict }));
+            nodes.push((key, Observation { silence, is_heard, verdict }));
         }
         self.nodes = BTreeMap::from_iter(nodes);
         rejudged
+    }
+
+    pub(super) fn suspects(&self) -> Suspects {
+        let silent = self.nodes.iter().filter(|(_, node)| !node.is_heard && node.verdict != Verdict::Failed);
+        silent.map(|((id, _), node)| (*id, node.silence)).collect()
     }
 
     pub(super) fn verdict(&self, node: &Node, store: &Store) -> Verdict {
@@ -99,6 +120,11 @@ mod tests {
         Node { id: Some(Uuid::from_u128(1)), ..Node::default() }
     }
 
+    fn report(second: u64, contact: Option<u64>, limit: Option<Duration>) -> SilenceReport {
+        let at = |second| Instant::BOOT + Duration::from_secs(second);
+        SilenceReport::new(at(second), vec![(Arc::new(node()), contact.map(at))], limit, Duration::from_secs(2))
+    }
+
     /// The verdict after a report in each of these seconds.
     fn observe(
         detector: &mut SilenceDetector,
@@ -106,11 +132,9 @@ mod tests {
         contact: Option<u64>,
         limit: Option<Duration>,
     ) -> Verdict {
-        let at = |second| Instant::BOOT + Duration::from_secs(second);
         let store = Store::default();
         for second in seconds {
-            let contacts = vec![(Arc::new(node()), contact.map(at))];
-            detector.update(&SilenceReport::new(at(second), contacts, limit, Duration::from_secs(2)), &store);
+            detector.update(&report(second, contact, limit), &store);
         }
         detector.verdict(&node(), &store)
     }
@@ -130,6 +154,32 @@ mod tests {
         let detector = &mut SilenceDetector::default();
         assert_eq!(observe(detector, 100..=131, Some(100), LIMIT), Verdict::Alive);
         assert_eq!(observe(detector, 132..=132, None, LIMIT), Verdict::Failed);
+    }
+
+    #[test]
+    fn an_overload_makes_a_failure_take_ten_times_as_long() {
+        let detector = &mut SilenceDetector::default();
+        let store = Store::default();
+        let failed_at = (100..1000).find(|second| {
+            detector.update(&report(*second, None, LIMIT).with_overload(true), &store);
+            detector.verdict(&node(), &store) == Verdict::Failed
+        });
+        assert_eq!(failed_at, Some(100 + 320));
+    }
+
+    #[test]
+    fn a_leader_continues_the_count_of_its_predecessor_unless_it_knows_a_contact() {
+        let store = Store::default();
+        let predecessor = &mut SilenceDetector::default();
+        observe(predecessor, 100..=120, None, LIMIT);
+        for (contact, expected) in [(None, Verdict::Failed), (Some(122), Verdict::Undecided)] {
+            let detector = &mut SilenceDetector::default();
+            detector.update(&report(130, contact, LIMIT).with_suspects(predecessor.suspects()), &store);
+            assert_eq!(observe(detector, 131..=141, contact, LIMIT), Verdict::Undecided);
+            assert_eq!(observe(detector, 142..=142, contact, LIMIT), expected);
+        }
+        observe(predecessor, 121..=121, Some(121), LIMIT);
+        assert_eq!(predecessor.suspects(), []);
     }
 
     #[test]

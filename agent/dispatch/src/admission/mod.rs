@@ -134,7 +134,13 @@ pub async fn start<H: Host>(host: &H, class: Class, agent: Option<&str>) -> Resu
 pub async fn handshake<H: Host>(host: &H, address: IpAddr) -> Result<(), Unserved> {
     let Some(gates) = gates(host) else { return Ok(()) };
     let requester = || Requester { address: Some(address), ..Requester::default() };
-    pass(host, &gates.starts, Class::Background, HANDSHAKE_COST, host.now() + CALL_TIMEOUT, requester).await
+    let turn = pass(host, &gates.starts, Class::Background, HANDSHAKE_COST, host.now() + CALL_TIMEOUT, requester);
+    turn.await.inspect_err(|_| note_refused_connection(host))
+}
+
+/// Records that this server has turned a connection away. The leader then gives silent agents more time.
+pub fn note_refused_connection<H: Host>(host: &H) {
+    host.state().contacts.note_refusal(host.now());
 }
 
 /// Waits for a place among the large reads in progress.

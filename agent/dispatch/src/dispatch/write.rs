@@ -57,6 +57,7 @@ pub fn action_response(answer: Answer, facts: &Facts, call: &Call) -> Attempt<Re
         Answer::Fired(result) => answer::fired(result, pretty),
         Answer::Done
         | Answer::Doubted(_)
+        | Answer::Suspects(_)
         | Answer::Prompt(_)
         | Answer::Credentials(_)
         | Answer::OwnKeys(_)

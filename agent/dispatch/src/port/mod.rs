@@ -124,6 +124,8 @@ pub enum Unary {
     RelayPart {
         age: bool,
     },
+    /// The agents without gossip that the leader has not heard from.
+    Suspects,
 }
 
 /// The formats of a request for rows, oldest first. Those without a token count as anonymous.
@@ -160,6 +162,7 @@ impl Endpoint {
             rpc::monitor::RELAYED_MONITOR => Self::Unary(Unary::RelayedMonitor),
             rpc::monitor::PROTECTED => Self::Unary(Unary::Protected),
             rpc::leader::CONTACTS => Self::Unary(Unary::Contacts),
+            rpc::leader::SUSPECTS => Self::Unary(Unary::Suspects),
             rpc::leader::PROMPTNESS => Self::Unary(Unary::Promptness),
             "/follow" => Self::Follow,
             HOME_SUBSCRIBE => Self::Subscribe(Format::Deltas, HeartbeatFormat::Home),
@@ -190,7 +193,7 @@ impl Unary {
             Self::Call | Self::Submit { .. } | Self::Remote { .. } => COMMAND_BYTES_MAX,
             Self::Monitor | Self::LegacyMonitor => rpc::monitor::REPORT_MAX,
             Self::RelayedMonitor => rpc::monitor::REPORT_MAX + MESSAGE_MAX,
-            Self::Contacts => rpc::leader::CONTACTS_MAX,
+            Self::Contacts | Self::Suspects => rpc::leader::CONTACTS_MAX,
             _ => MESSAGE_MAX,
         }
     }
@@ -204,7 +207,8 @@ impl Unary {
             Self::Part(_) | Self::View(_) | Self::RelayPart { .. } => Some(Class::Subscription),
             Self::Call | Self::BatchedCall | Self::Submit { .. } | Self::Remote { .. } => None,
             Self::Registration | Self::Status | Self::Echo | Self::Monitor | Self::Protected => None,
-            Self::LegacyMonitor | Self::RelayedMonitor | Self::Contacts | Self::Promptness | Self::Servers => None,
+            Self::LegacyMonitor | Self::RelayedMonitor | Self::Servers => None,
+            Self::Contacts | Self::Suspects | Self::Promptness => None,
         }
     }
 
@@ -286,7 +290,7 @@ pub fn admit<H: ClusterMember>(host: &H, connection: &PeerConnection, path: &str
         | Endpoint::State
         | Endpoint::Bootstrap
         | Endpoint::Replica
-        | Endpoint::Unary(Unary::Contacts | Unary::Promptness | Unary::RelayedMonitor) => {
+        | Endpoint::Unary(Unary::Contacts | Unary::Suspects | Unary::Promptness | Unary::RelayedMonitor) => {
             if connection.peer != Peer::Server {
                 return Err(PortError::NotServer);
             }
@@ -365,6 +369,10 @@ pub async fn serve<H: ClusterMember>(
         Unary::Contacts => {
             let nodes: Vec<_> = decode_request(&body)?;
             rpc::encode(&host.state().contacts.ages(&nodes, host.now()))
+        }
+        Unary::Suspects => {
+            host.state().contacts.set_suspects(decode_request(&body)?, host.now());
+            rpc::encode(&host.state().contacts.is_overloaded(host.now()))
         }
         Unary::Monitor | Unary::LegacyMonitor => {
             let is_legacy = request == Unary::LegacyMonitor;

@@ -1,31 +1,58 @@
-//! When each agent has last talked to this server.
+//! What this server knows about the silence of agents: when each has last talked to it, whether it could have heard all
+//! of them, and which ones the leader suspects.
 
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
+use lictor_core::contacts::Suspects;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Far longer than the leader takes to collect a contact.
+/// Far longer than the leader takes to collect a contact, or the servers to elect another.
 const RETENTION: Duration = Duration::from_secs(60);
+/// How long a refused connection shows an overload. It spans two collections.
+const REFUSAL_RETENTION: Duration = Duration::from_secs(5);
 
-/// Holds only nodes of the catalog, which bounds its size.
 #[derive(Debug, Default)]
-pub(crate) struct Contacts(Mutex<BTreeMap<Uuid, Instant>>);
+pub(crate) struct Contacts {
+    /// Holds only nodes of the catalog, which bounds its size.
+    latest: Mutex<BTreeMap<Uuid, Instant>>,
+    overloaded_until: Mutex<Instant>,
+    /// The leader's last list, and when it expires. An agent in an older one may have returned unnoticed.
+    suspects: Mutex<(Suspects, Instant)>,
+}
 
 impl Contacts {
     pub(crate) fn note(&self, node: Uuid, now: Instant) {
-        lock(&self.0).insert(node, now);
+        lock(&self.latest).insert(node, now);
     }
 
     /// The time since the last contact, for those of these nodes that had one.
     pub(crate) fn ages(&self, nodes: &[Uuid], now: Instant) -> Vec<(Uuid, Duration)> {
-        let contacts = lock(&self.0);
+        let contacts = lock(&self.latest);
         nodes.iter().filter_map(|node| Some((*node, now.since(*contacts.get(node)?)))).collect()
     }
 
     pub(crate) fn remove_expired(&self, now: Instant) {
-        lock(&self.0).retain(|_, contact| now.since(*contact) < RETENTION);
+        lock(&self.latest).retain(|_, contact| now.since(*contact) < RETENTION);
+    }
+
+    /// Records that this server was too busy for a connection, whose agent it therefore cannot hear.
+    pub(crate) fn note_refusal(&self, now: Instant) {
+        *lock(&self.overloaded_until) = now + REFUSAL_RETENTION;
+    }
+
+    pub(crate) fn is_overloaded(&self, now: Instant) -> bool {
+        now < *lock(&self.overloaded_until)
+    }
+
+    pub(crate) fn set_suspects(&self, suspects: Suspects, now: Instant) {
+        *lock(&self.suspects) = (suspects, now + RETENTION);
+    }
+
+    pub(crate) fn suspects(&self, now: Instant) -> Suspects {
+        let (suspects, expires) = &*lock(&self.suspects);
+        if now < *expires { suspects.clone() } else { Vec::new() }
     }
 }

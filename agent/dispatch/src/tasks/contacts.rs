@@ -1,19 +1,21 @@
 //! The leader collects when agents have last talked to any server: those without gossip, and those that the brake on mass
-//! failures doubts.
+//! failures doubts. It also passes its suspects to the other servers, one of which will be its successor.
 
 use super::LOG;
 use crate::host::Host;
 use crate::servers::Link;
 use crate::servers::request::EncodedRequest;
 use crate::state::State;
+use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use lictor_api::call::AgentAction;
 use lictor_api::rpc;
-use lictor_api::rpc::leader::{CONTACTS, CONTACTS_MAX};
+use lictor_api::rpc::leader::{CONTACTS, CONTACTS_MAX, SUSPECTS};
 use lictor_base::time::Instant;
-use lictor_core::contacts::SilenceReport;
+use lictor_core::contacts::{SilenceReport, Suspects};
 use lictor_core::effect::Answer;
 use lictor_core::view::{OUTDATED_AFTER, Server};
+use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use uuid::Uuid;
@@ -74,7 +76,9 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
             // Each later step looks them up by ID, which is faster in order.
             nodes.sort_by_cached_key(|node| node.id);
             let ids = Vec::from_iter(nodes.iter().filter_map(|node| node.id));
-            let Collection { contacts, missing } = collect(host, &ids).await;
+            let suspects = state.contacts.suspects(collected_at);
+            let (Collection { contacts, missing }, is_overloaded) =
+                join(collect(host, &ids), share_suspects(host, &suspects)).await;
             failures = if missing.is_some() { failures + 1 } else { 0 };
             if let Some(server) = &missing
                 && failures.is_multiple_of(WARN_EVERY)
@@ -83,8 +87,13 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
             }
             let contacts = nodes.into_iter().zip(ids.iter().map(|id| contacts.get(id).copied())).collect();
             let limit = missing.is_none().then(|| timing.silence_limit());
-            let report = SilenceReport::new(collected_at, contacts, limit, timing.reconnection_delay());
-            host.act(AgentAction::ReportSilence(report), host.now() + TIMEOUT).await;
+            let report = SilenceReport::new(collected_at, contacts, limit, timing.reconnection_delay())
+                .with_overload(is_overloaded)
+                .with_suspects(suspects);
+            if let Answer::Suspects(suspects) = host.act(AgentAction::ReportSilence(report), host.now() + TIMEOUT).await
+            {
+                state.contacts.set_suspects(suspects, collected_at);
+            }
         }
         host.pause(
             (collected_at + collected_at.until_tick(timing.collection_interval())).since(host.now()),
@@ -92,6 +101,16 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
         )
         .await;
     }
+}
+
+/// Sends the suspects to the other servers. Returns whether any server is overloaded.
+async fn share_suspects<H: Host>(host: &H, suspects: &Suspects) -> bool {
+    // The rest get their turn once these have failed.
+    let body = rpc::encode(&Vec::from_iter(suspects.iter().take(BATCH_MAX)));
+    let servers = host.view().servers.to_vec();
+    let others = servers.iter().filter(|server| server.id != host.facts().node_id);
+    let responses = join_all(others.map(|server| request(host, server, SUSPECTS, body.clone()))).await;
+    responses.contains(&Some(true)) || host.state().contacts.is_overloaded(host.now())
 }
 
 struct Collection {
@@ -112,7 +131,8 @@ async fn collect<H: Host>(host: &H, nodes: &[Uuid]) -> Collection {
 
     let others = servers.iter().filter(|server| server.id != host.facts().node_id);
     let batches = Vec::from_iter(others.flat_map(|server| nodes.chunks(BATCH_MAX).map(move |batch| (server, batch))));
-    let responses = join_all(batches.iter().map(|(server, batch)| request_ages(host, server, batch))).await;
+    let requests = batches.iter().map(|(server, batch)| request(host, server, CONTACTS, rpc::encode(batch)));
+    let responses: Vec<Option<Vec<(Uuid, Duration)>>> = join_all(requests).await;
     let mut missing = None;
     for ((server, _), response) in batches.iter().zip(responses) {
         match response {
@@ -128,8 +148,14 @@ async fn collect<H: Host>(host: &H, nodes: &[Uuid]) -> Collection {
     Collection { contacts: ages.into_iter().map(|(node, age)| (node, start - age)).collect(), missing }
 }
 
-async fn request_ages<H: Host>(host: &H, server: &Server, nodes: &[Uuid]) -> Option<Vec<(Uuid, Duration)>> {
-    let request = EncodedRequest(CONTACTS, rpc::encode(&nodes));
+/// Returns `None` if the server does not respond, or its release lacks the path.
+async fn request<H: Host, T: DeserializeOwned>(
+    host: &H,
+    server: &Server,
+    path: &'static str,
+    body: Bytes,
+) -> Option<T> {
+    let request = EncodedRequest(path, body);
     let response = Link::background(host, server.address.parse().ok()?).send(&request, TIMEOUT).await.ok()?;
     rpc::decode(&response).ok()
 }

@@ -9,6 +9,7 @@ use lictor_catalog::model::{ConditionKind, SERF_HEALTH};
 use lictor_catalog::{Index, Status, Store};
 use lictor_consensus::Algorithm;
 use lictor_core::archive::{Meta, Server, Source};
+use lictor_dispatch::admission;
 use lictor_dispatch::port::restore;
 use lictor_gossip::Lineage;
 use serde_json::{Value, json};
@@ -131,6 +132,48 @@ fn faults_of_the_servers_neither_fail_nor_revive_a_node() {
             world.run(DETECTION);
             assert_eq!(AGENTS.map(|agent| health(&world, agent)), before, "after fault {number}");
         }
+    });
+}
+
+#[test]
+fn a_dead_agent_fails_although_no_leader_lasts_as_long_as_the_limit() {
+    each_seed(2, |algorithm, seed| {
+        let mut world = cluster(algorithm, seed);
+        let before = AGENTS.map(|agent| health(&world, agent));
+        world.crash(AGENT, true);
+        for _ in 0..6 {
+            world.run(10 * SECOND);
+            let leader = world.leader().unwrap();
+            world.crash(leader, true);
+            world.start_later(leader, 3 * SECOND);
+            assert!(world.run_until(10 * SECOND, |world| world.leader().is_some()));
+        }
+        expect(&mut world, &[AGENT], Some(Status::Critical), 2 * SECOND);
+        assert_eq!(AGENTS.map(|agent| health(&world, agent))[1..], before[1..]);
+    });
+}
+
+#[test]
+fn agents_that_a_busy_follower_turns_away_stay_passing_and_a_dead_one_fails_later() {
+    fn refuse_connections(world: &mut World, server: usize, seconds: u64) {
+        for _ in 0..seconds {
+            admission::note_refused_connection(&*world.process(server).unwrap().host);
+            world.run(SECOND);
+        }
+    }
+    each_seed(1, |algorithm, seed| {
+        let mut world = cluster(algorithm, seed);
+        let follower = (world.leader().unwrap() + 1) % SERVERS.len();
+        let before = AGENTS.map(|agent| health(&world, agent));
+        refuse_connections(&mut world, follower, 2);
+        world.crash(AGENT, true);
+        world.net.partition(&[&SERVERS, &AGENTS]);
+        refuse_connections(&mut world, follower, 180);
+        assert_eq!(AGENTS.map(|agent| health(&world, agent)), before);
+        world.net.heal();
+        refuse_connections(&mut world, follower, 130);
+        expect(&mut world, &[AGENT], Some(Status::Critical), 0);
+        assert_eq!(AGENTS.map(|agent| health(&world, agent))[1..], before[1..]);
     });
 }
 

@@ -1,7 +1,7 @@
 //! The members that a server works with: those of gossip, as far as it believes them.
 
 use super::Role;
-use crate::contacts::SilenceReport;
+use crate::contacts::{SilenceReport, Suspects};
 use crate::effect::ServerClaim;
 use crate::server::claims::Claims;
 use crate::server::replica::Peer;
@@ -110,11 +110,13 @@ impl Role {
         if self.leadership.is_some() { self.reconciler.brake.doubted() } else { Vec::new() }
     }
 
-    pub(crate) fn report_silence(&mut self, report: &SilenceReport, now: Instant) {
-        let Some(replica) = &self.replica else { return };
-        if self.leadership.is_some() && self.reconciler.update_silence(report, replica.store()) {
+    /// Returns `None` unless this server leads.
+    pub(crate) fn report_silence(&mut self, report: &SilenceReport, now: Instant) -> Option<Suspects> {
+        let (Some(replica), Some(_)) = (&self.replica, &self.leadership) else { return None };
+        if self.reconciler.update_silence(report, replica.store()) {
             self.next_pass = now;
         }
+        Some(self.reconciler.suspects())
     }
 
     pub(super) fn update_brake(&mut self, now: Instant) {

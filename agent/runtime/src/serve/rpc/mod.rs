@@ -113,6 +113,7 @@ pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<
             _ = stopping.changed() => return,
         };
         let Some(slot) = slots.acquire(&stream, from.ip(), &dispatcher.handle) else {
+            admission::note_refused_connection(&*dispatcher);
             slots::refuse(stream);
             continue;
         };

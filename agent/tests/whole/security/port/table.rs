@@ -59,6 +59,7 @@ const TABLE: [(&str, &str); 43] = [
     ("/replica", "-----Y-"),
     ("/monitor/relayed", "-----Y-"),
     ("/contacts", "-----Y-"),
+    ("/suspects", "-----Y-"),
     ("/promptness", "-----Y-"),
     ("/certificate", "------Y"),
     ("/settings", "-------"),
@@ -138,7 +139,9 @@ async fn verdict(port: &Port, path: &str, token: &str) -> char {
     let served = match (status, path) {
         (403, _) => return '-',
         // The empty message has reached its decoder.
-        (400, "/letters" | "/state" | "/bootstrap" | "/replica" | "/contacts" | "/monitor/relayed") => true,
+        (400, "/letters" | "/state" | "/bootstrap" | "/replica" | "/contacts" | "/suspects" | "/monitor/relayed") => {
+            true
+        }
         (200, "/hello" | "/wan/hello" | "/save" | "/save/2" | "/wan/save" | "/certificate" | "/settings") => true,
         (200, "/submit" | "/submit/2") => decode(&body) == Ok(Submitted::Applied(Outcome::Done)),
         (200, "/identify") => decode::<Told>(&body).unwrap().unwrap().rights.service_read(SECRET),
