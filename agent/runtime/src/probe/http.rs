@@ -41,8 +41,8 @@ const TIMEOUT_MARGIN: Duration = Duration::from_millis(10);
 
 /// An HTTP request to make.
 pub(super) struct HttpProbe<'a> {
-    pub(super) url: String,
-    pub(super) method: String,
+    pub(super) url: &'a str,
+    pub(super) method: &'a str,
     pub(super) headers: BTreeMap<String, Vec<String>>,
     pub(super) body: String,
     pub(super) tls: TlsOptions,
@@ -85,10 +85,12 @@ enum Step {
 
 impl Execution<'_> {
     pub(super) async fn check_http(&self, probe: HttpProbe<'_>, limit: Duration) -> Outcome {
-        let mut error_prefix = name(&probe.method, &probe.url);
-        self.try_http(probe, limit, &mut error_prefix)
-            .await
-            .unwrap_or_else(|error| failed(&error_prefix, ": connect", &*error))
+        let HttpProbe { method, url, .. } = probe;
+        let mut failed_peer = None;
+        self.try_http(probe, limit, &mut failed_peer).await.unwrap_or_else(|error| {
+            let dial = failed_peer.map(|peer| format!(": dial tcp {peer}")).unwrap_or_default();
+            failed(&format!("{}{dial}", name(method, url)), ": connect", &*error)
+        })
     }
 
     /// Sends one request without a proxy, as most checks do.
@@ -98,7 +100,7 @@ impl Execution<'_> {
         mut request: Request<Full<Bytes>>,
         probe: &HttpProbe<'_>,
         limit: Duration,
-        error_prefix: &mut String,
+        failed_peer: &mut Option<SocketAddr>,
     ) -> Result<Step, Failure> {
         let host = url.host_str().unwrap_or_default();
         let peers = self.resolve(&format!("{host}:{}", url.port_or_known_default().unwrap_or_default()), limit).await?;
@@ -110,11 +112,7 @@ impl Execution<'_> {
                 return Ok(step);
             }
         }
-        let connected = dial::any(&peers).await;
-        if let (Err(_), Some(peer)) = (&connected, peers.first()) {
-            error_prefix.push_str(&format!(": dial tcp {peer}"));
-        }
-        let stream = connected?;
+        let stream = dial::any(&peers).await.inspect_err(|_| *failed_peer = peers.first().copied())?;
         let target = if keeps_alive {
             // Firewalls silently drop idle connections, and the next run would time out.
             keep_alive(&socket2::SockRef::from(&stream), Duration::from_secs(4), Duration::from_secs(1), 3)?;
@@ -218,14 +216,14 @@ impl Execution<'_> {
         if self.monitor.is_some() || has_server_name { None } else { self.shared.proxies.of(url) }
     }
 
-    /// Follows redirects to the final response. If connecting fails, `error_prefix` gets the address.
+    /// Follows redirects to the final response. If connecting fails, `failed_peer` gets the address.
     async fn try_http(
         &self,
         mut probe: HttpProbe<'_>,
         limit: Duration,
-        error_prefix: &mut String,
+        failed_peer: &mut Option<SocketAddr>,
     ) -> Result<Outcome, Failure> {
-        let first = Url::parse(&with_host(&probe.url))?;
+        let first = Url::parse(&with_host(probe.url))?;
         let mut url = first.clone();
         let mut method = Method::from_bytes(probe.method.as_bytes())?;
         let mut headers = headers(&probe.headers)?;
@@ -249,7 +247,7 @@ impl Execution<'_> {
             }
             let step = match self.proxy_for(&url, &probe) {
                 Some(proxy) => Box::pin(self.request_through(&proxy, &url, request, &probe, limit)).await?,
-                None => self.request_directly(&url, request, &probe, limit, error_prefix).await?,
+                None => self.request_directly(&url, request, &probe, limit, failed_peer).await?,
             };
             match step {
                 Step::Done(outcome) => return Ok(outcome),
@@ -313,7 +311,7 @@ async fn read_outcome(mut response: Response<Incoming>, probe: &HttpProbe<'_>) -
             Ok(false) => {}
             Err(outcome) => return outcome,
         }
-        let url = lictor_base::redact::url(&probe.url);
+        let url = lictor_base::redact::url(probe.url);
         let pattern = pattern.as_str();
         let body = body.finish().text();
         let cause = format!(

@@ -259,19 +259,19 @@ impl Execution<'_> {
                 Box::pin(script::run(&args, timeout, output_max, stopped, self.shared.original_limits)).await
             }
             Probe::WindowsService { name, timeout } => {
-                run_with_timeout(timeout, timed_out("the service's state", timeout), stopped, windows_service(name))
-                    .await
+                let on_timeout = || timed_out("the service's state", timeout);
+                run_with_timeout(timeout, on_timeout, stopped, windows_service(name)).await
             }
             Probe::Tcp { address, tls, timeout } => {
-                let on_timeout = timed_out(&format!("dial tcp {address}"), timeout);
+                let on_timeout = || timed_out(&format!("dial tcp {address}"), timeout);
                 run_with_timeout(timeout, on_timeout, stopped, self.check_tcp(&address, tls, timeout)).await
             }
             Probe::Invalid(cause) => Outcome::Failed(cause),
             Probe::Ping { host, timeout } => {
-                run_with_timeout(timeout, timed_out("ping", timeout), stopped, self.ping(&host, timeout / 2)).await
+                run_with_timeout(timeout, || timed_out("ping", timeout), stopped, self.ping(&host, timeout / 2)).await
             }
             Probe::Grpc { address, service, tls, timeout } => {
-                let on_timeout = timed_out(&format!("gRPC check {address}"), timeout);
+                let on_timeout = || timed_out(&format!("gRPC check {address}"), timeout);
                 run_with_timeout(
                     timeout,
                     on_timeout,
@@ -281,7 +281,7 @@ impl Execution<'_> {
                 .await
             }
             Probe::Docker { container, args, timeout, output_max } => {
-                let on_timeout = Outcome::TimedOut { output: CapturedOutput::default() };
+                let on_timeout = || Outcome::TimedOut { output: CapturedOutput::default() };
                 run_with_timeout(
                     timeout,
                     on_timeout,
@@ -293,7 +293,7 @@ impl Execution<'_> {
                 .with_contact(None)
             }
             Probe::H2ping { address, tls, timeout } => {
-                let on_timeout = timed_out("HTTP2 ping failed", timeout);
+                let on_timeout = || timed_out("HTTP2 ping failed", timeout);
                 run_with_timeout(timeout, on_timeout, stopped, self.ping_http2(&address, tls.as_ref(), timeout / 2))
                     .await
             }
@@ -304,14 +304,14 @@ impl Execution<'_> {
             }
             // Most healthy UDP services do not answer, so silence until the timeout is a success.
             Probe::Udp { address, timeout } => {
-                run_with_timeout(timeout, Outcome::Connected, stopped, self.check_udp(&address, timeout / 2)).await
+                run_with_timeout(timeout, || Outcome::Connected, stopped, self.check_udp(&address, timeout / 2)).await
             }
             Probe::Http { url, method, headers, body, tls, follow_redirects, timeout, output_max } => {
-                let what = http::name(&method, &url);
+                let on_timeout = || timed_out(&http::name(&method, &url), timeout);
                 let until = clock::now() + timeout;
                 let check = HttpProbe {
-                    url,
-                    method,
+                    url: &url,
+                    method: &method,
                     headers,
                     body,
                     tls,
@@ -320,7 +320,7 @@ impl Execution<'_> {
                     until,
                     matcher: self.matcher.as_ref(),
                 };
-                run_with_timeout(timeout, timed_out(&what, timeout), stopped, self.check_http(check, timeout / 2)).await
+                run_with_timeout(timeout, on_timeout, stopped, self.check_http(check, timeout / 2)).await
             }
         }
     }
@@ -393,10 +393,10 @@ fn timed_out(what: &str, limit: Duration) -> Outcome {
     Outcome::Failure { cause: format!("{what}: timed out after {}", format_duration(limit)), contact: Contact::Silent }
 }
 
-/// The outcome of `check`, or `on_timeout` when it takes too long.
+/// The outcome of `check`, or that of `on_timeout` when it takes too long.
 fn run_with_timeout(
     limit: Duration,
-    on_timeout: Outcome,
+    on_timeout: impl FnOnce() -> Outcome,
     stopped: oneshot::Receiver<()>,
     check: impl Future<Output = Outcome>,
 ) -> impl Future<Output = Outcome> {
@@ -404,7 +404,7 @@ fn run_with_timeout(
     let check = Box::pin(check);
     async move {
         tokio::select! {
-            outcome = timeout(limit, check) => outcome.unwrap_or(on_timeout),
+            outcome = timeout(limit, check) => outcome.unwrap_or_else(|_| on_timeout()),
             Ok(()) = stopped => Outcome::Stopped,
         }
     }

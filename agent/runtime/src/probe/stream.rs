@@ -59,19 +59,19 @@ impl Execution<'_> {
         if path.is_some() && self.monitor.is_some() {
             return Err(Outcome::Forbidden(Unsupported::Kind.to_string()));
         }
-        let what = path.map_or_else(|| format!("dial tcp {address}"), |path| format!("dial unix {path}"));
+        let what = || path.map_or_else(|| format!("dial tcp {address}"), |path| format!("dial unix {path}"));
         let connect = async {
             Ok(match path {
                 Some(path) => Box::new(UnixStream::connect(path).await?) as Box<dyn Stream>,
                 None => Box::new(dial::any(&self.resolve(address, limit).await?).await?),
             })
         };
-        let stream = connect.await.map_err(|error: io::Error| failed(&what, ": connect", &error))?;
+        let stream = connect.await.map_err(|error: io::Error| failed(&what(), ": connect", &error))?;
         let Some(tls) = tls else { return Ok(stream) };
         let authority = authority(address);
         let host = authority.rsplit_once(':').map_or(&*authority, |(host, _)| host);
         let stream = Box::pin(self.start_tls(stream, host, tls, self.tls_config(tls, protocols).into())).await;
-        stream.map(|stream| Box::new(stream) as Box<dyn Stream>).map_err(|error| failed(&what, "", &error))
+        stream.map(|stream| Box::new(stream) as Box<dyn Stream>).map_err(|error| failed(&what(), "", &error))
     }
 
     /// Begins TLS for HTTP, by resuming a session where that is safe. Also returns until when later checks may rely on
