@@ -7,7 +7,7 @@
 //! - Child processes: `exec` starts a program with the original limit of open files. `process` spawns a child, and
 //!   signals it or its process group. `group` kills that group on drop. `init` reaps orphans as PID 1, and `watchdog`
 //!   ends a program whose sidecar was killed. `hide_invitation` removes invitations from a child's environment.
-//! - This process: `clock`, `signals`, and `task`, which spawns tokio tasks.
+//! - This process: `clock`, `signals`, `runtime_thread`, and `task`, which spawns tokio tasks.
 //! - Service managers: `service_manager` reports this process's state to systemd or Windows. On Linux, `notify_relay`
 //!   passes the messages of a sidecar's program on to systemd.
 //! - Resources: `open_files` raises and divides the limit of open files, `exhaustion` recognizes a lack of resources,
@@ -33,6 +33,7 @@ pub mod notify_relay;
 pub mod open_files;
 #[cfg_attr(windows, path = "windows/process.rs")]
 pub mod process;
+pub(crate) mod runtime_thread;
 #[cfg_attr(windows, path = "windows/service_manager.rs")]
 pub mod service_manager;
 #[cfg_attr(windows, path = "windows/signals.rs")]

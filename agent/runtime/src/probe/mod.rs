@@ -33,6 +33,7 @@ use crate::net::dial;
 use crate::net::lookup::lookup_address;
 use crate::os::exhaustion::{self, OncePerMinute};
 use crate::os::open_files::{self, OpenFiles};
+use crate::os::runtime_thread::RuntimeThread;
 use crate::os::socket::receive_start;
 use crate::os::{clock, service_manager, task};
 use crate::tls::Tls;
@@ -81,6 +82,8 @@ struct Shared {
     connections: Pool<Connection>,
     turns: Turns,
     expiry: Once,
+    /// Started by the first check that needs it. `None` if that has failed.
+    thread: OnceLock<Option<RuntimeThread>>,
     docker: docker::UnfinishedPrograms,
     log_limit: OncePerMinute,
 }
@@ -97,6 +100,7 @@ impl Prober {
             connections: Pool::new(pool::CAPACITY_MAX.min(files / FILES_PER_CONNECTION)),
             turns: Turns::default(),
             expiry: Once::new(),
+            thread: OnceLock::new(),
             docker: docker::UnfinishedPrograms::default(),
             log_limit: OncePerMinute::new(),
         }))
@@ -113,6 +117,7 @@ impl Prober {
         let (stop, stopped) = oneshot::channel();
         lock(&self.0.running).insert(run, stop);
         let mut guard = RunGuard { shared: Arc::clone(&self.0), run, done: Some(done) };
+        let _context = self.0.thread_for(&probe).map(|thread| thread.handle().enter());
         task::spawn(async move {
             let outcome = guard.shared.run(probe, None, stopped).await;
             if lock(&guard.shared.running).len() > 1 {
@@ -189,6 +194,15 @@ struct Execution<'a> {
 struct NotAllowed(String);
 
 impl Shared {
+    /// The thread for the common kinds of probes, which cost a fifth more when several workers wake for them. The others
+    /// stay with the caller's runtime, since starting a process would delay all probes on this thread.
+    fn thread_for(&self, probe: &Probe) -> Option<&RuntimeThread> {
+        if !matches!(probe, Probe::Tcp { .. } | Probe::Http { .. }) {
+            return None;
+        }
+        self.thread.get_or_init(|| RuntimeThread::start("checks").ok()).as_ref()
+    }
+
     /// Starts the task that expires pooled items. Otherwise the connection of a deregistered check would stay open.
     fn start_expiry(self: &Arc<Self>) {
         let weak = Arc::downgrade(self);

@@ -7,6 +7,7 @@ use super::pool::ServerConnection;
 use crate::body::frame;
 use crate::handle::Handle;
 use crate::handle::mailbox::Lane;
+use crate::os::runtime_thread::RuntimeThread;
 use crate::os::task;
 use bytes::Bytes;
 use http::StatusCode;
@@ -25,7 +26,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 /// Maximum number and total size of messages queued for a slow peer; further ones are dropped, as a network would.
 const ENVELOPES_MAX: usize = 4096;
@@ -58,18 +59,11 @@ impl Stream {
     }
 }
 
-/// The thread of the streams ends when this is dropped.
-pub(crate) struct ConsensusThread {
-    _stop: oneshot::Sender<()>,
-}
-
 impl Client {
-    pub(crate) fn start_consensus_thread(&self) -> io::Result<ConsensusThread> {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let _ = self.consensus_runtime.set(runtime.handle().clone());
-        let (stop, stopped) = oneshot::channel();
-        std::thread::Builder::new().name("consensus".to_owned()).spawn(move || runtime.block_on(stopped))?;
-        Ok(ConsensusThread { _stop: stop })
+    pub(crate) fn start_consensus_thread(&self) -> io::Result<RuntimeThread> {
+        let thread = RuntimeThread::start("consensus")?;
+        let _ = self.consensus_runtime.set(thread.handle().clone());
+        Ok(thread)
     }
 
     /// Sender and receiver of a message: the address may belong to another engine by now, for example after the
