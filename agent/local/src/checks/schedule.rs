@@ -335,7 +335,8 @@ impl Checks {
             let (_, key) = self.pools[pool].first().cloned().expect("its first entry was looked at just above");
             let check = self.scheduled.get_mut(&key).expect("only known checks are due");
             let is_slow = check.slow_until.is_none_or(|until| now < until);
-            let holders = Vec::from_iter(check.holders().into_iter().filter(|one| is_slow || *one != Holder::Slow));
+            let holders =
+                Vec::from_iter(check.holders().into_iter().filter(|holder| is_slow || *holder != Holder::Slow));
             if !self.pools[pool].start_first(&holders, POOL_LIMITS[pool]) {
                 continue;
             }

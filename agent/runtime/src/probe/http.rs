@@ -336,16 +336,28 @@ pub(super) fn name(method: &str, url: &str) -> String {
     format!("{first}{} {:?}", rest.to_ascii_lowercase(), lictor_base::redact::url(url))
 }
 
+/// Why the headers of a check cannot be sent.
+#[derive(Debug, thiserror::Error)]
+enum HeaderError {
+    #[error("the check has more than {HEADERS_MAX} headers")]
+    TooMany,
+    /// The cause is no `source`, since only the innermost one would be shown.
+    #[error("header {0:?}: {1}")]
+    Invalid(String, http::Error),
+}
+
 /// The check's own headers, with Consul's defaults.
-fn headers(configured: &BTreeMap<String, Vec<String>>) -> Result<HeaderMap, String> {
+fn headers(configured: &BTreeMap<String, Vec<String>>) -> Result<HeaderMap, HeaderError> {
     if configured.len() > HEADERS_MAX {
-        return Err(format!("the check has more than {HEADERS_MAX} headers"));
+        return Err(HeaderError::TooMany);
     }
     let mut headers = HeaderMap::new();
     for (name, values) in configured {
-        let key = HeaderName::from_bytes(name.as_bytes()).map_err(|error| format!("header {name:?}: {error}"))?;
+        let key = HeaderName::from_bytes(name.as_bytes())
+            .map_err(|error| HeaderError::Invalid(name.clone(), error.into()))?;
         for value in values {
-            let value = HeaderValue::from_str(value).map_err(|error| format!("header {name:?}: {error}"))?;
+            let value =
+                HeaderValue::from_str(value).map_err(|error| HeaderError::Invalid(name.clone(), error.into()))?;
             headers.append(&key, value);
         }
     }
