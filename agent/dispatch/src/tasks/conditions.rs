@@ -208,10 +208,6 @@ async fn examine_tokens<H: Host>(host: &H) -> Option<Vec<Condition>> {
     if config.server && !view.caught_up {
         return None;
     }
-    // After an outage, all agents would look their tokens up again.
-    if host.state().servers().lock().home.is_resubscribing() {
-        return None;
-    }
     let tokens = resolver.tokens();
     let default = tokens.default.reveal();
     let dns = tokens.dns.reveal();

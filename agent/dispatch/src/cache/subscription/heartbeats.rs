@@ -5,8 +5,9 @@ use crate::servers;
 use crate::servers::state::{Heartbeat, Observation};
 use lictor_api::rpc::BEAT;
 use lictor_api::rpc::transport::ConnectionKind;
-use lictor_api::rpc::views::{Content, HomeStatus, Registration, Update};
+use lictor_api::rpc::views::{Content, History, HomeStatus, Registration, Update};
 use lictor_base::time::Instant;
+use lictor_catalog::Index;
 use lictor_core::view::OUTDATED_AFTER;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -20,11 +21,13 @@ const INTERVAL_MAX: Duration = Duration::from_secs(60);
 pub(super) struct HeartbeatReader {
     server: SocketAddr,
     interval: Duration,
+    /// The version of the server's ACLs, and when a heartbeat first showed it.
+    acls: Option<((Option<History>, Index), Instant)>,
 }
 
 impl HeartbeatReader {
     pub(super) const fn new(server: SocketAddr) -> Self {
-        Self { server, interval: BEAT }
+        Self { server, interval: BEAT, acls: None }
     }
 
     pub(super) const fn interval(&self) -> Duration {
@@ -65,19 +68,20 @@ impl HeartbeatReader {
         drop(table);
         misrouted.into_iter().for_each(|key| host.close(key));
         if let Some(status) = &status {
-            renew_tokens(host, update, status);
+            self.renew_tokens(host, update, status);
         }
         host.state().servers().new_heartbeat.notify_one();
     }
-}
 
-/// While no ACL changes, the tokens that the agent itself keeps resolving need no requests.
-fn renew_tokens<H: Host>(host: &H, update: &Update, status: &HomeStatus) {
-    let version = (update.stamp.history, status.acl_index);
-    let unchanged_since = host.state().servers().lock().home.note_acls(version, host.now());
-    let resolver = host.resolver();
-    for secret in [resolver.secret_for(""), resolver.secret_for_dns()] {
-        resolver.renew(&secret, unchanged_since, Instant(update.request) - update.stamp.age, status.server.unix_ms);
+    /// While no ACL changes, the tokens that the agent itself keeps resolving need no requests.
+    fn renew_tokens<H: Host>(&mut self, host: &H, update: &Update, status: &HomeStatus) {
+        let version = (update.stamp.history, status.acl_index);
+        self.acls.take_if(|(known, _)| *known != version);
+        let (_, unchanged_since) = *self.acls.get_or_insert_with(|| (version, host.now()));
+        let resolver = host.resolver();
+        for secret in [resolver.secret_for(""), resolver.secret_for_dns()] {
+            resolver.renew(&secret, unchanged_since, Instant(update.request) - update.stamp.age, status.server.unix_ms);
+        }
     }
 }
 

@@ -1,8 +1,7 @@
 //! The home server of a client agent, and the state of its subscription there.
 
-use lictor_api::rpc::views::{History, HomeStatus, Registration};
+use lictor_api::rpc::views::{HomeStatus, Registration};
 use lictor_base::time::Instant;
-use lictor_catalog::Index;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -15,11 +14,7 @@ pub(crate) struct Home {
     pub(crate) subscription: SubscriptionState,
     /// `None` when the subscription has ended, or its server has no leader.
     pub(crate) heartbeat: Option<Heartbeat>,
-    /// The version in the last heartbeat, and when one first showed it. All servers share it, so it outlasts a subscription.
-    acls: Option<(AclVersion, Instant)>,
 }
-
-type AclVersion = (Option<History>, Index);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum SubscriptionState {
@@ -62,17 +57,6 @@ impl Home {
         if former.is_empty() {
             self.forget_failure();
         }
-    }
-
-    /// Records the version of the ACLs in a heartbeat, and returns since when it is unchanged.
-    pub(crate) fn note_acls(&mut self, version: AclVersion, now: Instant) -> Instant {
-        self.acls.take_if(|(known, _)| *known != version);
-        self.acls.get_or_insert((version, now)).1
-    }
-
-    /// Whether the agent waits for a new subscription, whose first heartbeat may confirm its cached tokens.
-    pub(crate) fn is_resubscribing(&self) -> bool {
-        self.acls.is_some() && self.subscription != SubscriptionState::Open
     }
 
     /// Notes that servers have appeared or sent rows. The subscription finds that out only after its backoff.
