@@ -247,6 +247,8 @@ impl ServerTable {
 /// What is known of them.
 impl ServerTable {
     pub(crate) fn record(&mut self, server: SocketAddr, observation: Observation, now: Instant) {
+        // In an outage the wait runs out, and all agents would try each returning server that has no leader yet.
+        let restarts_failover_wait = self.subscribed_server().is_none_or(|home| home == server);
         let record = self.records.entry(server).or_default();
         match observation {
             Observation::Request(kind) => record.note_request(kind, now),
@@ -254,8 +256,9 @@ impl ServerTable {
                 record.dial_failure = None;
                 self.dials.finish(server, now);
                 self.dials.note_contact();
-                // The wait has ended during an outage, and all agents would try each server that has no leader yet.
-                self.next_failover = None;
+                if restarts_failover_wait {
+                    self.next_failover = None;
+                }
             }
             Observation::DialFailure => {
                 if record.fail_dial(now, &mut self.rng) {
