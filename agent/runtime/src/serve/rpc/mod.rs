@@ -325,7 +325,8 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
         Endpoint::Hello => {
             connection.socket.store(None);
             let hello = connection.message(body, MESSAGE_MAX).await?;
-            connection.slot.admit(&caller.peer, &hello, &dispatcher.handle)?;
+            let admitted = connection.slot.admit(&caller.peer, &hello, &dispatcher.handle);
+            admitted.inspect_err(|_busy| admission::note_refused_connection(&**dispatcher))?;
             let greeted = caller.greet(&dispatcher.client.hello(), hello);
             greeted.inspect_err(|refusal| throttled!(warn, "refused an RPC connection: {refusal}"))?;
             reply(StatusCode::OK, Paths::of_this_release())
