@@ -9,8 +9,10 @@ use std::sync::Mutex;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Far longer than the leader takes to collect a contact, or the servers to elect another.
+/// Far longer than the leader takes to collect a contact.
 const RETENTION: Duration = Duration::from_secs(60);
+/// Longer than an election, and shorter than an outage, after which agents need all their time to reconnect.
+const SUSPECTS_RETENTION: Duration = Duration::from_secs(10);
 /// How long a refused connection shows an overload. It spans two collections.
 const REFUSAL_RETENTION: Duration = Duration::from_secs(5);
 
@@ -19,7 +21,7 @@ pub(crate) struct Contacts {
     /// Holds only nodes of the catalog, which bounds its size.
     latest: Mutex<BTreeMap<Uuid, Instant>>,
     overloaded_until: Mutex<Instant>,
-    /// The leader's last list, and when it expires. An agent in an older one may have returned unnoticed.
+    /// The leader's last list, and when it expires.
     suspects: Mutex<(Suspects, Instant)>,
 }
 
@@ -48,7 +50,7 @@ impl Contacts {
     }
 
     pub(crate) fn set_suspects(&self, suspects: Suspects, now: Instant) {
-        *lock(&self.suspects) = (suspects, now + RETENTION);
+        *lock(&self.suspects) = (suspects, now + SUSPECTS_RETENTION);
     }
 
     pub(crate) fn suspects(&self, now: Instant) -> Suspects {
