@@ -63,6 +63,12 @@ impl Service {
     }
 }
 
+/// The folded name of a service of the mesh, and the instance whose spelling applies.
+pub(super) struct Spelling {
+    key: Arc<str>,
+    first: Option<Arc<Service>>,
+}
+
 impl Store {
     /// The config entries.
     pub const fn config_entries(&self) -> &ConfigEntries {
@@ -76,12 +82,15 @@ impl Store {
 
     /// Every virtual address with the [name](Self::spelled_name) of its service.
     pub(crate) fn virtual_addresses(&self) -> impl Iterator<Item = (String, Ipv4Addr)> {
-        self.mesh.addresses.keys().filter_map(|key| Some((self.spelled_name(key)?, self.virtual_address(key)?)))
+        self.mesh.addresses.keys().filter_map(|key| {
+            Some((self.spelled_name(key, self.services.in_mesh(key).next())?, self.virtual_address(key)?))
+        })
     }
 
-    /// A folded name as its instances spell it, or else its entries, because rules and certificates distinguish case.
-    fn spelled_name(&self, key: &str) -> Option<String> {
-        match self.services.in_mesh(key).next() {
+    /// A folded name as its first instance spells it, or else its entries, because rules and certificates distinguish
+    /// case.
+    fn spelled_name(&self, key: &str, first: Option<&Arc<Service>>) -> Option<String> {
+        match first {
             Some(instance) => Some(Proxy::destination_of(instance).unwrap_or_else(|| instance.name.to_string())),
             None => {
                 let row = ADDRESSED_KINDS.iter().find_map(|kind| self.mesh.entries.get(*kind, key))?;
@@ -90,17 +99,31 @@ impl Store {
         }
     }
 
-    /// The names of the services that these instances serve in the mesh, as they are spelled before a change.
-    pub(super) fn spellings<'a>(&self, instances: impl IntoIterator<Item = &'a Arc<Service>>) -> Vec<String> {
+    /// The sources of the spelling of the services that these instances serve in the mesh, before a change.
+    pub(super) fn spellings<'a>(&self, instances: impl IntoIterator<Item = &'a Arc<Service>>) -> Vec<Spelling> {
         if self.feature_level < FLEET_LEVEL {
             return Vec::new();
         }
-        instances.into_iter().filter_map(|instance| self.spelled_name(&instance.mesh_name()?)).collect()
+        let keys = instances.into_iter().filter_map(|instance| instance.mesh_name());
+        keys.map(|key| {
+            let first = self.services.in_mesh(&key).next().cloned();
+            Spelling { key, first }
+        })
+        .collect()
     }
 
     /// Wakes the readers of virtual addresses if a change of instances has altered one of these spellings.
-    pub(super) fn notice_respelling(&mut self, before: &[String], change: &mut Change) {
-        if before.iter().any(|old| self.spelled_name(&folded(old)).is_some_and(|new| new != *old)) {
+    pub(super) fn notice_respelling(&mut self, before: &[Spelling], change: &mut Change) {
+        let has_changed = |Spelling { key, first: old }: &Spelling| {
+            let new = self.services.in_mesh(key).next();
+            // Most changes leave the first instance alone, and reading a proxy's spelling parses its JSON.
+            old.as_ref().map(Arc::as_ptr) != new.map(Arc::as_ptr)
+                && self
+                    .spelled_name(key, old.as_ref())
+                    .zip(self.spelled_name(key, new))
+                    .is_some_and(|(old, new)| old != new)
+        };
+        if before.iter().any(has_changed) {
             self.entries_changed(change);
         }
     }
