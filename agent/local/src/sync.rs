@@ -225,6 +225,9 @@ impl DelayedOutputs {
     }
 }
 
+/// The released name of [`AntiEntropy`].
+pub type Sync = AntiEntropy;
+
 impl AntiEntropy {
     pub fn new(options: SyncOptions) -> Self {
         Self {
