@@ -73,7 +73,7 @@ pub enum EnrolmentError {
     #[error("the invitation is for node {0:?}: set node_name to that")]
     OtherNode(NodeName),
     #[error(
-        "Permission denied: this needs the token of an enrolled agent, or the certificate of a server of this cluster"
+        "{PERMISSION_DENIED}: this needs the token of an enrolled agent, or the certificate of a server of this cluster"
     )]
     NotMember,
 }

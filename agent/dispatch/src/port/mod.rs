@@ -34,7 +34,7 @@ use crate::host::{ClusterMember, Host};
 use crate::monitors::leader;
 use crate::wan::rows;
 use bytes::Bytes;
-use lictor_api::acl::TokenError;
+use lictor_api::acl::{PERMISSION_DENIED, TokenError};
 use lictor_api::call::Method;
 use lictor_api::http::registration;
 use lictor_api::rpc::status::STATUS;
@@ -259,11 +259,11 @@ pub enum PortError {
     NoHello,
     #[error(transparent)]
     Hello(#[from] rpc::Refusal),
-    #[error("Permission denied: the agent's certificate is valid only for node {0:?}")]
+    #[error("{PERMISSION_DENIED}: the agent's certificate is valid only for node {0:?}")]
     OtherNode(String),
     #[error("the certificate of node {0:?} is revoked, because its token no longer exists: invite the machine again")]
     Revoked(String),
-    #[error("Permission denied: agents do not submit this command; use the HTTP API")]
+    #[error("{PERMISSION_DENIED}: agents do not submit this command; use the HTTP API")]
     Command,
     #[error("the registration is too large: it may have {command} bytes, and each name or id {name}")]
     TooLarge { command: usize, name: usize },
