@@ -172,7 +172,7 @@ impl Options {
         self.mass_failure_brake
     }
 
-    /// For the simulator, whose configurations set no option.
+    /// For the simulator and the light agents, whose configurations set no option.
     #[doc(hidden)]
     pub fn defaults(config: &Resolved) -> Self {
         Self::from_keys(config, |_| None)

@@ -61,7 +61,7 @@ pub(super) fn require_name(rest: &str, missing: &'static str) -> Result<String, 
     if rest.is_empty() { Err(Reply::text(400, missing)) } else { Ok(rest.to_owned()) }
 }
 
-/// Why the body of a request does not decode. Clients know the first two texts from Go's decoder.
+/// Why the body of a request does not decode. Clients know its texts from Go's decoder.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum BodyError {
     #[error("EOF")]

@@ -52,7 +52,7 @@ impl Shared {
     pub(super) fn new(config: &Resolved) -> Result<Self, Error> {
         let handle = Handle::new(Arc::new(Facts::new(Uuid::nil(), config.clone())), Arc::default());
         let hub = Hub::start(config.datacenter.clone(), Arc::new(handle))?;
-        Ok(Self { options: Options::from_debug(config), hub, monitor: Monitor::new(Box::new(|_| {})) })
+        Ok(Self { options: Options::defaults(config), hub, monitor: Monitor::new(Box::new(|_| {})) })
     }
 }
 
