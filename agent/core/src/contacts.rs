@@ -18,6 +18,7 @@ pub struct SilenceReport {
     pub(crate) reconnection_delay: Duration,
     pub(crate) is_overloaded: bool,
     pub(crate) suspects: Suspects,
+    pub(crate) suspected_at: Instant,
 }
 
 impl SilenceReport {
@@ -30,7 +31,15 @@ impl SilenceReport {
         limit: Option<Duration>,
         reconnection_delay: Duration,
     ) -> Self {
-        Self { collected_at, contacts, limit, reconnection_delay, is_overloaded: false, suspects: Vec::new() }
+        Self {
+            collected_at,
+            contacts,
+            limit,
+            reconnection_delay,
+            is_overloaded: false,
+            suspects: Vec::new(),
+            suspected_at: collected_at,
+        }
     }
 
     /// Says whether a server has lately been too busy to accept the connection of an agent.
@@ -39,9 +48,9 @@ impl SilenceReport {
         Self { is_overloaded, ..self }
     }
 
-    /// Adds the suspects of the previous collection, which another leader may have made.
+    /// Adds the suspects and the time of the previous collection, which another leader may have made.
     #[must_use]
-    pub fn with_suspects(self, suspects: Suspects) -> Self {
-        Self { suspects, ..self }
+    pub fn with_suspects(self, suspects: Suspects, suspected_at: Instant) -> Self {
+        Self { suspects, suspected_at, ..self }
     }
 }

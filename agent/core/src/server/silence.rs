@@ -45,15 +45,17 @@ impl SilenceDetector {
     /// Returns the agents whose verdict has changed.
     pub(super) fn update(&mut self, report: &SilenceReport, store: &Store) -> Vec<Uuid> {
         let now = report.collected_at;
-        let elapsed = now.since(self.collected_at);
-        if elapsed > REPORT_GAP_MAX || self.last_restore != store.last_restore() {
+        if now.since(self.collected_at) > REPORT_GAP_MAX || self.last_restore != store.last_restore() {
             self.nodes.clear();
         }
+        let is_first = self.nodes.is_empty();
+        let gap = now.since(if is_first { report.suspected_at } else { self.collected_at });
+        let elapsed = if gap > REPORT_GAP_MAX { Duration::ZERO } else { gap };
         let slowed = if report.is_overloaded { elapsed / OVERLOAD_FACTOR } else { elapsed };
         let counted = if report.limit.is_some() { slowed } else { Duration::ZERO };
         self.observed += slowed;
         let mut inherited = BTreeMap::new();
-        if self.nodes.is_empty() {
+        if is_first {
             self.observed = Duration::ZERO;
             inherited.extend(report.suspects.iter().copied());
         }
@@ -65,12 +67,11 @@ impl SilenceDetector {
         for (node, contact) in &report.contacts {
             let Some(id) = node.id else { continue };
             let key = (id, node.create_index);
-            let (silence, old_verdict) = match self.nodes.get(&key) {
-                Some(old) => (old.silence.saturating_add(counted), old.verdict),
-                None => (inherited.get(&id).copied().unwrap_or_default(), Verdict::Undecided),
-            };
+            let old = self.nodes.get(&key);
+            let old_verdict = old.map_or(Verdict::Undecided, |old| old.verdict);
+            let old_silence = old.map(|old| &old.silence).or_else(|| inherited.get(&id));
             let contact_age = contact.map_or(Duration::MAX, |contact| now.since(contact));
-            let silence = silence.min(contact_age);
+            let silence = old_silence.map_or(Duration::ZERO, |old| old.saturating_add(counted)).min(contact_age);
             // An older contact, as from a server that was cut off, may be that of an agent which has died since.
             let is_heard = contact_age <= REPORT_GAP_MAX;
             let exceeds = |limit| silence >= limit && silence.max(self.observed) >= limit + report.reconnection_delay;
@@ -174,12 +175,28 @@ mod tests {
         observe(predecessor, 100..=120, None, LIMIT);
         for (contact, expected) in [(None, Verdict::Failed), (Some(122), Verdict::Undecided)] {
             let detector = &mut SilenceDetector::default();
-            detector.update(&report(130, contact, LIMIT).with_suspects(predecessor.suspects()), &store);
+            detector.update(
+                &report(130, contact, LIMIT).with_suspects(predecessor.suspects(), predecessor.collected_at),
+                &store,
+            );
             assert_eq!(observe(detector, 131..=141, contact, LIMIT), Verdict::Undecided);
             assert_eq!(observe(detector, 142..=142, contact, LIMIT), expected);
         }
         observe(predecessor, 121..=121, Some(121), LIMIT);
         assert_eq!(predecessor.suspects(), []);
+    }
+
+    #[test]
+    fn leaders_that_make_one_collection_each_fail_a_dead_agent_in_time() {
+        let store = Store::default();
+        let mut leader = SilenceDetector::default();
+        let failed_at = (100..1000).find(|second| {
+            let predecessor = std::mem::take(&mut leader);
+            let report = report(*second, None, LIMIT).with_suspects(predecessor.suspects(), predecessor.collected_at);
+            leader.update(&report, &store);
+            leader.verdict(&node(), &store) == Verdict::Failed
+        });
+        assert_eq!(failed_at, Some(100 + 32));
     }
 
     #[test]

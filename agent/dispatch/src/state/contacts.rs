@@ -21,7 +21,7 @@ pub(crate) struct Contacts {
     /// Holds only nodes of the catalog, which bounds its size.
     latest: Mutex<BTreeMap<Uuid, Instant>>,
     overloaded_until: Mutex<Instant>,
-    /// The leader's last list, and when it expires.
+    /// The leader's last list, and when it was made or has arrived.
     suspects: Mutex<(Suspects, Instant)>,
 }
 
@@ -50,11 +50,11 @@ impl Contacts {
     }
 
     pub(crate) fn set_suspects(&self, suspects: Suspects, now: Instant) {
-        *lock(&self.suspects) = (suspects, now + SUSPECTS_RETENTION);
+        *lock(&self.suspects) = (suspects, now);
     }
 
-    pub(crate) fn suspects(&self, now: Instant) -> Suspects {
-        let (suspects, expires) = &*lock(&self.suspects);
-        if now < *expires { suspects.clone() } else { Vec::new() }
+    pub(crate) fn suspects(&self, now: Instant) -> (Suspects, Instant) {
+        let (suspects, at) = &*lock(&self.suspects);
+        (if now.since(*at) < SUSPECTS_RETENTION { suspects.clone() } else { Vec::new() }, *at)
     }
 }

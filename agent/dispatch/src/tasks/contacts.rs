@@ -61,6 +61,7 @@ async fn report_doubted<H: Host>(host: &H, state: &State) {
 async fn report_silence<H: Host>(host: &H, state: &State) {
     let mut next_sweep = host.now();
     let mut failures = 0_u64;
+    let mut is_follower_overloaded = false;
     loop {
         let leadership = host.leadership();
         let collected_at = host.now();
@@ -76,9 +77,7 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
             // Each later step looks them up by ID, which is faster in order.
             nodes.sort_by_cached_key(|node| node.id);
             let ids = Vec::from_iter(nodes.iter().filter_map(|node| node.id));
-            let suspects = state.contacts.suspects(collected_at);
-            let (Collection { contacts, missing }, is_overloaded) =
-                join(collect(host, &ids), share_suspects(host, &suspects)).await;
+            let Collection { contacts, missing } = collect(host, &ids).await;
             failures = if missing.is_some() { failures + 1 } else { 0 };
             if let Some(server) = &missing
                 && failures.is_multiple_of(WARN_EVERY)
@@ -87,12 +86,14 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
             }
             let contacts = nodes.into_iter().zip(ids.iter().map(|id| contacts.get(id).copied())).collect();
             let limit = missing.is_none().then(|| timing.silence_limit());
+            let (suspects, suspected_at) = state.contacts.suspects(collected_at);
             let report = SilenceReport::new(collected_at, contacts, limit, timing.reconnection_delay())
-                .with_overload(is_overloaded)
-                .with_suspects(suspects);
+                .with_overload(is_follower_overloaded || state.contacts.is_overloaded(host.now()))
+                .with_suspects(suspects, suspected_at);
             if let Answer::Suspects(suspects) = host.act(AgentAction::ReportSilence(report), host.now() + TIMEOUT).await
             {
-                state.contacts.set_suspects(suspects, collected_at);
+                state.contacts.set_suspects(suspects.clone(), collected_at);
+                is_follower_overloaded = share_suspects(host, &suspects).await;
             }
         }
         host.pause(
@@ -103,14 +104,14 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
     }
 }
 
-/// Sends the suspects to the other servers. Returns whether any server is overloaded.
+/// Sends the suspects to the other servers. Returns whether any of them is overloaded.
 async fn share_suspects<H: Host>(host: &H, suspects: &Suspects) -> bool {
     // The rest get their turn once these have failed.
     let body = rpc::encode(&Vec::from_iter(suspects.iter().take(BATCH_MAX)));
     let servers = host.view().servers.to_vec();
     let others = servers.iter().filter(|server| server.id != host.facts().node_id);
     let responses = join_all(others.map(|server| request(host, server, SUSPECTS, body.clone()))).await;
-    responses.contains(&Some(true)) || host.state().contacts.is_overloaded(host.now())
+    responses.contains(&Some(true))
 }
 
 struct Collection {
