@@ -25,6 +25,7 @@ use crate::tls::Tls;
 use crate::tls::session::Session;
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
+use futures_util::TryFutureExt as _;
 use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::Either;
 use hyper::body::{Body as _, Incoming};
@@ -107,9 +108,11 @@ pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<
     let mut slots = Slots::default();
     let bytes = Arc::new(Semaphore::new(BYTES_MAX));
     let mut stopping = dispatcher.handle.stopping.subscribe();
+    // Without a free file, no agent can connect.
+    let accept = || listener.accept().inspect_err(|_| admission::note_refused_connection(&*dispatcher));
     loop {
         let (stream, from) = tokio::select! {
-            accepted = listener::next(|| listener.accept()) => accepted,
+            accepted = listener::next(accept) => accepted,
             _ = stopping.changed() => return,
         };
         let Some(slot) = slots.acquire(&stream, from.ip(), &dispatcher.handle) else {
