@@ -95,6 +95,8 @@ async fn report_silence<H: Host>(host: &H, state: &State) {
                 state.contacts.set_suspects(suspects.clone(), collected_at);
                 is_follower_overloaded = share_suspects(host, &suspects).await;
             }
+        } else {
+            is_follower_overloaded = false;
         }
         host.pause(
             (collected_at + collected_at.until_tick(timing.collection_interval())).since(host.now()),
