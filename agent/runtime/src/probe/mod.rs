@@ -194,8 +194,8 @@ struct Execution<'a> {
 struct NotAllowed(String);
 
 impl Shared {
-    /// The thread for the common kinds of probes, which cost a fifth more when several workers wake for them. The others
-    /// stay with the caller's runtime, since starting a process would delay all probes on this thread.
+    /// The thread for the common kinds of probes, which cost more CPU time when several workers wake for them. The
+    /// others stay with the caller's runtime, since starting a process would delay all probes on this thread.
     fn thread_for(&self, probe: &Probe) -> Option<&RuntimeThread> {
         if !matches!(probe, Probe::Tcp { .. } | Probe::Http { .. }) {
             return None;

@@ -112,7 +112,8 @@ impl Role {
 
     /// Returns `None` unless this server leads.
     pub(crate) fn report_silence(&mut self, report: &SilenceReport, now: Instant) -> Option<Suspects> {
-        let (Some(replica), Some(_)) = (&self.replica, &self.leadership) else { return None };
+        self.leadership.as_ref()?;
+        let replica = self.replica.as_ref()?;
         if self.reconciler.update_silence(report, replica.store()) {
             self.next_pass = now;
         }
