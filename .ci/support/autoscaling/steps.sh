@@ -6,6 +6,8 @@ set -euo pipefail
 . "$(dirname "$0")/../lib/isolated.sh"
 # shellcheck source=.ci/support/lib/machines.sh
 . "$(dirname "$0")/../lib/machines.sh"
+# shellcheck source=.ci/support/runbooks/blocks.sh
+. "$(dirname "$0")/../runbooks/blocks.sh"
 [[ -n ${TEST_CGROUP-} ]] || fail "run .ci/autoscaling instead"
 size=$1
 work=$PWD
@@ -161,18 +163,30 @@ INVENTORY
   expect "a second run changes nothing" prints 'changed=0 .*failed=0' play
 }
 
+# theft_step NUMBER: runs that step of the runbook in this shell.
+theft_step() {
+  local commands
+  commands=$(step_block autoscaling.md#a-stolen-invitation-or-machine "$1" bash | grep .)
+  eval "$commands"
+}
+
 # The machine of cloud-init keeps the old invitation, as a stolen one would.
 revocation() {
   local name
   name=$(name_of managed)
   ID=$(lictor secure invitations -format=json | jq -r '.[0].ID')
-  run_block autoscaling.md "Invite a group"
+  theft_step 1
   expect "Ansible installs a new invitation" prints 'changed=2 .*failed=0' play
   await "only that machine moves to it" api acl/machines "map(select(.InvitationID != \"$ID\").Node) == [\"$name\"]"
-  run_block autoscaling.md "A stolen invitation or machine"
+  theft_step 2
   await "it keeps its name" prints "^$name\$" name_of managed
   await "the other is refused" grep 'cannot enrol again' booted/agent.log
   expect "its instance is gone" has_instances 0
+  ip link set booted down
+  await "the gossip key is rotated" theft_step 3
+  theft_step 6 >invitations
+  expect "the new invitation has that machine" grep -E ' group web .* valid +1 ' invitations
+  expect "no other is listed" prints '^1$' grep -c ' group web ' invitations
 }
 
 compose() {

@@ -2,27 +2,20 @@
 # The cluster of docs/production.md, and the means to run a runbook's steps on it. Source it after `isolate`.
 # shellcheck source=.ci/support/lib/machines.sh
 . "$here/support/lib/machines.sh"
+# shellcheck source=.ci/support/runbooks/blocks.sh
+. "$here/support/runbooks/blocks.sh"
 
 # The current servers' machines, by the number of their directory in `secure`.
 servers=([1]=s1 [2]=s2 [3]=s3)
 clients=(web1 db1 app1)
-# What the manual's s1, s4, server4 and app1 stand for.
-server=s1 added='' added_number=3 client=app1
-
-# step_block PAGE#ANCHOR NUMBER LANGUAGE: prints that block of a numbered step.
-step_block() {
-  awk -v anchor="${1#*#}" -v number="$2" -v fence="   \`\`\`$3" '
-    /^#+ / { heading = tolower($0); sub(/^#+ /, "", heading); gsub(/[^a-z ]/, "", heading); gsub(/ /, "-", heading); step = 0 }
-    /^[0-9]+\. / { step = $1 + 0 }
-    /^   ```/ { inside = heading == anchor && step == number && $0 == fence; next }
-    inside { print substr($0, 4) }' "$here/../docs/${1%#*}"
-}
+# What the manual's s1, s2, s4, server4 and app1 stand for.
+server=s1 other=s2 added='' added_number=3 client=app1
 
 # Replaces the manual's names by the current ones. The mark @@ keeps a name from being replaced twice.
 with_current_names() {
-  sed -E "s/\b(s1|s4|server4|app1)\b/@@&/g
-    s/-server=@@s1\S+ -server=s2\S+ -server=s3\S+/$(printf -- '-server=%s.example.com ' "${servers[@]}")/
-    s/@@s1/$server/g; s/@@s4/$added/g; s/@@server4/server$added_number/g; s/@@app1/$client/g
+  sed -E "s/\b(s1|s2|s4|server4|app1)\b/@@&/g
+    s/-server=@@s1\S+ -server=@@s2\S+ -server=s3\S+/$(printf -- '-server=%s.example.com ' "${servers[@]}")/
+    s/@@s1/$server/g; s/@@s2/$other/g; s/@@s4/$added/g; s/@@server4/server$added_number/g; s/@@app1/$client/g
     s/in 1 2 3;/in ${!servers[*]};/; s/@s[$]n\b/@\${servers[n]}/g"
 }
 
@@ -43,8 +36,9 @@ has_shown_output() {
 }
 
 # The steps that an operator may interrupt or repeat.
-repeatable=(security.md#{renew-the-servers-certificates:{1,2},replace-the-ca:{1,2},encrypt-gossip:1,a-stolen-directory:4}
-  servers.md#{add-a-server:1,replace-a-lost-server:1,remove-a-server:2} backup.md#{restore:1,recover-single-keys:1,rebuild-a-cluster:{1,2,4}})
+repeatable=(security.md#{renew-the-servers-certificates:{1,2},replace-the-ca:{1,2,3},encrypt-gossip:1,a-lost-machine:3,a-stolen-directory:4}
+  security.md#a-destroyed-directory:{6,7,8} servers.md#{add-a-server:1,replace-a-lost-server:{1,2},remove-a-server:2}
+  backup.md#{restore:1,recover-single-keys:2,rebuild-a-cluster:{1,2,4}})
 
 # stumble PAGE#ANCHOR NUMBER: by chance runs the step, or runs it with each `lictor` killed after some milliseconds.
 stumble() {
@@ -146,11 +140,5 @@ create_cluster() {
   await_health
 }
 
-install_certificates() { step security.md#renew-the-servers-certificates 2; }
-
-replace_ca() {
-  step security.md#replace-the-ca 1
-  install_certificates
-  step security.md#replace-the-ca 2
-  install_certificates
-}
+# Step 4 repeats step 2.
+replace_ca() { step security.md#replace-the-ca 1 2 3 2; }

@@ -43,17 +43,25 @@ renumber_servers() {
   added_number=${#servers[@]}
 }
 
-add_server() {
-  add_server_machine
-  step servers.md#add-a-server 1 2
-  await_step servers.md#add-a-server 3
-}
-
 replace_failed_server() {
   await "$server has failed" has_status "$server" '(failed|left)'
   step servers.md#replace-a-lost-server 1
   forget_server
-  add_server
+  add_server_machine
+  step servers.md#replace-a-lost-server 2 3
+  await_step servers.md#replace-a-lost-server 4
+}
+
+remove_server() {
+  step servers.md#remove-a-server 1 2
+  await_step servers.md#remove-a-server 3
+  forget_server
+}
+
+# replace_db_token PAGE#ANCHOR NUMBER...: steps that register db with the token in db-new.token.
+replace_db_token() {
+  step "$@"
+  mv db-new.token db.token
 }
 
 # retire MACHINE: removes a client machine that a scenario has added.
@@ -62,31 +70,33 @@ retire() {
   expect "$1 is retired" lictor secure revoke "$1"
 }
 
-# Fetches an automatic backup as backup.snap, in which config/color has the value of `color`.
+# fetch_backup [PAGE#ANCHOR]: by step 1 of that runbook, fetches an automatic backup as backup.snap,
+# in which config/color has the value of `color`.
 fetch_backup() {
+  local runbook=backup.md#automatic-backups
   color=color-$RANDOM
   expect "a key is written" lictor kv put config/color "$color"
   expect "and a marker after it" lictor kv put "marker/$color"
-  await "an automatic backup has them" has_backup_of "marker/$color"
+  await "an automatic backup has them" has_backup_of "marker/$color" "${1:-$runbook}"
 }
 has_backup_of() {
   rm -rf backups
-  try_step backup.md#automatic-backups 1 && cp "$(awk '/backups/ && !/before-restore/ { file = $NF } END { print file }' step.log)" backup.snap &&
+  try_step "$2" 1 && cp "$(awk '/backups/ && !/before-restore/ { file = $NF } END { print file }' step.log)" backup.snap &&
     lictor snapshot inspect -kvdetails backup.snap | grep -w "$1"
 }
 expect_restored_key() { expect "the key is restored" prints "^$color\$" lictor kv get config/color; }
 
-# install_release BINARY: the stand-in for a package holds the path of its binary.
+# install_release RUNBOOK BINARY: the stand-in for a package holds the path of its binary.
 install_release() {
   local leader
-  echo "$1" >lictor.deb
+  echo "$2" >lictor.deb
   leader=$(lictor operator raft list-peers | awk '$4 == "leader" { print $1 }')
-  step servers.md#upgrade 1
+  if [[ $1 == upgrade ]]; then step servers.md#upgrade 1; fi
   for server in $(printf '%s\n' "${servers[@]}" | grep -vx "$leader") "$leader" "${clients[@]}"; do
-    step servers.md#upgrade 2
-    await_step servers.md#upgrade 3
+    step "servers.md#$1" 2
+    await_step "servers.md#$1" 3
   done
-  ln -sf "$1" bin/lictor
+  ln -sf "$2" bin/lictor
   await_health
 }
 
@@ -100,12 +110,15 @@ END
   if [[ $previous == "$binary" ]]; then
     await "backups are on by default" compgen -G "$server/lib/lictor/backups/*/*.snap"
   else
-    install_release "$binary"
+    install_release upgrade "$binary"
     echo "rolling back"
-    install_release "$previous"
+    install_release rollback "$previous"
+    await_step servers.md#rollback 5
   fi
   for server in "${servers[@]}"; do hasten_backups "$server"; done
-  install_release "$binary"
+  install_release upgrade "$binary"
+  await_step servers.md#upgrade 6
+  expect "it shows one version" test "$(wc -l <step.log)" = 1
   expect "the upgrade is finished" lictor operator upgrade finish
   if [[ $previous != "$binary" ]]; then
     choose_server
@@ -136,6 +149,7 @@ scenario_resize() {
     added=${servers[added_number]}
     step servers.md#add-a-server 2
   done
+  await_step servers.md#add-a-server 3
   await_voters
   crash "${names[@]:1}"
   for machine in "${names[@]:1}"; do ssh "$machine" 'rm -r /var/lib/lictor && systemctl start lictor'; done
@@ -143,8 +157,7 @@ scenario_resize() {
   for _ in 1 2; do
     await_voters
     choose_server
-    step servers.md#remove-a-server 1 2
-    forget_server
+    remove_server
   done
   await "no removed key has returned" has_only_key "$new"
 }
@@ -163,14 +176,18 @@ scenario_renew() {
   await_step security.md#renew-the-servers-certificates 3
 }
 
-scenario_rotate_key() {
+# rotate_key PAGE#ANCHOR NUMBER: that step rotates the key, and the next one checks it.
+rotate_key() {
   local old
   old=$(primary_key)
-  step security.md#encrypt-gossip 1
+  step "$1" "$2"
+  await_step "$1" $(($2 + 1))
   new=$(primary_key)
   expect "the key has changed" test "$new" != "$old"
   expect "only the new key is installed" has_only_key "$new"
 }
+
+scenario_rotate_key() { rotate_key security.md#encrypt-gossip 1; }
 
 # connect_as DIRECTORY: opens the server port with the certificate in it, and prints any TLS alert.
 connect_as() {
@@ -188,6 +205,7 @@ scenario_replace_ca() {
   scenario_rotate_key
   replace_ca
   await_certificates
+  step security.md#replace-the-ca 6
   scenario_rotate_key
   expect "the former certificate is refused" prints alert connect_as former
   returned=$SECONDS
@@ -203,7 +221,9 @@ scenario_lost_machine() {
   client=app1
   ip link set app1 down
   await_step security.md#a-lost-machine 1
-  scenario_rotate_key
+  ID=$(accessor_of "$(<db.token)")
+  replace_db_token security.md#a-lost-machine 2
+  rotate_key security.md#a-lost-machine 3
   ip link set app1 up
   ssh app1 systemctl restart lictor
   # An agent requests the keys about a second after its start, and then with a backoff.
@@ -211,6 +231,7 @@ scenario_lost_machine() {
   ! has_key app1 "$new" || fail "the revoked agent has the new key"
   step security.md#invite-a-machine-again 1
   await "it gets the key only with a new invitation" has_key app1 "$new"
+  await_step security.md#invite-a-machine-again 2
 }
 
 scenario_service_token() {
@@ -218,6 +239,7 @@ scenario_service_token() {
   step access-control.md#replace-a-services-token 1 2
   expect "the old token is refused" is_refused "$(<db.token)"
   mv db-new.token db.token
+  await_step access-control.md#replace-a-services-token 3
 }
 
 scenario_second_operator() {
@@ -228,7 +250,7 @@ scenario_second_operator() {
   cp "$CONSUL_CACERT" alice
   (
     cd alice || exit
-    step access-control.md#add-an-operator 2
+    step access-control.md#add-an-operator 2 3
     lictor secure join-token -node="$guest" >invitation
   )
   enrol "$guest" "$(<alice/invitation)"
@@ -244,20 +266,24 @@ scenario_replace_management_token() {
     cp edited.json "$file"
   done
   restart_servers
-  step access-control.md#replace-a-services-token 2
+  step access-control.md#replace-the-management-token 3
   expect "the leader changes" lictor operator raft transfer-leader
   await_voters
+  await_step access-control.md#replace-the-management-token 4
   expect "the old token is refused" is_refused "$former"
 }
 
-scenario_lost_management_token() {
+# recover_token PAGE#ANCHOR NUMBER: that step prints the reset index, and the next one uses it.
+recover_token() {
   rm secure/operator/management-token
-  await_step access-control.md#recover-the-management-token 1
+  await_step "$1" "$2"
   INDEX=$(grep -oP 'reset index: \K\d+' step.log)
-  step access-control.md#recover-the-management-token 2
-  expect "the new token manages the cluster" prints global-management lictor acl token read -self
+  step "$1" $(($2 + 1))
+  step access-control.md#recover-the-management-token 3
   expect "bootstrapping is closed" prints 'no longer allowed' lictor acl bootstrap
 }
+
+scenario_lost_management_token() { recover_token access-control.md#recover-the-management-token 1; }
 
 scenario_destroyed_directory() {
   # Restarts of the client agents take the place of an hour's wait.
@@ -267,19 +293,20 @@ scenario_destroyed_directory() {
   unset "${!CONSUL_@}" LICTOR_SERVERS
   renumber_servers
   step security.md#a-destroyed-directory 1
-  scenario_lost_management_token
+  recover_token security.md#a-destroyed-directory 2
   enrol "$guest" "$(lictor secure join-token -node="$guest")"
   await "a machine is invited" has_joined "$guest"
   retire "$guest"
-  step security.md#a-destroyed-directory 3
+  step security.md#a-destroyed-directory 4
   for machine in "${clients[@]}"; do
     ssh "$machine" systemctl restart lictor
     await "$machine has the new CA" grep -F "$(sed -n 2p "$CONSUL_CACERT")" "$machine/lib/lictor/server-cas.json"
   done
-  scenario_renew
-  step security.md#replace-the-ca 2
-  install_certificates
+  step security.md#a-destroyed-directory 6 7
   await_certificates
+  step security.md#a-destroyed-directory 8 7
+  await_certificates
+  await_step security.md#a-destroyed-directory 9
   scenario_replace_server
 }
 
@@ -292,14 +319,14 @@ scenario_stolen_directory() {
   expect "an auth method is created" lictor acl auth-method create -name=stolen -type=jwt \
     -config="$(jq '{JWTValidationPubKeys: .auto_config.authorization.static.jwt_validation_pub_keys}' former/agent.json)"
   api connect/ca/roots .ActiveRootID >former/root
-  fetch_backup
+  fetch_backup security.md#a-stolen-directory
   renumber_servers
-  step security.md#a-stolen-directory 2
-  step backup.md#rebuild-a-cluster 3
-  step security.md#a-stolen-directory 4
-  for client in "${clients[@]}"; do step security.md#invite-a-machine-again 1; done
+  step security.md#a-stolen-directory 2 3 4
+  for client in "${clients[@]}"; do step security.md#a-stolen-directory 5; done
   for client in "${clients[@]}"; do await "$client is a member" has_status "$client" alive; done
+  step security.md#a-stolen-directory 6
   create_tokens
+  await_step security.md#a-stolen-directory 7
   expect_restored_key
   for token in "${tokens[@]}"; do expect "a stolen token is refused" is_refused "$token"; done
   expect "a stolen certificate is refused" prints alert connect_as former
@@ -325,12 +352,15 @@ scenario_restore() {
   expect_restored_key
   for former in ./s*/lib/lictor/backups/*/before-restore/*.snap; do lictor kv export -snapshot="$former" config/color; done >former.json
   expect "a file has the replaced value" grep -F "$(printf %s "after-$color" | base64)" former.json
+  replace_db_token backup.md#restore 2
+  client=app1 step backup.md#restore 4
+  await_step backup.md#restore 5
 }
 
 scenario_recover_keys() {
-  fetch_backup
+  fetch_backup backup.md#recover-single-keys
   expect "the key is deleted" lictor kv delete config/color
-  step backup.md#recover-single-keys 1
+  step backup.md#recover-single-keys 2 3
   expect_restored_key
 }
 
@@ -350,11 +380,9 @@ scenario_outdated_copy() {
   local numbers=("${!servers[@]}") copy
   rm -rf copy-*
   cp -a secure copy-before
-  step security.md#replace-the-ca 1
-  install_certificates
+  step security.md#replace-the-ca 1 2
   cp -a secure copy-between
-  step security.md#replace-the-ca 2
-  install_certificates
+  step security.md#replace-the-ca 3 2
   await_certificates
   refuses_outdated_copy copy-before
   expect "a copy from between the steps is refused" prints 'is outdated' lictor secure renew -folder=copy-between
@@ -378,8 +406,9 @@ scenario_reinstall_server() {
   for number in "${!servers[@]}"; do
     if [[ ${servers[number]} == "$server" ]]; then break; fi
   done
-  added=$server added_number=$number step servers.md#add-a-server 1 2
+  added=$server added_number=$number step servers.md#replace-a-lost-server 2 3
   await "$server votes again" votes_with_own_id "$server"
+  await_step servers.md#replace-a-lost-server 4
 }
 votes_with_own_id() { prints "$(<"$1/lib/lictor/node-id") +[0-9.:]+ +[a-z]+ +true" lictor operator raft list-peers; }
 
@@ -391,7 +420,14 @@ scenario_lost_majority() {
   for machine in "${lost[@]}"; do await "$machine has failed" has_status "$machine" failed; done
   step backup.md#lost-majority 1
   expect "the recovery is confirmed" eval "$(grep -o 'lictor operator .*-confirm=.*' step.log)"
-  for server in "${lost[@]}"; do replace_failed_server; done
+  # One keeps its machine, as another survivor would. The other is replaced.
+  other=${lost[0]} step backup.md#lost-majority 3
+  rm -r "${lost[0]}/lib/lictor/raft.old"
+  server=${lost[1]}
+  forget_server
+  add_server_machine
+  other=$server step backup.md#lost-majority 4
+  await_step backup.md#lost-majority 5
 }
 
 rebuild() {
@@ -410,6 +446,10 @@ scenario_rebuild() {
   for machine in "${servers[@]}"; do find "$machine/lib/lictor" -mindepth 1 -maxdepth 1 ! -name backups -exec rm -r {} +; done
   rebuild
   expect "the new cluster has displaced no backup" ls "${saved[@]}"
+  await_health
+  client=app1 step backup.md#rebuild-a-cluster 6
+  replace_db_token backup.md#rebuild-a-cluster 7
+  await_step backup.md#rebuild-a-cluster 8
 }
 
 scenario_rebuild_under_new_names() {
@@ -445,6 +485,7 @@ scenario_damaged_disk() {
   step backup.md#repair-a-damaged-disk 1
   expect "a key is written" lictor kv put repaired "$SECONDS"
   await "$server has it" prints "^$(lictor kv get repaired)\$" lictor kv get -stale -http-addr="https://$server.example.com:8501" repaired
+  await_step backup.md#repair-a-damaged-disk 2
   rm -r "$server/lib/lictor/raft.damaged"
 }
 
@@ -477,8 +518,7 @@ END
   step servers.md#add-a-server 2
   await_voters
   server=$added
-  step servers.md#remove-a-server 1 2
-  forget_server
+  remove_server
 }
 
 scenario_snapshot_agent() {
