@@ -190,7 +190,7 @@ kinds! {
         "A certificate in use [is not valid](../servers.md#clocks), and its renewal has failed."
         "Check the clocks of this machine and of the servers, and that the cluster has a leader. The agent retries automatically.";
     CheckedCertificate "checked-certificate" Warning "Checked certificate expires soon"
-        "A check sees a certificate that [expires soon](definitions.md#expected-responses)."
+        "A check sees a certificate that [expires soon](definitions.md#http-checks)."
         "Replace the certificate of the checked service before its clients refuse it.";
     MonitorToken "monitor-token" Critical "No usable monitor token"
         "`acl.tokens.monitor` is not valid, or may write no target."
