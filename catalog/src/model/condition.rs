@@ -259,7 +259,7 @@ kinds! {
         "The token of a [gRPC client](../mesh.md#use-xds-without-the-mesh), or of an Envoy outside the mesh, was deleted or has expired."
         "Its token was deleted or has expired. Restart the client with a valid one. The agent's log names other such clients.";
     SettingOverridden "setting-overridden" Warning "Setting has no effect"
-        "A server's `autopilot` block differs from the [stored settings](../servers.md#failed-servers)."
+        "A server's `autopilot` block differs from the [stored settings](servers.md#intended-size)."
         "Change the stored value with `lictor operator autopilot set-config`. Or correct the configuration, and run `lictor reload`.";
     ServerOutdated "server-outdated" Warning "Server too old for its cluster"
         "A server does not support the cluster's [feature level](../servers.md#finish-or-hold-an-upgrade)."
