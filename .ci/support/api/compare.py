@@ -171,6 +171,9 @@ class Facts:
             return value
         if "id" in value and "path" in value:
             return [self.name(crate, value), self.normalize(crate, value["args"])]
+        # The name of an `impl Trait` parameter is its source text, in which a type has the name of its definition.
+        if "name" in value and '"is_synthetic": true' in json.dumps(value.get("kind")):
+            return self.normalize(crate, value["kind"])
         return {key: self.normalize(crate, element) for key, element in value.items()}
 
     def name(self, crate: Crate, reference: Json) -> str:

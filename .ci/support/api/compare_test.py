@@ -14,6 +14,8 @@ SPLIT = "pub struct Upper; impl Base for Upper {} impl From<Lower> for Upper { f
 # except for `STAYING`.
 CASES = [
     ("pub struct Moved; pub fn moved(a: Moved) {}", "mod m { pub struct N; } pub use m::N as Moved; pub fn moved(b: m::N) {}", None),
+    ("pub struct Old; pub fn calls(f: impl Fn(Old)) {}", "pub struct New; pub use New as Old; pub fn calls(f: impl Fn(New)) {}", None),
+    ("pub fn callback(f: impl Fn(u8)) {}", "pub fn callback(f: impl Fn(u16)) {}", "callback has another signature"),
     ("pub enum Grows { A }", "pub enum Grows { A, B(u8) }", None),
     ("pub struct Private(u8);", "pub struct Private { a: u8, b: u8 }", None),
     ("pub trait Optional { fn a(); }", "pub trait Optional { fn a() {} fn b() {} }", None),
