@@ -247,8 +247,6 @@ impl ServerTable {
 /// What is known of them.
 impl ServerTable {
     pub(crate) fn record(&mut self, server: SocketAddr, observation: Observation, now: Instant) {
-        // In an outage the wait runs out, and all agents would try each returning server that has no leader yet.
-        let restarts_failover_wait = self.subscribed_server().is_none_or(|home| home == server);
         let record = self.records.entry(server).or_default();
         match observation {
             Observation::Request(kind) => record.note_request(kind, now),
@@ -256,7 +254,8 @@ impl ServerTable {
                 record.dial_failure = None;
                 self.dials.finish(server, now);
                 self.dials.note_contact();
-                if restarts_failover_wait {
+                // In an outage the wait runs out, and all agents would try each returning server that has no leader yet.
+                if self.subscribed_server().is_none_or(|home| home == server) {
                     self.next_failover = None;
                 }
             }
