@@ -10,6 +10,8 @@
 //! an open file here. `lictor_runtime::light` says what a light agent lacks. `LICTOR` names another build for the servers.
 //! The agents have `disable_gossip`. With `GOSSIP=1` they are members instead, which never fail.
 //! After the cold start, the named [`SCENARIOS`] run in the given order; by default, all of them.
+//! An agent without gossip learns within minutes that the cluster has grown. So an `outage` right after the cold start is
+//! the worst case, in which the first agents retry as often as in a small cluster.
 #![expect(clippy::print_stdout, reason = "a program to watch")]
 #![expect(clippy::disallowed_methods, reason = "a stopwatch asks the clock")]
 
