@@ -65,8 +65,10 @@ impl Worklist {
             members.extend(roster.named(name).chain(store.node(name).and_then(|node| node.id)));
         }
         let live = members.iter().filter_map(|id| roster.get(*id)).filter(|member| member.is_live());
-        let replaced = live.flat_map(|member| roster.at_address(member.address)).filter(|member| !member.is_live());
-        members.extend(Vec::from_iter(replaced.map(|member| member.id)));
+        // Each address once, since any number of members may advertise the same.
+        let addresses = BTreeSet::from_iter(live.map(|member| member.address));
+        let at_addresses = addresses.into_iter().flat_map(|address| roster.at_address(address));
+        members.extend(at_addresses.filter(|member| !member.is_live()).map(|member| member.id));
         let room = SLICE_MAX.saturating_sub(members.len());
         members.extend(std::iter::from_fn(|| self.swept_members.pop()).take(room));
         let room = SLICE_MAX.saturating_sub(nodes.len());
