@@ -12,8 +12,8 @@
 use super::brake::{REPORT_GAP_MAX, Verdict};
 use crate::contacts::{SilenceReport, Suspects};
 use lictor_base::time::Instant;
-use lictor_catalog::model::ConditionKind;
-use lictor_catalog::{Index, Node, Store};
+use lictor_catalog::model::{ConditionKind, SERF_HEALTH};
+use lictor_catalog::{Index, Node, Status, Store};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use uuid::Uuid;
@@ -36,8 +36,8 @@ pub(super) struct SilenceDetector {
 struct Observation {
     /// The time that has counted since the last contact.
     silence: Duration,
-    /// Whether the last collection had a recent contact.
-    is_heard: bool,
+    /// Whether a successor needs the count: the agent is silent, and its failure is not in the catalog.
+    is_suspect: bool,
     verdict: Verdict,
 }
 
@@ -90,15 +90,18 @@ impl SilenceDetector {
             if verdict != old_verdict {
                 rejudged.push(id);
             }
-            nodes.push((key, Observation { silence, is_heard, verdict }));
+            let is_critical =
+                || store.check(&node.name, SERF_HEALTH).is_some_and(|check| check.status == Status::Critical);
+            let is_suspect = !is_heard && (verdict != Verdict::Failed || !is_critical());
+            nodes.push((key, Observation { silence, is_suspect, verdict }));
         }
         self.nodes = BTreeMap::from_iter(nodes);
         rejudged
     }
 
     pub(super) fn suspects(&self) -> Suspects {
-        let silent = self.nodes.iter().filter(|(_, node)| !node.is_heard && node.verdict != Verdict::Failed);
-        silent.map(|((id, _), node)| (*id, node.silence)).collect()
+        let suspects = self.nodes.iter().filter(|(_, node)| node.is_suspect);
+        suspects.map(|((id, _), node)| (*id, node.silence)).collect()
     }
 
     pub(super) fn verdict(&self, node: &Node, store: &Store) -> Verdict {
@@ -112,13 +115,14 @@ impl SilenceDetector {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use lictor_catalog::{Check, Command, Entry, Register};
     use std::ops::RangeInclusive;
     use std::sync::Arc;
 
     const LIMIT: Option<Duration> = Some(Duration::from_secs(30));
 
     fn node() -> Node {
-        Node { id: Some(Uuid::from_u128(1)), ..Node::default() }
+        Node { id: Some(Uuid::from_u128(1)), name: "silent".into(), address: "10.0.0.1".to_owned(), ..Node::default() }
     }
 
     fn report(second: u64, contact: Option<u64>, limit: Option<Duration>) -> SilenceReport {
@@ -184,6 +188,23 @@ mod tests {
         }
         observe(predecessor, 121..=121, Some(121), LIMIT);
         assert_eq!(predecessor.suspects(), []);
+    }
+
+    #[test]
+    fn a_failed_agent_stays_a_suspect_until_its_node_is_critical() {
+        let predecessor = &mut SilenceDetector::default();
+        assert_eq!(observe(predecessor, 100..=132, None, LIMIT), Verdict::Failed);
+        let mut store = Store::default();
+        let mut leader = SilenceDetector::default();
+        leader
+            .update(&report(133, None, LIMIT).with_suspects(predecessor.suspects(), predecessor.collected_at), &store);
+        assert_eq!(leader.verdict(&node(), &store), Verdict::Failed, "the predecessor's write was lost");
+
+        let checks = vec![Check::serf_health(&node().name, Status::Critical)];
+        let command = Command::Register(Box::new(Register { node: node(), checks, ..Register::default() }));
+        store.apply(Index(2), &Entry { time_ms: 0, id: 0, command });
+        leader.update(&report(134, None, LIMIT), &store);
+        assert_eq!(leader.suspects(), []);
     }
 
     #[test]
