@@ -255,7 +255,7 @@ impl ServerTable {
                 self.dials.finish(server, now);
                 self.dials.note_contact();
                 // In an outage the wait runs out, and all agents would try each returning server that has no leader yet.
-                if self.subscribed_server().is_none_or(|home| home == server) {
+                if self.subscribed_server().is_none() {
                     self.next_failover = None;
                 }
             }

@@ -201,6 +201,22 @@ fn without_gossip_only_a_subscription_ends_the_backoff_of_background_dials() {
 }
 
 #[test]
+fn a_new_connection_restarts_the_wait_for_a_failover_only_without_a_subscription() {
+    for is_subscribed in [false, true] {
+        let mut table = table(10_000, 1);
+        if is_subscribed {
+            table.set_subscribed(server(1));
+        }
+        assert!(!table.may_fail_over(START));
+        let later = START + table.timing().failover_spread();
+        assert!(table.may_fail_over(later));
+        // Behind a load balancer, the search for a better server dials the address of the subscription.
+        table.record(server(1), Observation::Connection, later);
+        assert_eq!(table.may_fail_over(later), is_subscribed);
+    }
+}
+
+#[test]
 fn with_gossip_all_servers_can_be_dialled_at_once() {
     let mut table = table(10_000, 1);
     assert_eq!([1, 2, 3].map(|port| table.try_dial(shared(server(port)), Urgency::Background, START)), [true; 3]);
