@@ -166,7 +166,7 @@ INVENTORY
 # theft_step NUMBER: runs that step of the runbook in this shell.
 theft_step() {
   local commands
-  commands=$(step_block autoscaling.md#a-stolen-invitation-or-machine "$1" bash | grep .)
+  commands=$(step_block autoscaling.md#a-stolen-invitation-or-machine "$1" bash | grep .) || return
   eval "$commands"
 }
 
