@@ -425,6 +425,16 @@ impl Replica {
         }
     }
 
+    /// A server that has started asks without waiting for a tick, since it serves no reads if its leader fails first.
+    /// Returns `true` when the engine has more to do.
+    fn begin_catch_up(&mut self, now: Instant) -> bool {
+        if self.view.caught_up || !self.status.settled || self.catch_up.first.is_some() {
+            return false;
+        }
+        self.request_commit_index(now);
+        self.catch_up.first.is_some()
+    }
+
     /// Ends a turn: carries out what the engine asks for, publishes what changed, then answers.
     ///
     /// # Errors
@@ -440,7 +450,11 @@ impl Replica {
             }
             self.status = self.engine.status();
             // Each of these can give the engine more work.
-            if !self.begin_compaction() && !self.request_queued_reads(now) && !self.admit_next(now) {
+            let has_more = self.begin_compaction()
+                || self.request_queued_reads(now)
+                || self.admit_next(now)
+                || self.begin_catch_up(now);
+            if !has_more {
                 break;
             }
         }
