@@ -15,7 +15,13 @@ FIELDS = ("get", "dig", "answer", "holds", "sha256", "index", "status")
 # The reads that a client agent answers from its own records.
 LOCAL = ("/v1/agent/self", "/v1/agent/services", "/v1/agent/checks")
 # The whole clusters, and their archives in the recording.
-CLUSTERS = {"groups": "groups.tar.gz", "paxos": "paxos-killed.tar.gz", "secure": "secure.tar.gz"}
+CLUSTERS = {
+    "groups": "groups.tar.gz",
+    "held": "held.tar.gz",
+    "paxos": "paxos-killed.tar.gz",
+    "secure": "secure.tar.gz",
+    "shared": "shared.tar.gz",
+}
 
 
 def write_reads(path: Path, reads: list[dict[str, Any]], fields: tuple[str, ...] = FIELDS) -> None:

@@ -15,8 +15,6 @@ use std::slice;
 use std::time::Duration;
 
 const COMMITS: &str = include_str!("../released/commits");
-/// The first release with whole clusters among its data.
-const FIRST_WITH_CLUSTERS: &str = "ea232a65";
 const SERVER_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 31);
 const CLIENT_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 21);
 const SERVER_FLAGS: &[&str] = &[
@@ -232,10 +230,11 @@ async fn the_backup_of_each_release_is_restored() {
     }
 }
 
-async fn open_cluster(name: &str) {
+/// Opens a cluster as each release since `first` has stored it.
+async fn open_cluster(name: &str, first: &str) {
     // Every stored cluster has an agent at this address, so the claim covers the others.
     let _claim = claim(CLIENT_IP).await;
-    let (_, later) = COMMITS.split_at(COMMITS.find(FIRST_WITH_CLUSTERS).unwrap());
+    let (_, later) = COMMITS.split_at(COMMITS.find(first).unwrap());
     for commit in later.lines() {
         let cluster = unpack(commit, &format!("{name}.tar.gz"));
         let description = fs::read(stored(commit, &format!("{name}.json"))).unwrap();
@@ -259,15 +258,25 @@ async fn open_cluster(name: &str) {
 
 #[tokio::test]
 async fn a_secure_cluster_keeps_its_tokens_and_their_permissions() {
-    open_cluster("secure").await;
+    open_cluster("secure", "ea232a65").await;
 }
 
 #[tokio::test]
 async fn invitations_and_their_machines_stay() {
-    open_cluster("groups").await;
+    open_cluster("groups", "ea232a65").await;
 }
 
 #[tokio::test]
 async fn servers_that_were_killed_open_their_paxos_logs() {
-    open_cluster("paxos").await;
+    open_cluster("paxos", "ea232a65").await;
+}
+
+#[tokio::test]
+async fn instances_of_the_shared_port_stay() {
+    open_cluster("shared", "ff7e866f").await;
+}
+
+#[tokio::test]
+async fn a_cluster_that_was_held_at_an_old_level_opens() {
+    open_cluster("held", "ff7e866f").await;
 }
