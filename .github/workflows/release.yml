@@ -1,4 +1,4 @@
-# Publishes what dist/build and dist/image make, for a tag such as v0.3.0.
+# Publishes what dist/build and dist/image make, for a tag such as v0.4.0.
 # The previews for Windows and macOS are added afterwards, so that neither can block a release.
 on:
   push:
