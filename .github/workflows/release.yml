@@ -6,16 +6,6 @@ on:
 permissions:
   contents: read
 jobs:
-  api:
-    runs-on: ubuntu-latest
-    timeout-minutes: 60
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          # The previous release is described from its commit.
-          fetch-depth: 0
-          persist-credentials: false
-      - run: .ci/api
   linux:
     runs-on: ubuntu-latest
     # The programs need the glibc of this system or a later one. Unlike a runner, a container is not retired.
@@ -55,7 +45,7 @@ jobs:
           name: linux
           path: target/dist
   release:
-    needs: [api, linux]
+    needs: linux
     # Later versions have no qemu-user-static.
     runs-on: ubuntu-24.04
     timeout-minutes: 60

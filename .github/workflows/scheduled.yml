@@ -12,7 +12,6 @@ jobs:
       fail-fast: false
       matrix:
         include:
-          - script: api
           - script: oldest-rust
           - script: seeds
           - script: drills

@@ -2,8 +2,8 @@
 
 use divan::Bencher;
 use divan::counter::BytesCount;
-use lictor_agent::call::{Call, Encoding, Method, Params};
-use lictor_agent::http::wire::encode;
+use lictor_api::call::{Call, Encoding, Method, Params};
+use lictor_api::http::wire::encode;
 use lictor_catalog::model::{Check, Index, Node, Service, Status};
 use lictor_catalog::query::Instance;
 use lictor_catalog::{Query, Rows};
@@ -68,7 +68,7 @@ fn health_service(bencher: Bencher<'_, '_>, instances: u64) {
 #[divan::bench]
 fn find_route(bencher: Bencher<'_, '_>) {
     let call = Call::new(Method::Get, "/v1/health/service/web", Params::parse("passing"));
-    let config = lictor_agent::config::of("server = true data_dir = \"/\" bind_addr = \"127.0.0.1\"");
-    let facts = lictor_agent::facts::Facts::new(Uuid::nil(), config);
-    bencher.bench(|| lictor_agent::http::routes::find(&facts, divan::black_box(&call)));
+    let config = lictor_config::of("server = true data_dir = \"/\" bind_addr = \"127.0.0.1\"");
+    let facts = lictor_config::facts::Facts::new(Uuid::nil(), config);
+    bencher.bench(|| lictor_api::http::routes::find(&facts, divan::black_box(&call)));
 }

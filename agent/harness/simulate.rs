@@ -14,8 +14,8 @@
 
 #![expect(clippy::disallowed_methods, reason = "a stopwatch asks the clock")]
 
-use lictor_agent::call::Method;
-use lictor_agent::consensus::Algorithm;
+use lictor_api::call::Method;
+use lictor_consensus::Algorithm;
 use lictor_sim::{Bug, MS, Plan, ReadMode, SECOND, Setup, Simulation, World, violated_invariants};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};

@@ -1,8 +1,7 @@
-//! The `lictor` program, and its stable Rust API.
+//! The `lictor` program.
 //!
-//! [`cli::main`] parses the command line. `lictor agent` goes on to [`runtime::run`]; most other commands are clients of
-//! the HTTP API. All other modules here are re-exported from the crates under `agent/`, whose own paths may change with
-//! any release. `ARCHITECTURE.md` has the map.
+//! [`cli::main`] parses the command line. `lictor agent` goes on to [`lictor_runtime::run`]; most other commands are
+//! clients of the HTTP API. `ARCHITECTURE.md` has the map.
 
 mod backup;
 pub mod cli;
@@ -10,11 +9,4 @@ mod definition;
 mod http_error;
 #[cfg(feature = "malformed")]
 pub mod malformed;
-mod public;
 mod sync;
-
-pub use public::api::*;
-pub use public::runtime;
-#[cfg(feature = "sim")]
-pub use public::sim;
-pub use public::state::*;

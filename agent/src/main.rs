@@ -1,5 +1,5 @@
 //! The program; its code is in the library.
 
 fn main() -> std::process::ExitCode {
-    lictor_agent::runtime::limits::become_another().unwrap_or_else(lictor_agent::cli::main)
+    lictor_runtime::os::exec::run_helper().unwrap_or_else(lictor_agent::cli::main)
 }

@@ -82,7 +82,6 @@ pub enum BridgeCommand {
 
 impl Node {
     /// Whether it is a copy of a node in the other cluster of a migration.
-    #[doc(hidden)]
     pub fn is_mirror(&self) -> bool {
         self.meta.contains_key(MIRROR)
     }
@@ -90,7 +89,6 @@ impl Node {
 
 impl Command {
     /// Whether it writes data that Consul still owns.
-    #[doc(hidden)]
     pub fn belongs_to_consul(&self, store: &Store) -> bool {
         store.defers_to_consul()
             && match self {

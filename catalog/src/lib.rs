@@ -8,8 +8,6 @@
 //! This crate opens no socket and no file, starts no thread, reads no clock, and has no source of randomness. It knows
 //! JSON only for the documents of the [`mesh`]. The proposer of a command resolves times, ids and tokens into it.
 
-#![warn(missing_docs)]
-
 pub mod acl;
 #[doc(hidden)]
 pub mod bridge;
@@ -42,4 +40,4 @@ pub use model::{
 pub use query::{Executed, Execution, Instance, MeshQuery, MeshRows, Query, Rows};
 pub use splitmix::SplitMix64;
 pub use store::{Applied, Damaged, Outcome, Refusal, Restore, Scope, Store, Touched, Watch};
-pub use txn::{Txn, TxnFailure, TxnFault, TxnLook, TxnOp, TxnPut, TxnResult, TxnRow, TxnTarget, TxnThing};
+pub use txn::{Txn, TxnFailure, TxnFault, TxnLook, TxnOp, TxnPut, TxnResult, TxnRow, TxnTarget};

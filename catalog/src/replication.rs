@@ -175,7 +175,6 @@ impl SharedRows {
     }
 
     /// As [`Self::lost_to`], without the tokens that have expired at this Unix time.
-    #[doc(hidden)]
     pub fn lost_at(&self, primary: &Self, now_ms: u64) -> Vec<String> {
         let entry = |kind: Kind, name: &str| self.entries.get(kind, name).map(|_| format!("{kind} {name:?}"));
         let lost = |change: SharedChange| match change {

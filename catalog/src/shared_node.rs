@@ -85,14 +85,12 @@ impl InstanceChange {
     }
 }
 
-#[doc(hidden)]
 impl Node {
     pub fn shared() -> Self {
         Self { name: SHARED_NODE.into(), address: ADDRESS.to_owned(), ..Self::default() }
     }
 }
 
-#[doc(hidden)]
 impl Check {
     /// The TTL in its definition.
     pub fn ttl(&self) -> Option<Duration> {

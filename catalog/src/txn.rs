@@ -138,9 +138,6 @@ pub enum TxnFault {
     Refused(Refusal),
 }
 
-/// The released name.
-pub use TxnTarget as TxnThing;
-
 /// The row that an operation refers to.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TxnTarget {

@@ -63,8 +63,6 @@ pub struct AnswerLimits {
     pub edns: bool,
 }
 
-/// The former name of [`AnswerLimits`].
-pub use AnswerLimits as Room;
 /// The inputs of an answer.
 pub(crate) struct Context<'a> {
     pub(crate) rows: VisibleRows<'a>,

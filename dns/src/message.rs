@@ -55,10 +55,6 @@ impl From<Transport> for Client {
     }
 }
 
-/// The former name of [`Client`].
-pub use Client as Asker;
-/// The former name of [`ExtendedError`].
-pub use ExtendedError as Remark;
 /// Extra information about an answer, sent as an Extended DNS Error (RFC 8914).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ExtendedError {

@@ -11,7 +11,6 @@ pub mod cursor;
 pub mod escape;
 pub mod json;
 pub mod list;
-#[doc(hidden)]
 pub mod malformed;
 pub mod metrics;
 pub mod nearest;

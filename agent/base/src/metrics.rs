@@ -68,13 +68,11 @@ pub struct Histogram {
 
 impl Histogram {
     /// The position of the bucket that a duration falls into.
-    #[doc(hidden)]
     pub fn bucket(seconds: f64) -> usize {
         BOUNDS.partition_point(|bound| *bound < seconds)
     }
 
     /// Each bound with the cumulative count up to it, as Prometheus expects. The last bound is `+Inf`.
-    #[doc(hidden)]
     pub fn cumulative(&self) -> impl Iterator<Item = (String, u64)> {
         let totals = self.buckets.iter().scan(0, |total, count| {
             *total += count;
@@ -83,7 +81,6 @@ impl Histogram {
         BOUNDS.iter().map(f64::to_string).chain(["+Inf".to_owned()]).zip(totals)
     }
 
-    #[doc(hidden)]
     pub fn count(&self) -> u64 {
         self.buckets.iter().sum()
     }

@@ -31,7 +31,6 @@ impl Origins {
 
     /// The reason to refuse any request of a browser: another site may have pointed this host name at the agent (DNS
     /// rebinding), and its page could then read the response.
-    #[doc(hidden)]
     pub fn refuse_host(&self, origin: &str, host: &str) -> Option<String> {
         let trusted = self.is_own(host_name(host)) || (!origin.is_empty() && self.allows(origin));
         (!trusted).then(|| {

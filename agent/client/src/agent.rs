@@ -16,7 +16,6 @@ pub trait Agent {
 
     /// As [`Self::send`], for a request that may arrive twice. A 404 on a new connection may come from another agent,
     /// so all other requests then move to new connections too.
-    #[doc(hidden)]
     fn send_on_new_connection(&self, request: Request) -> impl Future<Output = Result<Response, ClientError>> {
         self.send(request)
     }

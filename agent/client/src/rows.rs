@@ -18,7 +18,6 @@ pub fn status<'de, D: Deserializer<'de>>(from: D) -> Result<Status, D::Error> {
 /// An instance with its checks. The agent's own `health/service` omits the node.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-#[non_exhaustive]
 pub struct HealthEntry {
     #[serde(default)]
     pub node: Node,
@@ -39,7 +38,6 @@ impl HealthEntry {
 /// A node of the catalog.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-#[non_exhaustive]
 pub struct Node {
     #[serde(rename = "Node")]
     pub name: String,
@@ -51,7 +49,6 @@ pub struct Node {
 /// One instance of a service. An empty `address` stands for the address of its node.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-#[non_exhaustive]
 pub struct Service {
     #[serde(rename = "ID")]
     pub id: String,
@@ -109,7 +106,6 @@ pub struct Locality {
 /// A health check with its latest result. `service` is the ID of an instance, and is empty for a check of the node.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-#[non_exhaustive]
 pub struct Check {
     #[serde(rename = "CheckID")]
     pub id: CheckId,
@@ -132,7 +128,6 @@ pub struct Check {
 /// An entry of the key/value store. `session` is the session that holds its lock, if any.
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(rename_all = "PascalCase")]
-#[non_exhaustive]
 pub struct Pair {
     pub key: String,
     /// In Base64.
@@ -147,7 +142,6 @@ pub struct Pair {
 
 /// Any object of which only the ID is needed.
 #[derive(Deserialize)]
-#[non_exhaustive]
 pub struct ObjectId {
     #[serde(rename = "ID")]
     pub id: String,
@@ -156,7 +150,6 @@ pub struct ObjectId {
 /// The response of `agent/self`.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-#[non_exhaustive]
 pub struct AgentSelf {
     pub config: AgentConfig,
     pub member: Member,
@@ -167,7 +160,6 @@ pub struct AgentSelf {
 /// The `Config` object of `agent/self`: the agent's datacenter, name and version.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-#[non_exhaustive]
 pub struct AgentConfig {
     pub datacenter: String,
     pub node_name: String,
@@ -177,7 +169,6 @@ pub struct AgentConfig {
 /// The `Member` object of `agent/self`. `addr` is the IP address that the agent advertises.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-#[non_exhaustive]
 pub struct Member {
     pub addr: String,
 }

@@ -177,7 +177,7 @@ impl Host {
     }
 
     /// Replaces each template by its value on this machine. As in Go, `{{-` and `-}}` trim the blanks next to them.
-    pub(crate) fn expand_templates(&self, text: &str) -> Result<String, TemplateError> {
+    pub fn expand_templates(&self, text: &str) -> Result<String, TemplateError> {
         let mut out = String::new();
         let mut rest = text;
         while let Some((before, after)) = rest.split_once("{{") {
@@ -235,7 +235,7 @@ mod tests {
 
     #[track_caller]
     fn check(host: &Host, text: &str, expected: Result<&str, &str>) {
-        let got = host.expand(text);
+        let got = host.expand_templates(text).map_err(|error| error.to_string());
         assert_eq!(got.as_deref().map_err(String::as_str), expected, "{text}");
     }
 

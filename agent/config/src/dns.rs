@@ -208,7 +208,6 @@ pub(super) fn resolve(
 impl Resolved {
     /// All recursors in their order: those of [`DnsConfig::recursors`], and those given by a host name, which `look_up`
     /// resolves.
-    #[doc(hidden)]
     pub fn recursors(
         &self,
         options: &crate::Options,

@@ -34,7 +34,6 @@ pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
 ///
 /// # Errors
 /// When the file cannot be read, or holds no text.
-#[doc(hidden)]
 pub fn read_text(path: &Path) -> io::Result<String> {
     decode(&std::fs::read(path)?).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }

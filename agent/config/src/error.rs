@@ -6,7 +6,6 @@ use std::path::PathBuf;
 
 /// One error, or several.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ConfigError {
     #[error("cannot read {}: {}", path.display(), cause(source))]
     Read { path: PathBuf, source: std::io::Error },
@@ -59,7 +58,6 @@ impl ConfigError {
     }
 
     /// The message of this error, or one message for each error that it contains.
-    #[doc(hidden)]
     pub fn texts(&self) -> Vec<String> {
         match self {
             Self::Several(errors) => errors.iter().map(ToString::to_string).collect(),

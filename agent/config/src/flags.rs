@@ -22,7 +22,6 @@ pub struct AgentArgs {
     pub fragments: Vec<String>,
     /// Settings that servers have given, in JSON.
     pub given: Option<String>,
-    #[doc(hidden)]
     pub settings: Raw,
 }
 
@@ -35,7 +34,6 @@ impl AgentArgs {
     }
 
     /// Chooses among several private addresses, unless a setting does.
-    #[doc(hidden)]
     #[must_use]
     pub const fn prefer_address(mut self, address: std::net::IpAddr) -> Self {
         self.settings.preferred_address = Some(address);

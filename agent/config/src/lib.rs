@@ -9,7 +9,6 @@
 mod address;
 mod audit;
 mod auto_config;
-mod compat;
 mod debug;
 mod definition;
 pub mod dial;
@@ -67,6 +66,7 @@ pub use resolved::{
 #[doc(hidden)]
 pub use shared::SharedListener;
 pub use sources::{Reread, Sources};
+pub use template::TemplateError;
 pub use tls::{AutoEncrypt, ListenerTls, TlsConfig};
 pub use ui::UiConfig;
 pub use unix_sockets::UnixSockets;

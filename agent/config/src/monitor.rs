@@ -44,7 +44,6 @@ impl MonitorConfig {
     }
 
     /// Ignores entries that are not valid.
-    #[doc(hidden)]
     pub fn new(allow: &[&str], token: Secret) -> Self {
         Self { allow: allow.iter().copied().filter_map(parse).collect(), token, ..Self::default() }
     }
@@ -60,7 +59,6 @@ impl MonitorConfig {
         !self.allow.is_empty()
     }
 
-    #[doc(hidden)]
     pub fn logins(&self) -> &[Database] {
         &self.logins
     }

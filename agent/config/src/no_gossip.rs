@@ -33,20 +33,17 @@ fn address_warning(resolved: &Resolved) -> Option<String> {
 
 impl Resolved {
     /// Whether the agent is a member of gossip.
-    #[doc(hidden)]
     pub fn gossips(&self) -> bool {
         let (key, value) = NO_GOSSIP_META;
         self.node_meta.get(key).is_none_or(|own| own != value)
     }
 
-    #[doc(hidden)]
     pub fn disable_gossip(&mut self) {
         let (key, value) = NO_GOSSIP_META;
         self.node_meta.insert(key.to_owned(), value.to_owned());
     }
 
     /// Where an agent without gossip finds the server port.
-    #[doc(hidden)]
     pub fn server_names(&self) -> Vec<String> {
         match &self.auto_config.introduction {
             Some(introduction) if !introduction.servers.is_empty() => introduction.servers.clone(),

@@ -1,10 +1,9 @@
-//! Settings that have no field in [`Resolved`], because a new field would break programs that build or destructure it.
+//! Settings that have no field in [`Resolved`].
 
 use super::entries::MeshBootstrap;
 use super::settings::Settings;
 use super::wan::WanConfig;
 use super::{GrpcConfig, Host, MonitorConfig, Resolved, SharedListener, dns};
-use lictor_gossip::Plaintext;
 use lictor_local::PortRanges;
 use serde_json::Value;
 use std::ops::RangeInclusive;
@@ -23,7 +22,6 @@ pub struct Options {
     central_defaults: bool,
     intentions_allow: Option<bool>,
     verify_browser_host: bool,
-    gossip_plaintext: Plaintext,
     discovery_max_stale: Duration,
     use_cache: bool,
     srv_default_port: bool,
@@ -83,10 +81,6 @@ impl Options {
             central_defaults: flag("enable_central_service_config", true),
             intentions_allow: text("default_intention_policy").map(|word| word == "allow"),
             verify_browser_host: flag("http_config.verify_browser_host", config.dev),
-            gossip_plaintext: Plaintext {
-                incoming: !flag("encrypt_verify_incoming", true),
-                outgoing: !flag("encrypt_verify_outgoing", true),
-            },
             discovery_max_stale: duration("discovery_max_stale").unwrap_or_default(),
             use_cache: flag("http_config.use_cache", true),
             srv_default_port: flag("dns_config.srv_default_port", true),
@@ -112,7 +106,6 @@ impl Options {
         &self.monitor
     }
 
-    #[doc(hidden)]
     pub fn shared_listeners(&self) -> &[SharedListener] {
         &self.shared_listeners
     }
@@ -151,18 +144,12 @@ impl Options {
         self.verify_browser_host
     }
 
-    /// What `encrypt_verify_incoming` and `encrypt_verify_outgoing` allow.
-    pub const fn gossip_plaintext(&self) -> Plaintext {
-        self.gossip_plaintext
-    }
-
     /// Whether `?cached` has an effect.
     pub const fn use_cache(&self) -> bool {
         self.use_cache
     }
 
     /// `dns_config.srv_default_port`
-    #[doc(hidden)]
     pub const fn srv_default_port(&self) -> bool {
         self.srv_default_port
     }
@@ -173,13 +160,11 @@ impl Options {
     }
 
     /// For the simulator and the light agents, whose configurations set no option.
-    #[doc(hidden)]
     pub fn defaults(config: &Resolved) -> Self {
         Self::from_keys(config, |_| None)
     }
 
     /// For the simulator, which reads no configuration files.
-    #[doc(hidden)]
     pub const fn set_mass_failure_brake(&mut self, is_enabled: bool) {
         self.mass_failure_brake = is_enabled;
     }
@@ -195,13 +180,11 @@ impl Options {
     }
 
     /// `backups.interval`
-    #[doc(hidden)]
     pub const fn backup_interval(&self) -> Option<Duration> {
         self.backup_interval
     }
 
     /// `backups.retain`
-    #[doc(hidden)]
     pub const fn backups_retained(&self) -> usize {
         self.backups_retained
     }

@@ -466,6 +466,10 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
         node_meta: settings.map("node_meta"),
         tagged_addresses: tagged_addresses(&settings, host)?,
         encrypt: rules::encrypt(&settings)?,
+        gossip_plaintext: lictor_gossip::Plaintext {
+            incoming: settings.flag("encrypt_verify_incoming") == Some(false),
+            outgoing: settings.flag("encrypt_verify_outgoing") == Some(false),
+        },
         disable_keyring_file: settings.on("disable_keyring_file"),
         disable_coordinates: settings.on("disable_coordinates"),
         acl: settings.acl(),

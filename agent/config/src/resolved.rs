@@ -13,7 +13,7 @@ use lictor_base::origin::Origins;
 use lictor_catalog::Autopilot;
 use lictor_catalog::model::{Locality, Secret, Signing};
 use lictor_consensus::Algorithm;
-use lictor_gossip::Key;
+use lictor_gossip::{Key, Plaintext};
 use lictor_local::ServiceSpec;
 use lictor_local::checks::CheckSpec;
 use serde_json::Value;
@@ -62,6 +62,8 @@ pub struct Resolved {
     pub tagged_addresses: BTreeMap<String, String>,
     /// The gossip key, unless the keyring was changed at run time.
     pub encrypt: Option<Key>,
+    /// What `encrypt_verify_incoming` and `encrypt_verify_outgoing` allow.
+    pub gossip_plaintext: Plaintext,
     pub disable_keyring_file: bool,
     pub disable_coordinates: bool,
 
@@ -107,7 +109,6 @@ impl Resolved {
     }
 
     /// Whether this server issues certificates to client agents, by `auto_encrypt` or `auto_config`.
-    #[doc(hidden)]
     pub const fn certifies_agents(&self) -> bool {
         self.tls.auto_encrypt.give || self.auto_config.authorization.is_some()
     }
@@ -163,7 +164,6 @@ pub struct AclConfig {
 
 impl AclConfig {
     /// Whether what no rule covers is allowed, as everything is without access control.
-    #[doc(hidden)]
     pub const fn allows_by_default(&self) -> bool {
         !self.enabled || self.open
     }
@@ -247,7 +247,6 @@ pub struct JoinConfig {
 }
 
 impl JoinConfig {
-    #[doc(hidden)]
     pub fn names(&self) -> Vec<String> {
         [&self.retry_join[..], &self.start_join].concat()
     }

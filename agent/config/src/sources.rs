@@ -57,19 +57,16 @@ impl Sources {
     }
 
     /// Whether the advertised address is the machine's only one, rather than a setting.
-    #[doc(hidden)]
     pub const fn detects_address(&self) -> bool {
         self.detects_address
     }
 
     /// The arguments with which [`Self::load`] can be repeated.
-    #[doc(hidden)]
     pub const fn args(&self) -> &AgentArgs {
         &self.args
     }
 
     /// The settings that [`Resolved`] has no field for, as they were last accepted.
-    #[doc(hidden)]
     pub const fn options(&self) -> &Options {
         &self.options
     }

@@ -16,7 +16,7 @@ const DEPTH_MAX: u32 = 16;
 
 /// What is wrong with a template, or missing on this machine.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum TemplateError {
+pub enum TemplateError {
     #[error("the template has no end; }}}} is missing")]
     Unterminated,
     #[error("the text {0} in the template has no end")]

@@ -324,7 +324,6 @@ impl Bootstrap {
     }
 
     /// A promise that was made under the former value still binds.
-    #[doc(hidden)]
     pub const fn set_expect(&mut self, expect: usize) {
         self.expect = expect;
     }

@@ -38,7 +38,6 @@ impl Default for Config {
 
 impl Config {
     /// The shortest election timeout.
-    #[doc(hidden)]
     pub fn election_ticks(&self) -> u64 {
         u64::from(ELECTION_TICKS * self.multiplier.clamp(1, MULTIPLIER_MAX))
     }

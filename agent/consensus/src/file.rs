@@ -84,7 +84,6 @@ impl FileDirectory {
     }
 
     /// See [`Directory::boot_id`].
-    #[doc(hidden)]
     #[must_use]
     pub fn with_boot_id(self, boot_id: String) -> Self {
         Self { boot_id, ..self }

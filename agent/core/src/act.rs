@@ -67,7 +67,6 @@ pub enum AgentAction {
     /// Sets the services that are exempt from `deregister_critical_service_after`.
     Protect(Vec<lictor_catalog::model::ServiceId>),
     /// Sets the services to which a minimum applies.
-    #[doc(hidden)]
     SetMinimums(Vec<lictor_catalog::model::ServiceName>),
     /// On a server: shows, holds or finishes an upgrade.
     Upgrade(UpgradeOrder),
@@ -80,31 +79,22 @@ pub enum AgentAction {
     /// On a server: tells whether it could take over from a leader that lacks CPU time.
     CheckPromptness,
     /// Returns the tokens with which a check was registered.
-    #[doc(hidden)]
     ListCredentials(CheckId),
     /// As [`Self::Leave`], even if the other voters lose their quorum: the process has been told to stop.
-    #[doc(hidden)]
     LeaveUnconditionally,
     /// Returns the token with which a service was registered.
-    #[doc(hidden)]
     ListServiceCredentials(lictor_catalog::model::ServiceId),
     /// Returns the tokens of all registrations.
-    #[doc(hidden)]
     ListRegistrationTokens,
     /// Returns the host and the port to which a check connects.
-    #[doc(hidden)]
     ShowCheckEndpoint(CheckId),
     /// Returns this agent's gossip keys.
-    #[doc(hidden)]
     ListOwnKeys,
     /// Takes the gossip keys that a server has sent.
-    #[doc(hidden)]
     AdoptKeys(Vec<Key>),
     /// On the leader: when the agents without gossip have last talked to any server.
-    #[doc(hidden)]
     ReportSilence(SilenceReport),
     /// On an agent without gossip: what a server has reported of the cluster. `size` is the number of all agents.
-    #[doc(hidden)]
     SetServers {
         cluster: Lineage,
         servers: Vec<Member>,

@@ -134,14 +134,12 @@ impl Agent {
     }
 
     /// Adds the WAN pool of a server, before its first turn.
-    #[doc(hidden)]
     pub fn set_wan(&mut self, wan: WanPool, now: Instant) {
         self.wan = Some(wan);
         self.update_tags(now);
     }
 
     /// Sets the members of an agent that does not gossip.
-    #[doc(hidden)]
     pub fn assume_members(&mut self, now: Instant, members: Arc<[Member]>) {
         self.assumed_members = Some(members);
         self.update_members(now);
@@ -232,7 +230,6 @@ impl Agent {
     }
 
     /// How many requests for the list of members were told to wait since the last call.
-    #[doc(hidden)]
     pub fn take_deferred_count(&mut self) -> u64 {
         self.gossip.take_deferred_count()
     }
@@ -366,7 +363,6 @@ impl Agent {
     }
 
     /// Takes CPU time that the turns have used. A server that is late by that much is busy, and not starved.
-    #[doc(hidden)]
     pub fn add_work(&mut self, work: Duration) {
         self.with_role(|role| role.add_work(work));
     }
@@ -638,7 +634,6 @@ impl Agent {
     }
 
     /// As [`Effect::PublishDenied`], for readers that start before the first turn.
-    #[doc(hidden)]
     pub fn denied_services(&self) -> lictor_local::DeniedServices {
         self.registry.denied()
     }

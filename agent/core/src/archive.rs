@@ -91,7 +91,6 @@ pub struct Backup {
 
 impl Backup {
     /// The backup with this `meta.json` and this `state.bin`.
-    #[doc(hidden)]
     pub fn new(meta: Meta, state: Restore) -> Result<Self, ArchiveError> {
         let census = state.census();
         let store = state.finish()?.without_staging();
@@ -102,7 +101,6 @@ impl Backup {
 
 /// Why a file is not a backup.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum ArchiveError {
     #[error("the snapshot cannot be read: it is no gzip'd tar, or broken off ({0})")]
     Unreadable(#[from] io::Error),

@@ -49,7 +49,6 @@ impl Job {
 
 /// What a member's tags say about the server behind an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct ServerClaim {
     pub node: Uuid,
     pub address: SocketAddr,
@@ -165,10 +164,8 @@ pub enum Effect {
     /// The live servers differ in the local view that was published last.
     ServersChanged,
     /// Show readers which of the agent's services the servers have denied.
-    #[doc(hidden)]
     PublishDenied(lictor_local::DeniedServices),
     /// Show readers which withdrawals the catalog may lack.
-    #[doc(hidden)]
     PublishWithdrawn(lictor_local::WithdrawnServices),
 }
 
@@ -232,14 +229,10 @@ pub enum Answer {
     Doubted(Vec<Uuid>),
     /// Whether this server's ticks are on time, and it is fit to lead.
     Prompt(bool),
-    #[doc(hidden)]
     Credentials(Vec<Credential>),
-    #[doc(hidden)]
     OwnKeys(Vec<Key>),
-    #[doc(hidden)]
     RegistrationTokens(Vec<lictor_local::RegistrationToken>),
     /// `None` if there is no such check, or it connects to nothing.
-    #[doc(hidden)]
     CheckEndpoint(Option<(String, u16)>),
     /// The leader's response to a report of silence.
     Suspects(Suspects),

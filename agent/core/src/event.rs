@@ -57,7 +57,6 @@ pub enum Event {
     /// The server port's `verify_incoming` after a reload.
     VerifyIncoming(bool),
     /// A server's `bootstrap_expect` and `autopilot` after a reload.
-    #[doc(hidden)]
     VoterSettings {
         expect: u32,
         autopilot: Box<lictor_catalog::Autopilot>,

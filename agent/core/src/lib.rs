@@ -17,9 +17,7 @@
 pub mod act;
 pub mod agent;
 pub mod archive;
-#[doc(hidden)]
 pub mod conditions;
-#[doc(hidden)]
 pub mod contacts;
 pub mod effect;
 pub mod event;

@@ -12,7 +12,6 @@ pub(crate) const ORDERS_MAX: usize = 64;
 
 /// Why an operation is refused. Nothing has changed, except where the text says otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum OperationError {
     #[error("server {0} is not another voter of this cluster: see `operator raft list-peers`")]
     NotAVoter(Uuid),
@@ -84,7 +83,6 @@ pub struct RecoveryPlan {
 
 /// Why a recovery is refused. Nothing has changed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum ClusterRecoveryError {
     #[error("this server takes part in no cluster: there is nothing to recover")]
     NoCluster,

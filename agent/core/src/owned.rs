@@ -115,7 +115,6 @@ impl LocalRegistry {
     }
 
     /// As [`Self::start`], with other ports to assign than the default ones.
-    #[doc(hidden)]
     pub fn start_with(
         settings: Settings,
         ports: Option<lictor_local::PortRanges>,
@@ -151,7 +150,6 @@ impl LocalRegistry {
     }
 
     /// See [`Local::set_default_deregister_after`].
-    #[doc(hidden)]
     pub fn set_default_deregister_after(&mut self, now: Instant, limit: Option<Duration>) {
         self.local.set_default_deregister_after(now, limit);
     }

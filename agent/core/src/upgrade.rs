@@ -28,7 +28,6 @@ pub enum UpgradeOrder {
 /// The feature levels of a cluster and its servers.
 #[derive(Clone, Debug, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-#[non_exhaustive]
 pub struct UpgradeStatus {
     pub feature_level: u32,
     /// The highest level that the responding server supports.
@@ -45,7 +44,6 @@ pub struct UpgradeStatus {
 /// A server, and the highest feature level that it supports.
 #[derive(Clone, Debug, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase")]
-#[non_exhaustive]
 pub struct ServerLevel {
     #[serde(rename = "ID")]
     pub id: Uuid,

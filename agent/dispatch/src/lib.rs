@@ -17,7 +17,6 @@ pub mod admission;
 pub mod authorize;
 pub mod bridge;
 pub mod cache;
-pub mod compat;
 pub mod dispatch;
 pub mod forward;
 pub mod host;

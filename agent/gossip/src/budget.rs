@@ -89,7 +89,6 @@ fn work(cost: Duration, bytes: usize) -> Duration {
 
 impl Gossip {
     /// How many requests for the list of members were told to wait since the last call.
-    #[doc(hidden)]
     pub fn take_deferred_count(&mut self) -> u64 {
         std::mem::take(&mut self.budget.deferred)
     }

@@ -33,7 +33,6 @@ pub(super) struct OwnCluster {
 impl Gossip {
     /// Restores what the last run persisted. Call it before the first join. The cluster in a server's log takes
     /// precedence.
-    #[doc(hidden)]
     pub fn remember(
         &mut self,
         now: Instant,
@@ -47,7 +46,6 @@ impl Gossip {
     }
 
     /// Call it after [`Self::remember`]. No other cluster can adopt this agent before it has tried these names.
-    #[doc(hidden)]
     pub fn set_retry_join(&mut self, names: &[String]) {
         self.cluster.awaits_join = !names.is_empty();
         self.cluster.history.set_retry_join(names);
@@ -55,7 +53,6 @@ impl Gossip {
     }
 
     /// Sets the cluster of an agent that never joins, and finds its servers itself.
-    #[doc(hidden)]
     pub fn assume_cluster(&mut self, now: Instant, lineage: Lineage, servers: &[Member]) {
         if self.is_foreign(Some(lineage)) {
             self.change_cluster(now, lineage);
@@ -81,7 +78,6 @@ impl Gossip {
     }
 
     /// Whether this agent belongs to a cluster other than `lineage` that has live servers.
-    #[doc(hidden)]
     pub fn excludes(&self, lineage: Lineage) -> bool {
         self.is_foreign(Some(lineage)) && self.has_servers()
     }

@@ -231,7 +231,6 @@ impl Gossip {
         Ok(gossip)
     }
 
-    #[doc(hidden)]
     pub const fn allow_plaintext(&mut self, plaintext: Plaintext) {
         self.seal.plaintext = plaintext;
     }
@@ -240,21 +239,18 @@ impl Gossip {
     ///
     /// # Errors
     /// [`KeyLengthError`]; the old keys stay.
-    #[doc(hidden)]
     pub fn set_keys(&mut self, keys: &[super::keyring::Key]) -> Result<(), KeyLengthError> {
         *self.seal.keyring() = Keyring::new(keys)?;
         Ok(())
     }
 
     /// Remembers the coordinates of other members from now on, for a pool that has no catalog to store them.
-    #[doc(hidden)]
     pub fn record_coordinates(&mut self) {
         self.coordinates.get_or_insert_default();
     }
 
     /// The coordinate that a member last reported, after [`Self::record_coordinates`]. Until its first probe it is that
     /// of a new member, with the largest error.
-    #[doc(hidden)]
     pub fn coordinate_of(&self, id: Uuid) -> Option<Coordinate> {
         let own = self.coordinate()?;
         let others = self.coordinates.as_ref()?;

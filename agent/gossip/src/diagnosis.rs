@@ -122,7 +122,6 @@ impl Symptoms {
 }
 
 impl Gossip {
-    #[doc(hidden)]
     pub fn diagnosis(&mut self, now: Instant) -> Diagnosis {
         if self.table.live_count() == 0 {
             self.symptoms.fallbacks = None;

@@ -66,7 +66,6 @@ impl ClusterHistory {
     }
 
     /// Whether a predecessor is a lost cluster of this agent. An older backup names its servers instead of its cluster.
-    #[doc(hidden)]
     pub fn is_own_predecessor(&self, predecessor: Lineage) -> bool {
         self.has_lost(predecessor) || self.servers.iter().any(|(_, id)| Lineage::of(*id) == predecessor)
     }
@@ -80,7 +79,6 @@ impl ClusterHistory {
     }
 
     /// Whether `retry_join` has changed since the agent last had a live server.
-    #[doc(hidden)]
     pub fn is_retry_join_new(&self) -> bool {
         self.retry_join.is_some_and(|earlier| earlier != self.configured)
     }

@@ -84,7 +84,6 @@ impl fmt::Debug for FinishedJob {
     }
 }
 
-#[doc(hidden)]
 impl Gossip {
     /// From now on, long lists are left to the host: see [`Self::take_jobs`].
     pub fn offload_lists(&mut self) {

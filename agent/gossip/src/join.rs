@@ -55,7 +55,6 @@ impl Gossip {
     }
 
     /// As [`Self::join`]. Only an explicit join counts this agent's own address as reached.
-    #[doc(hidden)]
     pub fn join_as(&mut self, now: Instant, addresses: Vec<SocketAddr>, ticket: u64, kind: JoinKind) {
         let refused = if self.phase != Phase::Present {
             Some(JoinError::Leaving)

@@ -56,7 +56,6 @@ pub enum KeyringOperation {
 
 impl KeyringOperation {
     /// Whether a member with these keys could carry it out.
-    #[doc(hidden)]
     pub fn check(&self, keys: &[Key]) -> Result<(), KeyringError> {
         Keyring::new(keys).or(Err(KeyringError::Length))?.apply(self, true)
     }

@@ -27,7 +27,6 @@ pub(super) struct Link {
 
 impl Gossip {
     /// The members of other clusters that this agent was joined with. None of them counts as a server.
-    #[doc(hidden)]
     pub fn foreign_members(&self) -> Vec<Member> {
         let all = self.links.values().flat_map(|link| &link.members);
         let mut members: Vec<_> = all.filter(|member| self.table.reported(member.id).is_none()).cloned().collect();

@@ -13,7 +13,6 @@ use std::time::Duration;
 use uuid::Uuid;
 
 /// The tag of servers that know another datacenter. Only they change keys in all datacenters.
-#[doc(hidden)]
 pub const FEDERATED_TAG: &str = "federated";
 /// Maximum number of members that are asked at the same time.
 const IN_FLIGHT_MAX: usize = 32;
@@ -55,13 +54,11 @@ pub(super) struct Rekeying {
 
 impl Gossip {
     /// This member's keys, the primary one first.
-    #[doc(hidden)]
     pub fn own_keys(&mut self) -> Vec<Key> {
         self.seal.keyring().keys()
     }
 
     /// Replaces this member's keys by the cluster's, unless one of those is invalid.
-    #[doc(hidden)]
     pub fn adopt_keys(&mut self, keys: Vec<Key>) {
         if self.set_keys(&keys).is_ok() {
             self.out.push(Output::Rekeyed(keys));

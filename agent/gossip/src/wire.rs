@@ -104,7 +104,6 @@ pub(crate) struct SuspectMessage {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Row {
     pub(crate) identity: Identity,
-    #[doc(hidden)]
     pub incarnation: u16,
     pub(crate) state: WireState,
     pub(crate) left: bool,
@@ -120,7 +119,6 @@ pub struct PushPull {
     pub(crate) datacenter: String,
     pub(crate) label: String,
     pub(crate) from: Identity,
-    #[doc(hidden)]
     pub rows: Vec<Row>,
     /// The Lamport clock of events, and the events in its window.
     pub(crate) event_clock: u64,

@@ -11,7 +11,7 @@
 //!
 //! The counts leave out the status requests of conditions, replication traffic, and connection and rate limits.
 
-use lictor_agent::consensus::Algorithm;
+use lictor_consensus::Algorithm;
 use lictor_sim::large::{self, Measurement};
 use std::process::ExitCode;
 

@@ -6,9 +6,9 @@
 #![expect(clippy::print_stdout, reason = "a program to watch")]
 #![expect(clippy::disallowed_methods, reason = "a stopwatch asks the clock")]
 
-use lictor_agent::consensus::EngineId;
-use lictor_agent::consensus::file::FileBackend;
-use lictor_agent::consensus::store::{Identity, LogStore};
+use lictor_consensus::EngineId;
+use lictor_consensus::file::FileBackend;
+use lictor_consensus::store::{Identity, LogStore};
 use lictor_harness::cluster::{Agent, Cluster, Result, until};
 use std::path::Path;
 use std::sync::Arc;

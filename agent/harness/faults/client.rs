@@ -1,11 +1,11 @@
 //! Clients that read and write registers in a cluster, and a record of their answers for the checker
-//! ([`lictor_agent::sim::linear`]). They know only the addresses of the servers, not how these run or fail.
+//! ([`lictor_sim::linear`]). They know only the addresses of the servers, not how these run or fail.
 //!
 //! Operations that certainly did not happen are left out of the record; those of unknown outcome stay open.
 #![expect(clippy::disallowed_methods, reason = "a history needs the one clock of the process that records it")]
 
-use lictor_agent::rng::Rng;
-use lictor_agent::sim::linear::{Action, Operation};
+use lictor_base::rng::Rng;
+use lictor_sim::linear::{Action, Operation};
 use reqwest::{Client, Response, StatusCode};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};

@@ -19,9 +19,9 @@ mod nemesis;
 mod paused;
 
 use client::{Load, Recorder};
-use lictor_agent::rng::Rng;
-use lictor_agent::sim::linear::{self, Action, Operation};
+use lictor_base::rng::Rng;
 use lictor_harness::cluster::{Agent, Cluster, Result};
+use lictor_sim::linear::{self, Action, Operation};
 use serde_json::json;
 use std::fs::File;
 use std::io::{BufWriter, Write as _};

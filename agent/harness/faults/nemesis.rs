@@ -1,6 +1,6 @@
 //! Faults of the servers while clients work. They are determined by a seed, and each is repaired before the next one.
 
-use lictor_agent::rng::Rng;
+use lictor_base::rng::Rng;
 use lictor_harness::cluster::{Agent, Cluster, Result};
 use nix::sys::signal::Signal;
 use std::time::Duration;

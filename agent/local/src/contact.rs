@@ -69,7 +69,6 @@ impl LocalCheck {
 
 impl Local {
     /// Sets the services to which a minimum applies.
-    #[doc(hidden)]
     pub fn set_minimums(&mut self, now: Instant, services: &[ServiceName], effects: &mut Vec<Effect>) {
         self.contacts.minimums = services.iter().map(ServiceName::folded).collect();
         self.contacts.stale.extend(self.services.keys().cloned());

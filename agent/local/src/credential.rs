@@ -69,7 +69,6 @@ impl RegistrationToken {
 
 impl Local {
     /// The tokens that the agent would need to register everything again.
-    #[doc(hidden)]
     pub fn registration_tokens(&self) -> Vec<RegistrationToken> {
         let services = self.services.iter().map(|(key, entry)| RegistrationToken {
             subject: self.describe_service(key),
@@ -111,7 +110,6 @@ impl Local {
     }
 
     /// The token with which a service was registered, unless the servers have denied it.
-    #[doc(hidden)]
     pub fn service_credential(&self, service: &Key) -> Option<Credential> {
         // Another service may have a check with the ID of its maintenance, which this token must not replace.
         let owns_maintenance = self.service_of_check(&maintenance::key(service)).is_none_or(|owner| owner == *service);
@@ -120,7 +118,6 @@ impl Local {
     }
 
     /// The tokens with which a check and its service were registered, unless the servers have denied them.
-    #[doc(hidden)]
     pub fn registered_credentials(&self, check: &Key) -> Vec<Credential> {
         let Some(check) = self.checks.get(check) else { return Vec::new() };
         // The checks of the node share no token, so the denial of one says nothing about the others.

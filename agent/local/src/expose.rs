@@ -170,7 +170,6 @@ impl Local {
     }
 
     /// The host and the port in a check's definition, even if it goes through a proxy.
-    #[doc(hidden)]
     pub fn check_endpoint(&self, id: &CheckId) -> Option<(String, u16)> {
         // What is no address may be a URL with a password.
         self.spec_of(&id.folded())?.kind.endpoint().filter(|(host, _)| !host.contains(['@', '/']))

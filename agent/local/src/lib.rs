@@ -1,15 +1,14 @@
 //! The services and checks of this agent: kept on disk, and synced to the catalog.
 //!
 //! [`Local`] holds them, and applies each [`Change`]. [`checks`] schedules the checks and judges their results. After a
-//! change, the caller passes `Local` to [`Sync::local_changed`], which compares it with the catalog and returns
-//! [`SyncEffect`]s; their results go to [`Sync::fetched`] and [`Sync::pushed`]. Nothing here does I/O.
+//! change, the caller passes `Local` to [`AntiEntropy::local_changed`], which compares it with the catalog and returns
+//! [`SyncEffect`]s; their results go to [`AntiEntropy::fetched`] and [`AntiEntropy::pushed`]. Nothing here does I/O.
 
 mod alias;
 mod change;
 mod check_state;
 pub mod checks;
 mod commit;
-mod compat;
 mod contact;
 mod credential;
 mod effect;
@@ -53,5 +52,5 @@ pub use spec::ServiceSpec;
 pub use spec::tagged_addresses;
 pub use state::Key;
 pub use state::{Acceptance, ChecksById, Local, LocalOptions, Services};
-pub use sync::{AntiEntropy, FetchResult, Sync, SyncEffect, SyncError, SyncOptions, SyncTicket, WithdrawnServices};
+pub use sync::{AntiEntropy, FetchResult, SyncEffect, SyncError, SyncOptions, SyncTicket, WithdrawnServices};
 pub use user_events::ReceivedEvents;

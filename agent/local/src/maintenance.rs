@@ -63,7 +63,6 @@ pub(super) enum Mode {
 
 impl Change {
     /// The service (empty for the node) whose maintenance or drain this change ends.
-    #[doc(hidden)]
     pub fn resumes(&self) -> Option<&str> {
         self.mode().filter(|(_, mode)| *mode == Mode::Serving).map(|(service_id, _)| service_id)
     }
@@ -133,7 +132,6 @@ impl Local {
 
     /// The command by which the servers decide a drain. `None` if it has no condition, or if [`Local::apply`] would
     /// refuse it or change nothing.
-    #[doc(hidden)]
     pub fn drain_command(&self, now: Instant, drain: &Drain) -> Option<Command> {
         let is_needed = drain.min_available > 0 && matches!(self.validate_drain(now, drain), Ok(ChangePlan::Writes(_)));
         is_needed.then(|| Command::Drain {

@@ -26,7 +26,6 @@ const FROM_FILE: &str = "it is defined in a configuration file; remove it there,
 
 impl Local {
     /// Sets the `deregister_critical_service_after` of services that are registered over HTTP, and have none.
-    #[doc(hidden)]
     pub fn set_default_deregister_after(&mut self, now: Instant, limit: Option<Duration>) {
         self.default_deregister_after = limit.map(|limit| limit.max(DEREGISTER_AFTER_MIN));
         if limit.is_some() {
@@ -98,7 +97,6 @@ impl Local {
 
     /// Deregisters the service of a [request](Check::removal_request). If it stays, returns the write that says why.
     /// `listed` is the service's row in the catalog.
-    #[doc(hidden)]
     pub fn remove_on_request(
         &mut self,
         now: Instant,

@@ -64,7 +64,6 @@ impl LocalService {
 
 impl Local {
     /// Whether the catalog owns the tags of any service.
-    #[doc(hidden)]
     pub fn allows_tag_override(&self) -> bool {
         self.services.values().any(LocalService::follows_catalog)
     }
@@ -184,7 +183,6 @@ impl Local {
         self.unsaved_services.insert(Arc::clone(key));
     }
 
-    #[doc(hidden)]
     pub const fn denied(&self) -> &DeniedServices {
         &self.denied
     }

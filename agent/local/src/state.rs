@@ -212,7 +212,6 @@ impl Local {
     }
 
     /// The service that a change affects; the empty key stands for the node. Call it before the change is applied.
-    #[doc(hidden)]
     pub fn service_of(&self, change: &Change) -> Key {
         match change {
             Change::RegisterService { spec, .. } | Change::RegisterSidecar { spec, .. } => spec.service.id.folded(),
@@ -282,7 +281,6 @@ impl Local {
     }
 
     /// Whether the change of this ticket has yet to take effect.
-    #[doc(hidden)]
     pub fn is_staged(&self, ticket: Ticket) -> bool {
         self.staged.contains_key(&ticket)
     }
@@ -397,7 +395,6 @@ impl Local {
 
     /// Ends every operation: updates exposed checks, aliases and contacts, starts the checks that are due, and reports if the view
     /// has changed.
-    #[doc(hidden)]
     pub fn settle(&mut self, now: Instant, effects: &mut Vec<Effect>) {
         self.route_checks(effects);
         self.update_aliases(now, effects);
@@ -470,7 +467,6 @@ impl Local {
     }
 
     /// Names the checks that are flapping. They pass in between, so their own status does not show it.
-    #[doc(hidden)]
     pub fn flapping_condition(&self, now: Instant) -> Option<Condition> {
         let checks = self.flapping.iter().filter_map(|key| self.checks.get(key));
         let flapping = checks.filter(|check| check.flaps.is_flapping_at(now, self.flap_half_life()));
@@ -482,18 +478,15 @@ impl Local {
     }
 
     /// Sets the services that are exempt from `deregister_critical_service_after`.
-    #[doc(hidden)]
     pub fn protect(&mut self, services: &[ServiceId]) {
         self.protected = services.iter().map(ServiceId::folded).collect();
     }
 
-    #[doc(hidden)]
     pub fn conditions(&self) -> impl Iterator<Item = Condition> + use<> {
         self.scheduler.conditions()
     }
 
     /// The runtime reports a write that fails, but cannot report one that never returns.
-    #[doc(hidden)]
     pub fn disk_condition(&self, now: Instant) -> Option<Condition> {
         let (_, issued) = self.open_tickets.first_key_value()?;
         let detail = "a write of the agent's registrations does not complete";
@@ -506,25 +499,21 @@ impl Local {
     }
 
     /// Whether a check runs at an interval, unlike a TTL check or a local alias.
-    #[doc(hidden)]
     pub fn is_periodic(&self, key: &Key) -> bool {
         self.scheduler.is_run(key)
     }
 
     /// Sets the Unix time of `Instant(0)`.
-    #[doc(hidden)]
     pub const fn set_wall_clock(&mut self, unix_ms_at_zero: u64) {
         self.options.unix_ms_at_zero = unix_ms_at_zero;
     }
 
     /// The check to which a run belongs.
-    #[doc(hidden)]
     pub fn check_of_run(&self, run: Run) -> Option<Key> {
         self.scheduler.key_of(run)
     }
 
     /// The service of a check; `None` when there is no such check.
-    #[doc(hidden)]
     pub fn service_of_check(&self, check: &Key) -> Option<Key> {
         self.checks.get(check).map(|entry| entry.row.service_id.folded())
     }
@@ -533,7 +522,6 @@ impl Local {
     ///
     /// # Errors
     /// [`Refused`] when it is unknown or never run.
-    #[doc(hidden)]
     pub fn run_now(&mut self, now: Instant, id: &CheckId, effects: &mut Vec<Effect>) -> Result<Key, Refused> {
         let key = id.folded();
         if !self.checks.contains_key(&key) {

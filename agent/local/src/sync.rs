@@ -225,9 +225,6 @@ impl DelayedOutputs {
     }
 }
 
-/// The released name of [`AntiEntropy`].
-pub type Sync = AntiEntropy;
-
 impl AntiEntropy {
     pub fn new(options: SyncOptions) -> Self {
         Self {
@@ -359,7 +356,6 @@ impl AntiEntropy {
 
     /// Whether a service and its checks (the empty key: the node's own checks) have yet to reach the catalog.
     /// A push that was refused is ignored until it is repeated, and so is an addition that has failed.
-    #[doc(hidden)]
     pub fn is_pending(&self, service: &Key) -> bool {
         let unit = Unit::Service(Arc::clone(service));
         self.dirty.contains(&unit)
@@ -367,7 +363,6 @@ impl AntiEntropy {
             || self.pushes.values().any(|push| push.unit == unit)
     }
 
-    #[doc(hidden)]
     pub const fn withdrawn(&self) -> &WithdrawnServices {
         &self.withdrawn
     }

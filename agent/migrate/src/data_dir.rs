@@ -17,10 +17,6 @@ pub enum Folder {
     CheckStates,
 }
 
-/// The released name of [`FileError`].
-#[doc(hidden)]
-pub type BadFile = FileError;
-
 /// Why a file cannot be imported.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {

@@ -7,9 +7,7 @@
 //! Rows are decoded by the readers of the HTTP API, but not validated: Consul may hold what the API would refuse.
 //! Nothing here opens a file.
 
-#[doc(hidden)]
 pub mod bridge;
-mod compat;
 pub mod data_dir;
 mod repair;
 pub mod report;

@@ -10,9 +10,8 @@ const BUILD_WARNING: &str = if cfg!(debug_assertions) {
     ""
 };
 
-/// The banner of a starting agent: its name, role and addresses, and a first command to try. `node_id` is given if only
-/// the runtime knows it.
-pub fn banner(resolved: &Resolved, node_id: Option<uuid::Uuid>) -> String {
+/// The banner of a starting agent: its name, role and addresses, and a first command to try.
+pub fn banner(resolved: &Resolved, node_id: uuid::Uuid) -> String {
     let mut out = format!(
         "==> lictor v{} (compatible with Consul {})\n{BUILD_WARNING}",
         lictor_core::view::VERSION,
@@ -22,9 +21,7 @@ pub fn banner(resolved: &Resolved, node_id: Option<uuid::Uuid>) -> String {
         let _ = writeln!(out, "    {label:>12}: {value}");
     };
     line("Node", &resolved.node_name);
-    if let Some(id) = node_id.or(resolved.node_id) {
-        line("Node ID", &id.to_string());
-    }
+    line("Node ID", &node_id.to_string());
     line("Datacenter", &resolved.datacenter);
     line("Role", &role(resolved));
     line("HTTP", &list(&resolved.addresses.http));
@@ -84,7 +81,7 @@ fn gossip(resolved: &Resolved) -> String {
 }
 
 fn encryption(resolved: &Resolved) -> &'static str {
-    match resolved.encrypt.as_ref().map(|_| resolved.gossip_plaintext()) {
+    match resolved.encrypt.as_ref().map(|_| resolved.gossip_plaintext) {
         _ if !resolved.gossips() => "no gossip to encrypt",
         None => "none",
         Some(plaintext) if plaintext.outgoing => "gossip has a key, but is sent in plain text",
@@ -182,7 +179,7 @@ fn local(address: SocketAddr) -> SocketAddr {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use lictor_config::{self as config, AgentArgs, Host};
+    use lictor_config::{AgentArgs, Host};
 
     #[track_caller]
     fn check(args: AgentArgs, expected: &str) {
@@ -190,7 +187,8 @@ mod tests {
         let version = lictor_core::view::VERSION;
         let expected =
             format!("==> lictor v{version} (compatible with Consul 1.22.0)\n{BUILD_WARNING}{}", &expected[1..]);
-        assert_eq!(banner(&config::load(&args, &host).expect("a configuration"), None), expected);
+        let config = lictor_config::load(&args, &host).expect("a configuration");
+        assert_eq!(banner(&config, config.node_id.unwrap_or_default()), expected);
     }
 
     #[test]
@@ -199,6 +197,7 @@ mod tests {
             AgentArgs { dev: true, ..AgentArgs::default() },
             "
             Node: box
+         Node ID: 00000000-0000-0000-0000-000000000000
       Datacenter: dc1
             Role: server, forms a cluster alone, everything in memory
             HTTP: 127.0.0.1:8500

@@ -66,7 +66,7 @@ fn announce(agent: &ManagedAgent) {
         banner::log(config, node_id);
     } else {
         // Unlike `println!`, this does not panic when the reader has gone.
-        let _ = writeln!(std::io::stdout(), "{}", banner::banner(config, Some(node_id)));
+        let _ = writeln!(std::io::stdout(), "{}", banner::banner(config, node_id));
     }
     // Tools that start an agent wait for this line.
     tracing::info!(target: "lictor_agent", "Consul agent running!");

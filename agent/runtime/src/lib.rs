@@ -23,7 +23,6 @@ pub mod assemble;
 pub mod background;
 pub mod banner;
 pub mod body;
-pub mod compat;
 pub mod console;
 pub mod driver;
 pub mod embedded;

@@ -64,7 +64,7 @@ impl ManagedAgent {
             let settings = enrol::settings(&config, introduction).await?;
             config = sources.complete(settings).map_err(StartError::Config)?;
         }
-        let options = sources.options(&config);
+        let options = sources.options();
 
         // Before the TLS files are loaded, so that a change during the start is noticed.
         let mut reloader = Reloader::new(&config, sources);

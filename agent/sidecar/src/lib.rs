@@ -47,7 +47,6 @@ use supervisor::{Events, Supervisor};
 use tokio::sync::watch;
 
 /// Malformed requests: see `lictor_agent::malformed`.
-#[doc(hidden)]
 pub mod malformed {
     pub use crate::mesh::malformed::path;
     pub use crate::proxy::names::malformed::target;

@@ -95,7 +95,6 @@ impl UpstreamSpec {
 
     /// The same upstream with `TAG.NAME` read as the name of one service, since a name may contain a dot. `None` if the
     /// upstream has no tag.
-    #[doc(hidden)]
     pub fn dotted(&self) -> Option<Self> {
         Some(Self { service: format!("{}.{}", self.tag.as_ref()?, self.service), tag: None, ..self.clone() })
     }

@@ -47,7 +47,6 @@ impl World {
     }
 
     /// Stops a server as SIGTERM does.
-    #[doc(hidden)]
     pub fn stop(&mut self, node: usize) {
         let running = Arc::new(());
         let task = Arc::downgrade(&running);

@@ -85,7 +85,6 @@ impl Deployer {
 
 impl World {
     /// Starts the discovery workload with deploys: over HTTP at a server and a client agent, and from files at the next one.
-    #[doc(hidden)]
     pub fn start_deploys(&mut self) {
         self.start_discovery();
         let client = self.setup.servers;

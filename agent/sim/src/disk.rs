@@ -198,7 +198,6 @@ impl ByteDisk {
     }
 
     /// Damages the end of what the newest segment holds: flips one bit there, or cuts off this many bytes.
-    #[doc(hidden)]
     pub fn damage_log_end(&self, cut: Option<usize>) {
         let mut image = self.image();
         let Some(file) = image.segments.values_mut().next_back() else { return };
@@ -212,7 +211,6 @@ impl ByteDisk {
     }
 
     /// Another disk with the same content.
-    #[doc(hidden)]
     pub fn copy(&self) -> Self {
         Self(Arc::new(Mutex::new(self.image().clone())))
     }

@@ -64,7 +64,6 @@ impl Node {
 
 impl World {
     /// Running datacenters, each of the size in `setup`, with the tokens of all their nodes and services.
-    #[doc(hidden)]
     pub fn federated(setup: Setup, datacenters: usize) -> Self {
         let servers = setup.servers;
         let size = setup.servers + setup.clients;
@@ -87,13 +86,11 @@ impl World {
     }
 
     /// The machines of a datacenter, its servers first.
-    #[doc(hidden)]
     pub fn nodes_of(&self, datacenter: usize) -> Vec<usize> {
         (0..self.nodes.len()).filter(|node| self.nodes[*node].datacenter == Some(datacenter)).collect()
     }
 
     /// As [`World::leader`], in one datacenter.
-    #[doc(hidden)]
     pub fn leader_of(&self, datacenter: usize) -> Option<usize> {
         let epoch =
             |node: &usize| self.process(*node).filter(|process| process.view.leading).map(|process| process.view.epoch);
@@ -101,20 +98,17 @@ impl World {
     }
 
     /// The nodes that a client agent's DNS names for a service of another datacenter; `None` for SERVFAIL.
-    #[doc(hidden)]
     pub fn look_up_remote(&mut self, client: usize, service: &str, datacenter: usize) -> Option<Vec<String>> {
         self.look_up_nodes(client, format!("{service}.service.{}.consul.", name(datacenter)))
     }
 
     /// As [`World::look_up_remote`], for any name.
-    #[doc(hidden)]
     pub fn look_up_nodes(&mut self, node: usize, name: String) -> Option<Vec<String>> {
         let instances = self.result(node, 5 * SECOND, async move |host| dns::look_up_name(host, &name).await)??;
         Some(instances.into_iter().map(|(node, _)| node).collect())
     }
 
     /// Restores a backup through this agent, and returns whether that has succeeded.
-    #[doc(hidden)]
     pub fn restore_backup(&mut self, node: usize, backup: Store) -> bool {
         let restore = async move |host: Arc<SimHost>| {
             restore::restore(&*host, &backup, &restore::Origin::default(), &Token::Management.secret()).await
@@ -140,13 +134,11 @@ impl World {
     }
 
     /// Sets a machine's `primary_datacenter` for its next start.
-    #[doc(hidden)]
     pub fn set_primary(&mut self, node: usize, primary: usize) {
         self.nodes[node].primary = primary;
     }
 
     /// Limits the links between datacenters, in bytes per second.
-    #[doc(hidden)]
     pub fn set_bandwidth(&mut self, bandwidth: Option<u64>) {
         self.links = Links { bandwidth, ..Links::default() };
     }

@@ -58,7 +58,6 @@ pub use client::call;
 pub use clock::Clock;
 pub use disk::{ByteDisk, MountedFile, has_segments};
 pub use fault::names as fault_names;
-#[doc(hidden)]
 pub use held::names as held_fault_names;
 pub use history::{Observation, Op, OpKind, OpResult, ReadMode, Seen};
 pub use invariant::{INVARIANTS, Invariant, violated_invariants};

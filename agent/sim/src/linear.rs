@@ -52,7 +52,6 @@ pub enum Action {
 
 /// Why a history is not known to be linearizable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Violation {
     #[error("{0}")]
     Unexplained(Window),

@@ -99,7 +99,6 @@ pub(super) fn config(node: usize, server: bool) -> Resolved {
 
 impl World {
     /// A running production cluster, with the tokens of all its nodes and services.
-    #[doc(hidden)]
     pub fn production(setup: Setup) -> Self {
         let mut world = Self::new(setup);
         world.start_production();

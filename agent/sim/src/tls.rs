@@ -102,7 +102,6 @@ impl AgentCertificate for SimHost {
 
 impl World {
     /// Has a server propose a new root, as a request to configure the CA would.
-    #[doc(hidden)]
     pub fn rotate_root(&mut self, server: usize) {
         self.spawn_own(server, async |host| {
             let Some(active) = host.view().store.authority().cloned() else { return };
@@ -121,7 +120,6 @@ impl World {
     }
 
     /// The ids of the CAs that a running server trusts, the one that signs first.
-    #[doc(hidden)]
     pub fn trusted_roots(&self, server: usize) -> Vec<Bytes> {
         self.process(server).map(|process| lock(&process.host.tls).trusted.clone()).unwrap_or_default()
     }
@@ -157,7 +155,6 @@ impl World {
     }
 
     /// Whether a server would accept the certificate of an agent.
-    #[doc(hidden)]
     pub fn trusts(&self, server: usize, agent: usize) -> bool {
         let now_ms = self.nodes[server].unix_ms(self.now);
         let (Some(server), Some(agent)) = (self.process(server), self.process(agent)) else { return true };

@@ -170,7 +170,6 @@ pub struct World {
     /// Maximum time to install a state sent by the leader, in ns.
     pub install_time: u64,
     /// Applies to the agents that start from now on.
-    #[doc(hidden)]
     pub mass_failure_brake: bool,
     pub(super) setup: Setup,
     /// Whether ACLs and certificates are in use.
@@ -244,7 +243,6 @@ impl World {
         world
     }
 
-    #[doc(hidden)]
     pub fn start_all(&mut self) {
         for node in 0..self.nodes.len() {
             self.start(node);
@@ -564,7 +562,6 @@ impl World {
     }
 
     /// Blocks or admits the datagrams and new gossip connections that are sent to a client agent.
-    #[doc(hidden)]
     pub fn block_inbound(&mut self, node: usize, blocked: bool) {
         if blocked {
             self.firewalled.insert(node);

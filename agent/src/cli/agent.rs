@@ -190,7 +190,7 @@ impl ConfigSource for AgentSources {
         })
     }
 
-    fn options(&self, _: &Resolved) -> lictor_config::Options {
+    fn options(&self) -> lictor_config::Options {
         self.sources.options().clone()
     }
 

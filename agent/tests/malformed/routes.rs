@@ -1,9 +1,9 @@
 //! Every endpoint of the route table, with invalid ids, parameters and bodies.
 
 use crate::corpus::measured;
-use lictor_agent::http::route::Body;
-use lictor_agent::http::routes::ROUTES;
 use lictor_agent::malformed::DECODERS;
+use lictor_api::http::route::Body;
+use lictor_api::http::routes::ROUTES;
 
 const IDS: &[&str] = &[
     "",

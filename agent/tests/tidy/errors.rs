@@ -4,8 +4,8 @@ use crate::prose::{covered, product};
 
 /// The lines that still pass an error on as text. Lower it when you give one a type.
 const TEXT_ERRORS: usize = 18;
-/// Test tools, and the wrappers of released functions.
-const EXEMPT: [&str; 3] = ["agent/harness/", "agent/sim/", "compat"];
+/// Test tools.
+const EXEMPT: [&str; 2] = ["agent/harness/", "agent/sim/"];
 
 #[test]
 fn no_new_error_is_text() {

@@ -18,7 +18,6 @@ const LAYERS: [(&str, Layers); 4] = [
         "agent/dispatch/src/",
         &[
             &["lib"],
-            &["compat"],
             &["sync::registration", "wan::replication"],
             &["tasks", "port"],
             &["dispatch"],
@@ -53,7 +52,7 @@ const LAYERS: [(&str, Layers); 4] = [
         RUNTIME,
         &[
             &["lib"],
-            &["compat", "embedded", "foreground", "light"],
+            &["embedded", "foreground", "light"],
             &["lifecycle"],
             &["assemble"],
             &["banner", "preflight", "reload"],

@@ -15,7 +15,6 @@ mod ext_authz;
 mod generator;
 mod ingress;
 mod listeners;
-#[doc(hidden)]
 pub mod malformed;
 mod mesh_gateway;
 mod overrides;

@@ -40,7 +40,6 @@ pub trait Authorizer {
     }
 
     /// Whether [`Self::shows`] is known to hold for every name, so that a read need not ask about each row.
-    #[doc(hidden)]
     fn shows_all(&self, _resource: Resource) -> bool {
         false
     }
@@ -84,9 +83,6 @@ impl Authorizer for AllowAll {
         true
     }
 }
-
-/// The released name.
-pub use RecordingAuthorizer as Noting;
 
 /// Decides as another authorizer does, and remembers whether a row was left out.
 pub struct RecordingAuthorizer<'a> {

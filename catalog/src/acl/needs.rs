@@ -101,7 +101,6 @@ impl Command {
 
     /// Whether this only reports the health of existing instances on a node that the caller may write. That is enough in
     /// an agent's own sync, since the caller could also remove their checks, or the instances.
-    #[doc(hidden)]
     pub fn is_permitted_health_report(&self, store: &Store, permissions: &dyn Authorizer) -> bool {
         let Self::Register(register) = self else { return false };
         let Register { node, skip_node_update: true, service: None, checks } = &**register else { return false };

@@ -26,7 +26,6 @@ struct Entry {
 
 impl Rights {
     /// The one service that these rules let a token register, beside its proxy.
-    #[doc(hidden)]
     pub fn own_service(&self) -> Option<&str> {
         let writes = |entry: &&Entry| entry.resource == Resource::Service && entry.level == Level::Write;
         if self.prefixes.iter().any(|entry| writes(&entry)) {

@@ -15,7 +15,6 @@ fn called_service(instance: &Service) -> Arc<str> {
     Proxy::destination_of(instance).map_or_else(|| instance.name.folded(), |name| folded(&name).into())
 }
 
-#[doc(hidden)]
 impl Store {
     /// The instances of a service, and its proxies.
     pub fn endpoints_of(&self, service: &str) -> impl Iterator<Item = &Arc<Service>> + use<'_> {

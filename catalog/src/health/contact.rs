@@ -39,13 +39,11 @@ impl Contact {
     }
 
     /// For results that are only text: those of earlier releases, and of consul-esm.
-    #[doc(hidden)]
     pub fn from_output(kind: &str, output: &str) -> Self {
         if is_refusal(kind, output) { Self::Closed } else { Self::Unknown }
     }
 }
 
-#[doc(hidden)]
 impl Check {
     pub(crate) fn contact(&self) -> Contact {
         self.typed_contact().unwrap_or_else(|| Contact::from_output(&self.kind, &self.output))

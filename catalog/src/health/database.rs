@@ -5,11 +5,9 @@
 use crate::model::{Check, Status};
 
 /// Ends the output of a check that has found the primary of a database without shards.
-#[doc(hidden)]
 pub const PRIMARY_SUFFIX: &str = ", as the primary";
 
 /// Whether a URL has a scheme of MySQL, even if the rest is not valid.
-#[doc(hidden)]
 pub fn is_mysql_url(url: &str) -> bool {
     url.split_once("://")
         .is_some_and(|(scheme, _)| ["mysql", "mariadb"].iter().any(|name| scheme.eq_ignore_ascii_case(name)))

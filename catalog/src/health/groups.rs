@@ -29,7 +29,6 @@ fn groups(
     nodes.chain(shared_instances.into_iter().map(TargetGroup::SharedInstance)).collect()
 }
 
-#[doc(hidden)]
 impl Store {
     pub fn target_version(&self) -> TargetVersion {
         TargetVersion {

@@ -106,19 +106,16 @@ impl Check {
     }
 
     /// Whether it only marks its instance as retained.
-    #[doc(hidden)]
     pub fn is_marker(&self) -> bool {
         self.kind == MARKER
     }
 
     /// Whether monitors or callers decide this check of an instance, so that the instance's agent must leave it alone.
-    #[doc(hidden)]
     pub fn is_verdict(&self) -> bool {
         self.is_derived(REACHABLE) || self.is_derived(CALLERS)
     }
 
     /// Whether it is the monitors' check of an instance's address.
-    #[doc(hidden)]
     pub fn is_reachability(&self) -> bool {
         self.is_derived(REACHABLE)
     }
@@ -131,12 +128,10 @@ impl Check {
 /// The ID of a check that lictor derives from another instance.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the ID {:?} is reserved for another instance", &**.0)]
-#[doc(hidden)]
 pub struct ReservedId(CheckId);
 
 impl CheckId {
     /// Refuses it for a check of this instance if lictor derives it from the ID of another.
-    #[doc(hidden)]
     pub fn ensure_unreserved(&self, service_id: &str) -> Result<(), ReservedId> {
         let id = folded(self);
         let (prefix, instance) = id.split_once(':').unwrap_or_default();
@@ -159,13 +154,11 @@ impl Instance {
 
 impl CheckDefinition {
     /// The fields for which this released struct has no place, by their names in the API.
-    #[doc(hidden)]
     pub fn extra(&self) -> Map<String, Value> {
         self.header.get(EXTRA_HEADER).and_then(|values| serde_json::from_str(values.first()?).ok()).unwrap_or_default()
     }
 
     /// See [`Self::extra`].
-    #[doc(hidden)]
     pub fn set_extra(&mut self, fields: Map<String, Value>) {
         self.header.remove(EXTRA_HEADER);
         if !fields.is_empty() {

@@ -63,7 +63,6 @@ impl ConfigEntry {
     }
 
     /// Warnings, in ASCII, about what looks like a setting and has no effect.
-    #[doc(hidden)]
     pub fn ignored_settings(&self) -> Vec<String> {
         let Self::ServiceDefaults(entry) = self else { return Vec::new() };
         let mut warnings = Vec::new();

@@ -94,7 +94,6 @@ impl Target {
     }
 
     /// What its check has last found.
-    #[doc(hidden)]
     pub const fn contact(&self) -> Contact {
         self.contact
     }
@@ -149,7 +148,6 @@ fn is_periodic(definition: &CheckDefinition) -> bool {
         || definition.extra().keys().any(|name| name == "H2PING" || name == "ScriptArgs")
 }
 
-#[doc(hidden)]
 impl Store {
     pub fn target_basis(&self) -> TargetBasis {
         TargetBasis { has_esm: self.has_esm(), pools: self.retention.tested_pools() }

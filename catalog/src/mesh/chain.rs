@@ -105,7 +105,6 @@ impl ChainNode {
 
 impl Chain {
     /// Whether an override has changed its protocol. `connect_timeout` is that of the overrides it was requested with.
-    #[doc(hidden)]
     pub fn has_other_protocol(&self, connect_timeout: TextDuration) -> bool {
         // Only the hash shows which overrides had an effect, so it is compared with each that leaves the protocol.
         let has_hash = |mode: &str, connect_timeout| {

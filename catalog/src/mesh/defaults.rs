@@ -65,7 +65,6 @@ impl Proxy {
     ///
     /// # Errors
     /// [`Invalid`]; then nothing is merged.
-    #[doc(hidden)]
     pub fn try_merge(&mut self, defaults: &CentralDefaults) -> Result<(), Invalid> {
         let CentralDefaults { proxy: global, service, .. } = defaults;
         let common = weight(&(global.protocol(), [&self.mesh_gateway, &service.mesh_gateway, &global.mesh_gateway]));

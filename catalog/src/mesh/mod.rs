@@ -13,7 +13,6 @@
 #[macro_use]
 mod document;
 
-#[doc(hidden)]
 pub mod additions;
 mod chain;
 mod compiler;

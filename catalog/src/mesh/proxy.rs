@@ -225,7 +225,6 @@ impl Upstream {
     }
 }
 
-#[doc(hidden)]
 impl EnvoyExtension {
     /// Whether a proxy that cannot apply it must deny traffic.
     pub fn may_restrict(&self) -> bool {

@@ -95,13 +95,11 @@ impl fmt::Debug for Authority {
 }
 
 impl Authority {
-    #[doc(hidden)]
     pub const fn is_valid_at(&self, unix_ms: u64) -> bool {
         self.not_before <= unix_ms / 1000 && unix_ms / 1000 < self.not_after
     }
 
     /// Whether the last tenth of its lifetime has begun.
-    #[doc(hidden)]
     pub const fn is_expiring_at(&self, unix_ms: u64) -> bool {
         unix_ms / 1000 >= self.not_after - self.not_after.saturating_sub(self.not_before) / 10
     }

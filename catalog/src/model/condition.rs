@@ -40,7 +40,6 @@ macro_rules! kinds {
     ($($kind:ident $name:literal $status:ident $title:literal $meaning:literal $remedy:literal;)+) => {
         /// The problems that agents can find.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-        #[non_exhaustive]
         pub enum ConditionKind {
             $(#[doc = $title] $kind,)+
         }
@@ -65,7 +64,6 @@ macro_rules! kinds {
             }
 
             /// When it applies, in Markdown for the manual's reference.
-            #[doc(hidden)]
             pub const fn meaning(self) -> &'static str {
                 match self { $(Self::$kind => $meaning,)+ }
             }

@@ -163,7 +163,6 @@ pub struct Dependency {
 
 /// Whom an agent has attributed a look-up to, at the time of the look-up. It is stored in [`Dependency::by`], where earlier
 /// releases take the name of a service for an instance that is gone.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Attribution<'a> {
     Node,

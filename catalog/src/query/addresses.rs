@@ -18,7 +18,6 @@ pub fn at_address(store: &Store, address: IpAddr) -> (Vec<Arc<Node>>, Vec<Arc<Se
 
 /// As [`at_address`], with only the first readable rows. Thousands may share an address, and DNS takes the first whose name it
 /// can use.
-#[doc(hidden)]
 pub fn first_at_address(
     store: &Store,
     address: IpAddr,
@@ -58,7 +57,6 @@ pub fn node_at(store: &Store, address: IpAddr) -> Option<&Arc<Node>> {
 }
 
 /// A readable node whose name lies below this one, as `db.east` does below `east`.
-#[doc(hidden)]
 pub fn node_below<'a>(store: &'a Store, name: &str, permissions: &dyn Authorizer) -> Option<&'a Arc<Node>> {
     store.nodes.below(name).find(|node| permissions.node_read(&node.name))
 }

@@ -9,7 +9,6 @@ use crate::store::Store;
 use std::sync::Arc;
 
 /// Unlike an [`Instance`], it costs no allocation, and no look-up while all checks on its node pass.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Candidate<'a> {
     service: &'a Arc<Service>,
@@ -56,7 +55,6 @@ impl Ranked for Candidate<'_> {
 }
 
 /// The readable instances of a service, or with an `origin` those through which it is reached. By node and ID.
-#[doc(hidden)]
 pub fn candidates<'a>(
     store: &'a Store,
     name: &str,

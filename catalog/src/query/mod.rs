@@ -450,7 +450,7 @@ impl Query {
 pub use acl::{AclBy, AclQuery, HIDDEN, Linked, WantedTokens};
 pub use addresses::{at_address, first_at_address, node_at, node_below};
 pub use candidates::{Candidate, candidates};
-pub use dependencies::{ServiceConsumer, ServiceConsumer as Asker};
+pub use dependencies::ServiceConsumer;
 pub use dump::NodeDump;
 pub(crate) use endpoints::watches as endpoint_watches;
 pub use endpoints::{EndpointQuery, Origin, endpoints};

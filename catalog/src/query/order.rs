@@ -1,9 +1,5 @@
 //! The order in which clients get the instances of a service.
 
-mod compat;
-
-pub use compat::{are_weighted, bring_near, bring_zone, shuffle};
-
 use super::{Instance, coordinates};
 use crate::model::{Locality, Service, folded};
 use crate::store::Store;
@@ -16,7 +12,6 @@ const MIN_WEIGHT: f64 = 1e-9;
 const OVERLOAD_PERCENT: u64 = 20;
 
 /// An instance that can be ordered.
-#[doc(hidden)]
 pub trait Ranked: Sized {
     fn row(&self) -> &Service;
 

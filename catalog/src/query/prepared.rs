@@ -88,7 +88,6 @@ pub fn execute(store: &Store, execution: &Execution, permissions: &dyn Authorize
 
 /// The instances that a query finds, in the order in which they should be tried. `near=_ip` finds only a node that
 /// `source_permissions` may read.
-#[doc(hidden)]
 pub fn select<'a>(
     store: &'a Store,
     wanted: &ServiceQuery,
@@ -132,7 +131,6 @@ pub fn failover(store: &Store, execution: &Execution, permissions: &dyn Authoriz
 }
 
 /// Whether a query finds an instance that it would also find without retention.
-#[doc(hidden)]
 pub fn finds_healthy(store: &Store, execution: &Execution, permissions: &dyn Authorizer) -> bool {
     resolve(store, &execution.name).is_some_and(|PreparedQuery { service: wanted, .. }| {
         matching(store, &wanted, execution, permissions).any(|instance| is_healthy(&instance, &wanted))

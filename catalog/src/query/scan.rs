@@ -15,7 +15,6 @@ const TAGS_PER_LOOKUP: usize = 64;
 type HealthFilter<'a> = &'a dyn Fn(&Node, &Service, &[Arc<Check>]) -> bool;
 
 /// Tells the rows that a reader may want. It is asked after the authorizer, so it changes no report of hidden rows.
-#[doc(hidden)]
 #[derive(Clone, Copy)]
 pub enum RowFilter<'a> {
     All,
@@ -78,7 +77,6 @@ impl<'a> Scan<'a> {
 }
 
 /// A value by which an index finds nodes.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub enum NodeKey<'a> {
     Name(&'a str),
@@ -116,7 +114,6 @@ impl NodeKey<'_> {
     }
 }
 
-#[doc(hidden)]
 impl Query {
     /// Whether [`Self::scan`] visits only its ranges.
     pub const fn scans_by_node(&self) -> bool {

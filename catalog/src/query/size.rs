@@ -66,7 +66,6 @@ impl Query {
 
 impl Scope {
     /// Whether a DNS answer must choose from many instances, or skip many rows that its token may not read.
-    #[doc(hidden)]
     pub fn visits_many_rows(&self, store: &Store, permissions: &dyn Authorizer) -> bool {
         let has_many = |name: &str, in_mesh: bool| {
             if in_mesh {
@@ -156,7 +155,6 @@ fn service(store: &Store, name: &str) -> usize {
     instance_count(store, name) * rows * ROW
 }
 
-#[doc(hidden)]
 pub fn instance_count(store: &Store, name: &str) -> usize {
     store.services.name(&folded(name)).map_or(0, |row| row.instances as usize)
 }

@@ -78,7 +78,6 @@ impl SummaryQuery {
 
 impl Summary {
     /// What looks a service up.
-    #[doc(hidden)]
     pub fn consumers(&self, service: &str) -> impl Iterator<Item = &ServiceConsumer> + use<'_> {
         self.consumers.get(&*folded(service)).into_iter().flatten()
     }

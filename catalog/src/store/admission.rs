@@ -20,7 +20,6 @@ impl Store {
     ///
     /// # Errors
     /// [`Refusal::Mesh`], whose text agents of earlier releases can show.
-    #[doc(hidden)]
     pub fn check_cost(&self, command: &Command) -> Result<(), Refusal> {
         let result = match command {
             Command::Mesh(command) if self.replication().is_none() => self.check_mesh_cost(command),

@@ -11,7 +11,6 @@ use std::time::Duration;
 /// Consul's default.
 const LOCK_DELAY: Duration = Duration::from_secs(15);
 
-#[doc(hidden)]
 impl Store {
     pub fn bridge(&self) -> Option<&Arc<Bridge>> {
         self.bridge.as_ref()

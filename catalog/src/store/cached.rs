@@ -8,7 +8,6 @@ use crate::query::{self, HIDDEN};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-#[doc(hidden)]
 impl Store {
     pub fn add_node(&mut self, node: &Arc<Node>) {
         self.insert_node(NodeRow { node: Arc::clone(node), index: node.modify_index });

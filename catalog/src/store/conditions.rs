@@ -21,7 +21,6 @@ pub(crate) struct Conditions {
 
 impl Store {
     /// The conditions that the agent of this node has last reported.
-    #[doc(hidden)]
     pub fn conditions_of(&self, node: &str) -> impl Iterator<Item = &Condition> + use<'_> {
         self.conditions.rows.get(&*folded(node)).into_iter().flat_map(|row| row.iter().map(|(condition, _)| condition))
     }

@@ -11,7 +11,6 @@ use std::sync::Arc;
 
 impl Store {
     /// A backup without tokens, logins, invitations, sessions and the CA.
-    #[doc(hidden)]
     #[must_use]
     pub fn without_credentials(&self) -> Self {
         let mut store = self.clone();

@@ -150,7 +150,6 @@ impl Enrolments {
 }
 
 impl Store {
-    #[doc(hidden)]
     pub const fn enrolments(&self) -> &Enrolments {
         &self.acl.enrolments
     }

@@ -27,7 +27,6 @@ fn destination_of(instance: &Service) -> Option<Arc<str>> {
     Some(folded(&proxy.destination_service_id).into())
 }
 
-#[doc(hidden)]
 impl Store {
     /// Whether this instance's service is below its minimum and may get it back, so that being critical must not
     /// deregister it.

@@ -25,7 +25,6 @@ pub struct Import {
 
 /// A row for an [`Import`]. It replaces a row with the same key.
 #[derive(Clone, Debug)]
-#[non_exhaustive]
 pub enum ImportRow {
     /// A node.
     Node(Node),
@@ -93,7 +92,6 @@ impl Import {
     }
 
     /// Removes a config entry.
-    #[doc(hidden)]
     pub fn remove_entry(&mut self, kind: Kind, name: &str) {
         self.store.mesh.entries.remove(kind, name);
     }

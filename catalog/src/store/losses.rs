@@ -46,7 +46,6 @@ impl Misses {
 }
 
 /// The services whose outage or recovery the leader may have to record, each with whether its outage is recorded.
-#[doc(hidden)]
 pub struct OutageWatch(Vec<(Arc<str>, bool)>);
 
 impl OutageWatch {
@@ -78,7 +77,6 @@ impl OutageWatch {
     }
 }
 
-#[doc(hidden)]
 impl Store {
     /// Removes the misses that would change no trouble, so that they cause no writes. All agents may report a mistyped
     /// name, so only the dependencies of this node are searched for evidence that it existed.

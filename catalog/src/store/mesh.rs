@@ -249,7 +249,6 @@ impl Store {
     }
 
     /// The settings of the external provider that holds the root's key, with their credentials, in JSON.
-    #[doc(hidden)]
     pub fn ca_provider(&self) -> Option<&Secret> {
         self.mesh.provider.as_deref()
     }

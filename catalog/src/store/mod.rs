@@ -64,7 +64,7 @@ use crate::model::{
     Authority, Autopilot, Check, CheckId, Index, KvRow, Node, NodeCoordinate, NodeName, PreparedQuery, Sequencer,
     Service, ServiceName, Session, folded,
 };
-use crate::txn::{TxnResult, TxnThing};
+use crate::txn::{TxnResult, TxnTarget};
 use checks::Checks;
 use conditions::Conditions;
 use coordinates::Coordinates;
@@ -450,7 +450,7 @@ pub enum Refusal {
         rule: String,
     },
     /// What is to be removed is not there, and the client may not remove anything else.
-    Unknown(TxnThing),
+    Unknown(TxnTarget),
     /// A drain would leave too few passing instances.
     TooFewInstances {
         /// The number that must remain.

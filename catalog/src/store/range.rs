@@ -27,7 +27,6 @@ impl<'a> NodeRange<'a> {
         self.start.is_empty() && matches!(self.end, Bound::Unbounded)
     }
 
-    #[doc(hidden)]
     pub const fn only(node: &'a str) -> Self {
         Self { start: node, end: Bound::Included(node) }
     }

@@ -10,7 +10,6 @@ use uuid::Uuid;
 
 const KIND: &str = "_deregister";
 
-#[doc(hidden)]
 impl Check {
     /// A check that requests the deregistration of `instance`. Its ID has the date, and a random part so that no other
     /// check can occupy it.
@@ -37,7 +36,6 @@ impl Check {
     }
 }
 
-#[doc(hidden)]
 impl Store {
     /// The requests that the agent of this node has not answered.
     pub fn removal_requests(&self, node: &str) -> impl Iterator<Item = &Arc<Check>> + use<'_> {

@@ -42,7 +42,6 @@ impl Store {
     }
 
     /// The intermediates of roots that are retired, but still trusted.
-    #[doc(hidden)]
     pub fn retired_intermediates(&self) -> impl Iterator<Item = &Intermediate> {
         let retired = self.rotation().map_or(&[][..], |rotation| &rotation.retired);
         self.secondary

@@ -17,7 +17,6 @@ use std::sync::Arc;
 
 /// The tables that hold the shared node's rows, at one index. Without that node they are empty.
 #[derive(Clone, Default)]
-#[doc(hidden)]
 pub struct SharedNodeVersion {
     instances: OrdMap<Key<2>, Arc<Service>>,
     checks: OrdMap<Key<2>, Arc<Check>>,
@@ -54,7 +53,6 @@ impl SharedNodeVersion {
     }
 }
 
-#[doc(hidden)]
 impl Store {
     /// Costs O(1).
     pub fn shared_node_version(&self) -> SharedNodeVersion {

@@ -95,14 +95,12 @@ impl Store {
     }
 
     /// What [`RestoreCommand::CommitAsSuccessor`] has named, the latest first.
-    #[doc(hidden)]
     pub fn predecessors(&self) -> &[Uuid] {
         &self.predecessors
     }
 
     /// As [`Self::without_staging`], with the lowest feature level that its content needs. Each release derives that level by
     /// its own rules, so only a backup that states it has the same effect in all of them.
-    #[doc(hidden)]
     pub fn to_backup(&self) -> Self {
         Self { feature_level: needed_level(self), ..self.without_staging() }
     }

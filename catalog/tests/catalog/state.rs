@@ -4,7 +4,7 @@ use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
 use lictor_catalog::command::{Command, Deregister, Entry, KvCommand, Register};
 use lictor_catalog::health::PRIMARY_SUFFIX;
 use lictor_catalog::model::{Condition, ConditionKind, Dependency, EventKind, Node, ServerState};
-use lictor_catalog::query::{Asker, Cause, JournalQuery, Rows, Standing, Standings, Trouble};
+use lictor_catalog::query::{Cause, JournalQuery, Rows, ServiceConsumer, Standing, Standings, Trouble};
 use lictor_catalog::{
     AllowAll, Authorizer, Check, Index, Outcome, Query, Restore, RestoreCommand, Service, Status, Store,
 };
@@ -282,7 +282,7 @@ fn who_asks_for_a_service_in_trouble_is_named() {
         scene.checked(&format!("{on}: ready passes"));
     }
     scene.checked("db on n2: ready fails");
-    let askers = |scene: &Scene| -> Vec<Asker> { scene.troubles()[0].asked_by.iter().cloned().collect() };
+    let askers = |scene: &Scene| -> Vec<ServiceConsumer> { scene.troubles()[0].asked_by.iter().cloned().collect() };
     for (node, by) in [
         ("n1", "\0?web"),
         ("n2", ""),
@@ -295,10 +295,10 @@ fn who_asks_for_a_service_in_trouble_is_named() {
         assert_eq!(ask(&mut scene, node, by, "DB"), Outcome::Done);
     }
     let all = [
-        Asker::Service("shop".into()),
-        Asker::Node("n2".into()),
-        Asker::Node("n3".into()),
-        Asker::ProbableService("web".into()),
+        ServiceConsumer::Service("shop".into()),
+        ServiceConsumer::Node("n2".into()),
+        ServiceConsumer::Node("n3".into()),
+        ServiceConsumer::ProbableService("web".into()),
     ];
     assert_eq!(askers(&scene), all, "a node can name only its own services");
 
@@ -318,7 +318,7 @@ fn who_asks_for_a_service_in_trouble_is_named() {
     assert_eq!(askers(&scene).len(), 3);
     scene.time_ms += 24 * 3600 * 1000;
     ask(&mut scene, "n1", "\0=web", "db");
-    assert_eq!(askers(&scene), [Asker::Service("web".into())], "the others have not asked for a day");
+    assert_eq!(askers(&scene), [ServiceConsumer::Service("web".into())], "the others have not asked for a day");
 }
 
 #[test]

@@ -21,23 +21,19 @@ pub struct Permissions(
 
 impl Permissions {
     /// No permission at all.
-    #[doc(hidden)]
     pub fn nothing() -> Self {
         Rights::new(false, &[]).into()
     }
 
     /// `None` if everything is allowed.
-    #[doc(hidden)]
     pub fn rights(&self) -> Option<&Rights> {
         self.0.as_ref().map(|(rights, _)| &**rights)
     }
 
-    #[doc(hidden)]
     pub fn reads_any(&self, resource: Resource) -> bool {
         self.0.as_ref().is_none_or(|(rights, _)| rights.reads_any(resource))
     }
 
-    #[doc(hidden)]
     pub fn reads_all(&self, resource: Resource) -> bool {
         self.0.as_ref().is_none_or(|(rights, _)| rights.reads_all(resource))
     }

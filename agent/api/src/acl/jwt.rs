@@ -186,7 +186,6 @@ impl JwtValidator {
     }
 
     /// As [`Self::read`], but the keys may be at a URL. [`super::Issuers`] then validates the tokens.
-    #[doc(hidden)]
     pub fn parse(config: &Value) -> Result<Self, JwtConfigError> {
         let object = Object::of(config)?;
         check_fields(&object)?;

@@ -5,7 +5,6 @@
 //! client agent authorizes only requests about itself, with tokens that a server has resolved.
 
 mod caller;
-mod compat;
 pub mod invitation;
 mod issuers;
 mod jwks;

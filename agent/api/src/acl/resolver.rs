@@ -105,7 +105,6 @@ fn write<T>(lock: &RwLock<T>) -> RwLockWriteGuard<'_, T> {
 
 impl TokenResolver {
     /// The resolver of this agent.
-    #[doc(hidden)]
     pub fn of_agent(Facts { config, node_name, .. }: &Facts) -> Self {
         let is_invited = config.auto_config.introduction.is_some();
         Self { is_invited, ..Self::new(&config.acl, &config.datacenter, node_name) }
@@ -261,14 +260,12 @@ impl TokenResolver {
     }
 
     /// Whether this client agent has a token's permissions, or has learnt that it is gone.
-    #[doc(hidden)]
     pub fn knows(&self, secret: &str) -> bool {
         let cache = read(&self.cache);
         cache.callers.contains_key(secret) || cache.deleted.contains_key(&digest(secret))
     }
 
     /// When a leader last confirmed a token.
-    #[doc(hidden)]
     pub fn confirmed(&self, secret: &str) -> Option<Instant> {
         read(&self.cache).callers.get(secret).map(|(_, at)| *at)
     }
@@ -288,7 +285,6 @@ impl TokenResolver {
 
     /// Caches a server's response to a request sent at `requested`, from a state of this age, unless the cache has a
     /// newer one. `None`: the response is too old to use, and `down_policy` decides.
-    #[doc(hidden)]
     pub fn admit(
         &self,
         secret: &str,
@@ -315,7 +311,6 @@ impl TokenResolver {
 
     /// Takes the evidence that no ACL has changed between these times. It confirms a token that was resolved meanwhile,
     /// unless that has expired by the server's date.
-    #[doc(hidden)]
     pub fn renew(&self, secret: &str, unchanged_since: Instant, confirmed: Instant, server_ms: u64) {
         if let Some((caller, at)) = write(&self.cache).callers.get_mut(secret)
             && *at >= unchanged_since
@@ -326,7 +321,6 @@ impl TokenResolver {
     }
 
     /// Drops the cached tokens that have expired, and returns their secrets.
-    #[doc(hidden)]
     pub fn remove_expired(&self, now_ms: u64) -> std::collections::HashSet<String> {
         let mut cache = write(&self.cache);
         let expired: HashMap<_, _> = cache
@@ -340,7 +334,6 @@ impl TokenResolver {
     }
 
     /// Drops all cached tokens, because a state that was confirmed at this time has replaced the catalog.
-    #[doc(hidden)]
     pub fn invalidate(&self, confirmed: Instant) {
         *write(&self.cache) = TokenCache { revoked: confirmed, ..TokenCache::default() };
     }

@@ -54,13 +54,11 @@ pub struct CertificateOptions {
 
 impl CertificateOptions {
     /// Adds the names and addresses of a certificate in PEM, if it can be read.
-    #[doc(hidden)]
     pub fn add_names_of(&mut self, certificate: &[u8]) {
         let Ok(der) = CertificateDer::from_pem_slice(certificate) else { return };
         self.add_names_of_der(&der);
     }
 
-    #[doc(hidden)]
     pub fn add_names_of_der(&mut self, certificate: &[u8]) {
         let Ok((_, parsed)) = x509_parser::parse_x509_certificate(certificate) else { return };
         let Ok(Some(names)) = parsed.subject_alternative_name() else { return };
@@ -120,7 +118,6 @@ pub fn generate_ca(options: &CaOptions, unix_s: u64) -> Result<PemPair, SigningE
 }
 
 /// Generates a CA, and its certificate as signed by `old`. A peer that trusts `old` accepts a chain that includes the latter.
-#[doc(hidden)]
 pub fn generate_successor(old: &PemPair, days: u32, unix_s: u64) -> Result<(PemPair, String), SigningError> {
     let options = CaOptions { days, ..CaOptions::default() };
     let new = generate_ca(&options, unix_s)?;
@@ -133,7 +130,6 @@ pub fn generate_successor(old: &PemPair, days: u32, unix_s: u64) -> Result<(PemP
 }
 
 /// The certificate in `authority` that belongs to its key, in PEM. The pair may hold several CA certificates.
-#[doc(hidden)]
 pub fn signing_certificate(authority: &PemPair) -> Result<String, SigningError> {
     issuer_of(authority).map(|(root, _)| pem::certificate(&root))
 }

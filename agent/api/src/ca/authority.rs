@@ -49,7 +49,6 @@ pub struct Key {
 }
 
 /// The serial number of a cluster's first root. That of earlier releases is 1, and keeps the name that they gave it.
-#[doc(hidden)]
 pub const FIRST_SERIAL: u64 = 2;
 
 /// The name of a cluster in certificates.
@@ -140,7 +139,6 @@ pub fn import(trust_domain: Uuid, certificate: &str, key: &str) -> Result<Author
 }
 
 /// As [`import`], for a root that only verifies. `None` if the text holds no certificate.
-#[doc(hidden)]
 pub fn without_key(trust_domain: Uuid, certificate: &str) -> Option<Authority> {
     let certificate = der(certificate);
     let (not_before, not_after) = super::agents::validity(&certificate)?;
@@ -150,7 +148,6 @@ pub fn without_key(trust_domain: Uuid, certificate: &str) -> Option<Authority> {
 }
 
 /// The first certificate of a text in PEM, or nothing.
-#[doc(hidden)]
 pub fn der(pem: &str) -> Bytes {
     lictor_pki::certificates(pem.as_bytes()).first().map(|der| Bytes::copy_from_slice(der)).unwrap_or_default()
 }
@@ -188,7 +185,6 @@ pub fn certify(
 ///
 /// # Errors
 /// Also when a name cannot stand in a certificate.
-#[doc(hidden)]
 pub fn certify_with_names(
     authority: &Authority,
     datacenter: &str,

@@ -151,7 +151,6 @@ pub fn signed(certificate: &Certificate, index: Index, life: Duration) -> Reply 
 }
 
 /// As [`signed`]. The certificate is followed by these intermediate ones in DER.
-#[doc(hidden)]
 pub fn signed_with(certificate: &Certificate, chain: &[&[u8]], index: Index, life: Duration) -> Reply {
     let mut leaf = wire::Leaf::of(certificate, index.0);
     leaf.cert_pem.extend(chain.iter().map(|intermediate| pem::certificate(intermediate)));

@@ -10,7 +10,7 @@ pub struct Pattern {
     prefix: &'static str,
     id: Option<&'static str>,
     suffix: &'static str,
-    /// The properties of the route. They are stored here because the released `Route` cannot gain a field.
+    /// The properties of the route.
     pub(super) properties: Option<&'static [Property]>,
 }
 

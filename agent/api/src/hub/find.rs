@@ -84,7 +84,6 @@ pub(super) fn visible_part(store: &Store, scope: &Scope, permissions: &dyn Autho
 }
 
 /// The estimated size of a read that selects a few nodes by an index.
-#[doc(hidden)]
 pub fn estimate_indexed_size(
     store: &Store,
     subject: &Subject,

@@ -128,7 +128,6 @@ impl Hub {
     }
 
     /// An evaluation to start now. After every other call, the owner takes them until there is none.
-    #[doc(hidden)]
     pub fn next_evaluation(&mut self) -> Option<Evaluation> {
         let queues = &mut self.queues;
         let mut free = Lane::ALL.into_iter().filter(|lane| queues.running[*lane as usize].len() < lane.width());
@@ -156,7 +155,6 @@ impl Hub {
     }
 
     /// Takes the result of an evaluation, and responds to the members that it is new to.
-    #[doc(hidden)]
     pub fn evaluated(&mut self, evaluated: Evaluated, responses: &mut Vec<(WaitId, Found)>) {
         let Evaluated { evaluation, outcome } = evaluated;
         let failed = outcome.is_none();

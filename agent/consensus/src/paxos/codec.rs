@@ -20,7 +20,6 @@ pub(crate) type Ballot = u32;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Entry {
     /// The ballot in which it was first proposed.
-    #[doc(hidden)]
     pub ballot: Ballot,
     pub(crate) value: Value,
 }
@@ -216,7 +215,6 @@ impl Entry {
         ENTRY_COST + self.command().map_or(0, Bytes::len)
     }
 
-    #[doc(hidden)]
     pub const fn command(&self) -> Option<&Bytes> {
         if let Value::Command(command) = &self.value { Some(command) } else { None }
     }

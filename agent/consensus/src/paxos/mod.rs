@@ -47,7 +47,6 @@ mod election;
 mod instance;
 mod learner;
 mod log;
-#[doc(hidden)]
 pub mod malformed;
 mod proposer;
 mod start;

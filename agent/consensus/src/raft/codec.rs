@@ -255,7 +255,6 @@ impl Entry {
         Self { index: entry.index, term: entry.term, content }
     }
 
-    #[doc(hidden)]
     pub fn into_engine(self) -> Result<pb::Entry, Malformed> {
         let mut entry = pb::Entry { index: self.index, term: self.term, ..pb::Entry::default() };
         match self.content {
@@ -272,7 +271,6 @@ impl Entry {
         encode(FORMAT, self)
     }
 
-    #[doc(hidden)]
     pub fn decode(record: &[u8]) -> Result<Self, Malformed> {
         decode(record)
     }

@@ -59,7 +59,6 @@ impl Raft {
 
     /// A snapshot of the leader is being written to disk. The engine no longer has the log below it and has not applied
     /// it yet: in an election it would look for the entries in between, and panic.
-    #[doc(hidden)]
     pub fn is_installing_snapshot(&self) -> bool {
         self.node.raft.raft_log.unstable_snapshot().is_some()
             || self.pending_batches.iter().any(|pending| pending.installed.is_some())

@@ -28,7 +28,6 @@ use storage::MemoryStorage;
 /// One Raft server. See [`Engine`] for the calls.
 pub struct Raft {
     id: u64,
-    #[doc(hidden)]
     pub node: RawNode<MemoryStorage>,
     rng: Rng,
     config: Config,

@@ -37,7 +37,6 @@ impl Integrity {
 
 impl LogStore {
     /// As of the time when the store was opened.
-    #[doc(hidden)]
     pub const fn integrity(&self) -> Integrity {
         self.integrity
     }

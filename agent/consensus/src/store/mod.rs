@@ -71,7 +71,6 @@ mod directory;
 mod failure;
 mod frame;
 mod integrity;
-#[doc(hidden)]
 pub mod malformed;
 mod open;
 mod overlay;
@@ -179,7 +178,6 @@ pub struct Recovered {
 
 /// Why a batch was not written.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum WriteError {
     /// The batch must not be acknowledged. The store must be dropped and opened again; then the same batches are written
     /// again.

@@ -38,7 +38,6 @@ pub struct Identity {
 
 /// Why a store cannot be opened. Nothing in it was changed, except that a torn last write was rolled back.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum OpenError {
     #[error("{path}: another agent is using this data directory ({directory}); stop it, or give this one its own")]
     Locked { path: DisplayPath, directory: DisplayPath },
@@ -116,7 +115,6 @@ pub fn open_log(
 ///
 /// # Errors
 /// As [`open_log`].
-#[doc(hidden)]
 pub fn open_or_read_log<B: StorageBackend>(
     files: impl Fn() -> Result<(B, SegmentOptions), OpenError>,
     path: &Path,
@@ -210,13 +208,11 @@ impl LogStore {
     }
 
     /// Size in bytes of the incomplete write that was cut off the last segment when the store was opened.
-    #[doc(hidden)]
     pub const fn discarded_bytes(&self) -> usize {
         self.discarded
     }
 
     /// Whether it takes no writes. After [`open_or_read_log`], the end of its log may then not be durable.
-    #[doc(hidden)]
     pub const fn is_read_only(&self) -> bool {
         self.has_failed
     }

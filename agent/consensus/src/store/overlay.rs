@@ -6,7 +6,6 @@ use std::io;
 use std::sync::Mutex;
 
 /// A backend that never changes the one below it. It is meant for the few writes of opening and closing.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Overlay<B> {
     inner: B,

@@ -6,7 +6,6 @@
 
 mod brake;
 mod claims;
-mod compat;
 mod deferred;
 mod disk;
 pub mod health;

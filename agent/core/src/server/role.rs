@@ -57,7 +57,7 @@ const SHORT_PASS_INTERVAL: Duration = Duration::from_secs(1);
 /// Delay of the pass that gives a newly registered agent its `serfHealth`.
 const REGISTRATION_DELAY: Duration = Duration::from_millis(20);
 
-/// The kinds of writes that bypass the engine. The released [`Job`] is identified only by a batch number, so each kind
+/// The kinds of writes that bypass the engine. A [`Job`] is identified only by a batch number, so each kind
 /// has one that the engine, which counts from 1, never uses.
 #[derive(Clone, Copy)]
 #[repr(u64)]

@@ -55,7 +55,19 @@ impl TestLeader {
 
     fn plan(&mut self, now: u64, members: &[Member]) -> Vec<Command> {
         let now = Instant(0) + Duration::from_secs(now);
-        self.reconciler.wish(now, members, &self.store, Uuid::from_u128(1), REAP)
+        let begins_pass = self.reconciler.is_finished();
+        let is_gone = |id: &Uuid| members.iter().all(|member| member.id != *id);
+        for id in Vec::from_iter(self.reconciler.roster.iter().map(|member| member.id).filter(is_gone)) {
+            self.reconciler.remove_member(id);
+        }
+        for member in members {
+            self.reconciler.set_member(member);
+        }
+
+        if begins_pass {
+            self.reconciler.start_sweep(&self.store);
+        }
+        self.reconciler.next_writes(now, &self.store, Uuid::from_u128(1), REAP)
     }
 
     /// Computes the writes and applies them; a second pass then finds nothing to write.
@@ -238,7 +250,7 @@ fn a_long_list_is_gone_through_in_slices_and_the_dead_come_first() {
     assert_eq!((calls, writes), (8, 2000), "each member is looked at once");
     leader.plan(1, &members);
     members[3].status = MemberStatus::Dead;
-    leader.reconciler.look_again();
+    leader.reconciler.discard_work();
     assert_eq!(leader.plan(1, &members).len(), 1, "in the midst of a pass");
 }
 
@@ -302,7 +314,7 @@ struct Polls {
 impl Default for Polls {
     fn default() -> Self {
         Self {
-            electorate: VoterPlanner::new(Uuid::from_u128(1), REAP),
+            electorate: VoterPlanner::for_leader(Uuid::from_u128(1)),
             matched: BTreeMap::new(),
             rules: Autopilot::default(),
         }

@@ -1,6 +1,6 @@
 //! Rows that may leave a server. Only this module creates [`Filtered`] values.
 //!
-//! The type does not guard the wire: `rpc::write_part` and `Submitted::Applied` are released, and take any value.
+//! The type does not guard the wire: `rpc::write_part` and `Submitted::Applied` take any value.
 
 use bytes::Bytes;
 use lictor_api::acl::Permissions;

@@ -69,24 +69,20 @@ impl Origin {
 
 impl DnsRows {
     /// See [`lictor_dns::Source::unfiltered`].
-    #[doc(hidden)]
     pub fn unfiltered(&self) -> Option<(&Store, &dyn Authorizer)> {
         Some((self.origin.store(), &self.restriction.as_ref()?.permissions))
     }
 
     /// Differs whenever the rows do. `None` unless they are the catalog's current ones.
-    #[doc(hidden)]
     pub fn fresh_version(&self) -> Option<u64> {
         if self.is_stale() { None } else { self.version }
     }
 
-    #[doc(hidden)]
     pub fn is_stale(&self) -> bool {
         self.age >= STALE
     }
 
     /// See [`lictor_dns::Source::is_incomplete`].
-    #[doc(hidden)]
     pub const fn is_incomplete(&self) -> bool {
         self.is_incomplete
     }

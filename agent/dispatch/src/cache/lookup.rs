@@ -44,7 +44,6 @@ impl Staleness {
         Self { allowed: config.allow_stale, max: config.max_stale }
     }
 
-    #[doc(hidden)]
     pub const fn max_age(self) -> Duration {
         if self.allowed { self.max } else { Duration::ZERO }
     }
@@ -71,12 +70,14 @@ impl ClientCache {
         if connectivity == Connectivity::Online { decision } else { self.lock().decide(lookup, connectivity) }
     }
 
-    /// See [`Host::cached_rows`].
-    pub(crate) fn held<H: Host>(&self, host: &H, scope: &Scope, late: bool) -> Option<CachedRows> {
-        if !late {
-            let Decision::Serve(view) = self.decide(host, scope, STALE) else { return None };
-            return Some(view);
-        }
+    /// The rows of a scope, if a subscription keeps them current.
+    pub(super) fn live_rows<H: Host>(&self, host: &H, scope: &Scope) -> Option<CachedRows> {
+        let Decision::Serve(view) = self.decide(host, scope, STALE) else { return None };
+        Some(view)
+    }
+
+    /// The rows of a scope, however old they are.
+    pub fn last_rows<H: Host>(&self, host: &H, scope: &Scope) -> Option<CachedRows> {
         let mut entries = self.lock();
         let substitute = entries.substitute(scope, host.now());
         let view = entries.last(substitute.as_ref().unwrap_or(scope), host.now());
@@ -88,13 +89,11 @@ impl ClientCache {
         self.lock().after_fetch(lookup(host, scope, max_age.min(STALE)), None)
     }
 
-    /// See [`Host::cache_view`].
     pub(crate) fn subscribe(&self, scope: Scope, now: Instant) {
         self.want(|entries| entries.want(entries.substitute(&scope, now).unwrap_or(scope), now));
     }
 
     /// Fetches a view that is at most this old, and subscribes to it. Falls back to the cache.
-    #[doc(hidden)]
     pub async fn fetch<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
         let substitute = self.lock().substitute(scope, host.now());
         if let Some(substitute) = substitute {
@@ -205,7 +204,6 @@ impl ClientCache {
     }
 
     /// Notes a command that this agent has submitted, so that its clients read their own writes.
-    #[doc(hidden)]
     pub fn submitted(&self, command: &Command, response: &Submitted, now: Instant) {
         let is_visible = matches!(
             command,
@@ -251,13 +249,11 @@ impl ClientCache {
 impl ClientCache {
     /// The result of a very recent [`ClientCache::fetch_from_leader`], so that the leader does not get this server's
     /// DNS load.
-    #[doc(hidden)]
     pub fn recent<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
         self.lock().peek(scope, host.now()).filter(|view| view.age <= max_age.min(LEADER_ROWS_TTL))
     }
 
     /// Fetches a view from the leader. `Ok(None)`: the rows are denied.
-    #[doc(hidden)]
     pub async fn fetch_from_leader<H: Host>(&self, host: &H, scope: &Scope) -> Result<Option<CachedRows>, RpcError> {
         let leader = host.view().leader_ahead(host.now()).ok_or(RpcError::NotSent)?;
         let token = self.token(host);

@@ -145,9 +145,9 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         let Self { host, limits, .. } = self;
         let acl = host.resolver().config();
         if let Some((scope, read)) = self.exact_view_read() {
-            let rows = host.cached_rows(&scope, false);
+            let rows = host.state().cache().live_rows(*host, &scope);
             if rows.is_none() && limits.is_cached && self.may_subscribe(&scope) {
-                host.cache_view(scope);
+                host.state().cache().subscribe(scope, host.now());
             }
             let rows = rows.filter(|rows| rows.age < limits.normal())?;
             return Some(self.evaluate(read, &rows, true));
@@ -293,7 +293,10 @@ impl<'a, H: Host> CacheableRead<'a, H> {
             return None;
         }
         let (scope, read) = self.view_read()?;
-        Some((read, self.host.cached_rows(&scope, true).filter(|rows| rows.age < self.limits.in_outage())?))
+        Some((
+            read,
+            self.host.state().cache().last_rows(self.host, &scope).filter(|rows| rows.age < self.limits.in_outage())?,
+        ))
     }
 
     /// As [`Self::view_read`], if the result is what a server would respond. Views lack the definitions of checks.
@@ -301,8 +304,13 @@ impl<'a, H: Host> CacheableRead<'a, H> {
         if self.host.resolver().enabled() {
             return None;
         }
-        let lacks_definitions =
-            |scope| self.host.cached_rows(scope, true).is_some_and(|rows| rows.store.has_hidden_definitions());
+        let lacks_definitions = |scope| {
+            self.host
+                .state()
+                .cache()
+                .last_rows(self.host, scope)
+                .is_some_and(|rows| rows.store.has_hidden_definitions())
+        };
         let (scope, read) = self.view_read()?;
         (!lacks_definitions(&scope)).then_some((scope, read))
     }

@@ -89,7 +89,6 @@ pub async fn serve<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Ro
 
 /// As [`serve`], for a client of a shared port. Boxed, so that it does not make the queries that wait at other ports
 /// larger, and hidden behind a trait, since the nesting of its type exceeds the compiler's limit.
-#[doc(hidden)]
 pub fn serve_shared<'a, H: Host>(host: &'a H, call: &'a Call) -> BoxFuture<'a, (Reply, Option<&'static Route>)> {
     Box::pin(rewrite_and_serve(host, call))
 }

@@ -89,7 +89,6 @@ pub(super) async fn complete<H: Host>(
 }
 
 /// The list that the leader would give to a token that may read everything. `active`: its own conditions.
-#[doc(hidden)]
 pub fn at_leader(context: &Context<'_>, active: &[Active]) -> Vec<WireTrouble> {
     let Context { view, local, facts, .. } = context;
     let known = active.iter().map(|active| WireTrouble::of_agent(&facts.node_name, &active.condition)).collect();

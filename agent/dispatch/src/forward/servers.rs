@@ -106,8 +106,7 @@ pub(crate) async fn forward_to_leader<H: Host>(
     leader: SocketAddr,
 ) -> Attempt<Reply> {
     let deposed = async {
-        let is_supervised = host.supervises_requests() || Wait::of(host, request).is_some();
-        if request.operation() == Operation::Write || !is_supervised {
+        if request.operation() == Operation::Write {
             return std::future::pending().await;
         }
         let mut seen = host.leadership();

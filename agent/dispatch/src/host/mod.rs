@@ -8,7 +8,6 @@ pub use attempt::Attempt;
 pub(crate) use timing::await_store;
 pub use timing::{sleep, unless, with_timeout};
 
-use crate::cache::state::CachedRows;
 use crate::servers::state::Timing;
 use crate::state::State;
 use lictor_api::acl::TokenResolver;
@@ -18,7 +17,7 @@ use lictor_api::hub::{Found, Unheard};
 use lictor_api::rpc::transport::{ConnectionKey, RpcError, RpcRequest, RpcResponse};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-use lictor_catalog::{Authority, Command, Index, Scope};
+use lictor_catalog::{Authority, Command, Index};
 use lictor_config::facts::Facts;
 use lictor_core::effect::Answer;
 use lictor_core::view::{LocalView, View};
@@ -122,30 +121,14 @@ pub trait Host: Sized + Sync {
     fn close_idle(&self, timing: Timing);
 
     /// Sends no further request on a connection. It closes once those in progress have their responses.
-    fn close(&self, _: ConnectionKey) {}
+    fn close(&self, key: ConnectionKey);
 
     /// Makes the spare connection to this address the shared one, and closes the others to it.
-    fn promote_spare(&self, _: SocketAddr) {}
-
-    /// The rows of a scope from the client cache, if a subscription keeps them current. With `late`, also outdated ones.
-    /// Only a released host has a cache of its own, and overrides this and the next methods.
-    fn cached_rows(&self, scope: &Scope, late: bool) -> Option<CachedRows> {
-        self.state().cache().held(self, scope, late)
-    }
-
-    /// Subscribes the client cache to a view.
-    fn cache_view(&self, scope: Scope) {
-        self.state().cache().subscribe(scope, self.now());
-    }
+    fn promote_spare(&self, server: SocketAddr);
 
     /// The address from which this machine connects to another.
     fn source_address(&self, _: IpAddr) -> Option<IpAddr> {
         None
-    }
-
-    /// Whether timers and probes may accompany a forwarded request.
-    fn supervises_requests(&self) -> bool {
-        true
     }
 }
 

@@ -244,7 +244,6 @@ async fn commit_as_successor<H: Host>(
 }
 
 /// Sends the rows of a restore through the log, and returns the number of steps.
-#[doc(hidden)]
 pub async fn stage<H: Host>(host: &H, id: u64, store: &Store, submitter: Submitter<'_>) -> Result<u64, Reply> {
     apply(host, RestoreCommand::Begin { id }, submitter).await?;
     // The backup may be one of a release that did not state the level.

@@ -183,7 +183,7 @@ const fn significance(error: &RpcError) -> u8 {
 
 /// Completes when the next server should be tried as well.
 async fn overdue<H: Host>(host: &H, policy: &Policy<'_>, current: Option<Choice>) {
-    let is_supervised = !host.facts().config.server && host.supervises_requests();
+    let is_supervised = !host.facts().config.server;
     let may_move = policy.urgency == Urgency::Caller
         && policy.operation != Operation::Write
         && policy.traffic != Traffic::Blocking;

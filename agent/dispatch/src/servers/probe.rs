@@ -17,7 +17,7 @@ const CONFIRMATION_TTL: Duration = Duration::from_millis(400);
 
 /// Whether a write could be lost at this server. The handshake of a new connection shows that it responds.
 pub(super) fn is_needed_for_write<H: Host>(host: &H, choice: Choice) -> bool {
-    if !choice.is_open || choice.problem() == Some(Problem::NotServing) || !host.supervises_requests() {
+    if !choice.is_open || choice.problem() == Some(Problem::NotServing) {
         return false;
     }
     let now = host.now();

@@ -143,7 +143,6 @@ impl State {
         DeniedServices::clone(&lock(&self.denied_services))
     }
 
-    #[doc(hidden)]
     pub fn set_denied_services(&self, denied: DeniedServices) {
         *lock(&self.denied_services) = denied;
     }
@@ -154,7 +153,6 @@ impl State {
         has_any.then(|| WithdrawnServices::clone(&lock(&self.withdrawn_services)))
     }
 
-    #[doc(hidden)]
     pub fn set_withdrawn_services(&self, withdrawn: WithdrawnServices) {
         let mut current = lock(&self.withdrawn_services);
         self.has_withdrawn_services.store(!withdrawn.is_empty(), Ordering::Release);

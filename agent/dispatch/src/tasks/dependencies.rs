@@ -82,14 +82,12 @@ impl Dependencies {
     }
 
     /// As [`Self::ask`], for a look-up that has found no healthy instance. That of another machine counts as this node's.
-    #[doc(hidden)]
     pub fn miss(&self, local: &LocalView, client: IpAddr, service: &str, now: Instant) {
         self.record_miss(attribute(local, client, service).unwrap_or(Attribution::Node), service, DELAY, now);
     }
 
     /// Returns a guard for the duration of a request. A blocking query for a service without instances can wait for
     /// minutes, and its caller counts as asking meanwhile.
-    #[doc(hidden)]
     pub fn begin_read(&self, call: &Call, claimed: Option<&str>) -> impl Send + use<> {
         match ["/v1/health/service/", "/v1/catalog/service/"].iter().find_map(|path| call.path.strip_prefix(path)) {
             Some(service) if call.params.has("index") && claimed != Some("") => lock(&self.misses).hold(service),
@@ -99,7 +97,6 @@ impl Dependencies {
 
     /// Records a successful read of a service over HTTP. `claimed` is the service that a sidecar reads it for,
     /// or empty for a diagnosis.
-    #[doc(hidden)]
     pub fn record_read<H: Host>(
         &self,
         host: &H,

@@ -22,7 +22,6 @@ pub mod reenrol;
 pub mod refresh;
 pub mod servers;
 pub mod starvation;
-#[doc(hidden)]
 pub mod timeouts;
 pub(crate) mod vault;
 

@@ -42,7 +42,6 @@ pub fn kind(definition: &CheckDefinition) -> Result<Kind, InvalidProtocol> {
 }
 
 /// The host and the port that a monitor would connect to.
-#[doc(hidden)]
 pub fn endpoint(definition: &CheckDefinition) -> Option<(String, u16)> {
     kind(definition).ok()?.endpoint()
 }
@@ -51,7 +50,6 @@ pub fn endpoint(definition: &CheckDefinition) -> Option<(String, u16)> {
 ///
 /// # Errors
 /// Why monitors would not run it.
-#[doc(hidden)]
 pub fn definition(spec: &CheckSpec) -> Result<CheckDefinition, Unsupported> {
     let mut definition = CheckDefinition {
         interval: spec.interval,

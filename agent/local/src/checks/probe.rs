@@ -131,7 +131,6 @@ pub enum Outcome {
     Primary,
 }
 
-#[doc(hidden)]
 impl Outcome {
     /// `None` if it says nothing about an address.
     pub fn contact(&self) -> Option<Contact> {

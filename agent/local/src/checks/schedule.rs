@@ -132,7 +132,6 @@ impl Checks {
     }
 
     /// As [`Self::begin`], and charges the runs to the service with this folded name.
-    #[doc(hidden)]
     pub fn begin_for(
         &mut self,
         service: Arc<str>,
@@ -171,14 +170,12 @@ impl Checks {
     }
 
     /// As `start_from`, and a critical check also needs all its successes before it passes.
-    #[doc(hidden)]
     pub fn continue_from(&mut self, key: &str, status: Status) {
         if let Some(check) = self.scheduled.get_mut(key) {
             check.thresholds.continue_from(status);
         }
     }
 
-    #[doc(hidden)]
     pub fn conditions(&self) -> impl Iterator<Item = Condition> + use<> {
         self.certificate_condition().into_iter().chain(self.delay_condition())
     }

@@ -16,13 +16,11 @@ const UNSEEN_REWRITE_INTERVAL: Duration = Duration::from_secs(300);
 
 impl AntiEntropy {
     /// Whether this is the read that is under way, and not an abandoned one.
-    #[doc(hidden)]
     pub fn awaits(&self, ticket: SyncTicket) -> bool {
         self.fetch.is_some_and(|(awaited, _)| awaited == ticket)
     }
 
     /// Whether the catalog has yet to be read since the start, a refusal or [`AntiEntropy::resync`].
-    #[doc(hidden)]
     pub const fn needs_read(&self) -> bool {
         self.needs_read
     }

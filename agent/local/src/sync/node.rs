@@ -19,7 +19,6 @@ pub(super) fn node_registration(node: &Node, remote: &RemoteState) -> Option<Com
 
 impl AntiEntropy {
     /// From now on, nothing is written but the removal of the node.
-    #[doc(hidden)]
     pub fn remove_node(&mut self, now: Instant) {
         if !std::mem::replace(&mut self.is_removing_node, true) {
             self.resync(now);
@@ -27,7 +26,6 @@ impl AntiEntropy {
     }
 
     /// Whether the catalog may still have the node, and this agent may be able to remove it.
-    #[doc(hidden)]
     pub fn is_removal_pending(&self, node: &Node) -> bool {
         let is_listed = self.remote.as_ref().is_some_and(|remote| remote.own_node(node).is_some());
         !self.denied.contains_key(&Unit::Node) && (is_listed || !self.is_remote_current())

@@ -19,7 +19,6 @@ const REFUSED_BACKOFF_MAX: Duration = Duration::from_secs(3);
 impl AntiEntropy {
     /// Queues a client's write to a service (the empty key: the node's checks) for the next turn. As a push, it cannot
     /// be overtaken by an earlier one, and nothing of the service is removed until its result is known.
-    #[doc(hidden)]
     pub fn submit(&mut self, now: Instant, service: Key, command: Command, credential: Credential) -> SyncTicket {
         let ticket = self.next_ticket();
         let push = Push { unit: Unit::Service(service), command, credential, since: now, outdated: false };
@@ -28,7 +27,6 @@ impl AntiEntropy {
     }
 
     /// Drops a write of [`AntiEntropy::submit`], unless it has been sent.
-    #[doc(hidden)]
     pub fn cancel(&mut self, ticket: SyncTicket) {
         self.queued.remove(&ticket);
     }
@@ -210,7 +208,6 @@ impl AntiEntropy {
     }
 
     /// The writes that the catalog keeps refusing.
-    #[doc(hidden)]
     pub fn conditions(&self) -> Vec<Condition> {
         let (of_services, of_node): (Vec<_>, Vec<_>) =
             self.refusals.iter().partition(|(unit, _)| matches!(unit, Unit::Service(_)));

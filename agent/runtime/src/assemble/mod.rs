@@ -85,7 +85,7 @@ pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) 
     let _ = handle.meter.tls.set(Arc::clone(&tls));
     let hub = Hub::start(config.datacenter.clone(), Arc::clone(&handle)).map_err(StartError::Thread)?;
     let (reload_sender, reloads) = mpsc::channel(RELOADS_MAX);
-    let dispatcher = Arc::new(Dispatcher::from_parts(DispatcherParts {
+    let dispatcher = Arc::new(Dispatcher::new(DispatcherParts {
         state: request_state(options.clone()),
         handle: Arc::clone(&handle),
         hub: Arc::clone(&hub),
@@ -97,7 +97,7 @@ pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) 
         audit: Audit::create(&config.audit)?,
     }));
     dispatcher.state.set_denied_services(agent.denied_services());
-    let reloadable = Reloadable::with_options(&dispatcher, config, options, log.set_level, Arc::clone(&tls))?;
+    let reloadable = Reloadable::new(&dispatcher, config, options, log.set_level, Arc::clone(&tls))?;
 
     // The effect runner, with the threads and channels that it sends work to.
     let (exit_sender, exit_receiver) = mpsc::unbounded_channel();

@@ -62,7 +62,7 @@ impl StateMachineBuilder<'_> {
         let name = self.facts.node_name.clone();
         let tags = agent::own_tags(self.facts, role);
         let mut gossip = Gossip::new(settings, member, name, tags, self.rng.split(), now)?;
-        gossip.allow_plaintext(self.options.gossip_plaintext());
+        gossip.allow_plaintext(config.gossip_plaintext);
         gossip.offload_lists();
         gossip.remember(now, self.peers.lineage, self.peers.addresses.clone(), self.peers.history.clone());
         Ok(gossip)
@@ -84,7 +84,7 @@ impl StateMachineBuilder<'_> {
             GossipConfig { keys: self.identity.gossip_keys.clone(), ..self.options.wan().gossip(nonce_seed) };
         let member = self.member_at(SocketAddr::new(self.options.wan().advertise, address.port()));
         let mut pool = WanPool::new(Arc::clone(self.facts), settings, member, self.rng.split(), now)?;
-        pool.allow_plaintext(self.options.gossip_plaintext());
+        pool.allow_plaintext(self.config.gossip_plaintext);
 
         let peers = match &self.config.data_dir {
             Some(dir) => wan_peers::read(dir),

@@ -247,7 +247,6 @@ pub fn saved_settings(config: &Resolved) -> Option<String> {
 
 /// The files of an enrolment, without which the agent waits for a new one at its start. None if the directory's agent
 /// has not used this invitation: a flag may have given the invited agent another directory.
-#[doc(hidden)]
 pub fn enrolment_files(data_dir: &Path, token: &str) -> Vec<PathBuf> {
     match read_settings(&data_dir.join(FILE)) {
         Ok(Some(saved)) if saved.has_used(token) => vec![data_dir.join(CERTIFICATE), data_dir.join(FILE)],

@@ -9,7 +9,6 @@ use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime as _, SystemTime};
 
 /// The target of a sidecar's access log. It is written at any level, and its numbers are numbers in JSON.
-#[doc(hidden)]
 pub const ACCESS_TARGET: &str = "lictor_sidecar::upstream::access";
 /// Maximum length of a message or field in bytes.
 const FIELD_MAX: usize = 4 << 10;

@@ -77,7 +77,7 @@ impl LightAgent {
         let identity = Identity { id, counter: 1, address };
         let gossip = Gossip::new(settings, identity, facts.node_name.clone(), BTreeMap::new(), rng.split(), now)?;
         let mut agent = Agent::new(AgentComponents { facts: Arc::clone(&facts), gossip, role: None, owned });
-        let dispatcher = Dispatcher::from_parts(DispatcherParts {
+        let dispatcher = Dispatcher::new(DispatcherParts {
             state: request_state(shared.options.clone()),
             handle: Arc::new(Handle::new(facts, Arc::new(agent.local_view()))),
             hub: Arc::clone(&shared.hub),
@@ -140,7 +140,7 @@ impl LightAgent {
 
     /// Whether all checks of a service pass, according to the cache; `None` if that lacks the service.
     pub fn is_passing(&self, service: &str) -> Option<bool> {
-        let rows = self.dispatcher.cached_rows(&Scope::Service(service.into()), true)?;
+        let rows = self.dispatcher.followed.last_rows(&*self.dispatcher, &Scope::Service(service.into()))?;
         let mut checks = rows.store.nodes().flat_map(|node| rows.store.checks_of(&node.name)).peekable();
         checks.peek()?;
         Some(checks.all(|check| check.status == lictor_catalog::Status::Passing))

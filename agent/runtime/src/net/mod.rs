@@ -15,7 +15,6 @@
 
 pub(crate) mod address;
 pub mod dial;
-#[doc(hidden)]
 pub mod docker;
 pub mod gossip;
 pub mod idle;
@@ -24,8 +23,6 @@ pub mod linger;
 pub mod listener;
 pub(crate) mod lookup;
 pub mod mdns;
-#[doc(hidden)]
 pub mod metrics_port;
-#[doc(hidden)]
 pub mod request_first;
 pub mod sockets;

@@ -67,7 +67,6 @@ impl OncePerMinute {
     }
 
     /// Whether a line may be logged now.
-    #[doc(hidden)]
     pub fn allows(&self) -> bool {
         self.0.admit(clock::now()).is_some()
     }

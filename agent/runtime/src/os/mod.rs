@@ -27,7 +27,6 @@ pub mod init;
 #[cfg_attr(windows, path = "windows/machine.rs")]
 pub mod machine;
 #[cfg(target_os = "linux")]
-#[doc(hidden)]
 pub mod notify_relay;
 #[cfg_attr(windows, path = "windows/open_files.rs")]
 pub mod open_files;

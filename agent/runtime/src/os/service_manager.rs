@@ -45,13 +45,11 @@ pub(crate) fn silence_agent() {
 }
 
 /// A sidecar without a program serves.
-#[doc(hidden)]
 pub fn sidecar_ready() {
     send_or_warn(&[NotifyState::Ready]);
 }
 
 /// A sidecar may wait this long before it starts its program, which then needs time of its own.
-#[doc(hidden)]
 pub fn sidecar_waits(limit: Duration) {
     send_or_warn(&[NotifyState::ExtendTimeoutUsec(limit.as_micros().try_into().unwrap_or(u32::MAX))]);
 }
@@ -124,7 +122,6 @@ pub(crate) async fn ready_without_join() {
 
 /// Called before a failed start exits. An address can come minutes after the boot, so if one is missing, this delays the exit
 /// enough for the service manager never to give up.
-#[doc(hidden)]
 pub fn start_failed(lacks_address: impl FnOnce() -> bool) {
     if socket_name().is_some() && lacks_address() {
         notify_or_warn(&[NotifyState::Status("this machine lacks an address that the configuration names")]);

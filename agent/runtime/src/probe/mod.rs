@@ -14,7 +14,6 @@ mod dialogue;
 mod docker;
 mod http;
 mod http2;
-#[doc(hidden)]
 pub mod malformed;
 mod matching;
 mod ping;

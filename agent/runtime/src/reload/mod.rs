@@ -47,19 +47,14 @@ pub trait ConfigSource: Send {
     fn complete(&mut self, settings: String) -> Result<Resolved, String>;
 
     /// The configuration with the address that the machine has now, before the start. `None` if a setting names the address.
-    #[doc(hidden)]
     fn detect_address(&mut self) -> Option<Result<Resolved, String>> {
         None
     }
 
-    /// The settings that `config`, the last one read, has no field for.
-    #[doc(hidden)]
-    fn options(&self, config: &Resolved) -> Options {
-        Options::from_debug(config)
-    }
+    /// The settings of the last configuration read that [`Resolved`] has no field for.
+    fn options(&self) -> Options;
 
     /// Called once, when the agent begins to serve requests.
-    #[doc(hidden)]
     fn started(&mut self, _config: &Resolved, _api: LocalApi) {}
 }
 
@@ -85,7 +80,7 @@ pub struct Reloadable {
 }
 
 impl Reloadable {
-    pub(crate) fn with_options(
+    pub(crate) fn new(
         dispatcher: &Arc<Dispatcher>,
         config: &Resolved,
         options: &Options,
@@ -111,7 +106,7 @@ impl Reloadable {
         service_manager::reloading();
         // Files are read on this thread, and clients of watches end on it.
         let reloaded = match tokio::task::block_in_place(|| sources.read_again()) {
-            Ok((config, reloaded)) => match self.apply(&config, &sources.options(&config)).await {
+            Ok((config, reloaded)) => match self.apply(&config, &sources.options()).await {
                 Ok(()) => {
                     for warning in &config.warnings {
                         tracing::warn!("{warning}");

@@ -86,8 +86,8 @@ impl ConfigSource for Reloader {
         self.sources.complete(settings)
     }
 
-    fn options(&self, config: &Resolved) -> Options {
-        self.sources.options(config)
+    fn options(&self) -> Options {
+        self.sources.options()
     }
 
     fn started(&mut self, config: &Resolved, api: LocalApi) {

@@ -111,7 +111,6 @@ impl Client {
     }
 
     /// Connects from this address where it can.
-    #[doc(hidden)]
     #[must_use]
     pub fn bound_to(self, source: IpAddr) -> Self {
         Self { source: Some(source), ..self }

@@ -135,8 +135,6 @@ async fn what_an_older_server_does_not_serve_is_not_sent() {
     let send = async |path| client.request(address, &EncodedRequest(path, Bytes::new()), CONNECT_TIMEOUT).await;
     assert_eq!(send("/submit").await, Ok(Bytes::new()));
     assert!(matches!(send("/of-a-later-release").await, Err(Failed::Refused(reason)) if reason.contains("upgrade it")));
-    let part = rpc::AskedPart::without_token(lictor_catalog::Scope::Servers, Some(1));
-    assert!(matches!(client.part(address, &part, CONNECT_TIMEOUT).await, Ok(None)), "the newest path that it has");
 }
 
 async fn exchange(client: &Arc<Client>, to: ConnectionKey, path: &'static str, body: Bytes) -> Result<Bytes, RpcError> {

@@ -11,7 +11,6 @@
 //! directory of snapshots, and `server_backups` arranges a server's own. `takeover` converts the data directory of a
 //! Consul agent, and leaves Consul's files as they are.
 
-#[doc(hidden)]
 pub mod backups;
 pub mod datadir;
 pub(crate) mod deferred;

@@ -36,7 +36,6 @@ pub struct TokenFile {
 
 impl TokenFile {
     /// Reads the tokens in this data directory.
-    #[doc(hidden)]
     pub fn load(data_dir: &Path) -> Result<Self, TokenFileError> {
         let path = data_dir.join(FILE);
         let mut tokens: BTreeMap<String, String> = match std::fs::read(&path) {
@@ -91,18 +90,18 @@ mod tests {
         let scratch = tempfile::tempdir().unwrap();
         let dir = scratch.path();
         let secret = |text: &str| Secret::from(text.to_owned());
-        let mut stored = TokenFile::open(dir).expect("none yet");
-        stored.keep(AgentToken::Default, &secret("a")).expect("written");
-        stored.keep(AgentToken::Dns, &secret("b")).expect("written");
-        stored.keep(AgentToken::Dns, &secret("")).expect("written");
+        let mut stored = TokenFile::load(dir).expect("none yet");
+        stored.store(AgentToken::Default, &secret("a")).expect("written");
+        stored.store(AgentToken::Dns, &secret("b")).expect("written");
+        stored.store(AgentToken::Dns, &secret("")).expect("written");
         let path = dir.join(FILE);
         assert_eq!(std::fs::read_to_string(&path).expect("there"), r#"{"default":"a"}"#);
         assert_eq!(std::fs::metadata(&path).expect("there").permissions().mode() & 0o777, 0o600);
         let mut tokens = AgentTokens { default: secret("old"), agent: secret("own"), ..AgentTokens::default() };
-        TokenFile::open(dir).expect("readable").apply(&mut tokens);
+        TokenFile::load(dir).expect("readable").apply(&mut tokens);
         assert_eq!((tokens.default.reveal(), tokens.agent.reveal()), ("a", "own"));
         std::fs::write(&path, "{\"default\": \"tell-nobody\" \"agent\"}").expect("written");
-        let refused = TokenFile::open(dir).map(drop).expect_err("damaged");
+        let refused = TokenFile::load(dir).map(drop).expect_err("damaged").to_string();
         assert!(refused.contains("acl-tokens.json: line 1 ") && !refused.contains("tell-nobody"), "{refused}");
     }
 }

@@ -17,7 +17,6 @@ pub(super) mod session;
 
 pub use contexts::PeerTrust;
 pub use files::{TlsError, files_below, identity};
-#[doc(hidden)]
 pub use server_cas::ServerCas;
 
 pub(crate) use files::expires_soon;
@@ -202,7 +201,6 @@ impl Tls {
     }
 
     /// The certificates that are not valid now, or soon will not be.
-    #[doc(hidden)]
     pub fn conditions(&self) -> Vec<Condition> {
         let material = self.material();
         let now = clock::unix_ms() / 1000;
@@ -327,7 +325,6 @@ impl Tls {
     /// Opens a connection to a server of this datacenter, from `source` where that works.
     ///
     /// A connection `for_enrolment` is always verified, and is made without the agent's certificate, which may have expired.
-    #[doc(hidden)]
     pub async fn connect_from(
         &self,
         source: Option<IpAddr>,

@@ -69,7 +69,6 @@ impl ServerCas {
 
 impl Tls {
     /// As [`Tls::new`], with the CAs that servers have sent to this agent.
-    #[doc(hidden)]
     pub fn of_agent(config: &Resolved) -> Result<Self, TlsError> {
         let tls = Self::new(&config.tls)?;
         if let (Some(dir), Some(_)) = (&config.data_dir, &config.auto_config.introduction) {

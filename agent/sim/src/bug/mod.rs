@@ -95,7 +95,6 @@ impl Bug {
         Self::ReplicasNotCompared,
     ];
 
-    #[doc(hidden)]
     pub fn all() -> impl Iterator<Item = Self> {
         Self::ALL.into_iter().chain([
             Self::UnorderedRemoval,

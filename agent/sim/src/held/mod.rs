@@ -24,14 +24,12 @@ const SURVEY_INTERVAL: u64 = 3 * SECOND;
 const SINGLE_SERVICE: &str = "single";
 
 /// The names of all kinds of held faults.
-#[doc(hidden)]
 pub fn names() -> impl Iterator<Item = &'static str> {
     HELD_FAULTS.iter().map(|fault| fault.name)
 }
 
 impl Simulation {
     /// The fault that was held under a stable leader, and the number of wrong DNS results that it caused.
-    #[doc(hidden)]
     pub fn disagreements(&self) -> Option<(&'static str, usize)> {
         self.surveys.iter().find_map(|survey| Some((survey.fault?, survey.disagreements().len())))
     }

@@ -65,7 +65,11 @@ pub(super) fn served(cluster: &Cluster, since: u64) -> Result<(), String> {
     let now = cluster.world.now;
     for (at, node, process) in running(cluster).filter(|(_, node, _)| !node.server) {
         let upstream = cluster.upstream(at);
-        let held = process.host.state.cache().lock().get(&Scope::Service(upstream.clone()), node.local_now(now));
+        let held = process.host.state.cache().lock().without_fetch(
+            &Scope::Service(upstream.clone()),
+            false,
+            node.local_now(now),
+        );
         let held = held.filter(|held| held.age < Duration::from_nanos(now - since));
         if held.is_none_or(|held| dns::expected(&held.store, &upstream) != dns::expected(store, &upstream)) {
             return Err(format!("{} has no current view of {upstream}", node.name));

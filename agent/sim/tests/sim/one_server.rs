@@ -5,7 +5,7 @@ use hickory_proto::op::{Query, ResponseCode};
 use hickory_proto::rr::{Name, RecordType};
 use lictor_api::call::Method;
 use lictor_dns::Settings;
-use lictor_dns::answer::{Room, answer};
+use lictor_dns::answer::{AnswerLimits, answer};
 use lictor_dns::name::Asked;
 use lictor_sim::{Endpoint, SECOND, Setup, World};
 
@@ -16,7 +16,7 @@ fn resolve(world: &World, name: &str) -> (ResponseCode, Vec<String>) {
     let query = Query::query(name.clone(), RecordType::A);
     let asked = Asked::parse(&name, RecordType::A, &settings);
     let store = &world.process(0).expect("it runs").view.store;
-    let room = Room { answers_max: 100, edns: true };
+    let room = AnswerLimits { answers_max: 100, edns: true };
     let found = answer(store, &settings, (&query, &asked, None), room, 0, &mut |_| 0);
     (found.code, found.answers.iter().map(|record| record.data.to_string()).collect())
 }

@@ -258,7 +258,7 @@ enum InquiryError {
 
 fn inquiry(config: &Resolved) -> Result<CompatibilityProbe, InquiryError> {
     let seed = datadir::random()?;
-    let keys = if config.gossip_plaintext().outgoing { Vec::new() } else { keyring::peek(config)? };
+    let keys = if config.gossip_plaintext.outgoing { Vec::new() } else { keyring::peek(config)? };
     Ok(CompatibilityProbe::new(&keys, &config.datacenter, seed)?)
 }
 

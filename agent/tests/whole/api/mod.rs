@@ -1,8 +1,7 @@
-//! The HTTP API and the Rust API as a whole.
+//! The HTTP API as a whole.
 
 mod bad_input;
 mod inputs;
 mod openapi;
-mod released_host;
 mod ui;
 mod watch;

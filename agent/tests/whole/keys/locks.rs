@@ -1,7 +1,7 @@
 //! Locks of clients on two agents, while a leader and a holder are killed.
 
 use crate::support::cluster::{Agent, Cluster, lictor, until};
-use lictor_agent::runtime::clock;
+use lictor_runtime::os::clock;
 use serde_json::Value;
 use std::time::Duration;
 

@@ -4,9 +4,9 @@ use crate::security::port::client::{Port, certificate_of};
 use crate::security::port::closed;
 use crate::support::cluster::{Agent, lictor, until, write};
 use crate::support::production::Secure;
-use lictor_agent::rpc::{AskedCertificate, encode};
-use lictor_agent::runtime::rpc::frame;
 use lictor_api::ca::agents::{self, CaOptions};
+use lictor_api::rpc::{AskedCertificate, encode};
+use lictor_runtime::body::frame;
 use serde_json::{Value, json};
 use std::fs;
 
@@ -78,7 +78,7 @@ async fn reconfigure(secure: &mut Secure, config: &Value) {
 async fn a_certificate_needs_tls_and_a_credential_unless_allow_tls_is_set() {
     let mut secure = Secure::new(1).await;
     let request = |token: &str| {
-        let key = lictor_agent::ca::authority::generate().unwrap().public;
+        let key = lictor_api::ca::authority::generate().unwrap().public;
         let datacenter = "dc1".to_owned();
         let node = "web1".into();
         let token = token.to_owned();

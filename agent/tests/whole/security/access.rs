@@ -3,7 +3,7 @@
 use crate::security::port::client::{Port, certificate_of};
 use crate::support::cluster::{Agent, Cluster, lictor, seed, send_request, until};
 use crate::support::production::Secure;
-use lictor_agent::rng::Rng;
+use lictor_base::rng::Rng;
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -6,7 +6,7 @@ use crate::support::cluster::raw;
 use crate::support::production::Secure;
 use hickory_proto::op::{Message, MessageType, OpCode, Query};
 use hickory_proto::rr::{Name, RecordType};
-use lictor_agent::rpc::{self, AskedSettings};
+use lictor_api::rpc::{self, AskedSettings};
 use serde_json::{Value, json};
 use std::net::Ipv4Addr;
 use std::time::Duration;

@@ -60,7 +60,7 @@ async fn each_request_is_a_line_without_secrets() {
     };
     until("the token", async || (put("mine", SECRET).await == 200).then_some(())).await;
     assert_eq!((put("theirs", "").await, put("theirs", "unknown").await), (403, 403));
-    let key = lictor_agent::acl::jwt::Signer::new().unwrap().public_pem();
+    let key = lictor_api::acl::jwt::Signer::new().unwrap().public_pem();
     let method = json!({"Name": "ci", "Type": "jwt", "Config": {"JWTValidationPubKeys": [key]}});
     let cases = [
         (SECRET, "PUT", "/v1/acl/auth-method", method, 200, true),

@@ -2,8 +2,8 @@
 
 use crate::support::cluster::{Agent, Cluster, until};
 use crate::support::production::Secure;
-use lictor_agent::http::route::Body;
-use lictor_agent::http::routes::ROUTES;
+use lictor_api::http::route::Body;
+use lictor_api::http::routes::ROUTES;
 use reqwest::{Client, Method};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;

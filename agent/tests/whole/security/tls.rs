@@ -229,7 +229,7 @@ async fn a_server_that_dies_during_the_handshake_is_unreachable_and_not_misconfi
     let tls = lictor_runtime::tls::Tls::new(&config).unwrap();
     for dies in [false, true] {
         let listener = tokio::net::TcpListener::bind((cluster.ip(1), 0)).await.unwrap();
-        let connect = tls.connect(listener.local_addr().unwrap(), false);
+        let connect = tls.connect_from(None, listener.local_addr().unwrap(), false);
         let close = async move {
             let _connection = listener.accept().await.unwrap();
             // Also ends copies of the socket in processes that other tests are starting.
@@ -237,6 +237,6 @@ async fn a_server_that_dies_during_the_handshake_is_unreachable_and_not_misconfi
             listener
         };
         let (result, _listener) = tokio::join!(connect, close);
-        assert_eq!(result.ok().map(|stream| stream.is_none()), dies.then_some(true));
+        assert_eq!(matches!(result.err().unwrap(), lictor_runtime::tls::ConnectError::Unreachable(_)), dies);
     }
 }

@@ -3,7 +3,7 @@
 
 use crate::support::cluster::{Agent, Cluster, until};
 use client::{Load, Recorder};
-use lictor_agent::sim::linear;
+use lictor_sim::linear;
 use nix::sys::signal::Signal;
 use std::time::Duration;
 

@@ -9,7 +9,8 @@ use crate::proto::cluster::{
 use crate::proto::core::{Address, Any, ConfigSource};
 use crate::proto::listener::{ApiListener, Filter, HttpConnectionManager, Listener};
 use crate::proto::route::{Route, RouteAction, RouteConfiguration, RouteMatch, VirtualHost};
-use lictor_catalog::query::{Instance, order};
+use lictor_catalog::query::Instance;
+use lictor_catalog::query::order::Ranked as _;
 use lictor_catalog::{Authorizer, model};
 use lictor_dns::{Near, Settings, Target};
 use std::cmp::Reverse;
@@ -160,7 +161,7 @@ fn preferred_zone<'a, 's>(
     let Near::Zone(own) = &settings.near else { return None };
     let mut instances: Vec<_> = instances.cloned().collect();
     instances.sort_by_key(|instance| is_in(instance, own));
-    order::bring_zone(&mut instances, own);
+    Instance::bring_zone(&mut instances, own);
     is_in(instances.first()?, own).then_some(own)
 }
 

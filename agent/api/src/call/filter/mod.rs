@@ -143,7 +143,6 @@ impl Filter {
     }
 
     /// Estimated memory in bytes.
-    #[doc(hidden)]
     pub const fn size(&self) -> usize {
         self.size
     }

@@ -6,7 +6,7 @@ use crate::http::openapi::body::{CheckDefinition, CheckUpdate};
 use crate::http::wire::{self, WireCheck};
 use crate::http::{Context, decode_error, options, parse_body};
 use lictor_base::json::Object;
-use lictor_catalog::acl::Noting;
+use lictor_catalog::acl::RecordingAuthorizer;
 use lictor_catalog::{Authorizer as _, Check, Query, Status};
 use lictor_local::Change;
 use lictor_local::checks::CheckSpec;
@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 /// All checks, by id.
 pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let filter = options::filter(call, shape::CHECK)?;
-    let seen = Noting::new(&context.speaker.may);
+    let seen = RecordingAuthorizer::new(&context.speaker.may);
     let is_seen = |check: &Check| match check.service_id.is_empty() {
         true => seen.node_read(&context.local.node.name),
         false => seen.service_read(&check.service_name),

@@ -6,7 +6,7 @@ use crate::http::wan::{self, WanStatus};
 use crate::http::wire::{self, WireMember};
 use crate::http::{Context, options};
 use lictor_catalog::Authorizer as _;
-use lictor_catalog::acl::Noting;
+use lictor_catalog::acl::RecordingAuthorizer;
 use lictor_gossip::Member;
 
 /// The parameter `wan` of `agent/members` and `agent/join`, which counts only if it has a value.
@@ -33,7 +33,7 @@ fn shown(context: &Context<'_>, call: &Call, members: &[Member]) -> Result<Reply
     if !matches!(call.params.get("segment"), None | Some("" | "_all")) {
         return Err(Reply::text(500, "Network segments are not supported in this version of Consul"));
     }
-    let seen = Noting::new(&context.speaker.may);
+    let seen = RecordingAuthorizer::new(&context.speaker.may);
     let is_seen = |member: &&Member| match member.name.rsplit_once('.').filter(|_| wan(call)) {
         Some((node, _datacenter)) => seen.node_read(node),
         None => seen.node_read(&member.name),

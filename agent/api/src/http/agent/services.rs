@@ -6,7 +6,7 @@ use crate::call::{AgentAction, Blocking, Call, Composite, Consistency, Encoding,
 use crate::http::openapi::body::ServiceDefinition;
 use crate::http::wire::{self, AgentService};
 use crate::http::{Context, options, parse_body};
-use lictor_catalog::acl::{Access, Noting, Resource};
+use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
 use lictor_catalog::model::ServiceKind;
 use lictor_catalog::shared_node::is_shared_node;
 use lictor_catalog::{Authorizer as _, Index};
@@ -19,7 +19,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let filter = options::filter(call, shape::SERVICE)?;
     let datacenter = &context.facts.config.datacenter;
-    let seen = Noting::new(&context.speaker.may);
+    let seen = RecordingAuthorizer::new(&context.speaker.may);
     let services = context.local.services.iter().filter(|(_, service)| seen.service_read(&service.name));
     let shown: BTreeMap<&str, _> = services
         .map(|(id, service)| (id.as_str(), AgentService::of(service, datacenter, "")))

@@ -5,7 +5,6 @@ use serde_json::{Value, json};
 /// One parameter of a query string, or one id in a path.
 #[derive(Clone, Copy, Debug)]
 pub struct Param {
-    #[doc(hidden)]
     pub name: &'static str,
     description: &'static str,
     kind: Kind,

@@ -102,7 +102,6 @@ impl Feed {
     }
 
     /// Estimated memory of the watches in bytes, without their rows.
-    #[doc(hidden)]
     pub fn watches_size(&self) -> usize {
         self.watches.iter().map(|state| size_of::<WatchState>() + state.watch.read.head_size()).sum()
     }

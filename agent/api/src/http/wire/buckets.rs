@@ -113,7 +113,6 @@ fn digest(hasher: &DefaultHasher) -> String {
 }
 
 /// Whether a client that has sent these tags knows any instance after this response.
-#[doc(hidden)]
 pub fn has_instances(tags: &str, response: &[u8]) -> bool {
     #[derive(Deserialize)]
     #[serde(rename_all = "PascalCase")]

@@ -85,18 +85,14 @@ impl WireTrouble {
     /// The condition of a service that has no usable instance because of maintenance.
     pub const MAINTENANCE: &str = "maintenance";
     /// The condition of a service below `lictor-min-available`. Its instances are the retained ones.
-    #[doc(hidden)]
     pub const BELOW_MINIMUM: &str = "below-minimum";
     /// The condition of an instance that fails for its callers, and is not removed.
-    #[doc(hidden)]
     pub const CALLER_REPORTS: &str = "caller-reports";
     /// The condition of a database with more than one passing primary. Its instances are those.
-    #[doc(hidden)]
     pub const SEVERAL_PRIMARIES: &str = "several-primaries";
     /// The condition of a service that is down, unless the trouble of one check lists all its instances.
     pub const SERVICE_DOWN: &str = "service-down";
     /// The condition of a service that has lost its last instance, and has a minimum or callers.
-    #[doc(hidden)]
     pub const NO_INSTANCES: &str = "no-instances";
     /// The condition of a list that has nothing from the catalog.
     pub const NO_CATALOG: &str = "no-catalog";

@@ -20,7 +20,6 @@ pub enum History {
 
 impl Role {
     /// To be called before the first turn.
-    #[doc(hidden)]
     pub const fn set_history(&mut self, history: History) {
         self.history = history;
     }

@@ -14,7 +14,6 @@ use lictor_gossip::Member;
 
 impl Role {
     /// Takes what the log store has found, before the first turn.
-    #[doc(hidden)]
     pub fn set_integrity(&mut self, integrity: Integrity, now: Instant) {
         if let Some(replica) = &self.replica {
             self.verifier.set_integrity(integrity, replica.status().epoch, now);
@@ -22,7 +21,6 @@ impl Role {
     }
 
     /// Before the first turn: the log store could only be read, so this server is silent until a write succeeds.
-    #[doc(hidden)]
     pub fn set_read_only(&mut self) {
         self.is_integrity_unsaved = self.replica.is_some();
         self.with_replica(Replica::mute);

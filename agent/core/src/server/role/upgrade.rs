@@ -36,14 +36,12 @@ pub(super) struct Upgrade {
 
 impl Role {
     /// Takes the hold that the last run has stored, before the first turn.
-    #[doc(hidden)]
     pub const fn set_hold(&mut self, level: Option<u32>) {
         self.upgrade.hold = level;
         self.upgrade.stored_hold = level;
     }
 
     /// For the simulator: announces the level of an earlier release.
-    #[doc(hidden)]
     pub const fn announce_level(&mut self, level: Option<u32>) {
         self.upgrade.announced_level = level;
     }

@@ -91,7 +91,6 @@ impl Snapshot {
     }
 
     /// The file for [`Entries::restore_permissions`]; `None` if they are not known.
-    #[doc(hidden)]
     pub fn encode_permissions(&self) -> Option<Vec<u8>> {
         let content = rpc::encode(&(self.header.token_digest, self.permissions.as_ref()?.rights()?));
         Some(seal(PERMISSIONS_MAGIC, PERMISSIONS_FORMAT, &content))
@@ -149,7 +148,6 @@ impl Entries {
     }
 
     /// Makes [`Entries::to_save`] return a snapshot even if only the times of confirmation have changed.
-    #[doc(hidden)]
     pub fn mark_unsaved(&mut self) {
         self.has_unsaved_changes |= !self.is_empty() || !self.remote.is_empty();
     }
@@ -204,7 +202,6 @@ impl Entries {
     ///
     /// # Errors
     /// [`Malformed`]: the cache is unchanged.
-    #[doc(hidden)]
     pub fn restore_permissions(&mut self, bytes: &[u8]) -> Result<(), Malformed> {
         let (PERMISSIONS_FORMAT, content) = unseal(PERMISSIONS_MAGIC, bytes)? else { return Err(Malformed) };
         let (token_digest, rights): ([u8; 32], Rights) = rpc::decode(content)?;

@@ -16,7 +16,6 @@ struct Shared {
 }
 
 impl ClientCache {
-    #[doc(hidden)]
     pub fn lock(&self) -> MutexGuard<'_, Entries> {
         lock(&self.0.entries)
     }

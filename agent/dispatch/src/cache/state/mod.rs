@@ -5,7 +5,6 @@
 //! `Entries::admit`, from fetches and subscriptions alike, and older content never replaces newer.
 
 mod budget;
-mod compat;
 pub(crate) mod decision;
 pub(crate) mod fetches;
 mod file;
@@ -130,7 +129,7 @@ impl Entries {
     }
 
     /// A view that a subscription keeps current. While the agent `is_offline`, also the last known one.
-    fn without_fetch(&mut self, scope: &Scope, is_offline: bool, now: Instant) -> Option<CachedRows> {
+    pub fn without_fetch(&mut self, scope: &Scope, is_offline: bool, now: Instant) -> Option<CachedRows> {
         let is_served =
             |view: &&mut CachedView| view.is_live() || (is_offline && view.is_fallback(self.position.confirmed));
         let view = self.views.get_mut(scope).filter(is_served)?;
@@ -333,7 +332,6 @@ impl Entries {
     }
 
     /// Drops all views if they are for another token.
-    #[doc(hidden)]
     pub fn switch_token(&mut self, token: &str) {
         if !self.is_for(token) {
             self.forget();
@@ -399,7 +397,6 @@ impl Entries {
         self.abandoned_watches > MISSING_BUDGET.entries
     }
 
-    #[doc(hidden)]
     pub fn configure(&mut self, config: &DnsConfig) {
         self.sorts_by_distance = config.near == Near::Agent;
     }

@@ -33,28 +33,57 @@ fn catalog(nodes: &[&str]) -> Store {
     store
 }
 
-/// Has a server tell what there is to follow, and returns whether anything had changed.
-fn tell(entries: &mut Entries, catalog: &Store, now: Instant) -> Vec<bool> {
-    let told = entries.to_follow(now).into_iter().map(|AskedToFollow { scope, known }| {
-        let part = catalog.part(&scope);
-        let (print, since) = known.unwrap_or_default();
-        let fingerprint = part.fingerprint().expect("a part");
-        if fingerprint != print {
-            entries.take(&scope, part.changes(since), (known.is_none(), fingerprint), now);
+/// The views of the watches that are due.
+fn watched_views(cache: &mut Entries, now: Instant) -> Vec<AskedToFollow> {
+    let view = |request| match request {
+        Request::Watch { view, .. } => Some(view),
+        Request::Heartbeat { .. } => None,
+    };
+    cache.watches(now).into_iter().filter_map(view).collect()
+}
+
+/// Admits a view that is current at `now`, and subscribes to it if it has rows.
+fn keep(cache: &mut Entries, scope: Scope, rows: Store, now: Instant) {
+    let has_rows = row_count(&rows) > 0;
+    let content = Content::Rows { scope: scope.clone(), whole: true, fingerprint: rows.digest() };
+    let update = current_update(cache.next_request(now), rows.index(), content);
+    cache.admit(update, rows, now);
+    if has_rows {
+        cache.want(scope, now);
+    }
+}
+
+fn current_update(request: u64, index: Index, content: Content) -> Update {
+    let stamp = Stamp { history: Some(FIRST), index: Some(index), age: Duration::ZERO };
+    Update { request, stamp, token_expires_ms: None, content }
+}
+
+/// Has a server respond to the watches that are due, and returns for each whether its view had changed.
+fn tell(cache: &mut Entries, catalog: &Store, now: Instant) -> Vec<bool> {
+    let mut changes = Vec::new();
+    for request in cache.watches(now) {
+        let Request::Watch { sent, view: AskedToFollow { scope, known }, .. } = request else { continue };
+        let rows = catalog.part(&scope);
+        let (version, since) = known.unwrap_or_default();
+        let fingerprint = rows.digest();
+        if fingerprint != version {
+            let content = Content::Rows { scope, whole: known.is_none(), fingerprint };
+            cache.admit(current_update(sent, catalog.index(), content), rows.changes(since), now);
         }
-        fingerprint != print
-    });
-    told.collect()
+        changes.push(fingerprint != version);
+    }
+    changes
 }
 
 #[test]
 fn a_part_follows_what_comes_and_what_goes() {
     let mut entries = Entries::default();
     let mut catalog = catalog(&["a", "b"]);
-    let nodes = |entries: &mut Entries, s| entries.get(&scope("web"), at(s)).map(|cached| cached.store.nodes().count());
+    let nodes = |entries: &mut Entries, s| {
+        entries.without_fetch(&scope("web"), false, at(s)).map(|cached| cached.store.nodes().count())
+    };
     entries.follow_another();
-    entries.heard(at(10));
-    entries.keep(scope("web"), Arc::new(catalog.part(&scope("web"))), at(10));
+    keep(&mut entries, scope("web"), catalog.part(&scope("web")), at(10));
     assert_eq!(nodes(&mut entries, 10), None, "no server was told of it yet");
     assert_eq!(tell(&mut entries, &catalog, at(10)), [false]);
     assert_eq!(nodes(&mut entries, 11), Some(2));
@@ -67,7 +96,10 @@ fn a_part_follows_what_comes_and_what_goes() {
     assert_eq!(nodes(&mut entries, 13), Some(3), "as before, until all of it is there");
     assert_eq!(tell(&mut entries, &catalog, at(13)), [true]);
     assert_eq!(nodes(&mut entries, 13), Some(2));
-    assert_eq!(entries.get(&scope("web"), at(70)).map(|cached| cached.age), Some(Duration::from_secs(60)));
+    assert_eq!(
+        entries.without_fetch(&scope("web"), false, at(70)).map(|cached| cached.age),
+        Some(Duration::from_secs(57))
+    );
     entries.follow_another();
     assert!(tell(&mut entries, &catalog, at(70) + IDLE + Duration::from_secs(1)).is_empty());
     assert_eq!(nodes(&mut entries, 5000), None, "it was not asked for, and follows no longer");
@@ -77,15 +109,15 @@ fn a_part_follows_what_comes_and_what_goes() {
 fn a_server_that_is_behind_takes_nothing_back() {
     let mut entries = Entries::default();
     let mut catalog = catalog(&["a"]);
-    let old = Arc::new(catalog.part(&scope("web")));
+    let old = catalog.part(&scope("web"));
     entries.follow_another();
-    entries.keep(scope("web"), Arc::clone(&old), at(10));
+    keep(&mut entries, scope("web"), old.clone(), at(10));
     tell(&mut entries, &catalog, at(10));
     register(&mut catalog, "b");
     entries.follow_another();
     tell(&mut entries, &catalog, at(11));
-    entries.keep(scope("web"), old, at(12));
-    assert_eq!(entries.get(&scope("web"), at(12)).map(|cached| cached.store.nodes().count()), Some(2));
+    keep(&mut entries, scope("web"), old, at(12));
+    assert_eq!(entries.without_fetch(&scope("web"), false, at(12)).map(|cached| cached.store.nodes().count()), Some(2));
 }
 
 #[test]
@@ -93,23 +125,23 @@ fn what_the_agent_has_written_is_not_read_from_older_parts() {
     let mut entries = Entries::default();
     let catalog = catalog(&["a"]);
     entries.follow_another();
-    entries.keep(scope("web"), Arc::new(catalog.part(&scope("web"))), at(10));
+    keep(&mut entries, scope("web"), catalog.part(&scope("web")), at(10));
     tell(&mut entries, &catalog, at(10));
     entries.wrote(at(11));
-    let mut holds = |ms: u64| entries.get(&scope("web"), Instant(ms * 1_000_000)).is_some();
+    let mut holds = |ms: u64| entries.without_fetch(&scope("web"), false, Instant(ms * 1_000_000)).is_some();
     assert_eq!([holds(11_000), holds(12_000), holds(12_001)], [false, false, true]);
 }
 
 #[test]
 fn the_name_that_was_not_asked_for_the_longest_makes_room_and_an_unknown_one_takes_none() {
-    let part = Arc::new(catalog(&["a"]).part(&scope("web")));
+    let part = catalog(&["a"]).part(&scope("web"));
     let mut entries = Entries::default();
     for name in 0..BUDGET.entries {
-        entries.keep(scope(name), Arc::clone(&part), at(name as u64));
+        keep(&mut entries, scope(name), part.clone(), at(name as u64));
     }
     assert!(entries.last(&scope(0), at(5000)).is_some());
-    entries.keep(scope("new"), Arc::clone(&part), at(5001));
-    entries.keep(scope("unknown"), Arc::new(Store::default().part(&scope("unknown"))), at(5002));
+    keep(&mut entries, scope("new"), part.clone(), at(5001));
+    keep(&mut entries, scope("unknown"), Store::default().part(&scope("unknown")), at(5002));
     let mut cached = |name: &str| entries.last(&scope(name), at(6000)).is_some();
     assert_eq!(
         [cached("0"), cached("1"), cached("200"), cached("new"), cached("unknown")],
@@ -123,17 +155,16 @@ fn parts_outlive_the_agent_for_the_same_token() {
     let mut entries = Entries::default();
     let catalog = catalog(&["a"]);
     entries.switch_token("secret");
-    entries.heard(at(100));
-    entries.keep(scope("web"), Arc::new(catalog.part(&scope("web"))), at(100));
+    keep(&mut entries, scope("web"), catalog.part(&scope("web")), at(100));
     entries.follow_another();
-    entries.to_follow(at(100));
+    watched_views(&mut entries, at(100));
     let saved = entries.to_save(at(103), 1_000_000).expect("it is new").encode();
     assert!(entries.to_save(at(104), 1_001_000).is_none(), "nothing has changed");
     for (token, found) in [("secret", Some(Duration::from_secs(13))), ("other", None)] {
         let mut entries = Entries::default();
         entries.switch_token(token);
         entries.restore(&saved, at(5), 1_010_000).expect("sound");
-        assert!(entries.get(&scope("web"), at(5)).is_none(), "servers are asked first");
+        assert!(entries.without_fetch(&scope("web"), false, at(5)).is_none(), "servers are asked first");
         assert_eq!(entries.last(&scope("web"), at(5)).map(|cached| cached.age), found, "{token}");
     }
     for byte in 0..saved.len() {
@@ -166,7 +197,7 @@ impl Server {
 
     fn fetch(&self, cache: &mut Entries, name: &str, second: u64) -> Option<(usize, u64)> {
         let rows = self.catalog.part(&scope(name));
-        let content = Content::Rows { scope: scope(name), whole: true, fingerprint: rows.fingerprint().unwrap() };
+        let content = Content::Rows { scope: scope(name), whole: true, fingerprint: rows.digest() };
         summary(self.respond(cache, second, content, rows))
     }
 
@@ -196,7 +227,7 @@ fn an_outdated_server_changes_neither_rows_nor_age() {
     assert_eq!(outdated.fetch(&mut cache, "web", 15), Some((2, 5)));
     outdated.heartbeat(&mut cache, 16);
     outdated.respond(&mut cache, 17, Content::UnknownToken, Store::default());
-    assert_eq!(summary(cache.get(&scope("web"), at(18))), Some((2, 8)));
+    assert_eq!(summary(cache.without_fetch(&scope("web"), false, at(18))), Some((2, 8)));
     assert_eq!(outdated.fetch(&mut cache, "other", 19), Some((0, 17)), "a new name has that server's age");
 }
 
@@ -234,7 +265,7 @@ fn a_heartbeat_confirms_only_watched_views_and_ages_survive_a_reboot() {
 #[test]
 fn after_a_write_one_heartbeat_from_a_server_that_has_it_shows_the_views_again() {
     let [home, other] = [1, 2].map(|host| ([10, 0, 0, host], 8300).into());
-    let is_served = |cache: &mut Entries| cache.get(&scope("web"), at(11)).is_some();
+    let is_served = |cache: &mut Entries| cache.without_fetch(&scope("web"), false, at(11)).is_some();
     let mut cache = watching(&Server::new(&["a"], 10));
     cache.wrote(at(11));
     cache.note_current(home, at(10));
@@ -248,7 +279,8 @@ fn after_a_write_one_heartbeat_from_a_server_that_has_it_shows_the_views_again()
     Server::new(&["a"], 11).fetch(&mut cache, "large", 11);
     assert!(!is_served(&mut cache), "the index of a fetch may precede the write");
     assert_eq!(cache.next_heartbeat(home, false, at(11)), None);
-    let response = Update::without_history(request, Some(Index(2)), Duration::from_millis(50), Content::Unchanged);
+    let mut response = current_update(request, Index(2), Content::Unchanged);
+    response.stamp.age = Duration::from_millis(50);
     cache.admit(response, Store::default(), at(11));
     assert!(is_served(&mut cache));
 }
@@ -272,7 +304,7 @@ fn a_new_history_replaces_the_old_one_for_good() {
         let mut cache = watching(&old);
         new.heartbeat(&mut cache, 12);
         assert!(cache.last(&scope("web"), at(12)).is_none(), "the token may have other permissions now");
-        assert_eq!(cache.to_follow(at(12)), [AskedToFollow { scope: scope("web"), known: None }]);
+        assert_eq!(watched_views(&mut cache, at(12)), [AskedToFollow { scope: scope("web"), known: None }]);
         assert_eq!(new.fetch(&mut cache, "web", 13), Some((nodes.len(), 1)));
         assert_eq!(old.fetch(&mut cache, "web", 14), Some((nodes.len(), 2)));
     }
@@ -305,7 +337,7 @@ fn an_idle_view_is_watched_again_when_it_is_wanted() {
     assert_eq!(cache.watches(later), []);
     cache.want(scope("web"), later);
     assert_eq!(cache.watches(later).len(), 1);
-    assert!(cache.get(&scope("web"), later).is_none(), "not before the server responds");
+    assert!(cache.without_fetch(&scope("web"), false, later).is_none(), "not before the server responds");
 }
 
 #[test]
@@ -328,7 +360,7 @@ fn subscriptions_to_missing_services_evict_each_other() {
     for name in 0..BUDGET.entries + 10 {
         cache.want(scope(name), at(20));
     }
-    assert_eq!(summary(cache.get(&scope("web"), at(20))), Some((1, 10)));
+    assert_eq!(summary(cache.without_fetch(&scope("web"), false, at(20))), Some((1, 10)));
 }
 
 #[test]
@@ -399,7 +431,7 @@ fn neither_responses_nor_missing_names_evict_the_views_of_dns() {
     (0..100)
         .for_each(|name| drop(cache_response(&mut cache, format!("large {name}"), &"x".repeat(1 << 20), (2, 0), 30)));
     assert!(cache.responses.len() < 64);
-    assert!(cache.get(&scope("web"), at(30)).is_some() && cache.remote(&key(0), at(30)).is_some());
+    assert!(cache.without_fetch(&scope("web"), false, at(30)).is_some() && cache.remote(&key(0), at(30)).is_some());
     cache.switch_token("another token");
     assert!(cache.remote(&key(0), at(30)).is_none());
 }
@@ -418,7 +450,7 @@ fn only_a_view_that_is_sorted_by_distance_is_requested_again() {
         let mut cache = Entries { sorts_by_distance: is_sorted, ..watching(&server) };
         server.heartbeat(&mut cache, 16);
         assert_eq!(
-            cache.to_follow(at(16)).pop(),
+            watched_views(&mut cache, at(16)).pop(),
             is_sorted.then(|| AskedToFollow { scope: scope("web"), known: None })
         );
     }

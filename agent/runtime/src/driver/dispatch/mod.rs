@@ -51,10 +51,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
-/// Empty, and only part of the public API. Leaf certificates are cached in the request path's `State`.
-#[derive(Debug, Default)]
-pub struct Leaves(());
-
 /// Everything that a request may need.
 #[derive(Debug)]
 pub struct Dispatcher {
@@ -64,8 +60,6 @@ pub struct Dispatcher {
     /// The clients that stream the log (`agent/monitor`).
     pub monitor: Arc<Monitor>,
     pub streams: Arc<WatchStreams>,
-    /// Holds nothing.
-    pub leaves: Leaves,
     /// Resolves tokens to callers, and holds the agent's own tokens.
     pub speakers: TokenResolver,
     pub(crate) state: Arc<State>,
@@ -112,9 +106,9 @@ impl Dispatcher {
         }
     }
 
-    pub(crate) fn from_parts(parts: DispatcherParts) -> Self {
+    pub(crate) fn new(parts: DispatcherParts) -> Self {
         let DispatcherParts { state, handle, hub, client, monitor, rng, reloads, tokens, audit } = parts;
-        // These two exist before the state, and their released constructors cannot take it.
+        // These two exist before the state.
         let _ = client.state.set(Arc::clone(&state));
         let _ = handle.meter.state.set(Arc::clone(&state));
 
@@ -134,7 +128,6 @@ impl Dispatcher {
             rng: Mutex::new(rng),
             backups: Arc::new(Semaphore::new(backup::BACKUPS_MAX)),
             streams: Arc::default(),
-            leaves: Leaves::default(),
             recent: Recent::default(),
             mdns: MdnsDiscovery::default(),
             dependencies: Dependencies::default(),

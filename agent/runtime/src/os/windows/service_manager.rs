@@ -201,15 +201,12 @@ pub fn stopping() {
 
 pub(crate) const fn silence_agent() {}
 
-#[doc(hidden)]
 pub const fn sidecar_ready() {}
 
-#[doc(hidden)]
 pub const fn sidecar_waits(_limit: Duration) {}
 
 pub(crate) const fn loading() {}
 
-#[doc(hidden)]
 pub fn start_failed(_lacks_address: impl FnOnce() -> bool) {}
 
 pub const fn reloading() {}

@@ -25,8 +25,9 @@ pub(super) fn kind(word: &str) -> Result<ServiceKind, Error> {
 
 /// The host, which may be empty, and the port of an address or a template.
 pub(super) fn address(text: &str) -> Result<(String, u16), Error> {
-    let expanded =
-        host::gather().expand(text).map_err(|problem| Error::Address { address: text.to_owned(), problem })?;
+    let expanded = host::gather()
+        .expand_templates(text)
+        .map_err(|error| Error::Address { address: text.to_owned(), problem: error.to_string() })?;
     endpoint::split(expanded.trim()).map(|(host, port)| (host.to_owned(), port))
 }
 

@@ -3,7 +3,7 @@
 use super::schema::Generator;
 use super::{DISRUPTIVE, Failures, World, valid_request};
 use crate::support::cluster::until;
-use lictor_agent::rng::Rng;
+use lictor_base::rng::Rng;
 use serde_json::json;
 
 const ROOT: &str = "0b5bdc8e-7a1e-4f3c-9b0e-5e8a1f7c2d31";

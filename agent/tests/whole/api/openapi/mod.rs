@@ -9,7 +9,7 @@ mod schema;
 use crate::support::cluster::{Agent, Cluster, seed, until};
 use document::{Body, Document, Operation, Param};
 use http::{Answer, Request};
-use lictor_agent::rng::Rng;
+use lictor_base::rng::Rng;
 use schema::{Generator, fits, fits_text, invalid_values, smallest_value, text_of};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};

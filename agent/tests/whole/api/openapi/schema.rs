@@ -3,8 +3,8 @@
 use super::document::Document;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use lictor_agent::rng::Rng;
-use lictor_agent::time::parse_duration;
+use lictor_base::rng::Rng;
+use lictor_base::time::parse_duration;
 use serde_json::{Map, Value, json};
 
 /// Few words, so that requests often name what others have created.

@@ -6,14 +6,14 @@ mod table;
 use crate::support::cluster::{Agent, until};
 use crate::support::production::Secure;
 use client::{Port, certificate_of, contains, hello};
-use lictor_agent::http::route::ServedBy;
-use lictor_agent::http::routes::ROUTES;
-use lictor_agent::rpc::{AskedPart, encode};
-use lictor_agent::runtime::rpc::frame;
 use lictor_api::ca::agents::{self, CertificateOptions, PemPair};
+use lictor_api::http::route::ServedBy;
+use lictor_api::http::routes::ROUTES;
+use lictor_api::rpc::{AskedPart, encode};
 use lictor_catalog::{
     Check, Command, Deregister, Node, Outcome, Refusal, Register, Scope, Service, Txn, TxnLook, TxnOp,
 };
+use lictor_runtime::body::frame;
 use serde_json::{Value, json};
 use uuid::Uuid;
 
@@ -135,7 +135,7 @@ async fn a_connection_ends_with_its_certificate() {
         days: 1,
         for_agents: true,
     };
-    let almost_a_day_ago = lictor_agent::runtime::clock::unix_ms() / 1000 - 24 * 3600 + 8;
+    let almost_a_day_ago = lictor_runtime::os::clock::unix_ms() / 1000 - 24 * 3600 + 8;
     let PemPair { certificate, key } = agents::certify(&new, &ca, almost_a_day_ago).unwrap();
     let port = Port::open(&secure, Some((certificate + &key).as_bytes()), "web1").await;
     closed(port.stream("/follow", frame(&encode(&""))).await).await;

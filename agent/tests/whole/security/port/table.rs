@@ -5,15 +5,15 @@ use super::{SECRET, cluster, registration};
 use crate::support::cluster::LICTOR;
 use crate::support::production::Secure;
 use bytes::Bytes;
-use lictor_agent::call::Consistency;
-use lictor_agent::rpc::{
+use lictor_api::call::Consistency;
+use lictor_api::rpc::refresh::RefreshRequest;
+use lictor_api::rpc::wan;
+use lictor_api::rpc::{
     AskedCertificate, AskedPart, AskedSettings, AskedToFollow, AskedToSave, Forwarded, Hello, Submitted, Told, decode,
     encode,
 };
-use lictor_agent::runtime::rpc::frame;
-use lictor_api::rpc::refresh::RefreshRequest;
-use lictor_api::rpc::wan;
 use lictor_catalog::{Authorizer as _, Index, Outcome, Scope};
+use lictor_runtime::body::frame;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -110,7 +110,7 @@ fn request(path: &str, token: &str) -> Bytes {
             encode(&wan::Request::Call { call: Box::new(call), budget_ms, shared: false })
         }
         "/certificate" => {
-            let key = lictor_agent::ca::authority::generate().unwrap().public;
+            let key = lictor_api::ca::authority::generate().unwrap().public;
             encode(&AskedCertificate { datacenter, node, key, names: Vec::new(), addresses: Vec::new(), token })
         }
         "/monitor" => encode(&(token, [0_u8; 5])),
@@ -218,7 +218,7 @@ async fn a_server_of_another_datacenter_needs_a_token_and_never_reaches_consensu
 
     let reader = secure.token("reader", r#"acl = "read" operator = "write" mesh = "write""#).await;
     for (token, is_allowed) in [("", false), (&*reader, false), (&*secure.root, true)] {
-        let key = lictor_agent::ca::authority::generate().unwrap().public;
+        let key = lictor_api::ca::authority::generate().unwrap().public;
         let token = lictor_catalog::model::Secret::from(token.to_owned());
         let requests =
             [wan::Request::Shared { known: None, token: token.clone() }, wan::Request::Intermediate { key, token }];
