@@ -10,14 +10,14 @@ use super::{bug, tls};
 use bytes::Bytes;
 use lictor_api::rpc::refresh::RefreshRequest;
 use lictor_api::rpc::transport::{RpcError, RpcResponse};
-use lictor_api::rpc::views::{HOME_SUBSCRIBE, REGISTRATION};
+use lictor_api::rpc::views::REGISTRATION;
 use lictor_api::rpc::{self, Answered, AskedCertificate, AskedSettings, Submitted, wan};
 use lictor_base::sync::lock;
 use lictor_dispatch::admission;
 use lictor_dispatch::admission::state::Class;
 use lictor_dispatch::cache::views;
 use lictor_dispatch::host::sleep;
-use lictor_dispatch::port::{self, Endpoint, HeartbeatFormat, PeerConnection, PortError};
+use lictor_dispatch::port::{self, Endpoint, PeerConnection, PortError};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -64,8 +64,6 @@ pub(super) struct PortFault {
     pub(super) delay: Duration,
     /// The response to all requests but probes, and its delay.
     pub(super) refusal: Option<(RpcError, Duration)>,
-    /// The paths that its release lacks.
-    pub(super) missing_paths: &'static [&'static str],
     pub(super) drops_handshakes: bool,
 }
 
@@ -228,7 +226,6 @@ impl World {
         }
         let origin = Origin::Remote(requester);
         let caller = self.caller(requester.node, node);
-        let server = self.nodes[node].rpc_address();
         let fault = match self.process(node) {
             Some(process) if !self.nodes[requester.node].server => lock(&process.host.port_fault).clone(),
             _ => PortFault::default(),
@@ -272,12 +269,6 @@ impl World {
                 });
             }
             _ if !self.handshake(requester.node, node) => self.respond(node, requester, Err(RpcError::NotSent)),
-            Request::Unary { path, .. } if fault.missing_paths.contains(&path) => {
-                self.respond(node, requester, Err(RpcError::Unsupported { server, path }))
-            }
-            Request::Subscribe { .. } if fault.missing_paths.contains(&HOME_SUBSCRIBE) => {
-                self.respond(node, requester, Err(RpcError::Unsupported { server, path: HOME_SUBSCRIBE }))
-            }
             Request::Unary { path, body } => {
                 self.spawn(node, origin, async move |host| serve_unary(&host, &caller, path, body, fault).await)
             }
@@ -293,8 +284,8 @@ impl World {
                     let stream = pipes.accept(&host, client);
                     // A refusal ends the stream.
                     if admission::start(&*host, Class::Subscription, caller.name()).await.is_ok() {
-                        let status = |view: &_| caller.heartbeat(&*host, view, HeartbeatFormat::Home);
-                        views::subscription(&*host, &token, views::Format::Deltas, status, stream).await;
+                        let status = |view: &_| caller.heartbeat(&*host, view);
+                        views::subscription(&*host, &token, status, stream).await;
                     }
                     TaskOutput::Nothing
                 });

@@ -6,7 +6,7 @@ use lictor_api::call::{Call, Method, Params, Reply};
 use lictor_api::rpc::views::{Content, History, Registration, Request, Stamp, Update, ViewRequest};
 use lictor_api::rpc::{
     Answered, AskedCertificate, AskedPart, AskedSettings, AskedToFollow, ENVELOPE_MAX, Forwarded, Hello, Malformed,
-    News, Signature, Submission, Submitted, Told, VERSION, decode, decode_answered, decode_request, encode, wan,
+    Signature, Submission, Submitted, Told, VERSION, decode, decode_answered, decode_request, encode, wan,
 };
 use lictor_base::malformed::{Seeds, Verdict, assert_round_trip};
 use lictor_catalog::command::AclKey;
@@ -35,7 +35,6 @@ pub(super) fn message(bytes: &[u8]) -> Verdict {
         one::<Submitted>(bytes),
         one::<Scope>(bytes),
         one::<AskedToFollow>(bytes),
-        one::<News>(bytes),
         one::<ViewRequest>(bytes),
         one::<Request>(bytes),
         one::<Update>(bytes),
@@ -114,8 +113,7 @@ pub(super) fn messages() -> Seeds {
         ("submission", encode(&Submission { command, hops: 0, budget_ms: 10_000, token: String::new() }).to_vec()),
         ("applied", encode(&Submitted::Applied(Outcome::Matched(false))).to_vec()),
         ("scope", encode(&scope).to_vec()),
-        ("followed", encode(&AskedToFollow { scope: scope.clone(), known: Some((7, Index(3))) }).to_vec()),
-        ("news", encode(&News::Changed { scope, whole: true, fingerprint: 7 }).to_vec()),
+        ("followed", encode(&AskedToFollow { scope, known: Some((7, Index(3))) }).to_vec()),
     ]
 }
 

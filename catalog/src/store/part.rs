@@ -236,7 +236,7 @@ impl Store {
         self.coordinates.insert(Arc::new(coordinate));
     }
 
-    /// This part with the virtual addresses of its instances, which agents of earlier releases do not expect.
+    /// This part with the virtual addresses of its instances.
     #[doc(hidden)]
     #[must_use]
     pub fn with_virtual_addresses(mut self, whole: &Self) -> Self {
@@ -261,19 +261,6 @@ impl Store {
         self.scope.as_ref()?;
         let addresses = self.mesh.addresses.values().map(|offset| u64::from(*offset));
         Some(self.changes_of_rows().map(|index| index.0).chain(addresses).fold(self.feature_level.into(), mix))
-    }
-
-    /// This store as releases before feature level 2 read it: without the named ports of services.
-    #[must_use]
-    pub fn in_first_layout(mut self) -> Self {
-        let with_ports: Vec<_> =
-            self.services.iter().filter(|service| !service.extension.ports.is_empty()).cloned().collect();
-        for service in with_ports {
-            let mut plain = Arc::unwrap_or_clone(service);
-            plain.extension.ports.clear();
-            self.services.insert(Arc::new(plain));
-        }
-        self
     }
 
     /// Whether this store answers for `scope` as the whole catalog would.

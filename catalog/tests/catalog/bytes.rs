@@ -548,15 +548,9 @@ fn the_scopes_of_the_mesh_are_pinned() {
 }
 
 #[test]
-fn a_part_for_an_older_agent_is_in_format_1() {
+fn a_part_has_the_oldest_format_that_fits() {
     let store = store_of(&sample_4());
     assert_eq!(encoded(&store.part(&Scope::Service("web".to_owned())))[8], 1, "the journal is no part of it");
-    let store = store_of(&sample_2());
-    let bytes = encoded(&store.part(&Scope::Service("web".to_owned())).in_first_layout());
-    assert_eq!(bytes[8], 1);
-    let part = restore(&bytes, 64).expect("sound");
-    let service = part.service("alpha", "web").expect("it is there");
-    assert!(service.port == 8080 && service.extension == Extension::default());
 }
 
 #[test]

@@ -294,12 +294,10 @@ pub enum Subject {
     /// A service that this agent owns. No server is asked. The index is the content hash, or 0 if there is no such
     /// service.
     Service { id: String },
-    /// What has changed in a part of the catalog after this index. The index of the answer is the part's fingerprint.
-    Part { scope: Scope, since: Index },
-    /// As [`Self::Part`], for a reader that can apply deltas. `known`: its version, and the index of its last change.
-    /// The index of the answer is the new version. A `legacy` reader expects fingerprints, and no virtual addresses.
+    /// What has changed in a view of the client cache. `known`: its version, and the index of its last change. The index
+    /// of the answer is the new version.
     #[doc(hidden)]
-    View { scope: Scope, known: Option<(u64, Index)>, legacy: bool },
+    View { scope: Scope, known: Option<(u64, Index)> },
     /// Nothing. It is answered after every wait for a [`Self::View`] that an earlier change has ended.
     #[doc(hidden)]
     Barrier,
@@ -317,7 +315,7 @@ impl Subject {
     pub fn shows_what_it_watches(&self) -> bool {
         match self {
             Self::Catalog(query) => query.shows_what_it_watches(),
-            Self::Events { .. } | Self::Service { .. } | Self::Part { .. } | Self::View { .. } | Self::Barrier => true,
+            Self::Events { .. } | Self::Service { .. } | Self::View { .. } | Self::Barrier => true,
         }
     }
 
@@ -326,7 +324,7 @@ impl Subject {
     pub fn estimate_size(&self, store: &Store) -> usize {
         match self {
             Self::Catalog(query) => query.estimate_size(store),
-            Self::Part { scope, .. } | Self::View { scope, .. } => scope.estimate_size(store),
+            Self::View { scope, .. } => scope.estimate_size(store),
             Self::Events { .. } | Self::Service { .. } | Self::Barrier => 0,
         }
     }
@@ -335,7 +333,7 @@ impl Subject {
     #[doc(hidden)]
     #[must_use]
     pub const fn is_subscription(&self) -> bool {
-        matches!(self, Self::Part { .. } | Self::View { .. })
+        matches!(self, Self::View { .. })
     }
 }
 

@@ -62,7 +62,7 @@ pub fn read_reply(read: &Read, index: Index, encoded: &Encoded, freshness: Fresh
         Subject::Service { .. } if encoded.status == 200 => {
             return Reply::from(encoded.clone()).with("x-consul-contenthash", format!("{:x}", index.0));
         }
-        Subject::Service { .. } | Subject::Part { .. } | Subject::View { .. } | Subject::Barrier => {
+        Subject::Service { .. } | Subject::View { .. } | Subject::Barrier => {
             return Reply::from(encoded.clone());
         }
     };

@@ -87,7 +87,7 @@ pub(super) struct Evaluator {
     pub(super) hasher: RandomState,
     pub(super) thresholds: Thresholds,
     lists: Retained<Key, EncodedList>,
-    histories: Retained<(Scope, Permissions, bool), PartHistory>,
+    histories: Retained<(Scope, Permissions), PartHistory>,
 }
 
 impl Evaluator {
@@ -205,9 +205,7 @@ impl Evaluation {
         // A panic must fail one response, and not occupy the lane forever. Retained state is taken out while it is
         // changed, so none is left half updated.
         let outcome = catch_unwind(AssertUnwindSafe(|| match &self.key.0 {
-            Subject::View { scope, known: Some((version, since)), legacy } => {
-                self.delta(scope, *version, *since, *legacy)
-            }
+            Subject::View { scope, known: Some((version, since)) } => self.delta(scope, *version, *since),
             _ => self.list().unwrap_or_else(|| self.whole()),
         }));
         Evaluated { evaluation: self, outcome: outcome.ok() }
@@ -239,15 +237,15 @@ impl Evaluation {
         Some(outcome)
     }
 
-    fn delta(&self, scope: &Scope, version: u64, since: Index, legacy: bool) -> Outcome {
+    fn delta(&self, scope: &Scope, version: u64, since: Index) -> Outcome {
         let store = &self.view.store;
         let permissions = &self.key.2;
-        let key = (scope.clone(), permissions.clone(), legacy);
+        let key = (scope.clone(), permissions.clone());
         let mut history = self.evaluator.histories.take(&key).and_then(|history| history.advance(store, permissions));
         let (version, encoded) = match history.as_ref().and_then(|history| history.delta(version, store, permissions)) {
             Some(delta) => (delta.version, wire::view(Some(&delta.nodes), &delta.rows)),
             None => {
-                let (fingerprint, part) = visible_part(store, scope, permissions, legacy);
+                let (fingerprint, part) = visible_part(store, scope, permissions);
                 history = history.or_else(|| PartHistory::new(store, &part));
                 if let Some(history) = &mut history {
                     history.set_fingerprint(fingerprint);

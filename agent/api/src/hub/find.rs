@@ -16,7 +16,6 @@ pub(super) enum ReadResult<'a> {
     Events(Vec<&'a UserEvent>),
     /// With its content hash.
     Service(&'a str, Option<(&'a Service, u64)>),
-    Part(Box<Store>),
     View(Box<Store>),
     Nothing,
 }
@@ -49,12 +48,8 @@ impl<'a> ReadResult<'a> {
                 let service = local.services.get(id.as_str()).map(|service| (&**service, wire::content_hash(service)));
                 (Index(service.map_or(0, |(_, hash)| hash)), Self::Service(id, service))
             }
-            Subject::Part { scope, since } => {
-                let part = view.store.part_for(scope, permissions).seen_by(permissions);
-                (Index(part.fingerprint().unwrap_or_default()), Self::Part(Box::new(part.changes(*since))))
-            }
-            Subject::View { scope, known, legacy } => {
-                let (digest, rows) = visible_part(&view.store, scope, permissions, *legacy);
+            Subject::View { scope, known } => {
+                let (digest, rows) = visible_part(&view.store, scope, permissions);
                 (Index(digest), Self::View(Box::new(known.map(|(_, since)| rows.changes(since)).unwrap_or(rows))))
             }
             Subject::Barrier => (Index(0), Self::Nothing),
@@ -66,7 +61,6 @@ impl<'a> ReadResult<'a> {
             Self::Rows(query, rows) => wire::encode(query, rows, encoding, datacenter),
             Self::Events(events) => wire::events(events, encoding),
             Self::Service(id, service) => wire::own_service(id, *service, encoding, datacenter),
-            Self::Part(rows) => Encoded::bytes(rows.chunks().flatten().collect()),
             Self::View(rows) => wire::view(None, rows),
             Self::Nothing => Encoded::bytes(Vec::new()),
         }
@@ -74,12 +68,8 @@ impl<'a> ReadResult<'a> {
 }
 
 /// The version and the rows of a scope, as far as these permissions may see them.
-pub(super) fn visible_part(store: &Store, scope: &Scope, permissions: &dyn Authorizer, legacy: bool) -> (u64, Store) {
-    let part = store.part_for(scope, permissions).seen_by(permissions);
-    if legacy {
-        return (part.fingerprint().unwrap_or_default(), part);
-    }
-    let part = part.with_virtual_addresses(store);
+pub(super) fn visible_part(store: &Store, scope: &Scope, permissions: &dyn Authorizer) -> (u64, Store) {
+    let part = store.part_for(scope, permissions).seen_by(permissions).with_virtual_addresses(store);
     (part.digest(), part)
 }
 

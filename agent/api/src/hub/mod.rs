@@ -333,9 +333,7 @@ impl Hub {
         let watches = match &key.0 {
             Subject::Catalog(query) => query.watches(),
             // What a prepared query looks up is known only now; if that changes, so does the answer.
-            Subject::Part { scope, .. } | Subject::View { scope, .. } => {
-                scope.watches(&self.view.store).unwrap_or_default()
-            }
+            Subject::View { scope, .. } => scope.watches(&self.view.store).unwrap_or_default(),
             Subject::Barrier => Vec::new(),
             Subject::Events { .. } | Subject::Service { .. } => {
                 self.by_own.insert(name);

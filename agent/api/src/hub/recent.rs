@@ -59,11 +59,7 @@ pub(super) const fn is_cacheable(subject: &Subject) -> bool {
         // Shuffled anew for each request.
         Subject::Catalog(Query::Execute(_)) => false,
         Subject::Catalog(_) => true,
-        Subject::Events { .. }
-        | Subject::Service { .. }
-        | Subject::Part { .. }
-        | Subject::View { .. }
-        | Subject::Barrier => false,
+        Subject::Events { .. } | Subject::Service { .. } | Subject::View { .. } | Subject::Barrier => false,
     }
 }
 

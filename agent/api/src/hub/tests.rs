@@ -209,8 +209,8 @@ fn a_part_is_told_by_its_changes_and_follows_what_a_prepared_query_looks_up() {
     let scope = Scope::Prepared("q".to_owned());
     let wait = |bench: &mut Bench, id| {
         let part = bench.store.part(&scope);
-        let subject = Subject::Part { scope: scope.clone(), since: part.last_change() };
-        let min_index = Index(part.fingerprint().expect("a part"));
+        let subject = Subject::View { scope: scope.clone(), known: Some((part.digest(), part.last_change())) };
+        let min_index = Index(part.digest());
         let encoding = Encoding::default();
         let permissions = Permissions::default();
         let deadline = Instant(1000);
@@ -224,9 +224,10 @@ fn a_part_is_told_by_its_changes_and_follows_what_a_prepared_query_looks_up() {
     apply(&mut bench, register("n1", "db"));
     assert_eq!(bench.answered(), [0; 0]);
     apply(&mut bench, register("n2", "web"));
-    let changes = bench.answers[0].1.encoded.body.clone();
+    let body = bench.answers[0].1.encoded.body.clone();
+    let (_, changes): (Option<Vec<String>>, _) = postcard::take_from_bytes(&body).expect("a view");
     let mut restore = lictor_catalog::Restore::new();
-    restore.feed(&changes).expect("chunks of a store");
+    restore.feed(changes).expect("chunks of a store");
     assert_eq!(restore.finish().expect("all of it").nodes().count(), 1, "only the new one");
     assert_eq!(bench.answered(), [1, 2]);
     wait(&mut bench, 3);

@@ -8,23 +8,15 @@
 //! | `/hello` | [`Hello`] | 200 with [`Paths`], or 403 with the reason as text |
 //! | `/call` | [`Forwarded`] | [`Answered`] |
 //! | `/calls` | framed [`Forwarded`] that do not block | for each, in any order, a frame with its position in one byte and [`Answered`] |
-//! | `/submit` | [`Submission`] | [`Submitted`] |
 //! | `/submit/2` | [`Submission`] and its token | [`Submitted`] |
-//! | `/identify` | the secret of a token | [`Told`] |
-//! | `/part` | a `Scope` | the chunks of a partial store, without what feature level 2 added |
 //! | `/part/3` | [`AskedPart`] | the chunks of a partial store, as far as its token may see it, or nothing if the caller knows its fingerprint |
 //! | `/part/current` | [`AskedPart`] | the same, once the server holds all that was committed before |
-//! | `/follow` | a framed secret of a token, then an endless stream of framed [`AskedToFollow`] | an endless stream of framed [`News`] |
-//! | `/view` | a `ViewRequest` | an `Update` and its rows |
-//! | `/subscribe/2` | a framed secret of a token, then an endless stream of framed `Request` | an endless stream of framed `Update` with their rows |
-//! | `/view/2` | as `/view` | the same, with digests and virtual addresses |
-//! | `/subscribe/4` | as `/subscribe/2` | the same, with digests and virtual addresses; heartbeats also name the leader and the caller's registration |
-//! | `/subscribe/5` | as `/subscribe/2` | as `/subscribe/4`, with a `HomeStatus` for each heartbeat; a large response to another request on this connection is replaced by 413 |
+//! | `/view/2` | a `ViewRequest` | an `Update` and its rows |
+//! | `/subscribe/5` | a framed secret of a token, then an endless stream of framed `Request` | an endless stream of framed `Update` with their rows; a large response to another request on this connection is replaced by 413 |
 //! | `/identify/2` | the secret of a token | [`Told`], and the age of the server's state |
 //! | `/registration` | nothing | the `Registration` of the caller's node |
 //! | `/servers` | nothing | the `ServerList`, also for an agent of another cluster |
-//! | `/save` | [`AskedToSave`] | a framed `Result` of [`Saved`] or [`Unserved`], then the archive |
-//! | `/save/2` | [`AskedToSave`] and the secret of a token | as `/save` |
+//! | `/save/2` | [`AskedToSave`] and the secret of a token | a framed `Result` of [`Saved`] or [`Unserved`], then the archive |
 //! | `/letters` | a framed [`Signature`], then an endless stream of framed Raft messages | at the end |
 //! | `/state` | a framed [`Signature`] and Raft message, then the chunks of a store | 200 when it was handled |
 //! | `/bootstrap` | one bootstrap message | 200 |
@@ -38,8 +30,8 @@
 //!
 //! The paths for other datacenters are in [`wan`]. `port` decides which caller may use which path.
 //!
-//! A message never changes: a new format gets a new path. An agent uses it if the answer to `/hello` lists it, and the
-//! old one otherwise, so that servers can be upgraded in any order. Agents that know no tokens count as clients without one.
+//! A message never changes: a new format gets a new path. An agent uses it if the answer to `/hello` lists it, and that
+//! of the latest release otherwise, so that servers can be upgraded in any order.
 //!
 //! This module opens no socket, and no term or ballot passes through it in the clear.
 
@@ -75,37 +67,20 @@ use uuid::Uuid;
 
 /// The version of all formats in this module. The previous release must be able to work with this one.
 pub const VERSION: u16 = 1;
-/// The paths of the second release. [`Paths::of_this_release`] has those that are served now.
-pub const PATHS: [&str; 18] = [
-    "/hello",
-    "/call",
-    "/submit",
-    "/part",
-    "/save",
-    "/letters",
-    "/state",
-    "/bootstrap",
-    "/part/2",
-    "/part/changed",
-    "/part/3",
-    "/submit/2",
-    "/identify",
-    "/save/2",
-    "/certificate",
-    "/settings",
-    "/part/current",
-    "/follow",
-];
+/// The path for the commands that agents submit.
+pub const SUBMIT: &str = "/submit/2";
+/// The path for rows outside the client cache.
+pub const PART: &str = "/part/3";
+/// The same, from a state that a quorum has confirmed.
+pub const CURRENT_PART: &str = "/part/current";
+/// The path for a backup.
+pub const SAVE: &str = "/save/2";
 /// The path for batches of calls.
 pub const CALLS: &str = "/calls";
 /// The path at which a server saves a backup in its own data directory, before a restore.
 pub const SAVE_BEFORE_RESTORE: &str = "/save/before-restore";
 /// The path for reports about a server's replica.
 pub const REPLICA: &str = "/replica";
-/// The entries of [`PATHS`] that are not served, because every release that knows them prefers `/part/3`.
-const RETIRED: [&str; 2] = ["/part/2", "/part/changed"];
-/// How many of [`PATHS`] the first release served; its answer to `/hello` is empty.
-const FIRST_PATHS: usize = 8;
 /// Maximum size of a framed Raft message: a command, and room for the rest.
 pub const ENVELOPE_MAX: usize = COMMAND_BYTES_MAX + (1 << 20);
 /// Maximum size of one forwarded call or answer in bytes.
@@ -188,7 +163,19 @@ impl Paths {
     /// The paths of this release.
     #[must_use]
     pub fn of_this_release() -> Self {
-        let others = [
+        let own = [
+            "/hello",
+            "/call",
+            "/letters",
+            "/state",
+            "/bootstrap",
+            "/certificate",
+            "/settings",
+            SUBMIT,
+            PART,
+            CURRENT_PART,
+            SAVE,
+            SAVE_BEFORE_RESTORE,
             CALLS,
             REPLICA,
             ECHO,
@@ -198,18 +185,12 @@ impl Paths {
             refresh::REFRESH,
             servers::SERVERS,
         ];
-        let mut paths =
-            [&PATHS[..], &views::PATHS, &wan::PATHS, &monitor::PATHS, &others, &[SAVE_BEFORE_RESTORE]].concat();
-        paths.retain(|path| !RETIRED.contains(path));
-        Self(paths.join("\n"))
+        Self([&own[..], &views::PATHS, &wan::PATHS, &monitor::PATHS].concat().join("\n"))
     }
 
     /// Parses an answer to `/hello`.
     #[must_use]
     pub fn read(answer: &[u8]) -> Self {
-        if answer.is_empty() {
-            return Self(PATHS[..FIRST_PATHS].join("\n"));
-        }
         Self(String::from_utf8_lossy(answer).into_owned())
     }
 
@@ -323,14 +304,6 @@ pub struct AskedPart {
     pub current: bool,
 }
 
-impl AskedPart {
-    /// As agents ask that know no tokens.
-    #[must_use]
-    pub const fn without_token(scope: Scope, known: Option<u64>) -> Self {
-        Self { scope, known, token: String::new(), current: false }
-    }
-}
-
 /// A part of the catalog that an agent wants to be kept up to date.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskedToFollow {
@@ -339,28 +312,8 @@ pub struct AskedToFollow {
     pub known: Option<(u64, Index)>,
 }
 
-/// What an agent is told that follows parts of the catalog.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum News {
-    /// Nothing was missed up to so many ms ago. It is the first message, and comes each [`BEAT`].
-    Heard { ms: u64 },
-    /// A part has changed. The chunks of a store follow, with `whole` of it or what is new; with these rows, it has this
-    /// fingerprint.
-    Changed { scope: Scope, whole: bool, fingerprint: u64 },
-    /// What changes in this part is not told: there are too many, or a prepared query speaks with a token that is gone.
-    Refused { scope: Scope },
-    /// The token does not exist.
-    Unknown,
-}
-
 /// How often an agent hears from the server that it follows, unless that server sets another interval.
 pub const BEAT: Duration = Duration::from_secs(2);
-
-/// News, and the rows that belong to it.
-#[must_use]
-pub fn write_news(news: &News, rows: &[u8]) -> Bytes {
-    encode_with_rows(news, rows)
-}
 
 /// A message, followed by the chunks of a store.
 pub fn encode_with_rows(message: &impl Serialize, rows: &[u8]) -> Bytes {
@@ -472,11 +425,9 @@ mod tests {
     }
 
     #[test]
-    fn a_server_says_what_it_serves_and_the_first_release_said_nothing() {
-        let now = Paths::read(&Bytes::from(Paths::of_this_release()));
-        assert!(PATHS.iter().all(|path| now.serve(path) != RETIRED.contains(path)));
-        let first = Paths::read(b"");
-        assert!(first.serve("/call") && !first.serve("/ca") && !first.serve("/of-a-later-release"));
+    fn a_server_lists_whole_paths() {
+        let paths = Paths::read(&Bytes::from(Paths::of_this_release()));
+        assert!(paths.serve("/call") && paths.serve(SUBMIT) && !paths.serve("/submit") && !paths.serve("/ca"));
         assert!(Paths::read(b"/call\n/of-a-later-release").serve("/of-a-later-release"));
     }
 

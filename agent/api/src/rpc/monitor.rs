@@ -10,13 +10,11 @@ use std::time::Duration;
 
 /// A [`Report`] and the contact of each vote, with a [`Response`] and the service of each assignment.
 pub const MONITOR: &str = "/monitor/2";
-/// [`Report`], with a [`Response`].
-pub const LEGACY_MONITOR: &str = "/monitor";
 /// As [`MONITOR`], from a follower: the name of a monitor without gossip, and its encoded report.
 pub const RELAYED_MONITOR: &str = "/monitor/relayed";
 /// No request. The response has the IDs of the caller's instances whose service is below its minimum.
 pub const PROTECTED: &str = "/protected";
-pub(super) const PATHS: [&str; 4] = [MONITOR, LEGACY_MONITOR, RELAYED_MONITOR, PROTECTED];
+pub(super) const PATHS: [&str; 3] = [MONITOR, RELAYED_MONITOR, PROTECTED];
 /// Maximum size of a report, in bytes.
 pub const REPORT_MAX: usize = 2 << 20;
 /// Maximum number of votes or assignments in a message.
@@ -98,41 +96,30 @@ pub struct Assignment {
 }
 
 impl Report {
-    pub fn encode(&self, is_legacy: bool) -> Bytes {
-        if is_legacy {
-            return super::encode(self);
-        }
+    pub fn encode(&self) -> Bytes {
         super::encode(&(self, Vec::from_iter(self.votes.iter().map(|vote| vote.contact))))
     }
 
-    pub fn decode(body: &[u8], is_legacy: bool) -> Result<Self, super::Malformed> {
-        let (mut report, contacts): (Self, Vec<_>) =
-            if is_legacy { (super::decode(body)?, Vec::new()) } else { super::decode(body)? };
-        let mut contacts = contacts.into_iter();
-        for vote in &mut report.votes {
-            vote.contact = contacts.next().unwrap_or_else(|| Contact::from_output("tcp", &vote.finding.text));
+    pub fn decode(body: &[u8]) -> Result<Self, super::Malformed> {
+        let (mut report, contacts): (Self, Vec<_>) = super::decode(body)?;
+        for (vote, contact) in report.votes.iter_mut().zip(contacts) {
+            vote.contact = contact;
         }
         Ok(report)
     }
 }
 
 impl Response {
-    pub fn encode(&self, is_legacy: bool) -> Bytes {
-        if is_legacy {
-            return super::encode(self);
-        }
+    pub fn encode(&self) -> Bytes {
         let assignments = if let Self::Accepted(acceptance) = self { &acceptance.assignments[..] } else { &[] };
         super::encode(&(self, Vec::from_iter(assignments.iter().map(|assignment| &assignment.service))))
     }
 
-    pub fn decode(body: &[u8], is_legacy: bool) -> Result<Self, super::Malformed> {
-        let (mut response, services): (Self, Vec<_>) =
-            if is_legacy { (super::decode(body)?, Vec::new()) } else { super::decode(body)? };
+    pub fn decode(body: &[u8]) -> Result<Self, super::Malformed> {
+        let (mut response, services): (Self, Vec<_>) = super::decode(body)?;
         if let Self::Accepted(acceptance) = &mut response {
-            let mut services = services.into_iter();
-            for Assignment { name, service, .. } in &mut acceptance.assignments {
-                // A leader of an earlier release names only the node.
-                *service = services.next().unwrap_or_else(|| name.split('/').next().unwrap_or_default().into());
+            for (assignment, service) in acceptance.assignments.iter_mut().zip(services) {
+                assignment.service = service;
             }
         }
         Ok(response)

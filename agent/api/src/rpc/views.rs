@@ -16,15 +16,10 @@ use uuid::Uuid;
 
 pub const VIEW: &str = "/view/2";
 /// Heartbeats return a [`HomeStatus`], and the connection also carries the agent's small requests.
-pub const HOME_SUBSCRIBE: &str = "/subscribe/5";
-pub const SUBSCRIBE: &str = "/subscribe/4";
-/// The same messages, with fingerprints in place of digests, and without virtual addresses.
-pub const LEGACY_VIEW: &str = "/view";
-pub const LEGACY_SUBSCRIBE: &str = "/subscribe/2";
+pub const SUBSCRIBE: &str = "/subscribe/5";
 pub const IDENTIFY: &str = "/identify/2";
 pub const REGISTRATION: &str = "/registration";
-pub(super) const PATHS: [&str; 8] =
-    [VIEW, HOME_SUBSCRIBE, SUBSCRIBE, LEGACY_VIEW, LEGACY_SUBSCRIBE, IDENTIFY, REGISTRATION, super::status::STATUS];
+pub(super) const PATHS: [&str; 5] = [VIEW, SUBSCRIBE, IDENTIFY, REGISTRATION, super::status::STATUS];
 
 /// Identifies a sequence of catalog states. A new cluster, a recovery and a restore each start another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,7 +28,7 @@ pub struct History {
     pub restore: Option<u64>,
 }
 
-/// The state from which a server responded. Servers of earlier releases do not report all of it.
+/// The state from which a server responded. It has no history before it has joined a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamp {
     pub history: Option<History>,
@@ -73,13 +68,6 @@ pub struct Update {
     pub content: Content,
 }
 
-impl Update {
-    /// An update from a source that does not report its history.
-    pub const fn without_history(request: u64, index: Option<Index>, age: Duration, content: Content) -> Self {
-        Self { request, stamp: Stamp { history: None, index, age }, token_expires_ms: None, content }
-    }
-}
-
 /// What an `Update` tells a client agent: the rows of a view, that nothing has changed, or why a view is refused.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Content {
@@ -95,8 +83,8 @@ pub enum Content {
     UnknownToken,
     /// Rows follow that replace everything on these nodes in the version that the watch named.
     Delta { scope: Scope, version: u64, nodes: Vec<Arc<str>> },
-    /// As [`Self::Unchanged`], with what a request for the [`Registration`] would bring.
-    Status { node: Option<Index>, leader: Option<SocketAddr> },
+    /// Never sent. It keeps the number of the next variant.
+    Unused,
     /// As [`Self::Unchanged`], with all that an agent at rest needs to know. Also sent if its token does not exist.
     Home(Box<HomeStatus>),
 }

@@ -15,24 +15,21 @@ use std::time::Duration;
 
 /// Takes a [`Request`].
 pub const REQUEST: &str = "/wan";
-/// As [`REQUEST`], but the age of the server's state precedes a response with rows.
-pub const REQUEST_WITH_AGE: &str = "/wan/2";
+/// The same, for the requests whose response has rows.
+pub const ROWS: &str = "/wan/2";
 /// Takes a [`Greeting`].
 pub const HELLO: &str = "/wan/hello";
 /// As `/save/2`.
 pub const SAVE: &str = "/wan/save";
 /// From a client agent: takes the name of a datacenter and a [`PartRequest`], and is answered as [`Request::Part`].
-pub const RELAY_PART: &str = "/relay/part";
-/// The same, answered as on [`REQUEST_WITH_AGE`].
-pub const RELAY_PART_WITH_AGE: &str = "/relay/part/2";
+pub const RELAY_PART: &str = "/relay/part/2";
 /// From a client agent: as `/save/2`, with the name of a datacenter after the token.
 pub const RELAY_SAVE: &str = "/relay/save";
-pub(super) const PATHS: [&str; 7] =
-    [REQUEST, REQUEST_WITH_AGE, HELLO, SAVE, RELAY_PART, RELAY_PART_WITH_AGE, RELAY_SAVE];
+pub(super) const PATHS: [&str; 6] = [REQUEST, ROWS, HELLO, SAVE, RELAY_PART, RELAY_SAVE];
 
 /// Whether a path is for connections between datacenters.
 pub fn is_remote(path: &str) -> bool {
-    matches!(path, REQUEST | REQUEST_WITH_AGE | HELLO | SAVE)
+    matches!(path, REQUEST | ROWS | HELLO | SAVE)
 }
 
 /// The request by which a server introduces itself to a server of another datacenter.
@@ -50,7 +47,7 @@ pub enum Request {
     Probe,
     /// The response is an [`Answered`](super::Answered). `shared`: with the header `SHARED_INDEX`.
     Call { call: Box<Call>, budget_ms: u64, shared: bool },
-    /// The response is a `Result` of the datacenter that the rows are from, and the rows.
+    /// The response is the age of the server's state, a `Result` of the datacenter that the rows are from, and the rows.
     Part(PartRequest),
     /// As [`Self::Part`], for a prepared query of the caller's datacenter, which does not fail over again.
     Failover { name: String, query: Box<PreparedQuery>, token: Secret, max_age: Duration },

@@ -48,10 +48,6 @@ impl Filtered<Store> {
         Self(self.0.without_reachability())
     }
 
-    pub(crate) fn in_first_layout(self) -> Self {
-        Self(self.0.in_first_layout())
-    }
-
     /// Encodes the rows. The result is empty if their fingerprint is `known`.
     pub(crate) fn encode(&self, known: Option<u64>) -> Bytes {
         rpc::write_part(&self.0, known)

@@ -5,15 +5,13 @@ use super::outage::with_own_rows;
 use super::state::decision::{Decision, Lookup, MISSING_TTL, Validity};
 use super::state::fetches::Fetch;
 use super::state::{CachedRows, ClientCache, STALE};
-use crate::authorize;
 use crate::host::{Host, with_timeout};
 use crate::servers::state::{Connectivity, READ_TIMEOUT};
 use crate::servers::{self, Link, Policy, Traffic, Urgency, Verdict};
+use lictor_api::rpc::Submitted;
 use lictor_api::rpc::transport::RpcError;
 use lictor_api::rpc::views::{Content, Update, ViewRequest};
-use lictor_api::rpc::{AskedPart, Submitted};
 use lictor_base::time::Instant;
-use lictor_catalog::command::MESH_LEVEL;
 use lictor_catalog::{Command, NodeCoordinate, Outcome, Scope, Store};
 use lictor_config::{DnsConfig, DownPolicy};
 use lictor_core::view::OUTDATED_AFTER;
@@ -27,8 +25,6 @@ const FETCH_TIMEOUT: Duration = Duration::from_millis(3500);
 const SHARED_FETCH_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long a server reuses the rows that it has fetched from the leader.
 const LEADER_ROWS_TTL: Duration = Duration::from_millis(250);
-/// The age assumed for a server that has no quorum and reports none. Only a `max_stale` meant as unlimited accepts it.
-pub(super) const UNKNOWN_AGE: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Allowed age of the rows behind an answer.
 #[derive(Clone, Copy, Debug)]
@@ -79,9 +75,7 @@ impl ClientCache {
     /// The rows of a scope, however old they are.
     pub fn last_rows<H: Host>(&self, host: &H, scope: &Scope) -> Option<CachedRows> {
         let mut entries = self.lock();
-        let substitute = entries.substitute(scope, host.now());
-        let view = entries.last(substitute.as_ref().unwrap_or(scope), host.now());
-        view.filter(|view| view.store.covers(scope) && entries.is_authorized(validity(host), view.age, Duration::ZERO))
+        entries.last(scope, host.now()).filter(|view| entries.is_authorized(validity(host), view.age, Duration::ZERO))
     }
 
     /// The view to which a failed fetch would fall back, if a leader has confirmed it lately.
@@ -90,23 +84,11 @@ impl ClientCache {
     }
 
     pub(crate) fn subscribe(&self, scope: Scope, now: Instant) {
-        self.want(|entries| entries.want(entries.substitute(&scope, now).unwrap_or(scope), now));
+        self.want(|entries| entries.want(scope, now));
     }
 
     /// Fetches a view that is at most this old, and subscribes to it. Falls back to the cache.
     pub async fn fetch<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
-        let substitute = self.lock().substitute(scope, host.now());
-        if let Some(substitute) = substitute {
-            let view = Box::pin(self.fetch_scope(host, &substitute, max_age)).await?;
-            // Version 0 marks the placeholder for a missing name, which says nothing about the servers' feature level.
-            if view.store.covers(scope) && view.version != 0 {
-                return Some(view);
-            }
-        }
-        self.fetch_scope(host, scope, max_age).await
-    }
-
-    async fn fetch_scope<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
         let was_cached = self.lock().peek(scope, host.now()).is_some();
         let mut fetched = None;
         with_timeout(host, FETCH_TIMEOUT, self.fetch_once(host, scope, max_age, was_cached, &mut fetched)).await;
@@ -173,7 +155,7 @@ impl ClientCache {
             let server = link.server();
             let sent = self.lock().next_request(host.now());
             let request = ViewRequest { sent, scope: scope.clone(), token: token.clone().into(), max_age };
-            let response = request_view(host, link, request).await;
+            let response = link.send(&request, READ_TIMEOUT).await;
             match &response {
                 // Behind a load balancer, the subscription may have another server at the same address.
                 Ok((update, _)) if update.stamp.age.is_zero() && host.facts().config.gossips() => {
@@ -216,9 +198,6 @@ impl ClientCache {
 
     /// Passes a response for `token` to [`Entries::admit`].
     pub(crate) fn admit<H: Host>(&self, host: &H, token: &str, update: Update, mut rows: Store) -> Option<CachedRows> {
-        if matches!(update.content, Content::Rows { .. }) {
-            self.lock().has_mesh = rows.feature_level() >= MESH_LEVEL;
-        }
         rows.hide_definitions();
         if let Some(own) = own_coordinate(host) {
             rows.place(own);
@@ -263,7 +242,7 @@ impl ClientCache {
             token: token.clone().into(),
             max_age: Duration::ZERO,
         };
-        let (update, rows) = request_view(host, Link::to(host, leader, Traffic::Own, Urgency::Caller), request).await?;
+        let (update, rows) = Link::to(host, leader, Traffic::Own, Urgency::Caller).send(&request, READ_TIMEOUT).await?;
         if !update.stamp.age.is_zero() {
             return Err(RpcError::Lost);
         }
@@ -288,35 +267,4 @@ pub(super) fn validity<H: Host>(host: &H) -> Validity {
         token_ttl: acl.ttl,
         denies_unconfirmed: acl.enabled && acl.down == DownPolicy::Deny,
     }
-}
-
-async fn request_view<H: Host>(host: &H, link: Link<'_, H>, request: ViewRequest) -> Result<(Update, Store), RpcError> {
-    match link.send(&request, READ_TIMEOUT).await {
-        Err(RpcError::Unsupported { .. }) => Box::pin(request_part(host, link, request)).await,
-        response => response,
-    }
-}
-
-/// Fetches a view from a server of an earlier release. Its age is known only if a quorum confirms it.
-async fn request_part<H: Host>(host: &H, link: Link<'_, H>, request: ViewRequest) -> Result<(Update, Store), RpcError> {
-    let ViewRequest { sent, scope, token, .. } = request;
-    let Ok(caller) = authorize::identify(host, &host.view(), token.reveal()).await else {
-        return Ok((Update::without_history(sent, None, Duration::ZERO, Content::Denied(scope)), Store::default()));
-    };
-    let mut request = AskedPart { scope, known: None, token: token.reveal().to_owned(), current: true };
-    let mut response = link.send(&request, READ_TIMEOUT).await;
-    if matches!(response, Err(RpcError::Unserved(_))) {
-        request.current = false;
-        response = link.send(&request, READ_TIMEOUT).await;
-    }
-    let mut rows = response?.ok_or(RpcError::Lost)?;
-    if matches!(request.scope, Scope::Node(_)) {
-        // An agent is sent all rows of its own node, whatever its token.
-        rows = rows.seen_by(&caller.may);
-    }
-    let age = if request.current { Duration::ZERO } else { UNKNOWN_AGE };
-    let content =
-        Content::Rows { scope: request.scope, whole: true, fingerprint: rows.fingerprint().unwrap_or_default() };
-    let update = Update::without_history(sent, Some(rows.index()), age, content);
-    Ok((Update { token_expires_ms: caller.expires_ms, ..update }, rows))
 }

@@ -3,13 +3,16 @@
 //!
 //! Registrations that the servers have denied are left out. Only nodes are taken from the views of other names.
 
-use super::lookup::{UNKNOWN_AGE, validity};
+use super::lookup::validity;
 use super::state::{CachedRows, ClientCache, Entries, STALE};
 use crate::host::Host;
 use lictor_api::acl::Permissions;
 use lictor_catalog::{Scope, Store};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The age of rows that no leader has confirmed. Only a `max_stale` meant as unlimited accepts it.
+const UNKNOWN_AGE: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// What a client agent knows about a scope.
 pub(super) struct KnownRows {

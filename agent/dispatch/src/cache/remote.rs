@@ -10,14 +10,14 @@ use super::state::fetches::Fetch;
 use super::state::remote::{RemoteFetch, RemoteKey, RemoteRows};
 use super::state::{ClientCache, row_count};
 use crate::host::{Host, with_timeout};
-use crate::servers::request::RemoteRowsRequest;
+use crate::servers::request::EncodedRequest;
 use crate::servers::{self, Policy, Traffic, Urgency, Verdict};
 use crate::state::State;
 use crate::wan::rows::{self, PART_TIMEOUT, Part};
 use crate::wan::{self, federated_servers};
 use bytes::Bytes;
 use lictor_api::rpc;
-use lictor_api::rpc::wan::{PartRequest, RELAY_PART, RELAY_PART_WITH_AGE, WanError};
+use lictor_api::rpc::wan::{PartRequest, RELAY_PART, WanError};
 use lictor_core::unserved::Unserved;
 use lictor_core::wan::was_federated;
 use std::sync::Arc;
@@ -207,7 +207,7 @@ async fn request<H: Host>(
 
 /// Has a server of this datacenter fetch the rows. Another one may know or reach a datacenter that the first does not.
 async fn relayed<H: Host>(host: &H, datacenter: &str, request: PartRequest) -> Result<Part, WanError> {
-    let request = RemoteRowsRequest([RELAY_PART_WITH_AGE, RELAY_PART], rpc::encode(&(datacenter, request)));
+    let request = EncodedRequest(RELAY_PART, rpc::encode(&(datacenter, request)));
     let federated = federated_servers(host);
     // The datacenter is unknown only if every server says so.
     let mut unknown = 0;

@@ -32,8 +32,6 @@ const CONNECT_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long a server may be silent after any later heartbeat.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
 const RETRY: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(1));
-/// Delay when the servers are of a release without subscriptions.
-const RETRY_UNSUPPORTED: Duration = Duration::from_secs(60);
 const POLICY: Policy<'_> = Policy { prefer: Prefer::Assigned, ..Policy::read(Urgency::Background) };
 /// How often the cache is persisted while its rows change.
 const SAVE_INTERVAL: Duration = Duration::from_secs(60);
@@ -77,11 +75,6 @@ async fn subscribe<H: Subscriber>(host: &H, cache: &ClientCache) {
                     sleep(host, host.rng().span(servers::timing(host).resubscribe_spread())).await;
                     continue;
                 }
-            }
-            Err(RpcError::Unsupported { .. }) => {
-                servers::table(host).home.forget_failure();
-                cache.lock().follow_none();
-                host.pause(RETRY_UNSUPPORTED, leadership).await;
             }
             // The other servers have not been tried.
             Err(RpcError::Unserved(reason))
@@ -170,10 +163,7 @@ async fn connect<H: Subscriber>(
 /// probed, since a connection cannot be used again after a subscription.
 async fn find_better_server<H: Host>(host: &H, own: SocketAddr, age: Duration) -> Option<SocketAddr> {
     let is_better = |other: Registration| other.stamp.age < OUTDATED_AFTER || other.stamp.age + OUTDATED_AFTER < age;
-    // A server of an earlier release shows its age only to a subscriber.
-    let judge = |(server, response): (_, Option<_>)| {
-        if response.is_none_or(is_better) { Verdict::Accept(server) } else { Verdict::Next }
-    };
+    let judge = |(server, response)| if is_better(response) { Verdict::Accept(server) } else { Verdict::Next };
     let mut others = servers::addresses(host);
     others.retain(|server| *server != own);
     let policy = Policy { among: Some(&others), ..Policy::read(Urgency::Background) };
@@ -195,7 +185,7 @@ async fn dial_again<H: Host>(host: &H, address: SocketAddr, is_better: impl Fn(R
         return false;
     }
     let response = Link::spare(host, address).registration(READ_TIMEOUT).await;
-    let has_found_better = response.is_ok_and(|registration| registration.is_some_and(is_better));
+    let has_found_better = response.is_ok_and(is_better);
     if has_found_better {
         host.promote_spare(address);
     } else {

@@ -13,7 +13,7 @@ use lictor_api::acl::Permissions;
 use lictor_api::call::{Blocking, Consistency, Encoding, Read, Subject};
 use lictor_api::hub::{Found, Unheard};
 use lictor_api::rpc::views::{Content, Duplex, History, Registration, Request, Stamp, Update, ViewRequest};
-use lictor_api::rpc::{self, AskedToFollow, News, Told, write_news};
+use lictor_api::rpc::{self, AskedToFollow, Told};
 use lictor_catalog::{Index, Scope};
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
@@ -66,13 +66,13 @@ impl Response {
     }
 }
 
-pub(crate) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest, format: Format) -> Result<Bytes, Unserved> {
+pub(crate) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest) -> Result<Bytes, Unserved> {
     let ViewRequest { sent, scope, token, max_age } = request;
     let (view, age) = recent_view(host, max_age).await?;
     if scope.estimate_size(&view.store) >= host.state().thresholds.large {
         // The hub has this state or a later one, and shares the work between agents.
         let watch = AskedToFollow { scope: scope.clone(), known: None };
-        let response = next_change(host, &watch, token.reveal(), format, None).await;
+        let response = next_change(host, &watch, token.reveal(), None).await;
         // Agents depend on fetches when there is no room for their watches.
         if let Some(response) = response.filter(|response| !matches!(response.content, Content::Overloaded(_))) {
             return Ok(response.encode(host, token.reveal(), sent, age));
@@ -80,14 +80,8 @@ pub(crate) async fn fetch<H: ClusterMember>(host: &H, request: ViewRequest, form
     }
     let response = match rows::filtered(host, &view, &scope, token.reveal()) {
         Ok(rows) => {
-            let (fingerprint, rows) = match format {
-                Format::Rows | Format::LegacyDeltas => (rows.fingerprint().unwrap_or_default(), rows),
-                Format::Deltas => {
-                    let rows = rows.with_virtual_addresses(&view.store);
-                    (rows.digest(), rows)
-                }
-            };
-            let content = Content::Rows { scope, whole: true, fingerprint };
+            let rows = rows.with_virtual_addresses(&view.store);
+            let content = Content::Rows { scope, whole: true, fingerprint: rows.digest() };
             Response { view, content, rows: rows.encode(None) }
         }
         Err(_) => Response::without_rows(view, Content::Denied(scope)),
@@ -124,7 +118,6 @@ struct Watches {
 pub async fn subscription<H: ClusterMember>(
     host: &H,
     token: &str,
-    format: Format,
     heartbeat: impl Fn(&View) -> Content,
     mut stream: impl Duplex<Bytes, Request>,
 ) {
@@ -151,7 +144,7 @@ pub async fn subscription<H: ClusterMember>(
                             if !host.reach(min_index, host.now() + REEVALUATE).await {
                                 return None;
                             }
-                            Some((sent, next_change(host, &view, token, format, Some(shared)).await?))
+                            Some((sent, next_change(host, &view, token, Some(shared)).await?))
                         })
                     }
                     Request::Heartbeat { sent } => {
@@ -200,39 +193,15 @@ async fn confirm<H: Host>(host: &H, view: Arc<View>, is_settled: bool, watches: 
     Some(Response::without_rows(view, Content::Unchanged))
 }
 
-/// What a subscriber can apply.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
-    /// Only new rows, as on `/follow`.
-    Rows,
-    /// With fingerprints in place of digests, and without virtual addresses.
-    LegacyDeltas,
-    Deltas,
-}
-
-impl Format {
-    fn subject(self, AskedToFollow { scope, known }: &AskedToFollow) -> Subject {
-        match self {
-            Self::Rows => Subject::Part { scope: scope.clone(), since: known.unwrap_or_default().1 },
-            Self::LegacyDeltas | Self::Deltas => {
-                Subject::View { scope: scope.clone(), known: *known, legacy: self == Self::LegacyDeltas }
-            }
-        }
-    }
-
-    /// The content and rows of the hub's result for [`Self::subject`].
-    fn content(self, watch: &AskedToFollow, version: u64, body: &Bytes) -> Option<(Content, Bytes)> {
-        let (nodes, rows) = match self {
-            Self::Rows => (None, &body[..]),
-            Self::LegacyDeltas | Self::Deltas => postcard::take_from_bytes(body).ok()?,
-        };
-        let scope = watch.scope.clone();
-        let content = match nodes {
-            Some(nodes) => Content::Delta { scope, version, nodes },
-            None => Content::Rows { scope, whole: watch.known.is_none(), fingerprint: version },
-        };
-        Some((content, body.slice_ref(rows)))
-    }
+/// The content and rows of the hub's result for a watch.
+fn decode_change(watch: &AskedToFollow, version: u64, body: &Bytes) -> Option<(Content, Bytes)> {
+    let (nodes, rows) = postcard::take_from_bytes(body).ok()?;
+    let scope = watch.scope.clone();
+    let content = match nodes {
+        Some(nodes) => Content::Delta { scope, version, nodes },
+        None => Content::Rows { scope, whole: watch.known.is_none(), fingerprint: version },
+    };
+    Some((content, body.slice_ref(rows)))
 }
 
 /// Waits until a view differs from what the client has. `None`: this server cannot serve it.
@@ -240,7 +209,6 @@ async fn next_change<H: Host>(
     host: &H,
     watch: &AskedToFollow,
     token: &str,
-    format: Format,
     subscription: Option<&Watches>,
 ) -> Option<Response> {
     let AskedToFollow { scope, known } = watch;
@@ -264,7 +232,8 @@ async fn next_change<H: Host>(
                 }
             }
         };
-        let found = wait(host, format.subject(watch), known.unwrap_or_default().0, permissions.clone(), timeout);
+        let subject = Subject::View { scope: scope.clone(), known: *known };
+        let found = wait(host, subject, known.unwrap_or_default().0, permissions.clone(), timeout);
         let found = match unless(permissions_change, found).await {
             Some(Ok(found)) => found,
             Some(Err(Unheard::Full(_))) => {
@@ -279,7 +248,7 @@ async fn next_change<H: Host>(
         if known.is_none_or(|(known, _)| known != version)
             && authorize::permissions_for_scope(host, &view, scope, token) == Ok(permissions)
         {
-            let (content, rows) = format.content(watch, version, &found.encoded.body)?;
+            let (content, rows) = decode_change(watch, version, &found.encoded.body)?;
             return Some(Response { view, content, rows });
         }
     }
@@ -301,16 +270,4 @@ async fn wait<H: Host>(
         may: permissions,
     };
     host.wait(&read, host.now() + timeout).await
-}
-
-/// Waits until a view differs from what an agent has of it, and returns the message of `/follow` that reports it.
-/// `None`: this server cannot serve it.
-pub async fn next_follow_message<H: Host>(host: &H, watch: &AskedToFollow, token: &str) -> Option<Bytes> {
-    let Response { view, content, rows } = next_change(host, watch, token, Format::Rows, None).await?;
-    let update = match content {
-        Content::Rows { scope, whole, fingerprint } => News::Changed { scope, whole, fingerprint },
-        _ if authorize::identify_locally(host, &view, token).is_err() => News::Unknown,
-        _ => News::Refused { scope: watch.scope.clone() },
-    };
-    Some(write_news(&update, &rows))
 }

@@ -63,9 +63,9 @@ pub(crate) async fn receive_or_relay<H: Host>(
 ) -> Response {
     let Some(node) = node else { return receive(host, None, is_trusted, report) };
     let Some(leader) = relay_target(&host.view(), node) else { return receive(host, Some(node), is_trusted, report) };
-    let request = EncodedRequest(RELAYED_MONITOR, rpc::encode(&(node, report.encode(false))));
+    let request = EncodedRequest(RELAYED_MONITOR, rpc::encode(&(node, report.encode())));
     let response = Link::background(host, leader).send(&request, READ_TIMEOUT).await;
-    response.ok().and_then(|body| Response::decode(&body, false).ok()).unwrap_or(Response::NotLeader)
+    response.ok().and_then(|body| Response::decode(&body).ok()).unwrap_or(Response::NotLeader)
 }
 
 fn relay_target(view: &View, node: &str) -> Option<SocketAddr> {

@@ -32,7 +32,7 @@ async fn report_minimums<H: Host>(host: &H) {
         let minimums = if forward::follows_log(host) {
             Some(host.view().store.minimums_on(&host.facts().node_name))
         } else {
-            host.state().servers().heartbeat().and_then(|heartbeat| Some(heartbeat.status?.minimums.clone()))
+            host.state().servers().heartbeat().map(|heartbeat| heartbeat.status.minimums.clone())
         };
         if let Some(minimums) = minimums.filter(|minimums| *minimums != applied)
             && host.act(AgentAction::SetMinimums(minimums.clone()), host.now() + TIMEOUT).await == Answer::Done
@@ -76,15 +76,10 @@ async fn request<H: Host>(host: &H) -> Option<Vec<ServiceId>> {
         return leader::protected(host, Some(&host.facts().node_name));
     }
     let heartbeat = host.state().servers().heartbeat();
-    if let Some(protected) = heartbeat.and_then(|heartbeat| heartbeat.status?.protected.clone()) {
+    if let Some(protected) = heartbeat.and_then(|heartbeat| heartbeat.status.protected.clone()) {
         return Some(protected);
     }
-    let judge = |response| match response {
-        Some(Some(protected)) => Verdict::Accept(protected),
-        Some(None) => Verdict::Next,
-        // With a server of an earlier release, no minimum applies.
-        None => Verdict::Accept(Vec::new()),
-    };
+    let judge = |protected: Option<_>| protected.map_or(Verdict::Next, Verdict::Accept);
     let policy = Policy::read(Urgency::Background);
     servers::send(host, policy, |link| async move { link.get(PROTECTED, TIMEOUT).await }, judge).await.ok()
 }

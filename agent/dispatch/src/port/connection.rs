@@ -12,25 +12,16 @@ use lictor_api::ca::identity::AgentIdentity;
 use lictor_api::rpc::views::{Content, HomeStatus};
 use lictor_api::rpc::wan::Greeting;
 use lictor_api::rpc::{AskedPart, Hello};
-use lictor_base::sync::lock;
 use lictor_catalog::model::folded;
 use lictor_catalog::{Scope, Store};
 use lictor_core::view::View;
 use lictor_gossip::Lineage;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Mutex, OnceLock};
 use std::time::Duration;
 
 /// Minimum time between two contacts that are recorded for a connection.
 const CONTACT_INTERVAL: Duration = Duration::from_millis(250);
-
-/// What the response to a heartbeat contains, oldest format first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HeartbeatFormat {
-    Empty,
-    Registration,
-    Home,
-}
 
 /// What a connection has proved in its handshake. It never grants access to data beyond the caller's own node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,15 +42,13 @@ pub struct PeerConnection {
     pub peer: Peer,
     pub(super) encrypted: bool,
     hello: OnceLock<Hello>,
-    /// The cluster that the peer expects at this address. Earlier releases name none.
+    /// The cluster that a client agent expects at this address, once it has joined one.
     lineage: OnceLock<Lineage>,
     /// The peer's datacenter, if the peer has greeted as a server of another datacenter.
     remote: OnceLock<String>,
     pub(super) subscribed: AtomicBool,
     /// The `Instant` from which the next contact is recorded.
     next_contact: AtomicU64,
-    /// The token with which the caller last wrote its node. Earlier releases send none when they read it.
-    node_token: Mutex<String>,
 }
 
 impl PeerConnection {
@@ -72,7 +61,6 @@ impl PeerConnection {
             remote: OnceLock::new(),
             subscribed: AtomicBool::new(false),
             next_contact: AtomicU64::new(0),
-            node_token: Mutex::new(String::new()),
         }
     }
 
@@ -176,42 +164,26 @@ impl PeerConnection {
     }
 
     /// The response to the peer's heartbeat.
-    pub fn heartbeat<H: Host>(&self, host: &H, view: &View, format: HeartbeatFormat) -> Content {
+    pub fn heartbeat<H: Host>(&self, host: &H, view: &View) -> Content {
         self.note_contact(host);
         let name = self.node(&view.store);
-        let node = name.and_then(|name| view.store.node(name)).map(|node| node.create_index);
-        let leader = view.leader.as_ref().map(|leader| leader.rpc);
-        match format {
-            HeartbeatFormat::Empty => Content::Unchanged,
-            HeartbeatFormat::Registration => Content::Status { node, leader },
-            HeartbeatFormat::Home => {
-                let interval = servers::timing(host).heartbeat_interval();
-                Content::Home(Box::new(HomeStatus {
-                    node,
-                    leader,
-                    interval_ms: interval.as_millis() as u32,
-                    server: status::of(host, name),
-                    protected: leader::protected(host, name),
-                    minimums: name.map(|name| view.store.minimums_on(name)).unwrap_or_default(),
-                    last_change: name.and_then(|name| view.store.last_change_for_agent(name)),
-                    acl_index: view.store.acl().index(),
-                    is_token_known: true,
-                }))
-            }
-        }
+        Content::Home(Box::new(HomeStatus {
+            node: name.and_then(|name| view.store.node(name)).map(|node| node.create_index),
+            leader: view.leader.as_ref().map(|leader| leader.rpc),
+            interval_ms: servers::timing(host).heartbeat_interval().as_millis() as u32,
+            server: status::of(host, name),
+            protected: leader::protected(host, name),
+            minimums: name.map(|name| view.store.minimums_on(name)).unwrap_or_default(),
+            last_change: name.and_then(|name| view.store.last_change_for_agent(name)),
+            acl_index: view.store.acl().index(),
+            is_token_known: true,
+        }))
     }
 
     /// The caller's node: by its certificate, or else by a greeting that has the node's id.
     pub(super) fn node(&self, store: &Store) -> Option<&str> {
         let has_id = |hello: &&Hello| store.node(&hello.name).is_some_and(|node| node.id == Some(hello.node));
         self.certified_node().or_else(|| Some(&self.hello().filter(has_id)?.name))
-    }
-
-    /// Remembers the token with which a client agent has written its node.
-    pub(super) fn wrote_node(&self, token: &str) {
-        if self.peer == Peer::Client {
-            token.clone_into(&mut lock(&self.node_token));
-        }
     }
 
     /// The rows that the caller may see: by its token, and all of its own node, which anti-entropy needs.
@@ -241,7 +213,6 @@ impl PeerConnection {
         if self.peer != Peer::Client && self.node(&view.store).is_some() {
             return true;
         }
-        let node_token = lock(&self.node_token).clone();
-        authorize::authorize_node_write(host, view, if token.is_empty() { &node_token } else { token }, node).is_ok()
+        authorize::authorize_node_write(host, view, token, node).is_ok()
     }
 }

@@ -23,11 +23,11 @@ mod servers;
 mod submission;
 mod wan;
 
-pub use connection::{HeartbeatFormat, Peer, PeerConnection};
+pub use connection::{Peer, PeerConnection};
 
 use crate::admission;
 use crate::admission::state::Class;
-use crate::cache::views::{self, Format};
+use crate::cache::views;
 use crate::dispatch::serve_forwarded;
 use crate::forward::{confirmed_view, promptness, status};
 use crate::host::{ClusterMember, Host};
@@ -38,7 +38,7 @@ use lictor_api::acl::{PERMISSION_DENIED, TokenError};
 use lictor_api::call::Method;
 use lictor_api::http::registration;
 use lictor_api::rpc::status::STATUS;
-use lictor_api::rpc::views::{HOME_SUBSCRIBE, IDENTIFY, LEGACY_SUBSCRIBE, LEGACY_VIEW, REGISTRATION, SUBSCRIBE, VIEW};
+use lictor_api::rpc::views::{IDENTIFY, REGISTRATION, SUBSCRIBE, VIEW};
 use lictor_api::rpc::{
     self, Answered, AskedPart, CALLS, Forwarded, Malformed, Message, Submission, Submitted, decode_request,
     wan as remote,
@@ -47,7 +47,6 @@ use lictor_consensus::COMMAND_BYTES_MAX;
 use lictor_core::unserved::Unserved;
 use lictor_core::view::View;
 use lictor_gossip::Lineage;
-use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -69,14 +68,10 @@ pub enum Endpoint {
     Unary(Unary),
     /// Several of [`Unary::BatchedCall`].
     Calls,
-    /// The subscription of earlier releases.
-    Follow,
     /// The subscription of a client cache.
-    Subscribe(Format, HeartbeatFormat),
-    /// A backup. With `token`, the request carries one.
-    Save {
-        token: bool,
-    },
+    Subscribe,
+    /// A backup.
+    Save,
     /// A stream of consensus messages.
     Letters,
     /// A snapshot for a server that lags behind the log.
@@ -97,42 +92,29 @@ pub enum Unary {
     Call,
     /// A request that is not served if it would block or its result is large.
     BatchedCall,
-    Submit {
-        token: bool,
+    Submit,
+    Identify,
+    /// With `current`, from a state that a quorum has confirmed.
+    Part {
+        current: bool,
     },
-    Identify {
-        age: bool,
-    },
-    Part(PartFormat),
-    View(Format),
+    View,
     Registration,
     Servers,
     Status,
     Echo,
     Monitor,
-    LegacyMonitor,
     RelayedMonitor,
     Protected,
     /// When some agents have last talked to this server.
     Contacts,
     Promptness,
     /// From another datacenter.
-    Remote {
-        age: bool,
-    },
+    Remote,
     /// Rows of another datacenter.
-    RelayPart {
-        age: bool,
-    },
+    RelayPart,
     /// The agents without gossip that the leader has not heard from.
     Suspects,
-}
-
-/// The formats of a request for rows, oldest first. Those without a token count as anonymous.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PartFormat {
-    FirstLayout,
-    Token { current: bool },
 }
 
 impl Endpoint {
@@ -144,38 +126,27 @@ impl Endpoint {
             "/hello" => Self::Hello,
             "/call" => Self::Unary(Unary::Call),
             CALLS => Self::Calls,
-            "/submit" => Self::Unary(Unary::Submit { token: false }),
-            "/submit/2" => Self::Unary(Unary::Submit { token: true }),
-            "/identify" => Self::Unary(Unary::Identify { age: false }),
-            IDENTIFY => Self::Unary(Unary::Identify { age: true }),
-            "/part" => Self::Unary(Unary::Part(PartFormat::FirstLayout)),
-            "/part/3" => Self::Unary(Unary::Part(PartFormat::Token { current: false })),
-            "/part/current" => Self::Unary(Unary::Part(PartFormat::Token { current: true })),
-            VIEW => Self::Unary(Unary::View(Format::Deltas)),
-            LEGACY_VIEW => Self::Unary(Unary::View(Format::LegacyDeltas)),
+            rpc::SUBMIT => Self::Unary(Unary::Submit),
+            IDENTIFY => Self::Unary(Unary::Identify),
+            rpc::PART => Self::Unary(Unary::Part { current: false }),
+            rpc::CURRENT_PART => Self::Unary(Unary::Part { current: true }),
+            VIEW => Self::Unary(Unary::View),
             REGISTRATION => Self::Unary(Unary::Registration),
             rpc::servers::SERVERS => Self::Unary(Unary::Servers),
             STATUS => Self::Unary(Unary::Status),
             rpc::ECHO => Self::Unary(Unary::Echo),
             rpc::monitor::MONITOR => Self::Unary(Unary::Monitor),
-            rpc::monitor::LEGACY_MONITOR => Self::Unary(Unary::LegacyMonitor),
             rpc::monitor::RELAYED_MONITOR => Self::Unary(Unary::RelayedMonitor),
             rpc::monitor::PROTECTED => Self::Unary(Unary::Protected),
             rpc::leader::CONTACTS => Self::Unary(Unary::Contacts),
             rpc::leader::SUSPECTS => Self::Unary(Unary::Suspects),
             rpc::leader::PROMPTNESS => Self::Unary(Unary::Promptness),
-            "/follow" => Self::Follow,
-            HOME_SUBSCRIBE => Self::Subscribe(Format::Deltas, HeartbeatFormat::Home),
-            SUBSCRIBE => Self::Subscribe(Format::Deltas, HeartbeatFormat::Registration),
-            LEGACY_SUBSCRIBE => Self::Subscribe(Format::LegacyDeltas, HeartbeatFormat::Empty),
-            "/save" => Self::Save { token: false },
-            "/save/2" | remote::SAVE => Self::Save { token: true },
+            SUBSCRIBE => Self::Subscribe,
+            rpc::SAVE | remote::SAVE => Self::Save,
             rpc::SAVE_BEFORE_RESTORE => Self::SaveBeforeRestore,
             remote::HELLO => Self::RemoteHello,
-            remote::REQUEST => Self::Unary(Unary::Remote { age: false }),
-            remote::REQUEST_WITH_AGE => Self::Unary(Unary::Remote { age: true }),
-            remote::RELAY_PART => Self::Unary(Unary::RelayPart { age: false }),
-            remote::RELAY_PART_WITH_AGE => Self::Unary(Unary::RelayPart { age: true }),
+            remote::REQUEST | remote::ROWS => Self::Unary(Unary::Remote),
+            remote::RELAY_PART => Self::Unary(Unary::RelayPart),
             remote::RELAY_SAVE => Self::RelaySave,
             "/letters" => Self::Letters,
             "/state" => Self::State,
@@ -190,8 +161,8 @@ impl Unary {
     /// Maximum size of the request, in bytes.
     pub const fn body_max(self) -> usize {
         match self {
-            Self::Call | Self::Submit { .. } | Self::Remote { .. } => COMMAND_BYTES_MAX,
-            Self::Monitor | Self::LegacyMonitor => rpc::monitor::REPORT_MAX,
+            Self::Call | Self::Submit | Self::Remote => COMMAND_BYTES_MAX,
+            Self::Monitor => rpc::monitor::REPORT_MAX,
             Self::RelayedMonitor => rpc::monitor::REPORT_MAX + MESSAGE_MAX,
             Self::Contacts | Self::Suspects => rpc::leader::CONTACTS_MAX,
             _ => MESSAGE_MAX,
@@ -201,13 +172,13 @@ impl Unary {
     /// `None` if the class depends on the body, or if the request costs less than a refusal.
     const fn class(self) -> Option<Class> {
         match self {
-            Self::Identify { .. } => Some(Class::Health),
+            Self::Identify => Some(Class::Health),
             // The read of a full sync.
-            Self::Part(PartFormat::Token { current: true }) => Some(Class::Background),
-            Self::Part(_) | Self::View(_) | Self::RelayPart { .. } => Some(Class::Subscription),
-            Self::Call | Self::BatchedCall | Self::Submit { .. } | Self::Remote { .. } => None,
+            Self::Part { current: true } => Some(Class::Background),
+            Self::Part { .. } | Self::View | Self::RelayPart => Some(Class::Subscription),
+            Self::Call | Self::BatchedCall | Self::Submit | Self::Remote => None,
             Self::Registration | Self::Status | Self::Echo | Self::Monitor | Self::Protected => None,
-            Self::LegacyMonitor | Self::RelayedMonitor | Self::Servers => None,
+            Self::RelayedMonitor | Self::Servers => None,
             Self::Contacts | Self::Suspects | Self::Promptness => None,
         }
     }
@@ -217,7 +188,7 @@ impl Unary {
         match self {
             // The method is the first field.
             Self::Call => matches!(postcard::take_from_bytes(body), Ok((Method::Get, _))),
-            _ => matches!(self, Self::Identify { .. } | Self::Part(_) | Self::View(_) | Self::Protected),
+            _ => matches!(self, Self::Identify | Self::Part { .. } | Self::View | Self::Protected),
         }
     }
 
@@ -225,7 +196,7 @@ impl Unary {
     pub fn busy(self) -> Result<Bytes, PortError> {
         match self {
             Self::Call => Ok(rpc::encode(&Answered::Unserved(Unserved::Busy))),
-            Self::Submit { .. } => Ok(rpc::encode(&Submitted::Unserved(Unserved::Busy))),
+            Self::Submit => Ok(rpc::encode(&Submitted::Unserved(Unserved::Busy))),
             _ => Err(Unserved::Busy.into()),
         }
     }
@@ -234,7 +205,7 @@ impl Unary {
 /// Why a request was not served. The text is the body of the response.
 #[derive(Debug, thiserror::Error)]
 pub enum PortError {
-    #[error("this release's RPC has no {0}")]
+    #[error("this server's release does not serve {0}: upgrade the older of the two agents")]
     Path(String),
     #[error(
         "certificates and settings are given over TLS only: set ca_file on this agent, and cert_file on the servers"
@@ -303,18 +274,15 @@ pub fn admit<H: ClusterMember>(host: &H, connection: &PeerConnection, path: &str
         | Endpoint::SaveBeforeRestore
         | Endpoint::Unary(_)
         | Endpoint::Calls
-        | Endpoint::Follow
-        | Endpoint::Subscribe(..)
-        | Endpoint::Save { .. } => {
+        | Endpoint::Subscribe
+        | Endpoint::Save => {
             connection.check_cluster(host)?;
             connection.check_revocation(host)?;
             connection.note_contact(host);
         }
     }
     // Agents open a connection for each subscription, so a second one on the same connection is refused.
-    if matches!(endpoint, Endpoint::Follow | Endpoint::Subscribe(..))
-        && connection.subscribed.swap(true, Ordering::Relaxed)
-    {
+    if endpoint == Endpoint::Subscribe && connection.subscribed.swap(true, Ordering::Relaxed) {
         return Err(Unserved::Busy.into());
     }
     let has_greeted =
@@ -338,30 +306,25 @@ pub async fn serve<H: ClusterMember>(
             let batched = request == Unary::BatchedCall;
             return Ok(serve_forwarded(host, forwarded(connection, body)?, batched).await.into());
         }
-        Unary::Submit { token } => {
-            let (submission, token) = with_token(&body, token)?;
+        Unary::Submit => {
+            let (submission, token) = decode_request(&body)?;
             let size = body.len();
             drop(body);
             rpc::encode(&Box::pin(submission::submit(host, connection, Submission { token, ..submission }, size)).await)
         }
-        Unary::Identify { age: true } => rpc::encode(&views::identify(host, &decode_request::<String>(&body)?).await?),
-        Unary::Identify { age: false } => {
-            let view = caught_up(host.view())?;
-            let secret = decode_request::<String>(&body)?;
-            rpc::encode(&host.resolver().look_up(view.store.acl(), &secret, host.unix_ms()))
-        }
-        Unary::Part(format) => part(host, connection, format, &body).await?,
-        Unary::Remote { age } => {
+        Unary::Identify => rpc::encode(&views::identify(host, &decode_request::<String>(&body)?).await?),
+        Unary::Part { current } => part(host, connection, AskedPart { current, ..decode_request(&body)? }).await?,
+        Unary::Remote => {
             let from = connection.remote().ok_or(PortError::NoHello)?;
             let request = decode_request(&body)?;
             drop(body);
-            return Ok(Box::pin(wan::serve(host, from, request, age)).await);
+            return Ok(Box::pin(wan::serve(host, from, request)).await);
         }
-        Unary::RelayPart { age } => {
+        Unary::RelayPart => {
             let (datacenter, request): (String, _) = decode_request(&body)?;
-            rows::encode(Box::pin(rows::part(host, &datacenter, request)).await, age)
+            rows::encode(Box::pin(rows::part(host, &datacenter, request)).await)
         }
-        Unary::View(format) => views::fetch(host, decode_request(&body)?, format).await?,
+        Unary::View => views::fetch(host, decode_request(&body)?).await?,
         Unary::Registration => rpc::encode(&views::registration(host, connection.node(&host.view().store))?),
         Unary::Servers => rpc::encode(&servers::list(host, connection)?),
         Unary::Echo => body,
@@ -374,26 +337,20 @@ pub async fn serve<H: ClusterMember>(
             host.state().contacts.set_suspects(decode_request(&body)?, host.now());
             rpc::encode(&host.state().contacts.is_overloaded(host.now()))
         }
-        Unary::Monitor | Unary::LegacyMonitor => {
-            let is_legacy = request == Unary::LegacyMonitor;
-            let report = rpc::monitor::Report::decode(&body, is_legacy)?;
+        Unary::Monitor => {
+            let report = rpc::monitor::Report::decode(&body)?;
             let node = connection.node(&host.view().store);
             let is_trusted = connection.peer == Peer::Server;
-            Box::pin(leader::receive_or_relay(host, node, is_trusted, report)).await.encode(is_legacy)
+            Box::pin(leader::receive_or_relay(host, node, is_trusted, report)).await.encode()
         }
         Unary::RelayedMonitor => {
             let (node, report): (String, Bytes) = rpc::decode(&body)?;
-            leader::receive(host, Some(&node), false, rpc::monitor::Report::decode(&report, false)?).encode(false)
+            leader::receive(host, Some(&node), false, rpc::monitor::Report::decode(&report)?).encode()
         }
         Unary::Protected => rpc::encode(&leader::protected(host, connection.node(&host.view().store))),
         Unary::Status => rpc::encode(&status::of(host, connection.node(&host.view().store))),
     };
     Ok(response.into())
-}
-
-/// Decodes a message and the token after it. The paths of the first release have none.
-pub fn with_token<T: DeserializeOwned>(body: &[u8], token: bool) -> Result<(T, String), Malformed> {
-    if token { decode_request(body) } else { Ok((decode_request(body)?, String::new())) }
 }
 
 fn forwarded(connection: &PeerConnection, body: Bytes) -> Result<Forwarded, Malformed> {
@@ -413,18 +370,8 @@ fn caught_up(view: Arc<View>) -> Result<Arc<View>, Unserved> {
     if view.caught_up { Ok(view) } else { Err(Unserved::NotCaughtUp) }
 }
 
-async fn part<H: Host>(
-    host: &H,
-    connection: &PeerConnection,
-    format: PartFormat,
-    body: &[u8],
-) -> Result<Bytes, PortError> {
-    let request = match format {
-        PartFormat::FirstLayout => AskedPart::without_token(decode_request(body)?, None),
-        PartFormat::Token { current } => AskedPart { current, ..decode_request(body)? },
-    };
+async fn part<H: Host>(host: &H, connection: &PeerConnection, request: AskedPart) -> Result<Bytes, PortError> {
     let view = if request.current { confirmed_view(host, host.now() + QUORUM_TIMEOUT).await? } else { host.view() };
     let rows = connection.rows(host, &*caught_up(view)?, &request)?;
-    let rows = if format == PartFormat::FirstLayout { rows.in_first_layout() } else { rows };
     Ok(rows.encode(request.known))
 }

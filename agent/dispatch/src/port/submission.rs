@@ -50,18 +50,7 @@ pub(super) async fn submit<H: Host>(
     if host.state().pause.has_backlog(host.now()) {
         return Submitted::Unserved(Unserved::NotCaughtUp);
     }
-    let writes_node = match &command {
-        Command::Register(register) => !register.skip_node_update,
-        other => matches!(other, Command::Coordinate(_)),
-    };
-    let node_token = writes_node.then(|| submission.token.clone());
-    let submitted = submit_forwarded(host, Submission { command, ..submission }).await;
-    if let Some(token) = node_token
-        && matches!(submitted, Submitted::Applied(Outcome::Done))
-    {
-        connection.wrote_node(&token);
-    }
-    submitted
+    submit_forwarded(host, Submission { command, ..submission }).await
 }
 
 fn validate(command: Command, size: usize, connection: &PeerConnection) -> Result<Command, PortError> {

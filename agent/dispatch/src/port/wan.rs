@@ -9,15 +9,15 @@ use lictor_api::rpc::wan::{Request, SHARED_INDEX};
 use lictor_api::rpc::{self, Answered, Forwarded, Message};
 
 /// Serves a server of the datacenter `from`.
-pub(super) async fn serve<H: ClusterMember>(host: &H, from: &str, request: Request, with_age: bool) -> Message {
+pub(super) async fn serve<H: ClusterMember>(host: &H, from: &str, request: Request) -> Message {
     Message::from(match request {
         Request::Probe => rpc::encode(&host.view().leading),
         Request::Call { call, budget_ms, shared } => {
             return serve_call(host, *call, budget_ms, shared).await.into();
         }
-        Request::Part(request) => rows::encode(rows::own_part(host, &request).await, with_age),
+        Request::Part(request) => rows::encode(rows::own_part(host, &request).await),
         Request::Failover { name, query, token, max_age } => {
-            rows::encode(rows::serve_failover(host, &name, *query, token.reveal(), max_age).await, with_age)
+            rows::encode(rows::serve_failover(host, &name, *query, token.reveal(), max_age).await)
         }
         Request::Keys { order, token } => rpc::encode(&keys::serve(host, order, token.reveal()).await),
         Request::Shared { known, token } => rpc::encode(&shared::update(host, known, token.reveal()).await),

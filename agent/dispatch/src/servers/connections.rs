@@ -7,7 +7,6 @@ use futures_util::future::join;
 use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind};
 use lictor_base::backoff::Backoff;
 use lictor_base::sync::lock;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 /// More requests than this in a second are worth a connection of their own, on which they are batched.
@@ -70,16 +69,9 @@ pub(super) fn note_use<H: Host>(host: &H, policy: &Policy<'_>, used: ConnectionK
     let is_frequent = demand.count > RATE_MAX;
     drop(demand);
     // A follower that fails or is overloaded costs an application's request its result or its time, except a renewal.
-    if is_frequent || (is_application && is_indirect && policy.operation != Operation::Repeatable) {
-        open_soon(host, best);
-    }
-}
-
-/// Has the task open a connection of [`ConnectionKind::Bulk`], if that is one of the servers.
-pub(super) fn open_soon<H: Host>(host: &H, server: SocketAddr) {
-    let servers = host.state().servers();
-    if servers.lock().contains(server) {
-        lock(&servers.demand).server = Some(server);
+    let is_wanted = is_frequent || (is_application && is_indirect && policy.operation != Operation::Repeatable);
+    if is_wanted && servers.lock().contains(best) {
+        lock(&servers.demand).server = Some(best);
         servers.new_demand.notify_one();
     }
 }

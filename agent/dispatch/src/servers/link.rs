@@ -1,8 +1,8 @@
 //! Requests to one server. Each result enters the table here.
 
-use super::request::{EncodedRequest, Request, if_supported, negotiate};
+use super::request::{EncodedRequest, Request};
 use super::state::{Choice, Observation, Problem, Traffic, Urgency};
-use super::{connections, table};
+use super::table;
 use crate::host::Host;
 use bytes::Bytes;
 use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError, RpcRequest, RpcResponse};
@@ -44,31 +44,24 @@ impl<'a, H: Host> Link<'a, H> {
         self.choice.key.server
     }
 
-    pub fn send<R: Request>(
-        &self,
-        request: &R,
-        timeout: Duration,
-    ) -> impl Future<Output = Result<R::Response, RpcError>> + Send {
-        negotiate(request, move |path, body| self.send_encoded(path, body, timeout))
+    pub async fn send<R: Request>(&self, request: &R, timeout: Duration) -> Result<R::Response, RpcError> {
+        request.decode(self.send_encoded(request.path(), request.encode(), timeout).await?)
     }
 
-    /// Sends a request that has no body. `None` from a release without it.
+    /// Sends a request that has no body.
     pub(crate) async fn get<T: serde::de::DeserializeOwned>(
         &self,
         path: &'static str,
         timeout: Duration,
-    ) -> Result<Option<T>, RpcError> {
-        let response = if_supported(self.send(&EncodedRequest(path, Bytes::new()), timeout).await)?;
-        Ok(response.map(|body| rpc::decode(&body)).transpose()?)
+    ) -> Result<T, RpcError> {
+        Ok(rpc::decode(&self.send(&EncodedRequest(path, Bytes::new()), timeout).await?)?)
     }
 
     /// The age of the server's state, and this agent's node in it. It passes no gate at the server, so it is also the
     /// probe.
-    pub(crate) async fn registration(&self, timeout: Duration) -> Result<Option<Registration>, RpcError> {
-        let registration: Option<Registration> = self.get(REGISTRATION, timeout).await?;
-        if let Some(registration) = registration {
-            self.record(Observation::Confirmation(self.host.now() - registration.stamp.age));
-        }
+    pub(crate) async fn registration(&self, timeout: Duration) -> Result<Registration, RpcError> {
+        let registration: Registration = self.get(REGISTRATION, timeout).await?;
+        self.record(Observation::Confirmation(self.host.now() - registration.stamp.age));
         Ok(registration)
     }
 
@@ -85,11 +78,6 @@ impl<'a, H: Host> Link<'a, H> {
                 let request = RpcRequest { to, path, body: body.clone(), timeout };
                 match self.finish(to, is_open, self.host.exchange(request).await) {
                     Err(RpcError::NotShareable) if is_shared => {}
-                    Ok(response) if is_shared && response.len() > SHARED_BODY_MAX => {
-                        // A server of an earlier release sends it here. More of these would delay the heartbeats.
-                        connections::open_soon(self.host, to.server);
-                        return Ok(response);
-                    }
                     result => return result,
                 }
             }

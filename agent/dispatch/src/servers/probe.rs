@@ -108,9 +108,9 @@ async fn probe<H: Host>(link: &Link<'_, H>, timeout: Duration) -> ProbeResult {
         }
     };
     match unless(timer, link.registration(timeout * 2)).await {
-        Some(Ok(Some(registration))) => ProbeResult::Age(registration.stamp.age),
+        Some(Ok(registration)) => ProbeResult::Age(registration.stamp.age),
         Some(Err(RpcError::NotSent | RpcError::Lost)) => ProbeResult::Silence,
-        Some(Ok(None) | Err(_)) => ProbeResult::Unknown,
+        Some(Err(_)) => ProbeResult::Unknown,
         None if table(host).has_arrival_since(key, sent) => ProbeResult::Queued,
         None => {
             let is_open = host.connections().contains(&key);

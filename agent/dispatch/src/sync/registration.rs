@@ -81,7 +81,7 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
 fn last_change<H: Host>(host: &H) -> Option<Index> {
     match host.facts().config.server {
         true => host.view().store.last_change_for_agent(&host.facts().node_name),
-        false => host.state().servers().heartbeat()?.status?.last_change,
+        false => host.state().servers().heartbeat()?.status.last_change,
     }
 }
 
@@ -97,7 +97,7 @@ async fn poll<H: ClusterMember>(host: &H, position: &Position) -> Option<Registr
     let mut live = servers::addresses(host);
     live.retain(|server| !failed.contains(server));
     let policy = Policy { among: Some(&live), ..Policy::read(Urgency::Background) };
-    let judge = |response: Option<Registration>| response.filter(is_current).map_or(Verdict::Next, Verdict::Accept);
+    let judge = |response| if is_current(&response) { Verdict::Accept(response) } else { Verdict::Next };
     if let Ok(registration) =
         servers::send(host, policy, |link| async move { link.registration(READ_TIMEOUT).await }, judge).await
     {
@@ -106,7 +106,7 @@ async fn poll<H: ClusterMember>(host: &H, position: &Position) -> Option<Registr
     }
     // Perhaps only gossip is cut off. But another cluster may have these addresses by now.
     let probe = async |server: &SocketAddr| {
-        let response = Link::background(host, *server).registration(READ_TIMEOUT).await.ok()??;
+        let response = Link::background(host, *server).registration(READ_TIMEOUT).await.ok()?;
         position.is_same_cluster(&response.stamp).then_some((*server, response))
     };
     let responses: Vec<_> = join_all(failed.iter().take(FAILED_MAX).map(probe)).await.into_iter().flatten().collect();

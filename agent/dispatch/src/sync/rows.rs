@@ -21,9 +21,9 @@ const RETRY: Backoff = Backoff::new(Duration::from_millis(70), Duration::from_se
 const RETRIES_MAX: usize = 6;
 
 /// The rows of a scope that a token may see, from this server's view or from a server; `None` if none can send them
-/// now. With `current`, the remote server first confirms its state with a quorum.
-pub async fn fetch_rows<H: Host>(host: &H, scope: &Scope, token: &str, current: bool) -> Option<Store> {
-    let request = AskedPart { scope: scope.clone(), known: None, token: token.to_owned(), current };
+/// now.
+async fn fetch_rows<H: Host>(host: &H, scope: &Scope, token: &str) -> Option<Store> {
+    let request = AskedPart { scope: scope.clone(), known: None, token: token.to_owned(), current: false };
     if host.facts().config.server {
         let view = host.view();
         return if view.caught_up { visible_rows(host, &view, scope, token).ok() } else { None };
@@ -88,7 +88,7 @@ pub async fn fetch_own_rows<H: Host>(host: &H, known: Option<u64>, on_retry: imp
 /// The status of an alias check of a node, or of a service on it, as far as the check's token may see them.
 pub async fn alias_status<H: Host>(host: &H, node: &str, service: &str, token: Secret) -> Outcome {
     let token = host.resolver().credential(&Credential::Given(token));
-    let Some(rows) = fetch_rows(host, &Scope::Node(node.to_owned()), &token, false).await else {
+    let Some(rows) = fetch_rows(host, &Scope::Node(node.to_owned()), &token).await else {
         return Outcome::Lacking(format!("no server could be asked about node {node}"));
     };
     let critical = |output| Outcome::Followed { status: Status::Critical, output };

@@ -263,7 +263,7 @@ async fn examine_and_report<H: Host>(host: &H, conditions: &Conditions) {
         if let Some(heartbeat) = schedule.sufficient_heartbeat(host) {
             // An earlier heartbeat may not show the last write yet.
             if last_write.is_none_or(|written| heartbeat.requested > written + APPLY_DELAY) {
-                stored = heartbeat.status.and_then(|status| status.server.conditions);
+                stored = heartbeat.status.server.conditions;
             }
             if intervals_left == 0 && !is_skewed {
                 crate::cache::reads::remove_expired(host);
@@ -332,12 +332,12 @@ async fn report<H: Host>(host: &H, conditions: &Conditions, stored: Digest) -> O
     }
 }
 
-/// A server's status, and how far this machine's clock is ahead of it in ms. `None` for an earlier release.
-type Response = Result<Option<(ServerStatus, i128)>, Failed>;
+/// A server's status, and how far this machine's clock is ahead of it in ms.
+type Response = Result<(ServerStatus, i128), Failed>;
 
 async fn request_status<H: Host>(host: &H, server: SocketAddr) -> Response {
-    let Some(status) = date::server_status(host, server).await? else { return Ok(None) };
-    Ok(Some((status, i128::from(host.unix_ms()) - i128::from(status.unix_ms))))
+    let status = date::server_status(host, server).await?;
+    Ok((status, i128::from(host.unix_ms()) - i128::from(status.unix_ms)))
 }
 
 /// The problems with the servers, and the digest of this agent's conditions in the catalog.
@@ -349,7 +349,7 @@ async fn examine_servers<H: Host>(host: &H, mut servers: Vec<SocketAddr>) -> (Ve
     servers.sort_unstable();
     servers.truncate(SERVERS_MAX);
     let responses = join_all(servers.iter().map(|server| request_status(host, *server))).await;
-    let others = responses.iter().flatten().flatten();
+    let others = responses.iter().flatten();
     let own = config.server.then(|| status::of(host, Some(&facts.node_name)));
     let statuses: Vec<ServerStatus> = own.into_iter().chain(others.clone().map(|(status, _)| *status)).collect();
 
@@ -359,9 +359,8 @@ async fn examine_servers<H: Host>(host: &H, mut servers: Vec<SocketAddr>) -> (Ve
     }
     found.extend(connection_failure(&servers, &responses, config.gossips()));
     let has_cluster = !config.server || host.view().algorithm.is_some();
-    let all_reported = config.server || !responses.iter().any(|response| matches!(response, Ok(None)));
     let deciding = if config.server { &statuses[..1] } else { &statuses };
-    if has_cluster && all_reported && !deciding.is_empty() && !deciding.iter().any(|status| status.has_leader) {
+    if has_cluster && !deciding.is_empty() && !deciding.iter().any(|status| status.has_leader) {
         found.push(no_leader(status::failed_servers(host).into_iter()));
     }
     // A server counts itself, so that one wrong peer is no majority.
@@ -438,9 +437,10 @@ mod tests {
     #[test]
     fn a_connection_failure_is_critical_if_no_server_responds() {
         let servers = [1, 2].map(|port| SocketAddr::from(([10, 0, 0, 1], port)));
+        let served = || Ok((ServerStatus { unix_ms: 0, has_leader: true, conditions: None }, 0));
         let refused = || Err(Failed::Refused("no TLS".to_owned()));
-        assert_eq!(connection_failure(&servers, &[Ok(None), Ok(None)], true), None);
-        let some = connection_failure(&servers, &[Ok(None), Err(Failed::NotSent)], true).unwrap();
+        assert_eq!(connection_failure(&servers, &[served(), served()], true), None);
+        let some = connection_failure(&servers, &[served(), Err(Failed::NotSent)], true).unwrap();
         assert!(some.status == Status::Warning && some.detail.contains("10.0.0.1:2"), "{some:?}");
         let all = connection_failure(&servers, &[refused(), refused()], true).unwrap();
         assert_eq!((all.status, all.detail.as_str()), (Status::Critical, "no TLS"));

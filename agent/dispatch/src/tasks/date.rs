@@ -19,8 +19,7 @@ pub(crate) fn steady_for<H: Host>(host: &H) -> Duration {
     host.state().date.steady_for(host.now(), host.unix_ms())
 }
 
-/// `None` for an earlier release.
-pub(crate) async fn server_status<H: Host>(host: &H, server: SocketAddr) -> Result<Option<ServerStatus>, Failed> {
+pub(crate) async fn server_status<H: Host>(host: &H, server: SocketAddr) -> Result<ServerStatus, Failed> {
     Link::background(host, server).get(STATUS, TIMEOUT).await.map_err(Failed::from)
 }
 
@@ -28,15 +27,13 @@ pub(crate) async fn server_status<H: Host>(host: &H, server: SocketAddr) -> Resu
 pub(crate) async fn confirmed_ms<H: Host>(host: &H) -> Option<u64> {
     let voters: Vec<_> = host.view().servers.iter().filter(|server| server.voter).cloned().collect();
     let own = host.unix_ms();
-    let steady = (steady_for(host) >= STEADY_MIN).then_some(own);
     if voters.len() <= 1 {
-        return steady;
+        return (steady_for(host) >= STEADY_MIN).then_some(own);
     }
     let others = voters.iter().filter(|voter| voter.id != host.facts().node_id);
     let requests: Vec<_> = others.filter_map(|voter| Some(server_status(host, voter.address.parse().ok()?))).collect();
     let responses = join_all(requests).await.into_iter().flatten();
-    let mut dates: Vec<_> =
-        responses.filter_map(|status| status.map(|status| status.unix_ms).or(steady)).chain([own]).collect();
+    let mut dates: Vec<_> = responses.map(|status| status.unix_ms).chain([own]).collect();
     dates.sort_unstable();
     let last = voters.len() / 2;
     dates.windows(last + 1).find(|dates| dates[last] - dates[0] <= TOLERANCE_MS).map(|dates| dates[0])

@@ -66,8 +66,7 @@ async fn successor<H: Host>(host: &H, starved_for: Duration) -> Option<Server> {
     prompt.filter(|server| server.voter && server.last_index.0 >= index_min).max_by_key(|server| server.last_index)
 }
 
-/// `None` also for an earlier release.
 async fn request<H: Host>(host: &H, server: Server) -> Option<(Server, Promptness)> {
-    let promptness = Link::background(host, server.address.parse().ok()?).get(PROMPTNESS, TIMEOUT).await.ok()??;
+    let promptness = Link::background(host, server.address.parse().ok()?).get(PROMPTNESS, TIMEOUT).await.ok()?;
     Some((server, promptness))
 }

@@ -22,13 +22,12 @@ pub use calls::*;
 
 use crate::authorize::TokenPurpose;
 use crate::host::{Host, Operation, sleep, unless};
-use crate::servers::request::{self, EncodedRequest, RemoteRowsRequest};
+use crate::servers::request::EncodedRequest;
 use crate::wan::state::Federation;
 use bytes::Bytes;
-use futures_util::future::Either;
 use lictor_api::acl::digest;
 use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcRequest};
-use lictor_api::rpc::wan::{REQUEST, REQUEST_WITH_AGE, Request, WanError};
+use lictor_api::rpc::wan::{REQUEST, ROWS, Request, WanError};
 use lictor_api::rpc::{self, Failed};
 use lictor_catalog::Store;
 use serde::de::DeserializeOwned;
@@ -86,15 +85,14 @@ fn discovery_token<H: Host>(host: &H, secret: &str) -> String {
 }
 
 /// Sends a request to one server of another datacenter.
-pub(crate) async fn send_to<H: Host, R: request::Request>(
+pub(crate) async fn send_to<H: Host>(
     host: &H,
     server: SocketAddr,
-    request: R,
+    EncodedRequest(path, body): EncodedRequest,
     timeout: Duration,
-) -> Result<R::Response, Failed> {
+) -> Result<Bytes, Failed> {
     let to = ConnectionKey { server, kind: ConnectionKind::Remote };
-    let exchange = |path, body| async move { host.exchange(RpcRequest { to, path, body, timeout }).await?.body };
-    Ok(request::negotiate(&request, exchange).await?)
+    Ok(host.exchange(RpcRequest { to, path, body, timeout }).await?.body?)
 }
 
 /// The output of `future`, or `None` as soon as this server of another datacenter is silent.
@@ -128,13 +126,8 @@ async fn send<H: Host>(
         if timeout.is_zero() {
             break;
         }
-        let body = rpc::encode(&request);
-        let sent = match request {
-            Request::Part(_) | Request::Failover { .. } => {
-                Either::Left(send_to(host, server, RemoteRowsRequest([REQUEST_WITH_AGE, REQUEST], body), timeout))
-            }
-            _ => Either::Right(send_to(host, server, EncodedRequest(REQUEST, body), timeout)),
-        };
+        let path = if matches!(request, Request::Part(_) | Request::Failover { .. }) { ROWS } else { REQUEST };
+        let sent = send_to(host, server, EncodedRequest(path, rpc::encode(&request)), timeout);
         drop(request);
         match unless_silent(host, server, sent).await {
             Some(Ok(response)) => return Ok(response),

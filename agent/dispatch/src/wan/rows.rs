@@ -31,12 +31,12 @@ pub(crate) struct Part {
     pub(crate) age: Duration,
 }
 
-pub(crate) fn encode(part: Result<Part, WanError>, with_age: bool) -> Bytes {
+pub(crate) fn encode(part: Result<Part, WanError>) -> Bytes {
     let (age, datacenter, rows) = match part {
         Ok(Part { datacenter, rows, age }) => (age, Ok(datacenter), rows.encode(None)),
         Err(error) => (Duration::ZERO, Err(error), Bytes::new()),
     };
-    if with_age { rpc::encode_with_rows(&(age, datacenter), &rows) } else { rpc::encode_with_rows(&datacenter, &rows) }
+    rpc::encode_with_rows(&(age, datacenter), &rows)
 }
 
 pub(crate) fn decode(response: &[u8]) -> Result<Part, WanError> {

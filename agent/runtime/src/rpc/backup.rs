@@ -1,12 +1,10 @@
 //! Requests a backup from a server.
 
 use super::client::{Client, Sender, full, post, refusal};
-use super::pool::ServerConnection;
 use crate::body::FrameReader;
 use crate::body::channel::ChannelBody;
 use bytes::Bytes;
-use http::{HeaderValue, StatusCode};
-use lictor_api::acl::{PERMISSION_DENIED, TOKEN_NOT_FOUND};
+use http::StatusCode;
 use lictor_api::rpc::transport::ConnectionKind;
 use lictor_api::rpc::{self, AskedToSave, Failed, Saved};
 use lictor_core::unserved::Unserved;
@@ -31,18 +29,6 @@ impl From<Failed> for BackupError {
     }
 }
 
-impl BackupError {
-    fn of_refusal(denied: Option<&HeaderValue>, refusal: Failed) -> Self {
-        let Failed::Refused(reason) = refusal else { return Self::Failed(refusal) };
-        let is_denied = match denied {
-            Some(denied) => denied == "true",
-            // Servers of earlier releases send no such header, and tell a denial only by Consul's words.
-            None => reason.starts_with(PERMISSION_DENIED) || reason.ends_with(TOKEN_NOT_FOUND),
-        };
-        if is_denied { Self::Denied(reason) } else { Self::Failed(Failed::Refused(reason)) }
-    }
-}
-
 impl Client {
     /// Requests a backup. It has its own connection: it takes long, and short calls must not wait for it.
     pub async fn save(
@@ -51,15 +37,13 @@ impl Client {
         message: &AskedToSave,
         token: &str,
     ) -> Result<Result<(Saved, ChannelBody), Unserved>, Failed> {
-        let ServerConnection { sender, paths, .. } = self.connect(to).await?;
-        let (path, body) = if paths.serve("/save/2") {
-            ("/save/2", rpc::encode(&(message, token)))
-        } else {
-            ("/save", rpc::encode(message))
-        };
-        begin_backup(sender, path, body, Duration::from_millis(message.budget_ms)).await.map_err(|error| match error {
-            BackupError::Denied(reason) => Failed::Refused(reason),
-            BackupError::Failed(failed) => failed,
+        let sender = self.connect(to).await?.sender;
+        let body = rpc::encode(&(message, token));
+        begin_backup(sender, rpc::SAVE, body, Duration::from_millis(message.budget_ms)).await.map_err(|error| {
+            match error {
+                BackupError::Denied(reason) => Failed::Refused(reason),
+                BackupError::Failed(failed) => failed,
+            }
         })
     }
 
@@ -81,8 +65,11 @@ async fn begin_backup(
     let begun = async {
         let response = post(&mut sender, path, full(body)).await.or(Err(Failed::Lost))?;
         if response.status() != StatusCode::OK {
-            let denied = response.headers().get(DENIED).cloned();
-            return Err(BackupError::of_refusal(denied.as_ref(), refusal(response).await.into()));
+            let is_denied = response.headers().get(DENIED).is_some_and(|denied| denied == "true");
+            return Err(match refusal(response).await.into() {
+                Failed::Refused(reason) if is_denied => BackupError::Denied(reason),
+                failed => BackupError::Failed(failed),
+            });
         }
         let mut frames = FrameReader::new(response.into_body(), 4096);
         let head = frames.next().await.ok().flatten().ok_or(Failed::Lost)?;
@@ -90,25 +77,4 @@ async fn begin_backup(
         Ok(head.map(|saved| (saved, ChannelBody::relayed(frames))))
     };
     tokio::time::timeout(timeout, begun).await.unwrap_or(Err(BackupError::Failed(Failed::Lost)))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_header_decides_whether_a_refusal_is_a_denial() {
-        let is_denied = |header: Option<&'static str>, reason: &str| {
-            let header = header.map(HeaderValue::from_static);
-            matches!(
-                BackupError::of_refusal(header.as_ref(), Failed::Refused(reason.to_owned())),
-                BackupError::Denied(_)
-            )
-        };
-        assert!(is_denied(Some("true"), "in any words"));
-        assert!(!is_denied(Some("false"), "No path to datacenter ACL not found"));
-        assert!(is_denied(None, "Permission denied: the client lacks acl:write"));
-        assert!(is_denied(None, "ACL not found"));
-        assert!(!is_denied(None, "No path to datacenter"));
-    }
 }

@@ -56,7 +56,7 @@ impl Client {
             request.path == "/call" && request.to.kind == ConnectionKind::Bulk && request.body.len() <= MESSAGE_MAX;
         // The list of connections and this call hold two references.
         let is_busy = Arc::strong_count(pooled) > 2;
-        if !is_small_call || !is_busy || !pooled.get()?.as_ref().ok()?.has_batches {
+        if !is_small_call || !is_busy || pooled.get()?.is_err() {
             return None;
         }
         match self.enqueue(request.to.server, request.body.clone(), request.timeout).await {

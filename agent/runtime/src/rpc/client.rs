@@ -224,12 +224,12 @@ impl Client {
 
     /// Whether a new connection carries the greeting, but no message that fills a packet.
     pub(crate) async fn loses_large_packets(&self, to: SocketAddr) -> bool {
-        let Ok(ServerConnection { mut sender, paths, .. }) = self.connect(to).await else { return false };
+        let Ok(ServerConnection { mut sender, .. }) = self.connect(to).await else { return false };
         let echo = async {
             let response = post(&mut sender, rpc::ECHO, full(vec![0; MESSAGE_MAX].into())).await.ok()?;
             whole(response.into_body(), MESSAGE_MAX).await.ok()
         };
-        paths.serve(rpc::ECHO) && tokio::time::timeout(KEEP_ALIVE, echo).await.is_err()
+        tokio::time::timeout(KEEP_ALIVE, echo).await.is_err()
     }
 
     /// Requests a certificate, which an agent may do before it has one.

@@ -26,7 +26,8 @@ async fn server() -> (SocketAddr, mpsc::UnboundedReceiver<()>) {
             if accepted.send(()).is_err() {
                 return;
             }
-            let greet = service_fn(async |_: Request<Incoming>| Ok::<_, Infallible>(Response::new(full(Bytes::new()))));
+            let greet =
+                service_fn(async |_: Request<Incoming>| Ok::<_, Infallible>(Response::new(full("/call".into()))));
             let serving = hyper::server::conn::http2::Builder::new(task::Executor);
             tokio::spawn(serving.serve_connection(TokioIo::new(stream), greet));
         }
@@ -129,11 +130,10 @@ async fn more_calls_than_one_connection_takes_get_another_which_closes_after_the
 
 #[tokio::test]
 async fn what_an_older_server_does_not_serve_is_not_sent() {
-    // It answers the greeting with an empty body, as the first release does.
     let (address, _connections) = server().await;
     let client = client();
     let send = async |path| client.request(address, &EncodedRequest(path, Bytes::new()), CONNECT_TIMEOUT).await;
-    assert_eq!(send("/submit").await, Ok(Bytes::new()));
+    assert_eq!(send("/call").await, Ok("/call".into()));
     assert!(matches!(send("/of-a-later-release").await, Err(Failed::Refused(reason)) if reason.contains("upgrade it")));
 }
 

@@ -12,7 +12,7 @@ use hyper::body::{Body, Incoming};
 use lictor_api::hub::BULK;
 use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError, RpcRequest, RpcResponse};
 use lictor_api::rpc::{self, CALL_MAX, Failed, wan};
-use lictor_dispatch::servers::request::{EncodedRequest, Request, negotiate};
+use lictor_dispatch::servers::request::{EncodedRequest, Request};
 use lictor_dispatch::wan::state::SILENCE_MAX;
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -52,10 +52,9 @@ impl Client {
         request: &R,
         timeout: Duration,
     ) -> Result<R::Response, Failed> {
-        let exchange = |path, body| async move {
-            self.exchange_alone(&self.pool.get(to), RpcRequest { to, path, body, timeout }).await?.body
-        };
-        Ok(negotiate(request, exchange).await?)
+        let encoded = RpcRequest { to, path: request.path(), body: request.encode(), timeout };
+        let body = self.exchange_alone(&self.pool.get(to), encoded).await?.body?;
+        Ok(request.decode(body)?)
     }
 
     async fn exchange_alone(&self, pooled: &PooledConnection, request: RpcRequest) -> Result<RpcResponse, RpcError> {

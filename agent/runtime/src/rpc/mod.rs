@@ -9,7 +9,7 @@
 //! pool.
 //!
 //! The long-lived streams are in `consensus`, for messages between servers, and in `subscription`, for updates of the
-//! client cache; `follow` is the subscription of earlier releases. `backup` downloads a backup, and `claims` probes a
+//! client cache. `backup` downloads a backup, and `claims` probes a
 //! member that claims to be a server.
 
 pub(crate) mod backup;
@@ -18,7 +18,6 @@ pub(crate) mod claims;
 pub mod client;
 mod consensus;
 mod exchange;
-pub mod follow;
 mod pool;
 mod revocable;
 pub(crate) mod subscription;

@@ -5,8 +5,7 @@ use super::client::Sender;
 use crate::limits::pacing::Pacer;
 use crate::os::clock;
 use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind};
-use lictor_api::rpc::views::HOME_SUBSCRIBE;
-use lictor_api::rpc::{CALLS, Failed, Paths};
+use lictor_api::rpc::{Failed, Paths};
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_dispatch::servers::state::Timing;
@@ -25,7 +24,6 @@ pub(super) const CALLS_MAX: usize = 8192;
 pub(super) struct ServerConnection {
     pub(super) sender: Sender,
     pub(super) paths: Arc<Paths>,
-    pub(super) has_batches: bool,
     /// Only to another datacenter.
     pub(super) pacer: Option<Pacer>,
     /// A large update of the subscription is arriving, behind which a response would have to wait.
@@ -35,7 +33,7 @@ pub(super) struct ServerConnection {
 impl ServerConnection {
     pub(super) fn new(sender: Sender, greeting: &[u8], pacer: Option<Pacer>) -> Self {
         let paths = Arc::new(Paths::read(greeting));
-        Self { sender, has_batches: paths.serve(CALLS), paths, pacer, is_congested: Arc::default() }
+        Self { sender, paths, pacer, is_congested: Arc::default() }
     }
 }
 
@@ -60,11 +58,6 @@ fn is_usable(pooled: &PooledConnection) -> bool {
         Some(Err(_)) => false,
         None => Arc::strong_count(pooled) > 1,
     }
-}
-
-/// Whether it leads to a server of an earlier release, whose status must still be polled.
-fn is_polled(pooled: &PooledConnection) -> bool {
-    matches!(pooled.get(), Some(Ok(connection)) if !connection.paths.serve(HOME_SUBSCRIBE) && is_usable(pooled))
 }
 
 impl ConnectionPool {
@@ -126,7 +119,7 @@ impl ConnectionPool {
     /// Closes the connections that have had no call for their idle timeout. Calls that are still open count as of now.
     pub(super) fn close_idle(&self, now: Instant, timing: Timing) {
         lock(&self.0).retain(|key, connections| {
-            if connections.all.iter().any(|pooled| Arc::strong_count(pooled) > 1 || is_polled(pooled)) {
+            if connections.all.iter().any(|pooled| Arc::strong_count(pooled) > 1) {
                 connections.last_used = now;
             }
             now.since(connections.last_used) < timing.idle_timeout(key.kind)

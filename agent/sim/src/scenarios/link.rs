@@ -7,7 +7,6 @@ use crate::scenarios::network::each_seed;
 use crate::{MS, SECOND, Setup, World};
 use lictor_api::call::Method;
 use lictor_api::rpc::transport::{ConnectionKind, RpcError};
-use lictor_api::rpc::views::{HOME_SUBSCRIBE, IDENTIFY, LEGACY_VIEW, REGISTRATION, VIEW};
 use lictor_base::sync::lock;
 use lictor_consensus::Algorithm;
 use lictor_core::unserved::Unserved;
@@ -28,7 +27,6 @@ enum Fault {
     Refusing,
     Overloaded,
     CutOff,
-    EarlierRelease,
     /// At all servers.
     NoNewConnections,
 }
@@ -89,10 +87,6 @@ impl Trial {
             Fault::Refusing => self.set_port_fault(server, refusal(RpcError::Denied("no".to_owned()), 0)),
             Fault::Overloaded => self.set_port_fault(server, refusal(Unserved::Busy.into(), 700)),
             Fault::CutOff => self.world.net.partition(&[&[server], &[(server + 1) % 3, (server + 2) % 3]]),
-            Fault::EarlierRelease => {
-                let missing_paths = &[VIEW, LEGACY_VIEW, IDENTIFY, REGISTRATION, HOME_SUBSCRIBE];
-                self.set_port_fault(server, PortFault { missing_paths, ..PortFault::default() });
-            }
             Fault::NoNewConnections => {
                 for server in 0..3 {
                     self.set_port_fault(server, PortFault { drops_handshakes: true, ..PortFault::default() });
@@ -205,11 +199,6 @@ fn an_overloaded_server_fails_no_request() {
 #[test]
 fn a_server_that_is_cut_off_fails_no_request() {
     each_seed(1, |algorithm, seed| check(Fault::CutOff, algorithm, seed));
-}
-
-#[test]
-fn a_server_of_an_earlier_release_fails_no_request() {
-    each_seed(1, |algorithm, seed| check(Fault::EarlierRelease, algorithm, seed));
 }
 
 #[test]

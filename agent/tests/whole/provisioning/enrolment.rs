@@ -40,7 +40,8 @@ async fn an_invitation_admits_one_machine_until_its_token_is_deleted() {
     assert_eq!(tokens_of(&secure, "web1").await, tokens);
 
     let certificate = certificate_of(&first);
-    let stream = Port::open(&secure, Some(&certificate), "web1").await.stream("/follow", frame(&encode(&""))).await;
+    let stream =
+        Port::open(&secure, Some(&certificate), "web1").await.stream("/subscribe/5", frame(&encode(&""))).await;
     let token = tokens.iter().find(|token| token["NodeIdentities"].is_array()).unwrap();
     secure
         .admin_request("DELETE", &format!("/v1/acl/token/{}", token["AccessorID"].as_str().unwrap()), Value::Null)

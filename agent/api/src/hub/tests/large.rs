@@ -96,11 +96,7 @@ fn web() -> Key {
 
 /// Waits for a change of `part`, which has this version.
 fn subscribe(bench: &mut Bench, id: WaitId, part: &Store, version: u64) {
-    let subject = Subject::View {
-        scope: Scope::Service("web".to_owned()),
-        known: Some((version, part.last_change())),
-        legacy: true,
-    };
+    let subject = Subject::View { scope: Scope::Service("web".to_owned()), known: Some((version, part.last_change())) };
     bench.wait(id, plain(subject), Index(version));
 }
 
@@ -225,7 +221,7 @@ fn a_subscriber_gets_only_the_node_that_changed_or_went() {
     let mut bench = Bench::new(10);
     let scope = Scope::Service("web".to_owned());
     let mut part = bench.view.store.part(&scope);
-    let mut version = part.fingerprint().unwrap();
+    let mut version = part.digest();
     for (command, node, instances) in [(register(3, "web", Status::Critical), "n3", 1), (deregister(4), "n4", 0)] {
         subscribe(&mut bench, 1, &part, version);
         bench.finish();
@@ -247,7 +243,7 @@ fn a_subscriber_gets_only_the_node_that_changed_or_went() {
 fn a_barrier_follows_the_deltas_of_earlier_changes_but_waits_for_no_list() {
     let mut bench = Bench::new(10);
     let part = bench.view.store.part(&Scope::Service("web".to_owned()));
-    subscribe(&mut bench, 1, &part, part.fingerprint().unwrap());
+    subscribe(&mut bench, 1, &part, part.digest());
     // The evaluation that has started does not see this.
     bench.apply(deregister(0));
     bench.wait(2, plain(Subject::Barrier), Index(0));

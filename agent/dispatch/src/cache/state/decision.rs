@@ -51,15 +51,12 @@ pub(crate) enum Decision {
 impl Entries {
     pub(crate) fn decide(&mut self, lookup: Lookup<'_>, connectivity: Connectivity) -> Decision {
         let Lookup { scope, max_age, now, .. } = lookup;
-        let substitute = self.substitute(scope, now);
-        let key = substitute.as_ref().unwrap_or(scope);
-        let mut view = self.without_fetch(key, connectivity != Connectivity::Online, now);
+        let mut view = self.without_fetch(scope, connectivity != Connectivity::Online, now);
         // The owner of an address cannot be subscribed to.
-        if view.is_none() && matches!(scope, Scope::Address(_)) && !self.has_existed(key) {
-            view = self.just_fetched(key, now);
+        if view.is_none() && matches!(scope, Scope::Address(_)) && !self.has_existed(scope) {
+            view = self.just_fetched(scope, now);
         }
         if let Some(view) = view
-            && view.store.covers(scope)
             && self.is_usable(&view, lookup, STALE)
         {
             return Decision::Serve(view);
@@ -100,13 +97,6 @@ impl Entries {
         let can_subscribe = self.peek(scope, now).is_some() && !matches!(scope, Scope::Address(_));
         // Random names are rarely repeated, and must not each cost a subscription.
         is_fetched && (self.has_existed(scope) || was_cached || (can_subscribe && self.has_few_missing_names(now)))
-    }
-
-    /// The plain service scope to request in place of a mesh scope, until the servers are known to support those. A
-    /// server of an earlier release would end the whole subscription.
-    pub(crate) fn substitute(&self, scope: &Scope, now: Instant) -> Option<Scope> {
-        let service = scope.mesh_service()?;
-        if self.has_mesh || self.peek(scope, now).is_some() { None } else { Some(Scope::Service(service.to_owned())) }
     }
 
     /// A view that is recent enough to be used without a subscription.

@@ -111,8 +111,6 @@ pub struct Entries {
     /// This agent's last write to the catalog.
     own_write: Option<OwnWrite>,
     last_request: u64,
-    /// Whether a view has shown the mesh's feature level.
-    pub(crate) has_mesh: bool,
     /// Whether any rows have changed since the last save.
     has_unsaved_changes: bool,
 }
@@ -206,7 +204,7 @@ impl Entries {
         let is_current = |index| relation != Relation::Superseded && stamp.index.is_none_or(|theirs| theirs >= index);
         self.token_expires_ms = token_expires_ms.or(self.token_expires_ms);
         let (scope, rows) = match content {
-            Content::Unchanged | Content::Status { .. } | Content::Home(_) => {
+            Content::Unchanged | Content::Unused | Content::Home(_) => {
                 self.confirm(stamp.index, confirmed, |sent, index| sent < request && is_current(index));
                 self.renew_coordinates(now);
                 return None;
@@ -415,13 +413,6 @@ impl Entries {
                 view.watch = Watch::Closed;
                 self.unwatched.insert(scope.clone());
             }
-        }
-    }
-
-    /// No server offers subscriptions, so every query needs a fetch.
-    pub fn follow_none(&mut self) {
-        for (_, view) in self.views.iter_mut() {
-            view.deactivate();
         }
     }
 

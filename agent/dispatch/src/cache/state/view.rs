@@ -120,9 +120,7 @@ impl CachedView {
         };
         let base = self.rows.as_ref().map(|(base, _)| (**base).clone());
         let verified = |store: Store, fingerprint| {
-            // Servers of earlier releases send the fingerprint.
-            (store.digest() == fingerprint || store.fingerprint() == Some(fingerprint))
-                .then(|| (store.last_change(), store, fingerprint))
+            (store.digest() == fingerprint).then(|| (store.last_change(), store, fingerprint))
         };
         let replaced = match (replacement, base) {
             (Replacement::Whole { fingerprint }, _) | (Replacement::Additions { fingerprint }, None) => {

@@ -34,16 +34,11 @@ impl HeartbeatReader {
         self.interval
     }
 
-    /// Ignores a response without a status, as from an earlier release.
     pub(super) fn read<H: Host>(&mut self, host: &H, update: &Update) {
-        let (node, leader, status) = match &update.content {
-            Content::Status { node, leader } => (*node, *leader, None),
-            Content::Home(status) => (status.node, status.leader, Some(Arc::new(HomeStatus::clone(status)))),
-            _ => return,
-        };
-        if let Some(status) = &status {
-            self.interval = Duration::from_millis(status.interval_ms.into()).clamp(INTERVAL_MIN, INTERVAL_MAX);
-        }
+        let Content::Home(status) = &update.content else { return };
+        let HomeStatus { node, leader, .. } = **status;
+        self.interval = Duration::from_millis(status.interval_ms.into()).clamp(INTERVAL_MIN, INTERVAL_MAX);
+
         let mut table = servers::table(host);
         table.record(self.server, Observation::Arrival(ConnectionKind::Shared), host.now());
         table.record(self.server, Observation::Response { leader }, host.now());
@@ -57,19 +52,15 @@ impl HeartbeatReader {
                 server: self.server,
                 requested: Instant(update.request),
                 registration: Registration { stamp: update.stamp, node },
-                ahead_ms: status
-                    .as_ref()
-                    .map_or(0, |status| i128::from(host.unix_ms()) - i128::from(status.server.unix_ms)),
-                status: status.clone(),
+                ahead_ms: i128::from(host.unix_ms()) - i128::from(status.server.unix_ms),
+                status: Arc::new(HomeStatus::clone(status)),
             },
             host.now(),
         );
         let misrouted = table.take_misrouted(host.now());
         drop(table);
         misrouted.into_iter().for_each(|key| host.close(key));
-        if let Some(status) = &status {
-            self.renew_tokens(host, update, status);
-        }
+        self.renew_tokens(host, update, status);
         host.state().servers().new_heartbeat.notify_one();
     }
 

@@ -70,10 +70,9 @@ impl Cluster {
                 }
                 let report = Report { zone: (at / 2).to_string(), ..worker.report(self.now) };
                 let permissions = if kind == 'd' { Permissions::nothing() } else { Permissions::default() };
-                let is_legacy = at % 2 == 1;
-                let report = Report::decode(&report.encode(is_legacy), is_legacy).unwrap();
+                let report = Report::decode(&report.encode()).unwrap();
                 let response = self.tally.receive(&format!("m{at}").into(), false, &permissions, report, self.now);
-                match Response::decode(&response.encode(is_legacy), is_legacy).unwrap() {
+                match Response::decode(&response.encode()).unwrap() {
                     Response::Accepted(response) => worker.accept(response, &MonitorConfig::default(), self.now),
                     _ => worker.resend(),
                 }

@@ -39,9 +39,8 @@ pub(crate) struct Heartbeat {
     pub(crate) server: SocketAddr,
     pub(crate) requested: Instant,
     pub(crate) registration: Registration,
-    /// `None` from an earlier release.
-    pub(crate) status: Option<Arc<HomeStatus>>,
-    /// How far this machine's clock is ahead of the server's, if there is a status.
+    pub(crate) status: Arc<HomeStatus>,
+    /// How far this machine's clock is ahead of the server's.
     pub(crate) ahead_ms: i128,
 }
 

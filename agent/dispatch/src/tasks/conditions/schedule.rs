@@ -28,7 +28,7 @@ pub(super) struct Schedule {
 }
 
 fn heartbeat<H: Host>(host: &H) -> Option<Heartbeat> {
-    host.state().servers().heartbeat().filter(|heartbeat| heartbeat.status.is_some())
+    host.state().servers().heartbeat()
 }
 
 impl Schedule {

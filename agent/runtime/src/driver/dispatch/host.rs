@@ -255,8 +255,8 @@ impl Host for Dispatcher {
     }
 
     async fn exchange(&self, request: RpcRequest) -> Result<RpcResponse, RpcError> {
-        let is_forwarded = matches!(request.path, "/call" | "/submit/2" | "/submit");
-        let is_counted = is_forwarded || matches!(request.path, IDENTIFY | "/identify");
+        let is_forwarded = matches!(request.path, "/call" | lictor_api::rpc::SUBMIT);
+        let is_counted = is_forwarded || request.path == IDENTIFY;
         // A stop waits for these.
         let _in_flight =
             (is_forwarded && request.to.kind != ConnectionKind::Blocking).then(|| self.handle.in_flight.subscribe());

@@ -2,7 +2,6 @@
 
 mod batch;
 mod enrolment;
-mod follow;
 mod slots;
 mod subscription;
 
@@ -45,7 +44,7 @@ use lictor_core::unserved::Unserved;
 use lictor_dispatch::admission;
 use lictor_dispatch::admission::state::Class;
 use lictor_dispatch::port::enrol;
-use lictor_dispatch::port::{self, Endpoint, HeartbeatFormat, MESSAGE_MAX, Peer, PeerConnection, PortError, Unary};
+use lictor_dispatch::port::{self, Endpoint, MESSAGE_MAX, Peer, PeerConnection, PortError, Unary};
 use lictor_gossip::Lineage;
 use serde::de::DeserializeOwned;
 use socket2::{SockRef, Socket};
@@ -176,7 +175,7 @@ async fn connection(
     let streams_max = if caller.peer == Peer::Unverified { UNVERIFIED_STREAMS_MAX } else { STREAMS_MAX };
     let is_client = matches!(caller.peer, Peer::Agent(_) | Peer::Client);
     if let Some(socket) = socket.load().as_ref().filter(|_| is_client) {
-        // Earlier releases do not reset a connection that they give up, and its writes arrive while this end is open.
+        // The reset of a connection that an agent has given up may be lost, and its writes arrive while this end is open.
         let _ = keep_alive(socket, KEEP_ALIVE, Duration::from_secs(2), 5);
     }
     let batched = Arc::new(Semaphore::new(STREAMS_MAX as usize));
@@ -354,26 +353,22 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
             }
         }
         Endpoint::Unary(request) => match connection.unary(request, body).await? {
-            Some(Message(parts)) if matches!(request, Unary::Remote { .. }) => {
+            Some(Message(parts)) if request == Unary::Remote => {
                 Response::new(Either::Right(connection.pacer.pace(parts)))
             }
             Some(Message(parts)) => connection.with_leader(Either::Left(SlicedBody(parts))),
             None => reply(StatusCode::PAYLOAD_TOO_LARGE, Bytes::new()),
         },
         Endpoint::Calls => connection.with_leader(batch::serve(body, connection).await?),
-        Endpoint::Follow => {
-            admission::start(&**dispatcher, Class::Subscription, caller.name()).await?;
-            streamed(follow::serve(body, dispatcher).await?)
-        }
-        Endpoint::Subscribe(format, heartbeats) => {
+        Endpoint::Subscribe => {
             let admitted = admission::start(&**dispatcher, Class::Subscription, caller.name()).await;
             admitted.inspect_err(|_busy| caller.cancel_subscription())?;
-            connection.is_home.store(heartbeats == HeartbeatFormat::Home, Ordering::Relaxed);
+            connection.is_home.store(true, Ordering::Relaxed);
             let connection = Arc::clone(connection);
-            let heartbeat = move |view: &_| connection.caller.heartbeat(&*connection.dispatcher, view, heartbeats);
-            streamed(subscription::serve(body, format, heartbeat, dispatcher).await?)
+            let heartbeat = move |view: &_| connection.caller.heartbeat(&*connection.dispatcher, view);
+            streamed(subscription::serve(body, heartbeat, dispatcher).await?)
         }
-        Endpoint::Save { token } => save(body, token, connection).await?,
+        Endpoint::Save => save(body, connection).await?,
         Endpoint::SaveBeforeRestore => {
             let token: String = connection.message(body, MESSAGE_MAX).await?;
             match Box::pin(dispatcher.save_before_restore(&token)).await {
@@ -423,9 +418,8 @@ fn backup_response(saved: Saved, archive: ChannelBody) -> PortResponse {
     streamed(archive.after(backup_head(Ok(saved))))
 }
 
-async fn save(body: Incoming, token: bool, connection: &Connection) -> Result<PortResponse, PortError> {
-    let (body, _permit) = connection.read(body, MESSAGE_MAX).await?.ok_or(Unserved::Busy)?;
-    let (request, token) = port::with_token(&body, token)?;
+async fn save(body: Incoming, connection: &Connection) -> Result<PortResponse, PortError> {
+    let (request, token): (_, String) = connection.message(body, MESSAGE_MAX).await?;
     Ok(match connection.dispatcher.save_forwarded(request, &token).await {
         Ok(Ok((saved, archive))) => backup_response(saved, archive),
         Ok(Err(denial)) => refuse_backup(denial.into(), true),

@@ -7,25 +7,24 @@ use crate::os::task;
 use crate::rpc::subscription::QUEUE;
 use bytes::Bytes;
 use hyper::body::Incoming;
-use lictor_api::rpc::views::{Content, Duplex};
+use lictor_api::rpc::views::{Content, Duplex, Request};
 use lictor_api::rpc::{self, Failed};
 use lictor_core::view::View;
 use lictor_dispatch::cache::views;
-use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use tokio::sync::mpsc::{self, Sender};
 
 /// Maximum size of a client's frame, in bytes: a token, or a name.
 const REQUEST_MAX: usize = 1100;
 
-pub(super) struct ServerEnd {
+struct ServerEnd {
     requests: FrameReader<Incoming>,
     responses: Sender<Chunk>,
 }
 
 impl ServerEnd {
     /// Returns the stream, the client's token, and the body of the response.
-    pub(super) async fn accept(body: Incoming) -> Result<(Self, String, ChannelBody), BodyError> {
+    async fn accept(body: Incoming) -> Result<(Self, String, ChannelBody), BodyError> {
         let mut requests = FrameReader::new(body, REQUEST_MAX);
         let first = requests.next().await?.ok_or(BodyError::Broken)?;
         let token = rpc::decode(&first).or(Err(BodyError::Broken))?;
@@ -34,12 +33,12 @@ impl ServerEnd {
     }
 }
 
-impl<T: DeserializeOwned> Duplex<Bytes, T> for ServerEnd {
+impl Duplex<Bytes, Request> for ServerEnd {
     async fn send(&mut self, message: Bytes) -> Result<(), Failed> {
         self.responses.send(Ok(Some(frame(&message)))).await.or(Err(Failed::Lost))
     }
 
-    async fn receive(&mut self) -> Result<T, Failed> {
+    async fn receive(&mut self) -> Result<Request, Failed> {
         let request = self.requests.next().await.ok().flatten().ok_or(Failed::Lost)?;
         rpc::decode(&request).or(Err(Failed::Lost))
     }
@@ -48,7 +47,6 @@ impl<T: DeserializeOwned> Duplex<Bytes, T> for ServerEnd {
 /// Serves a subscription in a task of its own, and returns the body of the response.
 pub(super) async fn serve(
     body: Incoming,
-    format: views::Format,
     heartbeat: impl Fn(&View) -> Content + Send + 'static,
     dispatcher: &Arc<Dispatcher>,
 ) -> Result<ChannelBody, BodyError> {
@@ -56,7 +54,7 @@ pub(super) async fn serve(
     let dispatcher = Arc::clone(dispatcher);
     // Cooperative scheduling would suspend watches that are ready, and let a heartbeat overtake them.
     task::spawn(tokio::task::unconstrained(async move {
-        views::subscription(&*dispatcher, &token, format, heartbeat, stream).await
+        views::subscription(&*dispatcher, &token, heartbeat, stream).await
     }));
     Ok(response)
 }

@@ -45,7 +45,7 @@ fn denial(outcome: Outcome) -> String {
 }
 
 async fn shows(port: &Port, scope: Scope, token: &str, word: &str) -> bool {
-    let request = AskedPart { token: token.to_owned(), ..AskedPart::without_token(scope, None) };
+    let request = AskedPart { scope, known: None, token: token.to_owned(), current: false };
     let (status, rows) = port.post("/part/3", encode(&request)).await;
     assert_eq!(status, 200);
     contains(&rows, word)
@@ -113,12 +113,6 @@ async fn a_node_is_read_by_its_own_certificate_or_by_a_token() {
     assert!(!shows(&port, db1(), "", SECRET).await, "the node's id is no credential");
     assert!(shows(&port, db1(), &token, SECRET).await);
 
-    // Earlier releases send their token only with writes.
-    let node = Node { name: "db1".into(), address: "127.0.0.99".to_owned(), ..Node::default() };
-    let write = Command::Register(Box::new(Register { node, ..Register::default() }));
-    assert_eq!(port.submit(&token, write).await, Outcome::Done);
-    assert!(shows(&port, db1(), "", SECRET).await);
-
     let query = json!({"Name": "public", "Token": secure.root, "Service": {"Service": SECRET, "Tags": ["public"]}});
     secure.admin_request("POST", "/v1/query", query).await;
     assert!(!shows(&port, Scope::Prepared("public".to_owned()), "", "db1").await, "the query leaves this instance out");
@@ -138,7 +132,7 @@ async fn a_connection_ends_with_its_certificate() {
     let almost_a_day_ago = lictor_runtime::os::clock::unix_ms() / 1000 - 24 * 3600 + 8;
     let PemPair { certificate, key } = agents::certify(&new, &ca, almost_a_day_ago).unwrap();
     let port = Port::open(&secure, Some((certificate + &key).as_bytes()), "web1").await;
-    closed(port.stream("/follow", frame(&encode(&""))).await).await;
+    closed(port.stream("/subscribe/5", frame(&encode(&""))).await).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

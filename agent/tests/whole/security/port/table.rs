@@ -24,33 +24,24 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 44] = [
+const TABLE: [(&str, &str); 34] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
     ("/calls", "--ooooY"),
-    ("/submit", "--ooooo"),
     ("/submit/2", "--ooooY"),
-    ("/identify", "--ooooY"),
     ("/identify/2", "--ooooY"),
-    ("/part", "--ooooo"),
     ("/part/3", "--ooooY"),
     ("/part/current", "--ooooY"),
-    ("/view", "--ooooY"),
     ("/view/2", "--ooooY"),
     ("/subscribe/5", "--ooooY"),
-    ("/subscribe/4", "--ooooY"),
-    ("/follow", "--ooooY"),
-    ("/subscribe/2", "--ooooY"),
     // It is about the node in the greeting, which the certificate or the node's id must confirm.
     ("/registration", "--YYooY"),
     ("/status", "--YYooY"),
     ("/echo", "--YYYYY"),
     ("/servers", "--YYYYY"),
     // No caller is a live member, and no service has a minimum.
-    ("/monitor", "--ooooo"),
     ("/monitor/2", "--ooooo"),
     ("/protected", "--ooooo"),
-    ("/save", "-------"),
     ("/save/2", "------Y"),
     ("/save/before-restore", "------Y"),
     ("/letters", "-----Y-"),
@@ -64,7 +55,6 @@ const TABLE: [(&str, &str); 44] = [
     ("/certificate", "------Y"),
     ("/settings", "-------"),
     ("/refresh", "-----Y-"),
-    ("/relay/part", "--ooooY"),
     ("/relay/part/2", "--ooooY"),
     // There is no other datacenter.
     ("/relay/save", "-------"),
@@ -87,18 +77,14 @@ fn request(path: &str, token: &str) -> Bytes {
         "/hello" => hello("web1", Uuid::nil()),
         "/call" => forwarded(&token, "GET", "/v1/catalog/node/db1", ""),
         "/calls" => frame(&request("/call", &token)),
-        "/submit" => encode(&submission(registration("web1", SECRET))),
         "/submit/2" => encode(&(submission(registration("web1", SECRET)), token)),
-        "/identify" | "/identify/2" | "/save/before-restore" => encode(&token),
-        "/part" => encode(&scope),
+        "/identify/2" | "/save/before-restore" => encode(&token),
         "/part/3" | "/part/current" => encode(&AskedPart { scope, known: None, token, current: false }),
-        "/view" | "/view/2" => encode(&(1_u64, scope, token, Duration::ZERO)),
-        "/follow" => stream(encode(&watch)),
-        "/subscribe/2" | "/subscribe/4" | "/subscribe/5" => stream(encode(&(0_u8, 1_u64, watch, Index(0)))),
-        "/save" => encode(&save),
+        "/view/2" => encode(&(1_u64, scope, token, Duration::ZERO)),
+        "/subscribe/5" => stream(encode(&(0_u8, 1_u64, watch, Index(0)))),
         "/save/2" | "/wan/save" => encode(&(save, token)),
         "/relay/save" => encode(&(save, token, "dc2")),
-        "/relay/part" | "/relay/part/2" => {
+        "/relay/part/2" => {
             encode(&(datacenter, wan::PartRequest { scope, token: token.to_owned().into(), max_age: Duration::MAX }))
         }
         "/wan/hello" => {
@@ -113,7 +99,6 @@ fn request(path: &str, token: &str) -> Bytes {
             let key = lictor_api::ca::authority::generate().unwrap().public;
             encode(&AskedCertificate { datacenter, node, key, names: Vec::new(), addresses: Vec::new(), token })
         }
-        "/monitor" => encode(&(token, [0_u8; 5])),
         "/monitor/2" => encode(&(token, [0_u8; 6])),
         "/settings" => encode(&AskedSettings { datacenter, node, token, passed: false }),
         "/refresh" if token.is_empty() => encode(&RefreshRequest::Server { cluster: None }),
@@ -123,7 +108,7 @@ fn request(path: &str, token: &str) -> Bytes {
 }
 
 async fn response(port: &Port, path: &str, token: &str) -> (u16, Bytes) {
-    if !matches!(path, "/follow" | "/subscribe/2" | "/subscribe/4" | "/subscribe/5") {
+    if path != "/subscribe/5" {
         return port.post(path, request(path, token)).await;
     }
     let mut stream = port.stream(path, request(path, token)).await;
@@ -142,9 +127,8 @@ async fn verdict(port: &Port, path: &str, token: &str) -> char {
         (400, "/letters" | "/state" | "/bootstrap" | "/replica" | "/contacts" | "/suspects" | "/monitor/relayed") => {
             true
         }
-        (200, "/hello" | "/wan/hello" | "/save" | "/save/2" | "/wan/save" | "/certificate" | "/settings") => true,
-        (200, "/submit" | "/submit/2") => decode(&body) == Ok(Submitted::Applied(Outcome::Done)),
-        (200, "/identify") => decode::<Told>(&body).unwrap().unwrap().rights.service_read(SECRET),
+        (200, "/hello" | "/wan/hello" | "/save/2" | "/wan/save" | "/certificate" | "/settings") => true,
+        (200, "/submit/2") => decode(&body) == Ok(Submitted::Applied(Outcome::Done)),
         (200, "/identify/2") => decode::<(Told, Duration)>(&body).unwrap().0.unwrap().rights.service_read(SECRET),
         // The message ends with the node's optional index.
         (200, "/registration") => body.last() != Some(&0),
@@ -183,6 +167,10 @@ async fn every_path_serves_only_what_its_caller_may_have() {
     let (_, paths) = response(&Port::open(&secure, Some(&agent), "web1").await, "/hello", "").await;
     let paths: BTreeSet<_> = std::str::from_utf8(&paths).unwrap().lines().collect();
     assert_eq!(paths, TABLE.iter().map(|(path, _)| *path).collect(), "each path needs a row");
+
+    // What only earlier releases send gets an error that names the remedy.
+    let (status, reason) = Port::open(&secure, Some(&agent), "web1").await.post("/submit", Bytes::new()).await;
+    assert!(status == 404 && contains(&reason, "upgrade the older"), "{status} {reason:?}");
 
     // The leader, and the followers that forward to it.
     for server in &secure.servers {
