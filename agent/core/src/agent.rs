@@ -440,6 +440,7 @@ impl Agent {
         found.extend(self.role.as_ref().and_then(Role::starvation_condition));
         found.extend(self.role.iter().flat_map(|role| role.integrity_conditions(now)));
         found.extend(self.role.iter().flat_map(Role::voter_conditions));
+        found.extend(self.role.as_ref().and_then(Role::outdated_condition));
         found.extend(self.registry.conditions(now));
         effects.extend(self.monitor.update(now, found).map(Effect::Conditions));
     }

@@ -4,16 +4,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-/// The releases before this one, and the highest feature level of each.
-const EARLIER_RELEASES: [(&str, u32); 7] = [
-    ("93c3a3f", 1),
-    ("3a70198", 4),
-    ("2df3f55", 10),
-    ("985e917", 13),
-    ("aa29353", 14),
-    ("9b0f703", 14),
-    ("ea232a6", 15),
-];
+/// The lowest feature level at which this release writes, and that a server beside it must support.
+pub const LEVEL_MIN: u32 = 16;
+/// The release to which a server can be rolled back while the cluster has [`LEVEL_MIN`].
+pub const PREVIOUS_RELEASE: &str = "0.3.0";
 
 /// What an operator asks of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,9 +46,4 @@ pub struct ServerLevel {
     pub alive: bool,
     /// Null if it is not known.
     pub level: Option<u32>,
-}
-
-pub(crate) fn releases_that_support(level: u32) -> Vec<String> {
-    let releases = EARLIER_RELEASES.iter().filter(|(_, highest)| *highest >= level);
-    releases.map(|(name, _)| (*name).to_owned()).collect()
 }

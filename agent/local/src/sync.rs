@@ -199,9 +199,6 @@ pub struct AntiEntropy {
     /// The node's coordinate, and when it is next compared with the catalog's.
     coordinate: Option<Coordinate>,
     next_coordinate_sync: Option<Instant>,
-    /// Delay of the next full sync while the feature level is too low for a service. Zero at first, since the level
-    /// of a new cluster rises right after an agent may have read it.
-    level_delay: Duration,
     last_ticket: u64,
 }
 
@@ -254,7 +251,6 @@ impl AntiEntropy {
             failures: FailureLog::default(),
             coordinate: None,
             next_coordinate_sync: None,
-            level_delay: Duration::ZERO,
             last_ticket: 0,
         }
     }

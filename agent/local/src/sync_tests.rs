@@ -161,23 +161,6 @@ fn web() -> serde_json::Value {
 }
 
 #[test]
-fn named_ports_follow_soon_after_the_feature_level_has_risen() {
-    for (before, after) in [(Duration::ZERO, Duration::ZERO), (9 * SECOND, 2 * SECOND)] {
-        let mut bench = Bench::new(SyncOptions::default());
-        bench.leader();
-        bench.register(&json!({"Name": "api", "Ports": [{"Name": "http", "Port": 80, "Default": true}]}));
-        if !before.is_zero() {
-            bench.answer();
-            bench.after(before);
-        }
-        bench.write(Command::FeatureLevel(2));
-        bench.answer();
-        bench.after(after);
-        assert_eq!(bench.store.service("n1", "api").unwrap().extension.ports.len(), 1);
-    }
-}
-
-#[test]
 fn the_first_sync_waits_for_a_leader_and_then_for_nothing() {
     let mut bench = Bench::new(SyncOptions::default());
     bench.register(&web());

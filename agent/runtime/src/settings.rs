@@ -24,6 +24,7 @@ pub(crate) fn role_config(config: &Resolved, me: Uuid) -> RoleConfig {
         datacenter: config.datacenter.clone(),
         rpc: SocketAddr::new(config.addresses.advertise, config.ports.server),
         expect: config.bootstrap_expect,
+        level: lictor_catalog::command::FEATURE_LEVEL,
         algorithm: config.raft.algorithm,
         engine: Algorithm::make,
         consensus: consensus::Config {

@@ -249,13 +249,12 @@ impl Node {
             let role = Role::start(self.role_config(&facts, at_zero), &found, store, rng.split(), now);
             let mut role = role.map_err(|error| error.to_string())?;
             if self.bug != Some(Bug::LossIgnored) {
-                role.set_integrity(log.integrity(), now);
+                role.set_integrity(log.integrity());
             }
             if log.is_read_only() {
                 role.set_read_only();
             }
             role.set_hold(self.hold);
-            role.announce_level(self.level);
             role.set_history(if self.peers.is_empty() { History::None } else { History::Peers });
             (Some(role), Some(bug::storage(self.bug, log)))
         } else {
@@ -357,6 +356,7 @@ impl Node {
             datacenter: facts.config.datacenter.clone(),
             rpc: self.rpc_address(),
             expect: self.expect,
+            level: self.level.unwrap_or(lictor_catalog::command::FEATURE_LEVEL),
             algorithm: self.algorithm,
             engine: bug::engine(self.bug),
             consensus: self.consensus.clone(),

@@ -5,7 +5,7 @@ use super::intermediate;
 use super::rotation::{self, RootError};
 use super::vault::{Session, Vault, VaultError};
 use bytes::Bytes;
-use lictor_catalog::command::{CaUpdate, MeshCommand, PROVIDER_LEVEL, Successor};
+use lictor_catalog::command::{CaUpdate, MeshCommand, Successor};
 use lictor_catalog::model::Rotation;
 use lictor_catalog::replication::Intermediate;
 use lictor_catalog::{Authority, Store};
@@ -22,8 +22,6 @@ pub enum ProviderError {
     Root(#[from] RootError),
     #[error(transparent)]
     Vault(#[from] VaultError),
-    #[error("Vault can be used once all servers support it: upgrade them first")]
-    Level,
     #[error("this datacenter has no usable credentials for Vault: give them with `lictor connect ca set-config`")]
     NotStored,
     #[error(
@@ -77,9 +75,6 @@ pub struct Ca<'a> {
 impl Ca<'_> {
     pub async fn configure(&self, settings: &CaSettings, forced: bool) -> Result<MeshCommand, ProviderError> {
         let Some(mut provider) = settings.vault.clone() else { return self.built_in(settings, forced).await };
-        if self.store.feature_level() < PROVIDER_LEVEL {
-            return Err(ProviderError::Level);
-        }
         // Stored credentials never go to another server.
         if let Some(stored) = stored(self.store).ok().filter(|stored| stored.server == provider.server) {
             provider.credentials = provider.credentials.or(stored.credentials);

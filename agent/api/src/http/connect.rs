@@ -15,7 +15,6 @@ use base64::engine::general_purpose::STANDARD;
 use lictor_base::boolean::parse_bool;
 use lictor_base::json::Object;
 use lictor_catalog::acl::{Access, Resource};
-use lictor_catalog::command::MESH_LEVEL;
 use lictor_catalog::mesh::Intention;
 use lictor_catalog::{Command, Index, MeshCommand, MeshQuery, Query};
 use lictor_config::Options;
@@ -85,7 +84,7 @@ pub fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<
     if settings.vault.as_ref().is_some_and(VaultSettings::sends_files) {
         context.require(Access::Write, Resource::Acl, "")?;
     }
-    let is_rsa = matches!(settings.key_kind, Some(("rsa", _))) && store.feature_level() >= MESH_LEVEL;
+    let is_rsa = matches!(settings.key_kind, Some(("rsa", _)));
     if !context.view.leading {
         return Ok(Plan::Leader);
     }
@@ -93,21 +92,20 @@ pub fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<
     if is_rsa || settings.vault.is_some() || uses_vault(store) {
         return Ok(Plan::Composite(Box::new(Composite::Ca { settings: Box::new(settings), forced })));
     }
-    let command = match store.authority() {
-        Some(active) if store.feature_level() >= MESH_LEVEL => {
-            let invalid = |error: rotation::RootError| Reply::text(500, error.to_string());
-            let update = rotation::update(active, &settings, forced, context.unix_ms).map_err(invalid)?;
-            if let Some(new) = update.successor.as_ref().filter(|_| context.facts.config.certifies_agents()) {
-                rotation::verify_trial_agent(&new.root, &new.root, context.unix_ms / 1000).map_err(invalid)?;
-            }
-            if super::wan::is_federated(context) {
-                rotation::check_path_lengths(active, &update).map_err(invalid)?;
-            }
-            Command::Mesh(MeshCommand::ConfigureCa(Box::new(update)))
-        }
-        _ => Command::Signing(Box::new(settings::read(&config).map_err(settings_error)?)),
-    };
-    Ok(Plan::Write(command, WriteAnswer::Empty))
+
+    let active =
+        store.authority().ok_or_else(|| super::answer::refused_write(&lictor_catalog::Refusal::NoAuthority))?;
+    let invalid = |error: rotation::RootError| Reply::text(500, error.to_string());
+    let update = rotation::update(active, &settings, forced, context.unix_ms).map_err(invalid)?;
+    if let Some(new) = &update.successor
+        && context.facts.config.certifies_agents()
+    {
+        rotation::verify_trial_agent(&new.root, &new.root, context.unix_ms / 1000).map_err(invalid)?;
+    }
+    if super::wan::is_federated(context) {
+        rotation::check_path_lengths(active, &update).map_err(invalid)?;
+    }
+    Ok(Plan::Write(Command::Mesh(MeshCommand::ConfigureCa(Box::new(update))), WriteAnswer::Empty))
 }
 
 fn settings_error(problem: CaConfigError) -> Reply {

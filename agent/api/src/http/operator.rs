@@ -2,8 +2,6 @@
 
 use super::{Context, options, wire};
 use crate::call::{AgentAction, Call, Method, Plan, Reply};
-use lictor_catalog::command::SUCCESSOR_LEVEL;
-use lictor_core::server::tags::ServerTags;
 use lictor_core::upgrade::UpgradeOrder;
 use lictor_core::view::Server;
 use schemars::JsonSchema;
@@ -102,19 +100,12 @@ pub fn recover(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     Ok(Plan::Act(AgentAction::Recover(confirm)))
 }
 
-/// Shows, holds or finishes an upgrade. The leader does that, unless its release does not know these routes.
+/// Shows, holds or finishes an upgrade.
 pub(super) fn upgrade(context: &Context<'_>, call: &Call, order: UpgradeOrder) -> Result<Plan, Reply> {
     options::here(context, call)?;
-    let mut servers = context.local.members.iter().filter(|member| member.is_live()).filter_map(ServerTags::of);
-    let leader = context.view.leader.as_ref().and_then(|leader| servers.find(|server| server.rpc == leader.rpc));
-    let outdated_leader = leader.filter(|leader| leader.level < SUCCESSOR_LEVEL);
     let is_stale_read = order == UpgradeOrder::Status && call.params.has("stale");
     if !is_stale_read && !context.view.leading {
-        let Some(leader) = outdated_leader else { return Ok(Plan::Leader) };
-        if order == UpgradeOrder::Finish {
-            let text = format!("the leader at {} runs an earlier release: upgrade it first", leader.rpc);
-            return Err(Reply::text(500, text));
-        }
+        return Ok(Plan::Leader);
     }
     Ok(Plan::Act(AgentAction::Upgrade(order)))
 }

@@ -1,6 +1,5 @@
 //! Commands and transactions that the catalog refused, in Consul's words.
 
-use lictor_catalog::command::SUCCESSOR_LEVEL;
 use lictor_catalog::enrolment::EnrolmentRefusal;
 use lictor_catalog::model::ServiceName;
 use lictor_catalog::shared_node::SharedNodeRefusal;
@@ -48,12 +47,9 @@ pub fn text(refusal: &Refusal) -> String {
             "another restore came in between, or this one took too long; nothing was changed, try again".to_owned()
         }
         Refusal::Unsound(damaged) => format!("{damaged}; nothing was changed"),
-        Refusal::Level { needed: needed @ SUCCESSOR_LEVEL.., cluster } => format!(
+        Refusal::Level { needed, cluster } => format!(
             "this needs feature level {needed}, and the cluster is at {cluster}: upgrade all its servers, and then run \
              `lictor operator upgrade finish`; nothing was changed"
-        ),
-        Refusal::Level { needed, cluster } => format!(
-            "this needs feature level {needed}, and the cluster is at {cluster}: upgrade all its servers first; nothing was changed"
         ),
         Refusal::NameTaken { node, holder } => {
             format!("failed inserting node: Node name {node} is reserved by node {holder} with name {node}")

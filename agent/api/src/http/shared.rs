@@ -5,14 +5,13 @@
 
 use super::properties::Property;
 use super::route::Route;
-use super::{Context, acl, answer, refusal, wire};
+use super::{Context, acl, answer, wire};
 use crate::call::{AgentAction, Call, Plan, Read, Reply, Subject, WriteAnswer};
 use lictor_catalog::acl::{Access, Resource};
-use lictor_catalog::command::FLEET_LEVEL;
 use lictor_catalog::health::ReservedId;
 use lictor_catalog::model::{SERF_HEALTH, ServiceKind, ServiceName, folded};
 use lictor_catalog::shared_node::{InstanceChange, SHARED_NODE, SharedNodeCommand};
-use lictor_catalog::{Check, Command, Index, Node, Refusal, Service, Status, Store};
+use lictor_catalog::{Check, Command, Index, Node, Service, Status, Store};
 use lictor_config::MonitorConfig;
 use lictor_core::view::LocalView;
 use lictor_local::checks::monitored::{self, Unsupported};
@@ -96,10 +95,6 @@ pub(super) fn plan(context: &Context<'_>, call: &Call, route: &Route, rest: &str
     let store = &context.view.store;
     if !route.has(Property::Registration) {
         return Err(answer::not_found(&call.path));
-    }
-    if store.feature_level() < FLEET_LEVEL {
-        let reason = refusal::text(&Refusal::Level { needed: FLEET_LEVEL, cluster: store.feature_level() });
-        return Err(Reply::text(500, format!("The shared port is not usable yet: {reason}")));
     }
     let permitted = route.permission.permit(&context.speaker.may, SHARED_NODE, rest);
     permitted.map_err(|right| acl::denied(context.speaker, &right, route.permission))?;

@@ -11,7 +11,7 @@ pub struct ServerStatus {
     pub unix_ms: u64,
     pub has_leader: bool,
     /// The digest of the conditions that the catalog has for the caller's node. `None` if this server's state is
-    /// outdated, or if none can be written because the node is missing or the feature level is too low.
+    /// outdated, or if none can be written because the node is missing.
     pub conditions: Option<Digest>,
 }
 

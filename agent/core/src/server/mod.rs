@@ -48,9 +48,3 @@ fn living(members: &[Member], datacenter: &str) -> impl Iterator<Item = ServerTa
 pub fn rpc_addresses(members: &[Member], datacenter: &str) -> Vec<SocketAddr> {
     living(members, datacenter).map(|tags| tags.rpc).collect()
 }
-
-/// The highest feature level that all living servers of a datacenter support; `None`: there are none.
-#[must_use]
-pub fn offered_level(members: &[Member], datacenter: &str) -> Option<u32> {
-    living(members, datacenter).map(|tags| tags.level).min()
-}

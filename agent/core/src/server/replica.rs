@@ -87,6 +87,8 @@ pub struct Replica {
     engine: Box<dyn Engine + Send>,
     lease: Lease,
     store: Store,
+    /// The feature level that the store must reach before any other write.
+    level_min: u32,
     /// States that arrived with messages in this turn; the engine installs at most one of them.
     received_states: BTreeMap<Index, Store>,
     /// The state at the index to which the engine is compacting.
@@ -134,7 +136,14 @@ impl Replica {
     /// `store` is the state at the engine's snapshot. `rng`: the ids of read-index requests and writes must not repeat
     /// across servers and restarts, or an answer to an earlier process, or an entry of another leader, would be taken
     /// for this one's.
-    pub fn new(engine: Box<dyn Engine + Send>, lease: Lease, store: Store, rng: &mut Rng, now: Instant) -> Self {
+    pub fn new(
+        engine: Box<dyn Engine + Send>,
+        lease: Lease,
+        store: Store,
+        level_min: u32,
+        rng: &mut Rng,
+        now: Instant,
+    ) -> Self {
         let status = engine.status();
         Self {
             engine,
@@ -143,6 +152,7 @@ impl Replica {
             snapshot_state: Some((status.applied, store.clone())),
             view: View { store: store.clone(), algorithm: Some(status.algorithm), heard: now, ..View::default() },
             store,
+            level_min,
             received_states: BTreeMap::new(),
             compacting: None,
             writes: BTreeMap::new(),
@@ -191,9 +201,26 @@ impl Replica {
         &self.view.servers
     }
 
-    /// Whether this server leads, and knows everything that was committed before its epoch.
+    /// Whether this server leads, knows everything that was committed before its epoch, and may write.
     pub const fn settled(&self) -> bool {
+        self.is_elected() && !self.awaits_level()
+    }
+
+    const fn is_elected(&self) -> bool {
         self.status.leading && self.status.settled
+    }
+
+    /// Whether this server leads a cluster below the minimum feature level.
+    pub(super) const fn awaits_level(&self) -> bool {
+        self.is_elected() && self.store.feature_level() < self.level_min
+    }
+
+    /// Proposes the level that [`Self::awaits_level`] lacks, unless that is under way. Returns whether it has.
+    pub(super) fn propose_first_level(&mut self, level: u32) -> bool {
+        let entry = Entry { time_ms: self.store.time_ms(), id: 0, command: Command::FeatureLevel(level) };
+        !self.disk.has_failed()
+            && self.status.applied >= self.status.last
+            && self.engine.propose(entry.encode()).is_ok()
     }
 
     /// Whether this server has caught up and knows a leader.
@@ -285,7 +312,7 @@ impl Replica {
     }
 
     /// Whether this follower has applied all that its present leader had committed when it was asked.
-    pub(super) const fn has_caught_up(&self) -> bool {
+    const fn has_caught_up(&self) -> bool {
         self.catch_up.done && self.status.settled
     }
 
@@ -665,7 +692,7 @@ impl Replica {
             self.view.heard = self.view.heard.max(complete);
             self.needs_publish |= behind;
         }
-        let caught_up = self.view.caught_up || self.settled() || self.catch_up.done;
+        let caught_up = self.view.caught_up || self.is_elected() || self.catch_up.done;
         let lease_until = self.lease.until(&self.status);
         // The engine names a silent leader until its election timeout, or for ever with a full disk. Requests must not
         // wait for that one.
@@ -675,8 +702,8 @@ impl Replica {
             let id = self.status.members.node(peer)?;
             self.peers.get(&id).filter(|peer| peer.engine.is_some()).map(|peer| Leader { id, rpc: peer.rpc })
         });
+        let leading = self.settled();
         let view = &mut self.view;
-        let leading = self.status.leading && self.status.settled;
         self.needs_publish |= (caught_up, leading, self.status.epoch) != (view.caught_up, view.leading, view.epoch)
             || lease_until != view.lease_until
             || leader != view.leader;

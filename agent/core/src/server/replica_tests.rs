@@ -39,7 +39,7 @@ impl Solo {
         let config = lictor_consensus::Config::default();
         let now = Instant(1_000_000_000);
         let engine = Raft::new(&found, config, rng.split()).expect("it fits together");
-        let replica = Replica::new(Box::new(engine), Lease::new(TICK, 1), Store::default(), &mut rng, now);
+        let replica = Replica::new(Box::new(engine), Lease::new(TICK, 1), Store::default(), 0, &mut rng, now);
         Self { replica, now, view: Arc::default(), answers: Vec::new(), stuck: false, kept: Vec::new() }
     }
 

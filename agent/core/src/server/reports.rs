@@ -3,7 +3,6 @@
 
 use crate::view::Server;
 use lictor_base::time::Instant;
-use lictor_catalog::command::JOURNAL_LEVEL;
 use lictor_catalog::model::{NodeName, ServerState};
 use lictor_catalog::{Command, Index, Store};
 use std::collections::BTreeMap;
@@ -25,7 +24,7 @@ pub struct Reports {
 impl Reports {
     /// The commands to propose now. `last`: the end of the leader's log.
     pub(super) fn plan(&mut self, now: Instant, servers: &[Server], last: Index, store: &Store) -> Vec<Command> {
-        if store.feature_level() < JOURNAL_LEVEL || self.next.is_some_and(|next| now < next) {
+        if self.next.is_some_and(|next| now < next) {
             return Vec::new();
         }
         self.next = Some(now + INTERVAL);
@@ -113,8 +112,7 @@ mod tests {
             commands.into_iter().for_each(&mut apply);
             texts
         };
-        assert_eq!(recorded(0, servers(0, 0), None), [""; 0], "older servers could not read it");
-        assert_eq!(recorded(1, servers(0, 0), Some(JOURNAL_LEVEL)), ["atlas Leads"]);
+        assert_eq!(recorded(1, servers(0, 0), Some(crate::upgrade::LEVEL_MIN)), ["atlas Leads"]);
         assert_eq!(recorded(10, servers(400, 0), None), [""; 0], "most pauses are over at once");
         assert_eq!(recorded(12, servers(0, 0), None), [""; 0]);
         assert_eq!(recorded(14, servers(400, 0), None), [""; 0]);

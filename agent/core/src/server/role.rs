@@ -23,7 +23,7 @@ mod membership;
 pub mod operate;
 pub mod recovery;
 mod sessions;
-pub(super) mod upgrade;
+mod upgrade;
 
 pub use history::History;
 
@@ -35,6 +35,7 @@ use super::tags::OwnServer;
 use super::verifier::Verifier;
 use crate::effect::{Answer, Effect, Job, Ticket};
 use crate::unserved::Unserved;
+use crate::upgrade::LEVEL_MIN;
 use leader::Leadership;
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
@@ -90,6 +91,8 @@ pub struct RoleConfig {
     /// What a cluster that this server bootstraps or joins must have chosen.
     pub algorithm: Algorithm,
     pub engine: Make,
+    /// The highest feature level that it offers. In the simulator, a lower one stands for an earlier release.
+    pub level: u32,
     pub consensus: consensus::Config,
     pub reap_after: Duration,
     /// Autopilot settings until an operator stores others.
@@ -99,6 +102,10 @@ pub struct RoleConfig {
 }
 
 impl RoleConfig {
+    fn level_min(&self) -> u32 {
+        self.level.min(LEVEL_MIN)
+    }
+
     /// A replica with the engine that the cluster runs, started from what the log store holds.
     fn replica(
         &self,
@@ -116,7 +123,8 @@ impl RoleConfig {
             );
         }
         let engine = (self.engine)(running, recovered_log, &self.consensus, rng.split())?;
-        Ok(Replica::new(engine, Lease::new(super::replica::TICK, self.consensus.multiplier), store, rng, now))
+        let lease = Lease::new(super::replica::TICK, self.consensus.multiplier);
+        Ok(Replica::new(engine, lease, store, self.level_min(), rng, now))
     }
 }
 
@@ -161,6 +169,8 @@ pub struct Role {
     claimants: BTreeMap<Uuid, Member>,
     /// The same, filtered by `claims`, and the other members that are voters or learners.
     servers: Vec<Member>,
+    /// The log stores of those that do not support the minimum feature level.
+    outdated: Vec<EngineId>,
     /// The voters and learners that have left, and that gossip no longer lists.
     pruned_peers: BTreeMap<Uuid, Member>,
     /// `None` while gossip is fully trusted.
@@ -224,6 +234,7 @@ impl Role {
             replaced_servers: Vec::new(),
             claimants: BTreeMap::new(),
             servers: Vec::new(),
+            outdated: Vec::new(),
             pruned_peers: BTreeMap::new(),
             claims: None,
             established: Vec::new(),
@@ -246,6 +257,7 @@ impl Role {
             cluster: self.cluster,
             expect: self.config.expect,
             algorithm: self.config.algorithm,
+            level: self.config.level,
             bootstrap: self.config.expect == 1,
             leaving: self.leaving,
             log_end: self.log_end(),
@@ -269,7 +281,7 @@ impl Role {
     }
 
     /// A message of the engine, from a peer of this cluster. Dropped while a recovery is being written, since the
-    /// recovery has given up its sender.
+    /// recovery has given up its sender, and if the peer is outdated.
     pub fn envelope(
         &mut self,
         from: EngineId,
@@ -279,7 +291,7 @@ impl Role {
         now: Instant,
         effects: &mut Vec<Effect>,
     ) {
-        if self.recovering.is_some() {
+        if self.recovering.is_some() || self.outdated.contains(&from) {
             return;
         }
         if self.replica.is_none()
@@ -355,7 +367,7 @@ impl Role {
     pub fn write(&mut self, ticket: Ticket, mut command: Command, now: Instant, effects: &mut Vec<Effect>) {
         self.generate_ids(&mut command);
         match &mut self.replica {
-            Some(replica) if command.level() > replica.store().feature_level() => {
+            Some(replica) if replica.settled() && command.level() > replica.store().feature_level() => {
                 let needed = command.level();
                 let cluster = replica.store().feature_level();
                 let refused = Outcome::Refused(Refusal::Level { needed, cluster });
@@ -390,11 +402,12 @@ impl Role {
         self.verify(now, effects)?;
         self.watch_leader(now);
         self.store_hold(effects);
-        if !self.operations.is_empty() {
-            self.advance_operations(now, effects);
-            if let Some(replica) = &mut self.replica {
-                replica.finish(now, effects)?;
-            }
+        let has_operations = !self.operations.is_empty();
+        self.advance_operations(now, effects);
+        if (self.raise_to_minimum(now) || has_operations)
+            && let Some(replica) = &mut self.replica
+        {
+            replica.finish(now, effects)?;
         }
         let Some(replica) = &mut self.replica else { return Ok(()) };
         let settled = replica.settled();

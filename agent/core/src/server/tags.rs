@@ -54,6 +54,7 @@ pub struct OwnServer {
     pub cluster: Option<Uuid>,
     pub expect: u32,
     pub algorithm: Algorithm,
+    pub level: u32,
     pub bootstrap: bool,
     pub leaving: bool,
     pub log_end: Option<LogEnd>,
@@ -62,7 +63,6 @@ pub struct OwnServer {
 /// What a server announces about its whole cluster.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct ClusterTags {
-    pub(super) level: Option<u32>,
     pub(super) hold: Option<u32>,
     pub(super) predecessors: Vec<Uuid>,
 }
@@ -71,8 +71,7 @@ impl ClusterTags {
     pub(crate) fn pairs(self) -> impl Iterator<Item = (String, String)> {
         let lineages: Vec<_> = self.predecessors.iter().map(|cluster| Lineage::of(*cluster).to_string()).collect();
         let predecessors = (!lineages.is_empty()).then(|| (PREDECESSORS_TAG.to_owned(), lineages.join(",")));
-        let levels = [("level", self.level), (HOLD_TAG, self.hold)].into_iter();
-        levels.filter_map(|(tag, level)| Some((tag.to_owned(), level?.to_string()))).chain(predecessors)
+        self.hold.map(|level| (HOLD_TAG.to_owned(), level.to_string())).into_iter().chain(predecessors)
     }
 }
 
@@ -99,7 +98,7 @@ impl Own<'_> {
             tell("port", server.port.to_string());
             tell("raft_vsn", "3".to_owned());
             tell("engine", format!("{:016x}", server.engine.0));
-            tell("level", lictor_catalog::command::FEATURE_LEVEL.to_string());
+            tell("level", server.level.to_string());
             if let Some(cluster) = server.cluster {
                 tell("cluster", cluster.to_string());
             }

@@ -3,12 +3,10 @@
 use super::claims::Claims;
 use super::lineage;
 use super::reconcile::Reconciler;
-use super::role::upgrade::undelayed_level;
 use super::trust::GossipTrust;
 use super::voters::{Progress, VoterPlanner};
 use crate::effect::{Effect, ServerClaim};
 use lictor_base::time::Instant;
-use lictor_catalog::command::SEGMENTS_LEVEL;
 use lictor_catalog::model::CheckId;
 use lictor_catalog::{Autopilot, Check, Command, Entry, Index, Node, Register, Service, Status, Store};
 use lictor_consensus::{EngineId, Member as Voter, Members};
@@ -87,15 +85,6 @@ impl TestLeader {
         let node = Node { name: name.into(), address: "10.9.9.9".to_owned(), ..Node::default() };
         self.apply(Command::Register(Box::new(Register { node, skip_node_update: false, service: None, checks })));
     }
-}
-
-#[test]
-fn the_level_of_segments_waits_for_a_server_that_is_down() {
-    let mut upgraded = server(1, 11, MemberStatus::Alive);
-    tag(&mut upgraded).insert("level".to_owned(), SEGMENTS_LEVEL.to_string());
-    let members = [upgraded, server(2, 12, MemberStatus::Dead)];
-    let level = |absent| undelayed_level(&members, 0, "dc1", || absent);
-    assert_eq!([level(true), level(false)], [Some(SEGMENTS_LEVEL - 1), Some(SEGMENTS_LEVEL)]);
 }
 
 #[test]

@@ -84,9 +84,9 @@ impl Verifier {
     }
 
     /// Records whether the log is intact. `epoch` is the latest from which it may have lost entries.
-    pub(super) fn set_integrity(&mut self, integrity: Integrity, epoch: u64, now: Instant) {
+    pub(super) fn set_integrity(&mut self, integrity: Integrity, epoch: u64) {
         self.integrity = integrity;
-        self.loss = integrity.is_unconfirmed().then(|| Loss::new(epoch, now));
+        self.loss = integrity.is_unconfirmed().then(|| Loss::new(epoch));
         if self.loss.is_some() {
             self.nonce = self.nonce.wrapping_add(1);
             self.last_led_epoch = None;
@@ -165,7 +165,7 @@ impl Verifier {
         now: Instant,
         effects: &mut Vec<Effect>,
     ) -> Result<(), DivergenceError> {
-        self.confirm(replica.status(), replica.has_caught_up(), now)?;
+        self.confirm(replica.status(), now)?;
         if replica.status().leading {
             self.last_led_epoch = Some(replica.status().epoch);
         }
@@ -175,7 +175,7 @@ impl Verifier {
             let status = replica.status();
             self.peers.retain(|id, peer| status.members.node(*id).is_some() || now.since(peer.received) < ABSENT_AFTER);
             if self.exit_at.is_none() && self.is_outvoted(status, now) {
-                self.set_integrity(Integrity::Diverged, status.epoch, now);
+                self.set_integrity(Integrity::Diverged, status.epoch);
                 self.exit_at = Some(now + EXIT_DELAY);
             }
             self.schedule_digest(replica, now);

@@ -9,7 +9,6 @@ use crate::state::Timeouts;
 use lictor_api::acl::Caller;
 use lictor_api::call::{Consistency, Plan, Reply, WriteAnswer};
 use lictor_api::http::{answer, shared};
-use lictor_catalog::command::FLEET_LEVEL;
 use lictor_catalog::shared_node::{InstanceChange, SharedNodeCommand};
 use lictor_catalog::{Applied, Command, Outcome};
 use lictor_core::unserved::Unserved;
@@ -27,13 +26,6 @@ pub(super) async fn execute<H: Host>(
     request: &RequestContext<'_>,
     caller: &Caller,
 ) -> Attempt<Reply> {
-    // A leader of an earlier release would respond with 404, so the handler reports a low level here.
-    if view.store.feature_level() < FLEET_LEVEL {
-        return match request.plan(host, &view, caller) {
-            Plan::Answer(reply) if view.caught_up && view.store.feature_level() > 0 => Attempt::Done(reply),
-            _ => Attempt::Unserved(Unserved::NotCaughtUp),
-        };
-    }
     if let Err(refusal) = verify_endpoints(host, request, caller).await {
         return Attempt::Done(refusal);
     }

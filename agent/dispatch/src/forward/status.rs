@@ -3,14 +3,13 @@
 use crate::host::Host;
 use lictor_api::http::answer::Freshness;
 use lictor_api::rpc::status::{Digest, ServerStatus};
-use lictor_catalog::command::CONDITIONS_LEVEL;
 use lictor_gossip::MemberStatus;
 
 /// This server's status, for the agent on `node`.
 pub(crate) fn of<H: Host>(host: &H, node: Option<&str>) -> ServerStatus {
     let view = host.view();
     let now = host.now();
-    let is_current = view.caught_up && !view.is_outdated(now) && view.store.feature_level() >= CONDITIONS_LEVEL;
+    let is_current = view.caught_up && !view.is_outdated(now);
     let node = node.filter(|node| is_current && view.store.node(node).is_some());
     ServerStatus {
         unix_ms: host.unix_ms(),

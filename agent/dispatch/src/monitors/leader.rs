@@ -12,7 +12,6 @@ use lictor_api::http::acl::FILTERED;
 use lictor_api::rpc;
 use lictor_api::rpc::monitor::{RELAYED_MONITOR, Report, Response};
 use lictor_catalog::acl::RecordingAuthorizer;
-use lictor_catalog::command::HEALTH_LEVEL;
 use lictor_catalog::model::{SERF_HEALTH, ServiceId, folded};
 use lictor_catalog::{Authorizer as _, Check, Status, Store};
 use lictor_core::view::{LocalView, View};
@@ -33,9 +32,7 @@ pub(crate) fn receive<H: Host>(host: &H, node: Option<&str>, is_trusted: bool, r
         return Response::NotLeader;
     }
     let state = host.state();
-    let node = node
-        .map(folded)
-        .filter(|node| view.store.feature_level() >= HEALTH_LEVEL && is_live(&host.local(), &view.store, node));
+    let node = node.map(folded).filter(|node| is_live(&host.local(), &view.store, node));
     let Some(node) = node else { return Response::NotReady };
     let caller = authorize::identify_locally(host, &view, report.token.reveal());
     let mut tally = state.monitoring().tally();

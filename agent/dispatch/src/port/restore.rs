@@ -11,12 +11,10 @@ use lictor_api::http::wire::enrolment::WireInvitation;
 use lictor_api::http::{refusal, wan};
 use lictor_base::list::short_list;
 use lictor_catalog::acl::{Access, Resource};
-use lictor_catalog::command::SUCCESSOR_LEVEL;
 use lictor_catalog::enrolment::InvitationStatus;
 use lictor_catalog::model::Token;
-use lictor_catalog::{Authorizer as _, Command, Outcome, Refusal, RestoreCommand, Store};
+use lictor_catalog::{Authorizer as _, Command, Outcome, RestoreCommand, Store};
 use lictor_core::archive::{Meta, Source};
-use lictor_core::server::offered_level;
 use lictor_core::unserved::Unserved;
 use lictor_gossip::{Lineage, Member};
 use serde::Deserialize;
@@ -31,8 +29,6 @@ const STEP: usize = 1 << 20;
 /// How long the response waits for the leader to create the configured tokens again. Other tokens never return.
 const TOKENS_TIMEOUT: Duration = Duration::from_secs(1);
 const TOKENS_POLL: Duration = Duration::from_millis(20);
-const NO_SUCCESSOR: &str = "the snapshot is of another cluster, whose client agents may not follow by themselves: to let \
-                            them, upgrade all servers, run `lictor operator upgrade finish`, and restore again";
 
 /// A token as the API lists it.
 #[derive(Deserialize)]
@@ -195,7 +191,7 @@ pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &
     let own = &host.facts().config.datacenter;
     let datacenter = origin.source.datacenter.as_deref();
     let former_tokens = list_tokens(host, token).await;
-    let mut warnings = Box::pin(warnings(host, store, origin, former_tokens.as_deref(), token)).await;
+    let warnings = Box::pin(warnings(host, store, origin, former_tokens.as_deref(), token)).await;
     // An older snapshot names no datacenter, but that of a secondary names its primary.
     let is_foreign =
         datacenter.is_some_and(|origin| origin != own) || store.replication().is_some_and(|copy| copy.source == *own);
@@ -205,15 +201,11 @@ pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &
     let predecessors = if is_foreign { Vec::new() } else { origin.predecessors(host) };
     let steps = async {
         let count = stage(host, id, store, submitter).await?;
-        if !predecessors.is_empty() {
-            if commit_as_successor(host, RestoreCommand::CommitAsSuccessor { id, count, predecessors }, submitter)
-                .await?
-            {
-                return Ok(());
-            }
-            warnings.extend(origin.source.cluster.map(|_| NO_SUCCESSOR.to_owned()));
-        }
-        apply(host, RestoreCommand::Commit { id, count }, submitter).await
+        let commit = match predecessors.is_empty() {
+            true => RestoreCommand::Commit { id, count },
+            false => RestoreCommand::CommitAsSuccessor { id, count, predecessors },
+        };
+        apply(host, commit, submitter).await
     };
     if let Err(reply) = steps.await {
         // If this fails too, the staged rows are removed after a timeout.
@@ -225,22 +217,6 @@ pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &
     }
     let removed = removed_tokens(host, store, former_tokens.unwrap_or_default(), token).await;
     Ok(removed.into_iter().chain(warnings).collect())
-}
-
-/// Returns false, with nothing changed, if the cluster has not reached the feature level.
-async fn commit_as_successor<H: Host>(
-    host: &H,
-    command: RestoreCommand,
-    submitter: Submitter<'_>,
-) -> Result<bool, Reply> {
-    // A server of an earlier release could not read the request.
-    if offered_level(&host.local().members, &host.facts().config.datacenter) < Some(SUCCESSOR_LEVEL) {
-        return Ok(false);
-    }
-    match submit_for_client(host, &Command::Restore(command), submitter).await {
-        Ok(Some(Outcome::Refused(Refusal::Level { needed: SUCCESSOR_LEVEL, .. }))) => Ok(false),
-        result => applied(host, result).map(|()| true),
-    }
 }
 
 /// Sends the rows of a restore through the log, and returns the number of steps.

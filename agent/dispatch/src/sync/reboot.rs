@@ -8,7 +8,6 @@ use super::{Submitter, submit};
 use crate::forward::retry_delay;
 use crate::host::{Host, with_timeout};
 use lictor_base::backoff::Backoff;
-use lictor_catalog::command::FLEET_LEVEL;
 use lictor_catalog::model::SERF_HEALTH;
 use lictor_catalog::{Command, Outcome, SessionCommand, Status};
 use lictor_core::effect::PushResult;
@@ -46,7 +45,7 @@ async fn end_sessions<H: Host>(host: &H) -> Option<()> {
     let FetchResult::Rows(rows) = fetch_own_rows(host, None, || {}).await? else { return None };
     let node = host.facts().node_name.clone();
     let has_failed = rows.check(&node, SERF_HEALTH).is_some_and(|check| check.status == Status::Critical);
-    if has_failed || rows.feature_level() < FLEET_LEVEL {
+    if has_failed {
         return Some(());
     }
     let command = Command::Session(SessionCommand::Reboot { node, index: rows.index() });

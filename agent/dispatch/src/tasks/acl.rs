@@ -115,10 +115,6 @@ async fn create_configured<H: Host>(host: &H) {
     let mut configured_in = None;
     let mut present = Vec::new();
     leader::maintain(host, |view| {
-        // The leader raises the level as soon as all servers support it.
-        if view.store.feature_level() < Acl::LEVEL {
-            return None;
-        }
         let acl = view.store.acl();
         let now_ms = host.unix_ms();
         if !acl.is_founded() {

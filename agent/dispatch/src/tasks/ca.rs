@@ -6,7 +6,7 @@ use crate::host::{Host, sleep};
 use crate::wan;
 use futures_util::future::join;
 use lictor_api::ca::{authority, rotation};
-use lictor_catalog::command::{CaUpdate, MESH_LEVEL};
+use lictor_catalog::command::CaUpdate;
 use lictor_catalog::model::Authority;
 use lictor_catalog::{Command, MeshCommand, Store};
 use lictor_config::signing::CaSettings;
@@ -69,7 +69,7 @@ async fn expiry<H: Host>(host: &H, settings: Option<&CaSettings>) -> Option<Mesh
     };
     let is_generated = authority::is_generated(root) && !config.contains("BEGIN CERTIFICATE");
     let is_due = |now_ms: &u64| *now_ms >= EARLIEST_MS && (!root.is_valid_at(*now_ms) || root.is_expiring_at(*now_ms));
-    if !is_generated || view.store.feature_level() < MESH_LEVEL || !is_due(&host.unix_ms()) {
+    if !is_generated || !is_due(&host.unix_ms()) {
         return None;
     }
     // A root that expired before 2020 was made with a wrong clock, so no other server needs to confirm the date.
@@ -89,8 +89,7 @@ async fn expiry<H: Host>(host: &H, settings: Option<&CaSettings>) -> Option<Mesh
 }
 
 fn record_settings(store: &Store, root: &Authority, settings: Option<&CaSettings>) -> Option<MeshCommand> {
-    let is_as_created =
-        store.rotation().is_none() && root.modify_index == root.create_index && store.feature_level() >= MESH_LEVEL;
+    let is_as_created = store.rotation().is_none() && root.modify_index == root.create_index;
     let CaSettings { signing, written, .. } =
         settings.filter(|settings| is_as_created && settings.signing == root.signing)?;
     let update = CaUpdate { signing: signing.clone(), config: written.clone(), forced: false, successor: None };

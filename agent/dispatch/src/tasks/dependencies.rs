@@ -15,11 +15,10 @@ use lictor_base::backoff::Backoff;
 use lictor_base::sync::lock;
 use lictor_base::time::{Instant, median};
 use lictor_catalog::acl::{Access, Resource};
-use lictor_catalog::command::{ENROLMENT_LEVEL, JOURNAL_LEVEL};
 use lictor_catalog::model::{Attribution, Dependency, ServiceKind, ServiceName, folded};
 use lictor_catalog::{Authorizer as _, Command, Outcome};
 use lictor_core::effect::PushResult;
-use lictor_core::server::offered_level;
+use lictor_core::server::rpc_addresses;
 use lictor_core::view::LocalView;
 use lictor_local::Credential;
 use std::collections::BTreeMap;
@@ -44,8 +43,6 @@ const REPORT_MAX: usize = 512;
 const EVICTION_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum length of a name, in bytes. DNS has no longer ones.
 const NAME_MAX: usize = 255;
-/// Servers that offer this feature level discard the misses of names that never existed.
-const MISSES_LEVEL: u32 = ENROLMENT_LEVEL;
 /// How often the leader looks after the services that have lost their last instance.
 const LOSSES_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -274,15 +271,14 @@ async fn report_lookups<H: Host>(host: &H, dependencies: &Dependencies) {
             maintained = host.now();
             maintain_losses(host, dependencies).await;
         }
-        let offered = || offered_level(&host.local().members, &facts.config.datacenter);
+        let has_servers = || !rpc_addresses(&host.local().members, &facts.config.datacenter).is_empty();
         let token = || host.resolver().credential(&Credential::Agent);
         let misses = lock(&dependencies.misses).take_due(host.now());
-        if !misses.is_empty() && offered() >= Some(MISSES_LEVEL) {
+        if !misses.is_empty() && has_servers() {
             report(host, misses, Submitter::Token(&token())).await;
         }
         let unreported = dependencies.unreported();
-        // Older servers could not read it.
-        if unreported.is_empty() || offered().is_none_or(|level| level < JOURNAL_LEVEL) {
+        if unreported.is_empty() || !has_servers() {
             continue;
         }
         // Before the write, so that a `resend` during it is not lost.

@@ -6,7 +6,6 @@ use crate::host::Host;
 use crate::wan;
 use lictor_api::http::mesh::entries::prepare;
 use lictor_api::http::refusal;
-use lictor_catalog::command::MESH_LEVEL;
 use lictor_catalog::mesh::ConfigEntry;
 use lictor_catalog::{Command, Index, MeshCommand, Outcome, Refusal};
 use lictor_core::effect::Answer;
@@ -49,7 +48,7 @@ async fn create<H: Host>(host: &H, entry: &Arc<ConfigEntry>) -> Result<(), Refus
     loop {
         let view = host.view();
         let applied = view.applied;
-        let can_write = view.leading && view.store.feature_level() >= MESH_LEVEL;
+        let can_write = view.leading;
         let exists = || view.store.config_entries().get(entry.kind(), entry.name()).is_some();
         if can_write && (exists() || wan::is_secondary(host, &view.store)) {
             return Ok(());

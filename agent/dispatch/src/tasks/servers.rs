@@ -18,10 +18,8 @@ use lictor_api::rpc::servers::{SERVERS, ServerList};
 use lictor_api::rpc::transport::RpcError;
 use lictor_base::backoff::Backoff;
 use lictor_base::time::Instant;
-use lictor_catalog::command::ENROLMENT_LEVEL;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_core::effect::Answer;
-use lictor_core::server::tags::ServerTags;
 use lictor_core::unserved::Unserved;
 use lictor_gossip::{Lineage, Member};
 use std::collections::BTreeSet;
@@ -30,8 +28,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// An earlier leader would take the node for that of a lost member.
-const LEVEL: u32 = ENROLMENT_LEVEL;
 /// The delays while the agent lacks a server with a leader. It must find new ones before their leader fails its node.
 const SEARCH: Backoff = Backoff::new(join::FIRST_DELAY, Duration::from_secs(4));
 /// The delays between two runs of the providers during that time. Clouds limit the rate of requests.
@@ -55,10 +51,6 @@ enum SearchError {
     #[error("{0}")]
     Lookup(LookupError),
     #[error(
-        "disable_gossip needs feature level {LEVEL}: upgrade all servers, and run `lictor operator upgrade finish`"
-    )]
-    Level,
-    #[error(
         "the servers are of cluster {theirs}, and this agent of cluster {ours}: correct their addresses, or restore a \
          backup there. To move this agent, stop it and remove the file peers from its data directory"
     )]
@@ -71,7 +63,7 @@ impl SearchError {
     fn condition(&self) -> Option<Condition> {
         let kind = match self {
             Self::NoEntries | Self::Lookup(_) => ConditionKind::NoServers,
-            Self::Level | Self::OtherCluster { .. } => ConditionKind::JoinRefused,
+            Self::OtherCluster { .. } => ConditionKind::JoinRefused,
             // The examination of the servers reports it.
             Self::Request(_) => return None,
         };
@@ -140,15 +132,8 @@ async fn search<H: Host>(host: &H, lookup: &impl ServerLookup, entries: &mut Ent
         Ok(_) | Err(SearchError::OtherCluster { .. }) => request_list(host, &addresses, ours, Urgency::Caller).await?,
         Err(error) => return Err(error),
     };
-    let ServerList { cluster, feature_level, servers, size, .. } = list;
+    let ServerList { cluster, servers, size, .. } = list;
     let servers = Vec::from_iter(servers.iter().map(Member::from));
-    let all_offer_level = servers.iter().filter_map(ServerTags::of).all(|server| server.level >= LEVEL);
-    match feature_level {
-        // A new cluster is about to set its level.
-        0 | 1 if all_offer_level => return Err(SearchError::Request(Unserved::NotCaughtUp.into())),
-        ..LEVEL => return Err(SearchError::Level),
-        _ => {}
-    }
     servers::table(host).assume_members(size);
     let action = AgentAction::SetServers { cluster, servers, size };
     match host.act(action, host.now() + CALL_TIMEOUT).await {
@@ -178,7 +163,6 @@ async fn request_list<H: Host>(
     let request = EncodedRequest(SERVERS, Bytes::new());
     let error = match servers::request(host, policy, &request, READ_TIMEOUT, judge).await {
         Ok(list) => return Ok(list),
-        Err(RpcError::Unsupported { .. }) => SearchError::Level,
         Err(error) => SearchError::Request(error),
     };
     let Some((ours, theirs)) = ours.zip(foreign.first().map(|list| list.cluster)) else { return Err(error) };

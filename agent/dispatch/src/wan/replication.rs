@@ -14,7 +14,6 @@ use lictor_api::http::wan::{ReplicationStatus, primary};
 use lictor_api::rpc;
 use lictor_api::rpc::wan::{Request, SharedUpdate, WanError};
 use lictor_base::backoff::Backoff;
-use lictor_catalog::command::REPLICATION_LEVEL;
 use lictor_catalog::model::Secret;
 use lictor_catalog::model::Token;
 use lictor_catalog::replication::{Intermediate, ReplicationCommand, Roots, SharedChange, SharedRows, SharedVersion};
@@ -93,8 +92,7 @@ pub async fn run<H: Host, E: Display>(host: &H, generate: impl Fn() -> Result<In
         }
         if !should_replicate(host) {
             *federation.replication() = ReplicationStatus::default();
-            let has_state = host.view().store.feature_level() >= REPLICATION_LEVEL;
-            host.pause(if has_state || !host.view().leading { IDLE } else { IDLE / 20 }, leadership).await;
+            host.pause(IDLE, leadership).await;
             continue;
         }
         federation.replication().confirmed.get_or_insert_with(|| host.now());
@@ -129,7 +127,7 @@ pub async fn run<H: Host, E: Display>(host: &H, generate: impl Fn() -> Result<In
 fn should_replicate<H: Host>(host: &H) -> bool {
     let view = host.view();
     let is_secondary = view.store.replication().is_some() || wan::expects_primary(host);
-    view.leading && view.store.feature_level() >= REPLICATION_LEVEL && is_secondary
+    view.leading && is_secondary
 }
 
 async fn write<H: Host>(host: &H, command: ReplicationCommand) -> Result<(), Error> {

@@ -15,8 +15,6 @@ use lictor_catalog::{Check, NodeCoordinate, Status};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Interval between full syncs while the feature level is too low for the named ports of a service.
-const LEVEL_INTERVAL: Duration = Duration::from_secs(2);
 /// Maximum time until the catalog has the changed output of a check that fails; longer in large clusters.
 const FAILURE_OUTPUT_DELAY_MAX: Duration = Duration::from_secs(10);
 
@@ -58,10 +56,6 @@ impl AntiEntropy {
         rng: &mut Rng,
     ) -> Option<(Command, Credential)> {
         let unit = &Unit::Service(Arc::clone(key));
-        if local.services.get(key).is_some_and(|service| !remote.supports(&service.row)) {
-            self.schedule_full_sync(now + self.level_delay);
-            self.level_delay = LEVEL_INTERVAL;
-        }
         // An agent that cannot see its node does not know what the catalog lacks.
         if remote.node.is_some() {
             if !std::mem::replace(&mut self.has_seen_node, true) {

@@ -36,7 +36,7 @@ impl ServiceDiff<'_> {
             return write.or_else(|| self.report_health()).or_else(|| self.remove_extra_check());
         }
         let Some(entry) = self.local.services.get(self.key) else { return self.remove_service() };
-        let local_row = self.remote.supported_subset(&entry.row);
+        let local_row = Arc::clone(&entry.row);
         let write = match self.remote.services.get(self.key) {
             None => self.register_service(local_row),
             // To replace a service of another name, a token needs permission for both.

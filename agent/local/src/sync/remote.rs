@@ -5,7 +5,7 @@
 
 use crate::state::Key;
 use lictor_catalog::command::{Command, Deregister, Register};
-use lictor_catalog::model::{CheckId, Extension, folded};
+use lictor_catalog::model::{CheckId, folded};
 use lictor_catalog::{Check, Coordinate, Node, Service, Status, Store};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -24,8 +24,6 @@ pub(super) struct RemoteState {
     pub(super) unconfirmed_services: BTreeMap<Key, Option<Arc<Service>>>,
     pub(super) unconfirmed_checks: BTreeMap<Key, Option<Arc<Check>>>,
     pub(super) coordinate: Option<Coordinate>,
-    /// Whether the catalog takes services with named ports.
-    supports_ports: bool,
 }
 
 impl RemoteState {
@@ -41,21 +39,7 @@ impl RemoteState {
             unconfirmed_services: BTreeMap::new(),
             unconfirmed_checks: BTreeMap::new(),
             coordinate: store.coordinate(node).map(|row| row.coordinate),
-            supports_ports: store.feature_level() >= 2,
         }
-    }
-
-    pub(super) fn supports(&self, service: &Service) -> bool {
-        self.supports_ports || service.extension.ports.is_empty()
-    }
-
-    /// A service without its named ports if the feature level is too low for them, so that the rest is still synced.
-    pub(super) fn supported_subset(&self, service: &Arc<Service>) -> Arc<Service> {
-        if self.supports(service) {
-            return Arc::clone(service);
-        }
-        let extension = Extension { ports: Vec::new(), ..service.extension.clone() };
-        Arc::new(Service { extension, ..(**service).clone() })
     }
 
     pub(super) fn checks_of<'a>(&'a self, service: &Key) -> impl Iterator<Item = (&'a Key, &'a Arc<Check>)> + use<'a> {

@@ -81,7 +81,7 @@ fn open_server_log(config: &Resolved, identity: &NodeIdentity, rng: Rng) -> Resu
     };
     let now = clock::now();
     let mut role = Role::start(role_config(config, identity.node_id), &log.recovered, log.snapshot, rng, now)?;
-    role.set_integrity(log.integrity, now);
+    role.set_integrity(log.integrity);
     if log.is_read_only {
         role.set_read_only();
     }

@@ -1,4 +1,4 @@
-//! The file `upgrade-hold`: the feature level at which the operator has held an upgrade. Earlier releases ignore it.
+//! The file `upgrade-hold`: the feature level at which the operator has held an upgrade.
 
 use super::deferred;
 use lictor_catalog::command::FEATURE_LEVEL;

@@ -324,31 +324,6 @@ fn a_namesake_neither_takes_the_node_nor_removes_it_until_its_holder_fails() {
 }
 
 #[test]
-fn agents_wait_for_the_feature_level() {
-    each_seed(1, |algorithm, seed| {
-        let mut world = cluster_with(algorithm, seed, |world| world.nodes[0].level = Some(14));
-        expect(&mut world, &AGENTS, None, 0);
-        assert_eq!(conditions(&world, AGENT), [ConditionKind::JoinRefused]);
-        world.crash(0, false);
-        world.nodes[0].level = None;
-        world.start(0);
-        world.run(15 * SECOND);
-        put(&mut world, 0, "/v1/operator/upgrade/finish");
-        expect(&mut world, &AGENTS, Some(Status::Passing), 10 * SECOND);
-    });
-}
-
-#[test]
-fn a_cluster_that_stays_at_the_first_level_is_reported() {
-    let mut world = World::new(Setup::new(Algorithm::Raft, 1, SERVERS.len(), 1));
-    world.nodes[AGENT].gossips = false;
-    world.nodes[0].level = Some(1);
-    world.start_all();
-    world.run(30 * SECOND);
-    assert_eq!(conditions(&world, AGENT), [ConditionKind::JoinRefused]);
-}
-
-#[test]
 fn a_failed_lookup_keeps_the_addresses_and_a_provider_runs_only_without_servers() {
     each_seed(1, |algorithm, seed| {
         let names = ["name", "provider=cloud"].map(str::to_owned);

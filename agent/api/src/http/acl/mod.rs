@@ -29,7 +29,6 @@ use crate::acl::{Caller, PERMISSION_DENIED, TOKEN_NOT_FOUND, TokenError};
 use crate::call::{Call, Plan, Reply};
 use lictor_base::json::BadField;
 use lictor_catalog::acl::{Access, Resource, Right};
-use lictor_catalog::store::Acl;
 use schemars::JsonSchema;
 use serde_json::Value;
 use std::fmt::Display;
@@ -77,11 +76,10 @@ fn require_enabled(context: &Context<'_>) -> Result<(), Reply> {
 }
 
 /// As [`require_enabled`], and returns whether this server is the leader and has created the built-in policies and
-/// tokens. Below the feature level of ACLs it does not wait for them: the catalog refuses the write anyway.
+/// tokens.
 fn is_ready_leader(context: &Context<'_>) -> Result<bool, Reply> {
     require_enabled(context)?;
-    let store = &context.view.store;
-    Ok(context.view.leading && (store.acl().is_founded() || store.feature_level() < Acl::LEVEL))
+    Ok(context.view.leading && context.view.store.acl().is_founded())
 }
 
 /// Parses the body of a policy, role, token and so on. `kind` is Consul's name for it in errors.

@@ -12,7 +12,6 @@ use crate::http::wire::{self, UNKNOWN_TOKEN, WireExpanded};
 use crate::http::{Context, answer, options};
 use lictor_base::json::Object;
 use lictor_base::time::{format_duration, parse_duration};
-use lictor_catalog::command::SPELLING_LEVEL;
 use lictor_catalog::model::{AclPolicy, Grants, Secret, Token, TokenSpelling};
 use lictor_catalog::query::{AclQuery, Linked, WantedTokens};
 use lictor_catalog::store::Acl;
@@ -133,10 +132,6 @@ fn new_token(context: &Context<'_>, acl: &Acl, object: &Object<'_>) -> Result<Ac
         expires_ms: expiry(object, context.unix_ms)?,
         ..Token::default()
     };
-    // Servers of an earlier release cannot store the spelling. Dropping it is better than refusing the token.
-    if context.view.store.feature_level() < SPELLING_LEVEL {
-        return Ok(AclRow::Token(Arc::new(token)));
-    }
     Ok(spelled(
         token,
         TokenSpelling { accessor: written_accessor, creation: String::new(), expiry: expiration_time(object)? },

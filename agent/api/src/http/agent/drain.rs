@@ -1,12 +1,9 @@
 //! Begins and ends a drain of the node, or of a service.
 
 use crate::call::{Call, Plan, Reply};
-use crate::http::{Context, answer, options, require_name};
+use crate::http::{Context, options, require_name};
 use lictor_base::time::{NOTATION, parse_duration};
-use lictor_catalog::Refusal;
-use lictor_catalog::command::DRAIN_LEVEL;
 use lictor_catalog::model::{Secret, ServiceId};
-use lictor_core::server::offered_level;
 use lictor_local::{Change, Drain};
 use std::time::Duration;
 
@@ -37,11 +34,6 @@ fn begin(context: &Context<'_>, call: &Call, service_id: ServiceId) -> Result<Pl
     options::own_node(context, call)?;
     let duration = duration(call)?;
     let min_available = min_available(call)?;
-    // A server of an earlier release could not even decode the command, and so could not say why it refuses.
-    let offered = offered_level(&context.local.members, &context.facts.config.datacenter);
-    if let Some(cluster) = offered.filter(|level| min_available > 0 && *level < DRAIN_LEVEL) {
-        return Err(answer::refused_write(&Refusal::Level { needed: DRAIN_LEVEL, cluster }));
-    }
     let reason = call.params.get("reason").filter(|reason| !reason.is_empty()).unwrap_or(DEFAULT_REASON).to_owned();
     let token = Secret::from(call.secret().to_owned());
     Ok(Plan::local(Change::Drain(Drain { service_id, reason, duration, min_available, token })))

@@ -53,6 +53,7 @@ impl Role {
             return;
         }
         let confirmed = self.servers.iter().filter_map(|member| self.candidate(member));
+        let confirmed = confirmed.filter(|candidate| !self.outdated.contains(&candidate.engine));
         let candidates: Vec<Candidate> = confirmed.chain(self.established.iter().copied()).collect();
         let waiting = self.bootstrap_obstacle().or_else(|| {
             let outputs = self.bootstrap.poll(now, &candidates, &mut self.rng);
@@ -76,7 +77,7 @@ impl Role {
             match output {
                 Output::Send { to, message } => {
                     let server = self.servers.iter().find(|member| member.id == to).and_then(ServerTags::of);
-                    if let Some(server) = server {
+                    if let Some(server) = server.filter(|server| server.level >= self.config.level_min()) {
                         effects.push(Effect::Bootstrap { address: server.rpc, message });
                     }
                 }

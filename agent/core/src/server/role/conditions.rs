@@ -1,9 +1,11 @@
 //! The problems that a server finds with the other servers and with its settings.
 
 use super::Role;
+use crate::server::replica::Replica;
 use crate::server::standing::Standing;
 use crate::server::tags::ServerTags;
 use crate::server::voters::intended_size;
+use crate::upgrade::PREVIOUS_RELEASE;
 use lictor_base::time::format_duration;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_catalog::{Autopilot, Index, Store};
@@ -15,7 +17,6 @@ impl Role {
         let store = replica.store();
         let mut found = vec![(ConditionKind::SettingOverridden, overridden(&self.config.autopilot, store.autopilot()))];
         if replica.settled() {
-            found.push((ConditionKind::ServerOutdated, self.outdated_servers(store.feature_level())));
             found.push((ConditionKind::VoterLost, self.lost_voters(store)));
             let voters = &replica.status().members.voters;
             let intended = intended_size(voters, &self.servers, store.autopilot());
@@ -26,12 +27,31 @@ impl Role {
         found.into_iter().map(|(kind, details)| Condition::new(kind, details.join("; "))).collect()
     }
 
-    fn outdated_servers(&self, level: u32) -> Vec<String> {
+    /// The live servers that do not support the cluster's feature level.
+    pub(crate) fn outdated_condition(&self) -> Option<Condition> {
+        let level_min = self.config.level_min();
+        // A leader that writes reports them for all servers.
+        let has_writing_leader = |replica: &Replica| replica.serves() && self.feature_level() >= level_min;
+        if self.replica.as_ref().is_some_and(|replica| has_writing_leader(replica) && !replica.settled()) {
+            return None;
+        }
+
+        let needed = self.feature_level().max(level_min);
         let describe = |member: &Member| {
-            let tags = ServerTags::of(member).filter(|tags| tags.level < level)?;
-            Some(format!("{} supports feature level {}, and the cluster has {level}", member.name, tags.level))
+            let offered = ServerTags::of(member)?.level;
+            (offered < needed).then(|| format!("{} supports feature level {offered}, and needs {needed}", member.name))
         };
-        self.servers.iter().filter(|member| member.is_live()).filter_map(describe).collect()
+        let mut details = Vec::from_iter(self.servers.iter().filter(|member| member.is_live()).filter_map(describe));
+        if details.is_empty() {
+            return None;
+        }
+
+        if self.feature_level() < level_min {
+            details.push(format!(
+                "upgrade all servers to {PREVIOUS_RELEASE} first, or stop all servers and start them with this release"
+            ));
+        }
+        Some(Condition::new(ConditionKind::ServerOutdated, details.join("; ")))
     }
 
     /// The failed voters that have no node in the catalog, which would report the failure.

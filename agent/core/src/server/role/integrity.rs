@@ -4,19 +4,17 @@ use super::{Role, WriteKind};
 use crate::effect::Effect;
 use crate::report::{Digest, ReplicaReport};
 use crate::server::replica::{DivergenceError, Replica};
-use crate::server::tags::ServerTags;
 use lictor_base::time::Instant;
 use lictor_catalog::Store;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_consensus::store::Integrity;
-use lictor_consensus::{EngineId, Envelope, LogEnd, News, Write};
-use lictor_gossip::Member;
+use lictor_consensus::{EngineId, Envelope, News, Write};
 
 impl Role {
     /// Takes what the log store has found, before the first turn.
-    pub fn set_integrity(&mut self, integrity: Integrity, now: Instant) {
+    pub fn set_integrity(&mut self, integrity: Integrity) {
         if let Some(replica) = &self.replica {
-            self.verifier.set_integrity(integrity, replica.status().epoch, now);
+            self.verifier.set_integrity(integrity, replica.status().epoch);
         }
     }
 
@@ -52,19 +50,13 @@ impl Role {
         effects: &mut Vec<Effect>,
     ) {
         let Some(replica) = &mut self.replica else { return };
-        if envelope.is_election()
-            && self.verifier.integrity().is_unconfirmed()
-            && let Some(end) = unreported_end(&self.servers, from)
-        {
-            self.verifier.assume_report(from, end, replica.status(), now);
-        }
         if !self.verifier.accepts_message(from, &envelope, replica.status()) {
             return;
         }
         replica.envelope(from, envelope, state, now);
         if let Some((loss, epoch)) = replica.take_loss() {
             tracing::error!("{loss}; they are copied from the leader again. Check the disk");
-            self.verifier.set_integrity(Integrity::Shortened, epoch, now);
+            self.verifier.set_integrity(Integrity::Shortened, epoch);
             effects.push(persist(Integrity::Shortened));
             replica.news(from, News::RecordsLost);
         }
@@ -127,12 +119,6 @@ impl Role {
         let names = servers.into_iter().map(|engine| name(engine).unwrap_or_else(|| format!("log store {engine}")));
         names.collect::<Vec<_>>().join(", ")
     }
-}
-
-/// Servers of 0.1.0 send no reports, but gossip the end of their log while they have no leader.
-fn unreported_end(members: &[Member], server: EngineId) -> Option<LogEnd> {
-    let earlier = members.iter().filter(|member| member.tags.get("lictor").is_some_and(|version| version == "0.1.0"));
-    earlier.filter_map(ServerTags::of).find(|tags| tags.engine == Some(server))?.log_end
 }
 
 fn persist(integrity: Integrity) -> Effect {

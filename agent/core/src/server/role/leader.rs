@@ -8,7 +8,6 @@ use crate::server::reports::Reports;
 use crate::server::standing::Standing;
 use crate::server::voters::{Progress, VoterPlanner};
 use lictor_base::time::Instant;
-use lictor_catalog::command::SEGMENTS_LEVEL;
 use lictor_catalog::model::{NodeName, ServerState};
 use lictor_catalog::{Autopilot, Command, Index, Store};
 use lictor_consensus::Members;
@@ -100,10 +99,8 @@ impl Role {
         let progress = Progress { committed: status.committed, matched: &status.progress, rules };
         let datacenter = &self.config.datacenter;
         let voters = status.members.voters.iter().map(|voter| voter.engine);
-        // Below this level, a voter that is down holds the level back so that its release can still start.
-        let holds_level = replica.store().feature_level() < SEGMENTS_LEVEL;
         electorate.set_level(replica.store().feature_level());
-        electorate.set_exempt(voters.filter(|engine| holds_level || replica.is_responsive(*engine, now)).collect());
+        electorate.set_exempt(voters.filter(|engine| replica.is_responsive(*engine, now)).collect());
         let Some(target) = electorate.plan(now, &status.members, &self.servers, cluster, datacenter, &progress) else {
             return electorate.has_failed_voter().then_some(SHORT_PASS_INTERVAL);
         };
@@ -125,23 +122,18 @@ impl Role {
 
     /// What the leader writes in this pass, the most urgent first.
     fn pass_commands(&mut self, now: Instant) -> Vec<Command> {
-        self.watch_upgrade(now);
+        let level = self.due_level(now);
         let Some(replica) = &self.replica else { return Vec::new() };
         let store = replica.store();
         let unix_ms = now.unix_ms(self.config.unix_ms_at_zero);
         self.reconciler.unix_ms = unix_ms;
-        let clock = || replica.log_time(now).and_then(|log_ms| clock_command(store, log_ms, unix_ms));
         // Changes of status get their timestamps from this clock, so it is set first.
-        let mut commands: Vec<Command> =
-            if store.feature_level() >= 2 { clock().into_iter().collect() } else { Vec::new() };
+        let mut commands =
+            Vec::from_iter(replica.log_time(now).and_then(|log_ms| clock_command(store, log_ms, unix_ms)));
         commands.extend(self.reconciler.next_writes(now, store, self.config.me, self.config.reap_after));
         if self.reconciler.is_finished() {
-            let level = self.next_feature_level(now);
             commands.extend(level.map(Command::FeatureLevel));
             commands.extend(autopilot_command(store, &self.config.autopilot));
-            if level.is_some_and(|level| level >= 2) {
-                commands.extend(clock());
-            }
         }
         commands
     }

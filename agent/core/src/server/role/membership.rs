@@ -61,6 +61,7 @@ impl Role {
         self.claimants.retain(|id, claimant| claimant.is_server() || is_believed_server(id));
         self.servers = servers;
         self.servers.extend(self.missing_peers());
+        self.update_outdated();
         self.update_brake(now);
         self.next_pass = now;
         self.next_poll = now;
@@ -176,8 +177,8 @@ impl Role {
             .map(|(member, tags)| {
                 let alive = Standing::of_node(Some(member)).is_alive();
                 // A failed member keeps its tags unconfirmed, and must not receive the log.
-                let engine =
-                    tags.engine.filter(|_| self.claims.as_ref().is_none_or(|claims| claims.is_confirmed(member.id)));
+                let is_confirmed = self.claims.as_ref().is_none_or(|claims| claims.is_confirmed(member.id));
+                let engine = tags.engine.filter(|engine| is_confirmed && !self.outdated.contains(engine));
                 (member.id, Peer { name: member.name.clone(), rpc: tags.rpc, engine, alive })
             })
             .collect();

@@ -1,25 +1,25 @@
 //! When the feature level rises. A rise rules out a downgrade, so it waits for a day or for the operator.
 //!
-//! Neither that wait nor a hold can be in the log, which earlier releases must still read. Each server measures the time
-//! since its own start. A hold spreads by a tag, each server stores it, and it ends only when the level has risen.
+//! Neither that wait nor a hold can be in the log, which the previous release must still read. Each server measures the
+//! time since its own start. A hold spreads by a tag, each server stores it, and it ends only when the level has risen.
 //!
 //! Each new kind of log entry and each new disk format has a feature level, to which the leader raises the cluster
 //! after every server offers it. Until then, every data directory must open in the previous release.
+//!
+//! [`LEVEL_MIN`] has neither a wait nor a hold: a leader commits it before any other write, so no code above the replica
+//! knows a lower level. A server that does not support it is outdated, and gets no message of consensus.
 
 use super::Role;
 use crate::effect::Effect;
-use crate::server::offered_level;
 use crate::server::standing::Standing;
 use crate::server::tags::{ClusterTags, HOLD_TAG, ServerTags};
-use crate::upgrade::{ServerLevel, UpgradeStatus, releases_that_support};
+use crate::upgrade::{LEVEL_MIN, PREVIOUS_RELEASE, ServerLevel, UpgradeStatus};
 use lictor_base::time::Instant;
-use lictor_catalog::command::{FEATURE_LEVEL, SEGMENTS_LEVEL};
+use lictor_catalog::command::FEATURE_LEVEL;
 use lictor_gossip::Member;
 use std::time::Duration;
 use uuid::Uuid;
 
-/// Levels up to this one rise without a delay, as they did in the releases that introduced them.
-const UNDELAYED_LEVEL_MAX: u32 = 13;
 const DELAY: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Debug, Default)]
@@ -30,36 +30,28 @@ pub(super) struct Upgrade {
     stored_hold: Option<u32>,
     /// A delayed level that every server supports, and since when.
     offer: Option<(u32, Instant)>,
-    /// What this server announces instead of [`FEATURE_LEVEL`].
-    announced_level: Option<u32>,
 }
 
 impl Role {
     /// Takes the hold that the last run has stored, before the first turn.
-    pub const fn set_hold(&mut self, level: Option<u32>) {
+    pub fn set_hold(&mut self, level: Option<u32>) {
         self.upgrade.hold = level;
         self.upgrade.stored_hold = level;
-    }
-
-    /// For the simulator: announces the level of an earlier release.
-    pub const fn announce_level(&mut self, level: Option<u32>) {
-        self.upgrade.announced_level = level;
+        if let Some(held) = self.upgrade.hold.take_if(|held| *held < LEVEL_MIN) {
+            tracing::warn!(
+                "the hold at feature level {held} ends: this release raises the cluster to level {LEVEL_MIN} when it leads"
+            );
+        }
     }
 
     pub(crate) fn cluster_tags(&self) -> ClusterTags {
-        ClusterTags {
-            level: self.upgrade.announced_level,
-            hold: self.upgrade.stored_hold,
-            predecessors: self.predecessors().to_vec(),
-        }
+        ClusterTags { hold: self.upgrade.stored_hold, predecessors: self.predecessors().to_vec() }
     }
 
     /// Whether [`Self::cluster_tags`] would equal `tags`. It is called in every turn, and so does not allocate.
     pub(crate) fn has_cluster_tags(&self, tags: &ClusterTags) -> bool {
-        let ClusterTags { level, hold, predecessors } = tags;
-        *level == self.upgrade.announced_level
-            && *hold == self.upgrade.stored_hold
-            && predecessors == self.predecessors()
+        let ClusterTags { hold, predecessors } = tags;
+        *hold == self.upgrade.stored_hold && predecessors == self.predecessors()
     }
 
     fn predecessors(&self) -> &[Uuid] {
@@ -72,7 +64,7 @@ impl Role {
 
     /// The level above which a rise is delayed, unless this release has none.
     fn level_to_hold(&self) -> Option<u32> {
-        Some(self.feature_level().max(UNDELAYED_LEVEL_MAX)).filter(|level| *level < FEATURE_LEVEL)
+        Some(self.feature_level().max(self.config.level_min())).filter(|level| *level < FEATURE_LEVEL)
     }
 
     pub(super) fn begin_hold(&mut self) {
@@ -144,22 +136,41 @@ impl Role {
         }
     }
 
-    /// The level that the leader raises the cluster to now. Call [`Self::watch_upgrade`] first.
-    pub(super) fn next_feature_level(&self, now: Instant) -> Option<u32> {
-        if let Some((level, _)) = self.next_rise().filter(|(_, due)| now >= *due) {
-            return Some(level);
+    /// The delayed level that the leader raises the cluster to now.
+    pub(super) fn due_level(&mut self, now: Instant) -> Option<u32> {
+        self.watch_upgrade(now);
+        let (level, due) = self.next_rise()?;
+        (now >= due).then_some(level)
+    }
+
+    /// The work of a leader below the minimum level, which returns whether it has proposed that level. It waits while an
+    /// outdated voter or learner runs, so that a mistaken upgrade can be undone.
+    pub(super) fn raise_to_minimum(&mut self, now: Instant) -> bool {
+        if !self.replica.as_ref().is_some_and(|replica| replica.awaits_level()) {
+            return false;
         }
-        let has_absent_peer = || self.peers().any(|peer| !self.standing(peer).is_running());
-        undelayed_level(&self.servers, self.feature_level(), &self.config.datacenter, has_absent_peer)
-            .filter(|_| !self.has_peer(Standing::Unconfirmed))
+        if self.peers().any(|peer| self.outdated.contains(&peer.engine) && self.standing(peer).is_running()) {
+            return false;
+        }
+
+        let level = self.due_level(now).unwrap_or_else(|| self.config.level_min());
+        self.replica.as_mut().is_some_and(|replica| replica.propose_first_level(level))
+    }
+
+    /// Finds the servers that do not support the minimum level.
+    pub(super) fn update_outdated(&mut self) {
+        let servers = self.servers.iter().filter_map(ServerTags::of);
+        self.outdated =
+            servers.filter(|tags| tags.level < self.config.level_min()).filter_map(|tags| tags.engine).collect();
     }
 
     pub(super) fn upgrade_status(&mut self, now: Instant) -> UpgradeStatus {
         self.watch_upgrade(now);
+        let can_roll_back = self.feature_level() <= LEVEL_MIN;
         UpgradeStatus {
             feature_level: self.feature_level(),
             supported_level: FEATURE_LEVEL,
-            earlier_releases: releases_that_support(self.feature_level()),
+            earlier_releases: Vec::from_iter(can_roll_back.then(|| PREVIOUS_RELEASE.to_owned())),
             held: self.upgrade.hold.is_some(),
             rises_in_seconds: self.next_rise().map(|(_, due)| due.since(now).as_secs()),
             servers: self.server_levels(),
@@ -169,22 +180,4 @@ impl Role {
 
 fn hold_of(server: &Member) -> Option<u32> {
     server.tags.get(HOLD_TAG)?.parse().ok()
-}
-
-/// The level to which the cluster may rise without a delay, if that is above `current`.
-///
-/// Levels up to `UNDELAYED_LEVEL_MAX` rise once every living server supports them. `SEGMENTS_LEVEL` also waits for the
-/// absent servers, since no earlier release can open segments: stopping the last server for its upgrade must not rule
-/// out a downgrade.
-pub(in crate::server) fn undelayed_level(
-    members: &[Member],
-    current: u32,
-    datacenter: &str,
-    has_absent_peer: impl Fn() -> bool,
-) -> Option<u32> {
-    let mut level = offered_level(members, datacenter)?.min(UNDELAYED_LEVEL_MAX);
-    if current < SEGMENTS_LEVEL && has_absent_peer() {
-        level = level.min(SEGMENTS_LEVEL - 1);
-    }
-    (level > current).then_some(level)
 }

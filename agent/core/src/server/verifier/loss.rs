@@ -8,7 +8,7 @@
 //! A server cannot detect an older copy of its directory, or writes that a power failure has turned into zeros. Only a
 //! leader that has kept running notices such a loss.
 
-use super::{ABSENT_AFTER, PeerState, Verifier, voters};
+use super::{Verifier, voters};
 use crate::report::ReplicaReport;
 use crate::server::replica::DivergenceError;
 use lictor_base::time::Instant;
@@ -20,14 +20,13 @@ use lictor_consensus::{EngineId, LogEnd, Status};
 pub(super) struct Loss {
     /// No entry of a later epoch was lost.
     epoch: u64,
-    since: Instant,
     /// The lowest bound found so far; see the module documentation.
     bound: Option<LogEnd>,
 }
 
 impl Loss {
-    pub(super) const fn new(epoch: u64, since: Instant) -> Self {
-        Self { epoch, since, bound: None }
+    pub(super) const fn new(epoch: u64) -> Self {
+        Self { epoch, bound: None }
     }
 }
 
@@ -39,20 +38,8 @@ impl Verifier {
         status.leader == Some(peer) || (loss.bound.is_some() && end >= loss.bound)
     }
 
-    /// A voter of an earlier release sends no reports. This makes one up from its election message, so that it is present.
-    pub(in crate::server) fn assume_report(&mut self, from: EngineId, end: LogEnd, status: &Status, now: Instant) {
-        let voters = voters(status).collect();
-        let report = ReplicaReport { from, echo: Some(self.nonce), end, voters, ..ReplicaReport::default() };
-        self.peers.insert(from, PeerState { report, received: now, conflict: None, agrees: None });
-    }
-
     /// Looks for a bound, and confirms the log once it reaches that.
-    pub(super) fn confirm(
-        &mut self,
-        status: &Status,
-        has_caught_up: bool,
-        now: Instant,
-    ) -> Result<(), DivergenceError> {
+    pub(super) fn confirm(&mut self, status: &Status, now: Instant) -> Result<(), DivergenceError> {
         // After a start, the members are known only once the log is replayed.
         let Some(mut loss) = self.loss.filter(|_| status.applied >= status.committed) else { return Ok(()) };
         // No other voter could have the lost entries.
@@ -64,11 +51,8 @@ impl Verifier {
         loss.bound = of_leaders.chain(self.longest_voter_log(status, now)).chain(loss.bound).min();
         self.loss = Some(loss);
 
-        // A leader of an earlier release sends no reports.
-        let is_silent = |leader| self.present_peer(leader, now).is_none() && now.since(loss.since) > ABSENT_AFTER;
-        let follows_silent_leader = has_caught_up && status.leader.is_some_and(is_silent);
-        if follows_silent_leader || loss.bound.is_some_and(|bound| status.end >= bound) {
-            self.set_integrity(Integrity::Intact, status.epoch, now);
+        if loss.bound.is_some_and(|bound| status.end >= bound) {
+            self.set_integrity(Integrity::Intact, status.epoch);
         }
         Ok(())
     }

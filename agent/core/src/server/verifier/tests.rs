@@ -18,7 +18,7 @@ fn status(voters: u64) -> Status {
 /// The reports are those of servers 2, 3 and so on.
 fn verifier(integrity: Integrity, reports: impl IntoIterator<Item = ReplicaReport>) -> Verifier {
     let mut verifier = Verifier::new(EngineId(1), 0);
-    verifier.set_integrity(integrity, 5, NOW);
+    verifier.set_integrity(integrity, 5);
     for (from, report) in (2..).map(EngineId).zip(reports) {
         let report = ReplicaReport { from, echo: report.echo.or(Some(verifier.nonce)), ..report };
         verifier.peers.insert(from, PeerState { conflict: report.conflict, report, received: NOW, agrees: None });
@@ -34,7 +34,7 @@ fn log(index: u64) -> ReplicaReport {
 fn a_torn_log_elects_only_with_a_log_that_has_all_it_may_have_lost() {
     let partners = |reports: &[ReplicaReport]| {
         let mut torn = verifier(Integrity::Torn, reports.to_vec());
-        torn.confirm(&status(3), false, NOW).unwrap();
+        torn.confirm(&status(3), NOW).unwrap();
         [2, 3].map(|peer| torn.may_elect_with(EngineId(peer), &status(3)))
     };
     assert_eq!(partners(&[log(11)]), [false, false], "the absent server may have more");
@@ -55,18 +55,8 @@ fn a_torn_log_elects_only_with_a_log_that_has_all_it_may_have_lost() {
 #[test]
 fn the_only_voter_goes_on_after_a_torn_write_but_not_after_a_cut() {
     let mut torn = verifier(Integrity::Torn, []);
-    assert_eq!((torn.confirm(&status(1), false, NOW), torn.integrity()), (Ok(()), Integrity::Intact));
-    assert_eq!(verifier(Integrity::Shortened, []).confirm(&status(1), false, NOW), Err(DivergenceError::Shortened));
-}
-
-#[test]
-fn a_leader_without_reports_confirms_a_log_that_has_caught_up() {
-    let mut torn = verifier(Integrity::Torn, []);
-    let following = Status { leader: Some(EngineId(2)), ..status(3) };
-    for (has_caught_up, expected) in [(false, Integrity::Torn), (true, Integrity::Intact)] {
-        torn.confirm(&following, has_caught_up, NOW + 2 * ABSENT_AFTER).unwrap();
-        assert_eq!(torn.integrity(), expected);
-    }
+    assert_eq!((torn.confirm(&status(1), NOW), torn.integrity()), (Ok(()), Integrity::Intact));
+    assert_eq!(verifier(Integrity::Shortened, []).confirm(&status(1), NOW), Err(DivergenceError::Shortened));
 }
 
 #[test]

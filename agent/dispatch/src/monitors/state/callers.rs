@@ -7,7 +7,6 @@ use lictor_api::http::reports::{CallerReport, InstanceResults};
 use lictor_api::http::wire::votes::{WireMonitoredCheck, WireVote};
 use lictor_base::time::Instant;
 use lictor_catalog::acl::{Access, Resource};
-use lictor_catalog::command::LIVENESS_LEVEL;
 use lictor_catalog::health::{Decision, Target, Test, Verdict};
 use lictor_catalog::mesh::or;
 use lictor_catalog::{Authorizer as _, Check, Service, Status, Store};
@@ -223,7 +222,7 @@ impl Callers {
             let Some(instance) = store.service(&check.node, &check.service_id) else { continue };
             let left = || *removals_left.entry(instance.name.folded()).or_insert_with(|| store.removals_left(instance));
             let Some(decision) = reported.decide(store, instance, left, now) else { continue };
-            let is_due = store.feature_level() >= LIVENESS_LEVEL && (is_ready || decision == Decision::Unknown);
+            let is_due = is_ready || decision == Decision::Unknown;
             if is_due && decided.insert(instance.name.folded()) {
                 let check = format!("{}/{}", reported.target.check().node, reported.target.check().id);
                 match &decision {
@@ -369,8 +368,6 @@ impl ReportedInstance {
             "these callers succeed at no other instance"
         } else if store.reporters_of(instance).next().is_none() {
             "the service has no lictor-reporters"
-        } else if store.feature_level() < LIVENESS_LEVEL {
-            "the upgrade of the servers has not finished"
         } else if !self.votes.values().any(|vote| vote.is_listed) {
             "no token of these callers may write a service in lictor-reporters"
         } else if voters < VOTERS_MIN || choice != Some(Choice::Status(Status::Critical)) {

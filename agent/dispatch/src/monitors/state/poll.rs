@@ -2,7 +2,6 @@
 
 use lictor_api::rpc::monitor::Finding;
 use lictor_base::time::Instant;
-use lictor_catalog::command::LIVENESS_LEVEL;
 use lictor_catalog::health::{Contact, Decision, Target, Test};
 use lictor_catalog::model::SERF_HEALTH;
 use lictor_catalog::{Status, Store};
@@ -190,11 +189,10 @@ impl Poll {
         let check = self.target.check();
         let is_of_instance = matches!(self.target.test(), Test::Check(_)) && !check.service_id.is_empty();
         let is_ranked = status != Status::Passing && is_of_instance && store.has_minimum_for(check);
-        let is_typed = is_ranked && store.feature_level() >= LIVENESS_LEVEL;
         let has_new_output = !self.is_reachability() && votes.clone().all(|vote| vote.finding.text != check.output);
         let is_output_due =
             check.output.is_empty() || self.written.is_none_or(|time| now.since(time) >= OUTPUT_INTERVAL);
-        let has_new_contact = if is_typed {
+        let has_new_contact = if is_ranked {
             votes.clone().all(|vote| vote.contact != self.target.contact())
         } else {
             // Only the output can show a closed port then.
@@ -204,7 +202,7 @@ impl Poll {
         let is_due = self.target.status() != Some(status) || has_new_contact || (has_new_output && is_output_due);
         let best = votes.min_by_key(|vote| Reverse(vote.contact)).filter(|_| is_due)?;
         let output = best.finding.text.clone();
-        Some(if is_typed { Decision::Failure(status, output, best.contact) } else { Decision::Status(status, output) })
+        Some(if is_ranked { Decision::Failure(status, output, best.contact) } else { Decision::Status(status, output) })
     }
 
     fn is_stalled(&self, now: Instant) -> bool {
