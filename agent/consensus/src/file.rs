@@ -3,7 +3,7 @@
 
 use super::store::{Directory, DisplayPath, OpenError, WATERMARK, io_error, segment_name};
 use crate::os;
-use lictor_base::os::{private_file_options, sync_directory};
+use lictor_base::os::{LockedFile, private_file_options, sync_directory};
 use redb::StorageBackend;
 use std::fs::{File, OpenOptions, TryLockError};
 use std::io;
@@ -13,7 +13,7 @@ use std::sync::OnceLock;
 /// A locked file. The lock is released when the value is dropped or the process ends.
 #[derive(Debug)]
 pub struct FileBackend {
-    file: File,
+    file: LockedFile,
 }
 
 impl FileBackend {
@@ -27,16 +27,12 @@ impl FileBackend {
         let file = private_file_options().read(true).write(true).create(true).truncate(false).open(path);
         let file = file.map_err(refused)?;
         let directory = directory(path);
-        match file.try_lock() {
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => {
-                return Err(OpenError::Locked {
-                    path: DisplayPath(path.to_owned()),
-                    directory: DisplayPath(directory.to_owned()),
-                });
+        let file = LockedFile::exclusive(file).map_err(|error| match error {
+            TryLockError::WouldBlock => {
+                OpenError::Locked { path: DisplayPath(path.to_owned()), directory: DisplayPath(directory.to_owned()) }
             }
-            Err(TryLockError::Error(cause)) => return Err(refused(cause)),
-        }
+            TryLockError::Error(cause) => refused(cause),
+        })?;
         if !existed {
             sync_directory(directory).map_err(refused)?;
         }
@@ -122,14 +118,14 @@ impl Directory for FileDirectory {
 
     fn open(&self, number: u64) -> io::Result<Box<dyn StorageBackend>> {
         let file = OpenOptions::new().read(true).write(true).open(self.segment(number))?;
-        file.try_lock()?;
+        let file = LockedFile::exclusive(file)?;
         Ok(Box::new(FileBackend { file }))
     }
 
     fn create(&self, number: u64) -> io::Result<Box<dyn StorageBackend>> {
         self.remove(number)?;
         let file = private_file_options().read(true).write(true).create_new(true).open(self.segment(number))?;
-        file.try_lock()?;
+        let file = LockedFile::exclusive(file)?;
         file.sync_all()?;
         sync_directory(&self.path)?;
         Ok(Box::new(FileBackend { file }))

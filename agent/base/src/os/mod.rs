@@ -1,10 +1,12 @@
-//! What depends on the operating system and is needed by several crates: private files, durable directories, error texts.
+//! What depends on the operating system and is needed by several crates: private and locked files, durable directories, error texts.
 
+mod lock;
 #[cfg_attr(unix, path = "unix.rs")]
 #[cfg_attr(windows, path = "windows.rs")]
 mod system;
 mod temporary;
 
+pub use lock::LockedFile;
 pub(crate) use system::error_text;
 pub use system::{FileOptions, create_private_dir, create_private_dir_all, options_with_mode};
 pub use temporary::TemporaryFile;

@@ -19,7 +19,9 @@
 use super::deferred;
 use super::peers::Peers;
 use crate::os::clock;
-use lictor_base::os::{TemporaryFile, create_private_dir_all, is_full, private_file_options, sync_directory};
+use lictor_base::os::{
+    LockedFile, TemporaryFile, create_private_dir_all, is_full, private_file_options, sync_directory,
+};
 use lictor_consensus::file::{self, FileBackend};
 use lictor_consensus::store::{OpenError, stored_node};
 use ring::rand::{SecureRandom as _, SystemRandom};
@@ -68,14 +70,14 @@ pub(crate) fn last_start(path: &Path) -> Option<u64> {
 
 /// Whether an agent runs in this data directory.
 pub fn is_in_use(path: &Path) -> bool {
-    File::open(path.join(LOCK)).is_ok_and(|lock| matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)))
+    File::open(path.join(LOCK)).is_ok_and(|lock| matches!(LockedFile::shared(lock), Err(TryLockError::WouldBlock)))
 }
 
 /// A data directory, locked for this process as long as this value lives.
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
-    _lock: File,
+    _lock: LockedFile,
     pub node_id: Uuid,
     /// Higher than at any earlier start.
     pub starts: u64,
@@ -94,11 +96,10 @@ impl DataDir {
         let lock_path = path.join(LOCK);
         let lock = private_file_options().create(true).write(true).truncate(false).open(&lock_path);
         let lock = lock.map_err(io("open", &lock_path))?;
-        match lock.try_lock() {
-            Ok(()) => {}
-            Err(TryLockError::WouldBlock) => return Err(DataDirError::InUse { dir: path.to_owned() }),
-            Err(TryLockError::Error(cause)) => return Err(io("lock", &lock_path)(cause)),
-        }
+        let lock = LockedFile::exclusive(lock).map_err(|error| match error {
+            TryLockError::WouldBlock => DataDirError::InUse { dir: path.to_owned() },
+            TryLockError::Error(cause) => io("lock", &lock_path)(cause),
+        })?;
         // An earlier agent in this process may have left some.
         deferred::cancel(path);
         let node_id = load_or_create_node_id(&path.join("node-id"), node_id)?;
@@ -260,6 +261,17 @@ mod tests {
         drop(third);
         fs::write(path.join("starts"), "rubbish").expect("writable");
         assert!(DataDir::open(&path, Some(id)).expect("the clock stands in").starts >= starts);
+    }
+
+    #[test]
+    fn the_lock_ends_although_a_child_has_a_copy_of_its_descriptor() {
+        let scratch = tempfile::tempdir().unwrap();
+        let dir = DataDir::open(scratch.path(), None).unwrap();
+        let _copy = dir._lock.try_clone().unwrap();
+        assert!(is_in_use(scratch.path()));
+
+        drop(dir);
+        DataDir::open(scratch.path(), None).unwrap();
     }
 
     #[test]

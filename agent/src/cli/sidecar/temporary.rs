@@ -7,7 +7,7 @@ use crate::cli::os::fs::is_own_directory;
 use crate::cli::verb::CommandError;
 use lictor_api::acl::digest;
 use lictor_base::cause::cause;
-use lictor_base::os::{create_private_dir, private_file_options};
+use lictor_base::os::{LockedFile, create_private_dir, private_file_options};
 use lictor_runtime::storage::datadir::random_uuid;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -23,7 +23,8 @@ pub(super) struct TemporaryDir {
     path: PathBuf,
     has_purpose: bool,
     is_left: bool,
-    _lock: File,
+    /// `None` where files cannot be locked.
+    _lock: Option<LockedFile>,
 }
 
 impl TemporaryDir {
@@ -60,23 +61,23 @@ impl TemporaryDir {
         let owner = is_own_directory(&path).then(|| path.join(OWNER_FILE))?;
         // An empty file may not be locked yet.
         let purpose = fs::read(&owner).ok().filter(|purpose| !purpose.is_empty())?;
-        let lock = File::open(&owner).ok()?;
-        lock.try_lock().ok()?;
+        let lock = LockedFile::exclusive(File::open(&owner).ok()?).ok()?;
         // Its last owner may have removed it just now.
-        owner.exists().then(|| (Self::locked(path, lock), purpose))
+        owner.exists().then(|| (Self::locked(path, Some(lock)), purpose))
     }
 
     fn create(path: PathBuf, purpose: &[u8]) -> io::Result<Self> {
         create_private_dir(&path)?;
-        let mut lock = private_file_options().write(true).create_new(true).open(path.join(OWNER_FILE))?;
+        let file = private_file_options().write(true).create_new(true).open(path.join(OWNER_FILE))?;
+        let lock = LockedFile::exclusive(file).ok();
         // Where files cannot be locked, it stays empty, and the directory is never taken for abandoned.
-        if lock.try_lock().is_ok() {
-            lock.write_all(purpose)?;
+        if let Some(mut file) = lock.as_deref() {
+            file.write_all(purpose)?;
         }
         Ok(Self::locked(path, lock))
     }
 
-    const fn locked(path: PathBuf, lock: File) -> Self {
+    const fn locked(path: PathBuf, lock: Option<LockedFile>) -> Self {
         Self { path, has_purpose: false, is_left: false, _lock: lock }
     }
 
