@@ -19,13 +19,11 @@ impl Site<'_> {
         self.servers[place].start()?;
         self.fill_as_leader(place, &disk).await?;
         disk.make_room()?;
-        // Earlier releases may wait for all servers after such a restart.
-        if self.runs_tested() {
-            self.fill_as_leader(place, &disk).await?;
-            self.end_server(place).await?;
-            disk.make_room()?;
-            self.servers[place].start()?;
-        }
+
+        self.fill_as_leader(place, &disk).await?;
+        self.end_server(place).await?;
+        disk.make_room()?;
+        self.servers[place].start()?;
         self.recover_and_unmount(place, disk).await
     }
 

@@ -33,7 +33,8 @@ use std::process::ExitCode;
 use std::sync::Mutex;
 use std::time::Instant;
 
-const USAGE: &str = "usage: drills [--seed N] [--runs N] [--steps N|NAME,NAME...] [--jobs N] [--previous PATH]";
+const USAGE: &str =
+    "usage: drills [--seed N] [--runs N] [--steps N|NAME,NAME...] [--jobs N] [--previous PATH [--origin PATH]]";
 
 enum Steps {
     Drawn(usize),
@@ -47,6 +48,8 @@ struct Options {
     jobs: usize,
     tested: PathBuf,
     previous: Option<PathBuf>,
+    /// The release that creates the cluster, which is then upgraded to the previous one without raising its level.
+    origin: Option<PathBuf>,
 }
 
 impl Options {
@@ -62,10 +65,14 @@ impl Options {
     }
 }
 
+fn program(path: &str) -> Result<PathBuf> {
+    Ok(std::fs::canonicalize(path).map_err(|error| format!("{path}: {error}"))?)
+}
+
 fn options() -> Result<Options> {
     // Commands run in the directory of their drill.
     let tested = std::path::absolute(lictor()?)?;
-    let mut found = Options { seed: 1, runs: 1, steps: Steps::Drawn(8), jobs: 1, tested, previous: None };
+    let mut found = Options { seed: 1, runs: 1, steps: Steps::Drawn(8), jobs: 1, tested, previous: None, origin: None };
     let mut words = std::env::args().skip(1);
     while let Some(word) = words.next() {
         let value = words.next().ok_or_else(|| format!("{word} wants a value"))?;
@@ -80,9 +87,8 @@ fn options() -> Result<Options> {
                     Err(_) => Steps::Named(value.split(',').map(Step::named).collect::<Result<_>>()?),
                 }
             }
-            "--previous" => {
-                found.previous = Some(std::fs::canonicalize(&value).map_err(|error| format!("{value}: {error}"))?);
-            }
+            "--previous" => found.previous = Some(program(&value)?),
+            "--origin" => found.origin = Some(program(&value)?),
             _ => return Err(format!("{word} is no option").into()),
         }
     }
@@ -150,12 +156,17 @@ fn passes(options: &Options, seed: u64) -> bool {
 }
 
 async fn drill(options: &Options, seed: u64, steps: &[Step]) -> Result<String> {
-    let cluster = Cluster::of(options.previous.as_ref().unwrap_or(&options.tested).clone())?;
+    let first = options.previous.as_ref().unwrap_or(&options.tested);
+    let cluster = Cluster::of(options.origin.as_ref().unwrap_or(first).clone())?;
     let observer = Observer::new(&cluster);
     let mut site = Site::new(cluster, &observer, options, seed)?;
     let mut place = "the setup".to_owned();
     let procedures = async {
         site.set_up().await?;
+        if options.origin.is_some() {
+            site.install(first).await?;
+            site.settle().await?;
+        }
         for (number, step) in (1..).zip(steps) {
             place = format!("step {number}, {}", step.name());
             site.operator.note(&format!("== {place}"));

@@ -79,11 +79,6 @@ impl Observer {
         self.clients.iter().for_each(|state| state.cached[client].set(None));
     }
 
-    /// The next start of a client agent need not find its cache.
-    pub fn forget_cache(&self, client: usize) {
-        self.clients[client].cached.iter().for_each(|since| since.set(None));
-    }
-
     pub fn started(&self, client: usize) {
         self.clients[client].up.set(Some(self.now()));
     }

@@ -108,18 +108,16 @@ impl State {
     /// `None` if the step is not possible now.
     fn after(self, step: Step) -> Option<Self> {
         let Self { release, servers, down, moved } = self;
-        // 985e917 loses its leader when three servers are replaced, and its caches in a rebuild.
-        let tested = release != Release::Previous;
+        // A new cluster has the highest feature level of its release.
+        let rebuilt = if release == Release::Previous { release } else { Release::Final };
         match step {
             Step::Add => (servers < 5).then_some(Self { servers: servers + 1, ..self }),
-            Step::Upgrade => (!tested).then_some(Self { release: Release::Upgraded, ..self }),
+            Step::Upgrade => (release == Release::Previous).then_some(Self { release: Release::Upgraded, ..self }),
             Step::RollBack => (release == Release::Upgraded).then_some(Self { release: Release::Previous, ..self }),
             Step::Restore | Step::RenewCertificates | Step::ReplaceCa | Step::FullDisk => Some(self),
-            Step::StartFullServer | Step::StartFullClient => tested.then_some(self),
-            // After a kill, earlier releases may wait for all servers.
-            Step::RestartAll => (tested || !down).then_some(self),
+            Step::StartFullServer | Step::StartFullClient | Step::RestartAll => Some(self),
             Step::BringBack => down.then_some(Self { down: false, ..self }),
-            Step::RefusedLeave => (tested && down && servers == 3).then_some(self),
+            Step::RefusedLeave => (down && servers == 3).then_some(self),
             Step::Remove if down => (servers == 5).then_some(Self { servers: 4, ..self }),
             // The remaining steps need all servers.
             _ if down => None,
@@ -127,14 +125,11 @@ impl State {
             // One zone would have half of four servers.
             Step::RebootZones => (servers != 4).then_some(self),
             Step::Remove | Step::RemoveLost => (servers > 3).then_some(Self { servers: servers - 1, ..self }),
-            Step::ReplaceThree | Step::Deploy => tested.then_some(self),
-            Step::Rebuild => tested.then_some(Self { release: Release::Final, ..self }),
-            Step::RebuildElsewhere => {
-                (tested && !moved).then_some(Self { release: Release::Final, servers: 3, down, moved: true })
-            }
+            Step::Rebuild => Some(Self { release: rebuilt, ..self }),
+            Step::RebuildElsewhere => (!moved).then_some(Self { release: rebuilt, servers: 3, down, moved: true }),
             Step::Recover => Some(Self { servers: 3, ..self }),
             Step::Finish => (release == Release::Upgraded).then_some(Self { release: Release::Final, ..self }),
-            Step::ReplaceLost | Step::RotateKey => Some(self),
+            Step::ReplaceLost | Step::ReplaceThree | Step::Deploy | Step::RotateKey => Some(self),
         }
     }
 }

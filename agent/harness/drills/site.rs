@@ -121,11 +121,6 @@ impl<'a> Site<'a> {
         self.servers.iter().chain(&self.clients)
     }
 
-    /// Whether the agents run the release under test.
-    pub fn runs_tested(&self) -> bool {
-        self.operator.cluster.program == self.options.tested
-    }
-
     pub fn any_server(&mut self) -> usize {
         self.rng.random_range(0..self.servers.len())
     }
@@ -167,9 +162,9 @@ impl<'a> Site<'a> {
         self.servers.iter().map(host).collect()
     }
 
-    /// Stops or kills a server. One of an earlier release is not killed, since it may then wait for all servers.
+    /// Stops or kills a server.
     pub async fn end_server(&mut self, place: usize) -> Result<()> {
-        let crash = self.runs_tested() && self.rng.random();
+        let crash = self.rng.random();
         let server = &mut self.servers[place];
         self.operator.note(&format!("{} {}", if crash { "kill" } else { "stop" }, server.name));
         if crash {

@@ -113,10 +113,10 @@ impl Site<'_> {
     }
 
     /// docs/servers.md, "Failed servers": sets `min_quorum` to the number of servers, unless `bootstrap_expect`
-    /// says the same. Earlier releases do not consider that.
+    /// says the same.
     pub async fn declare_size(&self) -> Result<()> {
         let size = self.servers.len();
-        let mut implied = self.runs_tested();
+        let mut implied = true;
         for host in self.server_hosts() {
             implied &= read_config(&self.files[&host])?["bootstrap_expect"] == size;
         }
@@ -243,8 +243,9 @@ impl Site<'_> {
         Err(refusals.join("; ").into())
     }
 
-    /// docs/servers.md, "Upgrade" and "Rollback". Some drills restore the backup while the servers' releases differ.
-    async fn install(&mut self, program: &Path) -> Result<()> {
+    /// docs/servers.md, "Upgrade" and "Rollback". The first step, `finish`, is omitted, which must lose nothing.
+    /// Some drills restore the backup while the servers' releases differ.
+    pub async fn install(&mut self, program: &Path) -> Result<()> {
         let saved = self.save().await?;
         let leader = self.voters().await?;
         let last = self.servers.len() - 1;
@@ -264,9 +265,6 @@ impl Site<'_> {
         program.clone_into(&mut self.operator.cluster.program);
         for client in 0..self.clients.len() {
             self.stop_client(client).await?;
-            if program != self.options.tested {
-                self.observer.forget_cache(client);
-            }
             program.clone_into(&mut self.clients[client].program);
             self.start_client(client).await?;
             self.services_return().await?;
