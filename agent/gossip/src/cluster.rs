@@ -1,7 +1,6 @@
 //! Keeps clusters apart. Packets, requests and metadata name their cluster, and nothing is merged from another one.
 //!
-//! An agent without a cluster adopts that of the members it joins. Earlier releases name a cluster only in the metadata
-//! of servers, and may gossip about members of another one; their metadata identifies those.
+//! An agent without a cluster adopts that of the members it joins.
 
 use super::core::Gossip;
 use super::exchange::DialPurpose;
@@ -101,7 +100,7 @@ impl Gossip {
         self.servers().next().is_some()
     }
 
-    /// The cluster of a list's sender. A client agent of an earlier release is in those of its servers.
+    /// The cluster of a list's sender. One that has adopted none yet is in that of its servers.
     pub(super) fn lineage_of(&self, state: &PushPull) -> Option<Lineage> {
         let of_servers = || state.servers().filter_map(|(_, meta)| meta.lineage());
         let own = state.sender().and_then(NodeMeta::lineage);
@@ -120,10 +119,9 @@ impl Gossip {
     }
 
     /// Whether a push/pull that no operator has asked for may be merged.
-    pub(super) fn accepts_push_pull(&self, state: &PushPull, origin: Option<RequestOrigin>) -> bool {
+    pub(super) fn accepts_push_pull(&self, state: &PushPull, origin: RequestOrigin) -> bool {
         let is_known = self.table.get(state.from.id).is_some();
-        !self.is_foreign(self.lineage_of(state))
-            && (is_known || origin.and_then(|origin| self.adoption_refusal(state, origin)).is_none())
+        !self.is_foreign(self.lineage_of(state)) && (is_known || self.adoption_refusal(state, origin).is_none())
     }
 
     /// Whether a packet for this agent's node ID may be read.
@@ -134,7 +132,7 @@ impl Gossip {
             return false;
         }
         match self.cluster.lineage {
-            // An earlier release names no cluster, so a member must have introduced it.
+            // A sender that has adopted no cluster yet must have been introduced by a member.
             Some(_) => theirs.is_some() || self.table.get(sender.id).is_some() || sender.id == self.meta.id,
             None => !self.cluster.awaits_join || !self.table.entries.is_empty(),
         }
@@ -184,8 +182,7 @@ impl Gossip {
         }
     }
 
-    /// Treats a member whose metadata names another cluster as having left. Only the metadata is rebroadcast: an
-    /// earlier release would carry a leave or a failure into that cluster.
+    /// Treats a member whose metadata names another cluster as having left. Only the metadata is rebroadcast.
     pub(super) fn update_foreign(&mut self, now: Instant, meta: &NodeMeta) {
         let was_foreign = self.table.foreign.remove(&meta.id).is_some();
         let is_foreign = self.is_foreign(meta.lineage());

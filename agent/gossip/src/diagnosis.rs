@@ -22,8 +22,6 @@ const RECEIVED_WITHIN: Duration = Duration::from_secs(30);
 /// How long a refused joiner is reported: two default intervals of `retry_join`, and some more.
 const JOINER_TTL: Duration = Duration::from_secs(75);
 const JOINERS_MAX: usize = 8;
-/// How long a server of another cluster is reported: several periods of push/pull.
-const FOREIGN_SERVER_TTL: Duration = Duration::from_secs(300);
 
 /// How the other members reach this agent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,8 +42,6 @@ pub struct Diagnosis {
     pub refused_joiners: Vec<(SocketAddr, NodeName, JoinRefused)>,
     /// The live agents of other clusters that it was joined with.
     pub links: Vec<(NodeName, Lineage)>,
-    /// Whether a member, which must be of an earlier release, has lately listed a server of another cluster.
-    pub has_foreign_servers: bool,
     /// The address of another live member with its name.
     pub namesake: Option<SocketAddr>,
 }
@@ -55,7 +51,6 @@ pub(super) struct Symptoms {
     /// Since when no probe was answered over UDP, and how many were over TCP.
     fallbacks: Option<(Instant, u32)>,
     received: Option<Instant>,
-    foreign_server: Option<Instant>,
     join_error: Option<(SocketAddr, JoinError)>,
     refused_joiners: BTreeMap<SocketAddr, (Instant, NodeName, JoinRefused)>,
 }
@@ -75,10 +70,6 @@ impl Symptoms {
     pub(super) fn fell_back(&mut self, now: Instant) {
         let (_, count) = self.fallbacks.get_or_insert((now, 0));
         *count = count.saturating_add(1);
-    }
-
-    pub(super) const fn heard_foreign_server(&mut self, now: Instant) {
-        self.foreign_server = Some(now);
     }
 
     pub(super) fn joined(&mut self) {
@@ -136,7 +127,6 @@ impl Gossip {
                 .filter(|(agent, _)| agent.is_live())
                 .map(|(agent, lineage)| (agent.name.clone(), lineage))
                 .collect(),
-            has_foreign_servers: self.symptoms.foreign_server.is_some_and(|at| now.since(at) < FOREIGN_SERVER_TTL),
             namesake: self
                 .table
                 .named(&self.meta.name)

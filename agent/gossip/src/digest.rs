@@ -1,6 +1,5 @@
 //! Compares member lists by the digests that are piggybacked on acks. Equal lists skip the periodic push/pull, and a
-//! list that lacks a live member triggers an early one. Earlier releases send no digest, so with them push/pull stays
-//! periodic.
+//! list that lacks a live member triggers an early one.
 
 use super::core::Gossip;
 use super::identity::{Identity, WireState};

@@ -209,13 +209,7 @@ impl Gossip {
         OutgoingMessage::new(Kind::Response, Protection::Plain, payload)
     }
 
-    fn dispatch_request(
-        &mut self,
-        now: Instant,
-        request: Request,
-        origin: Option<RequestOrigin>,
-        step: Option<JoinStep>,
-    ) -> Reply {
+    fn dispatch_request(&mut self, now: Instant, request: Request, origin: RequestOrigin, step: JoinStep) -> Reply {
         let response = match request {
             _ if self.phase != Phase::Present => Response::Refused(JoinRefused::Leaving),
             Request::Join { name, state } => return self.handle_join(now, &name, state, origin, step),
@@ -225,7 +219,7 @@ impl Gossip {
             Request::Link(from) if self.links.contains_key(&from) => Response::State(self.full_state()),
             Request::Link(_) => Response::Refused(JoinRefused::NotMe),
             Request::Ping { target, .. } | Request::Keys { target, .. }
-                if target != self.meta.id || self.is_foreign(origin.and_then(|origin| origin.lineage)) =>
+                if target != self.meta.id || self.is_foreign(origin.lineage) =>
             {
                 Response::Refused(JoinRefused::NotMe)
             }
@@ -246,13 +240,7 @@ impl Gossip {
         (response, None)
     }
 
-    fn handle_push_pull(
-        &mut self,
-        now: Instant,
-        target: Uuid,
-        state: PushPull,
-        origin: Option<RequestOrigin>,
-    ) -> Response {
+    fn handle_push_pull(&mut self, now: Instant, target: Uuid, state: PushPull, origin: RequestOrigin) -> Response {
         if let Some(refused) = self.pool_mismatch(&state) {
             return Response::Refused(refused);
         }
@@ -277,12 +265,12 @@ impl Gossip {
         now: Instant,
         name: &NodeName,
         state: PushPull,
-        origin: Option<RequestOrigin>,
+        origin: RequestOrigin,
     ) -> Response {
         if let Some(refused) = self.pool_mismatch(&state) {
             return Response::Refused(refused);
         }
-        let would_adopt = self.cluster.lineage.is_some() && origin.is_some_and(|origin| origin.lineage.is_none());
+        let would_adopt = self.cluster.lineage.is_some() && origin.lineage.is_none();
         if folded(name) != folded(&self.meta.name) || would_adopt || !self.accepts_push_pull(&state, origin) {
             return Response::Refused(JoinRefused::NotMe);
         }

@@ -85,7 +85,7 @@ impl Gossip {
     }
 
     pub(super) fn send_join(&mut self, now: Instant, ticket: u64, to: SocketAddr, tries: u32) {
-        // Once in a cluster, send no members: an earlier release would merge them even into another cluster.
+        // Once in a cluster, send no members, since the address may lead to another one.
         let state = if self.cluster.lineage.is_some() { self.own_row_state() } else { self.full_state() };
         let request = Request::Join { name: self.meta.name.clone(), state };
         if !self.dial(now, to, DialPurpose::Join { ticket, to, tries }, request) {
@@ -218,8 +218,8 @@ impl Gossip {
         now: Instant,
         name: &NodeName,
         state: PushPull,
-        origin: Option<RequestOrigin>,
-        step: Option<JoinStep>,
+        origin: RequestOrigin,
+        step: JoinStep,
     ) -> Reply {
         let joiner = state.from.address;
         let response = if let Some(response) = self.check_join(now, name, &state, origin) {
@@ -230,9 +230,7 @@ impl Gossip {
             self.merge_request(now, state);
             Response::State(self.full_state())
         };
-        if origin.is_none_or(|origin| origin.kind != JoinKind::Remembered)
-            || !matches!(response, Response::Refused(JoinRefused::Cluster { .. }))
-        {
+        if origin.kind != JoinKind::Remembered || !matches!(response, Response::Refused(JoinRefused::Cluster { .. })) {
             self.symptoms.on_join_request(now, joiner, name, &response);
         }
         (response, None)
@@ -244,7 +242,7 @@ impl Gossip {
         now: Instant,
         name: &NodeName,
         state: &PushPull,
-        origin: Option<RequestOrigin>,
+        origin: RequestOrigin,
     ) -> Option<Response> {
         if let Some(refused) = self.pool_mismatch(state) {
             return Some(Response::Refused(refused));

@@ -132,9 +132,6 @@ impl Gossip {
         let known = self.table.get(id).map(|entry| (entry.identity, entry.incarnation, entry.is_live()));
         let is_down = row.state == WireState::Down;
         if let Some(meta) = row.meta.as_ref().filter(|meta| self.is_foreign(meta.lineage())) {
-            if meta.has_log() && !is_down {
-                self.symptoms.heard_foreign_server(now);
-            }
             return self.handle_meta(now, meta, false);
         }
         if !self.can_add_member(&row.identity) || (known.is_none() && is_down && !self.is_worth_keeping(&row)) {

@@ -85,7 +85,7 @@ pub(super) struct IncomingRequest {
 }
 
 pub(super) enum RequestContent {
-    Decoded(Box<Request>, Option<RequestOrigin>, Option<JoinStep>),
+    Decoded(Box<Request>, RequestOrigin, JoinStep),
     /// A list that this agent has no time to decode.
     Deferred,
     Unreadable,
@@ -98,7 +98,7 @@ pub(super) fn decode_request(seal: &Seal, body: &[u8], is_deferred: bool) -> Res
         wire::read(&payload).map(|Numbered { number, content: () }| (number, RequestContent::Deferred))
     } else {
         wire::read_with_trailers(&payload).map(|(Numbered { number, content }, origin, step)| {
-            (number, RequestContent::Decoded(content, origin, step))
+            (number, RequestContent::Decoded(content, origin.unwrap_or_default(), step.unwrap_or_default()))
         })
     };
     let (number, content) = decoded.unwrap_or((0, RequestContent::Unreadable));

@@ -35,8 +35,6 @@ pub enum KeyResponseError {
     Refused(#[from] KeyringError),
     #[error(transparent)]
     Silent(JoinError),
-    #[error("it does not understand: its release cannot change keys while it runs, so upgrade it")]
-    Old,
 }
 
 /// A keyring operation in progress.
@@ -151,7 +149,6 @@ impl Gossip {
             Ok(Response::Keys(keys)) => keys.map_err(KeyResponseError::from),
             Ok(Response::Refused(refused)) => Err(KeyResponseError::Silent(refused.into())),
             Ok(_) => Err(KeyResponseError::Silent(JoinError::Unreadable)),
-            Err(JoinError::Unreadable) => Err(KeyResponseError::Old),
             Err(error) => Err(KeyResponseError::Silent(error)),
         };
         rekeying.responses.push(KeyResponse { id, name, keys });

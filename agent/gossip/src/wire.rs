@@ -156,8 +156,8 @@ pub enum JoinKind {
     Explicit,
 }
 
-/// The trailer of every request. Earlier releases neither send nor read it.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+/// The trailer of a member's request.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct RequestOrigin {
     pub(crate) kind: JoinKind,
     pub(crate) lineage: Option<Lineage>,
@@ -165,15 +165,16 @@ pub(crate) struct RequestOrigin {
     pub(crate) has_servers: bool,
 }
 
-/// The second trailer of a join. Earlier releases neither send nor read it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The second trailer of a join.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum JoinStep {
     /// A long list is only to be offered: the joiner may get it elsewhere.
     Inquiry,
+    #[default]
     List,
 }
 
-/// The second trailer of a [`Response::Wait`] to an acceptable join. Earlier releases neither send nor read it.
+/// The second trailer of a [`Response::Wait`] to an acceptable join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Deferral {
     /// The sender, and the length of its list.
@@ -288,7 +289,7 @@ pub fn read<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Option<T> {
     postcard::from_bytes(bytes).ok()
 }
 
-/// Decodes a request or a response, and its two trailers, which earlier releases may neither send nor read.
+/// Decodes a request or a response, and those of its two trailers that it has.
 pub(crate) fn read_with_trailers<T: DeserializeOwned, U: DeserializeOwned, V: DeserializeOwned>(
     bytes: &[u8],
 ) -> Option<(Numbered<T>, Option<U>, Option<V>)> {

@@ -22,11 +22,10 @@ impl Gossip {
         now: Instant,
         name: &NodeName,
         state: &PushPull,
-        origin: Option<RequestOrigin>,
+        origin: RequestOrigin,
     ) -> Option<Response> {
         let theirs = self.lineage_of(state)?;
         let Some(ours) = self.cluster.lineage else {
-            let origin = origin?;
             let is_unasked = origin.kind == JoinKind::Remembered;
             return self
                 .adoption_refusal(state, origin)
@@ -36,12 +35,6 @@ impl Gossip {
         if ours == theirs {
             return None;
         }
-        let Some(origin) = origin else {
-            // The nearest refusal that an earlier release can read.
-            // The two sides swap, because the joiner reads it.
-            let refused = JoinRefused::Label { theirs: format!("cluster {ours}"), ours: format!("cluster {theirs}") };
-            return Some(Response::Refused(refused));
-        };
         if origin.kind == JoinKind::Explicit {
             if origin.has_servers && !self.has_servers() {
                 self.change_cluster(now, theirs);

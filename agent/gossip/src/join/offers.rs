@@ -18,17 +18,16 @@ const COMPARISON_TIME: Duration = Duration::from_millis(100);
 const WAIT_MAX: Duration = Duration::from_secs(600);
 
 impl Gossip {
-    /// Why an acceptable joiner does not get the list now. `step` is `None` for an earlier release, which returns when
-    /// it likes.
-    pub(super) fn defer_join(&mut self, now: Instant, step: Option<JoinStep>) -> Option<Deferral> {
+    /// Why an acceptable joiner does not get the list now.
+    pub(super) fn defer_join(&mut self, now: Instant, step: JoinStep) -> Option<Deferral> {
         let rows = self.table.entries.len();
-        let is_inquiry = step == Some(JoinStep::Inquiry) && self.has_long_list();
+        let is_inquiry = step == JoinStep::Inquiry && self.has_long_list();
         if !is_inquiry && !self.defers_list(now) {
             return None;
         }
         let delay = match step {
-            Some(JoinStep::List) => self.budget.reserve(now, rows, &mut self.rng),
-            Some(JoinStep::Inquiry) | None => self.budget.backlog(now),
+            JoinStep::List => self.budget.reserve(now, rows, &mut self.rng),
+            JoinStep::Inquiry => self.budget.backlog(now),
         };
         Some(Deferral { member: self.meta.id, rows, delay })
     }

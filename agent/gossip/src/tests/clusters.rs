@@ -1,8 +1,6 @@
 //! Two clusters that meet. The simulator has the cases that involve `retry_join`.
 
-use super::world::{World, address, id, name};
-use crate::seal::Kind;
-use crate::wire::{self, Numbered, Request};
+use super::world::{World, address, name};
 use crate::{JoinKind, MemberStatus};
 use std::collections::BTreeMap;
 use uuid::Uuid;
@@ -92,23 +90,6 @@ fn a_server_that_bootstraps_another_cluster_does_not_list_the_old_members_as_lef
     make_server(&mut world, 1, Some(3));
     assert_clusters(&mut world, &[&[1], &[2, 3]]);
     assert_eq!([world.status(1, 2), world.status(1, 3)], [None, None]);
-}
-
-#[test]
-fn members_that_an_earlier_release_passes_on_are_ignored_and_reported() {
-    let mut world = two_clusters();
-    let now = world.now;
-    let mut state = world.gossip(2).local_state(now);
-    state.rows.extend(world.gossip(4).local_state(now).rows);
-    state.rows[0].meta.as_mut().expect("its own").tags = Default::default();
-    world.with(address(1), |gossip| {
-        let request = wire::write(&Numbered { number: 1, content: Request::PushPull { target: id(1), state } });
-        let body = gossip.seal.wrap(Kind::Request, &request);
-        gossip.request(now, &body);
-        assert!(gossip.diagnosis(now).has_foreign_servers);
-    });
-    assert_clusters(&mut world, &[&[1, 2, 3], &[4, 5, 6]]);
-    assert_eq!(world.failures(), []);
 }
 
 #[test]

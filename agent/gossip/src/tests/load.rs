@@ -13,7 +13,7 @@ fn has_joined(world: &World, n: u16) -> bool {
     world.reports(n).iter().any(|output| matches!(output, Output::Joined { .. }))
 }
 
-/// The response to a request as an earlier release sends and reads it: without the last trailer.
+/// The response to a request without trailers.
 fn respond(world: &mut World, n: u16, request: impl FnOnce(&Gossip) -> Request) -> Response {
     let now = world.now;
     let payload = wire::write(&Numbered { number: 7, content: request(world.gossip(n)) });
