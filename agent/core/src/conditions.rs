@@ -48,7 +48,7 @@ pub fn of_join(member: SocketAddr, error: &JoinError) -> Condition {
 }
 
 pub(crate) fn of_gossip(diagnosis: Diagnosis, members: &[Member], facts: &Facts) -> Vec<Condition> {
-    let Diagnosis { reachability, join_error, refused_joiners, links, has_foreign_servers, namesake } = diagnosis;
+    let Diagnosis { reachability, join_error, refused_joiners, links, namesake } = diagnosis;
     let config = &facts.config;
     let address = SocketAddr::new(config.addresses.advertise, config.ports.serf_lan);
     let mut found = Vec::new();
@@ -73,12 +73,6 @@ pub(crate) fn of_gossip(diagnosis: Diagnosis, members: &[Member], facts: &Facts)
             format!("this agent was joined with {name}, which belongs to cluster {lineage}"),
         )
     }));
-    if has_foreign_servers && config.server {
-        found.push(Condition::new(
-            ConditionKind::MergedClusters,
-            "agents of an earlier release also use the servers of another cluster",
-        ));
-    }
     found.extend(namesake.map(|other| {
         Condition::new(ConditionKind::NameConflict, format!("the live agent at {other} has this name too"))
     }));

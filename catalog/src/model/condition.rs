@@ -172,9 +172,6 @@ kinds! {
     OtherCluster "other-cluster" Warning "Joined with another cluster"
         "`lictor join` has connected this agent with [another cluster](../networks.md#move-an-agent-to-another-cluster)."
         "Both clusters keep their agents and their data. To separate them, run `lictor force-leave NAME` with that member's name on the node that reports this.";
-    MergedClusters "merged-clusters" Critical "Agents use two clusters"
-        "[Agents that are not upgraded](earlier-builds.md#run-a-cluster-of-mixed-builds) have listed another cluster's servers in the last 5 minutes."
-        "Correct `retry_join` on the agents of earlier releases, and upgrade them. The clusters then separate, and both keep their data. This is reported for five more minutes.";
     AddressLost "address-lost" Critical "Address lost"
         "The machine no longer has the agent's address. Its node fails until the address returns."
         "Restore the address, or restart the agent so that it takes the new one. Correct `bind_addr` and `advertise_addr` if they name the old one.";
@@ -261,8 +258,11 @@ kinds! {
         "Change the stored value with `lictor operator autopilot set-config`. Or correct the configuration, and run `lictor reload`.";
     ServerOutdated "server-outdated" Warning "Server too old for its cluster"
         "A server does not support the cluster's [feature level](../servers.md#finish-or-hold-an-upgrade)."
-        "Upgrade that server. Until then it is not promoted to voter. If it already is a voter, it exits at the \
-         first log entry that it cannot read.";
+        "Upgrade that server, which is not promoted to voter until then. One of 0.2.0 or earlier gets no log and no \
+         vote: upgrade all servers to 0.3.0 first, or stop all servers and start them with this release.";
+    AgentOutdated "agent-outdated" Warning "Agent too old"
+        "A live client agent runs 0.2.0 or earlier, which these servers do not support."
+        "Upgrade and restart the agents that are named. Until then, their look-ups and registrations may fail.";
     VoterLost "voter-lost" Critical "Voter is missing"
         "A voter has been down for so long that its node is forgotten."
         "Start that server, or add one in its place. To go on with fewer servers, run `lictor operator raft remove-peer -id=ID`.";

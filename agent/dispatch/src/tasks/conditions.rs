@@ -27,12 +27,13 @@ use lictor_api::rpc::status::{Digest, ServerStatus};
 use lictor_base::list::short_list;
 use lictor_catalog::acl::Resource;
 use lictor_catalog::mesh::Kind;
-use lictor_catalog::model::{Condition, ConditionKind, Status};
+use lictor_catalog::model::{Condition, ConditionKind, SERF_HEALTH, Status};
 use lictor_catalog::{Command, Outcome};
 use lictor_core::effect::PushResult;
 use lictor_core::view::View;
 use lictor_gossip::Member;
 use lictor_local::Credential;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -46,6 +47,8 @@ const HEALTHY_INTERVALS: u32 = 5;
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(300);
 /// How long a follower may take to apply a write.
 const APPLY_DELAY: Duration = Duration::from_secs(1);
+/// The versions before the previous release.
+const OUTDATED: [&str; 2] = ["0.1.0", "0.2.0"];
 const SERVERS_MAX: usize = 7;
 /// More would not fit into a condition.
 const SYNCS_MAX: usize = 32;
@@ -76,6 +79,7 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
             }
             conditions.set(Source::Backups, overdue_backup(&host.view(), host.unix_ms()), host.now());
             conditions.set(Source::Syncs, of_syncs(&host.view()), host.now());
+            conditions.set(Source::OutdatedAgents, outdated_agents(&host.view(), &host.local().members), host.now());
             conditions.set(Source::MeshRoot, expiring_root(&host.view(), host.unix_ms()), host.now());
             conditions.set(Source::Leaves, host.state().leaves.condition(host.now(), host.unix_ms()), host.now());
             conditions.set(Source::ConfigEntries, denying_extensions(&host.view()), host.now());
@@ -118,6 +122,29 @@ fn of_syncs(view: &View) -> Vec<Condition> {
     let stopped = of_kind(ConditionKind::SyncStopped, false);
     let incomplete = of_kind(ConditionKind::SyncIncomplete, true);
     stopped.into_iter().chain(incomplete).collect()
+}
+
+/// The leader names the live client agents that the servers do not support.
+fn outdated_agents(view: &View, members: &[Member]) -> Option<Condition> {
+    if !view.leading {
+        return None;
+    }
+
+    let clients = members.iter().filter(|member| member.is_live() && !member.is_server() && !member.is_foreign());
+    let outdated = clients.filter(|member| is_outdated(&member.tags, "lictor"));
+    let mut names = BTreeSet::from_iter(outdated.map(|member| member.name.as_str()));
+
+    // An agent without gossip has its version in its node.
+    let store = &view.store;
+    let nodes = store.nodes_without_gossip().filter(|node| is_outdated(&node.meta, "lictor-version"));
+    let is_live = |name: &&str| store.check(name, SERF_HEALTH).is_some_and(|check| check.status != Status::Critical);
+    names.extend(nodes.map(|node| node.name.as_str()).filter(is_live));
+
+    (!names.is_empty()).then(|| Condition::new(ConditionKind::AgentOutdated, short_list(names.iter())))
+}
+
+fn is_outdated(labels: &BTreeMap<String, String>, version_key: &str) -> bool {
+    labels.get(version_key).is_some_and(|version| OUTDATED.contains(&version.as_str()))
 }
 
 /// Config entries with an unsupported extension that denies traffic. The leader reports them, since the built-in proxy
