@@ -35,6 +35,7 @@ pub enum Source {
     Reload,
     Backups,
     Syncs,
+    OutdatedAgents,
     Bridge,
     MeshRoot,
     Wan,

@@ -1,4 +1,4 @@
-//! The rows of responses, as far as clients read them. A field that Consul or an earlier release may omit has a default.
+//! The rows of responses, as far as clients read them. A field that Consul may omit has a default.
 
 use lictor_catalog::model::{CheckId, Status};
 use serde::de::IgnoredAny;

@@ -16,8 +16,7 @@ pub enum Credential {
     Given(Secret),
     /// The token for definitions in configuration files.
     Files,
-    /// The agent's token, for the health of an instance whose own is denied. Servers of earlier releases deny this use,
-    /// but not the others.
+    /// The agent's token, for the health of an instance whose own is denied.
     HealthReport,
     /// As `Files`, for a check of the node. An invited agent uses its own token, since an image cannot know the node's name.
     NodeFiles,

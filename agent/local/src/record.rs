@@ -59,7 +59,6 @@ pub(super) enum Record {
     Service {
         service: Box<Service>,
         token: Secret,
-        /// Earlier releases ignore it, and so keep a sidecar when its service is deregistered.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         is_sidecar: bool,
     },
@@ -67,19 +66,16 @@ pub(super) enum Record {
     Check {
         #[serde(flatten)]
         spec: Box<CheckSpec>,
-        /// Earlier releases neither write nor read it.
         #[serde(skip_serializing_if = "Placement::is_embedded")]
         placement: Placement,
     },
     Maintenance {
         service_id: String,
         reason: String,
-        /// Earlier releases ignore it, and so restore a drain as maintenance without an end.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         drain: Option<DrainEnd>,
     },
     State(State),
-    /// Earlier releases skip it with a warning.
     Ports(AssignedPorts),
     ServiceState(ServiceState),
 }

@@ -25,7 +25,7 @@ pub(super) struct ServiceState {
     tags: Vec<String>,
     defined: Option<DefinedTags>,
     is_denied: bool,
-    /// Only earlier releases read it.
+    /// Unused, but 0.3.0 reads no record without it.
     boot: String,
 }
 

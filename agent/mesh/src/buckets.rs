@@ -32,7 +32,7 @@ impl Buckets {
         request.query("lictor-buckets", self.0.values().map(|bucket| bucket.tag.as_str()).collect::<String>())
     }
 
-    /// Returns the whole list after this response. Earlier releases send all instances, without buckets.
+    /// Returns the whole list after this response. One without buckets has all instances.
     pub fn apply(&mut self, response: &Response, is_remote: bool) -> Result<Vec<Instance>, ClientError> {
         let rows = response.json::<Vec<Row>>()?;
         let is_partial = response.header("x-lictor-partial").is_some();

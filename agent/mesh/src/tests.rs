@@ -458,18 +458,6 @@ fn nothing_passes_through_if_it_may_be_forbidden() {
 }
 
 #[test]
-fn an_older_server_takes_no_upstream_away() {
-    let api = transparent();
-    api.0.borrow_mut().insert("/v1/internal/implicit-upstreams/web".to_owned(), (404, Value::Null));
-    assert_eq!(ready(&mut pin!(api.follow().map(destinations))), ["api[1] *"]);
-
-    let script = Script::default();
-    script.responses.borrow_mut().extend([404, 200, 404].map(|status| (status, 1, json!({"db": "240.0.0.2"}))));
-    let resource = Resource::ImplicitUpstreams { service: "web".to_owned(), allows_by_default: false };
-    assert!(matches!(ready(&mut pin!(watch(&script, resource)))[..], [Data::Missing, Data::VirtualAddresses(_)]));
-}
-
-#[test]
 fn a_proxy_starts_without_a_failing_upstream_only_if_that_is_implicit() {
     for (service, expected) in [("db", &["api[1] *"][..]), ("api", &[])] {
         let api = transparent();

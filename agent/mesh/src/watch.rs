@@ -102,9 +102,8 @@ impl State {
     }
 
     fn decode(&mut self, response: Response) -> Result<Data, ClientError> {
-        // A proxy that has been deregistered still has its listeners, so it must still get its intentions. A server of an
-        // earlier release lacks the route for virtual addresses.
-        let must_exist = matches!(self.last, Some(Data::Registration(_) | Data::VirtualAddresses(_)));
+        // A proxy that has been deregistered still has its listeners, so it must still get its intentions.
+        let must_exist = matches!(self.last, Some(Data::Registration(_)));
         if response.status == 404 && !must_exist {
             return Ok(Data::Missing);
         }

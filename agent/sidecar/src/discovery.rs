@@ -5,7 +5,7 @@
 use crate::agent::{BACKOFF, FailureLog};
 use crate::balancer::{Address, Instance};
 use crate::definition::SLOW_START_KEY;
-use crate::proxy::names::{Port, RegisteredPorts};
+use crate::proxy::names::RegisteredPorts;
 use crate::proxy::{self, Proxy};
 use crate::settings::{Settings, UpstreamSpec};
 use crate::upstream::Upstream;
@@ -138,10 +138,7 @@ fn health_query(upstream: &Upstream, is_first: bool) -> Request {
     if is_first {
         request = request.query("stale", "");
     }
-    // Earlier releases send no named ports in buckets.
-    if !upstream.name().is_some_and(|name| matches!(name.port, Some(Port::Named(_)))) {
-        request = lock(&upstream.catalog).only_changes(request);
-    }
+    request = lock(&upstream.catalog).only_changes(request);
     request.queries(upstream.caller.clone().map(|name| ("caller", name)))
 }
 

@@ -171,7 +171,7 @@ impl<'a, A: Agent> Registration<'a, A> {
         let request = Request::put("/v1/agent/service/maintenance/").name(&self.service.id);
         self.agent.send(request.query("enable", true).query("reason", DRAIN_REASON)).await?.found()?;
         self.is_current &= self.heartbeat().send().await?;
-        // With a deleted token, agents of earlier releases would not write the maintenance to the catalog.
+        // The agent writes the maintenance with the registration's token, which may have been replaced.
         if self.is_current { self.register().await } else { Ok(()) }
     }
 

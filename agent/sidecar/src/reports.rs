@@ -60,6 +60,5 @@ fn body(service: &str, results: &[(Address, Results)]) -> Value {
 async fn report(agent: &impl Agent, upstream: &Upstream, results: &[(Address, Results)]) -> Result<(), ClientError> {
     let body = body(&upstream.current_spec().service, results);
     let response = agent.send(Request::put("/v1/health/reports").json(&body)).await?;
-    // Agents of earlier releases take no reports.
-    response.found().map(drop)
+    response.success().map(drop)
 }

@@ -9,7 +9,7 @@ use clap::{ArgMatches, Command};
 use lictor_api::http::wire::{ServiceHealth, WireTrouble};
 use lictor_base::list::examples;
 use lictor_client::{Agent as _, Request};
-use lictor_dispatch::dispatch::troubles::{COMPLETED, PATH};
+use lictor_dispatch::dispatch::troubles::PATH;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -21,18 +21,8 @@ pub(crate) fn arguments(command: Command) -> Command {
     client::server_options(command.arg(format::flag()))
 }
 
-/// The agent's list of troubles. An agent of an earlier release does not report that its list is incomplete, so an
-/// entry for that is added.
 pub(super) async fn read(client: &Client) -> Result<Vec<WireTrouble>, ClientError> {
-    let response = client.send(Request::get(PATH)).await?.success()?;
-    let mut troubles: Vec<WireTrouble> = response.json()?;
-    if response.header(COMPLETED).is_none() {
-        let output =
-            "The agent is of an earlier release, which reports neither its own problems nor what a token hides.";
-        let remedy = "Upgrade and restart the agent.";
-        troubles.push(WireTrouble::of_visibility("earlier-release", "List incomplete", output.to_owned(), remedy));
-    }
-    Ok(troubles)
+    client.send(Request::get(PATH)).await?.success()?.json()
 }
 
 /// Whether it is the check by which the servers show that a node's agent has failed.

@@ -67,10 +67,9 @@ pub(super) fn reported(client: &Client, service: Option<&str>) -> Result<Vec<Wir
     list(client, reports::PATH, service)
 }
 
-/// Agents of earlier releases have none.
 fn list<T: DeserializeOwned>(client: &Client, path: &str, service: Option<&str>) -> Result<Vec<T>, ClientError> {
     let query = Vec::from_iter(service.map(|name| ("service", name.to_owned())));
-    client.get(path, &query).or_else(|error| if error.is_not_found() { Ok(Vec::new()) } else { Err(error) })
+    client.get(path, &query)
 }
 
 pub(crate) fn arguments(command: Command) -> Command {

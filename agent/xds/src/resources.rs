@@ -18,7 +18,7 @@ const INTENTIONS_MARK: char = 'i';
 /// How many choices of one or two more services are left out in turn, before all are.
 const OMISSIONS_MAX: usize = 256;
 
-/// Earlier releases have marked no version.
+/// A proxy that comes from Consul has no marked version.
 pub(crate) fn enforces_intentions(name: &str, version: &str) -> bool {
     version.starts_with(INTENTIONS_MARK) || name.starts_with("public_listener:")
 }

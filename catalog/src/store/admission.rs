@@ -19,7 +19,7 @@ impl Store {
     /// Checks the cost of a command as the next entry. Whether it is valid is left to [`Self::apply`].
     ///
     /// # Errors
-    /// [`Refusal::Mesh`], whose text agents of earlier releases can show.
+    /// [`Refusal::Mesh`].
     pub fn check_cost(&self, command: &Command) -> Result<(), Refusal> {
         let result = match command {
             Command::Mesh(command) if self.replication().is_none() => self.check_mesh_cost(command),

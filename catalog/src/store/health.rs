@@ -80,7 +80,7 @@ impl Store {
         self.retention.next_expired(now_ms).map(|_| HealthCommand::Expire)
     }
 
-    /// This partial store without the checks of monitors and callers, which agents of earlier releases would remove.
+    /// This partial store without the checks of monitors and callers, which their agent does not own.
     #[must_use]
     pub fn without_reachability(mut self) -> Self {
         for check in self.checks.clone().iter().filter(|check| check.is_verdict()) {

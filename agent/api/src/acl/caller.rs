@@ -7,7 +7,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// Begins the text of a refusal for a missing permission. Released agents send no other sign of the cause.
+/// Begins the text of a refusal for a missing permission. Other agents send no other sign of the cause.
 pub const PERMISSION_DENIED: &str = "Permission denied";
 /// Ends the text of a refusal for an unknown token.
 pub const TOKEN_NOT_FOUND: &str = "ACL not found";

@@ -87,15 +87,9 @@ pub(super) fn read(object: &Object<'_>) -> Result<CheckDefinition, BadField> {
         timeout: object.duration("Timeout")?.unwrap_or_default(),
         deregister_after: object.duration("DeregisterCriticalServiceAfter")?.unwrap_or_default(),
     };
-    // A client may write back what a server of an earlier release has shown.
-    let mut extra = serde_json::Map::new();
-    let shown = Value::Object(definition.extra());
-    for source in [&Object::of(&shown)?, object] {
-        if let Value::Object(fields) = serde_json::json!(read_extra(source)?) {
-            extra.extend(fields);
-        }
+    if let Value::Object(extra) = serde_json::json!(read_extra(object)?) {
+        definition.set_extra(extra);
     }
-    definition.set_extra(extra);
     Ok(definition)
 }
 

@@ -3,7 +3,6 @@
 mod autopilot;
 mod catalog;
 mod connect;
-mod drain;
 mod locks;
 mod paths;
 mod prepared;
@@ -662,6 +661,7 @@ fn mistakes_are_answered_in_consuls_words() {
         ("PUT /v1/agent/maintenance", "400 Missing value for enable"),
         ("PUT /v1/agent/maintenance?enable=x", "400 Invalid value for enable: \"x\""),
         ("PUT /v1/agent/service/maintenance/?enable=x", "400 Missing service ID"),
+        ("PUT /v1/agent/drain/service/", "400 Missing service ID"),
         ("PUT /v1/agent/check/update/x\n{\"Status\":\"ok\"}", "400 Invalid check status: 'ok'"),
         ("PUT /v1/agent/force-leave/x", "500 agent: No node found with name 'x'"),
         ("GET /v1/agent/members?segment=x", "500 Network segments are not supported in this version of Consul"),

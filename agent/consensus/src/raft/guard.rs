@@ -44,8 +44,7 @@ impl Raft {
         heartbeat.commit > log.last_index() || (heartbeat.commit > log.committed && is_other_entry)
     }
 
-    /// Remembers the commit index that a leader sends with entries and heartbeats. Heartbeats of the first release
-    /// carry none.
+    /// Remembers the commit index that a leader sends with entries and heartbeats.
     pub(super) fn record_leader_commit(&mut self, message: &pb::Message) {
         let leader_commit = match message.get_msg_type() {
             MessageType::MsgAppend => message.commit,

@@ -23,7 +23,7 @@ const WINDOW: Duration = Duration::from_secs(60);
 const GRACE: Duration = Duration::from_secs(7);
 /// How long an agent that has shown it may be silent.
 const SILENCE_MAX: Duration = Duration::from_secs(10);
-/// The same in a large cluster, where agents of earlier releases poll once in 2 ms for each member.
+/// The same in a large cluster, where agents without a subscription poll once in 2 ms for each member.
 const SILENCE_PER_MEMBER: Duration = Duration::from_micros(2200);
 /// After a longer time between two reports, the leader itself was paused.
 pub(super) const REPORT_GAP_MAX: Duration = Duration::from_secs(5);

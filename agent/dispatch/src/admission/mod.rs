@@ -41,7 +41,7 @@ const ENTRY_COST: usize = 2 << 10;
 const UPLOAD_MIN: usize = 4 << 10;
 /// How often requests that have waited too long are refused.
 const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
-/// How long a refusal that needs no wait is delayed. Agents of earlier releases retry at once.
+/// How long a refusal that needs no wait is delayed, so that a caller that retries at once costs little.
 pub const REFUSAL_DELAY: Duration = Duration::from_millis(250);
 
 /// Runs the rounds, and refuses the requests that have waited too long.

@@ -192,8 +192,7 @@ async fn proxy<H: Host>(host: &H, request: &RequestContext<'_>, read: Read, requ
                         host.act(AgentAction::Local(Box::new(change)), host.now() + READ_TIMEOUT).await;
                     }
                 }
-                // Servers of earlier releases have neither the route nor any entries.
-                Err(_) if required && meta.kind != ResponseKind::NotFound => {
+                Err(_) if required => {
                     return failure("central defaults cannot be read", &reply);
                 }
                 Err(_) => {}

@@ -76,8 +76,8 @@ pub(super) async fn remove<H: Host>(
         None => Reply::text(
             504,
             format!(
-                "The agent of node {node:?} has not deregistered instance {id:?} in time. It may be cut off or of an \
-                 earlier release: try again, or deregister the instance at that agent"
+                "The agent of node {node:?} has not deregistered instance {id:?} in time. It may be cut off: \
+                 try again, or deregister the instance at that agent"
             ),
         ),
     })

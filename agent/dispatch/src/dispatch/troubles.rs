@@ -26,8 +26,8 @@ use std::time::Duration;
 use uuid::Uuid;
 
 pub const PATH: &str = "/v1/health/troubles";
-/// Marks a response that lists its own gaps. Agents of earlier releases do not send it.
-pub const COMPLETED: &str = "x-lictor-conditions";
+/// Marks a response that lists its own gaps. The commands of 0.3.0 require it.
+const COMPLETED: &str = "x-lictor-conditions";
 
 /// How long to wait for the leader, and then for a stale read from any server.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -147,8 +147,8 @@ async fn reported<H: Host>(host: &H, call: &Call) -> (Vec<WireTrouble>, bool) {
     let call = Call { path: reports::PATH.to_owned(), params, ..call.clone() };
     let reply = with_timeout(host, LEADER_TIMEOUT, Box::pin(serve_route(host, &call))).await.map(|(reply, _)| reply);
     let listed = reply.and_then(|reply| match reply.status {
-        // A leader of an earlier release has no reports, and a blocked endpoint takes none.
-        403 | 404 => Some((Vec::new(), false)),
+        // A blocked endpoint takes no reports.
+        403 => Some((Vec::new(), false)),
         _ => Some((serde_json::from_slice(&reply.body).ok()?, ResponseMeta::of(&reply).is_filtered)),
     });
     listed.unwrap_or_else(|| {

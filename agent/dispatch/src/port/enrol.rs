@@ -68,7 +68,7 @@ pub enum EnrolmentError {
     InvitationUsed(NodeName),
     #[error("Failed JWT authorization: {0}")]
     Issuer(String),
-    #[error("this agent's release cannot use a stored invitation: upgrade it")]
+    #[error("the request names no machine: upgrade the agent")]
     NoMachineId,
     #[error("the invitation is for node {0:?}: set node_name to that")]
     OtherNode(NodeName),
@@ -226,7 +226,7 @@ async fn redeem_jwt<H: Host>(
         return Err(Unserved::NoLeader.into());
     }
     match Invitation::of(&request.token, authorization) {
-        Some(invitation) => invitation.redeem(host, &request.node, machine).await,
+        Some(invitation) => invitation.redeem(host, &request.node, machine.ok_or(EnrolmentError::NoMachineId)?).await,
         None => signed::create(host, &request.node).await,
     }
 }

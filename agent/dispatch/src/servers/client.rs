@@ -12,8 +12,8 @@ use std::net::SocketAddr;
 use std::task::Poll;
 use std::time::Duration;
 
-/// How long the first server holds a request that it cannot serve. It outlasts most elections, and slows the agents of
-/// earlier releases too. It is not longer, since this server may be the only one without a leader.
+/// How long the first server holds a request that it cannot serve. It outlasts most elections. It is not longer,
+/// since this server may be the only one without a leader.
 pub(crate) const SERVER_HOLD: Duration = Duration::from_millis(1500);
 
 /// A caller's judgement of a response.

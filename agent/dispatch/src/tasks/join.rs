@@ -211,7 +211,7 @@ impl<H: ClusterMember, F: FnOnce()> Lan<'_, H, F> {
         }
     }
 
-    /// A member of an earlier release responds with its whole list, so few are tried at first. Returns the addresses
+    /// Few are tried at first, since they usually know the others. Returns the addresses
     /// that were tried last.
     async fn try_remembered(&self) -> Vec<SocketAddr> {
         let mut tried = Vec::new();

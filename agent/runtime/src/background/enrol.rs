@@ -228,7 +228,7 @@ async fn request_from(
     request: &AskedSettings,
     machine: Uuid,
 ) -> Result<EnrolledSettings, RpcError> {
-    let mut settings = EnrolledSettings::parse(client.settings_for(server, request, Some(machine)).await?.as_bytes())
+    let mut settings = EnrolledSettings::parse(client.settings(server, request, Some(machine)).await?.as_bytes())
         .ok_or(RpcError::Lost)?;
     settings.record_issuer(request);
     Ok(settings)

@@ -238,13 +238,8 @@ impl Client {
         Ok(first_request(&mut sender, request("/certificate", full(rpc::encode(message))), ENROLMENT_TIMEOUT).await?)
     }
 
-    /// Requests the settings that an agent lacks.
-    pub async fn settings(&self, to: SocketAddr, message: &AskedSettings) -> Result<String, Failed> {
-        Ok(self.settings_for(to, message, None).await?)
-    }
-
-    /// As [`Client::settings`], for a machine that the servers recognize when it retries.
-    pub(crate) async fn settings_for(
+    /// Requests the settings that an agent lacks, for a machine that the servers recognize when it retries.
+    pub(crate) async fn settings(
         &self,
         to: SocketAddr,
         message: &AskedSettings,

@@ -44,9 +44,6 @@ pub(super) fn examine(client: &Client, troubles: Troubles, report: &mut Report) 
     };
     let has_catalog = !troubles.iter().any(|trouble| trouble.condition == WireTrouble::NO_CATALOG);
     report.findings.extend(services_down(&troubles));
-    if troubles.iter().any(is_unjudged) {
-        report.unexamined("Whether services are down: upgrade this agent and the servers.");
-    }
     let without_gossip = LazyCell::new(|| nodes::without_gossip(client).unwrap_or_default());
     let mut checks = 0;
     for mut trouble in troubles {
@@ -82,11 +79,6 @@ pub(super) fn examine(client: &Client, troubles: Troubles, report: &mut Report) 
         report.notes.push(format!("Other failing checks: {checks}. `lictor troubles` lists them."));
     }
     has_catalog
-}
-
-/// Whether an earlier release has reported it, and it may take a service down.
-fn is_unjudged(trouble: &WireTrouble) -> bool {
-    trouble.is_critical() && trouble.health() == ServiceHealth::Unknown && trouble.services().next().is_some()
 }
 
 /// Whether it says why all instances of its service are critical.

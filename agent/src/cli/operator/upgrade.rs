@@ -11,8 +11,6 @@ use reqwest::Method;
 use std::time::Duration;
 
 const PATH: &str = "/v1/operator/upgrade";
-const EARLIER_RELEASE: &str =
-    "The agent or one of its servers runs an earlier release; name an upgraded server with -http-addr";
 
 pub(crate) fn status_arguments(command: Command) -> Command {
     client::server_options(command.arg(format::flag()))
@@ -50,9 +48,7 @@ fn request(
 ) -> Result<Output, CommandError> {
     let format = Format::read(matches)?;
     let client = environment.client(matches)?;
-    let response = client
-        .send_ok(Request::new(method, path))
-        .map_err(|error| CommandError::context(if error.is_not_found() { EARLIER_RELEASE } else { context })(error))?;
+    let response = client.send_ok(Request::new(method, path)).map_err(CommandError::context(context))?;
     let status = response.json().map_err(CommandError::context(context))?;
     Ok(match format {
         Format::Json => format::json(&status),
@@ -102,16 +98,16 @@ mod tests {
     #[test]
     fn the_status_says_which_releases_can_run_and_what_happens_next() {
         let status = json!({
-            "FeatureLevel": 13, "SupportedLevel": 14, "EarlierReleases": ["985e917"], "Held": false, "RisesInSeconds": 7200,
-            "Servers": [{"ID": uuid::Uuid::nil(), "Name": "server1", "Alive": true, "Level": 14}],
+            "FeatureLevel": 16, "SupportedLevel": 17, "EarlierReleases": ["0.3.0"], "Held": false, "RisesInSeconds": 7200,
+            "Servers": [{"ID": uuid::Uuid::nil(), "Name": "server1", "Alive": true, "Level": 17}],
         });
         let expected = "\
-Feature level: 13
-Rollback:      servers can still run 985e917
-Upgrade:       the level rises to 14 in 2h0m0s, or by `lictor operator upgrade finish`
+Feature level: 16
+Rollback:      servers can still run 0.3.0
+Upgrade:       the level rises to 17 in 2h0m0s, or by `lictor operator upgrade finish`
 
 Server   Status  Highest Level
-server1  alive   14
+server1  alive   17
 ";
         assert_eq!(show(&serde_json::from_value(status).unwrap(), false), expected);
     }

@@ -71,7 +71,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
         report += &format!("==> {address} is a server already, and keeps its files in {}\n", dir.display());
     } else {
         let rings = connection::probe_any(matches, environment, &folder, &primary::keyring_request());
-        // A server of an earlier release cannot get the key from the others.
+        // The folder's key may have been rotated.
         if let Some(Ok(key)) = rings.map(|rings| primary::gossip_key(&rings)) {
             config["encrypt"] = key.into();
         }

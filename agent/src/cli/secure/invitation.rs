@@ -22,7 +22,7 @@ const ACCEPTED_DIR: &str = "invitation";
 /// What a new agent needs to join. It is encoded as one command-line argument.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Invitation {
-    /// `None` for a group. Earlier releases require it, and so refuse such an invitation.
+    /// `None` for a group.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) node: Option<String>,
     pub(super) token: String,

@@ -1,25 +1,20 @@
 //! `secure invitations`, and the requests about stored invitations that other commands share.
 
 use super::{connection, folder};
-use crate::cli::client::{self, Client, ClientError};
+use crate::cli::client::{self, Client};
 use crate::cli::format::{self, Format};
 use crate::cli::table;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
 use lictor_api::http::wire::enrolment::{WireInvitation, WireMachine};
-use lictor_catalog::command::ENROLMENT_LEVEL;
 use lictor_catalog::enrolment::Invitee;
 use lictor_catalog::model::folded;
 use lictor_client::Request;
-use lictor_gossip::MemberStatus;
-use serde_json::Value;
 
 pub(super) const PATH: &str = "/v1/acl/invitation";
 const LIST: &str = "/v1/acl/invitations";
 const MACHINES: &str = "/v1/acl/machines";
 const LIST_FAILED: &str = "Error listing invitations";
-const EARLIER_RELEASE: &str = "The agent or its leader runs a release without stored invitations: upgrade it and all \
-                               servers, and then run `lictor operator upgrade finish`";
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::options(command.args([format::flag(), folder::datacenter_flag(), folder::flag()])).after_help(
@@ -51,17 +46,14 @@ fn row(invitation: WireInvitation) -> Vec<String> {
     vec![id.to_string(), invitee, services, gossip, status, machines.to_string(), create_time, expiry]
 }
 
-/// As [`CommandError::context`], for a route that earlier releases lack.
-pub(super) fn context(context: &'static str) -> impl FnOnce(ClientError) -> CommandError {
-    move |error| CommandError::context(if error.is_not_found() { EARLIER_RELEASE } else { context })(error)
-}
-
 pub(super) fn list(client: &Client) -> Result<Vec<WireInvitation>, CommandError> {
-    client.get(LIST, &[]).map_err(context(LIST_FAILED))
+    client.get(LIST, &[]).map_err(CommandError::context(LIST_FAILED))
 }
 
 pub(super) fn machines(client: &Client) -> Result<Vec<WireMachine>, CommandError> {
-    client.get(MACHINES, &[]).map_err(context("Error listing the remaining machines, after the revocation"))
+    client
+        .get(MACHINES, &[])
+        .map_err(CommandError::context("Error listing the remaining machines, after the revocation"))
 }
 
 pub(super) fn revoke(client: &Client, invitation: &WireInvitation, machines: bool) -> Result<(), CommandError> {
@@ -70,22 +62,16 @@ pub(super) fn revoke(client: &Client, invitation: &WireInvitation, machines: boo
 }
 
 /// The stored invitations and their machines.
-#[derive(Default)]
+#[cfg_attr(test, derive(Default))]
 pub(super) struct Inventory {
     pub(super) invitations: Vec<WireInvitation>,
     pub(super) machines: Vec<WireMachine>,
 }
 
 impl Inventory {
-    /// `None` if the servers may have some, and the agent's release cannot ask for them.
-    pub(super) fn read(client: &Client) -> Result<Option<Self>, CommandError> {
-        if let Some(machines) = client.find(MACHINES, &[]).map_err(CommandError::context(LIST_FAILED))? {
-            return Ok(Some(Self { invitations: list(client)?, machines }));
-        }
-        let members: Vec<Value> = client.get("/v1/agent/members", &[])?;
-        let live = members.iter().filter(|member| member["Status"] == MemberStatus::Alive.code());
-        let mut levels = live.filter_map(|member| member["Tags"]["level"].as_str()?.parse::<u32>().ok());
-        Ok(levels.any(|level| level < ENROLMENT_LEVEL).then(Self::default))
+    pub(super) fn read(client: &Client) -> Result<Self, CommandError> {
+        let machines = client.get(MACHINES, &[]).map_err(CommandError::context(LIST_FAILED))?;
+        Ok(Self { invitations: list(client)?, machines })
     }
 
     pub(super) fn is_without_gossip(&self, machine: &WireMachine) -> bool {

@@ -67,7 +67,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if let Some(folder) = folder.as_ref().filter(|folder| servers.is_empty() && folder.cluster.secret.is_some()) {
         servers.clone_from(&folder.cluster.servers);
     }
-    // Earlier servers would ignore a signed claim, and give out the gossip key.
+    // A signed invitation names only its node.
     let is_plain = flag_values(matches, "service").is_empty() && !is_on(matches, "no-gossip");
     match (folder, node) {
         (Some(folder), Some(node)) if is_plain && folder.operator().join(INVITATION_KEY).exists() => {
@@ -122,7 +122,7 @@ fn store(
         "NoGossip": no_gossip,
     });
     let response = client.send_ok(Request::put(invitations::PATH).json(&definition));
-    let created: NewInvitation = response.map_err(invitations::context("Error storing the invitation"))?.json()?;
+    let created: NewInvitation = response.map_err(CommandError::context("Error storing the invitation"))?.json()?;
     let mut stderr = format!("==> Stored the invitation {}\n", created.id);
     if let Some(group) = flag_value(matches, "group").filter(|_| !no_gossip) {
         // The invitation is stored by now, so a failure must not withhold it.

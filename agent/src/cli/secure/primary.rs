@@ -64,7 +64,7 @@ fn is_refused(client: &Client, secondary: &str) -> Result<bool, CommandError> {
     for _ in 0..12 {
         let status: Value = client.get("/v1/operator/replication", &[])?;
         let mut all = status["Secondaries"].as_array().into_iter().flatten();
-        // Released servers report the problem only as text, which names the setting at fault.
+        // Servers report the problem only as text, which names the setting at fault.
         let blames_token = |report: &Value| text(&report["Problem"]).contains("acl.tokens.replication");
         if all.any(|report| report["Datacenter"] == secondary && blames_token(report)) {
             return Ok(true);

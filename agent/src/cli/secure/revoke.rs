@@ -35,7 +35,6 @@ const REMAINING_OF_GROUP: &str = "\
 ==> Check the remaining instances and the config entries of their services, which they could change
 ==> Their certificates for the mesh are valid until they expire, by default after three days
 ";
-const EARLIER_AGENT: &str = "This agent's release cannot list stored invitations: name a server with -http-addr";
 const NO_MEMBERS: &str = "This agent has disable_gossip, and does not know the members: name a server with -http-addr";
 const SHARED_DNS_TOKEN: &str = "\
 ==> It had no DNS token of its own, so it may know the servers': replace acl.tokens.dns. If an earlier release issued its
@@ -176,11 +175,7 @@ fn group_warning(inventory: &Inventory, node: &str, flags: &str) -> String {
 
 fn revoke_node(client: &Client, datacenter: &str, node: &str, flags: &str) -> Result<Output, CommandError> {
     let inventory = Inventory::read(client)?;
-    let warning = match &inventory {
-        Some(inventory) => group_warning(inventory, node, flags),
-        None => format!("==> It may still have a valid invitation. {EARLIER_AGENT}\n"),
-    };
-    let inventory = inventory.unwrap_or_default();
+    let warning = group_warning(&inventory, node, flags);
     // Before the tokens are listed, so that no enrolment adds to them.
     let mut report = revoke_unused(client, &inventory, node)?;
     let machine = inventory.machines.iter().find(|machine| folded(&machine.node) == folded(node));
@@ -261,7 +256,7 @@ fn revoke_gone(client: &Client, datacenter: &str, dry_run: bool) -> Result<Outpu
     }
     let tokens: Vec<Value> =
         client.get("/v1/acl/tokens", &[]).map_err(CommandError::context("Error listing tokens"))?;
-    let inventory = Inventory::read(client)?.ok_or_else(|| CommandError::Refused(EARLIER_AGENT.to_owned()))?;
+    let inventory = Inventory::read(client)?;
     let mut present = expected_back(&inventory);
     for (path, field) in [("/v1/catalog/nodes", "Node"), ("/v1/agent/members", "Name")] {
         let response = client.send_ok(Request::get(path).query("consistent", ""))?;

@@ -161,7 +161,7 @@ pub(crate) fn restore(matches: &ArgMatches, environment: &Environment) -> Result
     if !is_on(matches, "without-credentials") {
         return upload(&client, Box::new(file), size);
     }
-    // Filtered here, since servers of earlier releases would ignore a parameter.
+    // Filtered here, so that the credentials never reach a server.
     let backup = read(file, &path)?;
     let archive = without_credentials(&backup).map_err(failed("filtering", &path))?;
     let size = archive.len() as u64;

@@ -77,7 +77,7 @@ pub(super) fn find(fields: Fields, path: Vec<String>) -> Result<(Vec<Step>, &'st
 }
 
 fn unknown(fields: Fields, name: String) -> SelectorError {
-    // `Retained` is not listed, so that the error text is the same as in earlier releases.
+    // `Retained` is not listed, so that the error text is Consul's.
     let known: Vec<&str> = fields.iter().map(|(known, _)| *known).filter(|known| *known != "Retained").collect();
     SelectorError::Field { name, known: known.join(", ") }
 }

@@ -17,7 +17,7 @@ use uuid::Uuid;
 const NAMES_MAX: usize = 256;
 const BAD_ID: &str = "failed config entry lookup: index error: UUID must be 36 characters";
 
-/// Also without Connect, as in earlier releases.
+/// Also without Connect.
 pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let filter = options::filter(call, shape::INTENTION)?.map(Arc::new);
     options::read_as(context, call, Query::Mesh(MeshQuery::Intentions), Encoding { filter, ..Encoding::default() })

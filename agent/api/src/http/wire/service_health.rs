@@ -11,7 +11,7 @@ pub enum ServiceHealth {
     Healthy,
     /// Some instances fail, or fewer pass than its minimum.
     Degraded,
-    /// A trouble comes from an earlier release, which does not judge services.
+    /// The troubles are incomplete, or have a verdict of a later release.
     Unknown,
     /// The service has no instance, and only its callers suggest that it should have one.
     Missing,

@@ -20,8 +20,6 @@ use uuid::Uuid;
 const RECEIPT: &str = "Used invitation of node";
 /// How long a receipt outlives its invitation: more than the default leeway and the clocks' difference, in seconds.
 const RECEIPT_MARGIN: u64 = 3600;
-/// How long a machine without an id may retry, unless its node joins first.
-const RETRY_WINDOW_MS: u64 = 120_000;
 
 fn credentials(agent: &Token, dns: Secret) -> Credentials {
     Credentials { tokens: MachineTokens::new(agent.secret.clone(), Some(dns), None), name: None, has_gossip_key: true }
@@ -51,12 +49,12 @@ impl<'a> Invitation<'a> {
         derived(&format!("{purpose} {}", self.content))
     }
 
-    /// Returns the invitation's tokens, if this machine is the first to use it. Earlier releases name no machine.
+    /// Returns the invitation's tokens, if this machine is the first to use it.
     pub(super) async fn redeem<H: Host>(
         &self,
         host: &H,
         node: &NodeName,
-        machine: Option<Uuid>,
+        machine: Uuid,
     ) -> Result<Credentials, EnrolmentError> {
         let receipt = match stored(host, self.accessor(RECEIPT)) {
             Some(receipt) => receipt,
@@ -64,10 +62,7 @@ impl<'a> Invitation<'a> {
         };
         let used = || EnrolmentError::InvitationUsed(node.clone());
         let agent = stored(host, self.accessor(AGENT_TOKEN)).ok_or_else(used)?;
-        let is_for = |machine| receipt.digest == digest(receipt_secret(&agent, machine).reveal());
-        let has_joined = host.view().store.node(node).is_some_and(|row| row.modify_index > receipt.create_index);
-        let is_recent = host.unix_ms() < receipt.created_ms + RETRY_WINDOW_MS;
-        let is_same_machine = if is_for(None) { is_recent && !has_joined } else { is_for(machine) };
+        let is_same_machine = receipt.digest == digest(receipt_secret(&agent, machine).reveal());
         let dns = match stored(host, self.accessor(DNS_TOKEN)) {
             Some(copy) => copy.secret.clone(),
             // It did not exist when it would have been copied, as during the first start of the servers.
@@ -84,7 +79,7 @@ impl<'a> Invitation<'a> {
         &self,
         host: &H,
         node: &NodeName,
-        machine: Option<Uuid>,
+        machine: Uuid,
     ) -> Result<Arc<Token>, EnrolmentError> {
         let agent = ensure(host, Token { accessor: self.accessor(AGENT_TOKEN), ..tokens::agent(host, node) }).await?;
         if let Some(dns) = tokens::dns(host, node) {
@@ -98,8 +93,8 @@ impl<'a> Invitation<'a> {
     }
 }
 
-fn receipt_secret(agent: &Token, machine: Option<Uuid>) -> Secret {
-    derived(&format!("{} {}", agent.secret.reveal(), machine.unwrap_or_default())).to_string().into()
+fn receipt_secret(agent: &Token, machine: Uuid) -> Secret {
+    derived(&format!("{} {}", agent.secret.reveal(), machine)).to_string().into()
 }
 
 fn derived(text: &str) -> Uuid {

@@ -27,7 +27,7 @@ pub(super) async fn settings(request: AskedSettings, machine: Option<Uuid>, disp
     let leader = dispatcher.handle.view.load().leader.as_ref().map(|leader| leader.rpc);
     match (settings, leader) {
         (Err(EnrolmentError::Unserved(Unserved::NoLeader)), Some(leader)) if !request.passed => {
-            match dispatcher.client.settings_for(leader, &AskedSettings { passed: true, ..request }, machine).await {
+            match dispatcher.client.settings(leader, &AskedSettings { passed: true, ..request }, machine).await {
                 Ok(settings) => reply(StatusCode::OK, settings),
                 Err(RpcError::Denied(reason)) => reply(StatusCode::FORBIDDEN, reason),
                 Err(RpcError::Unserved(reason)) => enrolment_response::<Bytes>(Err(reason.into())),

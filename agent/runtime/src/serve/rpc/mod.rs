@@ -312,6 +312,7 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
     let Connection { dispatcher, caller, .. } = &**connection;
     let endpoint = port::admit(&**dispatcher, caller, request.uri().path())?;
     let machine = request.headers().get(MACHINE).and_then(|id| Uuid::try_parse_ascii(id.as_bytes()).ok());
+    let machine = machine.filter(|id| !id.is_nil());
     if let Some(lineage) = request.headers().get(LINEAGE).and_then(|text| Lineage::parse(text.to_str().ok()?)) {
         caller.set_lineage(lineage);
     }

@@ -145,7 +145,7 @@ impl OutsideView<'_> {
         }
         let port = match targets {
             Some(targets) => targets.iter().find(|target| self.own_addresses.contains(&target.ip()))?.port(),
-            // The agent is of an earlier release, or the token may not write the check's service.
+            // The token may not write the check's service.
             None if is_own => proxy.proxy.local_service_port,
             None => return None,
         };
