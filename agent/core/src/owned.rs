@@ -108,14 +108,10 @@ enum ServerReachability {
 }
 
 impl LocalRegistry {
-    /// `records` are those that the last process left, each with the name of its file.
+    /// `records` are those that the last process left, each with the name of its file. `ports` replaces the default
+    /// ranges of assigned ports.
     #[must_use]
-    pub fn start(settings: Settings, records: Vec<(String, Vec<u8>)>, rng: Rng, now: Instant) -> Self {
-        Self::start_with(settings, None, records, rng, now)
-    }
-
-    /// As [`Self::start`], with other ports to assign than the default ones.
-    pub fn start_with(
+    pub fn start(
         settings: Settings,
         ports: Option<lictor_local::PortRanges>,
         records: Vec<(String, Vec<u8>)>,
@@ -559,7 +555,7 @@ mod tests {
         let (local, sync) = Default::default();
         let settings = Settings { node, local, sync, services: Vec::new(), checks: Vec::new() };
         let now = Instant(1_000_000_000);
-        let mut registry = LocalRegistry::start(settings, Vec::new(), Rng::new(7), now);
+        let mut registry = LocalRegistry::start(settings, None, Vec::new(), Rng::new(7), now);
         let spec = ServiceSpec::parse(&json!({"Name": "web"})).expect("a service");
         registry.change(now, 1, Change::RegisterService { spec, replace_checks: false });
         assert!(!answered(&finish(&mut registry, now)), "no server was asked yet");
@@ -604,7 +600,7 @@ mod tests {
             let sync = SyncOptions::default();
             let settings = Settings { node: Node::default(), local, sync, services: Vec::new(), checks: Vec::new() };
             let mut now = Instant(1);
-            let mut registry = LocalRegistry::start(settings, Vec::new(), Rng::new(7), now);
+            let mut registry = LocalRegistry::start(settings, None, Vec::new(), Rng::new(7), now);
             registry.servers_away();
             registry.change(now, 1, Change::NodeMaintenance(Some(String::new())));
             assert!(!answered(&finish(&mut registry, now)));
@@ -658,7 +654,7 @@ mod tests {
             checks: Vec::new(),
         };
         let now = Instant(1);
-        let mut registry = LocalRegistry::start(settings, Vec::new(), Rng::new(7), now);
+        let mut registry = LocalRegistry::start(settings, None, Vec::new(), Rng::new(7), now);
         registry.server_known(now);
         let mut effects = Vec::new();
         assert!(registry.finish(now, &mut effects));

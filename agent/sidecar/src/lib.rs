@@ -64,13 +64,7 @@ impl Sidecar {
     ///
     /// # Errors
     /// When the program cannot be run or would bypass the mesh, or a port is in use.
-    pub fn new(settings: Settings) -> Result<Self, Error> {
-        Self::with_options(settings, Options::default())
-    }
-
-    /// # Errors
-    /// As [`Self::new`].
-    pub fn with_options(settings: Settings, options: Options) -> Result<Self, Error> {
+    pub fn new(settings: Settings, options: Options) -> Result<Self, Error> {
         if let Some(name) = options.dns_name() {
             return Err(Error::DnsName(name.clone()));
         }

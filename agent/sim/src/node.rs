@@ -261,7 +261,7 @@ impl Node {
             (None, None)
         };
         let records = self.records.iter().map(|(name, content)| (name.clone(), content.clone())).collect();
-        let owned = LocalRegistry::start(self.owned_settings(&facts.config, at_zero), records, rng.split(), now);
+        let owned = LocalRegistry::start(self.owned_settings(&facts.config, at_zero), None, records, rng.split(), now);
         let mut seed = [0; 12];
         seed[..8].copy_from_slice(&rng.number().to_le_bytes());
         let gossip = self.gossip(&facts, role.as_ref(), seed, rng.split(), now)?;

@@ -161,7 +161,8 @@ impl Secure {
     pub async fn post_to_server_port(&self, own: Option<&[u8]>, path: &str, body: Vec<u8>) -> (u16, String) {
         let client = self.tls(own).http2_prior_knowledge().build().unwrap();
         let url = format!("https://{}:8300{path}", self.servers[0].ip);
-        let answer = client.post(url).body(body).send().await.unwrap();
+        let machine = uuid::Uuid::from_u128(1).to_string();
+        let answer = client.post(url).header(lictor_api::rpc::MACHINE, machine).body(body).send().await.unwrap();
         (answer.status().as_u16(), answer.text().await.unwrap())
     }
 

@@ -41,7 +41,7 @@ impl StateMachineBuilder<'_> {
         let now = clock::now();
         let settings = registry_settings(self.config, self.identity.node_id);
         let proxy_ports = Some(self.options.proxy_ports().clone());
-        let mut owned = LocalRegistry::start_with(settings, proxy_ports, registrations, self.rng.split(), now);
+        let mut owned = LocalRegistry::start(settings, proxy_ports, registrations, self.rng.split(), now);
         owned.set_default_deregister_after(now, self.options.default_deregister_after());
         let gossip = self.lan_pool(role.as_ref(), now)?;
         let mut agent = Agent::new(AgentComponents { facts: Arc::clone(self.facts), gossip, role, owned });

@@ -416,5 +416,5 @@ impl AgentCertificate for Certificate<'_> {
 
 /// On a server: trusts the agents that have a certificate of the cluster's own CA, also after a rotation. Runs for ever.
 pub async fn trust(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
-    tasks::ca::trust_roots(&*dispatcher, |roots| tls.trust_all(roots.iter().map(|root| &*root.certificate))).await;
+    tasks::ca::trust_roots(&*dispatcher, |roots| tls.trust(roots.iter().map(|root| &*root.certificate))).await;
 }

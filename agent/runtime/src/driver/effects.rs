@@ -130,7 +130,7 @@ impl EffectRunner {
             }
             Effect::Probe { run, probe } => {
                 let handle = Arc::clone(&self.handle);
-                self.prober.start_with_contact(run, probe, move |run, outcome| {
+                self.prober.start(run, probe, move |run, outcome| {
                     let _ = handle.mailbox.push(Lane::Probes, Event::Probed { run, outcome });
                 });
             }

@@ -70,7 +70,7 @@ impl LightAgent {
         let tls = Arc::new(Tls::new(&config.tls)?);
         let hello = crate::background::enrol::hello(&config, id);
         let client = Arc::new(Client::new(hello, tls).bound_to(config.addresses.bind));
-        let owned = LocalRegistry::start_with(registry_settings(&config, id), None, Vec::new(), rng.split(), now);
+        let owned = LocalRegistry::start(registry_settings(&config, id), None, Vec::new(), rng.split(), now);
         let settings = GossipConfig::lan(&config.datacenter, [0; 12]);
         let address = SocketAddr::new(config.addresses.advertise, config.ports.serf_lan);
         let facts = Arc::new(Facts::new(id, config));

@@ -107,12 +107,7 @@ impl Prober {
 
     /// Executes a probe in its own task and passes the outcome to `done`. The schedule that starts probes limits how
     /// many run at once.
-    pub fn start(&self, run: Run, probe: Probe, done: impl FnOnce(Run, Outcome) + Send + 'static) {
-        self.start_with_contact(run, probe, |run, outcome| done(run, outcome.with_contact(None)));
-    }
-
-    /// As [`Self::start`], but a failure also says what was found at the address.
-    pub(crate) fn start_with_contact(&self, run: Run, probe: Probe, done: impl FnOnce(Run, Outcome) + Send + 'static) {
+    pub(crate) fn start(&self, run: Run, probe: Probe, done: impl FnOnce(Run, Outcome) + Send + 'static) {
         let (stop, stopped) = oneshot::channel();
         lock(&self.0.running).insert(run, stop);
         let mut guard = RunGuard { shared: Arc::clone(&self.0), run, done: Some(done) };

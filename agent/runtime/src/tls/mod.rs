@@ -121,16 +121,11 @@ impl Tls {
         self.change(|material| material.grpc = Some((port_config.clone(), found)))
     }
 
-    /// Also trusts agents that have a certificate of this CA, in place of the one that was passed before.
+    /// Also trusts agents that have a certificate of one of these CAs, in place of those that were passed before.
     ///
     /// # Errors
     /// [`TlsError`]; then nothing changes.
-    pub fn trust(&self, root: &[u8]) -> Result<(), TlsError> {
-        self.trust_all([root])
-    }
-
-    /// As [`Self::trust`], for several roots.
-    pub(crate) fn trust_all<'a>(&self, roots: impl IntoIterator<Item = &'a [u8]>) -> Result<(), TlsError> {
+    pub(crate) fn trust<'a>(&self, roots: impl IntoIterator<Item = &'a [u8]>) -> Result<(), TlsError> {
         self.change(|material| {
             material.roots = roots.into_iter().map(|root| CertificateDer::from(root.to_vec())).collect()
         })

@@ -72,7 +72,7 @@ pub(super) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     }
     // As Envoy does in this mesh, it prefers no zone.
     let settings = Settings { mesh: Some(mesh), service, drain: DRAIN, zone: Some(String::new()), ..settings };
-    sidecar::run_with(&Sidecar::with_options(settings, flags.proxy_options(None)?)?, &client, None)
+    sidecar::run_with(&Sidecar::new(settings, flags.proxy_options(None)?)?, &client, None)
 }
 
 /// The proxy of `-service`, and what is registered for it.

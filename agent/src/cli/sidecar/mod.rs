@@ -29,7 +29,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let settings = flags.settings(file.fields)?;
     let config = AgentConfig::read(&flags)?;
     let extras = flags.options(&settings, config.as_ref().map(|config| &config.resolved))?;
-    let sidecar = Sidecar::with_options(settings, extras)?;
+    let sidecar = Sidecar::new(settings, extras)?;
 
     let log_config = config.as_ref().map_or_else(|| flags.log(), |config| Ok(config.resolved.log.clone()))?;
     let log = log::start_on_stderr(&log_config).map_err(CommandError::refused)?;
