@@ -30,19 +30,19 @@ use uuid::Uuid;
 pub const FEATURE_LEVEL: u32 = 16;
 
 /// The feature level from which on there is a journal.
-pub const JOURNAL_LEVEL: u32 = 4;
+pub(crate) const JOURNAL_LEVEL: u32 = 4;
 
 /// The feature level of [`Command::Drain`].
-pub const DRAIN_LEVEL: u32 = 5;
+pub(crate) const DRAIN_LEVEL: u32 = 5;
 
 /// The feature level of [`AclRow::SpelledToken`].
-pub const SPELLING_LEVEL: u32 = 6;
+pub(crate) const SPELLING_LEVEL: u32 = 6;
 
 /// The feature level from which on servers keep their log in segments. It adds no command.
 pub const SEGMENTS_LEVEL: u32 = 7;
 
 /// The feature level of [`Command::Conditions`].
-pub const CONDITIONS_LEVEL: u32 = 8;
+pub(crate) const CONDITIONS_LEVEL: u32 = 8;
 
 /// The feature level of [`Command::Mesh`], and of virtual addresses.
 pub const MESH_LEVEL: u32 = 9;
@@ -65,13 +65,13 @@ pub const PROVIDER_LEVEL: u32 = 13;
 const BRIDGE_LEVEL: u32 = 13;
 /// The feature level of [`RestoreCommand::CommitAsSuccessor`].
 #[doc(hidden)]
-pub const SUCCESSOR_LEVEL: u32 = 14;
+pub(crate) const SUCCESSOR_LEVEL: u32 = 14;
 /// The feature level from which a minimum ranks instances by their node and their [`Contact`](crate::health::Contact).
 #[doc(hidden)]
 pub const LIVENESS_LEVEL: u32 = 14;
 /// The feature level of [`Command::Enrolment`].
 #[doc(hidden)]
-pub const ENROLMENT_LEVEL: u32 = 15;
+pub(crate) const ENROLMENT_LEVEL: u32 = 15;
 /// The feature level of [`SessionCommand::Reboot`] and [`Command::SharedNode`]. From it on, a percentage ignores the
 /// instances of lost nodes, the revocation of a machine outlasts its next enrolment, and a new spelling of a service
 /// wakes the readers of virtual addresses.

@@ -17,7 +17,7 @@ mod node;
 mod os;
 mod pool;
 mod record;
-pub mod recursion;
+pub(crate) mod recursion;
 mod reverse;
 mod rows;
 mod selection;

@@ -534,7 +534,7 @@ impl Question {
     }
 
     /// The query to forward to recursors, and the transport to use.
-    pub fn to_recursors(&self) -> (Message, Transport) {
+    pub(crate) fn to_recursors(&self) -> (Message, Transport) {
         let mut message = Message::query();
         message.metadata.recursion_desired = self.query_header.recursion_desired;
         message.metadata.checking_disabled = self.query_header.checking_disabled;
@@ -549,7 +549,7 @@ impl Question {
     }
 
     /// Relays the reply of a recursor, or writes SERVFAIL if there is none.
-    pub fn pass_on(&self, reply: Option<Message>, settings: &Settings, out: &mut Vec<u8>) {
+    pub(crate) fn pass_on(&self, reply: Option<Message>, settings: &Settings, out: &mut Vec<u8>) {
         let Some(mut reply) = reply else { return self.fail(settings, out) };
         reply.metadata.id = self.metadata.id;
         reply.queries = vec![self.query.clone()];

@@ -321,7 +321,7 @@ impl LocalRegistry {
     }
 
     /// Runs a check now. The request is answered when the run has ended.
-    pub fn run_check(&mut self, now: Instant, ticket: Ticket, id: &CheckId) {
+    pub(crate) fn run_check(&mut self, now: Instant, ticket: Ticket, id: &CheckId) {
         let scheduled = if self.awaited_runs.len() >= PENDING_MAX {
             Err(Refused::Busy(PENDING_MAX))
         } else {
@@ -427,19 +427,19 @@ impl LocalRegistry {
     }
 
     /// No server could be reached: changes are answered at once until one can.
-    pub const fn servers_away(&mut self) {
+    pub(crate) const fn servers_away(&mut self) {
         self.servers = ServerReachability::Unreachable;
     }
 
     /// There is a server that can be reached, perhaps a new one.
-    pub fn server_known(&mut self, now: Instant) {
+    pub(crate) fn server_known(&mut self, now: Instant) {
         self.servers = ServerReachability::Reachable;
         self.sync.server_appeared(now, &mut self.rng);
         self.sync.leader_known(now, &mut self.local, &mut self.rng, &mut self.sync_effects);
     }
 
     /// Begins a full sync at once: a token has changed, or the catalog may have lost rows of this node.
-    pub fn resync(&mut self, now: Instant) {
+    pub(crate) fn resync(&mut self, now: Instant) {
         self.sync.resync(now);
     }
 
@@ -455,7 +455,7 @@ impl LocalRegistry {
     }
 
     /// From now on the catalog is neither read nor written.
-    pub const fn stop_syncing(&mut self) {
+    pub(crate) const fn stop_syncing(&mut self) {
         self.is_sync_stopped = true;
     }
 
@@ -465,7 +465,7 @@ impl LocalRegistry {
     }
 
     /// The number of living members: the more there are, the less often each one runs a full sync.
-    pub const fn cluster_size(&mut self, members: usize) {
+    pub(crate) const fn cluster_size(&mut self, members: usize) {
         self.sync.set_members(members);
     }
 

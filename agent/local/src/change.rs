@@ -47,7 +47,7 @@ pub enum Change {
 impl Change {
     /// The service that it registers.
     #[doc(hidden)]
-    pub const fn service_spec(&self) -> Option<&ServiceSpec> {
+    pub(crate) const fn service_spec(&self) -> Option<&ServiceSpec> {
         match self {
             Self::RegisterService { spec, .. } | Self::RegisterSidecar { spec, .. } => Some(spec),
             _ => None,

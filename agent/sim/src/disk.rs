@@ -122,17 +122,17 @@ impl ByteDisk {
         self.image().slowness = by;
     }
 
-    pub fn slowness(&self) -> u64 {
+    pub(crate) fn slowness(&self) -> u64 {
         self.image().slowness
     }
 
     /// Makes the next sync fail. The data that it should have written may be lost.
-    pub fn fail_sync(&self) {
+    pub(crate) fn fail_sync(&self) {
         self.image().sync_fails = true;
     }
 
     /// Makes the power fail after this number of further calls.
-    pub fn doom(&self, calls: u64) {
+    pub(crate) fn doom(&self, calls: u64) {
         let mut image = self.image();
         image.calls_left = Some(calls);
         image.next_space = None;
@@ -190,7 +190,7 @@ impl ByteDisk {
 
     /// Damages the medium while it is not written: one bit of a random sector flips, or the whole sector becomes zeros.
     /// Returns the position in its file.
-    pub fn rot(&self, rng: &mut Rng) -> usize {
+    pub(crate) fn rot(&self, rng: &mut Rng) -> usize {
         let mut image = self.image();
         let mut files: Vec<&mut File> = image.files().filter(|file| file.bytes().len() >= SECTOR).collect();
         let chosen = usize::try_from(rng.below(files.len() as u64)).unwrap_or(0);

@@ -68,7 +68,7 @@ impl Net {
         self.loss > 0 && rng.below(100) < self.loss
     }
 
-    pub fn doubled(&self, rng: &mut Rng) -> bool {
+    pub(crate) fn doubled(&self, rng: &mut Rng) -> bool {
         self.twice > 0 && rng.below(100) < self.twice
     }
 

@@ -167,7 +167,7 @@ impl Node {
         SocketAddr::new(self.ip, GOSSIP_PORT)
     }
 
-    pub fn rpc_address(&self) -> SocketAddr {
+    pub(crate) fn rpc_address(&self) -> SocketAddr {
         SocketAddr::new(self.ip, RPC_PORT)
     }
 

@@ -342,7 +342,7 @@ impl World {
     }
 
     /// The client of an operation gives up before it is answered.
-    pub fn give_up(&mut self, op: usize) {
+    pub(crate) fn give_up(&mut self, op: usize) {
         let node = self.history[op].node;
         if self.history[op].ended.is_none() {
             self.record_lost_response(op);

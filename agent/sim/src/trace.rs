@@ -15,7 +15,7 @@ impl Default for Trace {
 }
 
 impl Trace {
-    pub fn mix(&mut self, words: &[u64]) {
+    pub(crate) fn mix(&mut self, words: &[u64]) {
         for word in words {
             self.hash = (self.hash ^ word).wrapping_mul(0x0000_0100_0000_01b3).rotate_left(23);
         }

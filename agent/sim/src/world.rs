@@ -288,7 +288,7 @@ impl World {
     }
 
     /// Runs until this time, in ns.
-    pub fn run_to(&mut self, until: u64) {
+    pub(crate) fn run_to(&mut self, until: u64) {
         while let Some(entry) = self.queue.first_entry() {
             let (when, _) = *entry.key();
             if when > until {

@@ -345,7 +345,7 @@ impl TxnRow {
 
 impl PreparedQuery {
     /// Whether ACL rules apply to it. An unnamed query is protected only by its id.
-    pub const fn has_rights(&self) -> bool {
+    pub(crate) const fn has_rights(&self) -> bool {
         !self.name.is_empty() || self.is_template()
     }
 }

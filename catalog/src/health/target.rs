@@ -149,7 +149,7 @@ fn is_periodic(definition: &CheckDefinition) -> bool {
 }
 
 impl Store {
-    pub fn target_basis(&self) -> TargetBasis {
+    pub(crate) fn target_basis(&self) -> TargetBasis {
         TargetBasis { has_esm: self.has_esm(), pools: self.retention.tested_pools() }
     }
 

@@ -56,7 +56,7 @@ impl Invalid {
     ///
     /// # Errors
     /// If there is any problem.
-    pub fn unless_empty(problems: &[String]) -> Result<(), Self> {
+    pub(crate) fn unless_empty(problems: &[String]) -> Result<(), Self> {
         let mut text = match problems.len() {
             0 => return Ok(()),
             1 => "1 error occurred:\n".to_owned(),

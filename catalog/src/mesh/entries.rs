@@ -67,7 +67,7 @@ impl ConfigEntries {
     }
 
     /// The `proxy-defaults` entry.
-    pub fn proxy_defaults(&self) -> Option<&ProxyDefaults> {
+    pub(crate) fn proxy_defaults(&self) -> Option<&ProxyDefaults> {
         match &*self.get(Kind::ProxyDefaults, ProxyDefaults::NAME)?.entry {
             ConfigEntry::ProxyDefaults(entry) => Some(entry),
             _ => None,
@@ -99,14 +99,14 @@ impl ConfigEntries {
     }
 
     /// The entries that send traffic to this service, by kind and name.
-    pub fn referring_to(&self, service: &str) -> impl Iterator<Item = &ConfigRow> + use<'_> {
+    pub(crate) fn referring_to(&self, service: &str) -> impl Iterator<Item = &ConfigRow> + use<'_> {
         let service: Arc<str> = folded(service).into();
         let references = self.references.range((Arc::clone(&service), row_key(Kind::ALL[0], ""))..);
         references.take_while(move |(name, _)| *name == service).filter_map(|(_, key)| self.rows.get(key))
     }
 
     /// The destination of the intention with this ID.
-    pub fn destination_of_intention(&self, id: &str) -> Option<&str> {
+    pub(crate) fn destination_of_intention(&self, id: &str) -> Option<&str> {
         self.get(Kind::ServiceIntentions, self.intention_ids.get(id)?).map(|row| row.entry.name())
     }
 

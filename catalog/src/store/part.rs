@@ -52,7 +52,7 @@ impl Scope {
 
     /// For a scope of the mesh, the service that it is about.
     #[must_use]
-    pub fn mesh_service(&self) -> Option<&str> {
+    pub(crate) fn mesh_service(&self) -> Option<&str> {
         match self {
             Self::Connect(name) | Self::Ingress(name) | Self::Virtual(name) => Some(name),
             Self::Service(_) | Self::Node(_) | Self::Address(_) | Self::Prepared(_) | Self::Servers => None,

@@ -56,11 +56,9 @@ pub fn trust_domain(id: Uuid) -> String {
     format!("{id}.consul")
 }
 
-/// Creates a root certificate.
-///
-/// # Errors
-/// If the system's random number generator fails.
-pub fn generate_root(trust_domain: Uuid, signing: Signing, unix_s: u64) -> Result<Authority, Error> {
+/// Creates a root certificate with a new key.
+#[cfg(test)]
+pub(crate) fn generate_root(trust_domain: Uuid, signing: Signing, unix_s: u64) -> Result<Authority, Error> {
     let key = PrivateKey::generate_ec(256).ok_or(Error::RingUnspecified)?;
     self_signed(trust_domain, &key, &signing, 1, unix_s)
 }

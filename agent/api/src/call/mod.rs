@@ -312,7 +312,7 @@ impl Subject {
 
     /// Whether the index changes only together with the answer.
     #[must_use]
-    pub fn shows_what_it_watches(&self) -> bool {
+    pub(crate) fn shows_what_it_watches(&self) -> bool {
         match self {
             Self::Catalog(query) => query.shows_what_it_watches(),
             Self::Events { .. } | Self::Service { .. } | Self::View { .. } | Self::Barrier => true,

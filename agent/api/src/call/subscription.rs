@@ -3,7 +3,7 @@
 use super::Call;
 
 /// The header of a response that has only the instances of the services that have changed.
-pub const PARTIAL: &str = "x-lictor-partial";
+pub(crate) const PARTIAL: &str = "x-lictor-partial";
 
 /// The layout of rows in a body, and the fields that make up their key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +28,7 @@ impl Shape {
     }
 
     /// Whether the order of its rows matters, so that they are always sent together.
-    pub const fn is_ordered(self) -> bool {
+    pub(crate) const fn is_ordered(self) -> bool {
         matches!(self, Self::Troubles | Self::Changes)
     }
 

@@ -275,7 +275,7 @@ fn made(id: Uuid, pretty: bool) -> Reply {
 
 /// The error for an unknown session.
 #[must_use]
-pub fn no_session(id: impl std::fmt::Display) -> Reply {
+pub(crate) fn no_session(id: impl std::fmt::Display) -> Reply {
     Reply::text(404, format!("Session id '{id}' not found"))
 }
 

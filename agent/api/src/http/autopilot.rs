@@ -71,7 +71,7 @@ pub fn configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan
 }
 
 /// Replaces all settings; absent ones get their defaults.
-pub fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let bad = |cause: &dyn Display| Reply::text(400, format!("Error parsing autopilot config: {cause}"));
     let cas = call.params.get("cas").map(|text| {

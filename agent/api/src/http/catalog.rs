@@ -52,7 +52,7 @@ pub fn node(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Repl
 }
 
 /// A node with its services as a list.
-pub fn node_services(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn node_services(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     node_as(context, call, name, Form::List)
 }
 

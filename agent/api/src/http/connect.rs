@@ -42,7 +42,7 @@ pub fn roots(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply>
 }
 
 /// As [`roots`], for agents, which have them cached.
-pub fn cached_roots(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn cached_roots(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     roots_as(context, call, Form::Kept)
 }
 
@@ -65,7 +65,7 @@ pub fn configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan
 }
 
 /// Replaces the settings of the CA, and its root if they name another one.
-pub fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn set_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     enabled(context)?;
     options::here(context, call)?;
     let value = parse_body::<b::CertificateSettings>(call)?;

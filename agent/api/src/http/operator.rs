@@ -41,7 +41,7 @@ impl<'a> From<&'a Server> for Peer<'a> {
 
 /// The servers of the replicated configuration. Without `?stale` the leader answers, as only its view is certain to be
 /// current.
-pub fn raft_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn raft_configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     if !context.view.leading && !call.params.has("stale") {
         return Ok(Plan::Leader);

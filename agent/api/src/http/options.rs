@@ -22,7 +22,7 @@ pub fn read(context: &Context<'_>, call: &Call, query: Query) -> Result<Plan, Re
 }
 
 /// As [`read`], for lists whose rows have these fields. They can be filtered, and sorted by distance.
-pub fn read_list(context: &Context<'_>, call: &Call, query: Query, fields: Fields) -> Result<Plan, Reply> {
+pub(crate) fn read_list(context: &Context<'_>, call: &Call, query: Query, fields: Fields) -> Result<Plan, Reply> {
     let filter = filter(call, fields)?.map(Arc::new);
     // There are no peer clusters, so none has exported anything.
     let form = match (unless_in(call, "peer"), call.params.get(buckets::PARAMETER)) {
@@ -40,19 +40,19 @@ pub(super) fn merged(call: &Call, query: Query) -> Query {
 }
 
 /// An empty list if this parameter has a value, as there are no rows for any value.
-pub fn unless_in(call: &Call, param: &str) -> Form {
+pub(crate) fn unless_in(call: &Call, param: &str) -> Form {
     if matches!(call.params.get(param), None | Some("")) { Form::Plain } else { Form::Absent }
 }
 
 /// As [`read`], for endpoints with an encoding of their own.
-pub fn read_as(context: &Context<'_>, call: &Call, query: Query, encoding: Encoding) -> Result<Plan, Reply> {
+pub(crate) fn read_as(context: &Context<'_>, call: &Call, query: Query, encoding: Encoding) -> Result<Plan, Reply> {
     let blocking = blocking(context.facts, call)?;
     Ok(Plan::Read(Read { blocking, ..at_once(context, call, query, encoding)? }))
 }
 
 /// As [`read`], for endpoints that never block. Their answers are not compressed here, as
 /// [`answer::read_reply`](super::answer::read_reply) adds to them later.
-pub fn read_now(context: &Context<'_>, call: &Call, query: Query) -> Result<Plan, Reply> {
+pub(crate) fn read_now(context: &Context<'_>, call: &Call, query: Query) -> Result<Plan, Reply> {
     let read = at_once(context, call, query, Encoding::default())?;
     Ok(Plan::Read(Read { encoding: Encoding { gzip: false, ..read.encoding }, ..read }))
 }
@@ -80,7 +80,7 @@ pub fn own_node(context: &Context<'_>, call: &Call) -> Result<(), Reply> {
 }
 
 /// As [`here`], for a body that may also name a datacenter, which then takes precedence.
-pub fn here_by(context: &Context<'_>, call: &Call, body: &Object<'_>) -> Result<(), Reply> {
+pub(crate) fn here_by(context: &Context<'_>, call: &Call, body: &Object<'_>) -> Result<(), Reply> {
     let named = body.string("Datacenter").map_err(decode_error)?;
     own_datacenter(context, if named.is_empty() { datacenter(call) } else { &named })
 }

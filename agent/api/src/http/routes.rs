@@ -95,7 +95,7 @@ fn serve_openapi(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Re
 }
 
 /// Validates every watch with the handler of its endpoint, and opens the stream.
-pub fn serve_watch(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn serve_watch(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     watch::stream(context, call, plan)
 }
 

@@ -18,7 +18,7 @@ pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
     options::read(context, call, Query::Sessions)
 }
 
-pub fn of_node(context: &Context<'_>, call: &Call, node: &str) -> Result<Plan, Reply> {
+pub(crate) fn of_node(context: &Context<'_>, call: &Call, node: &str) -> Result<Plan, Reply> {
     if node.is_empty() {
         return Err(Reply::text(400, "Missing node name"));
     }

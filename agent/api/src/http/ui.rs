@@ -43,7 +43,7 @@ pub fn topology(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, 
 }
 
 /// A summary of each service behind a gateway.
-pub fn of_gateway(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn of_gateway(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     let gateway = require_name(name, "Missing gateway name")?;
     summary(context, call, Some(gateway), Encoding { form: Form::Services, ..Encoding::default() })
 }
@@ -60,7 +60,7 @@ pub fn exported(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Rep
 }
 
 /// The proxy to a metrics server: none can be configured.
-pub fn metrics_proxy(_: &Context<'_>, _: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn metrics_proxy(_: &Context<'_>, _: &Call, _: &str) -> Result<Plan, Reply> {
     Err(Reply::text(404, "Metrics proxy is not enabled"))
 }
 

@@ -135,7 +135,7 @@ fn is_operator_route(call: &Call) -> bool {
 }
 
 /// Starts replication although it deletes this datacenter's own shared rows.
-pub fn start_replication(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn start_replication(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let source = context.facts.config.primary_datacenter.clone();
     if source == context.facts.config.datacenter {
@@ -148,7 +148,7 @@ pub fn start_replication(context: &Context<'_>, call: &Call, _: &str) -> Result<
 }
 
 /// Makes this datacenter independent, with the rows that it has copied.
-pub fn stop_replication(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn stop_replication(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let configured = &context.facts.config.primary_datacenter;
     if context.view.store.replication().is_some_and(|replication| replication.source == *configured) {

@@ -15,7 +15,7 @@ use uuid::Uuid;
 const FORMAT: u8 = 1;
 
 /// The node ID of each member, by its engine ID.
-pub type NodeIds = BTreeMap<u64, Uuid>;
+pub(crate) type NodeIds = BTreeMap<u64, Uuid>;
 
 /// The error for a message or record that cannot be decoded, or fails validation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,7 +113,7 @@ pub(crate) enum ChangeKind {
 
 /// The metadata of a snapshot: its last index and term, and the configuration there.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SnapshotHandle {
+pub(crate) struct SnapshotHandle {
     pub(crate) index: u64,
     pub(crate) term: u64,
     pub(crate) conf: Conf,
@@ -122,7 +122,7 @@ pub struct SnapshotHandle {
 
 /// A configuration, joint or not.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Conf {
+pub(crate) struct Conf {
     pub(crate) voters: Vec<u64>,
     pub(crate) learners: Vec<u64>,
     /// The voters of the old configuration, while this one is joint.

@@ -125,7 +125,7 @@ mod row {
     pub(super) const INTEGRITY: &str = "integrity";
 }
 /// Maximum size of a row of state, in bytes.
-pub const CHUNK_BYTES_MAX: usize = 256 << 10;
+pub(crate) const CHUNK_BYTES_MAX: usize = 256 << 10;
 
 /// The state at each index that a batch installs or compacts to.
 pub type States = BTreeMap<u64, State>;

@@ -14,7 +14,7 @@ const STALL_MAX: Duration = Duration::from_secs(2);
 
 /// When each server was last heard, and since when it has been healthy or unhealthy.
 #[derive(Debug, Default)]
-pub struct ServerHealthTracker {
+pub(crate) struct ServerHealthTracker {
     last_heard: BTreeMap<EngineId, Instant>,
     states: BTreeMap<EngineId, (bool, Instant)>,
     /// The servers that lack entries: where the log of each ends, and since when.
@@ -23,7 +23,7 @@ pub struct ServerHealthTracker {
 
 impl ServerHealthTracker {
     /// A follower answers every message of the leader, at least ten times a second.
-    pub fn hear(&mut self, from: EngineId, now: Instant) {
+    pub(crate) fn hear(&mut self, from: EngineId, now: Instant) {
         self.last_heard.insert(from, now);
     }
 
@@ -46,7 +46,7 @@ impl ServerHealthTracker {
     }
 
     /// Forgets engines that are no longer servers, or all but the leader if this server does not lead.
-    pub fn forget(&mut self, status: &Status) {
+    pub(crate) fn forget(&mut self, status: &Status) {
         let known = |engine: &EngineId| status.leading && status.members.all().any(|member| member.engine == *engine);
         self.last_heard.retain(|engine, _| known(engine) || status.leader == Some(*engine));
         self.lagging.retain(|engine, _| known(engine));
@@ -55,7 +55,7 @@ impl ServerHealthTracker {
 
     /// The health of one server at `now`; `None` unless this server leads. `alive`: as gossip sees a follower; for the
     /// leader, whether its disk works.
-    pub fn judge(
+    pub(crate) fn judge(
         &mut self,
         now: Instant,
         engine: EngineId,

@@ -50,7 +50,7 @@ pub const VERSION_META: &str = "consul-version";
 
 /// What this leader has noticed, and since when. Not replicated: a new leader begins anew.
 #[derive(Debug, Default)]
-pub struct Reconciler {
+pub(crate) struct Reconciler {
     pub(super) trust: GossipTrust,
     pub(super) brake: Brake,
     silence: SilenceDetector,
@@ -327,7 +327,7 @@ impl Reconciler {
     }
 
     /// Whether the last pass has left nothing to compare.
-    pub const fn is_finished(&self) -> bool {
+    pub(crate) const fn is_finished(&self) -> bool {
         !self.is_unfinished
     }
 
@@ -380,7 +380,7 @@ impl Reconciler {
     }
 
     /// When a node that gossip does not know has to be looked at again.
-    pub const fn due(&self) -> Option<Instant> {
+    pub(crate) const fn due(&self) -> Option<Instant> {
         self.due
     }
 }

@@ -229,7 +229,7 @@ impl Replica {
     }
 
     /// Whether nodes have changed since the last call, which resets the flag.
-    pub const fn nodes_changed(&mut self) -> bool {
+    pub(crate) const fn nodes_changed(&mut self) -> bool {
         std::mem::replace(&mut self.nodes_changed, false)
     }
 
@@ -335,7 +335,7 @@ impl Replica {
     }
 
     /// The log store could not write a batch.
-    pub fn disk_full(&mut self) {
+    pub(crate) fn disk_full(&mut self) {
         self.disk.fail();
     }
 
@@ -354,7 +354,7 @@ impl Replica {
     }
 
     /// The log's time now; `None` unless this server leads and may propose.
-    pub fn log_time(&self, now: Instant) -> Option<u64> {
+    pub(crate) fn log_time(&self, now: Instant) -> Option<u64> {
         let clock = self.clock.filter(|clock| clock.epoch == self.status.epoch && self.settled())?;
         Some(clock.now_ms(now))
     }

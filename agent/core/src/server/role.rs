@@ -340,7 +340,7 @@ impl Role {
         Standing::of(server, &self.servers)
     }
 
-    pub fn with_replica(&mut self, act: impl FnOnce(&mut Replica)) {
+    pub(crate) fn with_replica(&mut self, act: impl FnOnce(&mut Replica)) {
         if let Some(replica) = &mut self.replica {
             act(replica);
         }

@@ -27,7 +27,7 @@ const VOTERS_MIN: usize = 3;
 
 /// What this leader has noticed about the servers, and since when. Not replicated.
 #[derive(Debug)]
-pub struct VoterPlanner {
+pub(crate) struct VoterPlanner {
     /// This leader, which hands over leadership rather than remove itself.
     me: Uuid,
     /// The cluster's feature level.
@@ -42,7 +42,7 @@ pub struct VoterPlanner {
 }
 
 /// Whether the living voters are a majority of all.
-pub const fn keeps_quorum(living: usize, voters: usize) -> bool {
+pub(crate) const fn keeps_quorum(living: usize, voters: usize) -> bool {
     living * 2 > voters
 }
 

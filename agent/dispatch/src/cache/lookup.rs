@@ -186,7 +186,7 @@ impl ClientCache {
     }
 
     /// Notes a command that this agent has submitted, so that its clients read their own writes.
-    pub fn submitted(&self, command: &Command, response: &Submitted, now: Instant) {
+    pub(crate) fn submitted(&self, command: &Command, response: &Submitted, now: Instant) {
         let is_visible = matches!(
             command,
             Command::Register(_) | Command::Deregister(_) | Command::Drain { .. } | Command::Restore(_)
@@ -233,7 +233,7 @@ impl ClientCache {
     }
 
     /// Fetches a view from the leader. `Ok(None)`: the rows are denied.
-    pub async fn fetch_from_leader<H: Host>(&self, host: &H, scope: &Scope) -> Result<Option<CachedRows>, RpcError> {
+    pub(crate) async fn fetch_from_leader<H: Host>(&self, host: &H, scope: &Scope) -> Result<Option<CachedRows>, RpcError> {
         let leader = host.view().leader_ahead(host.now()).ok_or(RpcError::NotSent)?;
         let token = self.token(host);
         let request = ViewRequest {

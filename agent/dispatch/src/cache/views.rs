@@ -30,7 +30,7 @@ const REEVALUATE: Duration = Duration::from_secs(600);
 /// The lower bound of that time, as the TTL may be 0.
 const REEVALUATE_MIN: Duration = Duration::from_secs(1);
 /// Maximum number of open requests of one subscriber: twice the number of views that it caches.
-pub const WATCHES_MAX: usize = 8192;
+pub(crate) const WATCHES_MAX: usize = 8192;
 
 fn stamp<H: ClusterMember>(host: &H, view: &View, age: Duration) -> Stamp {
     let history = host.cluster().map(|cluster| History { cluster, restore: view.store.last_restore() });

@@ -48,7 +48,7 @@ pub(super) async fn act<H: Host>(
 }
 
 /// Converts the result of an action of this agent into a response.
-pub fn action_response(answer: Answer, facts: &Facts, call: &Call) -> Attempt<Reply> {
+pub(crate) fn action_response(answer: Answer, facts: &Facts, call: &Call) -> Attempt<Reply> {
     let pretty = http::pretty(facts, call);
     Attempt::Done(match answer {
         Answer::Local(result) => answer::local_reply(result),

@@ -55,7 +55,7 @@ pub fn place_read(consistency: Consistency, view: &View) -> Placement {
 }
 
 /// Where a write can be proposed.
-pub fn place_write(view: &View) -> Placement {
+pub(crate) fn place_write(view: &View) -> Placement {
     match &view.leader {
         _ if view.leading => Placement::Here,
         Some(leader) => Placement::There(leader.rpc),
@@ -69,7 +69,7 @@ pub fn place_write(view: &View) -> Placement {
 ///
 /// # Errors
 /// [`Unserved::NoLeader`]: retry at the new leader.
-pub const fn ensure_leader(view: &View) -> Result<(), Unserved> {
+pub(crate) const fn ensure_leader(view: &View) -> Result<(), Unserved> {
     if view.leading { Ok(()) } else { Err(Unserved::NoLeader) }
 }
 

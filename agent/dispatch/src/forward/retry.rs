@@ -35,7 +35,7 @@ pub enum Decision<T> {
 
 /// The retry state of one request.
 #[derive(Clone, Copy, Debug)]
-pub struct RetryState {
+pub(crate) struct RetryState {
     /// 0 at the origin, which is the agent that the client called.
     pub hops: u8,
     pub operation: Operation,
@@ -53,7 +53,7 @@ pub struct RetryState {
 }
 
 impl RetryState {
-    pub const fn new(hops: u8, operation: Operation, hold_until: Instant) -> Self {
+    pub(crate) const fn new(hops: u8, operation: Operation, hold_until: Instant) -> Self {
         Self {
             hops,
             operation,
@@ -78,7 +78,7 @@ impl RetryState {
     }
 
     /// Decides what to do after an attempt. A forwarded request is not retried unless it has a hold time.
-    pub fn after<T>(&mut self, attempt: Attempt<T>, now: Instant, rng: &mut Rng) -> Decision<T> {
+    pub(crate) fn after<T>(&mut self, attempt: Attempt<T>, now: Instant, rng: &mut Rng) -> Decision<T> {
         // Connections that cannot be opened take as long.
         let has_blocked = now.since(self.attempt_start) >= BLOCKED_MIN
             && !matches!(attempt, Attempt::Unserved(Unserved::Unreachable));
@@ -117,7 +117,7 @@ impl RetryState {
 }
 
 /// The result of a proposal.
-pub fn proposal_attempt(response: Answer) -> Attempt<Outcome> {
+pub(crate) fn proposal_attempt(response: Answer) -> Attempt<Outcome> {
     match response {
         Answer::Applied(outcome) => Attempt::Done(outcome),
         other => not_applied(&other),
@@ -155,7 +155,7 @@ pub fn refusal<H: Host>(host: &H, reason: Unserved) -> Reply {
 }
 
 /// The response to a write whose result was lost.
-pub fn outcome_unknown() -> Reply {
+pub(crate) fn outcome_unknown() -> Reply {
     Reply::text(
         500,
         "outcome unknown: the leader was lost before it answered; the write may or may not have happened, \

@@ -32,7 +32,7 @@ async fn fetch_rows<H: Host>(host: &H, scope: &Scope, token: &str) -> Option<Sto
 }
 
 /// The rows of a scope in this server's view that a token may see.
-pub fn visible_rows<H: Host>(host: &H, view: &View, scope: &Scope, token: &str) -> Result<Store, TokenError> {
+pub(crate) fn visible_rows<H: Host>(host: &H, view: &View, scope: &Scope, token: &str) -> Result<Store, TokenError> {
     filtered(host, view, scope, token).map(Filtered::into_inner)
 }
 

@@ -224,7 +224,7 @@ impl Kind {
     }
 
     /// How long one run may take if the definition does not say.
-    pub const fn default_timeout(&self) -> Duration {
+    pub(crate) const fn default_timeout(&self) -> Duration {
         match self {
             Self::Script(_) | Self::Docker { .. } | Self::OsService(_) => Duration::from_secs(30),
             _ => Duration::from_secs(10),

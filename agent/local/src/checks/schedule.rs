@@ -377,7 +377,7 @@ impl Checks {
     }
 
     /// When a TTL check expires.
-    pub fn ttl_deadline(&self, key: &str) -> Option<Instant> {
+    pub(crate) fn ttl_deadline(&self, key: &str) -> Option<Instant> {
         match self.scheduled.get(key)?.phase {
             Phase::AwaitingUpdate(at) => Some(at),
             _ => None,

@@ -258,7 +258,7 @@ impl CheckSpec {
 
     /// Maximum duration of one run.
     #[must_use]
-    pub fn run_timeout(&self) -> Duration {
+    pub(crate) fn run_timeout(&self) -> Duration {
         if self.timeout.is_zero() { self.kind.default_timeout() } else { self.timeout }
     }
 }

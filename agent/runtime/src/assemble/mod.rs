@@ -148,7 +148,7 @@ pub(crate) fn request_state(options: Options) -> Arc<State> {
 }
 
 /// An agent whose threads and listeners run.
-pub struct RunningAgent {
+pub(crate) struct RunningAgent {
     pub node_id: Uuid,
     pub handle: Arc<Handle>,
     /// Receives the reason when the agent ends by itself.
@@ -165,7 +165,7 @@ pub struct RunningAgent {
 
 impl RunningAgent {
     /// Forgets the members that the next start would join.
-    pub fn forget_peers(&self) {
+    pub(crate) fn forget_peers(&self) {
         *lock(&self.handle.has_forgotten_peers) = true;
         let Some(dir) = &self.data_dir else { return };
         if let Err(error) = DataDir::keep_peers(dir.path(), &[]) {
@@ -175,7 +175,7 @@ impl RunningAgent {
     }
 
     /// Saves the client cache and stops once the local state is written. Returns `code`.
-    pub async fn stop(mut self, code: ExitCode) -> ExitCode {
+    pub(crate) async fn stop(mut self, code: ExitCode) -> ExitCode {
         let dispatcher = &self.live.dispatcher;
         dispatcher.followed.lock().mark_unsaved();
         tokio::task::block_in_place(|| cache::save(dispatcher));

@@ -7,7 +7,7 @@ use lictor_core::effect::Answer;
 use std::sync::Arc;
 
 /// Notifies the watchdog as long as the state machine's thread makes progress. Returns at once when there is no watchdog.
-pub async fn notify_watchdog(handle: Arc<Handle>) {
+pub(crate) async fn notify_watchdog(handle: Arc<Handle>) {
     let Some(limit) = service_manager::watchdog_timeout() else { return };
     loop {
         tokio::time::sleep(limit / 3).await;

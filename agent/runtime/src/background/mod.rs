@@ -18,6 +18,6 @@ pub mod cache;
 pub mod conditions;
 pub mod dependencies;
 pub mod enrol;
-pub mod liveness;
+pub(crate) mod liveness;
 pub mod metrics;
 pub mod statsd;

@@ -23,7 +23,7 @@ const CHUNK_SIZE: usize = 64 << 10;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// `None` marks the end. A queue that closes without it was cut off.
-pub type Chunk = io::Result<Option<Bytes>>;
+pub(crate) type Chunk = io::Result<Option<Bytes>>;
 
 /// A body fed from a queue. If its source fails, it ends with an error, which closes the connection.
 #[derive(Debug)]
@@ -48,7 +48,7 @@ impl ChannelBody {
     }
 
     /// A body of what comes through this queue.
-    pub const fn fed(queue: Receiver<Chunk>) -> Self {
+    pub(crate) const fn fed(queue: Receiver<Chunk>) -> Self {
         Self { first: None, queue, _permit: None }
     }
 
@@ -73,7 +73,7 @@ impl ChannelBody {
 
     /// The same body, holding a permit until it is dropped.
     #[must_use]
-    pub fn seated(self, permit: OwnedSemaphorePermit) -> Self {
+    pub(crate) fn seated(self, permit: OwnedSemaphorePermit) -> Self {
         Self { _permit: Some(permit), ..self }
     }
 

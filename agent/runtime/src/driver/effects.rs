@@ -66,7 +66,7 @@ pub struct EffectRunner {
 }
 
 impl EffectRunner {
-    pub fn carry_out(&mut self, effect: Effect) {
+    pub(crate) fn carry_out(&mut self, effect: Effect) {
         match effect {
             Effect::Packet { to, bytes } => {
                 net::gossip::send(&self.packets, &bytes, to);

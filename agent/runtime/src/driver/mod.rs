@@ -15,7 +15,7 @@ pub(crate) mod anti_entropy;
 mod audit;
 pub mod core;
 pub mod dispatch;
-pub mod effects;
+pub(crate) mod effects;
 pub mod gossip;
 pub mod hub;
 pub mod streams;

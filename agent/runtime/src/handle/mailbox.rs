@@ -11,7 +11,7 @@ use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-pub use lictor_core::event::{LANES, Lane};
+pub(crate) use lictor_core::event::{LANES, Lane};
 
 /// Maximum number of queued events of each lane. When full, the lanes of messages and gossip drop events, as a network
 /// would; the lane of calls refuses them.

@@ -3,7 +3,7 @@
 //! Reading is wait-free. A request is an event with a ticket; its answer comes back through a one-shot channel.
 
 pub(crate) mod backlog;
-pub mod mailbox;
+pub(crate) mod mailbox;
 
 use self::mailbox::{Lane, Mailbox};
 use crate::os::clock::{self, time_until};
@@ -71,7 +71,7 @@ pub struct Handle {
 
 impl Handle {
     /// Calls `read` with the current views, and with a caller that has every permission.
-    pub fn survey<T>(&self, read: impl FnOnce(&Context<'_>) -> T) -> T {
+    pub(crate) fn survey<T>(&self, read: impl FnOnce(&Context<'_>) -> T) -> T {
         let view = self.view.load_full();
         let local = self.local.load_full();
         let now = clock::now();
@@ -107,12 +107,12 @@ impl Handle {
 
     /// Publishes a local view, unless readers have a newer one. Both the state machine's thread and the hub's call it, the latter
     /// before it responds from that view: the client's next read must not show an older one.
-    pub fn show_local(&self, local: &Arc<LocalView>) {
+    pub(crate) fn show_local(&self, local: &Arc<LocalView>) {
         self.local.rcu(|current| Arc::clone(if current.version < local.version { local } else { current }));
     }
 
     /// A new, unique ticket.
-    pub fn ticket(&self) -> Ticket {
+    pub(crate) fn ticket(&self) -> Ticket {
         self.tickets.fetch_add(1, Ordering::Relaxed)
     }
 
@@ -178,7 +178,7 @@ impl Handle {
     }
 
     /// Asks a quorum for the index that a consistent read must wait for.
-    pub async fn read_index(&self, deadline: Instant) -> Answer {
+    pub(crate) async fn read_index(&self, deadline: Instant) -> Answer {
         let start = clock::now();
         let answer = self.request(deadline, |ticket| Event::ReadIndex { ticket }).await;
         self.meter.took(meter::Metric::ConsistentRead, clock::now().since(start));

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 /// Serves a connection to its end, or gives it up when `has_request` is still false after `limit`. hyper's own timeouts start
 /// only when it knows the version of HTTP, which a silent client never reveals.
-pub async fn unless_silent(mut serving: Pin<&mut impl Future>, has_request: impl Fn() -> bool, limit: Duration) {
+pub(crate) async fn unless_silent(mut serving: Pin<&mut impl Future>, has_request: impl Fn() -> bool, limit: Duration) {
     if tokio::time::timeout(limit, &mut serving).await.is_err() && has_request() {
         serving.await;
     }

@@ -76,7 +76,7 @@ enum HostError {
 
 /// As [`resolve`], with `exec=PROGRAM ARGUMENTS` and `provider=…` among the entries. Only for those of the configuration:
 /// over HTTP, anyone could run programs or use the agent's cloud credentials.
-pub async fn resolve_configured(
+pub(crate) async fn resolve_configured(
     entries: &[String],
     facts: &Arc<Facts>,
     mdns: &MdnsDiscovery,

@@ -5,9 +5,9 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy, sink};
 use tokio::net::TcpStream;
 
 /// Maximum number of bytes read and dropped after a refusal.
-pub const DISCARD_MAX: usize = 16 << 20;
+pub(crate) const DISCARD_MAX: usize = 16 << 20;
 /// Maximum time for reading and dropping them.
-pub const DISCARD_TIME: Duration = Duration::from_secs(1);
+pub(crate) const DISCARD_TIME: Duration = Duration::from_secs(1);
 
 /// Ends a connection after its last response, and reads what the client still sends. If unread bytes were left, the system
 /// would report a broken connection to the client, which might then never read the response.

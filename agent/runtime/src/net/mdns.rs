@@ -65,7 +65,7 @@ impl Query {
 
 /// The agents of the local network. Announces this one from the first search on.
 #[derive(Clone, Default)]
-pub struct MdnsDiscovery(Arc<Mutex<Option<Responder>>>);
+pub(crate) struct MdnsDiscovery(Arc<Mutex<Option<Responder>>>);
 
 struct Responder {
     daemon: ServiceDaemon,

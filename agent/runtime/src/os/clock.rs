@@ -46,7 +46,7 @@ pub(crate) fn thread_time() -> Duration {
 }
 
 /// The Unix time of `Instant(0)` in ms.
-pub fn unix_ms_at_zero() -> u64 {
+pub(crate) fn unix_ms_at_zero() -> u64 {
     now().unix_ms_at_zero(unix_ms())
 }
 

@@ -14,14 +14,14 @@ use std::sync::LazyLock;
 
 /// Memory of this process in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OwnMemory {
+pub(crate) struct OwnMemory {
     /// Heap and stacks, without mapped files.
     pub heap: u64,
     pub resident: u64,
 }
 
 /// `None` where the system does not provide it.
-pub fn own_memory() -> Option<OwnMemory> {
+pub(crate) fn own_memory() -> Option<OwnMemory> {
     let status = fs::read_to_string("/proc/self/status").ok()?;
     let sizes = kilobytes(&status);
     Some(OwnMemory { heap: *sizes.get("RssAnon")?, resident: *sizes.get("VmRSS")? })

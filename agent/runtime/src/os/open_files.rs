@@ -43,7 +43,7 @@ pub(crate) fn limit() -> Option<u64> {
 
 /// Whether a client's connection uses a file descriptor reserved for the agent; it must then be closed. The system
 /// gives the lowest free number, so the number tells how many files are open.
-pub fn is_reserved(connection: &impl Descriptor) -> bool {
+pub(crate) fn is_reserved(connection: &impl Descriptor) -> bool {
     static LOG_LIMIT: OncePerMinute = OncePerMinute::new();
     let Some(limit) = limit() else { return false };
     let reserved = u64::try_from(connection.as_raw_fd()).is_ok_and(|file| file >= limit - RESERVED.min(limit / 2));

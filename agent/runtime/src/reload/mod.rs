@@ -70,7 +70,7 @@ pub(crate) enum ApplyError {
 }
 
 /// The parts of a running agent that take new settings without the state machine's thread.
-pub struct Reloadable {
+pub(crate) struct Reloadable {
     pub dispatcher: Arc<Dispatcher>,
     pub dns: Arc<ArcSwap<lictor_dns::Settings>>,
     pub staleness: Arc<ArcSwap<Staleness>>,
@@ -102,7 +102,7 @@ impl Reloadable {
     }
 
     /// Reads and applies the configuration.
-    pub async fn reload(&self, sources: &mut dyn ConfigSource) -> Reloaded {
+    pub(crate) async fn reload(&self, sources: &mut dyn ConfigSource) -> Reloaded {
         service_manager::reloading();
         // Files are read on this thread, and clients of watches end on it.
         let reloaded = match tokio::task::block_in_place(|| sources.read_again()) {

@@ -112,7 +112,7 @@ impl Client {
 
     /// Connects from this address where it can.
     #[must_use]
-    pub fn bound_to(self, source: IpAddr) -> Self {
+    pub(crate) fn bound_to(self, source: IpAddr) -> Self {
         Self { source: Some(source), ..self }
     }
 
@@ -150,7 +150,7 @@ impl Client {
     }
 
     /// Changes the greeting that this agent sends on new connections.
-    pub fn introduce(&self, change: impl FnOnce(&mut Hello)) {
+    pub(crate) fn introduce(&self, change: impl FnOnce(&mut Hello)) {
         change(&mut lock(&self.hello));
     }
 

@@ -64,13 +64,13 @@ pub(crate) fn settings(dns: &DnsConfig, config: &Resolved) -> Result<lictor_dns:
 
 /// Gives the DNS server the catalog's rows, from this server's replica or a client agent's cache.
 #[derive(Debug)]
-pub struct DnsSource {
+pub(crate) struct DnsSource {
     dispatcher: Arc<Dispatcher>,
     staleness: Arc<ArcSwap<Staleness>>,
 }
 
 impl DnsSource {
-    pub fn new(dispatcher: Arc<Dispatcher>, staleness: Arc<ArcSwap<Staleness>>) -> Self {
+    pub(crate) fn new(dispatcher: Arc<Dispatcher>, staleness: Arc<ArcSwap<Staleness>>) -> Self {
         Self { dispatcher, staleness }
     }
 

@@ -33,7 +33,7 @@ use uuid::Uuid;
 
 /// Why the directory cannot be used. Nothing in it was changed.
 #[derive(Debug, thiserror::Error)]
-pub enum DataDirError {
+pub(crate) enum DataDirError {
     #[error("data directory {dir}: another agent is running in it; stop that one, or give this one its own data_dir")]
     InUse { dir: PathBuf },
     #[error("data directory: cannot {what} {path}: {cause}; {}, or choose another data_dir", remedy(cause))]
@@ -75,7 +75,7 @@ pub fn is_in_use(path: &Path) -> bool {
 
 /// A data directory, locked for this process as long as this value lives.
 #[derive(Debug)]
-pub struct DataDir {
+pub(crate) struct DataDir {
     path: PathBuf,
     _lock: LockedFile,
     pub node_id: Uuid,
@@ -85,7 +85,7 @@ pub struct DataDir {
 
 impl DataDir {
     /// Creates the directory if necessary, and locks it.
-    pub fn open(path: &Path, node_id: Option<Uuid>) -> Result<Self, DataDirError> {
+    pub(crate) fn open(path: &Path, node_id: Option<Uuid>) -> Result<Self, DataDirError> {
         let io = |what: &'static str, path: &Path| {
             let path = path.to_owned();
             move |cause| DataDirError::Io { what, path, cause }
@@ -115,20 +115,20 @@ impl DataDir {
         Ok(Self { path: path.to_owned(), _lock: lock, node_id, starts })
     }
 
-    pub fn log_store(&self) -> PathBuf {
+    pub(crate) fn log_store(&self) -> PathBuf {
         self.path.join(LOG_STORE)
     }
 
-    pub fn records(&self) -> PathBuf {
+    pub(crate) fn records(&self) -> PathBuf {
         self.path.join("local.redb")
     }
 
-    pub fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
     /// Gossip addresses of members that were alive last. If the file is damaged, only these addresses are lost.
-    pub fn peers(&self) -> Vec<SocketAddr> {
+    pub(crate) fn peers(&self) -> Vec<SocketAddr> {
         super::peers::addresses(&self.path)
     }
 
@@ -136,7 +136,7 @@ impl DataDir {
     ///
     /// # Errors
     /// When the file cannot be written; the old one stays.
-    pub fn keep_peers(path: &Path, peers: &[SocketAddr]) -> io::Result<()> {
+    pub(crate) fn keep_peers(path: &Path, peers: &[SocketAddr]) -> io::Result<()> {
         Peers::without_cluster(peers.to_vec()).write(path)
     }
 }

@@ -22,7 +22,7 @@ const FULL_DISK_BACKOFF: Duration = Duration::from_secs(1);
 const BATCHES_MAX: usize = 256;
 
 /// Reopens the store after the disk was full.
-pub type Reopen = Box<dyn FnMut() -> Result<Box<dyn Storage>, String> + Send>;
+pub(crate) type Reopen = Box<dyn FnMut() -> Result<Box<dyn Storage>, String> + Send>;
 
 /// Starts the thread.
 ///

@@ -89,7 +89,7 @@ impl Queue {
 pub struct LocalWriter(Option<Arc<Queue>>);
 
 /// What the thread writes to: the path of the data directory, and the records in it.
-pub type LocalStore = (PathBuf, Records);
+pub(crate) type LocalStore = (PathBuf, Records);
 
 impl LocalWriter {
     /// Starts the thread; without a directory nothing is stored.
@@ -161,11 +161,6 @@ impl LocalWriter {
         if let Some(queue) = &self.0 {
             queue.put(|waiting| waiting.wan_peers = Some(peers));
         }
-    }
-
-    /// Stores the gossip addresses of members.
-    pub fn keep_peers(&self, peers: Vec<SocketAddr>) {
-        self.persist_cluster(Peers::without_cluster(peers));
     }
 
     pub(crate) fn persist_cluster(&self, peers: Peers) {

@@ -28,11 +28,11 @@ pub(crate) struct AuditError {
 
 /// The files of the audit log.
 #[derive(Debug)]
-pub struct Audit(Vec<Mutex<LogFile>>);
+pub(crate) struct Audit(Vec<Mutex<LogFile>>);
 
 /// The line of one request. It is written when the value is dropped: also if the client has gone before the response.
 #[derive(Serialize)]
-pub struct Line<'a> {
+pub(crate) struct Line<'a> {
     #[serde(skip)]
     audit: &'a Audit,
     time: String,
@@ -96,12 +96,12 @@ impl Audit {
     }
 
     /// Writes the line of a request that was refused before its token was looked at.
-    pub fn refused(&self, method: Method, path: &str, from: Option<IpAddr>, status: u16) {
+    pub(crate) fn refused(&self, method: Method, path: &str, from: Option<IpAddr>, status: u16) {
         self.begin("not identified".to_owned(), method, path, from).status = Some(status);
     }
 
     /// Begins the line of a request.
-    pub fn line(&self, call: &Call, client: &Result<Arc<Caller>, TokenError>) -> Line<'_> {
+    pub(crate) fn line(&self, call: &Call, client: &Result<Arc<Caller>, TokenError>) -> Line<'_> {
         let mut line = self.begin("unknown token".to_owned(), call.method, &call.path, call.source);
         if let Ok(client) = client {
             line.identify(client);

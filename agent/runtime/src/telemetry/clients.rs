@@ -49,7 +49,7 @@ impl Clients {
     }
 
     /// The clients with the most queries in the last complete interval, and how often.
-    pub fn busiest(&self) -> Vec<(IpAddr, u64)> {
+    pub(crate) fn busiest(&self) -> Vec<(IpAddr, u64)> {
         self.counts().busiest.clone()
     }
 }

@@ -54,7 +54,7 @@ fn targets(level: LogLevel) -> Targets {
 }
 
 /// Changes the level of the log while it is written.
-pub type SetLevel = Box<dyn Fn(LogLevel) + Send>;
+pub(crate) type SetLevel = Box<dyn Fn(LogLevel) + Send>;
 
 /// Access to the log of this process, once it has started.
 pub struct LogHandle {

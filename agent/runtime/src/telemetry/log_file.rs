@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 /// A log file that rotates.
 #[derive(Debug)]
-pub struct LogFile {
+pub(crate) struct LogFile {
     directory: PathBuf,
     /// The parts of a file's name before and after the time.
     prefix: String,
@@ -29,7 +29,7 @@ impl LogFile {
     ///
     /// # Errors
     /// When it cannot be created, unless the disk is full.
-    pub fn open(path: &Path, rotation: &Rotation) -> io::Result<Self> {
+    pub(crate) fn open(path: &Path, rotation: &Rotation) -> io::Result<Self> {
         let path = &std::path::absolute(path)?;
         let (directory, name) = match (path.parent(), path.file_name()) {
             (Some(directory), Some(name)) if !path.is_dir() => (directory.to_owned(), Path::new(name)),
@@ -51,7 +51,7 @@ impl LogFile {
     ///
     /// # Errors
     /// When the disk does not take it.
-    pub fn append(&mut self, line: &[u8]) -> io::Result<()> {
+    pub(crate) fn append(&mut self, line: &[u8]) -> io::Result<()> {
         if self.needs_rotation() {
             // A failed attempt is repeated only after another full file's worth of lines, not for each line.
             self.bytes = 0;

@@ -259,7 +259,7 @@ impl Meter {
     }
 
     /// Records `times` events.
-    pub fn count_each(&self, metric: Metric, times: u64) {
+    pub(crate) fn count_each(&self, metric: Metric, times: u64) {
         self.recorders[ROUTES.len() + metric as usize].add(times, 1.0);
     }
 
@@ -269,7 +269,7 @@ impl Meter {
     }
 
     /// Records `times` events of this duration each.
-    pub fn took_each(&self, metric: Metric, times: usize, span: Duration) {
+    pub(crate) fn took_each(&self, metric: Metric, times: usize, span: Duration) {
         self.recorders[ROUTES.len() + metric as usize].add(times as u64, ms(span));
         if let Some(position) = HISTOGRAMS.iter().position(|(candidate, _)| *candidate == metric) {
             self.histograms[position].add(times as u64, span);

@@ -13,7 +13,7 @@ pub mod clients;
 mod cluster;
 pub mod log;
 pub mod log_file;
-pub mod meter;
+pub(crate) mod meter;
 pub mod monitor;
 pub mod queue;
 pub(crate) mod recorder;

@@ -32,7 +32,7 @@ const LISTENERS_MAX: usize = 64;
 pub struct TooManyListeners;
 
 /// Sets the lowest log level that any listener wants; `None` when there are no listeners.
-pub type LevelCallback = Box<dyn Fn(Option<LogLevel>) + Send + Sync>;
+pub(crate) type LevelCallback = Box<dyn Fn(Option<LogLevel>) + Send + Sync>;
 
 /// All listeners.
 pub struct Monitor {

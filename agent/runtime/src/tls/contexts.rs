@@ -39,17 +39,6 @@ pub(super) struct TlsContexts {
     pub(super) earliest_expiry: Option<u64>,
 }
 
-/// How far the other end of a connection is trusted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PeerTrust {
-    /// The connection is encrypted.
-    pub is_secret: bool,
-    /// The peer may send the requests of an agent.
-    pub as_agent: bool,
-    /// The peer may take part in consensus.
-    pub as_server: bool,
-}
-
 impl TlsContexts {
     /// As [`Self::server_name`], in another datacenter. `None` also if that makes no valid name.
     pub(super) fn server_name_in(&self, datacenter: &str) -> Option<ServerName<'static>> {

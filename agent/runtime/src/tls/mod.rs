@@ -15,7 +15,6 @@ mod files;
 mod server_cas;
 pub(super) mod session;
 
-pub use contexts::PeerTrust;
 pub use files::{TlsError, files_below, identity};
 pub use server_cas::ServerCas;
 
@@ -55,8 +54,6 @@ const HANDSHAKE: u8 = 22;
 
 /// Maximum time until a client of DNS has begun TLS.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-
-const DAY: Duration = Duration::from_secs(24 * 3600);
 
 /// A connection, with TLS or without.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -210,7 +207,7 @@ impl Tls {
     }
 
     /// The CAs that the agent trusts, and the certificate that it presents to servers.
-    pub fn as_client(&self) -> (Vec<CertificateDer<'static>>, Option<Arc<SingleCertAndKey>>) {
+    pub(crate) fn as_client(&self) -> (Vec<CertificateDer<'static>>, Option<Arc<SingleCertAndKey>>) {
         self.material().as_client()
     }
 
@@ -219,7 +216,7 @@ impl Tls {
     }
 
     /// The remaining validity of the certificate that the servers have issued to this agent.
-    pub fn given_for(&self) -> Duration {
+    pub(crate) fn given_for(&self) -> Duration {
         let not_after = self.material().issued.as_ref().map_or(0, |issued| issued.not_after);
         Duration::from_secs(not_after.saturating_sub(clock::unix_ms() / 1000))
     }
@@ -263,7 +260,7 @@ impl Tls {
     }
 
     /// Accepts a connection of a DNS client, with TLS if it starts a handshake.
-    pub async fn admit_client(self: Arc<Self>, stream: TcpStream) -> Option<Box<dyn Stream>> {
+    pub(crate) async fn admit_client(self: Arc<Self>, stream: TcpStream) -> Option<Box<dyn Stream>> {
         // In plain DNS, the first byte of a handshake would announce a query of more than 5,000 bytes, which no client sends.
         if begins_tls(&stream).await? {
             return Some(Box::new(self.accept(stream, HANDSHAKE_TIMEOUT).await?));
@@ -271,23 +268,10 @@ impl Tls {
         Some(Box::new(stream))
     }
 
-    /// Accepts a connection of an agent, with TLS if it starts a handshake. Also returns how far the agent is trusted.
-    pub async fn admit(&self, stream: TcpStream, limit: Duration) -> Option<(Box<dyn Stream>, PeerTrust)> {
-        let (stream, session) = self.admit_session(stream, limit, false).await?;
-        let peer = session.peer();
-        Some((
-            stream,
-            PeerTrust {
-                is_secret: session.encrypted,
-                as_agent: peer != Peer::Unverified,
-                as_server: peer == Peer::Server,
-            },
-        ))
-    }
-
-    /// As [`Tls::admit`], with the session that identifies the agent and limits the connection's life.
+    /// Accepts a connection of an agent, with TLS if it starts a handshake. The session identifies the agent and limits
+    /// the connection's life.
     /// `awaits_roots`: this server may not have the root that signed the agent's certificate yet.
-    pub(super) async fn admit_session(
+    pub(super) async fn admit(
         &self,
         stream: TcpStream,
         limit: Duration,
@@ -418,18 +402,8 @@ pub fn problems(config: &TlsConfig) -> Vec<TlsError> {
     }
 }
 
-/// Warns each day of a certificate in a file that is about to expire. Runs for ever. An agent logs [`Tls::conditions`] instead.
-pub async fn remind(tls: Arc<Tls>) {
-    loop {
-        for warning in tls.material().expiring(clock::unix_ms() / 1000) {
-            tracing::warn!("{warning}");
-        }
-        tokio::time::sleep(DAY).await;
-    }
-}
-
 /// Whether a connection begins with TLS; `None` if it ends before.
-pub async fn begins_tls(stream: &TcpStream) -> Option<bool> {
+pub(crate) async fn begins_tls(stream: &TcpStream) -> Option<bool> {
     let mut first = [0];
     (stream.peek(&mut first).await.ok()? == 1).then_some(first[0] == HANDSHAKE)
 }

@@ -24,7 +24,7 @@ pub type Fields = &'static [(&'static str, Shape)];
 
 /// Why a selector is not valid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum SelectorError {
+pub(crate) enum SelectorError {
     #[error("there is no field {name:?}; there are {known}")]
     Field { name: String, known: String },
     #[error("{of:?} is {shape} and has no fields")]
@@ -126,7 +126,7 @@ const PROXY: Shape = Record(&[
 ]);
 
 /// `config/<kind>`.
-pub const CONFIG_ENTRY: Fields = &[
+pub(crate) const CONFIG_ENTRY: Fields = &[
     ("Kind", Text),
     ("MeshGateway", GATEWAY),
     ("Meta", TEXTS),
@@ -137,7 +137,7 @@ pub const CONFIG_ENTRY: Fields = &[
 ];
 
 /// `connect/intentions`.
-pub const INTENTION: Fields = &[
+pub(crate) const INTENTION: Fields = &[
     ("Action", Text),
     ("Description", Text),
     ("DestinationNS", Text),
@@ -198,7 +198,7 @@ const DEFINITION: Shape = Record(&[
 ]);
 
 /// `agent/checks`, `health/node`, `health/checks` and `health/state`.
-pub const CHECK: Fields = &[
+pub(crate) const CHECK: Fields = &[
     ("CheckID", Text),
     ("Definition", DEFINITION),
     ("ExposedPort", Number),
@@ -240,7 +240,7 @@ pub const NODE: Fields = &[
 ];
 
 /// `internal/ui/nodes`.
-pub const NODE_DUMP: Fields = &[
+pub(crate) const NODE_DUMP: Fields = &[
     ("Address", Text),
     ("Checks", Rows(CHECK)),
     ("ID", Text),
@@ -252,7 +252,7 @@ pub const NODE_DUMP: Fields = &[
 ];
 
 /// `catalog/service`, and the instances that `catalog/services` names.
-pub const CATALOG_SERVICE: Fields = &[
+pub(crate) const CATALOG_SERVICE: Fields = &[
     ("Address", Text),
     ("Datacenter", Text),
     ("ID", Text),
@@ -283,5 +283,5 @@ pub(crate) const KUBERNETES_LOGIN: Fields =
     &[("serviceaccount", Record(&[("name", Text), ("namespace", Text), ("uid", Text)]))];
 
 /// `health/service`, and `internal/ui/services`: the instances.
-pub const HEALTH: Fields =
+pub(crate) const HEALTH: Fields =
     &[("Checks", Rows(CHECK)), ("Node", Record(NODE)), ("Retained", Rows(CHECK)), ("Service", Record(SERVICE))];

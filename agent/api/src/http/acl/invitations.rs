@@ -25,7 +25,7 @@ const TTL_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
 /// An invitation for either a group or a node.
 #[derive(Debug, Default, Deserialize, JsonSchema)]
 #[serde(default, rename_all = "PascalCase", deny_unknown_fields)]
-pub struct InvitationDefinition {
+pub(crate) struct InvitationDefinition {
     /// Any number of machines may enrol, under names that begin with this.
     group: String,
     /// One machine may enrol, under this name.

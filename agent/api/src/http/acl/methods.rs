@@ -99,13 +99,13 @@ pub fn delete(context: &Context<'_>, _: &Call, name: &str) -> Result<Plan, Reply
     Ok(Plan::Write(Command::Acl(AclCommand::Delete(key)), WriteAnswer::Boolean))
 }
 
-pub fn list_rules(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn list_rules(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let method = call.params.get("authmethod").filter(|name| !name.is_empty()).map(str::to_owned);
     options::read(context, call, Query::Acl(AclQuery::Bindings { method }))
 }
 
-pub fn get_rule(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+pub(crate) fn get_rule(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     options::read(
         context,
@@ -115,7 +115,7 @@ pub fn get_rule(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, 
 }
 
 /// Creates a binding rule, or replaces the one in the path.
-pub fn put_rule(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+pub(crate) fn put_rule(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
@@ -158,7 +158,7 @@ pub fn put_rule(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, 
     Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
 }
 
-pub fn delete_rule(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply> {
+pub(crate) fn delete_rule(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let key = AclKey::Binding(parse_id(require_present(text, "binding rule ID")?).unwrap_or_default());
     Ok(Plan::Write(Command::Acl(AclCommand::Delete(key)), WriteAnswer::Boolean))

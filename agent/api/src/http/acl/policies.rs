@@ -34,7 +34,7 @@ fn policy_id(text: &str) -> Result<Uuid, Reply> {
     parse_id(require_present(text, "policy ID")?).ok_or_else(|| invalid_id_error("policy"))
 }
 
-pub fn get_named(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn get_named(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let by = AclBy::Name(require_present(name, "policy Name")?.to_owned());
     options::read(context, call, Query::Acl(AclQuery::Policy(by)))

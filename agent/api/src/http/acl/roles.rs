@@ -30,7 +30,7 @@ pub fn get(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply
     options::read(context, call, Query::Acl(AclQuery::Role(by)))
 }
 
-pub fn get_named(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn get_named(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let by = AclBy::Name(require_present(name, "role Name")?.to_owned());
     options::read(context, call, Query::Acl(AclQuery::Role(by)))

@@ -5,7 +5,7 @@ use crate::http::Context;
 use lictor_config::LogLevel;
 
 /// The metrics of the last complete interval as JSON, or all since the start in Prometheus' format.
-pub fn metrics(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn metrics(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let prometheus = call.params.get("format") == Some("prometheus") || wants_prometheus(&call.accept);
     if prometheus && !context.facts.config.telemetry.prometheus {
         let why = "Prometheus is not enabled since its retention time is not positive";
@@ -15,7 +15,7 @@ pub fn metrics(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Repl
 }
 
 /// The metrics of each interval as it ends, until the client goes away.
-pub fn metrics_stream(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn metrics_stream(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     Ok(Plan::Stream(Source::Figures(Box::new(call.clone()))))
 }
 
@@ -29,13 +29,13 @@ fn wants_prometheus(accept: &str) -> bool {
 }
 
 /// Log lines from now on, until the client goes away.
-pub fn monitor(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn monitor(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let word = call.params.get("loglevel").filter(|word| !word.is_empty()).unwrap_or("INFO");
     let level = LogLevel::named(word).ok_or_else(|| Reply::text(400, format!("Unknown log level: {word}")))?;
     Ok(Plan::Stream(Source::Log { level, json: call.params.has("logjson"), call: Box::new(call.clone()) }))
 }
 
 /// Memory, processors, disk and system.
-pub fn host(_: &Context<'_>, _: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn host(_: &Context<'_>, _: &Call, _: &str) -> Result<Plan, Reply> {
     Ok(Plan::Survey(Survey::Host))
 }

@@ -4,7 +4,7 @@ pub mod checks;
 pub(super) mod drain;
 pub mod health;
 pub mod identity;
-pub mod insight;
+pub(crate) mod insight;
 pub mod maintenance;
 pub mod members;
 pub mod services;

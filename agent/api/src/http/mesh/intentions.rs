@@ -81,7 +81,7 @@ pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply
     write(context, call, IntentionChange::Create(with_timestamps(context, body, String::new())?), WriteAnswer::Id)
 }
 
-pub fn get_by_id(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+pub(crate) fn get_by_id(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
     enabled(context)?;
     read(context, call, MeshQuery::IntentionById(canonical(id).ok_or_else(|| Reply::text(400, BAD_ID))?))
 }
@@ -92,7 +92,7 @@ pub fn update(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Repl
     write(context, call, IntentionChange::Update(with_timestamps(context, body, id)?), WriteAnswer::Id)
 }
 
-pub fn delete_by_id(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+pub(crate) fn delete_by_id(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
     write(context, call, IntentionChange::DeleteById(written_id(id)?), WriteAnswer::Boolean)
 }
 

@@ -56,7 +56,7 @@ pub(super) fn endpoints(
 }
 
 /// The services behind a gateway.
-pub fn of_gateway(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn of_gateway(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     read(context, call, MeshQuery::GatewayServices(require_name(name, "Missing gateway name")?))
 }
 

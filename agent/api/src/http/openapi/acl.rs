@@ -56,7 +56,7 @@ pub struct Variables {
 #[derive(JsonSchema)]
 #[schemars(rename = "AclPolicyDefinition", rename_all = "PascalCase", deny_unknown_fields)]
 #[schemars(example = json!({"Name": "web", "Rules": "service \"web\" { policy = \"write\" }"}))]
-pub struct PolicyDefinition {
+pub(crate) struct PolicyDefinition {
     #[schemars(rename = "ID")]
     id: Option<String>,
     name: String,
@@ -73,7 +73,7 @@ pub struct PolicyDefinition {
 #[derive(JsonSchema)]
 #[schemars(rename = "AclRoleDefinition", rename_all = "PascalCase", deny_unknown_fields)]
 #[schemars(example = json!({"Name": "on-duty", "Policies": [{"Name": "web"}]}))]
-pub struct RoleDefinition {
+pub(crate) struct RoleDefinition {
     #[schemars(rename = "ID")]
     id: Option<String>,
     name: String,
@@ -91,7 +91,7 @@ pub struct RoleDefinition {
 #[derive(JsonSchema)]
 #[schemars(rename = "AclTokenDefinition", rename_all = "PascalCase", deny_unknown_fields)]
 #[schemars(example = json!({"Description": "for web", "ServiceIdentities": [{"ServiceName": "web"}]}))]
-pub struct TokenDefinition {
+pub(crate) struct TokenDefinition {
     #[schemars(rename = "AccessorID")]
     accessor: Option<String>,
     #[schemars(rename = "SecretID")]
@@ -118,14 +118,14 @@ pub struct TokenDefinition {
 /// The bootstrap token. Its secret is generated unless one is given.
 #[derive(JsonSchema)]
 #[schemars(rename = "AclBootstrap", rename_all = "PascalCase", deny_unknown_fields)]
-pub struct BootstrapRequest {
+pub(crate) struct BootstrapRequest {
     bootstrap_secret: Option<Uuid>,
 }
 
 /// An auth method: a trusted identity provider and its claim mappings.
 #[derive(JsonSchema)]
 #[schemars(rename = "AclAuthMethodDefinition", rename_all = "PascalCase", deny_unknown_fields)]
-pub struct AuthMethodDefinition {
+pub(crate) struct AuthMethodDefinition {
     name: Option<String>,
     /// `jwt` or `kubernetes`.
     r#type: Option<String>,
@@ -144,7 +144,7 @@ pub struct AuthMethodDefinition {
 #[derive(JsonSchema)]
 #[schemars(rename = "AclBindingRuleDefinition", rename_all = "PascalCase", deny_unknown_fields)]
 #[schemars(example = json!({"AuthMethod": "ci", "BindType": "service", "BindName": "${value.name}"}))]
-pub struct BindingRuleDefinition {
+pub(crate) struct BindingRuleDefinition {
     #[schemars(rename = "ID")]
     id: Option<String>,
     description: Option<String>,
@@ -162,7 +162,7 @@ pub struct BindingRuleDefinition {
 #[derive(Deserialize, JsonSchema)]
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 #[schemars(rename = "AclLogin")]
-pub struct LoginRequest {
+pub(crate) struct LoginRequest {
     pub(crate) auth_method: String,
     /// A JWT.
     pub(crate) bearer_token: String,
@@ -175,7 +175,7 @@ pub struct LoginRequest {
 #[serde(rename_all = "PascalCase", deny_unknown_fields)]
 #[schemars(rename = "AclQuestion")]
 #[schemars(example = json!({"Resource": "key", "Segment": "app/a", "Access": "read"}))]
-pub struct AclQuestion {
+pub(crate) struct AclQuestion {
     pub(crate) resource: String,
     /// The name of the resource.
     pub(crate) segment: Option<String>,
@@ -186,6 +186,6 @@ pub struct AclQuestion {
 #[derive(JsonSchema)]
 #[schemars(rename = "AgentTokenGiven", rename_all = "PascalCase", deny_unknown_fields)]
 #[schemars(example = json!({"Token": "5cb5c2e7-3f0a-4d6e-9c1b-7a2d4f60e8b1"}))]
-pub struct AgentTokenGiven {
+pub(crate) struct AgentTokenGiven {
     token: Option<String>,
 }

@@ -92,5 +92,5 @@ pub const fn shape<T: JsonSchema>(status: u16, text: &'static str) -> Other {
 pub const BYTES: Content = Content::Media("application/octet-stream");
 pub const TEXT: Content = Content::Media("text/plain");
 pub const EVENTS: Content = Content::Media("text/event-stream");
-pub const ARCHIVE: Content = Content::Media("application/x-gzip");
+pub(crate) const ARCHIVE: Content = Content::Media("application/x-gzip");
 pub const PEM: Content = Content::Media("application/pem-certificate-chain");

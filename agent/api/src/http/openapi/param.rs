@@ -168,17 +168,17 @@ const SEQUENCER: Param = Param::new(
 /// The datacenter.
 pub const DATACENTER: &[Param] = &[DC, DC_ALIAS];
 /// The datacenter, and whether any server may answer.
-pub const ALLOW_STALE: &[Param] = &[DC, DC_ALIAS, STALE];
+pub(crate) const ALLOW_STALE: &[Param] = &[DC, DC_ALIAS, STALE];
 /// The consistency mode of a backup.
 pub const BACKUP: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE];
 /// The consistency mode of a read.
-pub const CONSISTENCY: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE, CACHED];
+pub(crate) const CONSISTENCY: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE, CACHED];
 /// Blocking until something changes.
-pub const BLOCKING: &[Param] = &[INDEX, WAIT];
+pub(crate) const BLOCKING: &[Param] = &[INDEX, WAIT];
 /// Consistency and blocking: for most reads.
 pub const READ: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE, CACHED, INDEX, WAIT];
 /// Blocking by a hash instead of an index.
-pub const HASH: &[Param] = &[
+pub(crate) const HASH: &[Param] = &[
     Param::new(
         "hash",
         Text,
@@ -195,21 +195,21 @@ pub const KIND: &[Param] = &[Param::new(
 .required()
 .invalid_status(400)];
 /// Filters the rows of a list.
-pub const FILTER: &[Param] =
+pub(crate) const FILTER: &[Param] =
     &[Param::new("filter", Filter, "Only results that match this expression.").invalid_status(400)];
 /// The node of a check.
-pub const CHECK_NODE: &[Param] =
+pub(crate) const CHECK_NODE: &[Param] =
     &[Param::new("node", Text, "The node that has the check; by default that of the called agent.")];
 pub(in crate::http) const INSTANCE_NODE: &[Param] =
     &[Param::new("node", Text, "The node that has the instance.").required()];
 /// Sorts the rows of a list.
-pub const NEAR: &[Param] = &[Param::new(
+pub(crate) const NEAR: &[Param] = &[Param::new(
     "near",
     Text,
     "Sorts by round-trip time from this node. `_agent` is this agent, `_ip` the node at the client's address.",
 )];
 /// Filters rows by their nodes.
-pub const META: &[Param] =
+pub(crate) const META: &[Param] =
     &[Param::new("node-meta", Pair, "Only nodes whose metadata have this `key:value`; if repeated, all of them.")
         .repeatable()];
 /// Filters instances.
@@ -220,15 +220,15 @@ pub(crate) const CALLER: &[Param] = &[Param::new(
     Text,
     "The local service that makes this read, for the list of dependencies. The token must be able to register it. If empty, no dependency is recorded.",
 )];
-pub const PASSING: &[Param] = &[Param::new(
+pub(crate) const PASSING: &[Param] = &[Param::new(
     "passing",
     Switch,
     "Only instances whose service and node checks all pass, plus failing instances that are retained.",
 )
 .invalid_status(400)];
 /// Adds the past statuses of instances.
-pub const HISTORY: &[Param] = &[Param::new("history", Flag, "Includes the last 50 status changes.")];
-pub const PARTIAL: &[Param] = &[Param::new(
+pub(crate) const HISTORY: &[Param] = &[Param::new("history", Flag, "Includes the last 50 status changes.")];
+pub(crate) const PARTIAL: &[Param] = &[Param::new(
     "partial",
     Flag,
     "Services that have not changed since `index` may be left out; `X-Lictor-Partial` then says so.",
@@ -257,7 +257,7 @@ pub const KEYS: &[Param] = &[
     Param::new("separator", Text, "With `keys`: truncates names at the first separator after the prefix."),
     Param::new("raw", Flag, "Returns the raw value instead of JSON."),
 ];
-pub const KEY_PUT: &[Param] = &[
+pub(crate) const KEY_PUT: &[Param] = &[
     DC,
     DC_ALIAS,
     Param::new("flags", Number, "A number that is stored with the value.").invalid_status(500),
@@ -272,9 +272,9 @@ pub const KEY_PUT: &[Param] = &[
     ),
     SEQUENCER,
 ];
-pub const KEY_DELETE: &[Param] = &[DC, DC_ALIAS, RECURSE, CAS, SEQUENCER];
+pub(crate) const KEY_DELETE: &[Param] = &[DC, DC_ALIAS, RECURSE, CAS, SEQUENCER];
 /// Makes a write depend on a lock.
-pub const FENCE: &[Param] = &[SEQUENCER];
+pub(crate) const FENCE: &[Param] = &[SEQUENCER];
 
 /// For the execution of a prepared query.
 pub const EXECUTE: &[Param] = &[
@@ -282,14 +282,14 @@ pub const EXECUTE: &[Param] = &[
     Param::new("connect", Boolean, "Only instances that a mesh can reach.").invalid_status(400),
 ];
 pub const PEM: &[Param] = &[Param::new("pem", Switch, "The certificate itself, in PEM.").invalid_status(400)];
-pub const EVENT: &[Param] = &[
+pub(crate) const EVENT: &[Param] = &[
     DC,
     DC_ALIAS,
     Param::new("node", Regex, "Only for nodes whose name matches.").invalid_status(400),
     Param::new("service", Regex, "Only for nodes with a matching service.").invalid_status(400),
 ];
 pub const EVENTS: &[Param] = &[Param::new("name", Text, "Only events with this name.")];
-pub const WATCH: &[Param] = &[
+pub(crate) const WATCH: &[Param] = &[
     Param::new("service", Text, "Instances of this service, as `health/service`. At least one watch is required.")
         .repeatable()
         .example("web"),
@@ -316,13 +316,13 @@ pub const WATCH: &[Param] = &[
 ];
 
 /// Selects a Raft peer.
-pub const PEER: &[Param] = &[
+pub(crate) const PEER: &[Param] = &[
     DC,
     DC_ALIAS,
     Param::new("id", Text, "The server's id. Either this or its address."),
     Param::new("address", Text, "The server's address, as in the configuration."),
 ];
-pub const TRANSFER_LEADER: &[Param] = &[
+pub(crate) const TRANSFER_LEADER: &[Param] = &[
     DC,
     DC_ALIAS,
     Param::new("id", Id, "The new leader; by default the most up-to-date healthy voter.").invalid_status(400),
@@ -330,18 +330,18 @@ pub const TRANSFER_LEADER: &[Param] = &[
 /// Check-and-set for autopilot's settings.
 pub const SETTINGS: &[Param] =
     &[DC, DC_ALIAS, Param::new("cas", Number, "Only if the settings' `ModifyIndex` is this one.").invalid_status(400)];
-pub const KEYRING: &[Param] = &[
+pub(crate) const KEYRING: &[Param] = &[
     DC,
     DC_ALIAS,
     Param::new("relay-factor", Number, "From 0 to 5; no effect, as members are contacted directly.")
         .invalid_status(400),
 ];
-pub const LOCAL_ONLY: &[Param] = &[Param::new("local-only", Flag, "Omits the WAN keys.")];
-pub const GLOBAL: &[Param] = &[Param::new("global", Flag, "Include all datacenters.")];
-pub const CONFIRM: &[Param] =
+pub(crate) const LOCAL_ONLY: &[Param] = &[Param::new("local-only", Flag, "Omits the WAN keys.")];
+pub(crate) const GLOBAL: &[Param] = &[Param::new("global", Flag, "Include all datacenters.")];
+pub(crate) const CONFIRM: &[Param] =
     &[Param::new("confirm", Text, "The `Confirm` code returned by a GET of this path.").required()];
 
-pub const CHAIN: &[Param] =
+pub(crate) const CHAIN: &[Param] =
     &[Param::new("compile-dc", Text, "The datacenter of the service; by default the agent's own.")];
 pub(in crate::http) const ENTRY_CAS: &[Param] =
     &[Param::new("cas", Number, "Only if the entry's `ModifyIndex` is this one; 0 if it must not exist.")
@@ -357,7 +357,7 @@ pub const MATCH: &[Param] = &[
         .invalid_status(500),
     Param::new("name", Text, "The name of a service.").repeatable().required(),
 ];
-pub const INTENTION_CHECK: &[Param] = &[
+pub(crate) const INTENTION_CHECK: &[Param] = &[
     Param::new("source", Text, "The service that connects.").required(),
     Param::new("destination", Text, "The service that is connected to.").required(),
 ];
@@ -377,12 +377,12 @@ pub const MEMBERS: &[Param] =
     &[Param::new("segment", Word(&["", "_all"]), "Segments are not supported: both values return all members.")
         .invalid_status(500)];
 pub(crate) const READY: &[Param] = &[Param::new("quorum", Flag, "A server must also be part of a quorum now.")];
-pub const FORCE_LEAVE: &[Param] = &[
+pub(crate) const FORCE_LEAVE: &[Param] = &[
     Param::new("prune", Flag, "Removes the member from the member list immediately."),
     Param::new("wan", Flag, "The node is a WAN member, written as `name.datacenter`."),
 ];
 /// For a reload.
-pub const REPORT: &[Param] =
+pub(crate) const REPORT: &[Param] =
     &[Param::new("report", Flag, "Respond with what has changed; an addition to Consul's API.")];
 const OWN_NODE: Param =
     Param::new("node", Text, "The request is refused unless it reaches this node's agent.").invalid_status(400);
@@ -403,7 +403,7 @@ pub const REGISTER: &[Param] = &[
     Param::new("replace-existing-checks", Text, "Empty or `true`: checks that are not in this definition are removed."),
     Param::new("token", Text, "The ACL token that the agent stores and uses to sync the service."),
 ];
-pub const NOTE: &[Param] = &[Param::new("note", Text, "Becomes the check's output.")];
+pub(crate) const NOTE: &[Param] = &[Param::new("note", Text, "Becomes the check's output.")];
 /// Filters the list of tokens.
 pub const TOKENS: &[Param] = &[
     Param::new("policy", Text, "Only tokens that name the policy with this id.").invalid_status(500),
@@ -414,10 +414,10 @@ pub const TOKENS: &[Param] = &[
 pub const ROLES: &[Param] = &[Param::new("policy", Text, "Only roles with the policy of this id.").invalid_status(500)];
 /// Filters the list of binding rules.
 pub const RULES: &[Param] = &[Param::new("authmethod", Text, "Only rules of this auth method.")];
-pub const EXPANDED: &[Param] = &[Param::new("expanded", Flag, "Includes the token's effective policies and roles.")];
+pub(crate) const EXPANDED: &[Param] = &[Param::new("expanded", Flag, "Includes the token's effective policies and roles.")];
 pub const MACHINES: &[Param] = &[Param::new("machines", Switch, "Also deletes the tokens and nodes of its machines.")];
 /// The access whose decision is to be explained.
-pub const WHY: &[Param] = &[
+pub(crate) const WHY: &[Param] = &[
     Param::new("resource", Text, "The resource type as written in rules, such as `key`.")
         .required()
         .invalid_status(400),
@@ -426,7 +426,7 @@ pub const WHY: &[Param] = &[
     Param::new("accessor", Text, "The accessor ID of the token; by default the caller's."),
 ];
 pub const FORMAT: &[Param] = &[Param::new("format", Text, "`text` for plain text.")];
-pub const PRETTY: Param = Param::new("pretty", Flag, "Indented by four spaces, with a newline at the end.");
+pub(crate) const PRETTY: Param = Param::new("pretty", Flag, "Indented by four spaces, with a newline at the end.");
 
 /// The ids in paths, by the names that patterns use.
 const IDS: &[Param] = &[

@@ -12,7 +12,7 @@ impl Role {
     /// Prepares to leave: the tags announce it, leadership is handed over, and the leader removes this server from the
     /// voters, so that the others keep a quorum. Returns `true` while that is worth waiting for. `offer`: offer
     /// leadership now.
-    pub fn waits_to_leave(&mut self, offer: bool, now: Instant, effects: &mut Vec<Effect>) -> bool {
+    pub(crate) fn waits_to_leave(&mut self, offer: bool, now: Instant, effects: &mut Vec<Effect>) -> bool {
         self.leaving = true;
         let needed = self.needs_removal();
         let successor = self.successor(now);

@@ -315,7 +315,7 @@ impl Entries {
     }
 
     /// Drops all views.
-    pub fn forget(&mut self) {
+    pub(crate) fn forget(&mut self) {
         self.views = Table::default();
         self.nodes = None;
         self.remote_nodes = None;
@@ -385,7 +385,7 @@ impl Entries {
     }
 
     /// Starts a new subscription, in which no view is watched yet.
-    pub const fn follow_another(&mut self) {
+    pub(crate) const fn follow_another(&mut self) {
         self.resubscribe = true;
         self.abandoned_watches = 0;
     }

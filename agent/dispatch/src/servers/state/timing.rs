@@ -38,7 +38,7 @@ impl Timing {
     }
 
     /// The delay of a backoff, once more for each doubling of a small cluster.
-    pub fn stretched(self, delay: Duration) -> Duration {
+    pub(crate) fn stretched(self, delay: Duration) -> Duration {
         delay * stretch(self.peers)
     }
 

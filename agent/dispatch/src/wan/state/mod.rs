@@ -103,7 +103,7 @@ impl Federation {
     }
 
     /// `translate_wan_addrs`
-    pub fn translates(&self) -> bool {
+    pub(crate) fn translates(&self) -> bool {
         self.translates.load(Ordering::Relaxed)
     }
 

@@ -107,7 +107,7 @@ impl Dispatcher {
     }
 
     /// Saves the catalog for another agent, on behalf of a client with this token.
-    pub async fn save_forwarded(&self, request: AskedToSave, token: &str) -> Result<SaveResult, Unserved> {
+    pub(crate) async fn save_forwarded(&self, request: AskedToSave, token: &str) -> Result<SaveResult, Unserved> {
         let AskedToSave { consistency, hops, budget_ms } = request;
         let permit = self.backup_permit().ok_or(Unserved::Busy)?;
         match self.try_to_save(consistency, token, hops, deadline(self, budget_ms)).await {

@@ -307,7 +307,7 @@ impl Dispatcher {
     }
 
     /// Applies the tokens of a reloaded configuration. Persisted tokens take precedence.
-    pub async fn configure_tokens(&self, new: AgentTokens, deadline: Instant) {
+    pub(crate) async fn configure_tokens(&self, new: AgentTokens, deadline: Instant) {
         let old = self.speakers.tokens();
         self.speakers.configure(new);
         if let Some(file) = &self.tokens {

@@ -14,13 +14,13 @@ const ID_KEY: &str = r"SOFTWARE\Microsoft\Cryptography";
 
 /// Memory of this process in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct OwnMemory {
+pub(crate) struct OwnMemory {
     /// Heap and stacks, without mapped files.
     pub heap: u64,
     pub resident: u64,
 }
 
-pub fn own_memory() -> Option<OwnMemory> {
+pub(crate) fn own_memory() -> Option<OwnMemory> {
     let counters = HPROCESS::GetCurrentProcess().GetProcessMemoryInfo().ok()?;
     Some(OwnMemory { heap: counters.PrivateUsage as u64, resident: counters.WorkingSetSize as u64 })
 }

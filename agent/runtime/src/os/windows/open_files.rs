@@ -19,6 +19,6 @@ pub(crate) const fn limit() -> Option<u64> {
     Some(NOMINAL_LIMIT)
 }
 
-pub const fn is_reserved(_connection: &impl Descriptor) -> bool {
+pub(crate) const fn is_reserved(_connection: &impl Descriptor) -> bool {
     false
 }

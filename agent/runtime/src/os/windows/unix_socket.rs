@@ -18,7 +18,7 @@ pub(crate) fn bind(_path: &Path) -> io::Result<StdUnixListener> {
 
 /// Stands in for the standard library's unix listener. It has no values, since binding always fails.
 #[derive(Debug)]
-pub enum StdUnixListener {}
+pub(crate) enum StdUnixListener {}
 
 /// Stands in for tokio's unix listener. It has no values, since binding always fails.
 #[derive(Debug)]

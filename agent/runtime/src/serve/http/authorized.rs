@@ -14,14 +14,14 @@ use std::time::Duration;
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A body that ends once its request is no longer authorized.
-pub struct AuthorizedBody<B> {
+pub(crate) struct AuthorizedBody<B> {
     body: B,
     refused: Pin<Box<dyn Future<Output = ()> + Send>>,
 }
 
 impl<B> AuthorizedBody<B> {
     /// `call` is the one that opened the stream.
-    pub fn new(body: B, dispatcher: Arc<Dispatcher>, call: Box<Call>) -> Self {
+    pub(crate) fn new(body: B, dispatcher: Arc<Dispatcher>, call: Box<Call>) -> Self {
         let refused = async move {
             loop {
                 tokio::time::sleep(RECHECK_INTERVAL).await;

@@ -13,7 +13,7 @@ const LINE_MAX: usize = 8 << 10;
 
 /// A connection with HTTP/1 requests.
 #[derive(Debug)]
-pub struct LenientUrls<S> {
+pub(crate) struct LenientUrls<S> {
     stream: S,
     /// Whether the next bytes are the first line of a request. Anywhere else the length must not change.
     at_request_line: bool,
@@ -22,7 +22,7 @@ pub struct LenientUrls<S> {
 }
 
 impl<S> LenientUrls<S> {
-    pub fn new(stream: S) -> Self {
+    pub(crate) fn new(stream: S) -> Self {
         Self { stream, at_request_line: true, pending: Vec::new() }
     }
 

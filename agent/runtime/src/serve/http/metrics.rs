@@ -19,7 +19,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The stream for one client, as the body of a response.
 #[derive(Debug)]
-pub struct MetricsStream {
+pub(crate) struct MetricsStream {
     handle: Arc<Handle>,
     ticks: Interval,
     /// When the interval that was sent last began.
@@ -27,7 +27,7 @@ pub struct MetricsStream {
 }
 
 impl MetricsStream {
-    pub fn follow(handle: Arc<Handle>) -> Self {
+    pub(crate) fn follow(handle: Arc<Handle>) -> Self {
         let mut ticks = tokio::time::interval(POLL_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         Self { handle, ticks, last_sent: None }

@@ -8,7 +8,7 @@
 //! `watch` and `metrics` produce streamed responses, and `authorized` ends a stream when its token loses the
 //! permission. `page` serves the web UI. `local` offers the same API to the agent's own process, without a listener.
 
-pub mod authorized;
+pub(crate) mod authorized;
 pub mod lenient;
 pub mod local;
 pub mod metrics;

@@ -117,7 +117,7 @@ async fn serve_https(mut stream: TcpStream, tls: &Tls, permit: ConnectionPermit,
 }
 
 /// Serves a unix socket until the task is dropped.
-pub async fn serve_unix(listener: UnixListener, dispatcher: Arc<Dispatcher>) {
+pub(crate) async fn serve_unix(listener: UnixListener, dispatcher: Arc<Dispatcher>) {
     loop {
         let (stream, _) = listener::next_client(|| listener.accept()).await;
         task::spawn(serve_connection(Box::new(stream) as Box<dyn Stream>, &ANY_VERSION, None, Arc::clone(&dispatcher)));

@@ -170,7 +170,7 @@ async fn connection(
     // Connections that do not greet must not occupy the reserve for long.
     let greeting_timeout = if slot.is_reserved { RESERVE_GREETING_TIMEOUT } else { GREETING_TIMEOUT };
     let awaits_roots = needs_roots(&slot, &dispatcher) && !(dispatcher.handle.view.load().caught_up && tls.has_roots());
-    let Some((stream, session)) = tls.admit_session(stream, greeting_timeout, awaits_roots).await else { return };
+    let Some((stream, session)) = tls.admit(stream, greeting_timeout, awaits_roots).await else { return };
     let caller = PeerConnection::new(session.peer(), session.encrypted);
     let streams_max = if caller.peer == Peer::Unverified { UNVERIFIED_STREAMS_MAX } else { STREAMS_MAX };
     let is_client = matches!(caller.peer, Peer::Agent(_) | Peer::Client);
