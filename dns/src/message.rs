@@ -277,7 +277,7 @@ pub async fn resolve<S: Source>(
 ///
 /// # Errors
 /// What recursors must be asked first.
-pub fn finish(
+pub(crate) fn finish(
     question: &Question,
     store: Result<&Store, Unavailable>,
     settings: &Settings,
@@ -303,7 +303,7 @@ pub fn finish(
 }
 
 /// Decodes a message. Never panics, and allocates in proportion to the message only.
-pub fn read(message: &[u8], client: impl Into<Client>, settings: &Settings) -> Read {
+pub(crate) fn read(message: &[u8], client: impl Into<Client>, settings: &Settings) -> Read {
     let decode = || Message::from_vec(message).ok().filter(|message| message.queries.len() == 1);
     match decode_checked(message, decode) {
         Ok(Message { metadata, mut queries, edns, .. }) => {
@@ -467,7 +467,7 @@ impl Question {
     }
 
     /// The scope of the rows that the answer needs; `None` if it needs none.
-    pub fn scope(&self) -> Option<Scope> {
+    pub(crate) fn scope(&self) -> Option<Scope> {
         self.asked.scope(self.query.query_type())
     }
 
@@ -520,7 +520,7 @@ impl Question {
     }
 
     /// Writes an answer, together with the records that recursors have returned for the host names in it.
-    pub fn complete(
+    pub(crate) fn complete(
         &self,
         mut answer: Answer,
         resolved: Vec<(Name, Vec<Record>)>,
@@ -571,7 +571,7 @@ impl Question {
 
     /// Writes the best reply that needs no waiting: the answer without the addresses of external hosts, or else
     /// SERVFAIL.
-    pub fn give_up(&self, needs: Needs, settings: &Settings, out: &mut Vec<u8>) {
+    pub(crate) fn give_up(&self, needs: Needs, settings: &Settings, out: &mut Vec<u8>) {
         match needs {
             Needs::Recursion(Recursion::Hosts(answer, _)) => self.write(answer, settings, out),
             Needs::Recursion(Recursion::Question) | Needs::Part(_) => self.fail(settings, out),
@@ -587,7 +587,7 @@ impl Question {
     }
 
     /// Writes SERVFAIL: neither the catalog nor a recursor can be asked.
-    pub fn fail(&self, settings: &Settings, out: &mut Vec<u8>) {
+    pub(crate) fn fail(&self, settings: &Settings, out: &mut Vec<u8>) {
         let authoritative = self.asked.subject != Subject::Outside;
         let reply = self.reply(Answer::empty(ResponseCode::ServFail, authoritative));
         wire::write(&reply, !settings.disable_compression, out);

@@ -69,13 +69,13 @@ impl Asked {
 
     /// The domain of the name, under which the answer's own names are made.
     #[must_use]
-    pub fn domain<'a>(&self, settings: &'a Settings) -> &'a Name {
+    pub(crate) fn domain<'a>(&self, settings: &'a Settings) -> &'a Name {
         settings.alt_domain.as_ref().filter(|_| self.alternate).unwrap_or(&settings.domain)
     }
 
     /// The part of the catalog that is needed to answer; `None` when the name alone is enough.
     #[must_use]
-    pub fn scope(&self, kind: RecordType) -> Option<Scope> {
+    pub(crate) fn scope(&self, kind: RecordType) -> Option<Scope> {
         match &self.subject {
             Subject::Outside => None,
             Subject::Reverse(address) => Some(Scope::Address(*address)),

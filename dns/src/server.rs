@@ -19,7 +19,7 @@ mod resolver;
 mod tcp;
 mod udp;
 
-pub use handler::Handler;
+pub(crate) use handler::Handler;
 pub use resolver::exchange::relayed;
 #[cfg(test)]
 pub(crate) use tcp::TCP_MAX;
@@ -139,9 +139,8 @@ impl<S: Source, F: CurrentSettings> Server<S, F> {
         }))
     }
 
-    /// The request handler, for use under another hickory server. It shares this server's recursion cache and its
-    /// limits on pending queries.
-    pub fn handler(&self) -> Handler<S, F> {
+    #[cfg(test)]
+    pub(crate) fn handler(&self) -> Handler<S, F> {
         Handler(Arc::clone(&self.0))
     }
 

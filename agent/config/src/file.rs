@@ -46,7 +46,7 @@ impl Format {
 ///
 /// # Errors
 /// [`ConfigError::Syntax`].
-pub fn parse(
+pub(crate) fn parse(
     name: &str,
     text: &str,
     format: Format,

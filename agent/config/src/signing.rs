@@ -25,12 +25,6 @@ pub enum CaConfigError {
     Field(#[from] BadField),
     #[error("unknown CA provider {0:?}")]
     Provider(String),
-    #[error("{0} cannot be set until all servers support the service mesh: upgrade them first")]
-    OtherRoot(&'static str),
-    #[error(
-        "private key type must be 'ec' with 256 bits until all servers support the service mesh: upgrade them first"
-    )]
-    OtherKey,
     #[error(
         "root cert TTL is set and is not greater than intermediate cert ttl. root cert ttl: {}, intermediate cert ttl: {}",
         format_duration(*root),
@@ -139,23 +133,6 @@ impl CaSettings {
 /// [`CaConfigError::Provider`].
 pub fn provided_by(provider: &str) -> Result<(), CaConfigError> {
     if [PROVIDER, VAULT].contains(&provider) { Ok(()) } else { Err(CaConfigError::Provider(provider.to_owned())) }
-}
-
-/// As [`CaSettings::read`], for settings that leave the root as it is.
-///
-/// # Errors
-/// Any other [`CaConfigError`].
-pub fn read(config: &Object<'_>) -> Result<Signing, CaConfigError> {
-    for given in ["PrivateKey", "RootCert"] {
-        if !config.string(given)?.is_empty() {
-            return Err(CaConfigError::OtherRoot(given));
-        }
-    }
-    let bits = config.number("PrivateKeyBits", u64::MAX)?.unwrap_or_default();
-    if !matches!((config.string("PrivateKeyType")?.as_str(), bits), ("" | "ec", 0 | 256)) {
-        return Err(CaConfigError::OtherKey);
-    }
-    lifetimes(config)
 }
 
 fn lifetimes(config: &Object<'_>) -> Result<Signing, CaConfigError> {

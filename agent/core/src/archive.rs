@@ -118,15 +118,10 @@ pub enum ArchiveError {
     State(#[from] Damaged),
 }
 
-/// Writes a backup of the view.
+/// Writes a backup of the view, with its datacenter and cluster.
 ///
 /// # Errors
 /// Errors of `out`.
-pub fn pack(view: &View, out: impl Write) -> io::Result<()> {
-    write(view, Source::default(), out)
-}
-
-/// As [`pack`], with the view's datacenter and cluster.
 pub fn write(view: &View, source: Source, out: impl Write) -> io::Result<()> {
     let store = view.store.to_backup();
     // A tar states the size of a file before its content. Encoding twice costs time; buffering it all would cost
@@ -167,12 +162,6 @@ fn append<W: Write>(tar: &mut tar::Builder<W>, name: &str, size: u64, content: i
     let mut content = HashingReader::new(content);
     tar.append(&header, &mut content)?;
     Ok(content.sum())
-}
-
-/// Reads a backup, and checks all of it before returning it.
-pub fn unpack(input: impl Read) -> Result<Backup, ArchiveError> {
-    let (Manifest { meta, .. }, state) = read(input, read_state)?;
-    Backup::new(meta, state)
 }
 
 /// Reads an archive, and passes `state.bin` to `decode`. The result is returned once all checksums were verified.
@@ -306,9 +295,14 @@ mod tests {
         View { store, epoch: 3, applied: Index(205), ..View::default() }
     }
 
+    fn unpack(input: &[u8]) -> Result<Backup, ArchiveError> {
+        let (Manifest { meta, .. }, state) = read(input, read_state)?;
+        Backup::new(meta, state)
+    }
+
     fn packed() -> Vec<u8> {
         let mut bytes = Vec::new();
-        pack(&view(), &mut bytes).expect("memory takes it");
+        write(&view(), Source::default(), &mut bytes).expect("memory takes it");
         bytes
     }
 

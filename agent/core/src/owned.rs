@@ -158,7 +158,7 @@ impl LocalRegistry {
     }
 
     /// Applies settings that were read again. Registrations and statuses stay.
-    pub fn configure(&mut self, now: Instant, settings: Settings) {
+    pub(crate) fn configure(&mut self, now: Instant, settings: Settings) {
         let Settings { mut node, local, sync, services, checks } = settings;
         // A change of `disable_gossip` needs a restart.
         node.set_without_gossip(self.local.node().is_without_gossip());
@@ -171,7 +171,7 @@ impl LocalRegistry {
     }
 
     /// When [`Self::finish`] has something to do.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         let sync = self.sync.deadline().filter(|_| !self.is_sync_stopped);
         let response = self.unsynced.first().map(|pending| pending.expires);
         let drain = self.pending_drains.values().next().map(|drain| drain.expires);
@@ -180,7 +180,7 @@ impl LocalRegistry {
     }
 
     /// The services and checks as readers see them.
-    pub fn view(&mut self) -> Rows {
+    pub(crate) fn view(&mut self) -> Rows {
         self.local.view()
     }
 
@@ -200,12 +200,12 @@ impl LocalRegistry {
         self.local.registration_tokens()
     }
 
-    pub fn node(&self) -> Arc<Node> {
+    pub(crate) fn node(&self) -> Arc<Node> {
         Arc::clone(self.local.node())
     }
 
     /// Handles a request to change a service or a check. A drain with a minimum goes to the servers first.
-    pub fn change(&mut self, now: Instant, ticket: Ticket, change: Change) {
+    pub(crate) fn change(&mut self, now: Instant, ticket: Ticket, change: Change) {
         if let Some(service_id) = change.resumes() {
             self.cancel_drains(&ServiceId::from(service_id));
         }
@@ -260,7 +260,7 @@ impl LocalRegistry {
     }
 
     /// A change was written to disk, or `failed` says why not.
-    pub fn persisted(&mut self, now: Instant, persisted: lictor_local::Ticket, failed: Option<String>) {
+    pub(crate) fn persisted(&mut self, now: Instant, persisted: lictor_local::Ticket, failed: Option<String>) {
         let result = self.local.persisted(now, persisted, failed.map_or(Ok(()), Err), &mut self.local_effects);
         if let Some(request) = self.applied.remove(&persisted) {
             return self.respond_after_sync(now, request.ticket, request.service);
@@ -306,7 +306,7 @@ impl LocalRegistry {
     }
 
     /// Takes the outcome of an [`Effect::Probe`], and responds to the requests that wait for this run.
-    pub fn probed(&mut self, now: Instant, run: Run, outcome: &Outcome) {
+    pub(crate) fn probed(&mut self, now: Instant, run: Run, outcome: &Outcome) {
         let check = self.local.check_of_run(run);
         self.local.outcome(now, run, outcome, &mut self.local_effects);
         let Some(check) = check.filter(|_| !self.awaited_runs.is_empty()) else { return };
@@ -345,17 +345,17 @@ impl LocalRegistry {
     }
 
     /// Sets the wall clock: the Unix time of `Instant(0)` in ms.
-    pub const fn dated(&mut self, unix_ms_at_zero: u64) {
+    pub(crate) const fn dated(&mut self, unix_ms_at_zero: u64) {
         self.local.set_wall_clock(unix_ms_at_zero);
     }
 
     /// Number of checks whose status keeps changing.
-    pub fn flapping(&self) -> usize {
+    pub(crate) fn flapping(&self) -> usize {
         self.local.flapping()
     }
 
     /// The result of an [`Effect::Fetch`]; `None` if no server responded.
-    pub fn fetched(&mut self, now: Instant, ticket: SyncTicket, rows: Option<FetchResult>) {
+    pub(crate) fn fetched(&mut self, now: Instant, ticket: SyncTicket, rows: Option<FetchResult>) {
         self.servers = if rows.is_some() { ServerReachability::Reachable } else { ServerReachability::Unreachable };
         if let Some(FetchResult::Rows(store)) = &rows
             && self.sync.awaits(ticket)
@@ -381,7 +381,7 @@ impl LocalRegistry {
     }
 
     /// The result of an [`Effect::Push`].
-    pub fn pushed(&mut self, now: Instant, ticket: SyncTicket, pushed: PushResult) {
+    pub(crate) fn pushed(&mut self, now: Instant, ticket: SyncTicket, pushed: PushResult) {
         self.servers =
             if pushed == PushResult::Failed { ServerReachability::Unreachable } else { ServerReachability::Reachable };
         // Apply the drain first. Otherwise anti-entropy would find its check only in the catalog, and remove it.
@@ -460,7 +460,7 @@ impl LocalRegistry {
     }
 
     /// Updates the node's network coordinate.
-    pub fn coordinate(&mut self, now: Instant, coordinate: Coordinate) {
+    pub(crate) fn coordinate(&mut self, now: Instant, coordinate: Coordinate) {
         self.sync.set_coordinate(now, coordinate);
     }
 
@@ -471,7 +471,7 @@ impl LocalRegistry {
 
     /// Ends a turn: runs the timers that are due, passes local changes to anti-entropy, and appends the effects of both.
     /// Returns `true` if what readers see has changed.
-    pub fn finish(&mut self, now: Instant, effects: &mut Vec<Effect>) -> bool {
+    pub(crate) fn finish(&mut self, now: Instant, effects: &mut Vec<Effect>) -> bool {
         if self.local.deadline().is_some_and(|deadline| deadline <= now) {
             self.local.timer(now, &mut self.local_effects);
         }
@@ -525,7 +525,7 @@ impl LocalRegistry {
     }
 
     /// Takes the responses to changes that were made or refused. They must be sent after the change is published.
-    pub fn answers(&mut self) -> impl Iterator<Item = Effect> {
+    pub(crate) fn answers(&mut self) -> impl Iterator<Item = Effect> {
         self.answers.drain(..).map(|(ticket, result)| Effect::Answer { ticket, answer: Answer::Local(result) })
     }
 }

@@ -72,14 +72,4 @@ impl MemberStatus {
             Self::Dead => 4,
         }
     }
-
-    /// The word in `members`.
-    #[must_use]
-    pub const fn word(self) -> &'static str {
-        match self {
-            Self::Alive | Self::Suspect => "alive",
-            Self::Left => "left",
-            Self::Dead => "failed",
-        }
-    }
 }

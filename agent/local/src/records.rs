@@ -6,10 +6,6 @@ use crate::checks::{CheckSpec, Placement, SpecError};
 use lictor_catalog::model::CheckId;
 use lictor_catalog::{Service, Status};
 
-pub fn service(service: Service, token: String) -> Write {
-    registration(service, token, false)
-}
-
 /// A service, which goes with another one if it `is_sidecar`.
 pub fn registration(service: Service, token: String, is_sidecar: bool) -> Write {
     let id = service.id.clone();

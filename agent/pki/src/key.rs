@@ -135,7 +135,8 @@ impl PrivateKey {
     }
 
     /// The type (`ec`, `rsa` or `ed25519`) and the size in bits.
-    pub const fn kind(&self) -> (&'static str, u32) {
+    #[cfg(test)]
+    pub(crate) const fn kind(&self) -> (&'static str, u32) {
         self.kind
     }
 
@@ -159,7 +160,7 @@ impl PrivateKey {
     }
 }
 
-/// As [`PrivateKey::kind`], for the key of a certificate in DER.
+/// The type (`ec`, `rsa` or `ed25519`) and the size in bits of the key of a certificate in DER.
 pub fn key_kind(certificate: &[u8]) -> Option<(&'static str, u32)> {
     let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
     Some(match certificate.public_key().parsed().ok()? {

@@ -83,7 +83,7 @@ impl TrustStore {
     }
 
     /// The names by which a client chooses its certificate.
-    pub fn subjects(&self) -> &[DistinguishedName] {
+    pub(crate) fn subjects(&self) -> &[DistinguishedName] {
         &self.subjects
     }
 

@@ -11,7 +11,7 @@ const BUILD_WARNING: &str = if cfg!(debug_assertions) {
 };
 
 /// The banner of a starting agent: its name, role and addresses, and a first command to try.
-pub fn banner(resolved: &Resolved, node_id: uuid::Uuid) -> String {
+pub(crate) fn banner(resolved: &Resolved, node_id: uuid::Uuid) -> String {
     let mut out = format!(
         "==> lictor v{} (compatible with Consul {})\n{BUILD_WARNING}",
         lictor_core::view::VERSION,

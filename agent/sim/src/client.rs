@@ -36,7 +36,7 @@ impl World {
         self.operate(node, kind, call(Method::Put, &format!("/v1/kv/{key}?cas={index}"), value))
     }
 
-    pub fn delete(&mut self, node: usize, key: &str) -> usize {
+    pub(crate) fn delete(&mut self, node: usize, key: &str) -> usize {
         let kind = OpKind::Delete { key: key.to_owned() };
         self.operate(node, kind, call(Method::Delete, &format!("/v1/kv/{key}"), ""))
     }

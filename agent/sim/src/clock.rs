@@ -22,14 +22,14 @@ impl Clock {
     }
 
     /// What it shows when the world's time is `global`.
-    pub fn at(&self, global: u64) -> Instant {
+    pub(crate) fn at(&self, global: u64) -> Instant {
         let shown =
             i128::from(self.start.cast_signed()) + i128::from(global) * (WHOLE + i128::from(self.drift)) / WHOLE;
         Instant(u64::try_from(shown).unwrap_or(u64::MAX))
     }
 
     /// The world's time at which the clock shows at least `local`.
-    pub fn when(&self, local: Instant) -> u64 {
+    pub(crate) fn when(&self, local: Instant) -> u64 {
         let rate = WHOLE + i128::from(self.drift);
         let since = (i128::from(local.0) - i128::from(self.start.cast_signed())).max(0);
         u64::try_from((since * WHOLE + rate - 1) / rate + 1).unwrap_or(u64::MAX)

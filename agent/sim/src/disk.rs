@@ -46,7 +46,6 @@ struct Image {
     tears_write: bool,
     space: Space,
     sync_fails: bool,
-    syncs: u64,
     /// Additional duration of each sync, in ns.
     slowness: u64,
 }
@@ -67,7 +66,6 @@ impl Image {
         if std::mem::take(&mut self.sync_fails) {
             return Err(io::Error::other("input/output error"));
         }
-        self.syncs += 1;
         Ok(())
     }
 }
@@ -90,7 +88,7 @@ impl ByteDisk {
         lock(&self.0)
     }
 
-    pub fn mount(&self) -> MountedFile {
+    pub(crate) fn mount(&self) -> MountedFile {
         MountedFile { disk: self.clone(), life: self.image().life, segment: None }
     }
 
@@ -113,7 +111,7 @@ impl ByteDisk {
         self.image().space = Space::Exhausted;
     }
 
-    pub fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         self.image().space != Space::Free
     }
 
@@ -158,19 +156,15 @@ impl ByteDisk {
         image.boot += 1;
     }
 
-    pub fn syncs(&self) -> u64 {
-        self.image().syncs
-    }
-
     /// The process dies but the machine keeps running: everything written stays.
-    pub fn kill(&self) {
+    pub(crate) fn kill(&self) {
         let mut image = self.image();
         image.life += 1;
         image.calls_left = None;
     }
 
     /// The power fails: a random part of the unsynced changes is kept.
-    pub fn crash(&self, rng: &mut Rng) {
+    pub(crate) fn crash(&self, rng: &mut Rng) {
         let mut image = self.image();
         image.life += 1;
         image.calls_left = None;
@@ -216,12 +210,12 @@ impl ByteDisk {
     }
 
     /// Whether the disk holds no data.
-    pub fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.image().database.bytes().is_empty()
     }
 
     /// Removes all data, as if the directory was emptied.
-    pub fn wipe(&self) {
+    pub(crate) fn wipe(&self) {
         let mut image = self.image();
         *image = Image { life: image.life + 1, slowness: image.slowness, ..Image::default() };
     }

@@ -29,7 +29,7 @@ impl World {
         self.operate(node, OpKind::Renew { session }, call)
     }
 
-    pub fn close(&mut self, node: usize, session: Uuid) -> usize {
+    pub(crate) fn close(&mut self, node: usize, session: Uuid) -> usize {
         let call = call(Method::Put, &format!("/v1/session/destroy/{session}"), "");
         self.operate(node, OpKind::Close { session }, call)
     }
@@ -39,7 +39,7 @@ impl World {
         self.operate(node, kind, call(Method::Put, &format!("/v1/kv/{key}?acquire={session}"), value))
     }
 
-    pub fn unlock(&mut self, node: usize, key: &str, value: &str, session: Uuid) -> usize {
+    pub(crate) fn unlock(&mut self, node: usize, key: &str, value: &str, session: Uuid) -> usize {
         let kind = OpKind::Unlock { key: key.to_owned(), value: value.to_owned(), session };
         self.operate(node, kind, call(Method::Put, &format!("/v1/kv/{key}?release={session}"), value))
     }

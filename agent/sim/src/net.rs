@@ -39,7 +39,7 @@ impl Default for Net {
 }
 
 impl Net {
-    pub fn reaches(&self, from: usize, to: usize) -> bool {
+    pub(crate) fn reaches(&self, from: usize, to: usize) -> bool {
         from == to || !self.cut.contains(&(from, to))
     }
 
@@ -60,11 +60,11 @@ impl Net {
         self.delay = Self::default().delay;
     }
 
-    pub fn way(&self, rng: &mut Rng) -> u64 {
+    pub(crate) fn way(&self, rng: &mut Rng) -> u64 {
         self.delay.0 + rng.below(self.delay.1 - self.delay.0 + 1)
     }
 
-    pub fn lost(&self, rng: &mut Rng) -> bool {
+    pub(crate) fn lost(&self, rng: &mut Rng) -> bool {
         self.loss > 0 && rng.below(100) < self.loss
     }
 
@@ -73,7 +73,7 @@ impl Net {
     }
 
     /// The outcome of a probe, and its duration.
-    pub fn probe(&self, probe: &Probe) -> (Duration, Outcome) {
+    pub(crate) fn probe(&self, probe: &Probe) -> (Duration, Outcome) {
         let quick = Duration::from_millis(2);
         let (target, timeout) = match probe {
             Probe::Http { url, timeout, .. } => (url, *timeout),

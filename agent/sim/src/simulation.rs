@@ -174,12 +174,12 @@ impl Simulation {
     }
 
     /// The nodes that are meant to run, whether or not they are running now.
-    pub fn wanted(&self) -> impl Iterator<Item = (usize, &Node)> {
+    pub(crate) fn wanted(&self) -> impl Iterator<Item = (usize, &Node)> {
         self.world.nodes.iter().enumerate().filter(|(_, node)| node.wanted)
     }
 
     /// Whether an observation was made on a server with a damaged log store.
-    pub fn damaged(&self, seen: &Seen) -> bool {
+    pub(crate) fn damaged(&self, seen: &Seen) -> bool {
         let is_during = |corruption: &Corruption| {
             corruption.since <= seen.at && corruption.emptied.is_none_or(|emptied| seen.at <= emptied)
         };

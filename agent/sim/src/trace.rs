@@ -22,7 +22,7 @@ impl Trace {
         self.events += 1;
     }
 
-    pub fn text(&mut self, text: &str) {
+    pub(crate) fn text(&mut self, text: &str) {
         self.mix(&[u64::from(crc32c::crc32c(text.as_bytes()))]);
     }
 

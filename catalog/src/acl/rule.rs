@@ -128,7 +128,7 @@ impl Level {
     }
 
     /// The word for it in rules.
-    pub const fn word(self) -> &'static str {
+    pub(crate) const fn word(self) -> &'static str {
         match self {
             Self::Read => "read",
             Self::List => "list",
@@ -138,7 +138,7 @@ impl Level {
     }
 
     /// Whether it is enough for this.
-    pub const fn allows(self, access: Access) -> bool {
+    pub(crate) const fn allows(self, access: Access) -> bool {
         match self {
             Self::Deny => false,
             Self::Read => matches!(access, Access::Read),

@@ -116,7 +116,7 @@ impl Check {
     }
 
     /// Whether it is the monitors' check of an instance's address.
-    pub fn is_reachability(&self) -> bool {
+    pub(crate) fn is_reachability(&self) -> bool {
         self.is_derived(REACHABLE)
     }
 

@@ -75,7 +75,7 @@ impl ConfigEntries {
     }
 
     /// The `mesh` entry.
-    pub fn settings(&self) -> Option<&MeshSettings> {
+    pub(crate) fn settings(&self) -> Option<&MeshSettings> {
         match &*self.get(Kind::Mesh, MeshSettings::NAME)?.entry {
             ConfigEntry::Mesh(entry) => Some(entry),
             _ => None,
@@ -83,7 +83,7 @@ impl ConfigEntries {
     }
 
     /// The protocol of a service, from its own defaults or else those of all proxies.
-    pub fn protocol(&self, service: &str) -> String {
+    pub(crate) fn protocol(&self, service: &str) -> String {
         let own = self.service_defaults(service).map_or("", |defaults| &defaults.protocol);
         or(or(own, self.proxy_defaults().map_or("", ProxyDefaults::protocol)), "tcp").to_lowercase()
     }

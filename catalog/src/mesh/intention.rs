@@ -222,7 +222,7 @@ impl ConfigEntries {
     }
 
     /// The intention with exactly these names.
-    pub fn intention(&self, source: &str, destination: &str) -> Option<Intention> {
+    pub(crate) fn intention(&self, source: &str, destination: &str) -> Option<Intention> {
         let row = self.get(Kind::ServiceIntentions, destination)?;
         intentions_of(row)
             .rfind(|intention| intention.source.peer.is_empty() && intention.source.name == source)

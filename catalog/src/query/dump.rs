@@ -28,12 +28,6 @@ impl NodeDump {
         self.checks.iter().filter(|check| check.service_id.is_empty())
     }
 
-    /// The checks of an instance on it. One without an id has none: they would be the node's.
-    pub fn checks_of(&self, service: &Service) -> impl Iterator<Item = &Arc<Check>> + use<'_> {
-        let id = service.id.folded();
-        self.checks.iter().filter(move |check| !id.is_empty() && *folded(&check.service_id) == *id)
-    }
-
     /// The instances on it, by id, each with the node's checks and then its own.
     pub fn instances(&self) -> impl Iterator<Item = Instance> {
         let own = Vec::from_iter(self.own_checks());

@@ -59,7 +59,7 @@ pub enum AclRefusal {
 
 impl Acl {
     /// The feature level from which the catalog can have access control.
-    pub const LEVEL: u32 = 3;
+    pub(crate) const LEVEL: u32 = 3;
 
     /// Whether the ACL system is initialized, that is, the built-in policies exist.
     pub fn is_founded(&self) -> bool {

@@ -69,7 +69,7 @@ impl Store {
     }
 
     /// The folded names of the nodes in a range, in order.
-    pub fn node_names<'a>(&'a self, range: NodeRange<'a>) -> impl Iterator<Item = &'a Arc<str>> {
+    pub(crate) fn node_names<'a>(&'a self, range: NodeRange<'a>) -> impl Iterator<Item = &'a Arc<str>> {
         self.nodes.within(range).map(|(name, _)| name)
     }
 }

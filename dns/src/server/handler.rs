@@ -16,11 +16,11 @@ use trust_dns_server::net::xfer::Protocol;
 use trust_dns_server::server::{Request, RequestHandler, ResponseHandler, ResponseInfo};
 use trust_dns_server::zone_handler::{MessageResponseBuilder, Queries};
 
-/// A hickory-server [`RequestHandler`] that answers from the catalog. See [`Server::handler`](super::Server::handler).
+/// A hickory-server [`RequestHandler`] that answers from the catalog.
 ///
 /// It also works under hickory's own [`Server`](trust_dns_server::Server). That one has no limit on connections or on
 /// the rate of a client, and its encoder compresses only the first 120 names, so it truncates large responses earlier.
-pub struct Handler<S, F>(pub(super) Arc<Shared<S, F>>);
+pub(crate) struct Handler<S, F>(pub(super) Arc<Shared<S, F>>);
 
 #[async_trait]
 impl<S: Source, F: CurrentSettings> RequestHandler for Handler<S, F> {

@@ -232,7 +232,7 @@ impl JwtValidator {
     }
 
     /// All mapped claims, with empty values.
-    pub fn blank(&self) -> Claims {
+    pub(crate) fn blank(&self) -> Claims {
         Claims {
             values: self.values.values().map(|name| (name.clone(), String::new())).collect(),
             lists: self.lists.values().map(|name| (name.clone(), Vec::new())).collect(),

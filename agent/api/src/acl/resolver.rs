@@ -110,7 +110,7 @@ impl TokenResolver {
         Self { is_invited, ..Self::new(&config.acl, &config.datacenter, node_name) }
     }
 
-    pub fn new(config: &AclConfig, datacenter: &str, node: &NodeName) -> Self {
+    pub(crate) fn new(config: &AclConfig, datacenter: &str, node: &NodeName) -> Self {
         Self {
             is_invited: false,
             tokens: RwLock::new(config.tokens.clone()),

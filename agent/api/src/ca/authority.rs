@@ -52,7 +52,7 @@ pub struct Key {
 pub const FIRST_SERIAL: u64 = 2;
 
 /// The name of a cluster in certificates.
-pub fn trust_domain(id: Uuid) -> String {
+pub(crate) fn trust_domain(id: Uuid) -> String {
     format!("{id}.consul")
 }
 
@@ -169,7 +169,7 @@ pub(super) fn root(trust_domain: Uuid) -> Result<CertificateParams, Error> {
 ///
 /// # Errors
 /// When the CA's private key is invalid.
-pub fn certify(
+pub(crate) fn certify(
     authority: &Authority,
     datacenter: &str,
     service: &str,

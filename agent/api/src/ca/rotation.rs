@@ -96,7 +96,12 @@ fn verify(root: &Authority, signer: &Authority, leaf: Vec<u8>, unix_s: u64) -> R
 }
 
 /// The update that applies these settings. The root stays unless they name another key, certificate or kind of key.
-pub fn update(active: &Authority, settings: &CaSettings, forced: bool, unix_ms: u64) -> Result<CaUpdate, RootError> {
+pub(crate) fn update(
+    active: &Authority,
+    settings: &CaSettings,
+    forced: bool,
+    unix_ms: u64,
+) -> Result<CaUpdate, RootError> {
     // A former secondary needs a root of its own, even with the same settings.
     let is_replaced = (forced && active.key.is_empty()) || !describes(settings, active)?;
     let successor = if is_replaced { Some(successor(active, settings, forced, unix_ms)?) } else { None };

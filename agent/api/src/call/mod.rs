@@ -511,7 +511,7 @@ pub enum Plan {
 impl Plan {
     /// A change of the agent's own services and checks.
     #[must_use]
-    pub fn local(change: Change) -> Self {
+    pub(crate) fn local(change: Change) -> Self {
         Self::Act(AgentAction::Local(Box::new(change)))
     }
 }

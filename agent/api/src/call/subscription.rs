@@ -46,7 +46,7 @@ pub struct Position {
 }
 
 impl Position {
-    pub fn parse(text: &str) -> Option<Self> {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
         let (stream, number) = text.split_once('-')?;
         Some(Self { stream: u64::from_str_radix(stream, 16).ok()?, number: number.parse().ok()? })
     }

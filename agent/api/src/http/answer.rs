@@ -281,7 +281,7 @@ pub(crate) fn no_session(id: impl std::fmt::Display) -> Reply {
 
 /// `true` or `false`; indented answers end with a newline.
 #[must_use]
-pub fn boolean(value: bool, pretty: bool) -> Reply {
+pub(crate) fn boolean(value: bool, pretty: bool) -> Reply {
     Reply::json(Bytes::from_static(match (value, pretty) {
         (true, false) => b"true",
         (false, false) => b"false",

@@ -61,7 +61,7 @@ impl<'a> From<&'a Autopilot> for Configuration<'a> {
     }
 }
 
-pub fn configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     if !context.view.leading && !call.params.has("stale") {
         return Ok(Plan::Leader);
@@ -106,11 +106,11 @@ pub fn settings(object: &Object<'_>) -> Result<Autopilot, BadField> {
     })
 }
 
-pub fn health(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn health(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     plan_report(context, call, Report::Health)
 }
 
-pub fn state(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn state(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     plan_report(context, call, Report::State)
 }
 

@@ -10,18 +10,18 @@ use lictor_catalog::query::Origin;
 use lictor_catalog::{Authorizer as _, Command, Query};
 use std::sync::Arc;
 
-pub fn datacenters(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn datacenters(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     if wan::is_federated(context) {
         return Ok(wan::topic(WanTopic::Datacenters));
     }
     Ok(Plan::Answer(wire::reply(context, call, &[context.facts.config.datacenter.as_str()])))
 }
 
-pub fn nodes(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn nodes(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::read_list(context, call, Query::Nodes { meta: options::node_meta(call) }, shape::NODE)
 }
 
-pub fn services(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn services(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let meta = options::node_meta(call);
     match options::filter(call, shape::CATALOG_SERVICE)?.map(Arc::new) {
         None => options::read(context, call, Query::Services { meta }),
@@ -34,7 +34,7 @@ pub fn services(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Rep
 }
 
 /// The instances of a service, without their checks.
-pub fn service(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn service(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     let name = require_name(name, "Missing service name")?;
     let (tags, meta) = (options::tags(call), options::node_meta(call));
     let query = Query::ServiceNodes { name, native: false, tags, meta };
@@ -42,12 +42,12 @@ pub fn service(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, R
 }
 
 /// The proxies, native instances and terminating gateways of a service, without their checks.
-pub fn native(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn native(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     super::mesh::endpoints(context, call, name, Origin::Mesh, false)
 }
 
 /// A node with its services as a map.
-pub fn node(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn node(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     node_as(context, call, name, Form::Plain)
 }
 
@@ -62,14 +62,14 @@ fn node_as(context: &Context<'_>, call: &Call, name: &str, form: Form) -> Result
     options::read_as(context, call, query, Encoding { form, filter, ..Encoding::default() })
 }
 
-pub fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let body = parse_body::<b::Registration>(call)?;
     super::expansion::registration(call, &body)?;
     let register = registration::register(context, call, &body)?;
     Ok(Plan::Write(Command::Register(Box::new(register)), WriteAnswer::Boolean))
 }
 
-pub fn deregister(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn deregister(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let deregister = registration::deregister(context, call, &parse_body::<b::Deregistration>(call)?)?;
     Ok(Plan::Write(Command::Deregister(deregister), WriteAnswer::Boolean))
 }

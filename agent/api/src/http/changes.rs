@@ -8,7 +8,7 @@ use lictor_catalog::model::EventKind;
 use lictor_catalog::query::JournalQuery;
 
 /// The entries of the journal, the newest first.
-pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let text = |name| call.params.get(name).filter(|text| !text.is_empty());
     let since_ms = match text("since") {
         None => 0,

@@ -37,7 +37,7 @@ pub(super) fn enabled(context: &Context<'_>) -> Result<(), Reply> {
     Ok(())
 }
 
-pub fn roots(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn roots(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     roots_as(context, call, Form::Plain).map_err(super::mesh::failed_read)
 }
 
@@ -58,7 +58,7 @@ fn roots_as(context: &Context<'_>, call: &Call, plain: Form) -> Result<Plan, Rep
     options::read_as(context, call, Query::Mesh(MeshQuery::Roots), Encoding { form, ..Encoding::default() })
 }
 
-pub fn configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn configuration(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     enabled(context)?;
     let encoding = Encoding { form: Form::Configuration, ..Encoding::default() };
     options::read_as(context, call, Query::Mesh(MeshQuery::Roots), encoding)
@@ -115,7 +115,7 @@ fn settings_error(problem: CaConfigError) -> Reply {
     }
 }
 
-pub fn leaf(context: &Context<'_>, call: &Call, service: &str) -> Result<Plan, Reply> {
+pub(crate) fn leaf(context: &Context<'_>, call: &Call, service: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let service = validate_service_name(service)?.to_owned();
     let blocking = options::blocking(context.facts, call)?;
@@ -125,7 +125,7 @@ pub fn leaf(context: &Context<'_>, call: &Call, service: &str) -> Result<Plan, R
 }
 
 /// An agent has generated a key for a service, and asks the leader to sign a certificate for it.
-pub fn sign(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn sign(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     enabled(context)?;
     let value = parse_body::<b::SigningRequest>(call)?;
     let b::SigningRequest { service, public_key } = Object::decode(&value).map_err(decode_error)?;
@@ -179,7 +179,7 @@ fn validate_service_name(service: &str) -> Result<&str, Reply> {
 }
 
 /// Whether a client may connect to a service, by the intentions. TLS has verified its trust domain.
-pub fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let value = parse_body::<b::Connection>(call)?;
     let b::Connection { target, client_cert_uri: uri, .. } = Object::decode(&value).map_err(decode_error)?;
     if target.is_empty() {

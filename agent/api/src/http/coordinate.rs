@@ -37,7 +37,7 @@ fn in_segment(call: &Call) -> Encoding {
 }
 
 /// The coordinates of the servers. Without other datacenters, their LAN coordinates are used.
-pub fn datacenters(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn datacenters(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     if wan::is_federated(context) {
         return Ok(wan::topic(WanTopic::Coordinates));
@@ -70,12 +70,12 @@ pub fn wan_coordinates(context: &Context<'_>, call: &Call, status: &WanStatus) -
     wire::reply(context, call, &shown.collect::<Vec<_>>())
 }
 
-pub fn nodes(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn nodes(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     options::read_as(context, call, Query::Coordinates, in_segment(call))
 }
 
-pub fn node(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn node(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let node = require_name(name, "Missing node name")?;
     options::read_as(context, call, Query::Coordinate { node }, in_segment(call))
@@ -83,7 +83,7 @@ pub fn node(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Repl
 
 /// Writes the coordinate of a node. Consul collects such updates for 5 s; here the log batches them, so they can be
 /// read at once.
-pub fn update(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn update(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let body = parse_body::<CoordinateUpdate>(call)?;
     let object = Object::of(&body).map_err(decode_error)?;

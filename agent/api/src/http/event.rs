@@ -6,7 +6,7 @@ use crate::call::{AgentAction, Call, Consistency, Encoding, Plan, Read, Reply, S
 use lictor_gossip::EventRequest;
 
 /// The body is the raw payload.
-pub fn fire(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn fire(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     let name = require_name(name, "Missing name")?;
     options::here(context, call)?;
     let filter = |name| call.params.get(name).unwrap_or_default().to_owned();
@@ -22,7 +22,7 @@ pub fn fire(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Repl
 
 /// The latest events, all or those with a name, oldest first. The index is derived from the id of the last one and does
 /// not rise: a blocking read is answered as soon as it differs.
-pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let name = call.params.get("name").unwrap_or_default().to_owned();
     let blocking = options::blocking(context.facts, call)?;
     let encoding = Encoding { pretty: super::pretty(context.facts, call), ..Encoding::default() };

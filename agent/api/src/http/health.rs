@@ -8,20 +8,20 @@ use lictor_catalog::{Query, Status};
 use std::sync::Arc;
 
 /// The checks of a node.
-pub fn node(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
+pub(crate) fn node(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
     let name = require_name(rest, "Missing node name")?;
     options::read_list(context, call, Query::HealthNode { name }, shape::CHECK)
 }
 
 /// The checks of a service.
-pub fn checks(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
+pub(crate) fn checks(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
     let service = require_name(rest, "Missing service name")?;
     let query = Query::HealthChecks { service, meta: options::node_meta(call) };
     options::read_list(context, call, query, shape::CHECK)
 }
 
 /// The instances of a service with their checks.
-pub fn service(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
+pub(crate) fn service(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
     let name = require_name(rest, "Missing service name")?;
     if call.params.get("sg").is_some_and(|group| !group.is_empty()) {
         return Err(Reply::text(500, "sameness groups are not supported in consul CE"));
@@ -32,12 +32,12 @@ pub fn service(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, R
 }
 
 /// The proxies, native instances and terminating gateways of a service, with their checks.
-pub fn native(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
+pub(crate) fn native(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
     super::mesh::endpoints(context, call, rest, Origin::Mesh, true)
 }
 
 /// Every instance of every service, with the reason for its status. An addition to Consul's API.
-pub fn services(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn services(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let filter = options::filter(call, shape::HEALTH)?.map(Arc::new);
     let form = if call.params.has("history") { Form::History } else { Form::Plain };
     // A filter may drop the last row of a service, which only a whole answer shows.
@@ -47,7 +47,7 @@ pub fn services(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Rep
 }
 
 /// What is wrong, one entry for each cause. An addition to Consul's API.
-pub fn troubles(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn troubles(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::read(context, call, Query::Troubles)
 }
 
@@ -58,7 +58,7 @@ pub(super) fn votes(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan,
 }
 
 /// All checks in a state.
-pub fn state(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
+pub(crate) fn state(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
     let word = require_name(rest, "Missing check state")?;
     let state = match word.to_lowercase().as_str() {
         "any" => None,

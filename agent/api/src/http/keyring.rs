@@ -34,12 +34,12 @@ pub(super) struct Keyring {
     num_nodes: usize,
 }
 
-pub fn list(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
+pub(crate) fn list(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
     change(context, call, rest)
 }
 
 /// Lists the keys (GET), installs one (POST), makes it the primary key (PUT), or removes it (DELETE).
-pub fn change(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn change(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     if wan::is_federated(context) && !call.params.has("local-only") {
         return Ok(wan::topic(WanTopic::Keys));
     }

@@ -6,7 +6,7 @@ use crate::call::{Call, Encoding, Form, Plan, Reply, WriteAnswer};
 use lictor_catalog::{Command, Index, KvCommand, Query};
 use uuid::Uuid;
 
-pub fn get(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply> {
+pub(crate) fn get(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply> {
     let params = &call.params;
     if params.has("keys") {
         // The misspelling is Consul's, and still accepted.
@@ -20,7 +20,7 @@ pub fn get(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply>
     options::read_as(context, call, Query::KvGet { key: present(key)? }, Encoding { form, ..Encoding::default() })
 }
 
-pub fn put(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply> {
+pub(crate) fn put(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let key = present(key)?;
     exclusive(call, &["cas", "acquire", "release"])?;
@@ -42,7 +42,7 @@ pub fn put(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply>
     write(call, command)
 }
 
-pub fn delete(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply> {
+pub(crate) fn delete(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     exclusive(call, &["recurse", "cas"])?;
     let command = if call.params.has("recurse") {

@@ -7,7 +7,7 @@ use lictor_catalog::model::SequencerError;
 use lictor_catalog::{Query, Sequencer};
 
 /// The sequencer of the current holder; 404 while there is none. It blocks as a read of the key does.
-pub fn sequencer(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply> {
+pub(crate) fn sequencer(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply> {
     let encoding = Encoding { form: Form::Sequencer, ..Encoding::default() };
     options::read_as(context, call, Query::KvGet { key: kv::present(key)? }, encoding)
 }

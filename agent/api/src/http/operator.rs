@@ -52,7 +52,7 @@ pub(crate) fn raft_configuration(context: &Context<'_>, call: &Call, _: &str) ->
 }
 
 /// Removes a server from the configuration, given by `?id=` or `?address=`.
-pub fn remove_peer(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn remove_peer(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let given = |name: &str| call.params.get(name).filter(|text| !text.is_empty());
     let (id, address) = match (given("id"), given("address")) {
@@ -81,7 +81,7 @@ pub fn remove_peer(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
 }
 
 /// Hands leadership to the server with `?id=`, or to the best one.
-pub fn transfer_leader(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn transfer_leader(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let id = call.params.get("id").filter(|id| !id.is_empty());
     let bad = |_bad| Reply::text(400, format!("Invalid id {:?}: it must be a server's UUID", id.unwrap_or_default()));
@@ -91,7 +91,7 @@ pub fn transfer_leader(context: &Context<'_>, call: &Call, _: &str) -> Result<Pl
 
 /// Reports what a recovery from the loss of most servers would do on this one; a PUT with `?confirm=` carries it out.
 /// Not in Consul, where an operator writes `peers.json` by hand.
-pub fn recover(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn recover(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let confirm = match (call.method, call.params.get("confirm")) {
         (Method::Get, _) => None,
         (_, Some(code)) if !code.is_empty() => Some(code.to_owned()),

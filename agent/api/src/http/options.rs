@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The plan for a read of the catalog, with the call's consistency, blocking and format.
-pub fn read(context: &Context<'_>, call: &Call, query: Query) -> Result<Plan, Reply> {
+pub(crate) fn read(context: &Context<'_>, call: &Call, query: Query) -> Result<Plan, Reply> {
     read_as(context, call, query, Encoding::default())
 }
 
@@ -65,12 +65,12 @@ fn at_once(context: &Context<'_>, call: &Call, query: Query, encoding: Encoding)
 }
 
 /// Refuses a call that names another datacenter. One for a known datacenter is forwarded before it reaches a handler.
-pub fn here(context: &Context<'_>, call: &Call) -> Result<(), Reply> {
+pub(crate) fn here(context: &Context<'_>, call: &Call) -> Result<(), Reply> {
     own_datacenter(context, datacenter(call))
 }
 
 /// Refuses a request whose `?node=` names another agent, as happens behind a load balancer.
-pub fn own_node(context: &Context<'_>, call: &Call) -> Result<(), Reply> {
+pub(crate) fn own_node(context: &Context<'_>, call: &Call) -> Result<(), Reply> {
     match call.params.get("node") {
         Some(node) if !node.eq_ignore_ascii_case(&context.facts.config.node_name) => {
             Err(Reply::text(400, format!("This request is for the agent of node {node:?}, but reached another agent")))
@@ -101,7 +101,7 @@ pub fn without_datacenter(call: &Call) -> Call {
 }
 
 /// Refuses any other datacenter than the agent's own; an empty name means that one.
-pub fn own_datacenter(context: &Context<'_>, name: &str) -> Result<(), Reply> {
+pub(crate) fn own_datacenter(context: &Context<'_>, name: &str) -> Result<(), Reply> {
     if name.is_empty() || name.eq_ignore_ascii_case(&context.facts.config.datacenter) {
         Ok(())
     } else {
@@ -109,7 +109,7 @@ pub fn own_datacenter(context: &Context<'_>, name: &str) -> Result<(), Reply> {
     }
 }
 
-pub fn consistency(context: &Context<'_>, call: &Call) -> Result<Consistency, Reply> {
+pub(crate) fn consistency(context: &Context<'_>, call: &Call) -> Result<Consistency, Reply> {
     let limits = AgeLimits::of(call)?;
     let age = || context.view.age(context.now);
     let is_stale = match limits.is_stale {
@@ -143,7 +143,7 @@ pub fn blocking(facts: &Facts, call: &Call) -> Result<Option<Blocking>, Reply> {
 }
 
 /// `?wait=`, or the default time to wait.
-pub fn wait(facts: &Facts, call: &Call) -> Result<Duration, Reply> {
+pub(crate) fn wait(facts: &Facts, call: &Call) -> Result<Duration, Reply> {
     let text = call.params.get("wait").filter(|text| !text.is_empty());
     let wait = text.map(parse_duration).transpose().map_err(|_bad| Reply::text(400, "Invalid wait time"))?;
     Ok(wait
@@ -174,7 +174,7 @@ pub(super) fn client_address(call: &Call) -> Option<std::net::IpAddr> {
 }
 
 /// `?filter=`, compiled for rows with these fields.
-pub fn filter(call: &Call, fields: Fields) -> Result<Option<Filter>, Reply> {
+pub(crate) fn filter(call: &Call, fields: Fields) -> Result<Option<Filter>, Reply> {
     let source = call.params.get("filter").filter(|source| !source.is_empty());
     let compiled = source.map(|source| Filter::cached(source, fields)).transpose();
     compiled.map_err(|bad| Reply::text(400, bad.to_string()))
@@ -182,7 +182,7 @@ pub fn filter(call: &Call, fields: Fields) -> Result<Option<Filter>, Reply> {
 
 /// `?node-meta=key:value`, any number of times.
 #[must_use]
-pub fn node_meta(call: &Call) -> Vec<(String, String)> {
+pub(crate) fn node_meta(call: &Call) -> Vec<(String, String)> {
     call.params
         .all("node-meta")
         .map(|pair| pair.split_once(':').unwrap_or((pair, "")))
@@ -192,12 +192,12 @@ pub fn node_meta(call: &Call) -> Vec<(String, String)> {
 
 /// `?tag=`, any number of times.
 #[must_use]
-pub fn tags(call: &Call) -> Vec<String> {
+pub(crate) fn tags(call: &Call) -> Vec<String> {
     call.params.all("tag").map(str::to_owned).collect()
 }
 
 /// `?passing`: true if present without a value, otherwise its value.
-pub fn passing(call: &Call) -> Result<bool, Reply> {
+pub(crate) fn passing(call: &Call) -> Result<bool, Reply> {
     match call.params.get("passing") {
         None => Ok(false),
         Some("") => Ok(true),
@@ -206,7 +206,7 @@ pub fn passing(call: &Call) -> Result<bool, Reply> {
 }
 
 /// `?enable=`, which is required.
-pub fn enable(call: &Call) -> Result<bool, Reply> {
+pub(crate) fn enable(call: &Call) -> Result<bool, Reply> {
     let text = call.params.get("enable").ok_or_else(|| Reply::text(400, "Missing value for enable"))?;
     parse_bool(text).ok_or_else(|| Reply::text(400, format!("Invalid value for enable: {text:?}")))
 }

@@ -15,7 +15,7 @@ pub struct Pattern {
 }
 
 impl Pattern {
-    pub const fn new(template: &'static str) -> Self {
+    pub(crate) const fn new(template: &'static str) -> Self {
         Self::with_properties(template, properties::of(template))
     }
 

@@ -14,12 +14,12 @@ use uuid::Uuid;
 /// Shown instead of a token that the client may not see; never a real token.
 const REDACTED_TOKEN: &str = "<hidden>";
 
-pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::read(context, call, Query::PreparedQueries)
 }
 
 /// The leader generates the id.
-pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let value = parse_body::<QueryDefinition>(call)?;
     let object = Object::of(&value).map_err(decode_error)?;
@@ -31,7 +31,7 @@ pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply
 }
 
 /// The id in the path is used; the one in the body is ignored.
-pub fn update(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
+pub(crate) fn update(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let id = id_to_modify(rest)?;
     let value = parse_body::<QueryDefinition>(call)?;
@@ -40,19 +40,19 @@ pub fn update(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Re
     Ok(Plan::Write(Command::Prepared(PreparedCommand::Update(query)), WriteAnswer::Empty))
 }
 
-pub fn delete(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
+pub(crate) fn delete(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let id = id_to_modify(rest)?;
     Ok(Plan::Write(Command::Prepared(PreparedCommand::Delete(id)), WriteAnswer::Empty))
 }
 
-pub fn get(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+pub(crate) fn get(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
     // No query has the nil id, so text that is not an id finds none.
     options::read(context, call, Query::PreparedQuery { id: session::id(require_id(id)?).unwrap_or_default() })
 }
 
 /// The query that would be executed.
-pub fn explain(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn explain(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     reject_template_id(context, name)?;
     options::read_now(context, call, Query::Explain { name: require_id(name)?.to_owned() })
 }
@@ -68,7 +68,7 @@ fn reject_template_id(context: &Context<'_>, name: &str) -> Result<(), Reply> {
     }
 }
 
-pub fn execute(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn execute(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     reject_template_id(context, name)?;
     let given = |name: &str| call.params.get(name).filter(|text| !text.is_empty());
     let execution = Execution {

@@ -126,7 +126,7 @@ fn acl_text(refusal: &AclRefusal) -> String {
 }
 
 /// Consul's words for an operation of a transaction that failed.
-pub fn fault(fault: &TxnFault) -> String {
+pub(crate) fn fault(fault: &TxnFault) -> String {
     match fault {
         TxnFault::Missing(thing) => format!("{} doesn't exist", describe(thing)),
         TxnFault::StaleSet(thing) => format!("failed to set {}, index is stale", describe(thing)),

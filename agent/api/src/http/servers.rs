@@ -73,7 +73,7 @@ pub(super) fn quorum_margin<'a>(servers: impl Iterator<Item = (&'a Server, bool)
 }
 
 /// Served by the leader, or by this server if there is no leader or the request has `?stale`.
-pub fn list<'a>(context: &Context<'a>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn list<'a>(context: &Context<'a>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let view = context.view;
     let known_leader = Freshness::of(view, context.now).known_leader;

@@ -14,7 +14,7 @@ use uuid::Uuid;
 const LOCK_DELAY: Duration = Duration::from_secs(15);
 const TTL_MAX: Duration = Duration::from_secs(24 * 3600);
 
-pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::read(context, call, Query::Sessions)
 }
 
@@ -25,19 +25,19 @@ pub(crate) fn of_node(context: &Context<'_>, call: &Call, node: &str) -> Result<
     options::read(context, call, Query::SessionsOfNode { node: node.to_owned() })
 }
 
-pub fn info(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+pub(crate) fn info(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
     // No session has the nil id, so text that is not an id finds none.
     options::read(context, call, Query::Session { id: id(require_session(text)?).unwrap_or_default() })
 }
 
-pub fn renew(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+pub(crate) fn renew(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let id = id(require_session(text)?).ok_or_else(|| answer::no_session(text))?;
     Ok(Plan::Write(Command::Session(SessionCommand::Renew(id)), WriteAnswer::Session(id)))
 }
 
 /// Also succeeds for an unknown session.
-pub fn destroy(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+pub(crate) fn destroy(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     Ok(match id(require_session(text)?) {
         Some(id) => Plan::Write(Command::Session(SessionCommand::Destroy(id)), WriteAnswer::Boolean),
@@ -46,7 +46,7 @@ pub fn destroy(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, R
 }
 
 /// The leader generates the id.
-pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let value = if call.body.is_empty() { Value::Null } else { parse_body::<SessionRequest>(call)? };
     let request: SessionRequest = Object::decode(&value).map_err(decode_error)?;

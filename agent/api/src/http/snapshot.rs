@@ -5,7 +5,7 @@
 use super::{Context, options, wan};
 use crate::call::{Call, Consistency, Plan, Reply, Source};
 
-pub fn save(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn save(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let remote = options::remote_datacenter(context.facts, call).filter(|_| wan::is_federated(context));
     if remote.is_none() {
         options::here(context, call)?;
@@ -18,7 +18,7 @@ pub fn save(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
     }))
 }
 
-pub fn restore(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn restore(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     if let Some(other) = options::remote_datacenter(context.facts, call).filter(|_| wan::is_federated(context)) {
         return Err(Reply::text(500, format!("a snapshot is restored in its own datacenter: ask an agent of {other}")));
     }

@@ -72,7 +72,7 @@ fn parse_error(cause: impl std::fmt::Display) -> Reply {
     Reply::text(400, format!("Failed to parse body: {cause}"))
 }
 
-pub fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let fence = lock::fence(call)?;
     let body = checked_json::<b::Operation>(call).map_err(parse_error)?;

@@ -8,29 +8,29 @@ use lictor_catalog::{MeshQuery, Query};
 use std::sync::Arc;
 
 /// All nodes, each with its services and checks.
-pub fn nodes(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn nodes(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     read_all_nodes(context, call, Form::Plain, Some(shape::NODE_DUMP))
 }
 
 /// One node with its services and checks.
-pub fn node(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn node(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     let name = require_name(name, "Missing node name")?;
     read(context, call, Query::Dump { node: Some(name) }, Encoding::default())
 }
 
 /// A summary of the instances of each service.
-pub fn services(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn services(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let filter = options::filter(call, shape::HEALTH)?.map(Arc::new);
     summary(context, call, None, Encoding { form: Form::Services, filter, ..Encoding::default() })
 }
 
 /// The number of nodes, instances and checks in each state.
-pub fn overview(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn overview(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     read_all_nodes(context, call, Form::Overview, None)
 }
 
 /// The services that a service is a client of, and its own clients.
-pub fn topology(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn topology(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     let service = require_name(name, "Missing service name")?;
     let kind = call.params.get("kind").ok_or_else(|| Reply::text(400, "Missing service kind"))?;
     let gateway = match kind {
@@ -55,7 +55,7 @@ pub(super) fn gateway_intentions(context: &Context<'_>, call: &Call, name: &str)
 }
 
 /// The services that another cluster may see: there is no other cluster.
-pub fn exported(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn exported(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     read_all_nodes(context, call, Form::Absent, None)
 }
 

@@ -84,7 +84,7 @@ impl From<&Store> for Usage {
     }
 }
 
-pub fn usage(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn usage(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let is_global = call.params.get("global").is_some_and(|value| parse_bool(value) != Some(false));
     if is_global && wan::is_federated(context) {

@@ -117,7 +117,7 @@ pub fn datacenters(context: &Context<'_>, call: &Call, status: &WanStatus) -> Re
 }
 
 /// Only the leader knows the progress of replication.
-pub fn replication(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn replication(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let config = &context.facts.config;
     let is_secondary = primary(config, &context.view.store) != config.datacenter;

@@ -319,8 +319,8 @@ impl Hub {
         self.deadlines.first().map(|&(deadline, _)| deadline)
     }
 
-    #[must_use]
-    pub fn waiting(&self) -> usize {
+    #[cfg(test)]
+    pub(crate) fn waiting(&self) -> usize {
         self.waiters.len()
     }
 

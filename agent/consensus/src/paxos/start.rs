@@ -20,7 +20,7 @@ impl Paxos {
     ///
     /// # Errors
     /// [`RecoverError`] when the parts do not fit together.
-    pub fn new(found: &Recovered, config: Config) -> Result<Self, RecoverError> {
+    pub(crate) fn new(found: &Recovered, config: Config) -> Result<Self, RecoverError> {
         let snapshot = found.snapshot.as_ref().map(|snapshot| SnapshotHandle::decode(&snapshot.engine));
         let snapshot = snapshot.unwrap_or_else(|| Some(SnapshotHandle::default())).ok_or(RecoverError::Snapshot)?;
         let mut log = log(found, &snapshot)?;

@@ -41,7 +41,7 @@ use ticks::Ticks;
 use uuid::Uuid;
 
 /// One tick of the engine's clock.
-pub const TICK: Duration = Duration::from_millis(50);
+pub(crate) const TICK: Duration = Duration::from_millis(50);
 /// Maximum number of reads that wait for a quorum; more are refused.
 const READS_MAX: usize = 16_384;
 /// Maximum number of writes that wait to be applied; more are refused.
@@ -136,7 +136,7 @@ impl Replica {
     /// `store` is the state at the engine's snapshot. `rng`: the ids of read-index requests and writes must not repeat
     /// across servers and restarts, or an answer to an earlier process, or an entry of another leader, would be taken
     /// for this one's.
-    pub fn new(
+    pub(crate) fn new(
         engine: Box<dyn Engine + Send>,
         lease: Lease,
         store: Store,
@@ -192,17 +192,17 @@ impl Replica {
         self.disk.has_failed()
     }
 
-    pub const fn store(&self) -> &Store {
+    pub(crate) const fn store(&self) -> &Store {
         &self.store
     }
 
     /// The servers, as they were published last.
-    pub fn servers(&self) -> &[Server] {
+    pub(crate) fn servers(&self) -> &[Server] {
         &self.view.servers
     }
 
     /// Whether this server leads, knows everything that was committed before its epoch, and may write.
-    pub const fn settled(&self) -> bool {
+    pub(crate) const fn settled(&self) -> bool {
         self.is_elected() && !self.awaits_level()
     }
 
@@ -224,7 +224,7 @@ impl Replica {
     }
 
     /// Whether this server has caught up and knows a leader.
-    pub const fn serves(&self) -> bool {
+    pub(crate) const fn serves(&self) -> bool {
         self.view.caught_up && self.view.leader.is_some()
     }
 
@@ -238,7 +238,7 @@ impl Replica {
         self.changed_nodes.replace(BTreeSet::new())
     }
 
-    pub const fn deadline(&self) -> Instant {
+    pub(crate) const fn deadline(&self) -> Instant {
         let tick = self.ticks.deadline();
         match self.notices.deadline() {
             Some(due) if due.0 < tick.0 => due,
@@ -259,7 +259,7 @@ impl Replica {
     }
 
     /// Takes the current addresses of the servers from gossip.
-    pub fn peers(&mut self, peers: BTreeMap<Uuid, Peer>) {
+    pub(crate) fn peers(&mut self, peers: BTreeMap<Uuid, Peer>) {
         if self.peers != peers {
             self.peers = peers;
             self.needs_publish = true;
@@ -267,7 +267,7 @@ impl Replica {
     }
 
     /// Takes a consensus message from a peer, with the state of the snapshot that it carries, if any.
-    pub fn envelope(&mut self, from: EngineId, envelope: Envelope, state: Option<Store>, now: Instant) {
+    pub(crate) fn envelope(&mut self, from: EngineId, envelope: Envelope, state: Option<Store>, now: Instant) {
         self.run_skipped_ticks(now);
         self.server_health.hear(from, now);
         match (envelope.needs_state(), state) {
@@ -322,12 +322,12 @@ impl Replica {
     }
 
     /// Passes a change of the connection to a peer on to the engine.
-    pub fn news(&mut self, peer: EngineId, news: News) {
+    pub(crate) fn news(&mut self, peer: EngineId, news: News) {
         self.engine.peer(peer, news);
     }
 
     /// Everything up to this batch is on the disk.
-    pub fn stored(&mut self, batch: u64, effects: &mut Vec<Effect>) {
+    pub(crate) fn stored(&mut self, batch: u64, effects: &mut Vec<Effect>) {
         self.needs_publish |= self.disk.has_failed();
         self.disk.complete(batch);
         let envelopes = self.engine.stored(Batch(batch));
@@ -360,7 +360,7 @@ impl Replica {
     }
 
     /// Proposes a command, and returns the index and the id of its entry. For a client, use [`Self::write`].
-    pub fn propose(&mut self, command: Command, now: Instant) -> Result<(Index, u64), Unserved> {
+    pub(crate) fn propose(&mut self, command: Command, now: Instant) -> Result<(Index, u64), Unserved> {
         if self.disk.has_failed() || self.writes.len() >= WRITES_MAX {
             return Err(Unserved::Busy);
         }
@@ -379,7 +379,7 @@ impl Replica {
         }
     }
 
-    pub fn read_index(&mut self, ticket: Ticket, now: Instant) {
+    pub(crate) fn read_index(&mut self, ticket: Ticket, now: Instant) {
         if self.reads.waiting() >= READS_MAX {
             self.answers.push((ticket, Answer::Unserved(Unserved::Busy)));
             return;
@@ -410,12 +410,12 @@ impl Replica {
     }
 
     /// See [`Engine::claim`]; returned with the state that its commands apply to.
-    pub fn claim(&self, members: &Members) -> Option<(Claim, Store)> {
+    pub(crate) fn claim(&self, members: &Members) -> Option<(Claim, Store)> {
         Some((self.engine.claim(members)?, self.store.clone()))
     }
 
     /// Gives up this replica, and answers everything that waits for it.
-    pub fn abandon(&mut self, effects: &mut Vec<Effect>) {
+    pub(crate) fn abandon(&mut self, effects: &mut Vec<Effect>) {
         let writes = std::mem::take(&mut self.writes).into_values().map(|(ticket, _)| (ticket, Answer::Unknown));
         let writes = writes.chain(self.admission.refuse_all(Unserved::NoLeader));
         self.reads.requeue(u64::MAX);
@@ -424,13 +424,13 @@ impl Replica {
     }
 
     /// Proposes another configuration; the engine takes one at a time.
-    pub fn change(&mut self, members: &Members) -> Result<(), Refused> {
+    pub(crate) fn change(&mut self, members: &Members) -> Result<(), Refused> {
         self.engine.change(members)
     }
 
     /// Hands leadership over. The successor may be elected inside the lease, so readers lose the lease before the
     /// message leaves.
-    pub fn transfer(&mut self, to: EngineId, now: Instant, effects: &mut Vec<Effect>) -> Result<(), Refused> {
+    pub(crate) fn transfer(&mut self, to: EngineId, now: Instant, effects: &mut Vec<Effect>) -> Result<(), Refused> {
         self.engine.transfer(to)?;
         self.status = self.engine.status();
         self.view.lease_until = self.lease.until(&self.status);
@@ -466,7 +466,7 @@ impl Replica {
     ///
     /// # Errors
     /// [`DivergenceError`]; the server must stop.
-    pub fn finish(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), DivergenceError> {
+    pub(crate) fn finish(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), DivergenceError> {
         if let Some(divergence) = self.divergence.take() {
             return Err(divergence);
         }

@@ -48,7 +48,7 @@ impl Reports {
     }
 
     /// The command that records this leader could not be proposed, and has to be repeated.
-    pub const fn lost(&mut self) {
+    pub(crate) const fn lost(&mut self) {
         self.leads = false;
     }
 }

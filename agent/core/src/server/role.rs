@@ -282,7 +282,7 @@ impl Role {
 
     /// A message of the engine, from a peer of this cluster. Dropped while a recovery is being written, since the
     /// recovery has given up its sender, and if the peer is outdated.
-    pub fn envelope(
+    pub(crate) fn envelope(
         &mut self,
         from: EngineId,
         envelope: Envelope,
@@ -309,7 +309,7 @@ impl Role {
         }
     }
 
-    pub fn stored(&mut self, batch: u64, now: Instant, effects: &mut Vec<Effect>) {
+    pub(crate) fn stored(&mut self, batch: u64, now: Instant, effects: &mut Vec<Effect>) {
         match WriteKind::of(batch) {
             Some(WriteKind::Cluster) => {
                 if let Some(cluster) = self.cluster {
@@ -332,7 +332,7 @@ impl Role {
     }
 
     /// Whether this server has caught up and knows a leader.
-    pub fn serves(&self) -> bool {
+    pub(crate) fn serves(&self) -> bool {
         self.replica.as_ref().is_some_and(Replica::serves)
     }
 
@@ -357,14 +357,14 @@ impl Role {
     }
 
     /// Sets the wall clock.
-    pub const fn dated(&mut self, unix_ms_at_zero: u64) {
+    pub(crate) const fn dated(&mut self, unix_ms_at_zero: u64) {
         self.config.unix_ms_at_zero = unix_ms_at_zero;
         if let Some(leadership) = &mut self.leadership {
             leadership.has_date_jumped = true;
         }
     }
 
-    pub fn write(&mut self, ticket: Ticket, mut command: Command, now: Instant, effects: &mut Vec<Effect>) {
+    pub(crate) fn write(&mut self, ticket: Ticket, mut command: Command, now: Instant, effects: &mut Vec<Effect>) {
         self.generate_ids(&mut command);
         match &mut self.replica {
             Some(replica) if replica.settled() && command.level() > replica.store().feature_level() => {
@@ -378,7 +378,7 @@ impl Role {
         }
     }
 
-    pub fn read_index(&mut self, ticket: Ticket, now: Instant, effects: &mut Vec<Effect>) {
+    pub(crate) fn read_index(&mut self, ticket: Ticket, now: Instant, effects: &mut Vec<Effect>) {
         match &mut self.replica {
             Some(replica) => replica.read_index(ticket, now),
             None => effects.push(no_leader(ticket)),
@@ -389,7 +389,7 @@ impl Role {
     ///
     /// # Errors
     /// [`DivergenceError`]; the server must stop.
-    pub fn finish(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), DivergenceError> {
+    pub(crate) fn finish(&mut self, now: Instant, effects: &mut Vec<Effect>) -> Result<(), DivergenceError> {
         if let Some(claims) = &mut self.claims {
             claims.probe(now, effects);
         }

@@ -77,7 +77,7 @@ impl ClusterTags {
 
 impl Own<'_> {
     /// Writes the tags.
-    pub fn tags(&self) -> BTreeMap<String, String> {
+    pub(crate) fn tags(&self) -> BTreeMap<String, String> {
         let mut tags = BTreeMap::from(
             [
                 ("role", if self.server.is_some() { "consul" } else { "node" }),

@@ -88,7 +88,7 @@ impl ClientCache {
     }
 
     /// Fetches a view that is at most this old, and subscribes to it. Falls back to the cache.
-    pub async fn fetch<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
+    pub(crate) async fn fetch<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
         let was_cached = self.lock().peek(scope, host.now()).is_some();
         let mut fetched = None;
         with_timeout(host, FETCH_TIMEOUT, self.fetch_once(host, scope, max_age, was_cached, &mut fetched)).await;
@@ -228,12 +228,16 @@ impl ClientCache {
 impl ClientCache {
     /// The result of a very recent [`ClientCache::fetch_from_leader`], so that the leader does not get this server's
     /// DNS load.
-    pub fn recent<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
+    pub(crate) fn recent<H: Host>(&self, host: &H, scope: &Scope, max_age: Duration) -> Option<CachedRows> {
         self.lock().peek(scope, host.now()).filter(|view| view.age <= max_age.min(LEADER_ROWS_TTL))
     }
 
     /// Fetches a view from the leader. `Ok(None)`: the rows are denied.
-    pub(crate) async fn fetch_from_leader<H: Host>(&self, host: &H, scope: &Scope) -> Result<Option<CachedRows>, RpcError> {
+    pub(crate) async fn fetch_from_leader<H: Host>(
+        &self,
+        host: &H,
+        scope: &Scope,
+    ) -> Result<Option<CachedRows>, RpcError> {
         let leader = host.view().leader_ahead(host.now()).ok_or(RpcError::NotSent)?;
         let token = self.token(host);
         let request = ViewRequest {

@@ -29,7 +29,7 @@ pub enum Placement {
 
 /// Where a plan can be executed: any server that has caught up serves stale reads; everything else about the
 /// catalog needs the leader.
-pub fn place(plan: &Plan, view: &View) -> Placement {
+pub(crate) fn place(plan: &Plan, view: &View) -> Placement {
     match plan {
         Plan::Answer(_)
         | Plan::Act(_)

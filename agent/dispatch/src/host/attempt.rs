@@ -14,7 +14,7 @@ pub enum Attempt<T> {
 
 impl<T> Attempt<T> {
     /// Converts the response, if there is one.
-    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Attempt<U> {
+    pub(crate) fn map<U>(self, convert: impl FnOnce(T) -> U) -> Attempt<U> {
         match self {
             Self::Done(response) => Attempt::Done(convert(response)),
             Self::Unserved(reason) => Attempt::Unserved(reason),

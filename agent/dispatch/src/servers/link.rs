@@ -21,7 +21,7 @@ pub struct Link<'a, H> {
 
 impl<'a, H: Host> Link<'a, H> {
     /// For a request that is meant for this server, and no other.
-    pub fn to(host: &'a H, server: SocketAddr, traffic: Traffic, urgency: Urgency) -> Self {
+    pub(crate) fn to(host: &'a H, server: SocketAddr, traffic: Traffic, urgency: Urgency) -> Self {
         let open = host.connections();
         Self::new(host, table(host).connection(server, traffic, &open, host.now()), urgency)
     }
@@ -44,7 +44,7 @@ impl<'a, H: Host> Link<'a, H> {
         self.choice.key.server
     }
 
-    pub async fn send<R: Request>(&self, request: &R, timeout: Duration) -> Result<R::Response, RpcError> {
+    pub(crate) async fn send<R: Request>(&self, request: &R, timeout: Duration) -> Result<R::Response, RpcError> {
         request.decode(self.send_encoded(request.path(), request.encode(), timeout).await?)
     }
 

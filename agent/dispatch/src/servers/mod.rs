@@ -64,6 +64,6 @@ pub fn addresses<H: Host>(host: &H) -> Vec<SocketAddr> {
     table(host).addresses(host.now(), &mut host.rng())
 }
 
-pub fn timing<H: Host>(host: &H) -> Timing {
+pub(crate) fn timing<H: Host>(host: &H) -> Timing {
     table(host).timing()
 }

@@ -16,7 +16,7 @@ impl CapturedOutput {
     }
 
     /// Whether something was dropped.
-    pub fn cut(&self) -> bool {
+    pub(crate) fn cut(&self) -> bool {
         self.total > self.tail.len() as u64
     }
 }

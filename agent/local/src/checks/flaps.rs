@@ -27,7 +27,7 @@ pub struct Flaps {
 
 impl Flaps {
     /// Counts a result. Returns the worst recent status if the check is flapping.
-    pub fn count(&mut self, now: Instant, status: Status, half_life: Duration) -> Option<Status> {
+    pub(crate) fn count(&mut self, now: Instant, status: Status, half_life: Duration) -> Option<Status> {
         self.penalty = self.penalty_at(now, half_life);
         self.at = now;
         if self.last.replace(status).is_some_and(|last| last != status) {

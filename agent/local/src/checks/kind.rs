@@ -232,7 +232,7 @@ impl Kind {
     }
 
     /// The probe for one run. `None` for a TTL check, and for an alias, whose probe also needs the check's token.
-    pub fn probe(&self, timeout: Duration, output_max: usize) -> Option<Probe> {
+    pub(crate) fn probe(&self, timeout: Duration, output_max: usize) -> Option<Probe> {
         if let Err(invalid) = self.validate_protocol() {
             return Some(Probe::Invalid(invalid.to_string()));
         }
@@ -266,7 +266,7 @@ impl Kind {
     }
 
     /// The status and output for the outcome of a run; `None` if the run was cancelled or forbidden.
-    pub fn judge(&self, outcome: &Outcome, timeout: Duration) -> Option<Verdict> {
+    pub(crate) fn judge(&self, outcome: &Outcome, timeout: Duration) -> Option<Verdict> {
         match outcome {
             Outcome::Stopped | Outcome::Forbidden(_) => return None,
             Outcome::Expiring { outcome, .. } => return self.judge(outcome, timeout),

@@ -121,7 +121,7 @@ const POOL_LIMITS: [usize; 2] = [SOCKETS_MAX, SCRIPTS_MAX];
 impl Checks {
     /// Begins a check, replacing the one with the same key. `first_ttl` replaces the TTL until the first update.
     /// Returns the run that must be cancelled.
-    pub fn begin(
+    pub(crate) fn begin(
         &mut self,
         now: Instant,
         key: &Arc<str>,
@@ -230,7 +230,7 @@ impl Checks {
     }
 
     /// Takes the heartbeat of a TTL check: its TTL starts again.
-    pub fn beat(&mut self, now: Instant, key: &str) {
+    pub(crate) fn beat(&mut self, now: Instant, key: &str) {
         let Some((key, check)) = self.scheduled.get_key_value(key) else { return };
         let Kind::Ttl(ttl) = &check.spec.kind else { return };
         let key = Arc::clone(key);
@@ -284,7 +284,7 @@ impl Checks {
     }
 
     /// Whether a check runs at an interval.
-    pub fn is_run(&self, key: &str) -> bool {
+    pub(crate) fn is_run(&self, key: &str) -> bool {
         let is_periodic =
             |check: &ScheduledCheck| matches!(check.phase, Phase::Due(_) | Phase::Running(_) | Phase::Blocked);
         self.scheduled.get(key).is_some_and(is_periodic)
@@ -356,7 +356,7 @@ impl Checks {
     }
 
     /// TTL checks that have expired, each reported once.
-    pub fn expire(&mut self, now: Instant) -> Vec<Arc<str>> {
+    pub(crate) fn expire(&mut self, now: Instant) -> Vec<Arc<str>> {
         let mut expired = Vec::new();
         while self.ttl_deadlines.first().is_some_and(|(at, _)| *at <= now) {
             let (_, key) = self.ttl_deadlines.pop_first().expect("its first entry was looked at just above");
@@ -367,7 +367,7 @@ impl Checks {
     }
 
     /// When [`Checks::start_due`] or [`Checks::expire`] has something to do, if nothing else happens.
-    pub fn deadline(&self) -> Option<Instant> {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
         let due = self.next_pool().and_then(|pool| self.pool_due(pool)).map(|at| {
             // When the limit is reached, checks that are due wait for the next window.
             if self.window_starts >= STARTS_MAX { at.max(self.window_start + START_WINDOW) } else { at }

@@ -14,7 +14,11 @@ pub struct Thresholds {
 }
 
 impl Thresholds {
-    pub const fn new(success_before_passing: u32, failures_before_warning: u32, failures_before_critical: u32) -> Self {
+    pub(crate) const fn new(
+        success_before_passing: u32,
+        failures_before_warning: u32,
+        failures_before_critical: u32,
+    ) -> Self {
         Self {
             success_before_passing,
             failures_before_warning,
@@ -36,7 +40,7 @@ impl Thresholds {
     }
 
     /// Counts a result. `Some(status)` takes effect; `None` leaves status and output as they are.
-    pub fn count(&mut self, verdict: &Verdict) -> Option<Status> {
+    pub(crate) fn count(&mut self, verdict: &Verdict) -> Option<Status> {
         if verdict.certain {
             return Some(verdict.status);
         }

@@ -5,6 +5,6 @@ use lictor_dispatch::tasks;
 use std::sync::Arc;
 
 /// Does the leader's work for ACLs whenever this server leads. Runs for ever.
-pub async fn keep(dispatcher: Arc<Dispatcher>) {
+pub(crate) async fn keep(dispatcher: Arc<Dispatcher>) {
     tasks::acl::run(&*dispatcher).await;
 }

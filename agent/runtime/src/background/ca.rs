@@ -21,12 +21,7 @@ pub struct RootParameters {
     pub signing: Signing,
 }
 
-/// Creates a root whenever this server leads and there is none. Runs for ever.
-pub async fn keep(dispatcher: Arc<Dispatcher>, parameters: RootParameters) {
-    maintain(dispatcher, parameters, None).await;
-}
-
-/// As [`keep`], with the root that `connect.ca_config` asks for.
+/// Creates the root that `connect.ca_config` asks for, whenever this server leads and there is none. Runs for ever.
 pub(crate) async fn maintain(dispatcher: Arc<Dispatcher>, parameters: RootParameters, settings: Option<CaSettings>) {
     let plain = CaSettings { signing: parameters.signing, ..CaSettings::default() };
     let generate = || {

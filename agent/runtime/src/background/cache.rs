@@ -10,7 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// Keeps the cache and its file up to date, for ever.
-pub async fn run(dispatcher: Arc<Dispatcher>) {
+pub(crate) async fn run(dispatcher: Arc<Dispatcher>) {
     let save = || {
         let dispatcher = Arc::clone(&dispatcher);
         tokio::task::spawn_blocking(move || save(&dispatcher))
@@ -24,7 +24,7 @@ const VIEWS: &str = "parts";
 const PERMISSIONS: &str = "dns-permissions";
 
 /// Loads the cache of an earlier run. A damaged file is ignored.
-pub fn restore(dispatcher: &Dispatcher) {
+pub(crate) fn restore(dispatcher: &Dispatcher) {
     let Some(dir) = &dispatcher.handle.facts.config.data_dir else { return };
     let Ok(bytes) = std::fs::read(dir.join(VIEWS)) else { return };
     let mut entries = dispatcher.followed.lock();
@@ -37,7 +37,7 @@ pub fn restore(dispatcher: &Dispatcher) {
 }
 
 /// Writes what has changed, for the next run.
-pub fn save(dispatcher: &Dispatcher) {
+pub(crate) fn save(dispatcher: &Dispatcher) {
     let Some(dir) = &dispatcher.handle.facts.config.data_dir else { return };
     let Some(changed) = dispatcher.followed.lock().to_save(clock::now(), clock::unix_ms()) else { return };
     write(&dir.join(PERMISSIONS), changed.encode_permissions());

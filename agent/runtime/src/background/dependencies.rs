@@ -7,6 +7,6 @@ use lictor_dispatch::tasks;
 use std::sync::Arc;
 
 /// Writes new dependencies to the catalog, as long as the agent runs.
-pub async fn run(dispatcher: Arc<Dispatcher>) {
+pub(crate) async fn run(dispatcher: Arc<Dispatcher>) {
     tasks::dependencies::run(&*dispatcher, &dispatcher.dependencies).await;
 }

@@ -283,7 +283,7 @@ pub(crate) async fn follow_servers(dispatcher: Arc<Dispatcher>) {
 }
 
 /// How the agent introduces itself to servers.
-pub fn hello(config: &Resolved, node: Uuid) -> Hello {
+pub(crate) fn hello(config: &Resolved, node: Uuid) -> Hello {
     let datacenter = config.datacenter.clone();
     let name = config.node_name.clone();
     Hello { version: VERSION, datacenter, cluster: None, node, name }
@@ -291,7 +291,7 @@ pub fn hello(config: &Resolved, node: Uuid) -> Hello {
 
 /// Gets the agent's first certificate. If no server issues one at once, the agent starts with that of its last run,
 /// and [`renew`] goes on trying. It also starts if it has to enrol again, which [`renew`] does.
-pub async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens: &AgentTokens) {
+pub(crate) async fn certificate(client: &Client, tls: &Tls, facts: &Arc<Facts>, tokens: &AgentTokens) {
     let config = &facts.config;
     let mdns = MdnsDiscovery::default();
     let certificate = Certificate::new(client, tls, config);
@@ -371,7 +371,7 @@ fn use_stored_certificate(tls: &Tls, config: &Resolved) -> bool {
 
 /// Replaces the certificate when two thirds of its life have passed, and when a server rejects the agent: after a restored
 /// backup the cluster may have another CA. Runs for ever.
-pub async fn renew(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
+pub(crate) async fn renew(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
     let certificate = Certificate::new(&dispatcher.client, &tls, &dispatcher.handle.facts.config);
     tasks::enrol::renew(&*dispatcher, &certificate, &certificate.invitation).await;
 }
@@ -415,6 +415,6 @@ impl AgentCertificate for Certificate<'_> {
 }
 
 /// On a server: trusts the agents that have a certificate of the cluster's own CA, also after a rotation. Runs for ever.
-pub async fn trust(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
+pub(crate) async fn trust(dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
     tasks::ca::trust_roots(&*dispatcher, |roots| tls.trust(roots.iter().map(|root| &*root.certificate))).await;
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// Records the other servers' contact times each second, and ends an interval whenever the wall clock passes a multiple
 /// of ten seconds, until the task is dropped.
-pub async fn run(handle: Arc<Handle>) {
+pub(crate) async fn run(handle: Arc<Handle>) {
     const SECOND: u64 = 1000;
     let length = u64::try_from(INTERVAL.as_millis()).unwrap_or(u64::MAX);
     let step = if handle.facts.config.server { SECOND } else { length };

@@ -100,7 +100,7 @@ impl Socket {
 }
 
 /// Sends metrics until the task is dropped; returns at once if no receiver is configured.
-pub async fn run(handle: Arc<Handle>) {
+pub(crate) async fn run(handle: Arc<Handle>) {
     let mut sinks = Sink::all(&handle.telemetry.load());
     let mut last_warning = None;
     while !sinks.is_empty() {

@@ -35,7 +35,7 @@ pub struct ChannelBody {
 
 impl ChannelBody {
     /// A body of everything that `write` writes, on its own thread.
-    pub fn written(write: impl FnOnce(&mut Writer) -> io::Result<()> + Send + 'static) -> Self {
+    pub(crate) fn written(write: impl FnOnce(&mut Writer) -> io::Result<()> + Send + 'static) -> Self {
         let (sender, queue) = mpsc::channel(QUEUE);
         let runtime = Handle::current();
         tokio::task::spawn_blocking(move || {
@@ -53,7 +53,7 @@ impl ChannelBody {
     }
 
     /// A body of everything that follows the frames of another one.
-    pub fn relayed(mut frames: FrameReader<Incoming>) -> Self {
+    pub(crate) fn relayed(mut frames: FrameReader<Incoming>) -> Self {
         let (sender, queue) = mpsc::channel(QUEUE);
         task::spawn(async move {
             loop {
@@ -79,7 +79,7 @@ impl ChannelBody {
 
     /// The same body with something in front.
     #[must_use]
-    pub fn after(self, first: Bytes) -> Self {
+    pub(crate) fn after(self, first: Bytes) -> Self {
         Self { first: Some(first), ..self }
     }
 }
@@ -143,7 +143,7 @@ fn truncated() -> Chunk {
 ///
 /// # Errors
 /// When the thread panicked.
-pub async fn read<T: Send + 'static>(
+pub(crate) async fn read<T: Send + 'static>(
     body: Incoming,
     max: u64,
     take: impl FnOnce(Reader) -> T + Send + 'static,

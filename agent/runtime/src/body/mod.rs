@@ -17,7 +17,7 @@ pub enum BodyError {
 }
 
 /// Reads a whole body of at most `max` bytes.
-pub async fn whole<B>(body: B, max: usize) -> Result<Bytes, BodyError>
+pub(crate) async fn whole<B>(body: B, max: usize) -> Result<Bytes, BodyError>
 where
     B: Body<Data = Bytes>,
     B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
@@ -87,7 +87,7 @@ where
     ///
     /// # Errors
     /// [`BodyError`] when the body breaks off.
-    pub async fn rest(&mut self) -> Result<Option<Bytes>, BodyError> {
+    pub(crate) async fn rest(&mut self) -> Result<Option<Bytes>, BodyError> {
         if self.buffer.is_empty() { self.more().await } else { Ok(Some(self.buffer.split().freeze())) }
     }
 

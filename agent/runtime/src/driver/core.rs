@@ -18,7 +18,7 @@ const DRIFT_MAX_MS: u64 = 1000;
 const WORK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Runs until the mailbox is closed.
-pub fn run(mut agent: Agent, handle: &Arc<Handle>, mut runner: EffectRunner) {
+pub(crate) fn run(mut agent: Agent, handle: &Arc<Handle>, mut runner: EffectRunner) {
     let mut backlog = Backlog::default();
     let mut effects = Vec::new();
     let mut is_open = true;

@@ -45,7 +45,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 const PEERS_REFRESH_VIEWS: u64 = 61;
 
 /// Everything that an agent's effects need.
-pub struct EffectRunner {
+pub(crate) struct EffectRunner {
     pub handle: Arc<Handle>,
     pub hub: Arc<Hub>,
     pub client: Arc<Client>,

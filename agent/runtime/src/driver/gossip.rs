@@ -49,7 +49,7 @@ pub struct PendingResponses(Mutex<HashMap<u64, oneshot::Sender<Bytes>>>);
 
 impl PendingResponses {
     /// Passes the response to the request with this ticket, if that still waits.
-    pub fn give(&self, ticket: u64, body: Bytes) {
+    pub(crate) fn give(&self, ticket: u64, body: Bytes) {
         let waiter = lock(&self.0).remove(&ticket);
         if let Some(waiter) = waiter {
             let _ = waiter.send(body);
@@ -68,7 +68,7 @@ impl PendingResponses {
 }
 
 /// Sends a request to a member over TCP and passes the response to the agent.
-pub async fn dial(to: SocketAddr, dial: u64, body: Bytes, handle: Arc<Handle>) {
+pub(crate) async fn dial(to: SocketAddr, dial: u64, body: Bytes, handle: Arc<Handle>) {
     dial_in(Pool::Lan, to, dial, body, handle).await;
 }
 

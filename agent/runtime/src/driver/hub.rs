@@ -58,7 +58,7 @@ impl Hub {
     ///
     /// # Errors
     /// If the thread cannot be created.
-    pub fn start(datacenter: String, handle: Arc<Handle>) -> std::io::Result<Arc<Self>> {
+    pub(crate) fn start(datacenter: String, handle: Arc<Handle>) -> std::io::Result<Arc<Self>> {
         let (messages, received) = mpsc::channel();
         // Later views are passed on only if they differ, and this one already has the registrations from disk.
         let _ = messages.send(Message::Local(handle.local.load_full()));
@@ -78,7 +78,7 @@ impl Hub {
     }
 
     /// Waits until the read's index is passed, or until `deadline`.
-    pub async fn wait(&self, read: &Read, deadline: Instant) -> Result<Found, Unheard> {
+    pub(crate) async fn wait(&self, read: &Read, deadline: Instant) -> Result<Found, Unheard> {
         let id = self.ids.fetch_add(1, Ordering::Relaxed);
         let Some(waiter) = Waiter::of(read, id, clock::now()) else { return Err(Unheard::Full(Full)) };
         let (sender, found) = oneshot::channel();
@@ -94,7 +94,7 @@ impl Hub {
     }
 
     /// Passes a newer view to the hub.
-    pub fn published(&self, view: Arc<View>, touched: Touched) {
+    pub(crate) fn published(&self, view: Arc<View>, touched: Touched) {
         let now = clock::now();
         let has_same_content =
             |handled: &Arc<View>| handled.applied == view.applied && !leadership_differs(handled, &view);
@@ -108,12 +108,12 @@ impl Hub {
     }
 
     /// Passes a newer local view to the hub.
-    pub fn told(&self, local: Arc<LocalView>) {
+    pub(crate) fn told(&self, local: Arc<LocalView>) {
         let _ = self.messages.send(Message::Local(local));
         self.thread.unpark();
     }
 
-    pub fn stop(&self) {
+    pub(crate) fn stop(&self) {
         let _ = self.messages.send(Message::Stop);
     }
 }

@@ -21,7 +21,7 @@ const TURN_MAX: [usize; LANES] = [16_384, 1024, 65_536, 16_384, 512];
 
 /// The lane is full; the event was not taken.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Full;
+pub(crate) struct Full;
 
 #[derive(Debug, Default)]
 struct Lanes {
@@ -45,7 +45,7 @@ impl Mailbox {
         lock(&self.lanes)
     }
 
-    pub fn push(&self, lane: Lane, event: Event) -> Result<(), Full> {
+    pub(crate) fn push(&self, lane: Lane, event: Event) -> Result<(), Full> {
         let now = clock::now();
         let mut lanes = self.lock();
         let queue = &mut lanes.queues[lane as usize];
@@ -65,7 +65,7 @@ impl Mailbox {
     }
 
     /// Waits for events, at most `timeout`, and moves one turn's worth into `turn`. `false` once closed.
-    pub fn take(&self, timeout: Duration, turn: &mut Vec<Event>) -> bool {
+    pub(crate) fn take(&self, timeout: Duration, turn: &mut Vec<Event>) -> bool {
         let mut backlog = Backlog::default();
         let is_open = self.fill(timeout, &mut backlog);
         turn.extend(backlog.queues.into_iter().flatten().map(|(_, event)| event));
@@ -86,7 +86,7 @@ impl Mailbox {
     }
 
     /// Lets the reader stop after its next turn.
-    pub fn close(&self) {
+    pub(crate) fn close(&self) {
         self.lock().closed = true;
         self.not_empty.notify_all();
     }

@@ -79,7 +79,7 @@ impl Handle {
         read(&Context { view: &view, local: &local, facts: &self.facts, now, unix_ms, speaker: &ANYONE })
     }
 
-    pub fn new(facts: Arc<Facts>, local: Arc<LocalView>) -> Self {
+    pub(crate) fn new(facts: Arc<Facts>, local: Arc<LocalView>) -> Self {
         Self {
             telemetry: ArcSwap::from_pointee(facts.config.telemetry.clone()),
             probe_tls: ArcSwapOption::empty(),
@@ -117,7 +117,7 @@ impl Handle {
     }
 
     /// Sends a response to the caller that waits under the ticket, if it still does.
-    pub fn answer(&self, ticket: Ticket, answer: Answer) {
+    pub(crate) fn answer(&self, ticket: Ticket, answer: Answer) {
         let waiter = self.waiting().remove(&ticket);
         if let Some(waiter) = waiter {
             let _ = waiter.send(answer);
@@ -152,7 +152,7 @@ impl Handle {
     }
 
     /// Proposes a command on this server.
-    pub async fn write(&self, command: Command, deadline: Instant) -> Answer {
+    pub(crate) async fn write(&self, command: Command, deadline: Instant) -> Answer {
         let kind = match &command {
             Command::Register(_) => Some(meter::Metric::CatalogRegister),
             Command::Deregister(_) => Some(meter::Metric::CatalogDeregister),
@@ -186,17 +186,17 @@ impl Handle {
     }
 
     /// Has the state machine perform an action.
-    pub async fn act(&self, act: AgentAction, deadline: Instant) -> Answer {
+    pub(crate) async fn act(&self, act: AgentAction, deadline: Instant) -> Answer {
         self.request(deadline, |ticket| Event::Act { ticket, act }).await
     }
 
     /// Passes reloaded settings to the state machine. `shown` is the configuration as `agent/self` returns it.
-    pub async fn configure(&self, settings: Settings, shown: Arc<str>, deadline: Instant) -> Answer {
+    pub(crate) async fn configure(&self, settings: Settings, shown: Arc<str>, deadline: Instant) -> Answer {
         self.request(deadline, |ticket| Event::Configure { ticket, owned: Box::new(settings), shown }).await
     }
 
     /// Joins through these addresses.
-    pub async fn join(&self, addresses: Vec<std::net::SocketAddr>, deadline: Instant) -> Answer {
+    pub(crate) async fn join(&self, addresses: Vec<std::net::SocketAddr>, deadline: Instant) -> Answer {
         self.request(deadline, |ticket| Event::Join { addresses, ticket }).await
     }
 

@@ -113,12 +113,12 @@ impl State {
 }
 
 impl ConnectionLimiter {
-    pub fn new(max: usize) -> Self {
+    pub(crate) fn new(max: usize) -> Self {
         Self { state: Mutex::new(State { max, ..State::default() }) }
     }
 
     /// Changes the limit. Open connections stay.
-    pub fn limit(&self, max: usize) {
+    pub(crate) fn limit(&self, max: usize) {
         lock(&self.state).max = max;
     }
 

@@ -36,7 +36,7 @@ pub struct RateExceeded {
 }
 
 impl RateLimiter {
-    pub fn new(limits: RateLimits, server: bool) -> Self {
+    pub(crate) fn new(limits: RateLimits, server: bool) -> Self {
         Self {
             limits: ArcSwap::from_pointee(limits),
             server,
@@ -47,7 +47,7 @@ impl RateLimiter {
     }
 
     /// Changes the limits, and begins to count anew.
-    pub fn set(&self, limits: RateLimits) {
+    pub(crate) fn set(&self, limits: RateLimits) {
         if **self.limits.load() != limits {
             self.limits.store(limits.into());
             for bucket in [&self.reads, &self.writes, &self.forwarded] {
@@ -57,7 +57,7 @@ impl RateLimiter {
     }
 
     /// Counts a request to the catalog, which a server serves or a client agent forwards.
-    pub fn count(&self, now: Instant, operation: Operation) -> Option<RateExceeded> {
+    pub(crate) fn count(&self, now: Instant, operation: Operation) -> Option<RateExceeded> {
         let limits = self.limits.load();
         let (bucket, rate, limit, enforced) = match operation {
             _ if !self.server => (&self.forwarded, limits.rpc, "limits.rpc_rate", true),

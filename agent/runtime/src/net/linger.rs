@@ -11,7 +11,7 @@ pub(crate) const DISCARD_TIME: Duration = Duration::from_secs(1);
 
 /// Ends a connection after its last response, and reads what the client still sends. If unread bytes were left, the system
 /// would report a broken connection to the client, which might then never read the response.
-pub async fn close(mut stream: TcpStream) {
+pub(crate) async fn close(mut stream: TcpStream) {
     let rest = async {
         stream.shutdown().await?;
         copy(&mut stream.take(DISCARD_MAX as u64), &mut sink()).await

@@ -30,7 +30,7 @@ impl OpenFiles {
     ///
     /// # Errors
     /// If the pipe cannot be created, or the path of lictor is unknown.
-    pub fn start(self, program: &str, arguments: &[String]) -> io::Result<(Command, ExecErrorPipe)> {
+    pub(crate) fn start(self, program: &str, arguments: &[String]) -> io::Result<(Command, ExecErrorPipe)> {
         let (error_pipe, writer) = io::pipe()?;
         let mut command = Command::new(own_path()?);
         command.args([BECOME, &self.soft.to_string(), &self.hard.to_string(), program]).args(arguments).stdin(writer);
@@ -72,7 +72,7 @@ pub struct ExecErrorPipe(PipeReader);
 
 impl ExecErrorPipe {
     /// The error, if there was one.
-    pub fn read(mut self) -> Option<io::Error> {
+    pub(crate) fn read(mut self) -> Option<io::Error> {
         let mut code = [0; 4];
         self.0.read_exact(&mut code).ok()?;
         Some(io::Error::from_raw_os_error(i32::from_ne_bytes(code)))

@@ -8,7 +8,7 @@ use std::error::Error;
 use std::io;
 
 /// The resource that the agent lacks according to an error, and the remedy. `None` when the error is of another kind.
-pub fn of(error: &(dyn Error + 'static)) -> Option<&'static str> {
+pub(crate) fn of(error: &(dyn Error + 'static)) -> Option<&'static str> {
     let code = error.downcast_ref().and_then(io::Error::raw_os_error);
     code.and_then(resource).or_else(|| of(error.source()?))
 }

@@ -73,7 +73,7 @@ fn processors_from_sysctl(sysctl: impl Fn(&str) -> Option<String>) -> Option<Val
 }
 
 /// The response of `agent/host`.
-pub fn host() -> Value {
+pub(crate) fn host() -> Value {
     let mut errors = Vec::new();
     let mut part = |name: &str, found: Result<Value, FileError>| {
         found.unwrap_or_else(|problem| {

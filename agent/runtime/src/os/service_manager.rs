@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 /// The manager's environment variables. Child processes must not inherit them, or they report in the agent's name.
-pub const VARIABLES: &[&str] = &["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"];
+pub(crate) const VARIABLES: &[&str] = &["NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"];
 
 /// How long an agent that serves waits for its first join before it reports that it is ready.
 const JOIN_WAIT: Duration = Duration::from_secs(5);
@@ -108,7 +108,7 @@ pub(crate) fn loading() {
 }
 
 /// The agent serves. Only the first call has an effect.
-pub fn ready() {
+pub(crate) fn ready() {
     if !READY.swap(true, Relaxed) {
         notify_or_warn(&[NotifyState::Ready]);
     }
@@ -134,14 +134,14 @@ pub fn start_failed(lacks_address: impl FnOnce() -> bool) {
 }
 
 /// The configuration was read again.
-pub fn reloaded() {
+pub(crate) fn reloaded() {
     if READY.load(Relaxed) {
         notify_or_warn(&[NotifyState::Ready]);
     }
 }
 
 /// The configuration is being read again; [`reloaded`] ends this.
-pub fn reloading() {
+pub(crate) fn reloading() {
     if READY.load(Relaxed)
         && let Ok(now) = NotifyState::monotonic_usec_now()
     {
@@ -149,7 +149,7 @@ pub fn reloading() {
     }
 }
 
-pub fn stopping() {
+pub(crate) fn stopping() {
     notify_or_warn(&[NotifyState::Stopping]);
 }
 

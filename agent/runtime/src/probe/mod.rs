@@ -88,7 +88,7 @@ struct Shared {
 }
 
 impl Prober {
-    pub fn new(original_limits: Option<OpenFiles>, agent_tls: Option<Arc<Tls>>) -> Self {
+    pub(crate) fn new(original_limits: Option<OpenFiles>, agent_tls: Option<Arc<Tls>>) -> Self {
         let files = open_files::limit().map_or(0, |files| files.try_into().unwrap_or(usize::MAX));
         Self(Arc::new(Shared {
             proxies: Arc::new(Proxies::of_environment()),
@@ -131,7 +131,7 @@ impl Prober {
     }
 
     /// Cancels a run. Its outcome still arrives, soon.
-    pub fn stop(&self, run: Run) {
+    pub(crate) fn stop(&self, run: Run) {
         if let Some(stop) = lock(&self.0.running).remove(&run) {
             let _already_over = stop.send(());
         }

@@ -30,7 +30,7 @@ use std::time::{Duration, SystemTime};
 /// Maximum time for the state machine's thread to take the settings.
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// How often files are compared under `auto_reload_config`.
-pub const POLL_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The sources of an agent's configuration.
 pub trait ConfigSource: Send {
@@ -196,7 +196,7 @@ fn dns_settings(config: &Resolved, options: &Options) -> Result<lictor_dns::Sett
 }
 
 /// Each configuration file with its time and size, from which a change is noticed.
-pub fn fingerprint(paths: &[PathBuf]) -> Vec<(PathBuf, Option<SystemTime>, u64)> {
+pub(crate) fn fingerprint(paths: &[PathBuf]) -> Vec<(PathBuf, Option<SystemTime>, u64)> {
     let entries_of = |path: &PathBuf| match std::fs::read_dir(path) {
         Ok(entries) => entries.flatten().map(|entry| entry.path()).collect(),
         Err(_) => vec![path.clone()],

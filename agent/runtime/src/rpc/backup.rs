@@ -31,7 +31,7 @@ impl From<Failed> for BackupError {
 
 impl Client {
     /// Requests a backup. It has its own connection: it takes long, and short calls must not wait for it.
-    pub async fn save(
+    pub(crate) async fn save(
         &self,
         to: SocketAddr,
         message: &AskedToSave,

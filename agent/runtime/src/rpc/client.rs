@@ -91,7 +91,7 @@ pub struct Client {
 }
 
 impl Client {
-    pub fn new(hello: Hello, tls: Arc<Tls>) -> Self {
+    pub(crate) fn new(hello: Hello, tls: Arc<Tls>) -> Self {
         Self {
             hello: Mutex::new(hello),
             tls,
@@ -155,17 +155,17 @@ impl Client {
     }
 
     /// How this agent introduces itself.
-    pub fn hello(&self) -> Hello {
+    pub(crate) fn hello(&self) -> Hello {
         lock(&self.hello).clone()
     }
 
     /// Sets the engine ID that this server's consensus messages name as their sender. No cryptography is involved.
-    pub fn sign(&self, engine_id: EngineId) {
+    pub(crate) fn sign(&self, engine_id: EngineId) {
         let _ = self.engine_id.set(engine_id);
     }
 
     /// The engine of this server.
-    pub fn engine(&self) -> Option<EngineId> {
+    pub(crate) fn engine(&self) -> Option<EngineId> {
         self.engine_id.get().copied()
     }
 
@@ -233,7 +233,7 @@ impl Client {
     }
 
     /// Requests a certificate, which an agent may do before it has one.
-    pub async fn certificate(&self, to: SocketAddr, message: &AskedCertificate) -> Result<Bytes, Failed> {
+    pub(crate) async fn certificate(&self, to: SocketAddr, message: &AskedCertificate) -> Result<Bytes, Failed> {
         let mut sender = self.open_unpooled(to, true).await?;
         Ok(first_request(&mut sender, request("/certificate", full(rpc::encode(message))), ENROLMENT_TIMEOUT).await?)
     }
@@ -337,7 +337,7 @@ impl Client {
     }
 
     /// Sends a bootstrap message. A lost one is made up for by the next.
-    pub async fn bootstrap(&self, to: SocketAddr, message: &BootstrapMessage) -> Result<(), Failed> {
+    pub(crate) async fn bootstrap(&self, to: SocketAddr, message: &BootstrapMessage) -> Result<(), Failed> {
         self.request(to, &EncodedRequest("/bootstrap", message.encode()), CONNECT_TIMEOUT).await.map(drop)
     }
 }

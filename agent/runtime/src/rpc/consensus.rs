@@ -73,7 +73,13 @@ impl Client {
     }
 
     /// Queues a message for a peer, or drops it when the peer is slow, as a network would.
-    pub fn envelope(self: &Arc<Self>, handle: &Arc<Handle>, to: EngineId, address: SocketAddr, envelope: Envelope) {
+    pub(crate) fn envelope(
+        self: &Arc<Self>,
+        handle: &Arc<Handle>,
+        to: EngineId,
+        address: SocketAddr,
+        envelope: Envelope,
+    ) {
         let key = (to, envelope.is_bulk());
         let mut envelopes = lock(&self.envelopes);
         // A broken stream stays in the map during the backoff before the next attempt: messages queued meanwhile are
@@ -124,7 +130,7 @@ impl Client {
     }
 
     /// Sends a message together with a snapshot of the state, and reports the result.
-    pub async fn state(
+    pub(crate) async fn state(
         self: Arc<Self>,
         handle: Arc<Handle>,
         to: EngineId,

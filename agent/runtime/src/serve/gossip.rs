@@ -31,7 +31,7 @@ struct ListMemory {
 }
 
 /// Passes every packet to the agent.
-pub async fn receive(socket: UdpSocket, handle: Arc<Handle>) {
+pub(crate) async fn receive(socket: UdpSocket, handle: Arc<Handle>) {
     receive_in(Pool::Lan, socket, handle).await;
 }
 
@@ -51,7 +51,7 @@ pub(crate) async fn receive_in(pool: Pool, socket: UdpSocket, handle: Arc<Handle
 }
 
 /// Serves requests until the task is dropped.
-pub async fn serve(listener: TcpListener, handle: Arc<Handle>, responses: Arc<PendingResponses>) {
+pub(crate) async fn serve(listener: TcpListener, handle: Arc<Handle>, responses: Arc<PendingResponses>) {
     serve_in(Pool::Lan, listener, handle, responses).await;
 }
 

@@ -198,7 +198,7 @@ fn load_or_create_node_id(path: &Path, given: Option<Uuid>) -> Result<Uuid, Data
 ///
 /// # Errors
 /// The system's error; the old file stays.
-pub fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
+pub(crate) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     if let Some(parent) = path.parent() {
         create_directory(parent)?;
     }

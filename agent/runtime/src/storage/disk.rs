@@ -28,7 +28,7 @@ pub(crate) type Reopen = Box<dyn FnMut() -> Result<Box<dyn Storage>, String> + S
 ///
 /// # Errors
 /// If the thread cannot be created.
-pub fn start(
+pub(crate) fn start(
     storage: Box<dyn Storage>,
     reopen: Reopen,
     handle: Arc<Handle>,

@@ -105,7 +105,7 @@ pub fn peek(config: &Resolved) -> Result<Vec<Key>, KeyringFileError> {
 }
 
 /// The persisted keys; none if they were never changed.
-pub fn read(data_dir: &Path) -> Result<Vec<Key>, KeyringFileError> {
+pub(crate) fn read(data_dir: &Path) -> Result<Vec<Key>, KeyringFileError> {
     read_file(&file(data_dir))
 }
 
@@ -125,7 +125,7 @@ fn read_file(path: &Path) -> Result<Vec<Key>, KeyringFileError> {
 ///
 /// # Errors
 /// When the file cannot be written; the old one stays.
-pub fn write(data_dir: &Path, keys: &[Key]) -> io::Result<()> {
+pub(crate) fn write(data_dir: &Path, keys: &[Key]) -> io::Result<()> {
     write_file(&file(data_dir), keys)
 }
 

@@ -57,7 +57,7 @@ pub struct Records {
 
 impl Records {
     /// Opens the file, or creates it, and reads all records. On a full disk it is only read.
-    pub fn open(path: PathBuf) -> Result<(Self, StoredRecords), RecordsError> {
+    pub(crate) fn open(path: PathBuf) -> Result<(Self, StoredRecords), RecordsError> {
         let copied_commits = read_copy(&path);
         if path.exists() && !has_content(&path) && copied_commits != Some(0) {
             return Err(damaged(&path, "it is empty".to_owned()));
@@ -89,7 +89,7 @@ impl Records {
     ///
     /// # Errors
     /// The cause and the remedy, for the waiting clients.
-    pub fn write<'w>(&mut self, writes: impl Iterator<Item = &'w Write>) -> Result<(), String> {
+    pub(crate) fn write<'w>(&mut self, writes: impl Iterator<Item = &'w Write>) -> Result<(), String> {
         if let Some(reason) = &self.failure {
             return Err(reason.clone());
         }

@@ -18,7 +18,6 @@ use lictor_gossip::Member;
 use lictor_local::{RecordKey, Ticket, Write};
 use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread::JoinHandle;
@@ -96,7 +95,7 @@ impl LocalWriter {
     ///
     /// # Errors
     /// If the thread cannot be created.
-    pub fn start(store: Option<LocalStore>, handle: Arc<Handle>) -> io::Result<Self> {
+    pub(crate) fn start(store: Option<LocalStore>, handle: Arc<Handle>) -> io::Result<Self> {
         let Some((dir, mut records)) = store else { return Ok(Self(None)) };
         let queue = Arc::new(Queue::default());
         let thread_queue = Arc::clone(&queue);
@@ -150,7 +149,7 @@ impl LocalWriter {
     }
 
     /// Queues writes. If there is a ticket, an [`Event::Persisted`] follows.
-    pub fn persist(&self, ticket: Option<Ticket>, writes: Vec<Write>) {
+    pub(crate) fn persist(&self, ticket: Option<Ticket>, writes: Vec<Write>) {
         if let Some(queue) = &self.0 {
             queue.put(|waiting| waiting.add(ticket, writes));
         }

@@ -27,7 +27,7 @@ impl Clients {
     }
 
     /// Counts a query.
-    pub fn asked(&self, client: IpAddr) {
+    pub(crate) fn asked(&self, client: IpAddr) {
         let mut counts = self.counts();
         let full = counts.current.len() >= COUNTED_MAX;
         match counts.current.get_mut(&client) {
@@ -40,7 +40,7 @@ impl Clients {
     }
 
     /// Ends an interval.
-    pub fn turn(&self) {
+    pub(crate) fn turn(&self) {
         let mut counts = self.counts();
         let mut by_count: Vec<(IpAddr, u64)> = counts.current.drain().collect();
         by_count.sort_by_key(|&(client, count)| (std::cmp::Reverse(count), client));

@@ -27,7 +27,7 @@ use std::time::Duration;
 
 /// Events that the runtime counts or times; the agent's core has its own [`Counts`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Metric {
+pub(crate) enum Metric {
     /// A key was written or deleted by this server, the leader: ms until the response. The next ones likewise.
     KvApply,
     TxnApply,
@@ -240,7 +240,7 @@ impl Default for Meter {
 
 /// Counts a waiting read as long as this value lives.
 #[derive(Debug)]
-pub struct BlockingGuard<'a>(&'a AtomicUsize);
+pub(crate) struct BlockingGuard<'a>(&'a AtomicUsize);
 
 impl Drop for BlockingGuard<'_> {
     fn drop(&mut self) {
@@ -254,7 +254,7 @@ fn ms(span: Duration) -> f64 {
 
 impl Meter {
     /// Records one event of this size.
-    pub fn count(&self, metric: Metric, size: usize) {
+    pub(crate) fn count(&self, metric: Metric, size: usize) {
         self.recorders[ROUTES.len() + metric as usize].add(1, size as f64);
     }
 
@@ -264,7 +264,7 @@ impl Meter {
     }
 
     /// Records one event of this duration.
-    pub fn took(&self, metric: Metric, span: Duration) {
+    pub(crate) fn took(&self, metric: Metric, span: Duration) {
         self.took_each(metric, 1, span);
     }
 
@@ -277,20 +277,20 @@ impl Meter {
     }
 
     /// Records an HTTP request that was served.
-    pub fn served(&self, route: &'static Route, span: Duration) {
+    pub(crate) fn served(&self, route: &'static Route, span: Duration) {
         if let Some(position) = ROUTES.iter().position(|known| std::ptr::eq(known, route)) {
             self.recorders[position].add(1, ms(span));
         }
     }
 
     /// Counts a read that begins to wait.
-    pub fn blocks(&self) -> BlockingGuard<'_> {
+    pub(crate) fn blocks(&self) -> BlockingGuard<'_> {
         self.blocking.fetch_add(1, Relaxed);
         BlockingGuard(&self.blocking)
     }
 
     /// Stores the agent's own counters.
-    pub fn counted(&self, counts: Counts) {
+    pub(crate) fn counted(&self, counts: Counts) {
         *lock(&self.counts) = counts;
     }
 
@@ -322,7 +322,7 @@ impl Meter {
     }
 
     /// Ends the current interval.
-    pub fn turn(&self, now_ms: u64) {
+    pub(crate) fn turn(&self, now_ms: u64) {
         self.clients.turn();
         let counts = self.counts();
         let mut intervals = self.intervals();
@@ -334,12 +334,12 @@ impl Meter {
     }
 
     /// When the last complete interval began, in ms since 1970.
-    pub fn complete(&self) -> Option<u64> {
+    pub(crate) fn complete(&self) -> Option<u64> {
         self.intervals().last.as_ref().map(|(begun_ms, ..)| *begun_ms)
     }
 
     /// The last complete interval, or the current one while it is the first. Gauges have their present values.
-    pub fn interval(&self, context: &Context<'_>) -> Report {
+    pub(crate) fn interval(&self, context: &Context<'_>) -> Report {
         let counts = self.counts();
         let mut intervals = self.intervals();
         self.collect(&mut intervals);
@@ -352,7 +352,7 @@ impl Meter {
     }
 
     /// Everything since the last call, for statsd.
-    pub fn unsent(&self, context: &Context<'_>) -> Report {
+    pub(crate) fn unsent(&self, context: &Context<'_>) -> Report {
         let counts = self.counts();
         let mut intervals = self.intervals();
         self.collect(&mut intervals);
@@ -363,7 +363,7 @@ impl Meter {
     }
 
     /// Number of requests of clients and agents since the start.
-    pub fn requests(&self) -> u64 {
+    pub(crate) fn requests(&self) -> u64 {
         let mut intervals = self.intervals();
         self.collect(&mut intervals);
         let (routes, events) = intervals.total.split_at(ROUTES.len());
@@ -372,7 +372,7 @@ impl Meter {
     }
 
     /// Everything since the start.
-    pub fn total(&self, context: &Context<'_>) -> Report {
+    pub(crate) fn total(&self, context: &Context<'_>) -> Report {
         let counts = self.counts();
         let mut intervals = self.intervals();
         self.collect(&mut intervals);

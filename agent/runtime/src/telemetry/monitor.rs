@@ -88,7 +88,7 @@ impl Listener {
 }
 
 impl Monitor {
-    pub fn new(set_level: LevelCallback) -> Arc<Self> {
+    pub(crate) fn new(set_level: LevelCallback) -> Arc<Self> {
         Arc::new(Self { listeners: Mutex::default(), set_level })
     }
 
@@ -97,7 +97,7 @@ impl Monitor {
     }
 
     /// Streams the lines of this level and above, from now on.
-    pub fn listen(self: &Arc<Self>, level: LogLevel, json: bool) -> Result<LogStream, TooManyListeners> {
+    pub(crate) fn listen(self: &Arc<Self>, level: LogLevel, json: bool) -> Result<LogStream, TooManyListeners> {
         let listener = Arc::new(Listener { level, json, queue: Mutex::default() });
         let mut listeners = self.lock();
         if listeners.len() >= LISTENERS_MAX {

@@ -32,7 +32,7 @@ struct State {
 impl Sender {
     /// # Errors
     /// When there can be no socket.
-    pub fn new(path: &Path, Syslog { facility }: Syslog) -> io::Result<Self> {
+    pub(crate) fn new(path: &Path, Syslog { facility }: Syslog) -> io::Result<Self> {
         let state = State { socket: SyslogSocket::new(path)?, dropped: 0 };
         Ok(Self { facility, state: Mutex::new(state) })
     }
@@ -41,7 +41,7 @@ impl Sender {
     ///
     /// # Errors
     /// When nothing does.
-    pub fn test(&self) -> io::Result<()> {
+    pub(crate) fn test(&self) -> io::Result<()> {
         lock(&self.state).socket.test()
     }
 

@@ -32,7 +32,6 @@ use lictor_api::ca::agents::CertificateOptions;
 use lictor_base::sync::lock;
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_config::{ListenerTls, TlsConfig};
-use lictor_dispatch::port::Peer;
 use lictor_pki::{explain, tls_error};
 use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -90,7 +89,7 @@ impl Tls {
     ///
     /// # Errors
     /// [`TlsError`]; then nothing changes.
-    pub fn reload(&self, config: &TlsConfig) -> Result<(), TlsError> {
+    pub(crate) fn reload(&self, config: &TlsConfig) -> Result<(), TlsError> {
         let mut read = TlsMaterial::read(config)?;
         let old = self.material().clone();
         if let Some(invalid) = read.without(&old).invalid(clock::unix_ms() / 1000).next() {
@@ -142,7 +141,7 @@ impl Tls {
     ///
     /// # Errors
     /// [`TlsError`]; then nothing changes.
-    pub fn show(&self, certificate: &[u8], key: &[u8]) -> Result<(), TlsError> {
+    pub(crate) fn show(&self, certificate: &[u8], key: &[u8]) -> Result<(), TlsError> {
         let issued = OwnCertificate::issued(certificate, key)?;
         self.change(|material| material.issued = Some(issued))
     }
@@ -171,7 +170,7 @@ impl Tls {
     }
 
     /// In how many seconds the first of the agent's certificates expires.
-    pub fn expires_in(&self) -> Option<u64> {
+    pub(crate) fn expires_in(&self) -> Option<u64> {
         self.contexts
             .load()
             .earliest_expiry
@@ -222,7 +221,7 @@ impl Tls {
     }
 
     /// Begins TLS on a connection of a client of the HTTP API. `None`: it has failed, or there is no certificate.
-    pub async fn accept(&self, stream: TcpStream, limit: Duration) -> Option<TlsStream<TcpStream>> {
+    pub(crate) async fn accept(&self, stream: TcpStream, limit: Duration) -> Option<TlsStream<TcpStream>> {
         self.accept_session(stream, limit).await.map(|(stream, _)| stream)
     }
 

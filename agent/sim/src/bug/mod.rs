@@ -76,7 +76,7 @@ pub enum Bug {
 
 impl Bug {
     /// The first sixteen. Its length is part of the public API.
-    pub const ALL: [Self; 16] = [
+    pub(crate) const ALL: [Self; 16] = [
         Self::VoteNotPersisted,
         Self::AckBeforeSync,
         Self::StaleReadIndex,

@@ -207,10 +207,10 @@ impl ExternalDestination {
 
 impl ProxyDefaults {
     /// The name of the only entry of this kind.
-    pub const NAME: &str = "global";
+    pub(crate) const NAME: &str = "global";
 
     /// The protocol of services that name none; empty if it is not set.
-    pub fn protocol(&self) -> &str {
+    pub(crate) fn protocol(&self) -> &str {
         let setting = self.config.iter().find(|(key, _)| key.eq_ignore_ascii_case("protocol"));
         setting.and_then(|(_, protocol)| protocol.as_str()).unwrap_or_default()
     }

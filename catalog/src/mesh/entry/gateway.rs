@@ -117,7 +117,7 @@ impl IngressService {
 
 impl IngressGateway {
     /// Each service with its listener.
-    pub fn services(&self) -> impl Iterator<Item = (&IngressListener, &IngressService)> {
+    pub(crate) fn services(&self) -> impl Iterator<Item = (&IngressListener, &IngressService)> {
         self.listeners.iter().flat_map(|listener| listener.services.iter().map(move |service| (listener, service)))
     }
 

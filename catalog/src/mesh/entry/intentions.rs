@@ -73,7 +73,7 @@ document! {
 
 impl ServiceIntentions {
     /// Whether any source has rules for single requests.
-    pub fn has_permissions(&self) -> bool {
+    pub(crate) fn has_permissions(&self) -> bool {
         self.sources.iter().any(|source| !source.permissions.is_empty())
     }
 

@@ -146,7 +146,7 @@ impl Kind {
     }
 
     /// The permission for this access to the entry with this name; `None` if none is needed.
-    pub const fn resource(self, access: Access, name: &str) -> Option<(Resource, &str)> {
+    pub(crate) const fn resource(self, access: Access, name: &str) -> Option<(Resource, &str)> {
         let reading = matches!(access, Access::Read);
         match self {
             Self::ServiceDefaults | Self::ServiceResolver | Self::ServiceRouter | Self::ServiceSplitter => {
@@ -165,7 +165,7 @@ impl Kind {
     ///
     /// # Errors
     /// The missing permission.
-    pub fn permit(self, access: Access, name: &str, permissions: &dyn Authorizer) -> Result<(), Right> {
+    pub(crate) fn permit(self, access: Access, name: &str, permissions: &dyn Authorizer) -> Result<(), Right> {
         self.resource(access, name).map_or(Ok(()), |(resource, name)| permissions.ask(access, resource, name))
     }
 }
@@ -298,7 +298,7 @@ impl ConfigEntry {
     }
 
     /// The other services that it sends traffic to. For a gateway, they may include the wildcard.
-    pub fn destinations(&self) -> BTreeSet<&str> {
+    pub(crate) fn destinations(&self) -> BTreeSet<&str> {
         let mut names: BTreeSet<&str> = match self {
             Self::ServiceRouter(entry) => entry.destinations().collect(),
             Self::ServiceSplitter(entry) => entry.splits.iter().map(|split| &*split.service).collect(),

@@ -101,7 +101,7 @@ const CIPHER_SUITES: [&str; 14] = [
 
 impl MeshSettings {
     /// The name of the only entry of this kind.
-    pub const NAME: &str = "mesh";
+    pub(crate) const NAME: &str = "mesh";
 
     /// The settings for incoming requests, if there are any.
     pub fn request_normalization(&self) -> Option<&RequestNormalization> {

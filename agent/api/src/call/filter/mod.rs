@@ -34,7 +34,7 @@ pub struct FilterError(CompileError);
 
 impl FilterError {
     /// The cause, without the common prefix.
-    pub fn cause(&self) -> String {
+    pub(crate) fn cause(&self) -> String {
         self.0.to_string()
     }
 

@@ -33,7 +33,7 @@ pub(crate) enum SelectorError {
 
 impl Shape {
     /// The name of the shape, for error texts.
-    pub const fn as_str(&self) -> &'static str {
+    pub(crate) const fn as_str(&self) -> &'static str {
         match self {
             Self::Text => "a text",
             Self::Number => "a whole number",
@@ -152,7 +152,7 @@ pub(crate) const INTENTION: Fields = &[
 ];
 
 /// `agent/services`, `catalog/node` and `catalog/node-services`: the services.
-pub const SERVICE: Fields = &[
+pub(crate) const SERVICE: Fields = &[
     ("Address", Text),
     ("Connect", CONNECT),
     ("EnableTagOverride", Bool),
@@ -217,7 +217,7 @@ pub(crate) const CHECK: Fields = &[
 ];
 
 /// `agent/members`.
-pub const MEMBER: Fields = &[
+pub(crate) const MEMBER: Fields = &[
     ("Addr", Text),
     ("Name", Text),
     ("Port", Number),
@@ -229,7 +229,7 @@ pub const MEMBER: Fields = &[
 ];
 
 /// `catalog/nodes`.
-pub const NODE: Fields = &[
+pub(crate) const NODE: Fields = &[
     ("Address", Text),
     ("Datacenter", Text),
     ("ID", Text),

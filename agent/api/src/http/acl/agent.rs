@@ -17,7 +17,7 @@ const LEGACY_NAMES: [(&str, AgentToken); 5] = [
     ("agent_master", AgentToken::Recovery),
 ];
 
-pub fn set(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn set(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let value = parse_body::<AgentTokenGiven>(call)?;
     let object = Object::of(&value).map_err(decode_error)?;

@@ -97,7 +97,7 @@ impl InvitationDefinition {
     }
 }
 
-pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
@@ -122,7 +122,7 @@ pub fn created(id: Uuid, secret: &Secret, config: &Resolved, view: &View, pretty
     Reply::json(wire::shown(&invitation, pretty))
 }
 
-pub fn revoke(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+pub(crate) fn revoke(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let invitation = parse_id(id).unwrap_or_default();
     let machines = match call.params.get("machines") {
@@ -135,12 +135,12 @@ pub fn revoke(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Repl
     Ok(Plan::Write(Command::Enrolment(EnrolmentCommand::Revoke { invitation, machines }), WriteAnswer::Boolean))
 }
 
-pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     options::read(context, call, Query::Invitations { now_ms: context.unix_ms })
 }
 
-pub fn machines(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn machines(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     options::read(context, call, Query::Machines)
 }

@@ -14,7 +14,7 @@ use lictor_catalog::store::Acl;
 use lictor_catalog::{AclCommand, AclKey, AclRow, Command};
 use std::sync::Arc;
 
-pub fn login(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn login(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
@@ -99,7 +99,7 @@ fn selector_matches(rule: &BindingRule, identity: &Identity) -> bool {
 }
 
 /// Deletes the caller's token.
-pub fn logout(context: &Context<'_>, _: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn logout(context: &Context<'_>, _: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let Principal::Token(accessor) = context.speaker.who else {
         return Err(Reply::text(401, "Supplied token does not exist"));

@@ -25,18 +25,18 @@ const RULE: &str = "BindingRule";
 /// Maximum length of the name of an auth method in bytes.
 const NAME_MAX: usize = 128;
 
-pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     options::read(context, call, Query::Acl(AclQuery::Methods))
 }
 
-pub fn get(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn get(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     options::read(context, call, Query::Acl(AclQuery::Method(require_present(name, "auth method name")?.to_owned())))
 }
 
 /// Creates or replaces an auth method.
-pub fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
@@ -93,7 +93,7 @@ pub fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply
 }
 
 /// Also deletes the method's binding rules and the tokens of its logins.
-pub fn delete(context: &Context<'_>, _: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn delete(context: &Context<'_>, _: &Call, name: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let key = AclKey::Method(require_present(name, "auth method name")?.to_owned());
     Ok(Plan::Write(Command::Acl(AclCommand::Delete(key)), WriteAnswer::Boolean))

@@ -152,7 +152,7 @@ fn is_valid_name(name: &str, max: usize) -> bool {
     (1..=max).contains(&name.len()) && name.bytes().all(|c| c.is_ascii_alphanumeric() || matches!(c, b'-' | b'_'))
 }
 
-pub fn replication(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
+pub(crate) fn replication(context: &Context<'_>, call: &Call, rest: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     super::wan::replication(context, call, rest)
 }

@@ -19,12 +19,12 @@ const KIND: &str = "Policy";
 /// Maximum length of a name in bytes.
 const NAME_MAX: usize = 128;
 
-pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     options::read(context, call, Query::Acl(AclQuery::Policies))
 }
 
-pub fn get(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+pub(crate) fn get(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let by = AclBy::Id(policy_id(text)?);
     options::read(context, call, Query::Acl(AclQuery::Policy(by)))
@@ -41,7 +41,7 @@ pub(crate) fn get_named(context: &Context<'_>, call: &Call, name: &str) -> Resul
 }
 
 /// Creates a policy, or replaces the one in the path.
-pub fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
@@ -111,7 +111,7 @@ fn check_name(name: &str, old: Option<&Arc<AclPolicy>>) -> Result<(), Reply> {
     Ok(())
 }
 
-pub fn delete(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply> {
+pub(crate) fn delete(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply> {
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }

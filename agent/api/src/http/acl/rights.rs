@@ -28,7 +28,7 @@ pub(in crate::http) struct Decision {
     allow: bool,
 }
 
-pub fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let body = super::parse_request::<AclQuestion>(call)?;
     let questions = body.as_array().map(Vec::as_slice).unwrap_or_default();
@@ -56,7 +56,7 @@ pub(in crate::http) struct Reason {
 }
 
 /// Why the client's token, or another one, allows something or does not.
-pub fn why(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn why(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let text = |name| call.params.get(name).unwrap_or_default();
     let (of, wanted) = parse_permission(text("resource"), text("access"))?;

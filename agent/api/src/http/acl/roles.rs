@@ -18,13 +18,13 @@ const KIND: &str = "Role";
 /// Maximum length of a name in bytes.
 const NAME_MAX: usize = 256;
 
-pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let policy = super::id_parameter(call, "policy", "role")?;
     options::read(context, call, Query::Acl(AclQuery::Roles { policy }))
 }
 
-pub fn get(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+pub(crate) fn get(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let by = AclBy::Id(parse_id(require_present(text, "role ID")?).unwrap_or_default());
     options::read(context, call, Query::Acl(AclQuery::Role(by)))
@@ -37,7 +37,7 @@ pub(crate) fn get_named(context: &Context<'_>, call: &Call, name: &str) -> Resul
 }
 
 /// Creates a role, or replaces the one in the path.
-pub fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
@@ -71,7 +71,7 @@ pub fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply
     Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
 }
 
-pub fn delete(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply> {
+pub(crate) fn delete(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let key = AclKey::Role(parse_id(require_present(text, "role ID")?).unwrap_or_default());
     Ok(Plan::Write(Command::Acl(AclCommand::Delete(key)), WriteAnswer::Boolean))

@@ -16,14 +16,14 @@ pub fn named(name: &str) -> Option<PolicyTemplate> {
     PolicyTemplate::ALL.into_iter().find(|template| template.name() == name)
 }
 
-pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let all: BTreeMap<&str, WireTemplate> =
         PolicyTemplate::ALL.into_iter().map(|template| (template.name(), template.into())).collect();
     Ok(Plan::Answer(wire::reply(context, call, &all)))
 }
 
-pub fn get(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn get(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let unknown = || Reply::text(400, format!("Invalid templated policy Name: {name}"));
     let template = named(require_present(name, "templated policy Name")?).ok_or_else(unknown)?;
@@ -31,7 +31,7 @@ pub fn get(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply
 }
 
 /// The policy that a template generates.
-pub fn preview(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn preview(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let unknown = || Reply::text(400, format!("templated policy {name:?} does not exist"));
     let template = named(require_present(name, "templated policy Name")?).ok_or_else(unknown)?;

@@ -26,7 +26,7 @@ pub(super) const KIND: &str = "Token";
 /// Minimum lifetime of a token that expires.
 pub(super) const TOKEN_TTL_MIN: Duration = Duration::from_secs(60);
 
-pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let text = |name| call.params.get(name).filter(|text| !text.is_empty()).map(str::to_owned);
     let wanted = WantedTokens {
@@ -44,7 +44,7 @@ pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
     options::read(context, call, Query::Acl(AclQuery::Tokens(wanted)))
 }
 
-pub fn get(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+pub(crate) fn get(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let accessor =
         parse_id(require_present(text, "token AccessorID")?).ok_or_else(|| super::invalid_id_error("token"))?;
@@ -85,7 +85,7 @@ fn unknown_token() -> Reply {
 }
 
 /// The caller's token, including its secret.
-pub fn own(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn own(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let Principal::Token(accessor) = context.speaker.who else { return Err(unknown_token()) };
     let acl = context.view.store.acl();
@@ -97,7 +97,7 @@ pub fn own(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
 }
 
 /// Creates a token, or updates the one in the path.
-pub fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+pub(crate) fn put(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
@@ -240,7 +240,7 @@ fn updated_token(context: &Context<'_>, acl: &Acl, object: &Object<'_>, text: &s
 }
 
 /// Creates a token with the grants of another.
-pub fn clone(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
+pub(crate) fn clone(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Reply> {
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }
@@ -263,7 +263,7 @@ pub fn clone(context: &Context<'_>, call: &Call, text: &str) -> Result<Plan, Rep
     Ok(Plan::Write(Command::Acl(command), WriteAnswer::Acl(Shown::Plain)))
 }
 
-pub fn delete(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply> {
+pub(crate) fn delete(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply> {
     require_enabled(context)?;
     let accessor = parse_id(require_present(text, "token AccessorID")?)
         .ok_or_else(|| invalid_request("Accessor ID is missing or an invalid UUID"))?;
@@ -277,7 +277,7 @@ pub fn delete(context: &Context<'_>, _: &Call, text: &str) -> Result<Plan, Reply
 }
 
 /// Creates the bootstrap token, which has all permissions.
-pub fn bootstrap(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn bootstrap(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     if !is_ready_leader(context)? {
         return Ok(Plan::Leader);
     }

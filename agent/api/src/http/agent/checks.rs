@@ -13,7 +13,7 @@ use lictor_local::checks::CheckSpec;
 use std::collections::BTreeMap;
 
 /// All checks, by id.
-pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let filter = options::filter(call, shape::CHECK)?;
     let seen = RecordingAuthorizer::new(&context.speaker.may);
     let is_seen = |check: &Check| match check.service_id.is_empty() {
@@ -28,41 +28,41 @@ pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
     Ok(Plan::Answer(context.filtered(wire::reply(context, call, &shown), &seen)))
 }
 
-pub fn register(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn register(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let spec =
         CheckSpec::parse(&parse_body::<CheckDefinition>(call)?).map_err(|bad| Reply::text(400, bad.to_string()))?;
     // Its token is that of the request, whatever the body says.
     Ok(Plan::local(Change::RegisterCheck(CheckSpec { token: call.secret().to_owned(), ..spec })))
 }
 
-pub fn deregister(_: &Context<'_>, _: &Call, id: &str) -> Result<Plan, Reply> {
+pub(crate) fn deregister(_: &Context<'_>, _: &Call, id: &str) -> Result<Plan, Reply> {
     Ok(Plan::local(Change::DeregisterCheck(id.into())))
 }
 
-pub fn endpoint(_: &Context<'_>, _: &Call, id: &str) -> Result<Plan, Reply> {
+pub(crate) fn endpoint(_: &Context<'_>, _: &Call, id: &str) -> Result<Plan, Reply> {
     Ok(Plan::Act(AgentAction::ShowCheckEndpoint(id.into())))
 }
 
 /// Runs a check now.
-pub fn run(_: &Context<'_>, _: &Call, id: &str) -> Result<Plan, Reply> {
+pub(crate) fn run(_: &Context<'_>, _: &Call, id: &str) -> Result<Plan, Reply> {
     Ok(Plan::Act(AgentAction::RunCheck(id.into())))
 }
 
 /// The last changes of a check's status.
-pub fn history(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+pub(crate) fn history(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
     let node = call.params.get("node").filter(|node| !node.is_empty()).unwrap_or(context.called_node(call));
     options::read(context, call, Query::History { node: node.to_owned(), check: id.to_owned() })
 }
 
-pub fn pass(_: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+pub(crate) fn pass(_: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
     Ok(noted(call, id, Status::Passing))
 }
 
-pub fn warn(_: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+pub(crate) fn warn(_: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
     Ok(noted(call, id, Status::Warning))
 }
 
-pub fn fail(_: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+pub(crate) fn fail(_: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
     Ok(noted(call, id, Status::Critical))
 }
 
@@ -73,7 +73,7 @@ fn noted(call: &Call, id: &str, status: Status) -> Plan {
 }
 
 /// A report with the status in the body.
-pub fn update(_: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+pub(crate) fn update(_: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
     let body = parse_body::<CheckUpdate>(call)?;
     let CheckUpdate { status: word, output } = Object::decode(&body).map_err(decode_error)?;
     let status = Status::parse(&word).ok_or_else(|| Reply::text(400, format!("Invalid check status: '{word}'")))?;

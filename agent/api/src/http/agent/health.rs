@@ -92,7 +92,7 @@ fn answer<T: Serialize>(context: &Context<'_>, call: &Call, code: u16, words: St
     Plan::Answer(reply.with("x-consul-reason", words))
 }
 
-pub fn by_id(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+pub(crate) fn by_id(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
     if id.is_empty() {
         return Err(Reply::text(400, "Missing serviceID"));
     }
@@ -110,7 +110,7 @@ pub fn by_id(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply
 }
 
 /// All instances of a service on this agent; the worst one decides the code.
-pub fn by_name(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn by_name(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     if name.is_empty() {
         return Err(Reply::text(400, "Missing service Name"));
     }

@@ -1,6 +1,6 @@
 //! `agent/self` and `agent/version`: the identity and configuration of this agent.
 
-use super::stats::{Stats, stats_with};
+use super::stats::{Stats, stats};
 use crate::call::{Call, Plan, Reply, WanTopic};
 use crate::http::Context;
 use crate::http::wan::{self, WanStatus};
@@ -117,7 +117,7 @@ pub(in crate::http) struct Version {
     fips: &'static str,
 }
 
-pub fn show(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn show(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     Ok(match wan::has_pool(context) {
         true => wan::topic(WanTopic::Identity),
         false => Plan::Answer(with_wan(context, call, &WanStatus::default())),
@@ -143,14 +143,14 @@ pub fn with_wan(context: &Context<'_>, call: &Call, wan: &WanStatus) -> Reply {
         },
         coord: context.local.coordinate.as_ref().map(WireCoordinate::from),
         member: context.local.members.iter().find(|member| member.id == facts.node_id).map(WireMember::from),
-        stats: stats_with(context, wan),
+        stats: stats(context, wan),
         meta: &context.local.node.meta,
         xds: Xds::of(facts.config.ports),
     };
     wire::reply(context, call, &identity)
 }
 
-pub fn version(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn version(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     // The version is the level of Consul that clients test for; lictor's own is in the field for the source revision.
     let version =
         Version { sha: format!("lictor-{VERSION}"), build_date: BUILD_DATE, human_version: CONSUL_LEVEL, fips: "" };

@@ -11,11 +11,11 @@ fn reason(context: &Context<'_>, call: &Call) -> Result<Option<String>, Reply> {
     Ok(options::enable(call)?.then(|| reason.to_owned()))
 }
 
-pub fn node(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn node(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     Ok(Plan::local(Change::NodeMaintenance(reason(context, call)?)))
 }
 
-pub fn service(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+pub(crate) fn service(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
     if id.is_empty() {
         return Err(Reply::text(400, "Missing service ID"));
     }

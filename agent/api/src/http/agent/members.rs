@@ -15,7 +15,7 @@ fn wan(call: &Call) -> bool {
 }
 
 /// The members of the LAN, or of the WAN pool, which only servers have.
-pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let shown = shown(context, call, if wan(call) { &[] } else { &context.local.members })?;
     Ok(match wan(call) {
         false => Plan::Answer(shown),
@@ -47,7 +47,7 @@ fn shown(context: &Context<'_>, call: &Call, members: &[Member]) -> Result<Reply
     Ok(context.filtered(wire::reply(context, call, &shown), &seen))
 }
 
-pub fn join(context: &Context<'_>, call: &Call, address: &str) -> Result<Plan, Reply> {
+pub(crate) fn join(context: &Context<'_>, call: &Call, address: &str) -> Result<Plan, Reply> {
     let names = vec![address.to_owned()];
     match wan(call) {
         true if !context.facts.config.server => Err(Reply::text(500, "Must be a server to join WAN cluster")),
@@ -58,17 +58,17 @@ pub fn join(context: &Context<'_>, call: &Call, address: &str) -> Result<Plan, R
     }
 }
 
-pub fn leave(_: &Context<'_>, _: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn leave(_: &Context<'_>, _: &Call, _: &str) -> Result<Plan, Reply> {
     Ok(Plan::Act(AgentAction::Leave))
 }
 
 /// Reads the configuration again; with `?report` it says what that has changed.
-pub fn reload(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn reload(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     Ok(Plan::Act(AgentAction::Reload { report: call.params.has("report") }))
 }
 
 /// Forces a failed member to leave, given by its name, or with `?wan` by `name.datacenter`.
-pub fn force_leave(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn force_leave(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     let suffix = format!(".{}", context.facts.config.datacenter);
     let node = if call.params.has("wan") { name.strip_suffix(&suffix).unwrap_or(name) } else { name };
     if !context.local.members.iter().any(|member| member.name.eq_ignore_ascii_case(node)) {

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 
 /// All services, by id.
-pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let filter = options::filter(call, shape::SERVICE)?;
     let datacenter = &context.facts.config.datacenter;
     let seen = RecordingAuthorizer::new(&context.speaker.may);
@@ -30,7 +30,7 @@ pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> 
 
 /// One service with its content hash. With `?hash=`, the answer waits until the hash differs from that one, the service
 /// is removed, or the time is over. A service that does not exist is answered at once.
-pub fn show(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+pub(crate) fn show(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
     if let Some(service) = context.local.services.get(id) {
         context.require(Access::Read, Resource::Service, &service.name)?;
     }
@@ -52,7 +52,7 @@ pub fn show(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply>
     Ok(Plan::Read(read))
 }
 
-pub fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let body = parse_body::<ServiceDefinition>(call)?;
     crate::http::expansion::registration(call, &body)?;
     let invalid = |bad: SpecError| Reply::text(400, bad.to_string());
@@ -83,6 +83,6 @@ pub fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Rep
     Ok(Plan::Acts(changes.map(|change| AgentAction::Local(Box::new(change))).into()))
 }
 
-pub fn deregister(_: &Context<'_>, _: &Call, id: &str) -> Result<Plan, Reply> {
+pub(crate) fn deregister(_: &Context<'_>, _: &Call, id: &str) -> Result<Plan, Reply> {
     Ok(Plan::local(Change::DeregisterService(id.into())))
 }

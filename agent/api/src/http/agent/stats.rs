@@ -15,10 +15,6 @@ fn section<const N: usize>(pairs: [(&'static str, String); N]) -> BTreeMap<&'sta
     pairs.into()
 }
 
-pub fn stats(context: &Context<'_>) -> Stats {
-    stats_with(context, &WanStatus::default())
-}
-
 fn pool(members: &[Member], is_encrypted: bool) -> BTreeMap<&'static str, String> {
     let count = |status| members.iter().filter(|member| member.status == status).count().to_string();
     section([
@@ -29,7 +25,7 @@ fn pool(members: &[Member], is_encrypted: bool) -> BTreeMap<&'static str, String
     ])
 }
 
-pub(super) fn stats_with(context: &Context<'_>, wan: &WanStatus) -> Stats {
+pub(super) fn stats(context: &Context<'_>, wan: &WanStatus) -> Stats {
     let Context { view, local, facts, now: _, unix_ms: _, speaker: _ } = context;
     let mut lan = pool(&local.members, facts.config.encrypt.is_some());
     lan.insert("health_score", local.health_score.to_string());

@@ -10,7 +10,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 /// One entry (`kind/name`), those of a kind, or all.
-pub fn read(context: &Context<'_>, call: &Call, path: &str) -> Result<Plan, Reply> {
+pub(crate) fn read(context: &Context<'_>, call: &Call, path: &str) -> Result<Plan, Reply> {
     let kind = |word| Kind::parse(word).map_err(invalid);
     let (query, filter) = match path.split_once('/') {
         Some((word, name)) => (MeshQuery::Entry(kind(word)?, name.to_owned()), None),
@@ -22,7 +22,7 @@ pub fn read(context: &Context<'_>, call: &Call, path: &str) -> Result<Plan, Repl
     options::read_as(context, call, Query::Mesh(query), Encoding { filter, ..Encoding::default() })
 }
 
-pub fn write(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn write(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let decode_error = |cause: &dyn Display| Reply::text(400, format!("Request decoding failed: {cause}"));
     let body = json(call).map_err(|error| decode_error(&error))?;
@@ -40,7 +40,7 @@ pub fn write(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply>
     Ok(Plan::Write(Command::Mesh(MeshCommand::Put { entry: Arc::new(entry), cas }), WriteAnswer::Boolean))
 }
 
-pub fn delete(context: &Context<'_>, call: &Call, path: &str) -> Result<Plan, Reply> {
+pub(crate) fn delete(context: &Context<'_>, call: &Call, path: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let cas = cas(call)?;
     let (word, name) =

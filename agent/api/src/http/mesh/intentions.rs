@@ -18,7 +18,7 @@ const NAMES_MAX: usize = 256;
 const BAD_ID: &str = "failed config entry lookup: index error: UUID must be 36 characters";
 
 /// Also without Connect.
-pub fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let filter = options::filter(call, shape::INTENTION)?.map(Arc::new);
     options::read_as(context, call, Query::Mesh(MeshQuery::Intentions), Encoding { filter, ..Encoding::default() })
 }
@@ -49,26 +49,26 @@ pub fn check(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply>
     options::read_as(context, call, query, Encoding { form, ..Encoding::default() })
 }
 
-pub fn get(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn get(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     enabled(context)?;
     let (source, destination) = names(call)?;
     read(context, call, MeshQuery::Intention(source, destination))
 }
 
-pub fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn put(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let (source_name, destination_name) = names(call)?;
     let body: Intention = document(call).map_err(crate::http::decode_error)?;
     let intention = Intention { source_name, destination_name, ..writable_fields(body).map_err(invalid)? };
     write(context, call, IntentionChange::Put(Box::new(intention)), WriteAnswer::Boolean)
 }
 
-pub fn delete(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn delete(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let (source, destination) = names(call)?;
     write(context, call, IntentionChange::Delete { source, destination }, WriteAnswer::Boolean)
 }
 
 /// The leader generates the ID.
-pub fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     let body: Intention = document(call).map_err(|cause| invalid(format!("Failed to decode request body: {cause}")))?;
     if !body.id.is_empty() {
@@ -86,7 +86,7 @@ pub(crate) fn get_by_id(context: &Context<'_>, call: &Call, id: &str) -> Result<
     read(context, call, MeshQuery::IntentionById(canonical(id).ok_or_else(|| Reply::text(400, BAD_ID))?))
 }
 
-pub fn update(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
+pub(crate) fn update(context: &Context<'_>, call: &Call, id: &str) -> Result<Plan, Reply> {
     let id = written_id(id)?;
     let body = document(call).map_err(crate::http::decode_error)?;
     write(context, call, IntentionChange::Update(with_timestamps(context, body, id)?), WriteAnswer::Id)

@@ -16,7 +16,7 @@ use lictor_catalog::{MeshQuery, Query};
 use serde::de::DeserializeOwned;
 
 /// How a service is reached. A POST carries overrides.
-pub fn chain(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn chain(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     let service = require_name(name, "Missing chain name")?;
     let elsewhere = call.params.get("compile-dc").filter(|name| !name.is_empty());
     let datacenter = elsewhere.unwrap_or(&context.facts.config.datacenter).to_owned();
@@ -29,12 +29,12 @@ pub fn chain(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Rep
 }
 
 /// Peers and what is exported to them: always none.
-pub fn none(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
+pub(crate) fn none(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     options::read_as(context, call, Query::Authority, Encoding { form: Form::Absent, ..Encoding::default() })
 }
 
 /// The ingress gateways of a service, with their checks.
-pub fn ingress(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn ingress(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     endpoints(context, call, name, Origin::Ingress, true)
 }
 
@@ -61,7 +61,7 @@ pub(crate) fn of_gateway(context: &Context<'_>, call: &Call, name: &str) -> Resu
 }
 
 /// What an agent merges into the registration of a proxy.
-pub fn defaults(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
+pub(crate) fn defaults(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan, Reply> {
     let upstreams = call.params.all("upstream").map(str::to_owned).collect();
     read(context, call, MeshQuery::Defaults(require_name(name, "Missing service name")?, upstreams))
 }

@@ -86,7 +86,7 @@ pub enum UnknownFieldError {
 ///
 /// # Errors
 /// [`UnknownFieldError`], with the field as it was written.
-pub fn check<T: JsonSchema>(body: &Value) -> Result<(), UnknownFieldError> {
+pub(crate) fn check<T: JsonSchema>(body: &Value) -> Result<(), UnknownFieldError> {
     let known = BodySchema::of::<T>();
     match body {
         Value::Array(items) => items.iter().try_for_each(|item| known.check_value(&known.root, item)),

@@ -65,32 +65,32 @@ fn generator(contract: Contract) -> SchemaGenerator {
 }
 
 /// JSON with the schema of this type.
-pub const fn json<T: JsonSchema>() -> Content {
+pub(crate) const fn json<T: JsonSchema>() -> Content {
     Content::Json(SchemaGenerator::subschema_for::<T>)
 }
 
 /// A response with this type.
-pub const fn one<T: JsonSchema>() -> &'static [Content] {
+pub(crate) const fn one<T: JsonSchema>() -> &'static [Content] {
     const { &[json::<T>()] }
 }
 
 /// A response with a list of this type.
-pub const fn list<T: JsonSchema>() -> &'static [Content] {
+pub(crate) const fn list<T: JsonSchema>() -> &'static [Content] {
     one::<Vec<T>>()
 }
 
 /// An error with a plain text.
-pub const fn words(status: u16, text: &'static str) -> Other {
+pub(crate) const fn words(status: u16, text: &'static str) -> Other {
     Other { status, text, answers: &[TEXT] }
 }
 
 /// An error with this type as its body.
-pub const fn shape<T: JsonSchema>(status: u16, text: &'static str) -> Other {
+pub(crate) const fn shape<T: JsonSchema>(status: u16, text: &'static str) -> Other {
     Other { status, text, answers: one::<T>() }
 }
 
-pub const BYTES: Content = Content::Media("application/octet-stream");
-pub const TEXT: Content = Content::Media("text/plain");
-pub const EVENTS: Content = Content::Media("text/event-stream");
+pub(crate) const BYTES: Content = Content::Media("application/octet-stream");
+pub(crate) const TEXT: Content = Content::Media("text/plain");
+pub(crate) const EVENTS: Content = Content::Media("text/event-stream");
 pub(crate) const ARCHIVE: Content = Content::Media("application/x-gzip");
-pub const PEM: Content = Content::Media("application/pem-certificate-chain");
+pub(crate) const PEM: Content = Content::Media("application/pem-certificate-chain");

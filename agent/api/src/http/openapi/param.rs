@@ -166,17 +166,17 @@ const SEQUENCER: Param = Param::new(
 .invalid_status(400);
 
 /// The datacenter.
-pub const DATACENTER: &[Param] = &[DC, DC_ALIAS];
+pub(crate) const DATACENTER: &[Param] = &[DC, DC_ALIAS];
 /// The datacenter, and whether any server may answer.
 pub(crate) const ALLOW_STALE: &[Param] = &[DC, DC_ALIAS, STALE];
 /// The consistency mode of a backup.
-pub const BACKUP: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE];
+pub(crate) const BACKUP: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE];
 /// The consistency mode of a read.
 pub(crate) const CONSISTENCY: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE, CACHED];
 /// Blocking until something changes.
 pub(crate) const BLOCKING: &[Param] = &[INDEX, WAIT];
 /// Consistency and blocking: for most reads.
-pub const READ: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE, CACHED, INDEX, WAIT];
+pub(crate) const READ: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE, CACHED, INDEX, WAIT];
 /// Blocking by a hash instead of an index.
 pub(crate) const HASH: &[Param] = &[
     Param::new(
@@ -187,7 +187,7 @@ pub(crate) const HASH: &[Param] = &[
     WAIT,
 ];
 /// The kind of a service.
-pub const KIND: &[Param] = &[Param::new(
+pub(crate) const KIND: &[Param] = &[Param::new(
     "kind",
     Word(&["", "ingress-gateway", "api-gateway"]),
     "The kind of the service; empty for a typical one.",
@@ -213,7 +213,7 @@ pub(crate) const META: &[Param] =
     &[Param::new("node-meta", Pair, "Only nodes whose metadata have this `key:value`; if repeated, all of them.")
         .repeatable()];
 /// Filters instances.
-pub const TAG: &[Param] =
+pub(crate) const TAG: &[Param] =
     &[Param::new("tag", Text, "Only instances with this tag; if repeated, with all of them.").repeatable()];
 pub(crate) const CALLER: &[Param] = &[Param::new(
     "caller",
@@ -240,18 +240,18 @@ pub(crate) const TARGETS: &[Param] = &[
 pub(crate) const REPORTED: &[Param] =
     &[Param::new("service", Text, "Only the instances and proxies of this service, also the removed ones.")];
 /// Filters the journal of changes.
-pub const CHANGES: &[Param] = &[
+pub(crate) const CHANGES: &[Param] = &[
     Param::new("since", Duration, "Only changes within this period, such as `10m`.").invalid_status(400),
     Param::new("kind", Word(&["node", "service", "check", "key", "server"]), "Only changes of this kind.")
         .invalid_status(400),
     Param::new("about", Text, "Only changes to this node, service, check or key, or under a key prefix ending in `/`."),
     Param::new("limit", Number, "Maximum number of changes, the newest first.").invalid_status(400),
 ];
-pub const SEGMENT: &[Param] =
+pub(crate) const SEGMENT: &[Param] =
     &[Param::new("segment", Text, "Segments are not supported: naming one returns no results.")];
 
 /// For reads of keys.
-pub const KEYS: &[Param] = &[
+pub(crate) const KEYS: &[Param] = &[
     RECURSE,
     Param::new("keys", Flag, "Returns only the names of the keys with this prefix."),
     Param::new("separator", Text, "With `keys`: truncates names at the first separator after the prefix."),
@@ -277,18 +277,18 @@ pub(crate) const KEY_DELETE: &[Param] = &[DC, DC_ALIAS, RECURSE, CAS, SEQUENCER]
 pub(crate) const FENCE: &[Param] = &[SEQUENCER];
 
 /// For the execution of a prepared query.
-pub const EXECUTE: &[Param] = &[
+pub(crate) const EXECUTE: &[Param] = &[
     Param::new("limit", Integer, "Maximum number of instances; no limit unless above 0.").invalid_status(500),
     Param::new("connect", Boolean, "Only instances that a mesh can reach.").invalid_status(400),
 ];
-pub const PEM: &[Param] = &[Param::new("pem", Switch, "The certificate itself, in PEM.").invalid_status(400)];
+pub(crate) const PEM: &[Param] = &[Param::new("pem", Switch, "The certificate itself, in PEM.").invalid_status(400)];
 pub(crate) const EVENT: &[Param] = &[
     DC,
     DC_ALIAS,
     Param::new("node", Regex, "Only for nodes whose name matches.").invalid_status(400),
     Param::new("service", Regex, "Only for nodes with a matching service.").invalid_status(400),
 ];
-pub const EVENTS: &[Param] = &[Param::new("name", Text, "Only events with this name.")];
+pub(crate) const EVENTS: &[Param] = &[Param::new("name", Text, "Only events with this name.")];
 pub(crate) const WATCH: &[Param] = &[
     Param::new("service", Text, "Instances of this service, as `health/service`. At least one watch is required.")
         .repeatable()
@@ -328,7 +328,7 @@ pub(crate) const TRANSFER_LEADER: &[Param] = &[
     Param::new("id", Id, "The new leader; by default the most up-to-date healthy voter.").invalid_status(400),
 ];
 /// Check-and-set for autopilot's settings.
-pub const SETTINGS: &[Param] =
+pub(crate) const SETTINGS: &[Param] =
     &[DC, DC_ALIAS, Param::new("cas", Number, "Only if the settings' `ModifyIndex` is this one.").invalid_status(400)];
 pub(crate) const KEYRING: &[Param] = &[
     DC,
@@ -351,7 +351,7 @@ pub(in crate::http) const UPSTREAMS: &[Param] =
 pub(in crate::http) const DEFAULT_ALLOW: &[Param] =
     &[Param::new("default-allow", Flag, "Also the services for which no intention decides.")];
 /// Selects intentions.
-pub const MATCH: &[Param] = &[
+pub(crate) const MATCH: &[Param] = &[
     Param::new("by", Word(&["source", "destination"]), "Whether the names are sources or destinations.")
         .required()
         .invalid_status(500),
@@ -361,8 +361,8 @@ pub(crate) const INTENTION_CHECK: &[Param] = &[
     Param::new("source", Text, "The service that connects.").required(),
     Param::new("destination", Text, "The service that is connected to.").required(),
 ];
-pub const METRICS: &[Param] = &[Param::new("format", Text, "`prometheus` for Prometheus' text format.")];
-pub const LOG: &[Param] = &[
+pub(crate) const METRICS: &[Param] = &[Param::new("format", Text, "`prometheus` for Prometheus' text format.")];
+pub(crate) const LOG: &[Param] = &[
     Param::new(
         "loglevel",
         Word(&["trace", "debug", "info", "warn", "error"]),
@@ -371,9 +371,9 @@ pub const LOG: &[Param] = &[
     .invalid_status(400),
     Param::new("logjson", Flag, "Each line is a JSON object."),
 ];
-pub const WAN: &[Param] =
+pub(crate) const WAN: &[Param] =
     &[Param::new("wan", Text, "If not empty, uses the WAN pool: the servers of all datacenters.")];
-pub const MEMBERS: &[Param] =
+pub(crate) const MEMBERS: &[Param] =
     &[Param::new("segment", Word(&["", "_all"]), "Segments are not supported: both values return all members.")
         .invalid_status(500)];
 pub(crate) const READY: &[Param] = &[Param::new("quorum", Flag, "A server must also be part of a quorum now.")];
@@ -386,36 +386,39 @@ pub(crate) const REPORT: &[Param] =
     &[Param::new("report", Flag, "Respond with what has changed; an addition to Consul's API.")];
 const OWN_NODE: Param =
     Param::new("node", Text, "The request is refused unless it reaches this node's agent.").invalid_status(400);
-pub const MAINTENANCE: &[Param] = &[
+pub(crate) const MAINTENANCE: &[Param] = &[
     OWN_NODE,
     Param::new("enable", Boolean, "Whether maintenance begins or ends.").required().invalid_status(400),
     Param::new("reason", Text, "The reason, for other users."),
 ];
-pub const DRAIN: &[Param] = &[
+pub(crate) const DRAIN: &[Param] = &[
     OWN_NODE,
     Param::new("reason", Text, "The reason, for other users."),
     Param::new("for", Duration, "The drain ends by itself after this time.").invalid_status(400),
     Param::new("min-available", Number, "Minimum number of passing instances that each affected service must keep.")
         .invalid_status(400),
 ];
-pub const REGISTER: &[Param] = &[
+pub(crate) const REGISTER: &[Param] = &[
     Param::new("check-node-address", Flag, "TCP checks of the service's port at 127.0.0.1 go to the node's address."),
     Param::new("replace-existing-checks", Text, "Empty or `true`: checks that are not in this definition are removed."),
     Param::new("token", Text, "The ACL token that the agent stores and uses to sync the service."),
 ];
 pub(crate) const NOTE: &[Param] = &[Param::new("note", Text, "Becomes the check's output.")];
 /// Filters the list of tokens.
-pub const TOKENS: &[Param] = &[
+pub(crate) const TOKENS: &[Param] = &[
     Param::new("policy", Text, "Only tokens that name the policy with this id.").invalid_status(500),
     Param::new("role", Text, "Only tokens with the role of this id.").invalid_status(500),
     Param::new("authmethod", Text, "Only tokens created by this auth method."),
     Param::new("servicename", Text, "Only tokens with this service identity."),
 ];
-pub const ROLES: &[Param] = &[Param::new("policy", Text, "Only roles with the policy of this id.").invalid_status(500)];
+pub(crate) const ROLES: &[Param] =
+    &[Param::new("policy", Text, "Only roles with the policy of this id.").invalid_status(500)];
 /// Filters the list of binding rules.
-pub const RULES: &[Param] = &[Param::new("authmethod", Text, "Only rules of this auth method.")];
-pub(crate) const EXPANDED: &[Param] = &[Param::new("expanded", Flag, "Includes the token's effective policies and roles.")];
-pub const MACHINES: &[Param] = &[Param::new("machines", Switch, "Also deletes the tokens and nodes of its machines.")];
+pub(crate) const RULES: &[Param] = &[Param::new("authmethod", Text, "Only rules of this auth method.")];
+pub(crate) const EXPANDED: &[Param] =
+    &[Param::new("expanded", Flag, "Includes the token's effective policies and roles.")];
+pub(crate) const MACHINES: &[Param] =
+    &[Param::new("machines", Switch, "Also deletes the tokens and nodes of its machines.")];
 /// The access whose decision is to be explained.
 pub(crate) const WHY: &[Param] = &[
     Param::new("resource", Text, "The resource type as written in rules, such as `key`.")
@@ -425,7 +428,7 @@ pub(crate) const WHY: &[Param] = &[
     Param::new("access", Word(&["read", "list", "write"]), "The access level to check.").required().invalid_status(400),
     Param::new("accessor", Text, "The accessor ID of the token; by default the caller's."),
 ];
-pub const FORMAT: &[Param] = &[Param::new("format", Text, "`text` for plain text.")];
+pub(crate) const FORMAT: &[Param] = &[Param::new("format", Text, "`text` for plain text.")];
 pub(crate) const PRETTY: Param = Param::new("pretty", Flag, "Indented by four spaces, with a newline at the end.");
 
 /// The ids in paths, by the names that patterns use.

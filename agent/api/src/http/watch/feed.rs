@@ -111,10 +111,6 @@ impl Feed {
         self.watches.iter().map(|state| state.rows.len()).sum()
     }
 
-    pub fn is_empty(&self) -> bool {
-        self.len() == 0
-    }
-
     /// Resumes after the last event that the client has. Returns `false` if the watches differ, or if too much was
     /// forgotten.
     pub fn resume(&mut self, position: Position, watches: &[Watch]) -> bool {

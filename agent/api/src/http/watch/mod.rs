@@ -66,7 +66,7 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use std::collections::BTreeSet;
 
 /// Maximum number of watches in one stream.
-pub const WATCHES_MAX: usize = 2048;
+pub(crate) const WATCHES_MAX: usize = 2048;
 
 /// Maximum size in bytes of the options and headers of a stream, counted once for each watch.
 const OPTIONS_MAX: usize = 2 << 20;

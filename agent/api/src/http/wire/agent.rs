@@ -51,7 +51,7 @@ pub struct AgentService<'a> {
 impl<'a> AgentService<'a> {
     /// `content_hash` is shown for a single service only; empty leaves it out.
     #[must_use]
-    pub fn of(service: &'a Service, datacenter: &'a str, content_hash: &'a str) -> Self {
+    pub(crate) fn of(service: &'a Service, datacenter: &'a str, content_hash: &'a str) -> Self {
         let Service {
             node: _,
             id,

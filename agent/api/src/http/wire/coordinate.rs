@@ -38,7 +38,7 @@ pub struct WirePlace<'a> {
 
 impl<'a> WirePlace<'a> {
     /// A coordinate with a given name instead of the node's.
-    pub fn named(node: &'a str, coordinate: &'a Coordinate) -> Self {
+    pub(crate) fn named(node: &'a str, coordinate: &'a Coordinate) -> Self {
         Self { node, segment: "", coord: coordinate.into() }
     }
 }

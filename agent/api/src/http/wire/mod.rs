@@ -115,7 +115,7 @@ impl Encoded {
     }
 
     /// Rows for another agent, not for clients of the HTTP API.
-    pub fn bytes(body: Vec<u8>) -> Self {
+    pub(crate) fn bytes(body: Vec<u8>) -> Self {
         Self { status: 200, content_type: None, body: body.into(), gzip: false, headers: &[] }
     }
 

@@ -164,7 +164,7 @@ impl WireTrouble {
     }
 
     /// The services that it affects.
-    pub fn services(&self) -> impl Iterator<Item = &String> {
+    pub(crate) fn services(&self) -> impl Iterator<Item = &String> {
         (self.kind == Self::SERVICE).then_some(&self.service).into_iter().chain(&self.touches)
     }
 

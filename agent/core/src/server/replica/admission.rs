@@ -37,7 +37,7 @@ impl Admission {
 
 impl Replica {
     /// Proposes a client's command, or queues it if it may change config entries. The ticket is answered with its outcome.
-    pub fn write(&mut self, ticket: Ticket, command: Command, now: Instant) {
+    pub(crate) fn write(&mut self, ticket: Ticket, command: Command, now: Instant) {
         let changes_entries = matches!(
             command,
             Command::Mesh(_)

@@ -41,7 +41,7 @@ impl Ticks {
 
 impl Replica {
     /// Runs the ticks that are due.
-    pub fn timer(&mut self, now: Instant) {
+    pub(crate) fn timer(&mut self, now: Instant) {
         if now < self.ticks.next {
             return;
         }

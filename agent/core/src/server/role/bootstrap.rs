@@ -34,7 +34,7 @@ impl Role {
 
     /// A message about bootstrapping. Servers that lag are still answered after the start. Messages that arrive while
     /// the cluster id is being written are dropped; they are repeated.
-    pub fn bootstrap(&mut self, message: BootstrapMessage, now: Instant, effects: &mut Vec<Effect>) {
+    pub(crate) fn bootstrap(&mut self, message: BootstrapMessage, now: Instant, effects: &mut Vec<Effect>) {
         let is_writing = self.recovering.is_some() || (self.cluster.is_some() && !self.bootstrap.has_joined());
         if is_writing || self.bootstrap_obstacle().is_some() {
             return;

@@ -47,7 +47,13 @@ enum Goal {
 
 impl Role {
     /// Hands leadership to a voter, or to the one whose log reaches furthest.
-    pub(crate) fn transfer_leadership(&mut self, ticket: Ticket, to: Option<Uuid>, now: Instant, effects: &mut Vec<Effect>) {
+    pub(crate) fn transfer_leadership(
+        &mut self,
+        ticket: Ticket,
+        to: Option<Uuid>,
+        now: Instant,
+        effects: &mut Vec<Effect>,
+    ) {
         let Some(replica) = self.replica.as_ref().filter(|replica| replica.settled()) else {
             return effects.push(super::no_leader(ticket));
         };
@@ -64,7 +70,7 @@ impl Role {
     }
 
     /// Removes a server from the configuration.
-    pub fn remove_server(&mut self, ticket: Ticket, node: Uuid, now: Instant, effects: &mut Vec<Effect>) {
+    pub(crate) fn remove_server(&mut self, ticket: Ticket, node: Uuid, now: Instant, effects: &mut Vec<Effect>) {
         let Some(replica) = self.replica.as_ref().filter(|replica| replica.settled()) else {
             return effects.push(super::no_leader(ticket));
         };

@@ -50,7 +50,7 @@ impl Role {
 
     /// The reason to stop when a living server belongs to a later generation of this cluster: this server was given up.
     /// A cluster that still has its leader goes on all the same: then the recovery was the mistake.
-    pub fn given_up(&self, now: Instant) -> Option<String> {
+    pub(crate) fn given_up(&self, now: Instant) -> Option<String> {
         let ours = self.cluster?;
         if self.last_led_at.is_some_and(|last_led_at| now.since(last_led_at) < LEADERLESS_AFTER) {
             return None;
@@ -78,7 +78,7 @@ impl Role {
     ///
     /// # Errors
     /// [`ClusterRecoveryError`], as its variants say.
-    pub fn prospect(&self) -> Result<RecoveryPlan, ClusterRecoveryError> {
+    pub(crate) fn prospect(&self) -> Result<RecoveryPlan, ClusterRecoveryError> {
         let (Some(replica), Some(cluster)) = (&self.replica, self.cluster) else {
             return Err(ClusterRecoveryError::NoCluster);
         };
@@ -132,7 +132,7 @@ impl Role {
     }
 
     /// Recovers, if the situation is still the one that was confirmed. Answered once it is on the disk.
-    pub fn recover(&mut self, ticket: Ticket, confirm: &str, effects: &mut Vec<Effect>) {
+    pub(crate) fn recover(&mut self, ticket: Ticket, confirm: &str, effects: &mut Vec<Effect>) {
         if let Err(why) = self.begin_recovery(ticket, confirm, effects) {
             effects.push(Effect::Answer { ticket, answer: Answer::Recovery(Err(why)) });
         }

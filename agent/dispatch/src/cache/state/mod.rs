@@ -59,7 +59,7 @@ const IDLE: Duration = Duration::from_secs(3600);
 /// While fewer missing names are in use, one is subscribed to at its first query, so that an outage finds it known.
 const FEW_MISSING_NAMES: usize = 128;
 /// The age from which answers count as stale, as in Consul.
-pub const STALE: Duration = Duration::from_secs(5);
+pub(crate) const STALE: Duration = Duration::from_secs(5);
 
 /// The rows of a view, and the time since a leader last confirmed them.
 #[derive(Clone, Debug)]
@@ -122,7 +122,7 @@ pub(crate) fn row_count(store: &Store) -> usize {
 
 /// Reading.
 impl Entries {
-    pub const fn is_empty(&self) -> bool {
+    pub(crate) const fn is_empty(&self) -> bool {
         self.subscribed_views == 0
     }
 
@@ -141,7 +141,7 @@ impl Entries {
     }
 
     /// A view as it was last known, for when no server responds.
-    pub fn last(&mut self, scope: &Scope, now: Instant) -> Option<CachedRows> {
+    pub(crate) fn last(&mut self, scope: &Scope, now: Instant) -> Option<CachedRows> {
         let view = self.views.get_mut(scope).filter(|view| view.is_fallback(self.position.confirmed))?;
         view.used = now;
         view.cached_rows(now)
@@ -373,7 +373,7 @@ impl Entries {
 /// Subscription.
 impl Entries {
     /// Subscribes to a view, or renews the subscription of an idle one.
-    pub fn want(&mut self, scope: Scope, now: Instant) {
+    pub(crate) fn want(&mut self, scope: Scope, now: Instant) {
         let mut view = self.detach(&scope, now);
         if !view.is_subscribed() {
             view.subscription = Subscription::Inactive;
@@ -417,7 +417,7 @@ impl Entries {
     }
 
     /// The current server does not watch this view.
-    pub fn refused(&mut self, scope: &Scope) {
+    pub(crate) fn refused(&mut self, scope: &Scope) {
         if let Some(view) = self.views.get_mut(scope) {
             view.watch = Watch::Refused;
             view.deactivate();

@@ -61,7 +61,7 @@ impl OwnWrite {
 
 impl Entries {
     /// Notes a write by this agent, which its clients expect to read at once.
-    pub const fn wrote(&mut self, now: Instant) {
+    pub(crate) const fn wrote(&mut self, now: Instant) {
         self.own_write = Some(OwnWrite { acknowledged: now, progress: Progress::Acknowledged });
     }
 

@@ -123,7 +123,7 @@ impl Federation {
     }
 
     /// Whether this server knows another datacenter.
-    pub fn has_others(&self) -> bool {
+    pub(crate) fn has_others(&self) -> bool {
         self.has_others.load(Ordering::Relaxed)
     }
 

@@ -34,7 +34,7 @@ impl Dispatcher {
     ///
     /// # Errors
     /// The reply to the client, when no server gives the archive.
-    pub async fn save(&self, consistency: Consistency, token: &str) -> Result<(Saved, ChannelBody), Reply> {
+    pub(crate) async fn save(&self, consistency: Consistency, token: &str) -> Result<(Saved, ChannelBody), Reply> {
         let permit = self.backup_permit().ok_or_else(too_many_backups)?;
         let until = clock::now() + CALL_TIMEOUT;
         let token = self.speakers.secret_for(token);

@@ -32,16 +32,13 @@ use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_catalog::model::Secret;
-use lictor_catalog::{Command, NodeCoordinate};
 use lictor_config::{AgentToken, AgentTokens};
-use lictor_core::effect::{Answer, PushResult};
+use lictor_core::effect::Answer;
 use lictor_core::order::Reloaded;
 use lictor_core::view::View;
-use lictor_dispatch::cache::lookup;
 use lictor_dispatch::cache::state::ClientCache;
 use lictor_dispatch::host::Host;
 use lictor_dispatch::state::State;
-use lictor_dispatch::sync::{self, Submitter};
 use lictor_dispatch::tasks::dependencies::Dependencies;
 use lictor_dispatch::{authorize, dispatch};
 use percent_encoding::percent_decode_str;
@@ -143,7 +140,7 @@ impl Dispatcher {
     }
 
     /// Records that a client depends on a service.
-    pub fn depends(&self, client: IpAddr, service: &str) {
+    pub(crate) fn depends(&self, client: IpAddr, service: &str) {
         if self.handle.facts.config.ui.dependencies {
             self.dependencies.ask(&self.handle.local.load(), client, service, clock::now());
         }
@@ -181,7 +178,7 @@ impl Dispatcher {
     }
 
     /// Responds to a request that is refused before it is routed.
-    pub fn refuse(&self, method: Method, path: &str, from: Option<IpAddr>, reply: Reply) -> Reply {
+    pub(crate) fn refuse(&self, method: Method, path: &str, from: Option<IpAddr>, reply: Reply) -> Reply {
         if let Some(audit) = &self.audit {
             audit.refused(method, path, from, reply.status);
         }
@@ -189,7 +186,7 @@ impl Dispatcher {
     }
 
     /// Serves a request from an HTTP listener, or from this agent itself.
-    pub async fn serve(&self, mut call: Call) -> Reply {
+    pub(crate) async fn serve(&self, mut call: Call) -> Reply {
         let start = clock::now();
         // Without it, the reads of all sidecars can share a response.
         let claimed = call.params.remove("caller");
@@ -281,12 +278,6 @@ impl Dispatcher {
         }
     }
 
-    /// Applies a command through the leader, wherever it is. The command must be safe to repeat, as those of
-    /// anti-entropy are.
-    pub async fn submit(&self, command: Command, by: Submitter<'_>) -> PushResult {
-        sync::submit(self, command, by, || {}).await
-    }
-
     /// Replaces one of the agent's own tokens. If anti-entropy uses it, writes that were denied are retried at once.
     async fn set_token(&self, which: AgentToken, secret: Secret, deadline: Instant) -> Answer {
         if let Some(file) = &self.tokens {
@@ -320,11 +311,6 @@ impl Dispatcher {
         if (old.agent, old.default, old.files) != (new.agent, new.default, new.files) {
             self.handle.act(AgentAction::Resync, deadline).await;
         }
-    }
-
-    /// This node's network coordinate, which most cached views lack.
-    pub fn place(&self) -> Option<NodeCoordinate> {
-        lookup::own_coordinate(self)
     }
 
     /// Counts a request to another server.

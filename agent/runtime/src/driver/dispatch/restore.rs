@@ -31,7 +31,7 @@ type SavedFile = Option<(String, String)>;
 
 impl Dispatcher {
     /// Replaces the catalog by the archive in a body, once all of it was found valid. `token`: that of the client.
-    pub async fn restore(&self, body: Incoming, token: &str) -> Reply {
+    pub(crate) async fn restore(&self, body: Incoming, token: &str) -> Reply {
         let Some(_permit) = self.backup_permit() else { return too_many_backups() };
         let facts = Arc::clone(&self.handle.facts);
         let unpack = move |input| {

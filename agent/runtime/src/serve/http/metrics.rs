@@ -44,7 +44,7 @@ impl MetricsStream {
 }
 
 /// The last complete interval, as a text for people.
-pub fn dump(handle: &Handle) -> String {
+pub(crate) fn dump(handle: &Handle) -> String {
     wire::dump(&handle.survey(|context| handle.meter.interval(context)), &handle.telemetry.load())
 }
 

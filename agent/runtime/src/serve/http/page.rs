@@ -94,7 +94,7 @@ const VIEWS: [&str; 8] = ["services", "intentions", "nodes", "keys", "sessions",
 const SIZE_MAX: u64 = 16 << 20;
 
 /// HTML attributes with what the UI must know before it has a token. Only the node's name needs escaping.
-pub fn about(config: &Resolved) -> String {
+pub(crate) fn about(config: &Resolved) -> String {
     let datacenter = &config.datacenter;
     let domain = config.dns_config.domain.trim_end_matches('.');
     let acl = if config.acl.enabled { "on" } else { "" };
@@ -103,7 +103,7 @@ pub fn about(config: &Resolved) -> String {
 }
 
 /// Responds to a request for the web UI; `None` if it is for something else. `attributes` is the result of [`about`].
-pub async fn answer(
+pub(crate) async fn answer(
     config: &UiConfig,
     attributes: &str,
     method: Method,

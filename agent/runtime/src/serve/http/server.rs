@@ -55,7 +55,7 @@ const PLAIN_REFUSED: &str = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nCo
                              Client sent an HTTP request to an HTTPS server.\n";
 
 /// Serves a TCP port until the task is dropped; over HTTPS if there is `tls`.
-pub async fn serve_tcp(
+pub(crate) async fn serve_tcp(
     listener: TcpListener,
     dispatcher: Arc<Dispatcher>,
     connections: Arc<ConnectionLimiter>,

@@ -52,7 +52,7 @@ enum WatchUpdate {
 }
 
 /// Opens a stream.
-pub fn open(dispatcher: &Arc<Dispatcher>, subscription: Subscription) -> Result<EventStream, TooManyStreams> {
+pub(crate) fn open(dispatcher: &Arc<Dispatcher>, subscription: Subscription) -> Result<EventStream, TooManyStreams> {
     let watches = subscription.watches.clone();
     let slot = dispatcher.streams.register(dispatcher.rng().number(), subscription)?;
     let (sender, updates) = mpsc::channel(QUEUE_MAX);

@@ -102,7 +102,7 @@ pub(super) struct Connection {
 }
 
 /// Serves the port until the task is dropped, or the agent is about to stop.
-pub async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
+pub(crate) async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
     let roots_deadline = clock::now() + ROOTS_TIMEOUT;
     let mut slots = Slots::default();
     let bytes = Arc::new(Semaphore::new(BYTES_MAX));
