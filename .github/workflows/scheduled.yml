@@ -15,10 +15,6 @@ jobs:
           - script: oldest-rust
           - script: seeds
           - script: drills
-          # An upgrade that raises the feature level.
-          - script: drills
-            prepare: ln -s "$(.ci/support/lib/released-binary.sh 9b0f7030)" released-lictor
-            arguments: released-lictor
           - script: diagrams
             packages: chromium npm
           - script: windows
@@ -66,9 +62,6 @@ jobs:
           - script: no-gossip
             binary: true
             packages: haproxy
-            # The last release below feature level 15.
-            prepare: ln -s "$(.ci/support/lib/released-binary.sh 9b0f7030)" released-lictor
-            arguments: released-lictor
           - script: orchestrators
             binary: true
             packages: containernetworking-plugins iptables
@@ -89,8 +82,8 @@ jobs:
           - script: runbooks
             binary: true
             packages: prometheus
-            # The last release whose secure clusters need an update.
-            prepare: ln -s "$(.ci/support/lib/released-binary.sh 9b0f7030)" released-lictor
+            # The upgrade from the latest release, and the rollback to it.
+            prepare: ln -s "$(.ci/support/lib/released-binary.sh)" released-lictor
             arguments: $RANDOM released-lictor
           - script: arm64
             packages: gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user-static

@@ -39,12 +39,10 @@ invite() {
 }
 
 start_applications() {
-  # The Service `lictor` of the released chart lacks the server port.
-  local server=${released:+-server=lictor-server.lictor.svc}
-  block kubernetes.md "Run an application" | sed "s/-no-gossip/& $server/" | bash -e >>guide.log
+  guide "Run an application"
   block kubernetes.md "Run an application" 2 | kubectl apply -f -
   kubectl create secret generic caller-invitation \
-    --from-literal=invitation="$(lictor secure join-token -group=caller -no-gossip ${server:+"$server"} | cut -d= -f2)"
+    --from-literal=invitation="$(lictor secure join-token -group=caller -no-gossip | cut -d= -f2)"
   create_token classic
   apply classic
   apply caller
@@ -97,7 +95,6 @@ test_updates() {
 
 test_shared_port() {
   while_calling "the opening of the shared port" guide "Register without a sidecar"
-  [[ -z $released ]] || await "the upgrade is finished" lictor operator upgrade finish
   create_token orders
   apply orders
   rolled_out orders

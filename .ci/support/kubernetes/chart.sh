@@ -9,20 +9,20 @@ readiness_after() {
   expect "$1 after helm ${*:2}" test "$path" = "/v1/agent/$1"
 }
 
-# test_kept_readiness CHART PATH: upgrades from a chart whose probe has this path.
+# test_kept_readiness CHART: upgrades from this chart.
 test_kept_readiness() {
   # The volumes are for the servers that run.
   local no_volumes=--set=server.storageClass=none values
   local upgrade=(upgrade lictor "$here/../dist/chart" "$no_volumes")
-  readiness_after "$2" install lictor "$1" --create-namespace $no_volumes
+  readiness_after 'ready?quorum' install lictor "$1" --create-namespace $no_volumes
   for values in --reuse-values --reset-values; do
-    readiness_after "$2" "${upgrade[@]}" $values
-    readiness_after "$2" "${upgrade[@]}" $values
-    readiness_after "$2" rollback lictor 1
+    readiness_after 'ready?quorum' "${upgrade[@]}" $values
+    readiness_after 'ready?quorum' "${upgrade[@]}" $values
+    readiness_after 'ready?quorum' rollback lictor 1
   done
   # As when its volumes are enlarged.
   kubectl delete statefulset --namespace upgrades lictor-server >/dev/null
-  readiness_after "$2" "${upgrade[@]}"
+  readiness_after 'ready?quorum' "${upgrade[@]}"
   readiness_after 'ready?quorum' "${upgrade[@]}" --set server.readyWithoutQuorum=false
   readiness_after 'ready?quorum' "${upgrade[@]}"
   readiness_after ready "${upgrade[@]}" --set server.readyWithoutQuorum=true
@@ -31,13 +31,9 @@ test_kept_readiness() {
 }
 
 test_chart_upgrades() {
-  local commit
-  for commit in 985e917d aa293533; do
-    git -C "$here/.." archive --prefix=$commit/ $commit:dist/chart | tar -xm
-  done
-  test_kept_readiness ./985e917d ready
-  test_kept_readiness ./aa293533 'ready?quorum'
-  test_kept_readiness "$here/../dist/chart" 'ready?quorum'
+  git -C "$here/.." archive --prefix=released-chart/ "$released_commit:dist/chart" | tar -xm
+  test_kept_readiness ./released-chart
+  test_kept_readiness "$here/../dist/chart"
   expect "a template needs a quorum" prints 'ready\?quorum"' helm template "$here/../dist/chart"
   expect "unless the value is set" prints 'agent/ready"' helm template "$here/../dist/chart" --set server.readyWithoutQuorum=true
 }

@@ -77,7 +77,7 @@ reconnect() {
   await "three voters" voters 3
 }
 
-# A Corefile that was written for the first chart has only the address of lictor-dns.
+# The release was installed with `readyWithoutQuorum`, as for a Corefile that has only the address of lictor-dns.
 test_kept_dns() {
   cut_off 0 1
   await "the quorum is lost" prints 'error: 503' get 'agent/ready?quorum'

@@ -120,12 +120,6 @@ END
   await_step servers.md#upgrade 6
   expect "it shows one version" test "$(wc -l <step.log)" = 1
   expect "the upgrade is finished" lictor operator upgrade finish
-  if [[ $previous != "$binary" ]]; then
-    choose_server
-    scenario_renew
-    step reference/earlier-builds.md#update-a-secure-cluster 2
-    restart_servers
-  fi
 }
 
 scenario_replace_server() {
@@ -492,10 +486,6 @@ scenario_damaged_disk() {
 scenario_prometheus() {
   local prometheus
   cp "$here/../dist/monitoring/alerts.yml" .
-  if [[ ! -f secure/operator/prometheus.yml && $previous != "$binary" ]]; then
-    block reference/metrics.md Prometheus |
-      sed "s/targets: .*/targets: [$(printf '"%s.example.com:8501",' "${servers[@]}")]/" >secure/operator/prometheus.yml
-  fi
   echo 'global: {scrape_interval: 2s}' >>secure/operator/prometheus.yml
   step monitoring.md#scrape-with-prometheus 1 2
   prometheus=$!
