@@ -32,13 +32,8 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: No server that Prometheus reaches is the leader. Without one, nothing can be written.
-      # The leader of an earlier release has only the counts, here and below.
       - alert: LictorServiceUnavailable
-        expr: |
-          max by (job, namespace, cluster, datacenter, service) (lictor:trouble{cause="unavailable"}) > 0
-          or (max by (job, namespace, cluster, datacenter) (consul_lictor_services_unavailable)
-            or max by (job, namespace, cluster, datacenter) (last_over_time(consul_lictor_services_unavailable[3m]))) > 0
-          unless on (job, namespace, cluster, datacenter) lictor:trouble
+        expr: max by (job, namespace, cluster, datacenter, service) (lictor:trouble{cause="unavailable"}) > 0
         for: 2m
         labels: { severity: critical }
         annotations:
@@ -89,11 +84,7 @@ groups:
         annotations:
           summary: 'Prometheus cannot scrape {{ $labels.instance }}.'
       - alert: LictorMemberFailed
-        expr: |
-          max by (job, namespace, cluster, datacenter, node) (lictor:trouble{cause="failed"}) > 0
-          or (max by (job, namespace, cluster, datacenter) (consul_lictor_members{status="failed"})
-            or max by (job, namespace, cluster, datacenter) (last_over_time(consul_lictor_members{status="failed"}[3m]))) > 0
-          unless on (job, namespace, cluster, datacenter) lictor:trouble
+        expr: max by (job, namespace, cluster, datacenter, node) (lictor:trouble{cause="failed"}) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -101,11 +92,7 @@ groups:
             {{ with $labels.node }}The agent on {{ . }} has failed.{{ else }}Unnamed agents that have failed: {{ $value }}.{{ end }}
             `lictor force-leave` removes one that is gone. A server then needs a replacement.
       - alert: LictorTrouble
-        expr: |
-          max by (job, namespace, cluster, datacenter, kind, service, node) (lictor:trouble{cause="critical"}) > 0
-          or (max by (job, namespace, cluster, datacenter, kind) (consul_lictor_troubles{status="critical"})
-            or max by (job, namespace, cluster, datacenter, kind) (last_over_time(consul_lictor_troubles{status="critical"}[3m]))) > 0
-          unless on (job, namespace, cluster, datacenter) lictor:trouble
+        expr: max by (job, namespace, cluster, datacenter, kind, service, node) (lictor:trouble{cause="critical"}) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
@@ -121,12 +108,8 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: If one more server fails, nothing can be written. Repair or replace the missing servers.
-      # Unlike the named series, the gauge of Autopilot has no label `datacenter` of its own.
       - alert: LictorServerUnhealthy
-        expr: |
-          max by (job, namespace, cluster, datacenter, node) (lictor:trouble{cause="unhealthy"}) > 0
-          or min by (job, namespace, cluster, datacenter) (consul_autopilot_healthy) == 0
-          unless on (job, namespace, cluster) lictor:trouble
+        expr: max by (job, namespace, cluster, datacenter, node) (lictor:trouble{cause="unhealthy"}) > 0
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -98,47 +98,13 @@ tests:
             exp_annotations:
               summary: Prometheus has no metrics of any server. Check its token, and `telemetry` on the servers.
 
-  - name: a dead machine with the only instance of a service is reported by an earlier release, across a change of the leader
-    interval: 1m
-    input_series:
-      - { series: 'consul_lictor_services_unavailable{cluster="a", instance="1"}', values: 0x20 }
-      - { series: 'consul_lictor_members{cluster="a", instance="1", status="failed"}', values: 0x20 }
-      - { series: 'consul_lictor_members{cluster="a", instance="1", status="left"}', values: 3x20 }
-      - { series: 'consul_lictor_troubles{cluster="a", instance="1", kind="service", status="warning"}', values: 2x20 }
-      - { series: 'consul_lictor_services_unavailable{cluster="b", instance="2"}', values: 1x13 stale }
-      - { series: 'consul_lictor_services_unavailable{cluster="b", instance="3"}', values: _x16 1x4 }
-      - { series: 'consul_lictor_members{cluster="b", instance="2", status="failed"}', values: 1x13 stale }
-      - { series: 'consul_lictor_members{cluster="b", instance="3", status="failed"}', values: _x16 1x4 }
-      - { series: 'consul_lictor_troubles{cluster="b", instance="2", kind="node", status="critical"}', values: 1x13 stale }
-      - { series: 'consul_lictor_troubles{cluster="b", instance="3", kind="node", status="critical"}', values: _x16 1x4 }
-    alert_rule_test:
-      - alertname: LictorServiceUnavailable
-        eval_time: 17m
-        exp_alerts:
-          - exp_labels: { severity: critical, cluster: b }
-            exp_annotations:
-              summary: 'Unnamed services that are down: 1. `lictor troubles` shows the causes.'
-      - alertname: LictorMemberFailed
-        eval_time: 17m
-        exp_alerts:
-          - exp_labels: { severity: warning, cluster: b }
-            exp_annotations:
-              summary: 'Unnamed agents that have failed: 1. `lictor force-leave` removes one that is gone. A server then needs a replacement.'
-      - alertname: LictorTrouble
-        eval_time: 17m
-        exp_alerts:
-          - exp_labels: { severity: warning, cluster: b, kind: node }
-            exp_annotations: { summary: 'Unnamed critical troubles of the kind node: 1. `lictor troubles` shows the details.' }
-
   - name: each outage has its own alert, which outlasts an election, whatever labels the targets have
     interval: 1m
     input_series:
-      - { series: 'consul_lictor_services_unavailable{instance="1", service="lictor"}', values: 1x4 2x5 stale }
       - { series: 'consul_lictor_trouble{instance="1", service="lictor", cause="unavailable"}', values: 0x10 stale }
       - { series: 'consul_lictor_trouble{instance="1", service="lictor", cause="unavailable", service_name="demo"}', values: 1x10 stale }
       - { series: 'consul_lictor_trouble{instance="1", service="lictor", cause="unavailable", service_name="pay"}', values: _x5 1x5 stale }
       - { series: 'consul_lictor_trouble{instance="1", service="lictor", cause="below-minimum", service_name="pay"}', values: _x5 1x5 stale }
-      - { series: 'consul_lictor_services_unavailable{instance="2", service="lictor"}', values: _x13 1x5 }
       - { series: 'consul_lictor_trouble{instance="2", service="lictor", cause="unavailable"}', values: _x13 0x5 }
       - { series: 'consul_lictor_trouble{instance="2", service="lictor", cause="unavailable", service_name="pay"}', values: _x13 1x5 }
     alert_rule_test:
@@ -186,8 +152,6 @@ tests:
       - { series: 'consul_lictor_trouble{cause="failed", kind="node", node_name="s3"}', values: 1x20 stale }
       - { series: 'consul_lictor_trouble{cause="critical", kind="node", node_name="s3"}', values: 1x20 stale }
       - { series: 'consul_lictor_trouble{cause="unhealthy", kind="server", node_name="s3", datacenter="dc1"}', values: 1x20 stale }
-      - { series: 'consul_lictor_members{status="failed"}', values: 1x20 stale }
-      - { series: 'consul_autopilot_healthy', values: 0x20 stale }
     promql_expr_test:
       - { expr: 'ALERTS{alertname!="LictorNoMetrics"}', eval_time: 25m, exp_samples: [] }
     alert_rule_test:
@@ -212,12 +176,12 @@ tests:
     interval: 1m
     input_series:
       - { series: 'consul_autopilot_failure_tolerance{cluster="healthy"}', values: 1x10 }
-      - { series: 'consul_autopilot_healthy{cluster="healthy"}', values: 1x10 }
+      - { series: 'consul_lictor_trouble{cluster="healthy", cause="unhealthy", kind="server"}', values: 0x10 }
       - { series: 'consul_raft_peers{cluster="healthy"}', values: 3x10 }
       - { series: 'consul_autopilot_failure_tolerance{cluster="single"}', values: 0x10 }
       - { series: 'consul_raft_peers{cluster="single"}', values: 1x10 }
       - { series: 'consul_autopilot_failure_tolerance{cluster="degraded"}', values: 0x10 }
-      - { series: 'consul_autopilot_healthy{cluster="degraded"}', values: 0x10 }
+      - { series: 'consul_lictor_trouble{cluster="degraded", cause="unhealthy", kind="server"}', values: 1x10 }
       - { series: 'consul_raft_peers{cluster="degraded"}', values: 3x10 }
       - { series: 'consul_autopilot_failure_tolerance{cluster="shrunk"}', values: 0x10 }
       - { series: 'consul_raft_peers{cluster="shrunk"}', values: 2x10 }
