@@ -12,12 +12,9 @@
 {{- $_ := set $it "preStop" (list "sh" "-c" (.Files.Get "stop.sh") "stop.sh" .Release.Namespace $set) }}
 {{- $readyWithoutQuorum := .Values.server.readyWithoutQuorum }}
 {{- if not (kindIs "bool" $readyWithoutQuorum) }}
-{{- /* The ConfigMap has the installed choice. Servers of the chart that had no ConfigMap stayed ready. */}}
-{{- with lookup "v1" "ConfigMap" .Release.Namespace $set }}
-{{- $readyWithoutQuorum = eq (get .data "readyWithoutQuorum") "true" }}
-{{- else }}
-{{- $readyWithoutQuorum = not (empty (lookup "v1" "Service" .Release.Namespace $set)) }}
-{{- end }}
+{{- /* The ConfigMap has the installed choice. */}}
+{{- $installed := (lookup "v1" "ConfigMap" .Release.Namespace $set).data | default dict }}
+{{- $readyWithoutQuorum = eq (get $installed "readyWithoutQuorum") "true" }}
 {{- end }}
 {{- $_ := set $it "readyWithoutQuorum" $readyWithoutQuorum }}
 {{- $servers := dict "matchLabels" (include "lictor.selector" $it | fromYaml) }}
@@ -38,8 +35,6 @@ kind: ConfigMap
 metadata: {{- include "lictor.metadata" $it | nindent 2 }}
 data:
   size.hcl: bootstrap_expect = {{ int .Values.server.replicas }}
-  # For pods of the previous chart that restart during an upgrade.
-  replicas: {{ int .Values.server.replicas | quote }}
   readyWithoutQuorum: {{ quote $readyWithoutQuorum }}
 ---
 apiVersion: apps/v1
