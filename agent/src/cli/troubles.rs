@@ -8,6 +8,7 @@ use crate::cli::args::text;
 use clap::{ArgMatches, Command};
 use lictor_api::http::wire::{ServiceHealth, WireTrouble};
 use lictor_base::list::examples;
+use lictor_catalog::model::CheckId;
 use lictor_client::{Agent as _, Request};
 use lictor_dispatch::dispatch::troubles::PATH;
 use serde::{Deserialize, Serialize};
@@ -30,19 +31,22 @@ pub(super) fn is_failed_agent(trouble: &WireTrouble) -> bool {
     trouble.kind == WireTrouble::NODE && trouble.check == "Serf Health Status"
 }
 
+fn title(trouble: &WireTrouble) -> &str {
+    if is_failed_agent(trouble) { "Agent failed" } else { &trouble.check }
+}
+
 fn row(trouble: &WireTrouble) -> Vec<String> {
     let name = match trouble.kind.as_str() {
         WireTrouble::SERVICE => &trouble.service,
         WireTrouble::CLUSTER => &trouble.kind,
         _ => &trouble.node,
     };
-    let check = if is_failed_agent(trouble) { "Agent failed" } else { &trouble.check };
     vec![
         trouble.status.clone(),
         trouble.since.clone(),
         name.clone(),
         table::clip(&effect(trouble), CELL_MAX),
-        table::clip(check, CELL_MAX),
+        table::clip(title(trouble), CELL_MAX),
         first_line(&trouble.output),
     ]
 }
@@ -73,7 +77,7 @@ fn remedies(troubles: &[WireTrouble]) -> String {
     let mut seen = BTreeSet::new();
     let advised = troubles.iter().filter(|trouble| !trouble.remedy.is_empty() && seen.insert(&trouble.remedy));
     let lines: Vec<_> =
-        advised.map(|trouble| table::printable(&format!("{}: {}", trouble.check, trouble.remedy))).collect();
+        advised.map(|trouble| table::printable(&format!("{}: {}", title(trouble), trouble.remedy))).collect();
     if lines.is_empty() { String::new() } else { format!("\n{}\n", lines.join("\n")) }
 }
 
@@ -107,7 +111,11 @@ pub(crate) fn changes_arguments(command: Command) -> Command {
     client::server_options(command.args([
         text("since", "TIME", "Only changes within this period (default 1h; 0 for all recorded changes)"),
         text("kind", "KIND", "Only changes of this kind: node, service, check, key or server"),
-        text("about", "NAME", "Only changes to this node, service, check or key, or under a key prefix ending in /"),
+        text(
+            "about",
+            "NAME",
+            "Only changes to this node, service, instance, check or key, or under a key prefix ending in /",
+        ),
         format::flag(),
     ]))
 }
@@ -122,6 +130,8 @@ struct Change {
     node: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     service: String,
+    #[serde(default, rename = "ServiceID", skip_serializing_if = "String::is_empty")]
+    service_id: String,
     #[serde(default, rename = "ID", skip_serializing_if = "String::is_empty")]
     id: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -136,15 +146,35 @@ struct Change {
 }
 
 impl Change {
-    fn row(self) -> Vec<String> {
-        let about = match self.kind.as_str() {
-            "key" => self.key,
-            "service" => format!("{} on {}", self.service, self.node),
+    fn row(&self) -> Vec<String> {
+        vec![self.time.clone(), self.kind.clone(), self.about(), self.outcome().to_owned(), first_line(&self.output)]
+    }
+
+    fn about(&self) -> String {
+        match self.kind.as_str() {
+            "key" => self.key.clone(),
+            "service" => self.instance(&self.id),
             "check" if self.service.is_empty() => format!("{} of {}", self.name, self.node),
-            "check" => format!("{} on {}: {}", self.service, self.node, self.name),
-            _ => self.node,
-        };
-        vec![self.time, self.kind, about, self.to, first_line(&self.output)]
+            "check" => format!("{}: {}", self.instance(&self.service_id), self.name),
+            _ => self.node.clone(),
+        }
+    }
+
+    fn instance(&self, id: &str) -> String {
+        if id.is_empty() || id == self.service {
+            return format!("{} on {}", self.service, self.node);
+        }
+        format!("{} ({id}) on {}", self.service, self.node)
+    }
+
+    /// The end of maintenance says nothing about the other checks, so it is not shown as `passing`.
+    fn outcome(&self) -> &str {
+        let is_maintenance = self.kind == "check" && CheckId::from(self.id.as_str()).is_maintenance();
+        match self.to.as_str() {
+            "passing" if is_maintenance => "out of maintenance",
+            _ if is_maintenance => "in maintenance",
+            outcome => outcome,
+        }
     }
 }
 
@@ -161,6 +191,6 @@ pub(crate) fn changes(matches: &ArgMatches, environment: &Environment) -> Result
     if format == Format::Json {
         return Ok(format::json(&changes));
     }
-    let rows: Vec<Vec<String>> = changes.into_iter().map(Change::row).collect();
+    let rows: Vec<Vec<String>> = changes.iter().map(Change::row).collect();
     Ok(Output::table(table::render(&["Time", "Kind", "About", "Is now", "Output"], &rows, environment.bold)))
 }

@@ -36,7 +36,7 @@ pub enum Event {
         /// The kind of change.
         turn: Turn,
     },
-    /// The status of a check changed.
+    /// The status of a check changed, below feature level 17.
     Check {
         /// The node of the check.
         node: NodeName,
@@ -66,6 +66,25 @@ pub enum Event {
         node: NodeName,
         /// The server's new state.
         state: ServerState,
+    },
+    /// The status of a check changed, or a new check does not pass.
+    CheckResult {
+        /// The node of the check.
+        node: NodeName,
+        /// The id of the check.
+        id: CheckId,
+        /// The name of the check.
+        name: Arc<str>,
+        /// The service that it is about; empty for the node.
+        service: ServiceName,
+        /// The instance that it is about; empty for the node.
+        instance: ServiceId,
+        /// The status until then; `None` if the check has had no other.
+        from: Option<Status>,
+        /// The status from then on.
+        to: Status,
+        /// The beginning of the output that came with it.
+        output: Arc<str>,
     },
 }
 
@@ -110,7 +129,7 @@ pub enum EventKind {
     Node,
     /// [`Event::Service`]
     Service,
-    /// [`Event::Check`]
+    /// [`Event::Check`] and [`Event::CheckResult`]
     Check,
     /// [`Event::Key`]
     Key,
@@ -145,7 +164,7 @@ impl Event {
         match self {
             Self::Node { .. } => EventKind::Node,
             Self::Service { .. } => EventKind::Service,
-            Self::Check { .. } => EventKind::Check,
+            Self::Check { .. } | Self::CheckResult { .. } => EventKind::Check,
             Self::Key { .. } => EventKind::Key,
             Self::Server { .. } => EventKind::Server,
         }

@@ -20,12 +20,17 @@ pub(super) fn entries(
     let every_write = kind.is_some() || about.is_some();
     let of_kind = |kind| {
         let mut keys = HashSet::new();
+        let mut checks = HashSet::new();
         let recent = store.journal.of(kind).filter(|entry| entry.unix_ms >= *since_ms);
         let matching = recent.filter(|entry| about.as_deref().is_none_or(|about| is_about(&entry.event, about)));
         let readable = matching.filter(|entry| is_readable(&entry.event, permissions));
-        // Unless the query is narrowed, list each key once: a busy key would hide everything else.
         let deduplicated = readable.filter(move |entry| match &entry.event {
+            // Unless the query is narrowed, list each key once: a busy key would hide everything else.
             Event::Key { key, .. } => every_write || keys.insert(Arc::clone(key)),
+            // Most checks are critical until they have run. That is listed only while no result has followed.
+            Event::CheckResult { node, id, from, output, .. } => {
+                checks.insert((node, id)) || from.is_some() || !output.is_empty()
+            }
             _ => true,
         });
         deduplicated.take(*limit)
@@ -44,6 +49,7 @@ fn is_about(event: &Event, about: &str) -> bool {
         Event::Node { node, .. } | Event::Server { node, .. } => is(node),
         Event::Service { node, id, service, .. } => is(node) || is(id) || is(service),
         Event::Check { node, id, service, .. } => is(node) || is(id) || is(service),
+        Event::CheckResult { node, id, service, instance, .. } => is(node) || is(id) || is(service) || is(instance),
         Event::Key { key, .. } => is(key) || about.ends_with('/') && folded(key).starts_with(about),
     }
 }
@@ -52,7 +58,7 @@ fn is_readable(event: &Event, permissions: &dyn Authorizer) -> bool {
     match event {
         Event::Node { node, .. } | Event::Server { node, .. } => permissions.node_read(node),
         Event::Service { node, service, .. } => permissions.node_read(node) && permissions.service_read(service),
-        Event::Check { node, service, .. } => {
+        Event::Check { node, service, .. } | Event::CheckResult { node, service, .. } => {
             permissions.node_read(node) && (service.is_empty() || permissions.service_read(service))
         }
         Event::Key { key, .. } => permissions.key_read(key),

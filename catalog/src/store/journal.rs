@@ -3,7 +3,7 @@
 use super::apply::Change;
 use super::history::truncate_output;
 use super::{Store, Watch};
-use crate::command::{CONDITIONS_LEVEL, JOURNAL_LEVEL};
+use crate::command::{CHECK_RESULTS_LEVEL, CONDITIONS_LEVEL, JOURNAL_LEVEL};
 use crate::model::{
     Check, Event, EventKind, Index, JournalEntry, NodeName, ServerState, Service, Status, Turn, folded,
 };
@@ -34,6 +34,23 @@ impl Journal {
     /// All entries, as they are written into snapshots.
     pub(super) fn all(&self) -> impl Iterator<Item = Arc<JournalEntry>> + use<> {
         self.0.clone().into_iter().flatten()
+    }
+
+    /// The entries with [`Event::CheckResult`], which snapshots keep in a table of their own.
+    pub(super) fn check_results(&self) -> Vector<Arc<JournalEntry>> {
+        self.0[EventKind::Check as usize].skip(self.first_check_result())
+    }
+
+    /// The journal without [`Self::check_results`].
+    pub(super) fn without_check_results(&self) -> Self {
+        let mut journal = self.clone();
+        journal.0[EventKind::Check as usize].truncate(self.first_check_result());
+        journal
+    }
+
+    /// The results follow all other entries of checks, since the feature level never falls.
+    fn first_check_result(&self) -> usize {
+        self.0[EventKind::Check as usize].iter().take_while(|entry| matches!(entry.event, Event::Check { .. })).count()
     }
 
     /// The index of the newest entry of one kind.
@@ -90,23 +107,47 @@ impl Store {
         });
     }
 
-    pub(super) fn journal_check(&mut self, check: &Check, from: Status, change: &mut Change) {
-        self.journal_event(change, || Event::Check {
-            node: check.node.clone(),
-            id: check.id.clone(),
-            name: truncate_output(&check.name).into(),
-            service: check.service_name.clone(),
-            from,
-            to: check.status,
-            output: truncate_output(&check.output).into(),
-        });
+    /// Records a write of a check, if it is news. Its history must include the write.
+    pub(super) fn journal_check(&mut self, old: Option<&Check>, check: &Check, change: &mut Change) {
+        match old {
+            Some(old) if old.status != check.status => self.journal_status(check, Some(old.status), change),
+            None if check.id.is_maintenance() => {
+                self.journal_maintenance(check, Status::Passing, Status::Critical, change);
+            }
+            _ if self.is_first_failure(old, check) => self.journal_status(check, None, change),
+            _ => {}
+        }
+    }
+
+    /// Whether a check that has never passed is new, or has its first output.
+    fn is_first_failure(&self, old: Option<&Check>, check: &Check) -> bool {
+        check.status != Status::Passing
+            && old.is_none_or(|old| old.output.is_empty() && !check.output.is_empty())
+            && self.history.of(&check.node.folded(), &check.id.folded()).len() == 1
+    }
+
+    fn journal_status(&mut self, check: &Check, from: Option<Status>, change: &mut Change) {
+        let node = check.node.clone();
+        let id = check.id.clone();
+        let name = truncate_output(&check.name).into();
+        let service = check.service_name.clone();
+        let to = check.status;
+        let output = truncate_output(&check.output).into();
+
+        if self.feature_level >= CHECK_RESULTS_LEVEL {
+            let instance = check.service_id.clone();
+            self.journal_event(change, || Event::CheckResult { node, id, name, service, instance, from, to, output });
+        } else if let Some(from) = from {
+            self.journal_event(change, || Event::Check { node, id, name, service, from, to, output });
+        }
     }
 
     /// If this is a maintenance check, records the start or end of maintenance as a change of status, with the reason
     /// as its output.
     pub(super) fn journal_maintenance(&mut self, check: &Check, from: Status, to: Status, change: &mut Change) {
         if self.feature_level >= CONDITIONS_LEVEL && check.id.is_maintenance() {
-            self.journal_check(&Check { status: to, output: check.notes.clone(), ..check.clone() }, from, change);
+            let result = Check { status: to, output: check.notes.clone(), ..check.clone() };
+            self.journal_status(&result, Some(from), change);
         }
     }
 

@@ -201,12 +201,7 @@ impl Store {
         if self.feature_level >= 2 && old.as_ref().is_none_or(|old| old.status != row.status) {
             self.history.record(&row, self.time_ms);
         }
-        // That a new check has a status is no news.
-        if let Some(old) = old.as_ref().filter(|old| old.status != row.status) {
-            self.journal_check(&row, old.status, change);
-        } else if old.is_none() {
-            self.journal_maintenance(&row, Status::Passing, Status::Critical, change);
-        }
+        self.journal_check(old.as_deref(), &row, change);
         for check in old.as_deref().filter(|old| old.service_id != row.service_id).into_iter().chain([&row]) {
             self.health_changed(&key, &check.service_id, &check.service_name, change);
         }

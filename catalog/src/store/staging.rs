@@ -102,7 +102,10 @@ impl Store {
     /// As [`Self::without_staging`], with the lowest feature level that its content needs. Each release derives that level by
     /// its own rules, so only a backup that states it has the same effect in all of them.
     pub fn to_backup(&self) -> Self {
-        Self { feature_level: needed_level(self), ..self.without_staging() }
+        // A restore keeps the live journal, so the results of checks would only rule out a cluster below their level.
+        let journal = self.journal.without_check_results();
+        let store = Self { journal, feature_level: self.feature_level.min(FLEET_LEVEL), ..self.without_staging() };
+        Self { feature_level: needed_level(&store), ..store }
     }
 
     /// Whether a backup of this store can be restored.

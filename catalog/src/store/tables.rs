@@ -61,7 +61,7 @@ macro_rules! field {
 /// Every table, in snapshot order. Formats never decrease along it.
 ///
 /// Formats 1 to 4 came with the feature levels 1 to 4. Later ones: 5 with level 6, 6 with 8, 7 with 9, 8 with 10, 9 with 11,
-/// 10 to 12 with 13, 13 with 14, 14 with 15, and 15 with 16.
+/// 10 to 12 with 13, 13 with 14, 14 with 15, 15 with 16, and 16 with 17.
 pub(super) static TABLES: &[Table] = &[
     Table {
         number: 1,
@@ -252,8 +252,8 @@ pub(super) static TABLES: &[Table] = &[
         name: "Journal",
         format: 4,
         header: &[],
-        len: |store| store.journal.len(),
-        encode: |store| sequence(store.journal.all()),
+        len: |store| store.journal.without_check_results().len(),
+        encode: |store| sequence(store.journal.without_check_results().all()),
         decode: |store, rows| each(rows, |entry| store.journal.push(Arc::new(entry))),
         // A backup does not undo what has happened in this cluster.
         on_restore: Some(|store, live| store.journal = live.journal.clone()),
@@ -448,6 +448,17 @@ pub(super) static TABLES: &[Table] = &[
         len: |store| store.enrolments().readmissions.len(),
         encode: |store| values(&store.enrolments().readmissions),
         decode: |store, rows| each(rows, |row| store.acl.enrolments.insert_readmission(Arc::new(row))),
+        on_restore: None,
+    },
+    Table {
+        number: 39,
+        name: "CheckJournal",
+        format: 16,
+        header: &[],
+        len: |store| store.journal.check_results().len(),
+        encode: |store| sequence(store.journal.check_results().into_iter()),
+        decode: |store, rows| each(rows, |entry| store.journal.push(Arc::new(entry))),
+        // The table `Journal` keeps all of the live journal.
         on_restore: None,
     },
 ];

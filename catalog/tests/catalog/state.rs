@@ -3,7 +3,7 @@
 use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
 use lictor_catalog::command::{Command, Deregister, Entry, KvCommand, Register};
 use lictor_catalog::health::PRIMARY_SUFFIX;
-use lictor_catalog::model::{Condition, ConditionKind, Dependency, EventKind, Node, ServerState};
+use lictor_catalog::model::{Condition, ConditionKind, Dependency, Event, EventKind, Node, ServerState};
 use lictor_catalog::query::{Cause, JournalQuery, Rows, ServiceConsumer, Standing, Standings, Trouble};
 use lictor_catalog::{
     AllowAll, Authorizer, Check, Index, Outcome, Query, Restore, RestoreCommand, Service, Status, Store,
@@ -456,4 +456,84 @@ fn primaries_are_a_trouble_while_discovery_offers_several() {
     assert!(scene.wrong().concat().contains("primaries"));
     register(&mut scene, "n2", "c", "");
     assert_eq!(scene.troubles(), []);
+}
+
+/// Registers the instance `pay-2` with a check whose ID does not name it.
+fn deploy(scene: &mut Scene, status: Status, output: &str) {
+    let service = Service { id: "pay-2".into(), name: "pay".into(), ..Service::default() };
+    let check = Check {
+        id: "c2".into(),
+        name: "ready".to_owned(),
+        status,
+        output: output.to_owned(),
+        service_id: service.id.clone(),
+        ..Check::default()
+    };
+    let node = Node { name: "n1".into(), ..Node::default() };
+    let register = Register { node, skip_node_update: false, service: Some(service), checks: vec![check] };
+    assert_eq!(scene.apply(Command::Register(Box::new(register))), Outcome::Done);
+}
+
+/// The results of the checks of `pay-2`, the newest first.
+fn results(scene: &Scene) -> Vec<String> {
+    let about = Some("pay-2".to_owned());
+    let query = Query::Journal(JournalQuery { since_ms: 0, kind: Some(EventKind::Check), about, limit: usize::MAX });
+    let Rows::Journal(entries) = query.run(&scene.store, &AllowAll).1 else { panic!("other rows") };
+    let line = |event: &Event| match event {
+        Event::CheckResult { from, to, output, .. } => {
+            format!("{} to {to}: {output}", from.map_or("new", Status::as_str))
+        }
+        other => panic!("{other:?}"),
+    };
+    entries.iter().map(|entry| line(&entry.event)).collect()
+}
+
+#[test]
+fn an_instance_that_never_passes_is_in_the_journal_from_level_17_on() {
+    let mut scene = Scene::new(17);
+    deploy(&mut scene, Status::Critical, "");
+    assert_eq!(results(&scene), ["new to critical: "]);
+
+    for output in ["refused", "refused again"] {
+        deploy(&mut scene, Status::Critical, output);
+        assert_eq!(results(&scene), ["new to critical: refused"]);
+    }
+
+    scene.maintain("n1", "pay-2", "deploy");
+    assert_eq!(results(&scene), ["passing to critical: deploy", "new to critical: refused"]);
+
+    let mut earlier = Scene::new(16);
+    deploy(&mut earlier, Status::Critical, "");
+    deploy(&mut earlier, Status::Critical, "refused");
+    assert_eq!(earlier.journal(Some(EventKind::Check), None, 0), [""; 0]);
+}
+
+#[test]
+fn an_instance_that_starts_and_passes_has_no_failure_in_the_journal() {
+    let mut scene = Scene::new(17);
+    deploy(&mut scene, Status::Critical, "");
+    deploy(&mut scene, Status::Passing, "ok");
+    assert_eq!(results(&scene), ["critical to passing: ok"]);
+}
+
+#[test]
+fn the_results_of_checks_have_a_pinned_format_and_stay_out_of_backups() {
+    let snapshot = |store: &Store| Vec::from_iter(store.chunks().flatten());
+    let mut scene = Scene::new(16);
+    deploy(&mut scene, Status::Passing, "ok");
+    deploy(&mut scene, Status::Critical, "broken");
+    scene.apply(Command::FeatureLevel(17));
+    assert_eq!(snapshot(&scene.store)[8], 4, "the level alone needs no new format");
+
+    deploy(&mut scene, Status::Passing, "ok");
+    let bytes = snapshot(&scene.store);
+    let hex = String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));
+    assert_eq!(hex, include_str!("../stored/snapshot.16.hex").trim());
+    assert!(bytes[8] == 16 && Restore::whole(&bytes).expect("sound") == scene.store);
+
+    let backup = scene.store.to_backup();
+    assert_eq!(snapshot(&backup)[8], 4);
+    Scene::new(16).restore(&backup);
+    scene.restore(&backup);
+    assert_eq!(scene.journal(Some(EventKind::Check), None, 0).len(), 2);
 }

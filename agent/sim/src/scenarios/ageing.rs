@@ -112,7 +112,7 @@ fn live(algorithm: Algorithm, seed: u64, timeouts: u64) {
     let mut restore = lictor_catalog::Restore::new();
     store.chunks().for_each(|chunk| restore.feed(&chunk).expect("its own snapshot"));
     // The journal has a fixed size.
-    for (table, rows, _) in restore.census().rows().filter(|(table, ..)| *table != "Journal") {
+    for (table, rows, _) in restore.census().rows().filter(|(table, ..)| !table.ends_with("Journal")) {
         assert!(rows <= 8 * fleet as u64, "{context}: {table} has {rows} rows");
     }
 }

@@ -138,6 +138,9 @@ pub(in crate::http) struct WireChange<'a> {
     node: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
     service: &'a str,
+    /// The id of the check's instance. Changes from below feature level 17 lack it.
+    #[serde(rename = "ServiceID", skip_serializing_if = "str::is_empty")]
+    service_id: &'a str,
     /// The id of the instance or check.
     #[serde(rename = "ID", skip_serializing_if = "str::is_empty")]
     id: &'a str,
@@ -146,7 +149,7 @@ pub(in crate::http) struct WireChange<'a> {
     name: &'a str,
     #[serde(skip_serializing_if = "str::is_empty")]
     key: &'a str,
-    /// The previous status of the check.
+    /// The previous status of the check. A check that has never passed may have none.
     #[serde(skip_serializing_if = "str::is_empty")]
     from: &'a str,
     /// The new status of a check. For a server: `leads`, `follows`, `trails` or `silent`. Otherwise: `created`,
@@ -165,6 +168,7 @@ impl<'a> From<&'a JournalEntry> for WireChange<'a> {
             kind: event.kind().as_str(),
             node: "",
             service: "",
+            service_id: "",
             id: "",
             name: "",
             key: "",
@@ -177,6 +181,10 @@ impl<'a> From<&'a JournalEntry> for WireChange<'a> {
             Event::Service { node, id, service, turn } => Self { node, id, service, ..base(change_word(*turn)) },
             Event::Check { node, id, name, service, from, to, output } => {
                 Self { node, id, name, service, from: from.as_str(), output, ..base(to.as_str()) }
+            }
+            Event::CheckResult { node, id, name, service, instance, from, to, output } => {
+                let from = from.map_or("", Status::as_str);
+                Self { node, id, name, service, service_id: instance, from, output, ..base(to.as_str()) }
             }
             Event::Key { key, turn } => Self { key, ..base(change_word(*turn)) },
             Event::Server { node, state } => Self { node, ..base(server_state(*state).0) },
