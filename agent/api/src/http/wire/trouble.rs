@@ -50,7 +50,7 @@ pub struct WireTrouble {
     /// The stable name of a condition, such as `disk-full`; empty for checks.
     #[serde(default)]
     pub condition: String,
-    /// What an operator can do; empty for checks.
+    /// What an operator can do.
     #[serde(default)]
     pub remedy: String,
     /// How `Service` is: `down`, `degraded`, in `maintenance`, or `missing`. For a node it is `degraded`, and applies to the
@@ -175,7 +175,8 @@ impl WireTrouble {
 
     fn of_check(kind: &str, check: &Check) -> Self {
         let output = truncate(explanation(check), OUTPUT_MAX).to_owned();
-        Self { kind: kind.to_owned(), check: check.name.clone(), output, ..Self::default() }
+        let remedy = remedy_of_check(check).to_owned();
+        Self { kind: kind.to_owned(), check: check.name.clone(), output, remedy, ..Self::default() }
     }
 
     fn of_cause(Trouble { cause, status, asked_by, .. }: &Trouble) -> Self {
@@ -320,6 +321,17 @@ fn describe_outage(checks: &[Arc<Check>]) -> String {
 pub fn argument(name: &str) -> &str {
     let is_plain = !name.starts_with('-') && name.chars().all(|c| c.is_ascii_alphanumeric() || "._-:".contains(c));
     if is_plain { name } else { "NAME" }
+}
+
+/// The commands have placeholders, so that the checks of many nodes share one remedy.
+fn remedy_of_check(check: &Check) -> &'static str {
+    if check.is_serf_health() {
+        "Start the node's agent, or repair its network. If the machine is gone for good, run `lictor force-leave -prune NODE`."
+    } else if check.service_id.is_empty() {
+        "Repair what the check reports on the node. `lictor check history -node=NODE ID` shows when it began."
+    } else {
+        "Repair what the check reports. Remove an instance that is gone for good with `lictor services deregister -node=NODE -id=ID`."
+    }
 }
 
 fn remedy_of_loss(service: &str, status: Status) -> String {
