@@ -170,14 +170,22 @@ function patchElement(current, next) {
       current.setAttribute(name, value);
     }
   }
-  // The search field mirrors the URL. Other fields keep what was typed.
-  if (current.id === 'q' && current instanceof HTMLInputElement && next instanceof HTMLInputElement) {
-    if (current.value !== next.value) {
-      current.value = next.value;
-    }
-  }
+  const value = boundValue(next);
   replaceHandlers(current, next);
   patchChildren(current, next);
+  if (value !== undefined && 'value' in current && current.value !== value) {
+    current.value = value;
+  }
+}
+
+/**
+ * What a control must show, since it mirrors a draft or the URL. An input without a value keeps what was typed.
+ * @param {Element} element
+ */
+function boundValue(element) {
+  return element.matches('textarea, select, input[value]')
+    ? /** @type {HTMLInputElement} */ (element).value
+    : undefined;
 }
 
 /**
@@ -226,22 +234,41 @@ function mustKeepRowOrder(current, next) {
 }
 
 /**
- * Updates existing rows, strikes out removed ones, and shows how many new ones are pending.
+ * Shows every change without moving a row: removed rows are struck out, and new ones are appended and named.
  * @param {Element} current
  * @param {Element} next
  */
 function patchRowsInPlace(current, next) {
-  const nextLinks = rowLinks(next);
-  const linksByUrl = Map.groupBy(nextLinks, (link) => link.href);
-  let pending = nextLinks.length;
-  for (const link of rowLinks(current)) {
-    const match = linksByUrl.get(link.href)?.shift();
+  const [head, nextHead] = [current, next].map((list) => list.querySelector('thead'));
+  if (head && nextHead) {
+    patchElement(head, nextHead);
+  }
+
+  const [body, nextBody] = [current, next].map((list) => list.querySelector('tbody') ?? list);
+  const unmatched = Map.groupBy(nextBody.children, rowKey);
+  for (const row of [...body.children]) {
+    const match = unmatched.get(rowKey(row))?.shift();
     if (match) {
-      patchNode(link.closest('tr, li') ?? link, match.closest('tr, li') ?? match);
-      pending--;
+      patchNode(row, match);
     } else {
-      link.className = 'gone';
+      row.classList.add('gone');
     }
   }
-  current.setAttribute('data-news', pending ? `${pending} new` : 'new order');
+
+  const added = [...unmatched.values()].flat();
+  body.append(...added);
+  const news = [current.getAttribute('data-news'), ...added.map((row) => linkOf(row)?.textContent)].filter(Boolean);
+  if (news.length) {
+    current.setAttribute('data-news', news.join(', '));
+  }
+}
+
+/** @param {Element} row */
+function linkOf(row) {
+  return row.matches('[data-row]') ? row : rowLinks(row).at(0);
+}
+
+/** @param {Element} row */
+function rowKey(row) {
+  return linkOf(row)?.getAttribute('href') ?? row.textContent;
 }

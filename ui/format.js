@@ -7,6 +7,7 @@ import { shortNodeName } from './store.js';
 /** The name of the check that fails with a node's agent. */
 export const AGENT_CHECK = 'Serf Health Status';
 
+const MAX_LISTED_NAMES = 10;
 const MAX_EXCERPT_LENGTH = 120;
 /** The stream truncates an output at the last character that fits into 200 bytes. */
 const MAYBE_TRUNCATED_BYTES = 196;
@@ -17,6 +18,15 @@ const MAYBE_TRUNCATED_BYTES = 196;
  */
 export function pluralize(count, singular, plural = `${singular}s`) {
   return `${count} ${count === 1 ? singular : plural}`;
+}
+
+/**
+ * The first few names, and the number of the others.
+ * @param {string[]} names
+ */
+export function listNames(names) {
+  const others = names.length - MAX_LISTED_NAMES;
+  return names.slice(0, MAX_LISTED_NAMES).join(', ') + (others > 0 ? ` and ${others} more` : '');
 }
 
 /** Orders names as people do: `node-2` before `node-10`. */
@@ -39,7 +49,7 @@ export function excerpt(text = '') {
  */
 export function checkTitle(name, status) {
   if (name === AGENT_CHECK) {
-    return status === 'critical' ? 'Agent failed' : 'Agent is alive';
+    return { critical: 'Agent failed', passing: 'Agent is alive' }[status] ?? 'Agent';
   }
   // This check exists only while it fails.
   return name === 'Serves its callers' ? 'Removed from discovery by its callers' : name;
@@ -53,11 +63,6 @@ export function capitalize(word) {
 /** @param {string} word */
 export function shellQuote(word) {
   return /^[\w.:/@-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
-}
-
-/** @param {string} text Names with commas or spaces between them. */
-export function splitNames(text) {
-  return text.split(/[\s,]+/).filter(Boolean);
 }
 
 /** @param {Pick<InstanceAddress, 'Address' | 'Port'>} instance */

@@ -33,6 +33,15 @@ export function abbreviate(name) {
 }
 
 /**
+ * Shortens an address. Its end stays, since it has the port and the end of an IPv6 address.
+ * @param {string} address
+ */
+export function omitMiddle(address) {
+  const half = MAX_WHOLE_LENGTH / 2;
+  return address.length > MAX_WHOLE_LENGTH ? `${address.slice(0, half - 1)}…${address.slice(-half)}` : address;
+}
+
+/**
  * Keeps the first word, and the words from the first difference to the last.
  * @param {string[]} names
  */

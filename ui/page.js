@@ -10,14 +10,23 @@ import { findHiddenResources } from './api/permissions.js';
 import { shareTokenWithOpenedTabs } from './api/token.js';
 import { startWatching } from './api/watch.js';
 import { unreachableView } from './components/datacenters.js';
+import { draftsNote } from './components/editor.js';
 import { loadingPlaceholder, mutedParagraph } from './components/elements.js';
 import { NAVIGATION, initializeFooter, renderFrame } from './components/frame.js';
-import { draftTexts } from './components/key-drafts.js';
-import { needsSignIn, signInPanel } from './components/sign-in.js';
+import { needsSignIn, signInNote, signInPanel } from './components/sign-in.js';
 import { troubleCards } from './components/trouble.js';
 import { byId, html, patch, rowLinks } from './dom.js';
-import { BASE_PATH, RENDER_EVENT, currentPath, navigate, renderImmediately, scheduleRender } from './router.js';
-import { actualTroubles, agent, isCutOff, isRemote, store } from './store.js';
+import { isEditing } from './drafts.js';
+import {
+  BASE_PATH,
+  RENDER_EVENT,
+  currentPath,
+  decodePath,
+  navigate,
+  renderImmediately,
+  scheduleRender,
+} from './router.js';
+import { actualTroubles, agent, isRemote, outage, store } from './store.js';
 import { accessView } from './views/access.js';
 import { aclObjectView } from './views/acl-object.js';
 import { changesView } from './views/changes.js';
@@ -42,8 +51,13 @@ const RENDER_INTERVAL_MS = 1000;
 
 /** @returns {Content} */
 function currentView() {
+  const path = decodePath(currentPath());
+  if (path === undefined) {
+    return html('h1', 'Page not found');
+  }
   const [view = '', name, ...rest] = currentPath().split('/').filter(Boolean).map(decodeURIComponent);
-  if (store.datacenterError) {
+  const cause = outage();
+  if (cause === 'datacenter') {
     return unreachableView();
   }
   // The token form must work without a stream.
@@ -51,17 +65,16 @@ function currentView() {
     const kind = ACL_KINDS.find((candidate) => candidate === name);
     return kind && rest.length ? aclObjectView(kind, rest[0]) : accessView(name);
   }
-  if (store.connection === 'forbidden') {
+  if (cause === 'forbidden' && !isEditing()) {
     // The banner has the reason of a refusal.
-    return store.streamRefusal ? html('h1', 'The agent refuses to send updates') : [signInPanel(), draftTexts()];
+    return store.streamRefusal ? html('h1', 'The agent refuses to send updates') : signInPanel();
   }
   // Before the first election, only the state of the servers arrives.
-  if (store.connection === 'connecting' && store.cluster.LeaderlessSince) {
+  if (cause === 'leaderless' && store.connection === 'connecting') {
     const explanation = mutedParagraph('The catalog appears when the servers have elected a leader.');
     return view === 'cluster' ? clusterView() : [html('h1', 'The cluster has no leader'), explanation];
   }
-  const showsHealth = ['', 'nodes', 'cluster'].includes(view) && !store.cluster.LeaderlessSince;
-  if (isCutOff() && (showsHealth || store.connection === 'connecting')) {
+  if (cause === 'servers' && (['', 'cluster'].includes(view) || store.connection === 'connecting')) {
     return cutOffView();
   }
   if (store.connection === 'connecting') {
@@ -84,7 +97,8 @@ function currentView() {
     case 'nodes':
       return name ? nodeView(name) : nodesView();
     case 'keys':
-      return keysView();
+      // Empty segments and a trailing slash are part of a key.
+      return keysView(path.slice('keys/'.length));
     case 'sessions':
       return sessionsView();
     case 'changes':
@@ -98,7 +112,8 @@ function currentView() {
 
 function render() {
   renderFrame();
-  patch('main', currentView());
+  const hasLostToken = outage() === 'forbidden' && !store.streamRefusal && isEditing();
+  patch('main', draftsNote(), hasLostToken && signInNote(), currentView());
 }
 
 /**

@@ -57,6 +57,18 @@ export function currentPath() {
   return location.pathname.slice(BASE_PATH.length);
 }
 
+/**
+ * Returns `undefined` if a percent sign begins no valid escape.
+ * @param {string} path
+ */
+export function decodePath(path) {
+  try {
+    return decodeURIComponent(path);
+  } catch {
+    return undefined;
+  }
+}
+
 export function currentQuery() {
   return new URLSearchParams(location.search);
 }

@@ -3,7 +3,7 @@
 import { isCallerTrouble, withCallerTrouble } from './api/callers.js';
 import { shortener } from './names.js';
 
-/** @import { CatalogNode, Change, ClusterState, Instance, InstanceAddress, Trouble } from './api/types.js' */
+/** @import { CatalogNode, Change, ClusterState, Instance, InstanceAddress, Status, Trouble } from './api/types.js' */
 
 const STALE_AFTER_MS = 5000;
 /** The agent repeats the error of a watch more often than this, and does not announce its recovery. */
@@ -44,25 +44,34 @@ export const dnsSuffix = isRemote ? `${datacenter}.${domain}` : domain;
  * @property {ClusterState} cluster
  */
 
-/** @type {Store} */
-export const store = {
-  connection: 'connecting',
-  lastHeartbeat: Date.now(),
-  nextRetry: 0,
-  clockSkewMs: 0,
-  streamComment: '',
-  streamRefusal: '',
-  refusal: { text: '', time: 0 },
-  datacenterError: '',
-  watchFailures: new Map(),
-  troublesPending: false,
-  hiddenResources: agent.aclEnabled ? undefined : [],
-  instances: new Map(),
-  nodes: new Map(),
-  troubles: [],
-  changes: [],
-  cluster: {},
-};
+export const store = emptyStore();
+
+/** @returns {Store} */
+function emptyStore() {
+  return {
+    connection: 'connecting',
+    lastHeartbeat: Date.now(),
+    nextRetry: 0,
+    clockSkewMs: 0,
+    streamComment: '',
+    streamRefusal: '',
+    refusal: { text: '', time: 0 },
+    datacenterError: '',
+    watchFailures: new Map(),
+    troublesPending: false,
+    hiddenResources: agent.aclEnabled ? undefined : [],
+    instances: new Map(),
+    nodes: new Map(),
+    troubles: [],
+    changes: [],
+    cluster: {},
+    nodeShortener: undefined,
+  };
+}
+
+export function resetStore() {
+  Object.assign(store, emptyStore());
+}
 
 /** The name and the ID under which the leader registers each server. */
 export const SERVERS_SERVICE = 'consul';
@@ -75,17 +84,21 @@ export function instanceKey(instance) {
   return `${instance.Node.replaceAll('%', '%25').replaceAll('/', '%2F')}/${instance.ID}`;
 }
 
-/** With what their callers report, so that all views agree on their status. */
+/**
+ * With what their callers report, and `unknown` if the catalog is not current, so that all views agree.
+ * @returns {Instance[]}
+ */
 export function allInstances() {
   const reported = new Map(
     store.troubles
       .filter(isCallerTrouble)
       .flatMap((trouble) => (trouble.Instances ?? []).map((one) => [instanceKey(one), trouble])),
   );
-  return Array.from(store.instances, ([key, instance]) => {
+  const instances = Array.from(store.instances, ([key, instance]) => {
     const trouble = reported.get(key);
     return trouble ? withCallerTrouble(instance, trouble) : instance;
   });
+  return isCurrent() ? instances : instances.map((instance) => ({ ...instance, Status: 'unknown' }));
 }
 
 /** @param {string} service */
@@ -104,19 +117,38 @@ export function shortNodeName(name) {
   return store.nodeShortener(name);
 }
 
-export function isStale() {
-  return Date.now() - store.lastHeartbeat > STALE_AFTER_MS;
+/**
+ * The first broken link between this tab and the leader. Whatever has come from beyond it is no longer known.
+ * @returns {'disconnected' | 'forbidden' | 'datacenter' | 'servers' | 'leaderless' | 'stale' | undefined}
+ */
+export function outage() {
+  const { connection, cluster } = store;
+  if (store.datacenterError) {
+    return 'datacenter';
+  }
+  if (connection === 'disconnected' || connection === 'forbidden') {
+    return connection;
+  }
+
+  // Before the first election, a server that responds has no catalog either.
+  const isFirstElection = connection === 'connecting' && cluster.LeaderlessSince;
+  if (!isFirstElection && hasCondition('no-catalog')) {
+    return 'servers';
+  }
+  if (cluster.LeaderlessSince) {
+    return 'leaderless';
+  }
+  return Date.now() - store.lastHeartbeat > STALE_AFTER_MS ? 'stale' : undefined;
 }
 
-/** Whether the data is current and the cluster has a leader. Otherwise writes are disabled. */
+/** @param {string} name */
+function hasCondition(name) {
+  return store.troubles.some((trouble) => trouble.Condition === name);
+}
+
+/** Whether the stream is current and the cluster has a leader. Otherwise writes are disabled. */
 export function isLive() {
-  const isConnected = store.connection === 'connected' && !store.datacenterError;
-  return isConnected && !store.cluster.LeaderlessSince && !isStale() && !isCutOff();
-}
-
-/** Whether the agent reaches no server. It then reports only its own conditions. */
-export function isCutOff() {
-  return store.troubles.some((trouble) => trouble.Condition === 'no-catalog');
+  return store.connection === 'connected' && !outage();
 }
 
 /** The troubles without those that only say what is hidden. */
@@ -124,10 +156,19 @@ export function actualTroubles() {
   return store.troubles.filter((trouble) => trouble.Kind !== 'visibility');
 }
 
-/** Whether an empty list of troubles would mean that there are none. */
-export function troublesAreCurrent() {
-  const isOutdated = store.troubles.some((trouble) => trouble.Condition === 'outdated');
-  return isLive() && !isOutdated && !store.troublesPending && !failingWatches().includes('troubles');
+/** Whether a leader has just confirmed the statuses. Only then does the lack of a trouble mean that there is none. */
+export function isCurrent() {
+  const isFrozen = failingWatches().some((watch) => watch !== 'changes');
+  return isLive() && !isFrozen && !store.troublesPending && !hasCondition('outdated');
+}
+
+/**
+ * A status of the catalog, for as long as it is known.
+ * @param {Status} status
+ * @returns {Status}
+ */
+export function knownStatus(status) {
+  return isCurrent() ? status : 'unknown';
 }
 
 /** The watches whose data is frozen, because the agent cannot read it. */
@@ -156,4 +197,13 @@ export function secondsSince(time) {
 /** @param {string | number} time A timestamp of the agent, or its milliseconds since the epoch. */
 export function secondsUntil(time) {
   return (new Date(time).getTime() - Date.now() - store.clockSkewMs) / 1000;
+}
+
+/** When a leader last confirmed the data, in milliseconds since the epoch by the agent's clock. */
+export function confirmedAt() {
+  return Date.parse(store.cluster.LastContact ?? '') || store.lastHeartbeat + store.clockSkewMs;
+}
+
+export function dataAgeSeconds() {
+  return Math.max(0, -secondsUntil(confirmedAt()));
 }

@@ -61,7 +61,7 @@ export function queryAclObject(kind, id) {
   return cachedQuery(endpoint(kind, id));
 }
 
-/** @returns {ApiResponse<Invitation[]> | undefined} An earlier release responds with 404. */
+/** @returns {ApiResponse<Invitation[]> | undefined} */
 export function queryInvitations() {
   return cachedResponse('/v1/acl/invitations');
 }

@@ -14,6 +14,14 @@ export const MEMBER_ALIVE = 1;
 const MEMBER_LEFT = 3;
 const MEMBER_FAILED = 4;
 
+/**
+ * The shared node has none: the catalog only has a placeholder for it.
+ * @param {CatalogNode} node
+ */
+export function nodeAddress(node) {
+  return node.Node === SHARED_NODE ? '' : node.Address;
+}
+
 /** @param {CatalogNode | undefined} node */
 export function isWithoutGossip(node) {
   return node?.Meta?.['lictor-gossip'] === 'off';

@@ -38,9 +38,14 @@ export function decodeText(base64) {
   }
 }
 
+/** @param {Uint8Array} bytes */
+export function encodeBytes(bytes) {
+  return btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''));
+}
+
 /** @param {string} text */
 export function encodeText(text) {
-  return btoa(Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join(''));
+  return encodeBytes(new TextEncoder().encode(text));
 }
 
 /** @param {string} key */
@@ -90,6 +95,18 @@ export function queryEntry(key) {
 /** @param {string} key */
 export function forgetEntry(key) {
   forgetQuery(endpoint(key));
+}
+
+/**
+ * Reads from the leader. The cached entry may be older, so it is dropped.
+ * @param {string} key
+ * @returns {Promise<ApiResponse<KeyEntry>>}
+ */
+export async function fetchEntry(key) {
+  /** @type {ApiResponse<KeyEntry[]>} */
+  const response = await request('GET', endpoint(key));
+  forgetEntry(key);
+  return { ...response, json: response.json?.[0] };
 }
 
 /**

@@ -15,7 +15,7 @@ export function queryIntentions() {
 }
 
 /** @returns {Promise<ApiResponse<Intention[]>>} */
-export function fetchIntentions() {
+function fetchIntentions() {
   return request('GET', LIST_URL);
 }
 
@@ -34,21 +34,57 @@ export function namesQuery({ SourceName: source, DestinationName: destination })
 }
 
 /**
- * The fields that the UI edits, as JSON.
+ * Reads from the leader, bypassing the cache.
  * @param {Intention} intention
+ * @returns {Promise<ApiResponse<Intention>>}
  */
-export function editedFields({ Action, Permissions, Description }) {
-  return JSON.stringify({ SourceType: 'consul', Action, Permissions, Description });
+export async function fetchIntention({ SourceName: source, DestinationName: destination }) {
+  const response = await fetchIntentions();
+  const json = findIntention(response.json ?? [], source, destination);
+  return response.ok && !json ? { ok: false, status: 404, text: 'There is no such intention.' } : { ...response, json };
 }
 
-/** @param {Intention} intention */
-export function saveIntention(intention) {
-  return request('PUT', `/v1/connect/intentions/exact?${namesQuery(intention)}`, editedFields(intention));
+/**
+ * The intentions with an ID that have the same destination. A write by names erases their IDs and metadata.
+ * @param {Intention} intention
+ * @returns `undefined` if they cannot be read.
+ */
+export async function fetchSiblingsWithIds(intention) {
+  const { json: intentions } = await fetchIntentions();
+  return intentions?.filter((other) => other.ID && other.DestinationName === intention.DestinationName);
+}
+
+/**
+ * Whether it can be saved by ID, which takes no permissions, and adds no ID to a stored intention.
+ * @param {Intention} intention
+ */
+export function canSaveById({ ID: id, Permissions: permissions, CreateIndex: isStored }) {
+  return !permissions?.length && Boolean(id || !isStored);
+}
+
+/**
+ * @param {Intention} intention
+ * @returns {Promise<ApiResponse<Intention>>} Without a body.
+ */
+export async function saveIntention(intention) {
+  const { ok, status, text } = await writeIntention({ ...intention, JWT: undefined });
+  return { ok, status, text };
+}
+
+/** @param {Intention} intention Without `JWT`, which belongs to its config entry. */
+async function writeIntention(intention) {
+  if (canSaveById(intention) && intention.ID) {
+    return request('PUT', `${LIST_URL}/${intention.ID}`, JSON.stringify(intention));
+  }
+  if (canSaveById(intention) && (await fetchSiblingsWithIds(intention))?.length !== 0) {
+    return request('POST', LIST_URL, JSON.stringify(intention));
+  }
+  return request('PUT', `${LIST_URL}/exact?${namesQuery(intention)}`, JSON.stringify(intention));
 }
 
 /** @param {Intention} intention */
 export function deleteIntention(intention) {
-  return request('DELETE', `/v1/connect/intentions/exact?${namesQuery(intention)}`);
+  return request('DELETE', `${LIST_URL}/${intention.ID ?? `exact?${namesQuery(intention)}`}`);
 }
 
 /**

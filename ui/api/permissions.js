@@ -1,10 +1,10 @@
 // What this tab's token may do, so that a control is disabled before it is tried. The agent still authorizes every request.
 
 import { scheduleRender } from '../router.js';
-import { agent, isLive, isRemote, store } from '../store.js';
+import { agent, isLive, isRemote, outage, store } from '../store.js';
 import { isAclDenial, noteRefusal, request } from './client.js';
 import { versionOf } from './queries.js';
-import { aclToken } from './token.js';
+import { TOKEN_EVENT, aclToken } from './token.js';
 
 /** @import { ApiResponse } from './client.js' */
 
@@ -20,6 +20,12 @@ import { aclToken } from './token.js';
 /** The agent's limit. */
 const MAX_QUESTIONS_PER_REQUEST = 64;
 
+/** @type {Record<string, string | undefined>} */
+const OUTAGE_REASONS = {
+  leaderless: 'The cluster has no leader.',
+  forbidden: 'The agent refuses the requests of this tab.',
+};
+
 const PROBE_RETRY_MS = 5000;
 /** @type {{name: string, resource: Resource, url?: string}[]} */
 const PROBES = [
@@ -33,6 +39,11 @@ const PROBES = [
 const decisions = new Map();
 /** @type {Question[]} */
 const queue = [];
+
+addEventListener(TOKEN_EVENT, () => {
+  decisions.clear();
+  findHiddenResources();
+});
 
 /**
  * Returns `undefined` until the agent has decided. The questions of one render share requests.
@@ -55,7 +66,7 @@ export function isAllowed(access, resource, segment = '') {
   const decision = decisions.get(key);
   const version = versionOf();
   if (decision?.version !== version) {
-    decisions.set(key, { ...decision, version });
+    decisions.set(key, Object.assign(decision ?? {}, { version }));
     if (queue.push(question) === 1) {
       queueMicrotask(sendQueue);
     }
@@ -79,10 +90,11 @@ function authorize(questions) {
 
 /** @param {Question[]} questions */
 async function decide(questions) {
+  // These entries are discarded if the token changes meanwhile.
+  const entries = questions.map((question) => decisions.get(JSON.stringify(question)));
   const response = await authorize(questions);
   noteRefusal(response);
-  questions.forEach((question, index) => {
-    const decision = decisions.get(JSON.stringify(question));
+  entries.forEach((decision, index) => {
     if (decision) {
       // If the agent cannot decide now, the request itself will tell.
       decision.allowed = response.json?.[index].Allow ?? !isAclDenial(response);
@@ -113,7 +125,7 @@ export function writePermission(resource, segment = '') {
  * @returns {Permission}
  */
 export function livePermission() {
-  const reason = store.cluster.LeaderlessSince ? 'The cluster has no leader.' : 'The connection is not current.';
+  const reason = OUTAGE_REASONS[outage() ?? ''] ?? 'The connection is not current.';
   return isLive() ? { allowed: true, reason: '' } : denied(reason);
 }
 
@@ -127,7 +139,11 @@ export function denied(reason) {
 
 /** Sets `store.hiddenResources`, and retries while the agent cannot tell. */
 export async function findHiddenResources() {
+  const token = aclToken;
   const results = await Promise.all(PROBES.map(isHidden));
+  if (token !== aclToken) {
+    return;
+  }
   if (results.includes(undefined)) {
     setTimeout(findHiddenResources, PROBE_RETRY_MS);
     return;

@@ -3,7 +3,8 @@
 
 import { scheduleRender, withQuery } from '../router.js';
 import { instancesOf, instancesOn, isLive, isRemote, store } from '../store.js';
-import { isAclDenial, noteRefusal, request } from './client.js';
+import { noteRefusal, request } from './client.js';
+import { TOKEN_EVENT } from './token.js';
 
 /** @import { ApiResponse } from './client.js' */
 /** @import { Change, Instance, Member, NodeCoordinate, NodeDetails, ServiceEntry, Session, Topology } from './types.js' */
@@ -23,6 +24,8 @@ const READ_OWN_WRITES_MS = 2000;
 const cache = new Map();
 let generation = 0;
 let lastWrite = -Infinity;
+
+addEventListener(TOKEN_EVENT, () => cache.clear());
 
 /** Refreshes all queries, as is necessary after a write. */
 export function invalidateQueries() {
@@ -77,11 +80,11 @@ export function cachedResponse(url, version = versionOf()) {
   if (cache.size > MAX_CACHE_ENTRIES) {
     cache.delete([...cache.keys()][0]);
   }
-  const isDenied = entry.response && isAclDenial(entry.response);
-  if (entry.version !== version && !entry.loading && !isDenied) {
+  if (entry.version !== version && !entry.loading) {
     entry.loading = true;
     const followsWrite = isLive() && performance.now() - lastWrite < READ_OWN_WRITES_MS;
-    request('GET', followsWrite ? url : withQuery(url, 'stale')).then((response) => {
+    // Without the empty `caller`, the agent would record its node as a caller of the service that is shown.
+    request('GET', withQuery(url, followsWrite ? 'caller=' : 'caller=&stale')).then((response) => {
       noteRefusal(response);
       // Keep the previous result through network and server errors.
       if (response.status && response.status < 500) {

@@ -3,7 +3,10 @@
 const STORAGE_KEY = 'lictorToken';
 const OFFER_MS = 30_000;
 
-export const aclToken = sessionStorage.getItem(STORAGE_KEY);
+/** Dispatched on `window` after a sign-in. Each module then discards what it has read with the previous token. */
+export const TOKEN_EVENT = 'token';
+
+export let aclToken = sessionStorage.getItem(STORAGE_KEY);
 
 // The back/forward cache would restore a page with the token that it had before a sign-out.
 addEventListener('pageshow', (event) => {
@@ -13,12 +16,21 @@ addEventListener('pageshow', (event) => {
 });
 
 /**
- * Loads `url` with another token. A full page load discards everything that was read with the previous one.
- * @param {string} secret Empty for none.
+ * Changes the token without a page load, which would discard the drafts.
+ * @param {string} secret
+ */
+export function signIn(secret) {
+  aclToken = secret;
+  sessionStorage.setItem(STORAGE_KEY, secret);
+  dispatchEvent(new Event(TOKEN_EVENT));
+}
+
+/**
+ * Loads `url` without a token. The page load leaves nothing in memory.
  * @param {string} url
  */
-export function switchToken(secret, url) {
-  sessionStorage.setItem(STORAGE_KEY, secret);
+export function signOut(url) {
+  sessionStorage.setItem(STORAGE_KEY, '');
   location.assign(url);
 }
 

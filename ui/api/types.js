@@ -1,7 +1,7 @@
 // The fields of API responses that the UI reads. Only the type checker loads this module.
 // The agent describes the complete responses at `/v1/openapi.json`. Times are RFC 3339 strings.
 
-/** @typedef {'critical' | 'warning' | 'maintenance' | 'passing'} Status The API reports maintenance as critical. */
+/** @typedef {'critical' | 'warning' | 'maintenance' | 'unknown' | 'passing'} Status The API has neither `maintenance` nor `unknown`. */
 /** @typedef {'down' | 'maintenance' | 'missing' | 'degraded' | 'unknown' | 'healthy'} Health A service's health. */
 
 /**
@@ -40,7 +40,7 @@
  * @property {string} ServiceID
  * @property {string} Node
  * @property {string} CheckID
- * @property {Status | 'unknown'} Status
+ * @property {Status} Status
  * @property {string} Problem
  * @property {{Monitor: string, Status: string, Output: string}[]} Votes
  */
@@ -111,7 +111,7 @@
  * @typedef {object} Trouble
  * @property {string} Kind `node`, `service`, `server`, `agent`, `cluster`, `visibility`, or one of a later release.
  * @property {Status} Status
- * @property {string} [Health] The health of `Service`, or of the services in `Touches`. Earlier releases omit it.
+ * @property {string} [Health] The health of `Service`, or of the services in `Touches`.
  * @property {string} [Since]
  * @property {string} [Node]
  * @property {string} [Service]
@@ -125,6 +125,7 @@
  * @property {string[]} [AskedBy] Dependent services.
  * @property {string[]} [ProbablyAskedBy] The services in `AskedBy` whose dependence is only inferred.
  * @property {string[]} [AskedFrom] Dependent nodes.
+ * @property {boolean} [Local] Whether it is a condition of the agent that responds.
  */
 
 /**
@@ -134,9 +135,11 @@
  * @property {'check' | 'service' | 'node' | 'key' | 'server'} Kind
  * @property {number} Index
  * @property {string} Time
+ * @property {string} [From] The previous status of a check, if it has had another.
  * @property {string} To A status, a server state, `created`, `changed` or `deleted`.
  * @property {string} [Node]
  * @property {string} [Service]
+ * @property {string} [ServiceID] The instance of a check.
  * @property {string} [Name] The name of a check.
  * @property {string} [Key]
  * @property {string} [Output]
@@ -157,6 +160,7 @@
  * @typedef {object} ClusterState
  * @property {string} [Leader]
  * @property {string} [LeaderlessSince]
+ * @property {string} [LastContact] When the server that responds last heard from a leader.
  * @property {Server[]} [Servers]
  * @property {number} [FailureTolerance]
  * @property {number} [Missing] How many more servers a quorum needs.
@@ -210,6 +214,7 @@
  * @typedef {object} Topology
  * @property {Dependency[] | null} Downstreams
  * @property {Dependency[] | null} Upstreams
+ * @property {string[]} [UnidentifiedNodes] The nodes of callers that are known only by their node.
  */
 
 /**
@@ -219,6 +224,8 @@
  * @property {string} Node
  * @property {string} TTL
  * @property {string} Behavior
+ * @property {string[] | null} NodeChecks
+ * @property {{ID: string}[] | null} ServiceChecks
  */
 
 /**
@@ -314,6 +321,7 @@
 
 /**
  * @typedef {object} Intention
+ * @property {string} [ID] Only if it was created by ID.
  * @property {string} SourceName
  * @property {string} DestinationName
  * @property {string} [SourcePeer]
@@ -322,6 +330,7 @@
  * @property {object} [JWT]
  * @property {string} [Description]
  * @property {number} [Precedence]
+ * @property {number} [CreateIndex] Absent until it is stored.
  */
 
 /**

@@ -1,9 +1,10 @@
 // Keeps the store current from the agent's server-sent events. It uses `fetch`, as `EventSource` cannot send a token.
 
 import { scheduleRender } from '../router.js';
-import { instanceKey, store } from '../store.js';
+import { instanceKey, resetStore, store } from '../store.js';
 import { fetchWithToken, isAclDenial } from './client.js';
 import { isMaintenanceCheck } from './maintenance.js';
+import { TOKEN_EVENT } from './token.js';
 
 /** @import { Instance, KeyedEvent, WatchEvent } from './types.js' */
 
@@ -24,14 +25,22 @@ let backoffMs = MIN_BACKOFF_MS;
 
 /** Streams while the tab is visible. Browsers allow only six connections to a host across all tabs. */
 export function startWatching() {
-  document.addEventListener('visibilitychange', () => {
-    connection?.abort();
-    connection = null;
-    // A resumed stream would not confirm that unchanged troubles are current.
-    lastEventId = '';
-    store.troublesPending = true;
-    connect();
+  document.addEventListener('visibilitychange', reconnect);
+  addEventListener(TOKEN_EVENT, () => {
+    resetStore();
+    receivedWatches.clear();
+    backoffMs = MIN_BACKOFF_MS;
+    reconnect();
   });
+  connect();
+}
+
+function reconnect() {
+  connection?.abort();
+  connection = null;
+  // A resumed stream would not confirm that unchanged troubles are current.
+  lastEventId = '';
+  store.troublesPending = true;
   connect();
 }
 

@@ -3,29 +3,22 @@
 import { isMaintenanceCheck } from '../api/maintenance.js';
 import { queryChanges } from '../api/queries.js';
 import { html } from '../dom.js';
-import { AGENT_CHECK, checkTitle, excerpt } from '../format.js';
+import { AGENT_CHECK, checkTitle, excerpt, formatClockTime } from '../format.js';
 import { abbreviate } from '../names.js';
 import { keyUrl, pageUrl, withQuery } from '../router.js';
-import {
-  elapsedTime,
-  loadingPlaceholder,
-  mutedParagraph,
-  mutedText,
-  resourceLink,
-  section,
-  textLink,
-} from './elements.js';
+import { elapsedTime, loadingPlaceholder, mutedParagraph, resourceLink, section, textLink } from './elements.js';
 import { SERVER_STATUSES, STATUS_LABELS, statusIcon } from './status.js';
 
 /** @import { Cached } from '../api/queries.js' */
 /** @import { Change, Status } from '../api/types.js' */
 
 const MAX_RECENT_CHANGES = 12;
+/** Changes from below feature level 17 name their instance only in such an ID. */
+const DEFAULT_CHECK_ID = /^(?:service|_service_maintenance|_callers):(.+)/;
 
 /** @type {Record<string, string | undefined>} */
 const CHANGE_LABELS = {
   ...STATUS_LABELS,
-  passing: 'is passing again',
   created: 'was registered',
   changed: 'was updated',
   deleted: 'was deregistered',
@@ -54,15 +47,12 @@ export function changeStatus(change) {
 /** @param {Cached<Change[]>} changes */
 export function changeList(changes) {
   if (!changes) {
-    return loadingPlaceholder();
+    return changes === null ? mutedParagraph('The changes cannot be read.') : loadingPlaceholder();
   }
   if (!changes.length) {
     return mutedParagraph('No changes.');
   }
-  return html(
-    'ol.changes',
-    changes.map((change, index) => changeItem(change, changes[index - 1])),
-  );
+  return html('ol.changes', changes.map(changeItem));
 }
 
 /** @param {string} name A service or node. */
@@ -80,17 +70,18 @@ export function changesUrl(name) {
 }
 
 /**
+ * Each entry is complete by itself, since the list may be filtered or read in part.
  * @param {Change} change
- * @param {Change | undefined} above Its output is not repeated.
  */
-function changeItem(change, above) {
-  const isNews = change.To !== 'passing' && change.Name !== AGENT_CHECK && change.Output !== above?.Output;
-  const output = isNews && change.Output && mutedText(': ', excerpt(change.Output));
+function changeItem(change) {
+  const hasReason = isMaintenance(change) || (change.To !== 'passing' && change.Name !== AGENT_CHECK);
+  const reason =
+    hasReason && change.Output && html('span.quiet', { title: change.Output }, ': ', excerpt(change.Output));
   return html(
     'li',
-    elapsedTime(change.Time),
+    html('span.when', formatClockTime(change.Time), html('small', elapsedTime(change.Time), ' ago')),
     statusIcon(changeStatus(change), change.Kind),
-    html('span', changeSubject(change), changePredicate(change), output),
+    html('span', changeSubject(change), changePredicate(change), reason),
   );
 }
 
@@ -106,7 +97,8 @@ function changePredicate(change) {
   if (name === AGENT_CHECK) {
     return `: ${checkTitle(name, outcome)}`;
   }
-  const label = CHANGE_LABELS[outcome] ?? outcome;
+  const isPending = kind === 'check' && !change.From && !change.Output;
+  const label = isPending ? 'has not passed yet' : (CHANGE_LABELS[outcome] ?? outcome);
   // One check says nothing about the others of its instance.
   return kind === 'check' ? `: check “${name}” ${label}` : ` ${label}`;
 }
@@ -123,8 +115,7 @@ function changeSubject(change) {
   }
   const node = resourceLink('nodes', change.Node ?? '');
   if (change.Service) {
-    const id =
-      change.Kind === 'service' ? change.ID : change.ID?.match(/^(?:service|_service_maintenance|_callers):(.+)/)?.[1];
+    const id = change.Kind === 'service' ? change.ID : (change.ServiceID ?? change.ID?.match(DEFAULT_CHECK_ID)?.[1]);
     return [
       resourceLink('services', change.Service),
       id && id !== change.Service && html('span', { title: id }, ` (${abbreviate(id)})`),

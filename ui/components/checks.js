@@ -4,9 +4,10 @@ import { isCallerCheck } from '../api/callers.js';
 import { isMaintenanceCheck } from '../api/maintenance.js';
 import { html } from '../dom.js';
 import { AGENT_CHECK, checkTitle, compareNames, excerpt } from '../format.js';
+import { knownStatus } from '../store.js';
 import { copyButton } from './controls.js';
-import { mutedParagraph, mutedText, propertyList } from './elements.js';
-import { compareStatus, statusBadge, statusIcon } from './status.js';
+import { mutedParagraph, mutedText, outputBlock, propertyList } from './elements.js';
+import { compareStatus, hasFailedAgent, statusBadge, statusIcon } from './status.js';
 
 /** @import { Check } from '../api/types.js' */
 
@@ -15,7 +16,7 @@ import { compareStatus, statusBadge, statusIcon } from './status.js';
  * @param {Check[]} checks
  * @returns {Check[]}
  */
-export function rankChecks(checks) {
+function rankChecks(checks) {
   return checks
     .map((check) => /** @type {Check} */ (isMaintenanceCheck(check) ? { ...check, Status: 'maintenance' } : check))
     .sort((left, right) => compareStatus(left, right) || compareNames(left.Name, right.Name));
@@ -28,9 +29,12 @@ export function checkList(checks) {
 
 /** @param {Check} check */
 function checkCard(check) {
+  // A failed agent runs no checks, so their last results say nothing.
+  const isAbandoned = check.Status === 'passing' && hasFailedAgent(check.Node);
+  const status = isAbandoned ? 'unknown' : knownStatus(check.Status);
   const heading = [
-    statusIcon(check.Status),
-    html('div.top', html('h3', checkTitle(check.Name, check.Status)), statusBadge(check.Status)),
+    statusIcon(status),
+    html('div.top', html('h3', checkTitle(check.Name, status)), statusBadge(status)),
   ];
   if (isCallerCheck(check)) {
     return html('li.check', heading, html('p', check.Output));
@@ -45,7 +49,7 @@ function checkCard(check) {
       ['Type', type + (check.Interval ? `, every ${check.Interval}` : '')],
       ['Notes', check.Notes],
     ]),
-    check.Output && html('pre.value', check.Output),
+    check.Output && outputBlock(check.Output),
   );
 }
 

@@ -1,21 +1,33 @@
 // Fields, filters, buttons, and the toast that reports the outcome of an action.
 
 import { invalidateQueries } from '../api/queries.js';
+import { TOKEN_EVENT } from '../api/token.js';
 import { html, inputValue, patch } from '../dom.js';
 import { excerpt } from '../format.js';
-import { navigate, queryParameter, scheduleRender, urlWithParameter } from '../router.js';
+import { navigate, queryParameter, renderImmediately, urlWithParameter } from '../router.js';
 
 /** @import { ApiResponse } from '../api/client.js' */
 /** @import { Permission } from '../api/permissions.js' */
 /** @import { Attributes, Content } from '../dom.js' */
 
+/** @typedef {{confirmation: string, effects?: Content[], action: () => unknown}} Confirmation */
+/** @typedef {Confirmation | {error: string}} Plan */
+
 const TOAST_MS = 4000;
 const UNDO_MS = 12_000;
 const CONFIRMATION_MS = 8000;
+/** For a confirmation that lists its effects. */
+const READING_MS = 30_000;
 
 let toastTimer = 0;
-/** @type {{buttonId: string, deadline: number} | null} */
-let pendingConfirmation = null;
+/** @type {Confirmation & {buttonId: string, deadline: number} | undefined} */
+let pending;
+
+// These belong to the previous token.
+addEventListener(TOKEN_EVENT, () => {
+  pending = undefined;
+  hideToast();
+});
 
 /**
  * @param {string} label
@@ -41,19 +53,13 @@ export function searchField(label) {
 }
 
 /**
- * Returns the items that contain the text of the search field in one of their terms.
- * @template T
- * @param {T[]} items
- * @param {(item: T) => (string | undefined)[]} termsOf
+ * Shows the value of a query parameter that filters a list, as a link that removes it.
+ * @param {string} parameter
+ * @param {string} label
  */
-export function searchIn(items, termsOf) {
-  const search = searchText();
-  return items.filter((item) => !search || termsOf(item).some((term) => term?.toLowerCase().includes(search)));
-}
-
-/** Returns the text of the search field in lower case. */
-export function searchText() {
-  return queryParameter('q').toLowerCase();
+export function filterChip(parameter, label) {
+  const value = queryParameter(parameter);
+  return value && html('a.tag', { href: urlWithParameter(parameter, '') }, `${label} ${value} ×`);
 }
 
 /**
@@ -87,7 +93,7 @@ export function showToast(message, undo) {
  * An error stays until it is closed or replaced.
  * @param {string} message
  */
-function showError(message) {
+export function showError(message) {
   clearTimeout(toastTimer);
   patch('said', message, html('button', { click: hideToast }, 'Close'));
 }
@@ -131,8 +137,11 @@ export async function copyToClipboard(text, description = excerpt(text)) {
 
 /** @param {string} text */
 export function copyButton(text, shown = text) {
-  const label = `Copy ${text}`;
-  return html('button.copy', { title: label, label, click: () => copyToClipboard(text) }, shown);
+  return html(
+    'button.copy',
+    { type: 'button', title: `Copy ${text}`, label: `Copy ${shown}`, click: () => copyToClipboard(text) },
+    shown,
+  );
 }
 
 /**
@@ -162,25 +171,52 @@ export function disabledReason({ reason }) {
 }
 
 /**
- * A button for a destructive write: the first click shows `confirmation`, the second runs `action`.
+ * A button for a destructive write. The first click reads what it would affect, and shows that. The second runs it.
  * @param {Permission} permission
- * @param {{label: string, confirmation: string, action: () => unknown, subject?: string}} options `subject` tells equal
- *   buttons of one view apart.
+ * @param {{label: string, plan: () => Plan | Promise<Plan>, subject?: string}} options `subject` tells equal buttons
+ *   of one view apart.
  */
-export function confirmButton(permission, { label, confirmation, action, subject = '' }) {
+export function planButton(permission, { label, plan, subject = '' }) {
   const buttonId = location.href + label + subject;
-  const confirming = pendingConfirmation?.buttonId === buttonId && Date.now() < pendingConfirmation.deadline;
+  const shown = pending?.buttonId === buttonId && Date.now() < pending.deadline ? pending : undefined;
   /** @param {MouseEvent} event */
-  const click = (event) => {
+  const click = async (event) => {
     // A double click is not a confirmation.
     if (event.detail > 1) {
       return;
     }
-    pendingConfirmation = confirming ? null : { buttonId, deadline: Date.now() + CONFIRMATION_MS };
-    if (confirming) {
-      action();
+    pending = undefined;
+    if (shown) {
+      shown.action();
+    } else {
+      propose(buttonId, await plan());
     }
-    scheduleRender();
+    renderImmediately();
   };
-  return writeButton(permission, confirming ? confirmation : label, { class: confirming && 'danger', click });
+  const effects = shown?.effects?.filter(Boolean).map((effect) => html('p', effect)) ?? [];
+  return [
+    writeButton(permission, shown?.confirmation ?? label, { class: shown && 'danger', click }),
+    effects.length > 0 && html('div.note.effects', { role: 'alert' }, effects),
+  ];
+}
+
+/**
+ * @param {string} buttonId
+ * @param {Plan} plan
+ */
+function propose(buttonId, plan) {
+  if ('error' in plan) {
+    showError(plan.error);
+  } else {
+    pending = { ...plan, buttonId, deadline: Date.now() + (plan.effects ? READING_MS : CONFIRMATION_MS) };
+  }
+}
+
+/**
+ * As `planButton`, for a write whose effect is known without a read.
+ * @param {Permission} permission
+ * @param {Confirmation & {label: string, subject?: string}} options
+ */
+export function confirmButton(permission, { label, subject, ...confirmation }) {
+  return planButton(permission, { label, subject, plan: () => confirmation });
 }

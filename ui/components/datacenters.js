@@ -14,13 +14,8 @@ export function datacenterSelector() {
   }
   const options = names.map((name) => html('option', { value: name, selected: name === datacenter }, name));
   /** @param {Event} event */
-  const change = (event) => {
-    switchTo(inputValue(event));
-    // The user may decline to leave a page with a draft.
-    /** @type {HTMLSelectElement} */ (event.target).value = datacenter;
-  };
-  // With another ID the element is replaced, so that a new option cannot shift the selection.
-  return html('select', { id: `dc:${names.join()}`, label: 'Datacenter', change }, options);
+  const change = (event) => switchTo(inputValue(event));
+  return html('select', { label: 'Datacenter', change }, options);
 }
 
 /**

@@ -3,14 +3,12 @@
 import { html } from '../dom.js';
 import { formatDuration } from '../format.js';
 import { pageUrl, queryParameter, withQuery } from '../router.js';
-import { agent, datacenterQuery, isCutOff, secondsSince, shortNodeName, store } from '../store.js';
+import { agent, datacenterQuery, outage, secondsSince, shortNodeName, store } from '../store.js';
 
 /** @import { Content } from '../dom.js' */
 
-const FILTER_PARAMETERS = ['q', 'state', 'version', 'group', 'kind', 'source', 'uses'];
+const FILTER_PARAMETERS = ['q', 'tag', 'state', 'version', 'group', 'kind', 'source', 'uses'];
 const HIGHLIGHT_SECONDS = 3;
-const LONG_OUTPUT_LENGTH = 300;
-const LONG_OUTPUT_LINES = 6;
 
 /** @param {Content[]} content */
 export function mutedText(...content) {
@@ -90,12 +88,11 @@ export function propertyList(properties) {
 }
 
 /**
- * Shows all of a text. A long one scrolls, also by keyboard.
+ * Shows all of a text. What does not fit scrolls, also by keyboard.
  * @param {string} text
  */
 export function outputBlock(text) {
-  const isLong = text.length > LONG_OUTPUT_LENGTH || text.split('\n').length > LONG_OUTPUT_LINES;
-  return isLong ? html('pre.output.long', { tabindex: 0 }, text) : html('pre.output', text);
+  return html('pre.output', { tabindex: 0 }, text);
 }
 
 /**
@@ -129,7 +126,7 @@ export function elapsedTime(time) {
 
 /** Without a current connection and a leader, what is missing may never arrive. */
 export function loadingPlaceholder() {
-  if (store.cluster.LeaderlessSince || store.connection === 'disconnected' || isCutOff()) {
+  if (outage()) {
     return mutedParagraph('Not available at the moment.');
   }
   return Array.from({ length: 3 }, () => html('div.bone'));

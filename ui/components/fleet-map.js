@@ -4,7 +4,7 @@ import { VERSION_KEY, groupName, nodeProperty } from '../api/fleet.js';
 import { html } from '../dom.js';
 import { compareNames } from '../format.js';
 import { pageUrl, queryParameter, withQuery } from '../router.js';
-import { shortNodeName, store, troublesAreCurrent } from '../store.js';
+import { shortNodeName, store } from '../store.js';
 import { filterLinks } from './controls.js';
 import { textLink } from './elements.js';
 import { STATUS_LABELS, nodeStatuses, worstStatus } from './status.js';
@@ -25,6 +25,7 @@ const LEGEND = {
   partial: 'critical instances',
   warning: 'warning',
   maintenance: 'maintenance',
+  unknown: 'unknown',
   passing: 'passing',
 };
 
@@ -46,7 +47,7 @@ export function fleetMap(instances) {
   const legend = tally(cells).map(({ swatch, label }) => html('li', swatch, label));
   const options = [...new Set([...keys, VERSION_KEY, key])].map((value) => ({ value, label: value }));
   return html(
-    troublesAreCurrent() ? 'section.fleet' : 'section.fleet.old',
+    'section.fleet',
     html('div.top', html('h2', 'Nodes by'), filterLinks('group', options, key), html('ul.legend', legend)),
     html(nodes.length > MAX_NAMED_NODES ? 'div.groups' : 'div.groups.named', groups),
   );

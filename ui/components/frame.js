@@ -2,23 +2,24 @@
 
 import { aclToken } from '../api/token.js';
 import { byId, html, patch, svg } from '../dom.js';
-import { formatClockTime, pluralize, serverTrouble } from '../format.js';
-import { currentPath, pageUrl } from '../router.js';
+import { formatClockTime, formatDuration, pluralize, serverTrouble } from '../format.js';
+import { currentPath, decodePath, pageUrl } from '../router.js';
 import {
   actualTroubles,
   agent,
+  confirmedAt,
   currentRefusal,
+  dataAgeSeconds,
   failingWatches,
-  isCutOff,
-  isLive,
-  isStale,
+  isCurrent,
+  outage,
   shortNodeName,
   store,
 } from '../store.js';
 import { datacenterSelector } from './datacenters.js';
 import { textLink } from './elements.js';
 import { needsSignIn, signInUrl } from './sign-in.js';
-import { SERVER_STATUSES } from './status.js';
+import { serverStatus } from './status.js';
 import { severityOf } from './trouble.js';
 
 /** @import { Status } from '../api/types.js' */
@@ -27,6 +28,17 @@ import { severityOf } from './trouble.js';
 const THEME_STORAGE_KEY = 'lictorLight';
 const THEMES = { 'light dark': 'System theme', light: 'Light', dark: 'Dark' };
 const SERVER_BAR_HEIGHTS = { leads: 16, follows: 16, trails: 8, silent: 3 };
+
+const OUTAGE_LABELS = {
+  datacenter: 'Unreachable',
+  disconnected: 'No agent',
+  forbidden: 'Servers',
+  servers: 'No server',
+  leaderless: 'No leader',
+  stale: 'No updates',
+};
+/** A healthy cluster confirms its data every second, and dates have whole seconds. */
+const CURRENT_SECONDS = 5;
 
 /** The navigation bar, in the order of the number keys. */
 export const NAVIGATION = [
@@ -68,41 +80,39 @@ export function renderFrame() {
   byId('home').setAttribute('href', pageUrl());
   byId('vital').setAttribute('href', pageUrl('cluster'));
   patch('vital', serverBars(), serverSummary());
+  patch('source', dataSource());
 
   const { severity, content } = banner();
   byId('banner').className = severity;
   patch('banner', content);
 
-  document.body.className = isLive() ? '' : 'old';
-  document.title = `${troubleCount ? `(${troubleCount}) ` : ''}${decodeURIComponent(path) || 'overview'} – lictor`;
+  document.body.className = isCurrent() ? '' : 'old';
+  document.title = `${troubleCount ? `(${troubleCount}) ` : ''}${(decodePath(path) ?? path) || 'overview'} – lictor`;
 }
 
 function serverBars() {
-  const { Servers: servers = [], LeaderlessSince: leaderlessSince } = store.cluster;
-  const isDown = leaderlessSince || store.datacenterError;
+  const { Servers: servers = [] } = store.cluster;
   const bars = servers.map((server, index) => {
     const height = SERVER_BAR_HEIGHTS[server.State];
-    const status = isDown ? 'critical' : SERVER_STATUSES[server.State];
-    return svg(`rect.${status}`, { x: index * 9, y: 16 - height, width: 6, height, rx: 1 });
+    return svg(`rect.${serverStatus(server)}`, { x: index * 9, y: 16 - height, width: 6, height, rx: 1 });
   });
   return svg('svg', { width: servers.length * 9, height: 16, 'aria-hidden': true }, bars);
 }
 
 function serverSummary() {
-  const { cluster } = store;
-  if (store.datacenterError) {
-    return 'Unreachable';
+  const { Servers: servers = [], Leader: leader } = store.cluster;
+  const cause = outage();
+  if (cause) {
+    return OUTAGE_LABELS[cause];
   }
-  if (cluster.LeaderlessSince) {
-    return 'No leader';
-  }
-  if (isCutOff()) {
-    return 'No server';
-  }
-  return (
-    cluster.Servers?.map(serverTrouble).find(Boolean) ??
-    (cluster.Leader ? `Leader: ${shortNodeName(cluster.Leader)}` : 'Servers')
-  );
+  return servers.map(serverTrouble).find(Boolean) ?? (leader ? `Leader: ${shortNodeName(leader)}` : 'Servers');
+}
+
+/** Where the statuses come from, and how old they are. */
+function dataSource() {
+  const age = dataAgeSeconds();
+  const when = isCurrent() && age < CURRENT_SECONDS ? 'just now' : `${formatDuration(age)} ago`;
+  return store.cluster.LastContact && `Read through ${shortNodeName(agent.node)}; confirmed by a leader ${when}.`;
 }
 
 /**
@@ -110,39 +120,30 @@ function serverSummary() {
  * @returns {{severity: Status | '', content: Content}}
  */
 function banner() {
-  const { LeaderlessSince: leaderlessSince, Missing: missing = 0 } = store.cluster;
-  // The view says it.
-  if (store.datacenterError) {
-    return { severity: '', content: [] };
-  }
-  if (store.connection === 'disconnected') {
-    const [last, next] = [store.lastHeartbeat, store.nextRetry].map(formatClockTime);
-    return {
-      severity: 'critical',
-      content: `The agent is not responding. The data is from ${last}. Retrying at ${next}.`,
-    };
-  }
-  if (leaderlessSince) {
-    const since = formatClockTime(leaderlessSince);
-    return {
-      severity: 'critical',
-      content: [
-        `No leader since ${since}. The data may be outdated, and writes are disabled. `,
-        missing > 0 && textLink(pageUrl('cluster'), `${pluralize(missing, 'more server')} needed for a quorum`),
-      ],
-    };
-  }
-  if (isCutOff()) {
-    return {
-      severity: 'critical',
-      content: 'No server responds. Data is missing or outdated, and writes are disabled.',
-    };
-  }
-  if (store.connection !== 'forbidden' && isStale()) {
-    return {
-      severity: 'warning',
-      content: [`No updates since ${formatClockTime(store.lastHeartbeat)}. `, store.streamComment],
-    };
+  const { LeaderlessSince: leaderlessSince = '', Missing: missing = 0 } = store.cluster;
+  const age = store.instances.size > 0 ? `The data is from ${formatClockTime(confirmedAt())}. ` : '';
+  const effect = `${age}Statuses are unknown, and writes are disabled. `;
+  switch (outage()) {
+    case 'datacenter':
+      // The view says it.
+      return { severity: '', content: [] };
+    case 'disconnected':
+      return {
+        severity: 'critical',
+        content: `The agent is not responding. ${effect}Retrying at ${formatClockTime(store.nextRetry)}.`,
+      };
+    case 'servers':
+      return { severity: 'critical', content: `No server responds. ${effect}` };
+    case 'leaderless':
+      return {
+        severity: 'critical',
+        content: [
+          `No leader since ${formatClockTime(leaderlessSince)}. Statuses are unknown, and writes are disabled. `,
+          missing > 0 && textLink(pageUrl('cluster'), `${pluralize(missing, 'more server')} needed for a quorum`),
+        ],
+      };
+    case 'stale':
+      return { severity: 'warning', content: [`No updates arrive. ${effect}`, store.streamComment] };
   }
   if (store.connection === 'connected' && failingWatches().length) {
     const failing = new Intl.ListFormat('en').format(failingWatches());
@@ -176,5 +177,5 @@ export function initializeFooter() {
     document.documentElement.style.colorScheme = select.value;
   };
   const hints = SHORTCUTS.map(([key, action]) => html('span', html('kbd', key), ' ', action));
-  byId('footer').append(select, ...hints);
+  byId('footer').append(select, ...hints, html('p', { id: 'source' }));
 }

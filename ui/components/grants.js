@@ -1,11 +1,12 @@
 // What a token or role grants: policies, roles, service and node identities, and templated policies.
 
 import { queryAclObjects, queryTemplateNames } from '../api/acl.js';
-import { html, inputValue } from '../dom.js';
-import { splitNames } from '../format.js';
+import { html } from '../dom.js';
+import { isEqual } from '../drafts.js';
+import { parseDatacenter, parseDatacenters, parseName } from '../parse.js';
 import { pageUrl, renderImmediately } from '../router.js';
 import { datacenter as shownDatacenter } from '../store.js';
-import { inputField } from './controls.js';
+import { boundInput } from './editor.js';
 
 /** @import { AclKind } from '../api/acl.js' */
 /** @import { AclObject, Grant } from '../api/types.js' */
@@ -14,18 +15,15 @@ import { inputField } from './controls.js';
  * @typedef {object} GrantType
  * @property {'Policies' | 'Roles' | 'ServiceIdentities' | 'NodeIdentities' | 'TemplatedPolicies'} field
  * @property {string} label
- * @property {string[]} inputs The labels of the editor's fields.
+ * @property {string[]} inputs The labels of the editor's fields, which are also their placeholders.
  * @property {(grant: Grant) => (string | undefined)[]} toValues
  * @property {(values: string[]) => Grant} fromValues
  * @property {() => (string | undefined)[]} [suggestions] For the first field.
  */
 
-/**
- * One line of the editor. `grant` stays as the API sent it until a field of the line changes.
- * @typedef {{id: string, type: GrantType, grant: Grant, values: string[]}} GrantRow
- */
+/** @typedef {{field: GrantType['field'], values: string[]}} GrantRow One line of the editor. */
 
-const DATACENTERS = 'Datacenters (default: all)';
+const DATACENTERS = 'All datacenters';
 
 /** @type {GrantType[]} */
 const GRANT_TYPES = [
@@ -36,14 +34,17 @@ const GRANT_TYPES = [
     label: 'service identity',
     inputs: ['Service name', DATACENTERS],
     toValues: (grant) => [grant.ServiceName, grant.Datacenters?.join(', ')],
-    fromValues: ([name, datacenters]) => ({ ServiceName: name, Datacenters: splitNames(datacenters) }),
+    fromValues: ([name, datacenters]) => ({ ServiceName: parseName(name), Datacenters: parseDatacenters(datacenters) }),
   },
   {
     field: 'NodeIdentities',
     label: 'node identity',
-    inputs: ['Node name', `Datacenter (default: ${shownDatacenter})`],
+    inputs: ['Node name', shownDatacenter],
     toValues: (grant) => [grant.NodeName, grant.Datacenter],
-    fromValues: ([name, datacenter]) => ({ NodeName: name, Datacenter: datacenter || shownDatacenter }),
+    fromValues: ([name, datacenter]) => ({
+      NodeName: parseName(name),
+      Datacenter: parseDatacenter(datacenter || shownDatacenter),
+    }),
   },
   {
     field: 'TemplatedPolicies',
@@ -52,14 +53,12 @@ const GRANT_TYPES = [
     toValues: (grant) => [grant.TemplateName, grant.TemplateVariables?.name, grant.Datacenters?.join(', ')],
     fromValues: ([template, name, datacenters]) => ({
       TemplateName: template,
-      TemplateVariables: name ? { name } : undefined,
-      Datacenters: splitNames(datacenters),
+      TemplateVariables: name ? { name: parseName(name) } : undefined,
+      Datacenters: parseDatacenters(datacenters),
     }),
     suggestions: queryTemplateNames,
   },
 ];
-
-let lastRowId = 0;
 
 /**
  * @param {'Policies' | 'Roles'} field
@@ -104,31 +103,39 @@ export function grantTags(object) {
  * @param {Grant} grant
  * @returns {GrantRow}
  */
-function newRow(type, grant) {
-  return { id: `grant-${++lastRowId}`, type, grant, values: type.toValues(grant).map((value) => value ?? '') };
+function toRow(type, grant) {
+  return { field: type.field, values: type.toValues(grant).map((value) => value ?? '') };
 }
 
 /** @param {AclObject} object */
 export function toGrantRows(object) {
-  return grantsOf(object).map(({ type, grant }) => newRow(type, grant));
+  return grantsOf(object).map(({ type, grant }) => toRow(type, grant));
+}
+
+/** @param {GrantRow[]} rows */
+export function describeGrantRows(rows) {
+  return rows.map((row) => `${typeOf(row).label} ${row.values.join(' ')}`).join('\n');
 }
 
 /**
- * Omits lines that were left empty.
- * @param {AclKind} kind
+ * Omits lines that were left empty. A line that was not edited keeps its grant as the API sent it.
  * @param {GrantRow[]} rows
+ * @param {AclObject} original
  * @returns {AclObject}
  */
-export function fromGrantRows(kind, rows) {
-  const filled = rows.filter((row) => row.values.some(Boolean));
-  return Object.fromEntries(
-    typesOf(kind).map((type) => [type.field, filled.filter((row) => row.type === type).map((row) => row.grant)]),
-  );
+export function fromGrantRows(rows, original) {
+  /** @param {GrantRow} row */
+  const toGrant = (row) =>
+    original[row.field]?.find((grant) => isEqual(toRow(typeOf(row), grant), row)) ??
+    typeOf(row).fromValues(row.values.map((value) => value.trim()));
+  const filled = rows.filter((row) => row.values.some((value) => value.trim()));
+  const groups = Map.groupBy(filled, (row) => row.field);
+  return Object.fromEntries(GRANT_TYPES.map(({ field }) => [field, groups.get(field)?.map(toGrant)]));
 }
 
-/** @param {AclKind} kind */
-function typesOf(kind) {
-  return GRANT_TYPES.filter((type) => kind === 'token' || type.field !== 'Roles');
+/** @param {GrantRow} row */
+function typeOf(row) {
+  return /** @type {GrantType} */ (GRANT_TYPES.find((type) => type.field === row.field));
 }
 
 /**
@@ -138,12 +145,11 @@ function typesOf(kind) {
 export function grantEditor(kind, rows) {
   /** @param {GrantType} type */
   const add = (type) => {
-    const row = newRow(type, {});
-    rows.push(row);
+    rows.push(toRow(type, {}));
     renderImmediately();
-    document.getElementById(row.id)?.querySelector('input')?.focus();
+    document.querySelector('.grant:last-child')?.querySelector('input')?.focus();
   };
-  const types = typesOf(kind);
+  const types = GRANT_TYPES.filter((type) => kind === 'token' || type.field !== 'Roles');
   const buttons = types.map((type) => html('button', { type: 'button', click: () => add(type) }, `Add ${type.label}`));
   const suggestions = types.map((type) => {
     const options = type.suggestions?.().map((value) => html('option', { value }));
@@ -166,16 +172,9 @@ export function grantEditor(kind, rows) {
  * @param {GrantRow[]} rows
  */
 function rowEditor(row, rows) {
-  const { type } = row;
+  const type = typeOf(row);
   const inputs = type.inputs.map((label, index) =>
-    inputField(label, {
-      value: row.values[index],
-      list: index === 0 && type.suggestions && type.field,
-      input: (event) => {
-        row.values[index] = inputValue(event);
-        row.grant = type.fromValues(row.values.map((value) => value.trim()));
-      },
-    }),
+    boundInput(row.values, index, label, { placeholder: label, list: index === 0 && type.suggestions && type.field }),
   );
   const remove = () => {
     rows.splice(rows.indexOf(row), 1);
@@ -186,5 +185,5 @@ function rowEditor(row, rows) {
     { type: 'button', label: `Remove ${type.label} ${row.values[0]}`, click: remove },
     'Remove',
   );
-  return html('div.grant', { id: row.id }, html('span.kind', type.label), inputs, button);
+  return html('div.grant', html('span.kind', type.label), inputs, button);
 }

@@ -3,7 +3,7 @@
 import { html } from '../dom.js';
 import { capitalize, compareNames } from '../format.js';
 import { queryParameter } from '../router.js';
-import { allInstances, instanceKey, mayBeHidden, SERVERS_SERVICE, store, troublesAreCurrent } from '../store.js';
+import { allInstances, instanceKey, mayBeHidden, SERVERS_SERVICE, store, isCurrent } from '../store.js';
 import { filterLinks } from './controls.js';
 import { statusIcon } from './status.js';
 
@@ -51,11 +51,10 @@ function affectedServices({ Kind: kind, Node: node = '', Service: service, Touch
  * @returns {Health}
  */
 export function healthOf(service) {
-  const verdicts = troublesOf(service).map((trouble) => HEALTHS.find((health) => health === trouble.Health));
-  // Servers of an earlier release give no verdict.
-  if (!troublesAreCurrent() || verdicts.includes(undefined)) {
+  if (!isCurrent()) {
     return 'unknown';
   }
+  const verdicts = troublesOf(service).map((trouble) => trouble.Health);
   // The trouble of a hidden instance is hidden too.
   return HEALTHS.find((health) => verdicts.includes(health)) ?? (mayBeHidden('nodes') ? 'unknown' : 'healthy');
 }

@@ -2,10 +2,11 @@
 
 import { html } from '../dom.js';
 import { excerpt, formatAddress, pluralize } from '../format.js';
-import { abbreviate, shortener } from '../names.js';
+import { omitMiddle, shortener } from '../names.js';
 import { instanceUrl, urlWithParameter } from '../router.js';
+import { hasSelectedTag, searchIn } from '../search.js';
 import { failingChecks } from './checks.js';
-import { copyButton, searchField, searchIn } from './controls.js';
+import { copyButton, filterChip, searchField } from './controls.js';
 import { elapsedTime, noMatches, nodeName, rowLink } from './elements.js';
 import { callerBadge, compareStatus, historyStrip, statusFilter, statusIcon } from './status.js';
 import { byText, dataTable } from './table.js';
@@ -27,10 +28,10 @@ export function instanceTable(instances, field, troubles) {
   const shownOutputs = new Set(troubles.map((trouble) => excerpt(troubleOutput(trouble))));
   const tagCounts = countTags(instances);
   const byName = byText((/** @type {Instance} */ instance) => `${instance[field]} ${instance.ID}`);
-  const found = searchIn(instances, (instance) => [...searchTerms(instance), versionOf(instance)]);
-  const { links, matches } = statusFilter(found.toSorted(byName));
-  // On a node, the service tells apart the instances of one allocation.
-  const shortId = field === 'Node' ? shortener(instances.map((instance) => instance.ID)) : abbreviate;
+  const tagged = instances.filter(hasSelectedTag).sort(byName);
+  const found = searchIn(tagged, (instance) => [instance[field], ...searchTerms(instance), versionOf(instance)]);
+  const { links, matches } = statusFilter(found);
+  const shortId = idShortener(instances);
   const table = dataTable(matches, [
     { heading: 'Status', style: 'icon', compare: compareStatus, cell: (instance) => statusIcon(instance.Status) },
     {
@@ -43,12 +44,12 @@ export function instanceTable(instances, field, troubles) {
         instance.Retained && [' ', html('span.tag', { title: 'Its service is below its minimum.' }, 'retained')],
       ],
     },
-    { heading: 'ID', style: 'id', cell: ({ ID: id }) => copyButton(id, shortId(id)) },
+    { heading: 'ID', style: 'id', cell: (instance) => copyButton(instance.ID, shortId(instance)) },
     {
       heading: 'Address',
       style: 'address',
       compare: byText(formatAddress),
-      cell: (instance) => copyButton(formatAddress(instance)),
+      cell: (instance) => copyButton(formatAddress(instance), omitMiddle(formatAddress(instance))),
     },
     {
       heading: 'Version',
@@ -67,7 +68,7 @@ export function instanceTable(instances, field, troubles) {
       heading: 'Failing checks',
       style: 'why line',
       cell: (instance) => failingChecks(checksOf(instance), shownOutputs),
-      isHidden: instances.every((instance) => instance.Status === 'passing'),
+      isHidden: !instances.some((instance) => instance.Check),
     },
     {
       heading: 'Tags',
@@ -77,9 +78,19 @@ export function instanceTable(instances, field, troubles) {
     },
   ]);
   return [
-    html('div.bar', searchField(`${field}, ID, address, tag or version`), links),
+    html('div.bar', searchField(`${field}, ID, address, tag or version`), links, filterChip('tag', 'Tag')),
     matches.length ? table : noMatches('instances'),
   ];
+}
+
+/**
+ * IDs must differ only within a service, since that tells apart the instances of one allocation.
+ * @param {Instance[]} instances
+ */
+function idShortener(instances) {
+  const groups = Map.groupBy(instances, (instance) => instance.Service);
+  const shorteners = new Map(Array.from(groups, ([name, group]) => [name, shortener(group.map(({ ID: id }) => id))]));
+  return (/** @type {Instance} */ instance) => shorteners.get(instance.Service)?.(instance.ID);
 }
 
 /** @param {Instance} instance */
@@ -129,7 +140,7 @@ export function tagLinks(tags, counts) {
     }
   }
   const others = tags.filter((tag) => !shown.includes(tag));
-  const links = shown.map((tag) => [html('a.tag', { href: urlWithParameter('q', tag) }, tag), ' ']);
+  const links = shown.map((tag) => [html('a.tag', { href: urlWithParameter('tag', tag) }, tag), ' ']);
   const label = shown.length ? `+${others.length}` : pluralize(others.length, 'tag');
   const more = others.length > 0 && html('span.quiet', { title: others.join('\n') }, label);
   return tags.length > 0 && [links, more];

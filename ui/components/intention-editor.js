@@ -1,23 +1,28 @@
 // The form that creates, edits or deletes an intention.
 
-import { deleteIntention, editedFields, fetchIntentions, findIntention, saveIntention } from '../api/mesh.js';
+import { canSaveById, deleteIntention, fetchIntention, fetchSiblingsWithIds, saveIntention } from '../api/mesh.js';
 import { livePermission, writePermission } from '../api/permissions.js';
-import { html, inputValue } from '../dom.js';
-import { splitNames } from '../format.js';
-import { RENDER_EVENT, navigate, pageUrl, renderImmediately, scheduleRender } from '../router.js';
+import { html } from '../dom.js';
+import { closeDraft, editsOf, isEqual, openDraft, rebase } from '../drafts.js';
+import { listNames } from '../format.js';
+import { InputError, isBlank, parseName, splitNames } from '../parse.js';
+import { navigate, pageUrl, renderImmediately } from '../router.js';
 import { allInstances } from '../store.js';
 import { describeConditions } from './conditions.js';
-import { confirmButton, disabledReason, formField, inputField, reportWrite, writeButton } from './controls.js';
-import { mutedParagraph, mutedText, textLink } from './elements.js';
+import { formField, planButton, reportWrite } from './controls.js';
+import { boundInput, boundSelect, editorForm } from './editor.js';
+import { mutedParagraph, mutedText } from './elements.js';
+import { JWT_NOTE } from './intention-table.js';
 
 /** @import { HttpPermission, Intention } from '../api/types.js' */
-/** @import { Attributes } from '../dom.js' */
+/** @import { Draft } from '../drafts.js' */
+/** @import { Plan } from './controls.js' */
+/** @import { Editor } from './editor.js' */
 
 /** @typedef {'PathPrefix' | 'PathExact' | 'PathRegex'} PathField */
 
 /**
  * @typedef {object} Row
- * @property {string} id
  * @property {HttpPermission} original Saving keeps what the form lacks: conditions on headers, and JWTs.
  * @property {string} action
  * @property {string} pathField
@@ -25,122 +30,73 @@ import { mutedParagraph, mutedText, textLink } from './elements.js';
  * @property {string} methods
  */
 
-/**
- * @typedef {object} Draft
- * @property {string} url
- * @property {Intention | null} original `null` for a new intention.
- * @property {{source: string, destination: string, description: string, action: string}} fields
- * @property {Row[]} rows
- * @property {string} error
- * @property {boolean} saving
- */
+/** @typedef {{source: string, destination: string, description: string, action: string, rows: Row[]}} Fields */
 
 const BY_REQUEST = 'permissions';
 const ACTIONS = { allow: 'Allow', deny: 'Deny' };
 /** @type {Record<PathField, string>} */
 const PATH_FIELDS = { PathPrefix: 'Path begins with', PathExact: 'Path is', PathRegex: 'Path matches' };
+const ANY_PATH = 'any path';
+const ANY_METHOD = 'any method';
 
-/** @type {Draft | null} */
-let activeDraft = null;
-let rowCount = 0;
-
-// Leaving the editor discards the draft.
-addEventListener(RENDER_EVENT, () => {
-  if (activeDraft?.url !== location.href) {
-    activeDraft = null;
-  }
-});
+/** @type {Editor<Intention, Fields>} */
+const EDITOR = {
+  noun: 'intention',
+  cancelUrl: pageUrl('intentions'),
+  toStored,
+  read: fetchIntention,
+  warn: async (intention) => (canSaveById(intention) ? '' : describeErasure(intention)),
+  write: saveIntention,
+  urlOf: () => pageUrl('intentions'),
+  describe: ({ description, action, rows }) => ({
+    Description: description,
+    Decision:
+      action === BY_REQUEST
+        ? rows.map((row) => `${row.action} ${describeConditions(row.original.HTTP)}`).join('\n')
+        : action,
+  }),
+};
 
 /**
- * @param {Intention | null} original
- * @param {string} destination Of a new intention.
+ * @param {Intention | undefined} stored Absent for a new intention, and for one that can no longer be read.
+ * @param {{isNew: boolean, destination: string}} options `destination` is that of a new intention.
  */
-export function intentionEditor(original, destination) {
-  if (activeDraft?.url !== location.href) {
-    const rows = original?.Permissions?.map(toRow) ?? [];
-    const fields = {
-      source: original?.SourceName ?? '',
-      destination: original?.DestinationName ?? destination,
-      description: original?.Description ?? '',
-      action: rows.length ? BY_REQUEST : (original?.Action ?? 'allow'),
-    };
-    activeDraft = { url: location.href, original, fields, rows, error: '', saving: false };
-  }
-  const draft = activeDraft;
+export function intentionEditor(stored, { isNew, destination }) {
+  const draft = openDraft(
+    (fields) => `intention ${fields.source} → ${fields.destination}`,
+    (intention) => toFields(intention ?? { SourceName: '', DestinationName: destination }),
+    stored,
+  );
+  const { fields, original } = draft;
   // Until a new intention has its destination, only the request can tell whether the token may write it.
-  const permission = original ? writePermission('intention', original.DestinationName) : livePermission();
-  /** @param {Event} event */
-  const submit = (event) => {
-    event.preventDefault();
-    write(draft, () => saveIntention(toIntention(draft)), 'Intention saved.');
-  };
-  const action = () => original && write(draft, () => deleteIntention(original), 'Intention deleted.');
-  const name = {
-    required: true,
-    readonly: Boolean(original),
-    list: 'service-names',
-    placeholder: 'a service, or * for all',
-  };
-  const services = [...new Set(allInstances().map((instance) => instance.Service))];
-  return html(
-    'form.editor',
-    { id: `editor${location.search}`, submit },
-    formField('Source', boundInput(draft.fields, 'source', 'Source', name)),
-    formField('Destination', boundInput(draft.fields, 'destination', 'Destination', name)),
-    html(
-      'datalist',
-      { id: 'service-names' },
-      ['*', ...services].map((value) => html('option', { value })),
-    ),
-    formField('Description', boundInput(draft.fields, 'description', 'Description', { placeholder: null })),
-    formField(
-      'Decision',
-      boundSelect(draft.fields, 'action', 'Decision', { ...ACTIONS, [BY_REQUEST]: 'By request (HTTP)' }),
-    ),
-    draft.fields.action === BY_REQUEST && permissionEditor(draft.rows),
-    draft.error && html('p.note.error', { role: 'alert' }, draft.error),
-    html(
-      'div.bar',
-      writeButton(permission, 'Save', { type: 'submit', class: 'main' }),
-      textLink(pageUrl('intentions'), 'Cancel'),
-      original && confirmButton(permission, { label: 'Delete', confirmation: 'Yes, delete this intention', action }),
-      disabledReason(permission),
-    ),
+  const permission = isNew ? livePermission() : writePermission('intention', fields.destination);
+
+  const name = { required: true, readonly: !isNew, list: 'service-names' };
+  const names = html(
+    'div',
+    // What was found under other names does not apply to these.
+    { input: () => rebase(draft, undefined) },
+    formField('Source: one service, or * for all', boundInput(fields, 'source', 'Source', name)),
+    formField('Destination: one service, or * for all', boundInput(fields, 'destination', 'Destination', name)),
   );
+  const suggestions = ['*', ...serviceNames()].map((value) => html('option', { value }));
+  const decision = boundSelect(fields, 'action', 'Decision', { ...ACTIONS, [BY_REQUEST]: 'By request (HTTP)' });
+  return editorForm(EDITOR, draft, {
+    permission,
+    fields: [
+      names,
+      html('datalist', { id: 'service-names' }, suggestions),
+      formField('Description', boundInput(fields, 'description', 'Description')),
+      formField('Decision', decision),
+      original?.JWT && html('p.note', `Whatever you choose, this intention denies: ${JWT_NOTE}.`),
+      fields.action === BY_REQUEST && permissionEditor(fields.rows),
+    ],
+    actions: original && planButton(permission, { label: 'Delete', plan: () => planDeletion(draft, original) }),
+  });
 }
 
-/**
- * @template {string} Key
- * @param {Record<Key, string>} values
- * @param {Key} name
- * @param {string} label
- * @param {Attributes} attributes
- */
-function boundInput(values, name, label, attributes = {}) {
-  /** @param {Event} event */
-  const input = (event) => {
-    values[name] = inputValue(event);
-  };
-  return inputField(label, { name, value: values[name], input, ...attributes });
-}
-
-/**
- * @template {string} Key
- * @param {Record<Key, string>} values
- * @param {Key} name
- * @param {string} label
- * @param {Record<string, string>} options
- */
-function boundSelect(values, name, label, options) {
-  /** @param {Event} event */
-  const change = (event) => {
-    values[name] = inputValue(event);
-    renderImmediately();
-  };
-  const items = Object.entries(options).map(([value, text]) =>
-    html('option', { value, selected: value === values[name] }, text),
-  );
-  return html('select', { name, label, change }, items);
+function serviceNames() {
+  return [...new Set(allInstances().map((instance) => instance.Service))];
 }
 
 /** @param {Row[]} rows */
@@ -176,15 +132,30 @@ function rowEditor(row, rows) {
   const headers = describeConditions({ Header: row.original.HTTP?.Header });
   return html(
     'div.grant.wrapping',
-    { id: row.id },
     boundSelect(row, 'action', 'Action', ACTIONS),
     boundSelect(row, 'pathField', 'Comparison of the path', PATH_FIELDS),
-    boundInput(row, 'path', 'Path', { placeholder: 'any path' }),
-    boundInput(row, 'methods', 'Methods', { placeholder: 'any method' }),
+    boundInput(row, 'path', 'Path', { placeholder: ANY_PATH }),
+    boundInput(row, 'methods', 'Methods', { placeholder: ANY_METHOD }),
     html('button', { type: 'button', disabled: !position, click: () => replace([row, ...before]) }, 'Move up'),
     html('button', { type: 'button', click: () => replace(before) }, 'Remove'),
     headers && mutedText(`and ${headers}`),
+    row.original.JWT && mutedText(`Denies: ${JWT_NOTE}.`),
   );
+}
+
+/**
+ * @param {Intention} intention
+ * @returns {Fields}
+ */
+function toFields(intention) {
+  const rows = intention.Permissions?.map(toRow) ?? [];
+  return {
+    source: intention.SourceName,
+    destination: intention.DestinationName,
+    description: intention.Description ?? '',
+    action: rows.length ? BY_REQUEST : (intention.Action ?? 'allow'),
+    rows,
+  };
 }
 
 /**
@@ -196,70 +167,84 @@ function toRow(original) {
   const pathField =
     /** @type {PathField[]} */ (Object.keys(PATH_FIELDS)).find((field) => conditions[field]) ?? 'PathPrefix';
   const [path, methods] = [conditions[pathField] ?? '', conditions.Methods?.join(', ') ?? ''];
-  return { id: `permission-${rowCount++}`, original, action: original.Action, pathField, path, methods };
+  return { original, action: original.Action, pathField, path, methods };
 }
 
 /**
- * @param {Draft} draft
+ * @param {Draft<Intention, Fields>} draft
  * @returns {Intention}
  */
-function toIntention({ fields, rows }) {
-  /** @param {Row} row */
-  const toPermission = ({ original, action, pathField, path, methods }) => ({
-    ...original,
-    Action: action,
-    HTTP: {
-      ...(path.trim() ? { [pathField]: path.trim() } : { PathPrefix: '/' }),
-      Methods: splitNames(methods.toUpperCase()),
-      Header: original.HTTP?.Header,
-    },
-  });
+function toStored({ original, fields }) {
+  const isByRequest = fields.action === BY_REQUEST;
+  if (isByRequest && !fields.rows.length) {
+    throw new InputError('Add a permission, or choose another decision.');
+  }
   return {
-    SourceName: fields.source.trim(),
-    DestinationName: fields.destination.trim(),
+    ...original,
+    SourceName: original?.SourceName ?? parseName(fields.source, serviceNames()),
+    DestinationName: original?.DestinationName ?? parseName(fields.destination, serviceNames()),
     Description: fields.description,
-    ...(fields.action === BY_REQUEST ? { Permissions: rows.map(toPermission) } : { Action: fields.action }),
+    Action: isByRequest ? undefined : fields.action,
+    Permissions: isByRequest ? fields.rows.map(toPermission) : undefined,
   };
 }
 
 /**
- * @param {Draft} draft
- * @param {() => ReturnType<typeof saveIntention>} send
- * @param {string} successMessage
+ * @param {Row} row
+ * @returns {HttpPermission}
  */
-async function write(draft, send, successMessage) {
-  if (draft.saving) {
-    return;
-  }
-  draft.saving = true;
-  draft.error = await findConflict(draft);
-  const response = draft.error ? null : await send();
-  draft.saving = false;
-  if (response?.ok) {
-    reportWrite(response, successMessage);
-    navigate(pageUrl('intentions'));
-  } else {
-    draft.error ||= response?.text ?? '';
-    scheduleRender();
-  }
+function toPermission(row) {
+  const { original, action, pathField } = row;
+  const path = editsOf({ baseline: toRow(original), fields: row }).path?.trim() ?? row.path;
+  const methods = isBlank(row.methods, ANY_METHOD) ? undefined : splitNames(row.methods.toUpperCase());
+  const conditions = {
+    ...(!isBlank(path, ANY_PATH) && { [pathField]: path }),
+    Header: original.HTTP?.Header,
+    Methods: methods,
+  };
+  // The API refuses a permission without a condition.
+  return {
+    ...original,
+    Action: action,
+    HTTP: Object.values(conditions).some(Boolean) ? conditions : { PathPrefix: '/' },
+  };
 }
 
 /**
- * A single intention has no check-and-set, so this compares just before the write.
- * @param {Draft} draft
- * @returns The error, or the empty string.
+ * What a write by names would erase, or the empty string.
+ * @param {Intention} intention
  */
-async function findConflict(draft) {
-  const { json: intentions, text } = await fetchIntentions();
-  if (!intentions) {
-    return text;
+async function describeErasure(intention) {
+  const siblings = await fetchSiblingsWithIds(intention);
+  if (!siblings) {
+    return 'This may erase the IDs and the metadata of other intentions, which could not be read.';
   }
-  const { SourceName: source, DestinationName: destination } = toIntention(draft);
-  const stored = findIntention(intentions, source, destination);
-  if (!draft.original) {
-    return stored ? 'These services have an intention already. Cancel, and edit that one.' : '';
+  const names = siblings.map((other) => `${other.SourceName} → ${other.DestinationName}`);
+  return names.length > 0 ? `This also erases the ID and the metadata of ${listNames(names)}.` : '';
+}
+
+/**
+ * @param {Draft<Intention, Fields>} draft
+ * @param {Intention} original
+ * @returns {Promise<Plan>}
+ */
+async function planDeletion(draft, original) {
+  const { json: stored, text } = await fetchIntention(original);
+  if (!stored) {
+    return { error: text };
   }
-  return stored && editedFields(stored) === editedFields(draft.original)
-    ? ''
-    : 'Another client has changed this intention since you opened it. Cancel to see that change.';
+  const isChanged = !isEqual(toFields(stored), draft.baseline);
+  const action = async () => {
+    const response = await deleteIntention(stored);
+    reportWrite(response, 'Intention deleted.');
+    if (response.ok) {
+      closeDraft(draft);
+      navigate(pageUrl('intentions'));
+    }
+  };
+  const effects = [
+    isChanged && 'Another client has changed it meanwhile.',
+    !stored.ID && (await describeErasure(stored)),
+  ];
+  return { confirmation: 'Yes, delete this intention', effects, action };
 }

@@ -10,6 +10,8 @@ import { byText } from './table.js';
 /** @import { Intention } from '../api/types.js' */
 /** @import { Column } from './table.js' */
 
+export const JWT_NOTE = 'it requires a JWT, which no proxy verifies';
+
 /** @param {string} name */
 function serviceName(name) {
   return name === '*' ? 'all services' : name;
@@ -33,7 +35,9 @@ export function intentionDecision({ Action: action, Permissions: permissions, JW
    * @param {unknown} needsJwt
    */
   const tag = (decision, needsJwt) =>
-    html('span', { class: `tag ${decision}` }, decision, Boolean(needsJwt) && ' with a JWT');
+    needsJwt && decision !== 'deny'
+      ? [html('span.tag.deny', 'deny'), mutedText(` (${JWT_NOTE})`)]
+      : html('span', { class: `tag ${decision}` }, decision);
   if (!permissions?.length) {
     return tag(action, jwt);
   }

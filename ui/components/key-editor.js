@@ -1,158 +1,102 @@
-// Edits a key's value, with a live diff, conflict detection and undo.
+// Edits a key's value as text or replaces it by a file, with a live diff and undo.
 
 import {
   applyOperation,
+  decodeBytes,
   decodeText,
   deleteOperation,
+  encodeBytes,
   encodeText,
+  fetchEntry,
   forgetEntry,
   queryEntry,
   setOperation,
 } from '../api/kv.js';
 import { writePermission } from '../api/permissions.js';
-import { byId, html, inputValue } from '../dom.js';
-import { keyUrl, navigate, renderImmediately, scheduleRender } from '../router.js';
-import { confirmButton, disabledReason, inputField, reportWrite, writeButton } from './controls.js';
-import { drafts, isModified } from './key-drafts.js';
+import { html } from '../dom.js';
+import { openDraft, rebase, reconcile } from '../drafts.js';
+import { pluralize } from '../format.js';
+import { InputError } from '../parse.js';
+import { keyUrl, renderImmediately } from '../router.js';
+import { reportWrite, showError, showToast, writeButton } from './controls.js';
+import { boundInput, boundTextarea, editorForm, isKnown, textDiff } from './editor.js';
+import { mutedParagraph } from './elements.js';
 
+/** @import { Permission } from '../api/permissions.js' */
 /** @import { KeyEntry } from '../api/types.js' */
-/** @import { Draft } from './key-drafts.js' */
+/** @import { Draft } from '../drafts.js' */
+/** @import { Editor } from './editor.js' */
+
+/** @typedef {{key: string, value: string | {base64: string}}} Fields A file or a binary value is not edited as text. */
+/** @typedef {Draft<KeyEntry, Fields>} KeyDraft */
+
+/** Far above what an agent accepts by default. Encoding more would block the tab. */
+const MAX_FILE_BYTES = 16 << 20;
 
 /**
- * @param {KeyEntry} entry
- * @param {string} text Its decoded value.
+ * @param {string} path The key, or the name with which a new one begins.
+ * @param {KeyEntry} [entry]
+ * @returns {KeyDraft}
  */
-export function startEditing(entry, text) {
-  const url = keyUrl(entry.Key);
-  drafts.set(url, { url, key: entry.Key, text, original: entry });
-  renderImmediately();
-  const textarea = /** @type {HTMLTextAreaElement} */ (byId('draft'));
-  textarea.focus();
-  textarea.selectionStart = text.length;
+export function openKeyDraft(path, entry) {
+  /** @param {KeyEntry | undefined} stored */
+  const toFields = (stored) => ({
+    key: stored?.Key ?? path,
+    value: decodeText(stored?.Value) ?? { base64: stored?.Value ?? '' },
+  });
+  return openDraft((fields) => fields.key || 'a new key', toFields, entry);
 }
 
-/** @param {Draft} draft */
-export function keyEditor(draft) {
-  const key = keyOf(draft);
+/** @param {KeyEntry} entry */
+export function startEditing(entry) {
+  openKeyDraft(entry.Key, entry);
+  renderImmediately();
+  const textarea = document.querySelector('textarea');
+  textarea?.focus();
+  textarea?.setSelectionRange(textarea.textLength, textarea.textLength);
+}
+
+/**
+ * @param {string} path
+ * @param {boolean} isNew
+ */
+export function keyEditor(path, isNew) {
+  const draft = openKeyDraft(path);
+  // The command line and `/v1/kv` drop a leading slash, so they could not read a new key that has one.
+  const key = isNew ? draft.fields.key.replace(/^\/+/, '') : path;
   const response = key ? queryEntry(key) : undefined;
   const stored = response?.json?.[0];
-  const isKnown = response?.ok || response?.status === 404;
-  const originalText = decodeText(draft.original?.Value) ?? '';
-  const hasConflict = isKnown && !draft.saving && stored?.ModifyIndex !== draft.original?.ModifyIndex;
+  if (isKnown(response) && !draft.saving && reconcile(draft, stored)) {
+    showToast('Your last save was applied.');
+  }
+
+  const { fields, baseline } = draft;
+  const [before, after] = [baseline, fields].map(describeValue);
   const permission = writePermission('key', key);
-  const canSave = permission.allowed && !hasConflict && key !== '';
-
-  /** @param {Event} event */
-  const input = (event) => {
-    // A textarea normalizes line endings, so restore those of the original.
-    draft.text = inputValue(event).replaceAll('\n', originalText.includes('\r') ? '\r\n' : '\n');
-    scheduleRender();
-  };
-  /** @param {KeyboardEvent} event */
-  const keydown = (event) => {
-    if (event.key === 'Enter' && (event.ctrlKey || event.metaKey) && canSave) {
-      save(draft);
-    } else if (event.key === 'Escape' && !isModified(draft)) {
-      discard(draft);
-    }
-  };
-
-  // The ID keeps the fields of one draft, with their typed text, from being reused for another.
-  return html(
-    'div',
-    { id: draft.url },
-    draft.prefix !== undefined && nameField(draft),
-    key && key !== draft.key && html('p.note', `It is saved as ${key}, without the leading slash.`),
-    hasConflict && conflictNote(draft, stored),
-    stored?.Session && html('p.note', 'This key is locked by a session. Its holder may rely on the value.'),
-    html(
-      'textarea',
-      { id: 'draft', label: 'Value', spellcheck: 'false', readonly: draft.saving, input, keydown },
-      draft.text,
-    ),
-    lineDiff(originalText, draft.text),
-    html(
-      'div.bar',
-      writeButton({ ...permission, allowed: canSave }, 'Save', { class: 'main', click: () => save(draft) }),
-      cancelButton(draft),
-      disabledReason(permission),
-    ),
-  );
+  const name = boundInput(fields, 'key', 'Key', { class: 'key-name', placeholder: 'folder/name' });
+  return editorForm(editorOf(key, path), draft, {
+    permission,
+    fields: [
+      // The consent to overwrite one key does not apply to another.
+      isNew && html('div', { input: () => rebase(draft, undefined) }, name),
+      key && key !== fields.key && html('p.note', `It is saved as ${key}, without the leading slash.`),
+      stored?.Session && html('p.note', 'This key is locked by a session. Its holder may rely on the value.'),
+      typeof fields.value === 'string'
+        ? boundTextarea(fields, 'value', before, { id: 'draft', label: 'Value' })
+        : mutedParagraph(`The value will have ${pluralize(decodeBytes(fields.value.base64).length, 'byte')}.`),
+      textDiff(before, after),
+      isJson(before) && !isJson(after) && html('p.note', 'The value is no longer valid JSON.'),
+    ],
+    actions: uploadButton(permission, () => draft),
+  });
 }
 
-/**
- * The command line and `/v1/kv` drop a leading slash, so they could not read a new key that has one.
- * @param {Draft} draft
- */
-function keyOf({ key, prefix }) {
-  return prefix === undefined ? key : key.replace(/^\/+/, '');
-}
-
-/** @param {Draft} draft */
-function nameField(draft) {
-  /** @param {Event} event */
-  const input = (event) => {
-    draft.key = inputValue(event);
-    // The consent to overwrite one key does not apply to another.
-    draft.original = undefined;
-    scheduleRender();
-  };
-  return inputField('Key', { class: 'key-name', placeholder: 'folder/name', value: draft.key, input });
-}
-
-/** @param {Draft} draft */
-function cancelButton(draft) {
-  const action = () => discard(draft);
-  if (!isModified(draft)) {
-    return html('button', { click: action }, 'Cancel');
+/** @param {Fields} fields */
+function describeValue({ value }) {
+  if (typeof value === 'string') {
+    return value;
   }
-  return confirmButton(
-    { allowed: true, reason: '' },
-    { label: 'Cancel', confirmation: 'Yes, discard my edit', action },
-  );
-}
-
-/**
- * @param {Draft} draft
- * @param {KeyEntry | undefined} stored
- */
-function conflictNote(draft, stored) {
-  const rebase = () => {
-    draft.original = stored;
-    scheduleRender();
-  };
-  return html(
-    'div.note',
-    { role: 'alert' },
-    'Another client has ',
-    html('span', stored ? ['written ', html('code', decodeText(stored.Value))] : 'deleted this key'),
-    '. Your edit is not saved. ',
-    html('button', { click: rebase }, 'Keep my edit'),
-  );
-}
-
-/**
- * Shows the lines between the common prefix and the common suffix.
- * @param {string} before
- * @param {string} after
- */
-function lineDiff(before, after) {
-  const removed = before ? before.split('\n') : [];
-  const added = after ? after.split('\n') : [];
-  while (removed.length && removed[0] === added[0]) {
-    removed.shift();
-    added.shift();
-  }
-  while (removed.length && removed.at(-1) === added.at(-1)) {
-    removed.pop();
-    added.pop();
-  }
-  return html(
-    'div.diff',
-    removed.map((line) => html('del', `− ${line}`)),
-    added.map((line) => html('ins', `+ ${line}`)),
-    isJson(before) && !isJson(after) && html('p.note', 'The value is no longer valid JSON.'),
-  );
+  return decodeText(value.base64) ?? `(${pluralize(decodeBytes(value.base64).length, 'byte')} of binary data)`;
 }
 
 /** @param {string} text */
@@ -164,41 +108,59 @@ function isJson(text) {
   }
 }
 
-/** @param {Draft} draft */
-async function save(draft) {
-  if (draft.saving) {
-    return;
-  }
-  const { text, original } = draft;
-  const key = keyOf(draft);
-  const entry = { Key: key, Value: encodeText(text), Flags: original?.Flags };
-  draft.saving = true;
-  scheduleRender();
-  const response = await applyOperation(setOperation(entry, original?.ModifyIndex));
-  draft.saving = false;
-  const saved = response.json?.Results?.[0].KV;
-  reportWrite(response, 'Saved.', saved && (() => undoSave(saved, original)));
-  if (response.ok) {
-    drafts.delete(draft.url);
-    forgetEntry(key);
-    navigate(keyUrl(key));
-  }
+/**
+ * Puts a file into a draft, where it is shown before it is saved.
+ * @param {Permission} permission
+ * @param {() => KeyDraft} draftOf
+ */
+export function uploadButton(permission, draftOf) {
+  /** @param {Event} event */
+  const change = async (event) => {
+    const picker = /** @type {HTMLInputElement} */ (event.target);
+    const [file] = picker.files ?? [];
+    picker.value = '';
+    if (file?.size > MAX_FILE_BYTES) {
+      showError(`${file.name} is too large for a key.`);
+    } else if (file) {
+      const draft = draftOf();
+      draft.fields.value = { base64: encodeBytes(new Uint8Array(await file.arrayBuffer())) };
+      renderImmediately();
+    }
+  };
+  const click = () => document.getElementById('upload')?.click();
+  return [
+    writeButton(permission, 'Upload', { click }),
+    html('input', { id: 'upload', type: 'file', hidden: true, change }),
+  ];
 }
 
 /**
- * @param {KeyEntry} saved
- * @param {KeyEntry | undefined} original
+ * @param {string} key
+ * @param {string} path
+ * @returns {Editor<KeyEntry, Fields>}
  */
-async function undoSave(saved, original) {
-  const operation = original ? setOperation(original, saved.ModifyIndex) : deleteOperation(saved);
-  reportWrite(await applyOperation(operation), 'Undone.');
-}
-
-/** @param {Draft} draft */
-function discard({ url, prefix }) {
-  drafts.delete(url);
-  if (prefix !== undefined) {
-    navigate(keyUrl(prefix));
-  }
-  scheduleRender();
+function editorOf(key, path) {
+  return {
+    noun: 'key',
+    cancelUrl: keyUrl(path),
+    toStored: ({ original, fields: { value } }) => {
+      if (!key) {
+        throw new InputError('Enter the name of the key.');
+      }
+      const base64 = typeof value === 'string' ? encodeText(value) : value.base64;
+      return { Flags: '0', ModifyIndex: 0, ...original, Key: key, Value: base64 };
+    },
+    read: () => fetchEntry(key),
+    write: async (entry) => {
+      const response = await applyOperation(setOperation(entry, entry.ModifyIndex));
+      forgetEntry(key);
+      return { ...response, json: response.json?.Results?.[0].KV };
+    },
+    urlOf: () => keyUrl(key),
+    undo: async (saved, original) => {
+      const operation = original ? setOperation(original, saved.ModifyIndex) : deleteOperation(saved);
+      reportWrite(await applyOperation(operation), 'Undone.');
+    },
+    describe: (fields) => ({ Value: describeValue(fields) }),
+  };
 }

@@ -3,7 +3,8 @@
 import { parentFolder, queryFolder, queryNamesBelow } from '../api/kv.js';
 import { byId, html, stableOrder } from '../dom.js';
 import { keyUrl, navigate, withQuery } from '../router.js';
-import { inputField, searchText } from './controls.js';
+import { searchIn, searchText } from '../search.js';
+import { inputField } from './controls.js';
 import { loadingPlaceholder, mutedParagraph, noMatches } from './elements.js';
 import { paginate } from './table.js';
 
@@ -24,9 +25,10 @@ export function keyList(folder, selectedKey) {
       pathForm(),
     ];
   }
-  const matches = (response.json ?? [])
-    .filter((key) => key !== folder && key.slice(folder.length).toLowerCase().includes(search))
+  const keys = (response.json ?? [])
+    .filter((key) => key !== folder)
     .sort((left, right) => Number(right.endsWith('/')) - Number(left.endsWith('/')));
+  const matches = searchIn(keys, (key) => [key.slice(folder.length), key.slice(parentFolder(key).length)]);
   const { visible, pager } = paginate(matches, matches.indexOf(selectedKey));
   const rows = visible.map((key) => {
     const keepsSearch = search && !key.endsWith('/') && parentFolder(key) === folder;

@@ -1,21 +1,27 @@
 // Drains and maintenance. Only a node's own agent can begin or end them, so for other nodes there is a command to copy.
 
+import { SHARED_NODE } from '../api/fleet.js';
 import { drain, endMaintenance, isMaintenanceCheck } from '../api/maintenance.js';
 import { writePermission } from '../api/permissions.js';
-import { byId, html } from '../dom.js';
+import { html } from '../dom.js';
+import { closeDraft, openDraft } from '../drafts.js';
 import { shellQuote } from '../format.js';
+import { InputError, parseDuration } from '../parse.js';
 import { agent, isRemote, SERVERS_SERVICE } from '../store.js';
-import { confirmButton, copyButton, disabledReason, formField, reportWrite } from './controls.js';
+import { confirmButton, copyButton, disabledReason, formField, reportWrite, showError } from './controls.js';
+import { boundInput } from './editor.js';
 import { mutedParagraph, nodeName, resourceLink, section } from './elements.js';
 
 /** @import { Target } from '../api/maintenance.js' */
 /** @import { Permission } from '../api/permissions.js' */
 /** @import { Check, Instance } from '../api/types.js' */
+/** @import { Draft } from '../drafts.js' */
 
+const NO_END = 'until ended';
 /** By the query parameter that each sets. */
 const DRAIN_FIELDS = [
   { name: 'reason', label: 'Reason', placeholder: 'deploy' },
-  { name: 'for', label: 'Duration', placeholder: 'until ended, or 10m' },
+  { name: 'for', label: 'Duration, such as 10m', placeholder: NO_END },
   { name: 'min-available', label: 'Instances that must remain', placeholder: '0' },
 ];
 
@@ -30,7 +36,7 @@ export function maintenanceSection(node, checks, instance) {
   const own = maintenance.find((check) => check.ServiceID === (instance?.ID ?? ''));
   const inherited = instance && maintenance.find((check) => !check.ServiceID);
   // The leader registers the service `consul`, so no agent can drain it.
-  const isManaged = hasAgent(checks) && instance?.ID !== SERVERS_SERVICE;
+  const isManaged = node === SHARED_NODE ? Boolean(instance) : hasAgent(checks) && instance?.ID !== SERVERS_SERVICE;
   if (!own && !inherited && !isManaged) {
     return null;
   }
@@ -67,9 +73,13 @@ function controls(target, inMaintenance, instance) {
  */
 function commandHint({ node, serviceId }, inMaintenance) {
   const flag = serviceId ? ` -service=${shellQuote(serviceId)}` : '';
-  const command = inMaintenance ? `lictor maint -disable${flag}` : `lictor drain${flag || ' -node'}`;
+  const isShared = node === SHARED_NODE;
+  // The shared port has maintenance, but no drains.
+  const begin = isShared ? `lictor maint -enable${flag}` : `lictor drain${flag || ' -node'}`;
+  const command = (inMaintenance ? `lictor maint -disable${flag}` : begin) + (isShared ? ' -http-addr=URL' : '');
+  const place = isShared ? 'this with the URL of the shared port of any server' : ['on ', nodeName(node)];
   return [
-    mutedParagraph(`To ${inMaintenance ? 'end it' : 'drain it'}, run on `, nodeName(node), ':'),
+    mutedParagraph(`To ${inMaintenance ? 'end it' : 'take it out'}, run `, place, ':'),
     // That machine has no operator's token, and one in an argument would stay in the shell's history.
     html('p.command', copyButton(agent.aclEnabled ? `${command} -token-file=/dev/stdin` : command)),
     agent.aclEnabled &&
@@ -99,19 +109,17 @@ function endButton(target, permission) {
  * @param {Permission} permission
  */
 function drainForm(target, permission) {
-  // With an ID of its own, the form is replaced when the view changes, and what was typed is dropped.
-  const id = `drain:${location.pathname}`;
-  const action = async () => {
-    const values = [...new FormData(/** @type {HTMLFormElement} */ (byId(id)))];
-    const options = Object.fromEntries(values.map(([name, value]) => [name, String(value).trim()]));
-    reportWrite(await drain(target, options), 'Drained.');
-  };
-  const fields = DRAIN_FIELDS.map(({ name, label, placeholder }) =>
-    formField(label, html('input', { name, placeholder, autocomplete: 'off', disabled: Boolean(permission.reason) })),
+  const draft = openDraft(
+    () => `drain of ${target.serviceId ?? target.node}`,
+    () => Object.fromEntries(DRAIN_FIELDS.map(({ name }) => [name, ''])),
+    undefined,
   );
+  const fields = DRAIN_FIELDS.map(({ name, label, placeholder }) =>
+    formField(label, boundInput(draft.fields, name, label, { placeholder })),
+  );
+  const action = () => sendDrain(target, draft);
   return html(
     'form',
-    { id },
     mutedParagraph(
       `A drain removes ${target.serviceId ? 'the instance' : 'all its instances'} from DNS and discovery.`,
     ),
@@ -122,4 +130,21 @@ function drainForm(target, permission) {
       disabledReason(permission),
     ),
   );
+}
+
+/**
+ * @param {Target} target
+ * @param {Draft<undefined, Record<string, string>>} draft
+ */
+async function sendDrain(target, draft) {
+  const options = Object.fromEntries(Object.entries(draft.fields).map(([name, value]) => [name, value.trim()]));
+  try {
+    const response = await drain(target, { ...options, for: parseDuration(options.for, NO_END) ?? '' });
+    if (response.ok) {
+      closeDraft(draft);
+    }
+    reportWrite(response, 'Drained.');
+  } catch (error) {
+    showError(InputError.messageOf(error));
+  }
 }

@@ -1,14 +1,14 @@
 // Entering a token, and explaining that something may be hidden rather than missing.
 
-import { aclToken, switchToken } from '../api/token.js';
+import { aclToken, signIn, signOut } from '../api/token.js';
 import { byId, html } from '../dom.js';
+import { discardDrafts } from '../drafts.js';
 import { capitalize } from '../format.js';
-import { BASE_PATH, currentPath, currentQuery, pageUrl, withQuery } from '../router.js';
+import { BASE_PATH, currentPath, currentQuery, navigate, pageUrl, withQuery } from '../router.js';
 import { mayBeHidden, store } from '../store.js';
 import { changesUrl } from './change-list.js';
 import { inputField } from './controls.js';
 import { mutedParagraph, textLink } from './elements.js';
-import { discardDrafts } from './key-drafts.js';
 
 /** The token form, from which the user returns to the current view. */
 export function signInUrl() {
@@ -38,21 +38,34 @@ export function signInPanel() {
   );
 }
 
+/** The form above an editor whose token has ended. */
+export function signInNote() {
+  return html(
+    'div.note',
+    { role: 'alert' },
+    'This token is no longer valid. Enter another one, and then save your edit.',
+    tokenForm(),
+  );
+}
+
 export function tokenForm() {
   /** @param {Event} event */
   const submit = (event) => {
     event.preventDefault();
-    const { value } = /** @type {HTMLInputElement} */ (byId('token'));
+    const field = /** @type {HTMLInputElement} */ (byId('token'));
+    signIn(field.value.trim());
+    field.value = '';
     // With the origin in front, no value of `next` leads to another site.
     const next = currentQuery().get('next') ?? currentPath() + location.search;
-    useToken(value.trim(), location.origin + BASE_PATH + next);
+    navigate(location.origin + BASE_PATH + next, { replace: true });
   };
   return html(
     'form.bar',
     { submit },
     inputField('Secret ID of a token', { id: 'token', type: 'password', required: true }),
     html('button.main', 'Use token'),
-    aclToken && html('button', { type: 'button', click: () => useToken('', pageUrl('access')) }, 'Sign out'),
+    aclToken &&
+      html('button', { type: 'button', click: () => discardDrafts() && signOut(pageUrl('access')) }, 'Sign out'),
   );
 }
 
@@ -74,14 +87,4 @@ export function notFound(kind, name, subject = name) {
     html('h1', `${capitalize(kind)} ${name} not found`),
     mutedParagraph('It may have been deregistered. ', textLink(changesUrl(subject), 'See its changes')),
   ];
-}
-
-/**
- * @param {string} secret
- * @param {string} url
- */
-function useToken(secret, url) {
-  if (discardDrafts()) {
-    switchToken(secret, url);
-  }
 }

@@ -3,19 +3,20 @@
 import { failsCallers } from '../api/callers.js';
 import { queryMaintenance } from '../api/maintenance.js';
 import { html, svg } from '../dom.js';
-import { capitalize, pluralize } from '../format.js';
+import { AGENT_CHECK, capitalize, pluralize } from '../format.js';
 import { queryParameter } from '../router.js';
-import { secondsSince, store } from '../store.js';
+import { dataAgeSeconds, isCurrent, knownStatus, outage, secondsSince, store } from '../store.js';
 import { filterLinks } from './controls.js';
 import { highlightClass } from './elements.js';
 
-/** @import { Health, Instance, Server, Status, StatusHistory } from '../api/types.js' */
+/** @import { Health, Instance, Server, Status, StatusHistory, Trouble } from '../api/types.js' */
 
 /** @type {Record<string, string | undefined>} */
 export const STATUS_LABELS = {
   critical: 'is critical',
   warning: 'has a warning',
   maintenance: 'is in maintenance',
+  unknown: 'has an unknown status',
   passing: 'is passing',
 };
 
@@ -23,7 +24,7 @@ export const STATUS_LABELS = {
 export const SERVER_STATUSES = { leads: 'passing', follows: 'passing', trails: 'warning', silent: 'critical' };
 
 /** @type {Status[]} Worst first. */
-export const STATUSES = ['critical', 'warning', 'maintenance', 'passing'];
+export const STATUSES = ['critical', 'warning', 'maintenance', 'unknown', 'passing'];
 
 const ICON_PATHS = {
   critical: 'M5 5l6 6M11 5l-6 6',
@@ -41,7 +42,7 @@ const STRIP_WIDTH = 120;
 const STRIP_HEIGHT = 12;
 const SECONDS_PER_PIXEL = 3600 / STRIP_WIDTH;
 const MIN_BAR_WIDTH = 3;
-const BAR_HEIGHTS = { critical: 12, warning: 6, maintenance: 2, passing: 2 };
+const BAR_HEIGHTS = { critical: 12, warning: 6, maintenance: 2, unknown: 0, passing: 2 };
 
 /**
  * Sorts the worst status first.
@@ -57,14 +58,45 @@ export function worstStatus(items) {
   return items.reduce((worst, item) => (compareStatus(item, worst) < 0 ? item : worst), { Status: 'passing' }).Status;
 }
 
+/**
+ * Without a leader, the server that responds still sees which others have failed, but not that they work.
+ * @param {Server} server
+ * @returns {Status}
+ */
+export function serverStatus(server) {
+  if (outage() === 'leaderless' && server.State === 'silent') {
+    return 'critical';
+  }
+  return outage() ? 'unknown' : SERVER_STATUSES[server.State];
+}
+
+/**
+ * Whether a trouble is known to last. The agent reports some by itself, and those outlast an outage of the servers.
+ * @param {Trouble} trouble
+ */
+export function isTroubleCurrent(trouble) {
+  const isFromAgent = trouble.Local || trouble.Kind === 'cluster' || trouble.Kind === 'visibility';
+  return isFromAgent ? outage() !== 'disconnected' && outage() !== 'stale' : isCurrent();
+}
+
+/** @param {string} node */
+export function hasFailedAgent(node) {
+  return store.troubles.some((trouble) => trouble.Node === node && trouble.Check === AGENT_CHECK);
+}
+
 /** Returns a function that gives the status of a node by its name. */
 export function nodeStatuses() {
-  const troubles = store.troubles.filter((trouble) => ['node', 'agent', 'server'].includes(trouble.Kind));
+  const troubles = store.troubles.filter(
+    (trouble) => ['node', 'agent', 'server'].includes(trouble.Kind) && isTroubleCurrent(trouble),
+  );
+  const servers = (store.cluster.Servers ?? []).map((server) => ({ Node: server.Node, Status: serverStatus(server) }));
   const maintenance = queryMaintenance()
     .filter((check) => !check.ServiceID)
-    .map((check) => ({ Node: check.Node, Status: /** @type {Status} */ ('maintenance') }));
-  const findings = Map.groupBy([...troubles, ...maintenance], (finding) => finding.Node);
-  return (/** @type {string} */ name) => worstStatus(findings.get(name) ?? []);
+    .map((check) => ({ Node: check.Node, Status: knownStatus('maintenance') }));
+  const findings = Map.groupBy([...troubles, ...servers, ...maintenance], (finding) => finding.Node);
+
+  const withoutFinding = { Status: knownStatus('passing') };
+  return (/** @type {string} */ name) => worstStatus([withoutFinding, ...(findings.get(name) ?? [])]);
 }
 
 /**
@@ -76,7 +108,8 @@ export function statusFilter(items) {
   const selected = queryParameter('state');
   /** @param {string} status */
   const withStatus = (status) => items.filter((item) => !status || item.Status === status);
-  const options = ['', ...STATUSES].map((value) => ({
+  const offered = STATUSES.filter((status) => status !== 'unknown' || status === selected || withStatus(status).length);
+  const options = ['', ...offered].map((value) => ({
     value,
     label: `${capitalize(value || 'all')} ${withStatus(value).length}`,
   }));
@@ -131,9 +164,10 @@ export function statusCounts(items) {
  */
 export function historyStrip(subject) {
   const periods = subject.History ?? (subject.Since ? [{ Time: subject.Since, Status: subject.Status }] : []);
+  const knownUntil = isCurrent() ? STRIP_WIDTH : STRIP_WIDTH - dataAgeSeconds() / SECONDS_PER_PIXEL;
   const starts = periods.map((period) => Math.max(0, STRIP_WIDTH - secondsSince(period.Time) / SECONDS_PER_PIXEL));
   const bars = periods.map((period, index) => {
-    const end = starts[index + 1] ?? STRIP_WIDTH;
+    const end = starts[index + 1] ?? knownUntil;
     const width = Math.max(end - starts[index], MIN_BAR_WIDTH);
     const height = BAR_HEIGHTS[period.Status];
     return end > 0 && svg(`rect.${period.Status}`, { x: end - width, y: STRIP_HEIGHT - height, width, height });

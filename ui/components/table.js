@@ -3,6 +3,7 @@
 import { html, stableOrder } from '../dom.js';
 import { compareNames } from '../format.js';
 import { queryParameter, urlWithParameter } from '../router.js';
+import { searchText } from '../search.js';
 import { mutedText, textLink } from './elements.js';
 
 /** @import { Content } from '../dom.js' */
@@ -29,7 +30,8 @@ export function byText(textOf) {
 }
 
 /**
- * Sorted by the first sortable column, unless the URL names another. Equal items keep their order.
+ * Sorted by the column that the URL names, or else by the first sortable one. Equal items keep their order, as do the
+ * results of a search, which has put the best first.
  * @template T
  * @param {T[]} items
  * @param {Column<T>[]} allColumns
@@ -38,10 +40,12 @@ export function dataTable(items, allColumns) {
   const columns = allColumns.filter((column) => !column.isHidden);
   const sortable = columns.filter((column) => column.compare);
   const requested = queryParameter('sort');
-  const sorted = sortable.find((column) => sortKey(column) === requested.replace(/^-/, '')) ?? sortable[0];
+  const sorted =
+    sortable.find((column) => sortKey(column) === requested.replace(/^-/, '')) ??
+    (searchText() ? undefined : sortable[0]);
   const direction = requested.startsWith('-') ? -1 : 1;
   const { visible, pager } = paginate(
-    items.toSorted((left, right) => direction * (sorted.compare?.(left, right) ?? 0)),
+    items.toSorted((left, right) => direction * (sorted?.compare?.(left, right) ?? 0)),
   );
   const headings = columns.map((column) => headingCell(column, column === sorted ? direction : 0));
   const rows = visible.map((item) =>

@@ -18,7 +18,7 @@ import {
 } from './elements.js';
 import { healthLabel, healthOf } from './health.js';
 import { signInUrl } from './sign-in.js';
-import { historyStrip, statusIcon } from './status.js';
+import { historyStrip, isTroubleCurrent, statusIcon } from './status.js';
 
 /** @import { InstanceAddress, Trouble } from '../api/types.js' */
 /** @import { Content } from '../dom.js' */
@@ -34,6 +34,11 @@ export function severityOf({ Kind: kind, Status: status, Health: health, Conditi
     return health;
   }
   return kind === 'service' && health === 'degraded' && !condition ? 'degraded' : status;
+}
+
+/** @param {Trouble} trouble */
+function troubleIcon(trouble) {
+  return statusIcon(isTroubleCurrent(trouble) ? severityOf(trouble) : 'unknown');
 }
 
 /**
@@ -67,7 +72,7 @@ function troubleCard(trouble) {
   const needsName = Boolean(trouble.Service || trouble.Node) && !isServiceDown(trouble);
   return html(
     'li.trouble',
-    statusIcon(severityOf(trouble)),
+    troubleIcon(trouble),
     html(
       'div.top',
       html('h2', title(trouble)),
@@ -95,7 +100,7 @@ export function briefTroubleCard(trouble) {
   const needsVerb = !trouble.Condition && name === trouble.Check;
   return html(
     'li.trouble.brief',
-    statusIcon(severityOf(trouble)),
+    troubleIcon(trouble),
     html(
       'div.top',
       html('h2', name),

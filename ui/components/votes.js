@@ -3,6 +3,7 @@
 import { isCallerCheck } from '../api/callers.js';
 import { cachedQuery, versionOf } from '../api/queries.js';
 import { html } from '../dom.js';
+import { knownStatus } from '../store.js';
 import { mutedText, overflowNote, resourceLink, section } from './elements.js';
 import { statusIcon } from './status.js';
 
@@ -45,7 +46,7 @@ function concerns(check) {
 function checkItem(check) {
   return html(
     'li',
-    check.Status !== 'unknown' && statusIcon(check.Status),
+    statusIcon(knownStatus(check.Status)),
     html('p', html('b', check.CheckID), ' on ', resourceLink('nodes', check.Node)),
     check.Problem && html('p.note', check.Problem),
     check.Votes.map((vote) => html('p', `${vote.Monitor || '(hidden)'}: ${vote.Status} `, mutedText(vote.Output))),
@@ -56,7 +57,7 @@ function checkItem(check) {
 function callersItem(check) {
   return html(
     'li',
-    statusIcon(check.Status === 'unknown' ? 'warning' : check.Status),
+    statusIcon(knownStatus(check.Status === 'unknown' ? 'warning' : check.Status)),
     html('p', html('b', check.ServiceID), ' on ', resourceLink('nodes', check.Node), ' fails for its callers.'),
     check.Votes.map((vote) =>
       html('p', `From ${vote.Monitor || 'a hidden node'}: ${vote.Output}. `, mutedText(CALLER_NOTES[vote.Status])),

@@ -3,7 +3,7 @@
 import { ACL_KINDS, PLURALS, idOf, nameOf, queryAclObjects, queryInvitations, queryOwnToken } from '../api/acl.js';
 import { isAllowed, writePermission } from '../api/permissions.js';
 import { aclToken } from '../api/token.js';
-import { copyButton, disabledReason, searchField, searchIn, writeButton } from '../components/controls.js';
+import { copyButton, disabledReason, searchField, writeButton } from '../components/controls.js';
 import {
   commandNote,
   loadingPlaceholder,
@@ -18,6 +18,7 @@ import { byText, dataTable } from '../components/table.js';
 import { html } from '../dom.js';
 import { capitalize, formatClockTime, pluralize } from '../format.js';
 import { navigate, pageUrl, queryParameter, urlWithParameter, withQuery } from '../router.js';
+import { searchIn } from '../search.js';
 import { currentRefusal, store } from '../store.js';
 
 /** @import { AclKind } from '../api/acl.js' */
@@ -98,8 +99,8 @@ function objectList(kind) {
   const users = objects.filter((object) => !usedId || grantsOf(object).some(({ grant }) => grant.ID === usedId));
   // Secrets are not searched, because the search text is part of the URL.
   const matches = searchIn(users, (object) => [
+    nameOf(object),
     idOf(object),
-    object.Name,
     object.Description,
     object.AuthMethod,
     ...grantsOf(object).map(({ text }) => text),
@@ -153,9 +154,6 @@ function invitationList() {
   const response = mayRead && queryInvitations();
   if (!response) {
     return loadingPlaceholder();
-  }
-  if (response.status === 404) {
-    return html('p.empty', 'A server runs a release without stored invitations. Upgrade all servers.');
   }
   if (!response.ok) {
     return html('p.empty', `The agent refused to list the invitations: ${response.text}`);

@@ -33,6 +33,7 @@ import {
 import { grantTags, grantsOf } from '../components/grants.js';
 import { tokenForm } from '../components/sign-in.js';
 import { html } from '../dom.js';
+import { isEditing } from '../drafts.js';
 import { capitalize, formatClockTime, pluralize } from '../format.js';
 import {
   RENDER_EVENT,
@@ -65,6 +66,17 @@ addEventListener(RENDER_EVENT, () => {
  */
 export function aclObjectView(kind, id) {
   const trail = breadcrumbs([pageUrl('access', PLURALS[kind]), capitalize(PLURALS[kind])]);
+  /** @param {AclObject | undefined} stored */
+  const editorView = (stored) => [
+    trail,
+    html('h1', `${id === 'create' ? 'New' : 'Edit'} ${kind}`),
+    aclEditor(kind, stored),
+  ];
+  // What was typed stays, also if its object can no longer be read.
+  if (isEditing()) {
+    return editorView(undefined);
+  }
+
   const mayRead = isAllowed('read', 'acl');
   if (mayRead === false) {
     return [trail, html('h1', capitalize(kind)), mutedParagraph('This needs a token with acl:read.'), tokenForm()];
@@ -81,7 +93,7 @@ export function aclObjectView(kind, id) {
     ];
   }
   if (id === 'create' || currentQuery().has('edit')) {
-    return [trail, html('h1', id === 'create' ? `New ${kind}` : `Edit ${nameOf(object)}`), aclEditor(kind, object)];
+    return editorView(id === 'create' ? undefined : object);
   }
   return [
     trail,
@@ -111,9 +123,17 @@ function properties(kind, object) {
   return propertyList([
     ['ID', copyButton(idOf(object))],
     ['Description', object.Description],
-    kind === 'role' ? ['Permissions', grantTags(object)] : ['Datacenters', object.Datacenters?.join(', ') || 'all'],
+    kind === 'role' ? ['Permissions', grantTags(object)] : ['Datacenters', datacenters(object)],
     ['Used by', [usersLink('token', object), kind === 'policy' && [', ', usersLink('role', object)]]],
   ]);
+}
+
+/**
+ * The quotes tell a datacenter that is named `all` from all of them.
+ * @param {AclObject} policy
+ */
+function datacenters({ Datacenters: names }) {
+  return names?.length ? `only ${names.map((name) => `“${name}”`).join(', ')}` : 'all';
 }
 
 /** @param {string} secretId */

@@ -2,11 +2,11 @@
 
 import { queryChanges } from '../api/queries.js';
 import { changeList, changeStatus } from '../components/change-list.js';
-import { filterLinks } from '../components/controls.js';
+import { filterChip, filterLinks } from '../components/controls.js';
 import { paginate } from '../components/table.js';
 import { html, svg } from '../dom.js';
 import { formatDuration } from '../format.js';
-import { queryParameter, urlWithParameter } from '../router.js';
+import { queryParameter } from '../router.js';
 import { secondsSince } from '../store.js';
 
 /** @import { Change } from '../api/types.js' */
@@ -31,7 +31,7 @@ const PERIODS = [
 
 export function changesView() {
   const period = PERIODS.find(({ value }) => value === queryParameter('since')) ?? PERIODS[0];
-  const selectedKind = queryParameter('kind');
+  const selectedKind = KINDS.find(({ value }) => value === queryParameter('kind'))?.value ?? '';
   const about = queryParameter('about');
 
   // One query for each kind, so that a busy kind does not displace the others.
@@ -48,7 +48,7 @@ export function changesView() {
       'div.bar',
       filterLinks('since', PERIODS, period.value),
       filterLinks('kind', [{ value: '', label: 'All' }, ...KINDS], selectedKind),
-      about && html('a.tag', { href: urlWithParameter('about', '') }, `Only ${about} ×`),
+      filterChip('about', 'Only'),
     ),
     changes && timeline(changes, period),
     changeList(changes && visible),

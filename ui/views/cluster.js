@@ -7,12 +7,12 @@ import { queryChanges } from '../api/queries.js';
 import { changeList } from '../components/change-list.js';
 import { confirmButton, disabledReason, reportWrite } from '../components/controls.js';
 import { elapsedTime, mutedParagraph, nodeName, rowLink, section } from '../components/elements.js';
-import { SERVER_STATUSES } from '../components/status.js';
+import { isTroubleCurrent, serverStatus } from '../components/status.js';
 import { upkeep } from '../components/upkeep.js';
 import { html, svg } from '../dom.js';
 import { checkTitle, pluralize, serverTrouble } from '../format.js';
 import { pageUrl } from '../router.js';
-import { isRemote, mayBeHidden, shortNodeName, store } from '../store.js';
+import { isRemote, mayBeHidden, outage, shortNodeName, store } from '../store.js';
 
 /** @import { Cached } from '../api/queries.js' */
 /** @import { Change, Member, Server } from '../api/types.js' */
@@ -22,7 +22,7 @@ import { isRemote, mayBeHidden, shortNodeName, store } from '../store.js';
 const MIN_LAG_SCALE = 100;
 
 export function clusterView() {
-  const { Leader: leader, Servers: servers = [], LeaderlessSince: leaderlessSince } = store.cluster;
+  const { Leader: leader, Servers: servers = [] } = store.cluster;
   const members = queryAgents();
   const changes = queryChanges({ kind: 'server', limit: 50 });
   if (!servers.length) {
@@ -32,24 +32,30 @@ export function clusterView() {
       upkeep(members),
     ];
   }
-  const troubles = servers.map(serverTrouble).map((trouble) => trouble && `, ${trouble}`);
   return [
-    html(
-      'h1',
-      leaderlessSince
-        ? 'The cluster has no leader'
-        : `${leader ? shortNodeName(leader) : 'A hidden server'} is the leader`,
-      troubles,
-    ),
+    html('h1', headline(servers)),
     html('div.facts', statistics(servers, members, changes)),
     section(
       'Replication lag',
       lagChart(servers),
-      leader && servers.length > 1 && html('div.bar', transferButton(servers)),
+      leader && servers.length > 1 && !outage() && html('div.bar', transferButton(servers)),
     ),
     upkeep(members),
     section('Server changes', changeList(changes)),
   ];
+}
+
+/** @param {Server[]} servers */
+function headline(servers) {
+  const { Leader: leader } = store.cluster;
+  const troubles = servers.map(serverTrouble).map((trouble) => trouble && `, ${trouble}`);
+  if (outage() === 'leaderless') {
+    return ['The cluster has no leader', troubles];
+  }
+  if (outage()) {
+    return 'The state of the servers is unknown';
+  }
+  return [`${leader ? shortNodeName(leader) : 'A hidden server'} is the leader`, troubles];
 }
 
 /**
@@ -57,12 +63,14 @@ export function clusterView() {
  * @param {Server} server
  */
 function criticalTrouble(server) {
-  return store.troubles.find((trouble) => trouble.Node === server.Node && trouble.Status === 'critical');
+  return store.troubles.find(
+    (trouble) => trouble.Node === server.Node && trouble.Status === 'critical' && isTroubleCurrent(trouble),
+  );
 }
 
 /** @param {Server} server */
 function isHealthy(server) {
-  return SERVER_STATUSES[server.State] === 'passing' && !criticalTrouble(server);
+  return serverStatus(server) === 'passing' && !criticalTrouble(server);
 }
 
 /**
@@ -72,19 +80,22 @@ function isHealthy(server) {
  */
 function statistics(servers, members, changes) {
   const { cluster } = store;
-  const healthy = servers.filter(isHealthy);
-  const health = statistic(`${healthy.length} of ${servers.length}`, 'servers are healthy');
-  if (cluster.LeaderlessSince) {
+  if (outage() === 'leaderless') {
+    const silent = servers.filter((server) => server.State === 'silent');
     return [
-      health,
-      statistic(cluster.Missing, 'more needed for a quorum'),
+      statistic(`${silent.length} of ${servers.length}`, 'servers are unreachable'),
+      Boolean(cluster.Missing) && statistic(cluster.Missing, 'more needed for a quorum'),
       statistic(elapsedTime(cluster.LeaderlessSince), 'without a leader'),
     ];
   }
+  if (outage()) {
+    return null;
+  }
+
   const election = changes?.find((change) => change.To === 'leads');
   const alive = members.filter((member) => member.Status === MEMBER_ALIVE);
   return [
-    health,
+    statistic(`${servers.filter(isHealthy).length} of ${servers.length}`, 'servers are healthy'),
     statistic(cluster.FailureTolerance, 'failure tolerance'),
     statistic(elapsedTime(election?.Time) ?? '–', 'since the last election'),
     !isRemote && statistic(`${alive.length} of ${members.length}`, 'members alive'),
@@ -103,15 +114,15 @@ function statistic(value, label) {
 function lagChart(servers) {
   const scale = Math.max(MIN_LAG_SCALE, ...servers.map((server) => server.Behind));
   const lanes = servers.map((server) => {
-    const status = criticalTrouble(server) ? 'critical' : SERVER_STATUSES[server.State];
+    const status = criticalTrouble(server) ? 'critical' : serverStatus(server);
     const percent = 100 - (100 * server.Behind) / scale;
     return [
       html(
         'div',
         rowLink(pageUrl('nodes', server.Node), nodeName(server.Node)),
-        server.State === 'leads' && [' ', html('span.tag', 'leader')],
+        server.State === 'leads' && !outage() && [' ', html('span.tag', 'leader')],
       ),
-      svg(`svg.lane.${status}`, server.State !== 'silent' && svg('circle', { cx: `${percent}%`, r: 7 })),
+      svg(`svg.lane.${status}`, server.State !== 'silent' && !outage() && svg('circle', { cx: `${percent}%`, r: 7 })),
       html(`div.${status}`, lagLabel(server)),
     ];
   });
@@ -120,6 +131,9 @@ function lagChart(servers) {
 
 /** @param {Server} server */
 function lagLabel(server) {
+  if (serverStatus(server) === 'unknown') {
+    return 'unknown';
+  }
   if (server.State === 'silent') {
     return 'unreachable';
   }
@@ -130,7 +144,7 @@ function lagLabel(server) {
   if (server.Behind) {
     return `${pluralize(server.Behind, 'entry', 'entries')} behind`;
   }
-  return store.cluster.LeaderlessSince ? 'waiting for a leader' : 'up to date';
+  return 'up to date';
 }
 
 /** @param {Server[]} servers */

@@ -1,6 +1,7 @@
 // The Find dialog, which searches services, instances, nodes, keys and views.
 
 import { failsCallers } from '../api/callers.js';
+import { nodeAddress } from '../api/fleet.js';
 import { queryFolder } from '../api/kv.js';
 import { copyToClipboard, inputField } from '../components/controls.js';
 import { mutedParagraph, mutedText } from '../components/elements.js';
@@ -9,6 +10,7 @@ import { statusIcon } from '../components/status.js';
 import { byId, html, patch } from '../dom.js';
 import { formatAddress, hostNameOf } from '../format.js';
 import { RENDER_EVENT, instanceUrl, keyUrl, navigate, pageUrl, withQuery } from '../router.js';
+import { searchIn } from '../search.js';
 import { allInstances, dnsSuffix, shortNodeName, store } from '../store.js';
 
 /** @import { Health, Status } from '../api/types.js' */
@@ -19,7 +21,7 @@ import { allInstances, dnsSuffix, shortNodeName, store } from '../store.js';
  * @property {string} name
  * @property {string} href
  * @property {string} [address]
- * @property {string} [keywords] Searched, but not shown.
+ * @property {(string | undefined)[]} [keywords] Searched, but not shown.
  * @property {Status} [status] Of an instance.
  * @property {Health} [health] Of a service.
  */
@@ -134,20 +136,9 @@ function openItem(item) {
  * @returns {SearchItem[]}
  */
 function search(typed) {
-  const text = typed.toLowerCase();
   const folder = typed.slice(0, typed.lastIndexOf('/') + 1);
-  const matches = Map.groupBy(searchItems(folder), ({ name, address = '', keywords = '' }) => {
-    if (name.toLowerCase().startsWith(text)) {
-      return 'prefix';
-    }
-    if (name.toLowerCase().includes(text)) {
-      return 'name';
-    }
-    return `${address} ${keywords}`.toLowerCase().includes(text) ? 'details' : 'none';
-  });
-  const best = [matches.get('prefix'), matches.get('name'), matches.get('details')]
-    .flatMap((items) => items ?? [])
-    .slice(0, MAX_RESULTS);
+  const matches = searchIn(searchItems(folder), (item) => [item.name, item.address, ...(item.keywords ?? [])], typed);
+  const best = matches.slice(0, MAX_RESULTS);
   const href = withQuery(pageUrl('keys'), new URLSearchParams({ q: typed }));
   return typed ? [...best, { kind: 'search in all key names', name: typed, href }] : best;
 }
@@ -172,13 +163,14 @@ function searchItems(folder) {
       href: instanceUrl(instance),
       address: formatAddress(instance),
       status: instance.Status,
-      keywords: [instance.Node, instance.ID, ...instance.Tags].join(' '),
+      keywords: [instance.Node, instance.ID, ...instance.Tags],
     })),
     ...Array.from(store.nodes.values(), (node) => ({
       kind: 'node',
       name: hostNameOf(node) ? `${node.Node} (${hostNameOf(node)})` : node.Node,
       href: pageUrl('nodes', node.Node),
-      address: node.Address,
+      address: nodeAddress(node),
+      keywords: [node.Node, hostNameOf(node), shortNodeName(node.Node)],
     })),
     ...keys.map((name) => ({ kind: name.endsWith('/') ? 'folder' : 'key', name, href: keyUrl(name) })),
     ...['services', 'nodes', 'keys', 'sessions', 'changes', 'cluster'].map((name) => ({

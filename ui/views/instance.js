@@ -4,7 +4,7 @@ import { request } from '../api/client.js';
 import { writePermission } from '../api/permissions.js';
 import { queryNode } from '../api/queries.js';
 import { checkList } from '../components/checks.js';
-import { confirmButton, copyButton, disabledReason, reportWrite } from '../components/controls.js';
+import { copyButton, disabledReason, planButton, reportWrite } from '../components/controls.js';
 import {
   breadcrumbs,
   elapsedTime,
@@ -14,16 +14,18 @@ import {
   resourceLink,
   section,
 } from '../components/elements.js';
-import { maintenanceSection } from '../components/maintenance.js';
+import { hasAgent, maintenanceSection } from '../components/maintenance.js';
+import { describeEnd } from '../components/sessions.js';
 import { notFound } from '../components/sign-in.js';
-import { callerBadge, historyStrip, statusBadge } from '../components/status.js';
+import { callerBadge, hasFailedAgent, historyStrip, statusBadge } from '../components/status.js';
 import { html } from '../dom.js';
 import { formatAddress } from '../format.js';
 import { abbreviate } from '../names.js';
 import { pageUrl } from '../router.js';
 import { instancesOf, shortNodeName } from '../store.js';
 
-/** @import { Instance, Registration } from '../api/types.js' */
+/** @import { ApiResponse } from '../api/client.js' */
+/** @import { Check, Instance, Registration, Session } from '../api/types.js' */
 /** @import { Content } from '../dom.js' */
 
 /**
@@ -56,23 +58,59 @@ export function instanceView(service, node, id) {
         section('Tags', tags.length ? html('p.tags', tags) : mutedParagraph('None.')),
         registration && section('Meta', metaList(registration.Meta)),
         maintenanceSection(node, checks, instance),
-        deregistrationSection(instance),
+        details && deregistrationSection(instance, checks),
       ),
     ),
   ];
 }
 
-/** @param {Instance} instance */
-function deregistrationSection({ Service, Node, ID }) {
+/**
+ * @param {Instance} instance
+ * @param {Check[]} checks All checks on its node.
+ */
+function deregistrationSection({ Service, Node, ID }, checks) {
   const permission = writePermission('service', Service);
   const path = `/v1/catalog/instances/${encodeURIComponent(ID)}?node=${encodeURIComponent(Node)}`;
   const action = async () => reportWrite(await request('DELETE', path), 'Instance deregistered.');
+  const plan = async () => {
+    const own = checks.filter((check) => check.ServiceID === ID);
+    return { confirmation: 'Yes, deregister it', effects: await describeEndedSessions(Node, own), action };
+  };
   return section(
     'Deregistration',
-    mutedParagraph('Removes the instance from the catalog and from its agent. That can take a few seconds.'),
-    confirmButton(permission, { label: 'Deregister', confirmation: 'Yes, deregister it', action }),
-    disabledReason(permission),
+    mutedParagraph(describeDeregistration(Node, checks)),
+    html('div.bar', planButton(permission, { label: 'Deregister', plan }), disabledReason(permission)),
   );
+}
+
+/**
+ * @param {string} node
+ * @param {Check[]} checks
+ */
+function describeDeregistration(node, checks) {
+  if (hasFailedAgent(node)) {
+    return 'Removes the instance from the catalog. Its agent has failed, so the instance returns if the agent does.';
+  }
+  return hasAgent(checks)
+    ? 'Removes the instance from the catalog and from its agent. That can take a few seconds.'
+    : 'Removes the instance from the catalog. It returns if it is registered again.';
+}
+
+/**
+ * A session ends with any of its checks.
+ * @param {string} node
+ * @param {Check[]} removed
+ */
+async function describeEndedSessions(node, removed) {
+  /** @type {ApiResponse<Session[]>} */
+  const { json: sessions = [] } = await request('GET', `/v1/session/node/${encodeURIComponent(node)}`);
+  const ended = sessions.filter((session) => {
+    const needed = [...(session.NodeChecks ?? []), ...(session.ServiceChecks ?? []).map((check) => check.ID)];
+    return removed.some((check) => needed.includes(check.CheckID));
+  });
+  return ended.length
+    ? ['This ends the sessions that depend on its checks.', ...(await describeEnd(ended))]
+    : undefined;
 }
 
 /** @param {Registration['Meta']} meta */

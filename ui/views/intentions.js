@@ -2,13 +2,15 @@
 
 import { findIntention, queryIntentions } from '../api/mesh.js';
 import { livePermission } from '../api/permissions.js';
-import { disabledReason, searchField, searchIn, writeButton } from '../components/controls.js';
+import { disabledReason, searchField, writeButton } from '../components/controls.js';
 import { breadcrumbs, loadingPlaceholder, mutedParagraph, noMatches } from '../components/elements.js';
 import { intentionEditor } from '../components/intention-editor.js';
 import { INTENTION_COLUMNS } from '../components/intention-table.js';
 import { dataTable } from '../components/table.js';
 import { html } from '../dom.js';
+import { isEditing } from '../drafts.js';
 import { navigate, pageUrl, queryParameter } from '../router.js';
+import { searchIn } from '../search.js';
 
 /** @param {string | undefined} action `create` or `edit`; the query names the services. */
 export function intentionsView(action) {
@@ -39,13 +41,17 @@ function editorView(isNew) {
   const trail = breadcrumbs([pageUrl('services'), 'Services'], [pageUrl('intentions'), 'Intentions']);
   const [source, destination] = ['source', 'destination'].map(queryParameter);
   if (isNew) {
-    return [trail, html('h1', 'New intention'), intentionEditor(null, destination)];
+    return [trail, html('h1', 'New intention'), intentionEditor(undefined, { isNew, destination })];
   }
   const [intentions, names] = [queryIntentions(), `${source} → ${destination}`];
-  if (intentions === undefined) {
+  if (intentions === undefined && !isEditing()) {
     return [trail, html('h1', names), loadingPlaceholder()];
   }
   const intention = findIntention(intentions ?? [], source, destination);
   const absence = mutedParagraph('There is no such intention, or this token may not read it.');
-  return [trail, html('h1', names), intention ? intentionEditor(intention, '') : absence];
+  return [
+    trail,
+    html('h1', names),
+    intention || isEditing() ? intentionEditor(intention, { isNew, destination }) : absence,
+  ];
 }

@@ -14,12 +14,11 @@ import {
 import { writePermission } from '../api/permissions.js';
 import { queryChanges, querySession } from '../api/queries.js';
 import {
-  confirmButton,
   copyToClipboard,
   disabledReason,
+  planButton,
   reportWrite,
   searchField,
-  searchText,
   writeButton,
 } from '../components/controls.js';
 import {
@@ -30,37 +29,34 @@ import {
   resourceLink,
   textLink,
 } from '../components/elements.js';
-import { drafts, otherDraftsNote, selectDraft } from '../components/key-drafts.js';
-import { keyEditor, startEditing } from '../components/key-editor.js';
+import { keyEditor, openKeyDraft, startEditing, uploadButton } from '../components/key-editor.js';
 import { keyList } from '../components/key-list.js';
 import { endSessionButton } from '../components/sessions.js';
 import { tokenForm } from '../components/sign-in.js';
 import { html } from '../dom.js';
-import { pluralize } from '../format.js';
-import { currentPath, currentQuery, keyUrl, pageUrl, withQuery } from '../router.js';
+import { currentDraft } from '../drafts.js';
+import { listNames, pluralize } from '../format.js';
+import { currentQuery, keyUrl, pageUrl, withQuery } from '../router.js';
+import { searchText } from '../search.js';
 import { agent } from '../store.js';
 
 /** @import { KeyEntry } from '../api/types.js' */
+/** @import { Confirmation, Plan } from '../components/controls.js' */
 
-export function keysView() {
+/** @param {string} selected A key or a folder. */
+export function keysView(selected) {
   const prefix = currentQuery().get('new');
   const isNew = prefix !== null;
-  // Empty segments and a trailing slash are part of a key, so it is read from the raw path.
-  const path = prefix ?? decodeURIComponent(currentPath().slice('keys/'.length));
+  const path = prefix ?? selected;
   const folder = path.slice(0, path.lastIndexOf('/') + 1);
-  const url = isNew ? newKeyUrl(prefix) : keyUrl(path);
-  if (isNew && !drafts.has(url)) {
-    drafts.set(url, { url, key: prefix, text: '', prefix });
-  }
-  const draft = selectDraft(url);
+  const hasEditor = isNew || currentDraft() !== undefined;
   const names = queryFolder(folder)?.json ?? [];
-  const isFolder = !draft && path === folder;
+  const isFolder = !hasEditor && path === folder;
   // A folder can be a key itself.
   const isKey = !isFolder || names.includes(folder);
   return [
     (isNew || path) && folderTrail(isNew ? folder : parentFolder(path)),
     html('h1', isNew ? 'New key' : path.slice(parentFolder(path).length) || 'Keys'),
-    otherDraftsNote(draft),
     html(
       isFolder ? 'div.keys' : 'div.keys.chosen',
       html(
@@ -68,9 +64,9 @@ export function keysView() {
         searchField('Search names, also in subfolders'),
         html('p.names', textLink(newKeyUrl(folder), 'New key'), textLink(pageUrl('sessions'), 'Sessions')),
         keyList(folder, path),
-        isFolder && folder && names.length > 0 && !searchText() && folderDeletion(folder, names),
+        isFolder && folder && names.length > 0 && !searchText() && folderDeletion(folder),
       ),
-      html('section', draft ? keyEditor(draft) : isKey && keyPane(path)),
+      html('section', hasEditor ? keyEditor(path, isNew) : isKey && keyPane(path)),
     ),
   ];
 }
@@ -115,62 +111,82 @@ function keyDetails(entry) {
   return [
     entry.Key.endsWith('/') && html('h2', 'This folder is also a key'),
     mutedParagraph(changedAt ? ['Changed ', elapsedTime(changedAt), ' ago'] : `Changed at index ${entry.ModifyIndex}`),
-    entry.Session && lockNote(entry.Session),
+    entry.Session && lockNote(entry, entry.Session),
     text === null ? mutedParagraph(`${decodeBytes(entry.Value).length} bytes of binary data`) : html('pre.value', text),
     html(
       'div.bar',
       text !== null && [
-        writeButton(permission, 'Edit', { id: 'edit', click: () => startEditing(entry, text) }),
+        writeButton(permission, 'Edit', { id: 'edit', click: () => startEditing(entry) }),
         html('button', { click: () => copyToClipboard(text) }, 'Copy'),
       ],
-      confirmButton(permission, {
-        label: 'Delete',
-        confirmation: 'Yes, delete it',
-        action: () => deleteEntries([entry]),
-      }),
+      html('button', { click: () => download(entry) }, 'Download'),
+      uploadButton(permission, () => openKeyDraft(entry.Key, entry)),
+      planButton(permission, { label: 'Delete', plan: () => planDeletion([entry], 'it') }),
       disabledReason(permission),
     ),
   ];
 }
 
-/** @param {string} sessionId */
-function lockNote(sessionId) {
+/** @param {KeyEntry} entry */
+function download(entry) {
+  const href = URL.createObjectURL(new Blob([decodeBytes(entry.Value)], { type: 'application/octet-stream' }));
+  /** @type {HTMLElement} */ (html('a', { href, download: entry.Key.split('/').at(-1) || 'value' })).click();
+  URL.revokeObjectURL(href);
+}
+
+/**
+ * @param {KeyEntry} entry
+ * @param {string} sessionId
+ */
+function lockNote(entry, sessionId) {
   const session = querySession(sessionId)?.[0];
   const holder = html(
     'span',
     `Locked by the session ${session?.Name || sessionId}`,
     session && [' on ', resourceLink('nodes', session.Node)],
   );
-  return html('div.note.bar', holder, session && endSessionButton(session));
+  return html('div.note.bar', holder, session && endSessionButton(session, [entry]));
 }
 
-/**
- * @param {string} folder
- * @param {string[]} names Its keys and subfolders.
- */
-function folderDeletion(folder, names) {
+/** @param {string} folder */
+function folderDeletion(folder) {
   const permission = writePermission('key', folder);
-  const contents = Map.groupBy(names, (name) => (name !== folder && name.endsWith('/') ? 'whole folder' : 'key'));
-  const counts = Array.from(contents, ([kind, members]) => pluralize(members.length, kind));
-  const confirmation = `Yes, delete ${counts.join(' and ')}`;
-  return html(
-    'div.bar',
-    confirmButton(permission, { label: 'Delete all', confirmation, action: () => deleteFolder(folder) }),
-    disabledReason(permission),
-  );
+  const button = planButton(permission, { label: 'Delete all', plan: () => planFolderDeletion(folder) });
+  return html('div.bar', button, disabledReason(permission));
 }
 
 /**
- * Deletes only the entries that it has read, so that undo can restore all of them.
+ * Covers only the entries that it has read, so that the confirmation and undo cover all that is deleted.
  * @param {string} folder
+ * @returns {Promise<Plan>}
  */
-async function deleteFolder(folder) {
-  const response = await fetchFolder(folder);
-  if (response.ok && response.json) {
-    await deleteEntries(response.json);
-  } else {
-    reportWrite({ ok: false, text: response.text || 'This folder no longer exists.' }, '');
+async function planFolderDeletion(folder) {
+  const { json: entries, text } = await fetchFolder(folder);
+  if (!entries) {
+    return { error: text || 'This folder no longer exists.' };
   }
+  const plan = planDeletion(entries, pluralize(entries.length, 'key'));
+  return { ...plan, effects: [plan.effects, `This deletes ${listNames(entries.map((entry) => entry.Key))}.`].flat() };
+}
+
+/**
+ * @param {KeyEntry[]} entries
+ * @param {string} description
+ * @returns {Confirmation}
+ */
+function planDeletion(entries, description) {
+  const locks = lockedKeys(entries);
+  const warning = `Locked: ${listNames(locks)}. Another session can then take a lock while its holder still works. Undo restores no lock.`;
+  return {
+    confirmation: `Yes, delete ${description}${locks.length ? ` and break ${pluralize(locks.length, 'lock')}` : ''}`,
+    effects: locks.length ? [warning] : undefined,
+    action: () => deleteEntries(entries),
+  };
+}
+
+/** @param {KeyEntry[]} entries */
+function lockedKeys(entries) {
+  return entries.filter((entry) => entry.Session).map((entry) => entry.Key);
 }
 
 /** @param {KeyEntry[]} entries */
@@ -183,6 +199,8 @@ async function deleteEntries(entries) {
 /** @param {KeyEntry[]} entries */
 async function restoreEntries(entries) {
   const { applied, error } = await applyToEach(entries, setOperation);
-  const text = `${applied.length} of ${pluralize(entries.length, 'key')} restored. ${error}`;
-  reportWrite({ ok: !error, text }, text);
+  const locks = lockedKeys(applied);
+  const loss = locks.length ? `, without the locks on ${listNames(locks)}` : '';
+  const text = `${applied.length} of ${pluralize(entries.length, 'key')} restored${loss}. ${error}`;
+  reportWrite({ ok: !error && !loss, text }, text);
 }

@@ -1,6 +1,6 @@
 // One node: its troubles, instances, checks, sessions, metadata, maintenance and changes.
 
-import { SHARED_NODE, isWithoutGossip } from '../api/fleet.js';
+import { SHARED_NODE, isWithoutGossip, nodeAddress } from '../api/fleet.js';
 import { queryNode, queryNodeSessions } from '../api/queries.js';
 import { recentChanges } from '../components/change-list.js';
 import { checkList } from '../components/checks.js';
@@ -45,8 +45,7 @@ export function nodeView(name) {
     html(
       'p.names',
       shortNodeName(name) !== name && copyButton(name),
-      copyButton(node.Address),
-      copyButton(`${name}.node.${dnsSuffix}`),
+      nodeAddress(node) && [copyButton(node.Address), copyButton(`${name}.node.${dnsSuffix}`)],
       hostName && html('span', mutedText('host name '), copyButton(hostName)),
       isWithoutGossip(node) && mutedText('agent without gossip'),
       details && !hasAgent(checks) && mutedText(describeWithoutAgent(name)),

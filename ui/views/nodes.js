@@ -1,15 +1,17 @@
 // The list of nodes, with their versions and their round-trip times from a selected node.
 
-import { SHARED_NODE, VERSION_KEY, groupName, isWithoutGossip, nodeProperty } from '../api/fleet.js';
+import { SHARED_NODE, VERSION_KEY, groupName, isWithoutGossip, nodeAddress, nodeProperty } from '../api/fleet.js';
 import { queryCoordinates } from '../api/queries.js';
-import { copyButton, filterLinks, searchField, searchIn } from '../components/controls.js';
+import { copyButton, filterLinks, searchField } from '../components/controls.js';
 import { mutedParagraph, mutedText, noMatches, nodeName, rowLink, section, textLink } from '../components/elements.js';
 import { latencyMap, roundTripMs } from '../components/latency-map.js';
 import { compareStatus, nodeStatuses, statusCounts, statusFilter, statusIcon } from '../components/status.js';
 import { byText, dataTable } from '../components/table.js';
 import { html } from '../dom.js';
 import { compareNames, hostNameOf } from '../format.js';
+import { omitMiddle } from '../names.js';
 import { pageUrl, queryParameter } from '../router.js';
+import { searchIn } from '../search.js';
 import { allInstances, shortNodeName, store } from '../store.js';
 
 /** @import { CatalogNode, Coordinate, Instance, Status } from '../api/types.js' */
@@ -27,7 +29,7 @@ const COLUMNS = [
     heading: 'Address',
     style: 'whole',
     compare: byText((node) => node.Address),
-    cell: (node) => copyButton(node.Address),
+    cell: (node) => nodeAddress(node) && copyButton(node.Address, omitMiddle(node.Address)),
   },
   { heading: 'Version', style: 'whole', compare: byText((node) => node.version), cell: (node) => node.version },
   {

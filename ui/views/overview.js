@@ -27,10 +27,11 @@ import {
   allInstances,
   isRemote,
   mayBeHidden,
+  outage,
   secondsSince,
   SERVERS_SERVICE,
   store,
-  troublesAreCurrent,
+  isCurrent,
 } from '../store.js';
 
 /** @import { Check, Trouble } from '../api/types.js' */
@@ -75,12 +76,12 @@ export function cutOffView() {
 
 /** An empty list proves nothing if it is outdated or filtered. */
 function isAllWell() {
-  return !store.troubles.length && troublesAreCurrent() && !mayBeHidden('services') && !mayBeHidden('nodes');
+  return !store.troubles.length && isCurrent() && !mayBeHidden('services') && !mayBeHidden('nodes');
 }
 
 /** @param {Service[]} services */
 function headline(services) {
-  if (store.cluster.LeaderlessSince) {
+  if (outage() === 'leaderless') {
     return 'The cluster has no leader';
   }
   const down = services.filter((service) => service.health === 'down').map((service) => service.name);
@@ -90,13 +91,13 @@ function headline(services) {
     const names = down.length > MAX_HEADLINE_NAMES ? [...firstNames, others] : down;
     return `${new Intl.ListFormat('en').format(names)} ${down.length === 1 ? 'is' : 'are'} down`;
   }
+  if (!isCurrent()) {
+    return 'Status is unknown';
+  }
   if (actualTroubles().length) {
     return pluralize(actualTroubles().length, 'trouble');
   }
-  if (isAllWell()) {
-    return 'All is well';
-  }
-  return troublesAreCurrent() ? 'Status is incomplete' : 'Status is unknown';
+  return isAllWell() ? 'All is well' : 'Status is incomplete';
 }
 
 /**

@@ -31,6 +31,7 @@ import { datacenterQuery, dnsSuffix, instanceKey, instancesOf } from '../store.j
 /** @import { Dependency, Instance, Trouble } from '../api/types.js' */
 
 const MAX_INTENTIONS = 20;
+const MAX_CALLING_NODES = 20;
 
 /** @param {string} name */
 export function serviceView(name) {
@@ -133,14 +134,16 @@ function dependencies(name) {
   const topology = queryTopology(name);
   const downstreams = topology?.Downstreams ?? [];
   const upstreams = topology?.Upstreams ?? [];
-  if (!downstreams.length && !upstreams.length) {
+  const nodes = topology?.UnidentifiedNodes ?? [];
+  const callers = [...downstreams.map(dependency), ...nodes.slice(0, MAX_CALLING_NODES).map(callingNode)];
+  if (!callers.length && !upstreams.length) {
     return null;
   }
   return section(
     'Dependencies',
     html(
       'div.who',
-      downstreams.length > 0 && [html('div', downstreams.map(dependency)), '→'],
+      callers.length > 0 && [html('div', callers, overflowNote(nodes, MAX_CALLING_NODES)), '→'],
       html('b', name),
       upstreams.length > 0 && ['→', html('div', upstreams.map(dependency))],
     ),
@@ -149,6 +152,11 @@ function dependencies(name) {
         'Probable: a query came from the node of that caller, but no token, address or sidecar identified it.',
       ),
   );
+}
+
+/** @param {string} name A node on which no service could be identified as the caller. */
+function callingNode(name) {
+  return html('p', mutedText('used from '), resourceLink('nodes', name));
 }
 
 /** @param {Dependency} service */

@@ -1,7 +1,7 @@
 // The list of services, filtered by text, health, kind and source.
 
 import { queryMaintenance } from '../api/maintenance.js';
-import { filterLinks, searchField, searchIn } from '../components/controls.js';
+import { filterChip, filterLinks, searchField } from '../components/controls.js';
 import { mutedText, noMatches, nodeName, rowLink, textLink } from '../components/elements.js';
 import {
   allServices,
@@ -17,6 +17,8 @@ import { byText, dataTable } from '../components/table.js';
 import { html } from '../dom.js';
 import { AGENT_CHECK, checkTitle, compareNames, excerpt } from '../format.js';
 import { instanceUrl, pageUrl, queryParameter } from '../router.js';
+import { hasSelectedTag, searchIn } from '../search.js';
+import { isCurrent } from '../store.js';
 
 /** @import { Check, Instance } from '../api/types.js' */
 /** @import { Service } from '../components/health.js' */
@@ -25,7 +27,10 @@ export function servicesView() {
   const services = allServices();
   const kind = propertyFilter('kind', services, (instance) => instance.Kind || 'service');
   const source = propertyFilter('source', services, (instance) => instance.Source || 'none');
-  const selected = services.filter(kind.accepts).filter(source.accepts);
+  const selected = services
+    .filter(kind.accepts)
+    .filter(source.accepts)
+    .filter((service) => !queryParameter('tag') || service.instances.some(hasSelectedTag));
   const { links, matches } = healthFilter(
     searchIn(selected, (service) => [service.name, ...service.instances.flatMap(searchTerms)]),
   );
@@ -42,8 +47,7 @@ export function servicesView() {
       heading: 'Instances',
       style: 'whole',
       compare: (left, right) => left.instances.length - right.instances.length,
-      cell: (service) =>
-        service.instances.length ? `${countPassing(service)} of ${service.instances.length} passing` : 'none',
+      cell: instanceCount,
     },
     { heading: 'Reason', style: 'why line', cell: (service) => reason(service, maintenance) },
     {
@@ -55,7 +59,13 @@ export function servicesView() {
   ]);
   return [
     html('h1', 'Services'),
-    html('div.bar', searchField('Name, tag, node or address'), links, textLink(pageUrl('intentions'), 'Intentions')),
+    html(
+      'div.bar',
+      searchField('Name, tag, node or address'),
+      links,
+      filterChip('tag', 'Tag'),
+      textLink(pageUrl('intentions'), 'Intentions'),
+    ),
     (kind.links || source.links) && html('div.bar', kind.links, source.links),
     matches.length ? table : noMatches('services'),
   ];
@@ -78,6 +88,15 @@ function propertyFilter(parameter, services, valueOf) {
     links: isUseful && filterLinks(parameter, [{ value: '', label: `Any ${parameter}` }, ...options], selected),
     accepts: (/** @type {Service} */ service) => !selected || service.instances.map(valueOf).includes(selected),
   };
+}
+
+/** @param {Service} service */
+function instanceCount(service) {
+  const total = service.instances.length;
+  if (!total) {
+    return 'none';
+  }
+  return isCurrent() ? `${countPassing(service)} of ${total} passing` : `${total} unknown`;
 }
 
 /** @param {Service} service */

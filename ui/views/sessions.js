@@ -1,12 +1,13 @@
 // The list of sessions.
 
 import { querySessions } from '../api/queries.js';
-import { copyButton, searchField, searchIn } from '../components/controls.js';
+import { copyButton, searchField } from '../components/controls.js';
 import { breadcrumbs, loadingPlaceholder, noMatches, resourceLink } from '../components/elements.js';
 import { endSessionButton } from '../components/sessions.js';
 import { byText, dataTable } from '../components/table.js';
 import { html } from '../dom.js';
 import { pageUrl } from '../router.js';
+import { searchIn } from '../search.js';
 
 /** @import { Session } from '../api/types.js' */
 /** @import { Column } from '../components/table.js' */

@@ -164,8 +164,7 @@ async fn a_concurrent_edit_is_reported(site: &Site<'_>, browser: &mut Browser, t
     site.put(&path, theirs).await;
     browser.click("Save");
     browser.shows("Another client has changed this token");
-    browser.click("Save");
-    browser.click("Cancel");
+    browser.confirm("Cancel", "Yes, discard my edit");
     browser.shows("Theirs");
     assert_eq!(site.get(&path).await["Description"], "Theirs");
     site.open(browser, &format!("access/{token}?edit"));

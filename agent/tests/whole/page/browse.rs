@@ -59,7 +59,7 @@ async fn readers_find_what_they_came_for() {
     browser.click("Edit");
     browser.fill("#draft", "80");
     browser.click("Save");
-    browser.shows("Saved.");
+    browser.shows("Key saved.");
     assert_eq!((browser.clicks, site.get("kv/config/web/workers?raw").await), (6, json!(80)));
 
     an_instance_shows_everything(&site, &mut browser);
@@ -126,7 +126,7 @@ async fn rows_stay_under_the_focus(site: &Site<'_>, browser: &mut Browser) {
     browser.shows("certificate has expired");
     browser.press("j");
     site.register("queue", "shop-1", "critical", "the queue is stuck").await;
-    browser.until("document.querySelector('table').dataset.news === '1 new'");
+    browser.until("document.querySelector('table').dataset.news === 'queue'");
     site.register("web", "shop-1", "critical", "out of workers").await;
     browser.shows("out of workers");
     assert_eq!(browser.value("document.activeElement.innerText"), "payments");
@@ -157,7 +157,7 @@ async fn servers_fail(site: &mut Site<'_>, browser: &mut Browser) {
 
     site.servers[0].signal(Signal::SIGSTOP);
     browser.until("banner.innerText && document.body.className === 'old'");
-    inspect(browser, "stale", " since ");
+    inspect(browser, "stale", "Statuses are unknown");
     // The browser itself reports that the key of the snapshot agent does not exist.
     browser.messages.retain(|message| !message.contains("/v1/kv/consul-snapshot/lock"));
     assert_eq!(browser.messages, [""; 0], "the console is silent");

@@ -273,6 +273,21 @@ impl Browser {
         self.command("Input.insertText", json!({"text": text}));
     }
 
+    /// Chooses a file in the page's file field.
+    pub fn upload(&mut self, path: &Path) {
+        let field = self.command("Runtime.evaluate", json!({"expression": "document.querySelector('[type=file]')"}));
+        self.command("DOM.setFileInputFiles", json!({"objectId": field["result"]["objectId"], "files": [path]}));
+    }
+
+    pub fn download_into(&mut self, directory: &Path) {
+        self.command("Browser.setDownloadBehavior", json!({"behavior": "allow", "downloadPath": directory}));
+    }
+
+    /// The browser does not know the CA of a test's cluster.
+    pub fn accept_any_certificate(&mut self) {
+        self.command("Security.setIgnoreCertificateErrors", json!({"ignore": true}));
+    }
+
     /// Saves a screenshot, for people to look at.
     pub fn screenshot(&mut self, path: &Path) {
         let picture = self.command("Page.captureScreenshot", json!({"format": "png"}));

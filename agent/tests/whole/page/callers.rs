@@ -1,7 +1,8 @@
 //! The callers of a service: the failures that they report, and those that are only inferred.
 
 use super::{Site, browser, inspect};
-use crate::support::cluster::Cluster;
+use crate::support::cluster::{Cluster, until};
+use crate::support::dig;
 use serde_json::json;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,4 +54,41 @@ async fn an_inferred_dependency_is_marked() {
     site.open(&mut browser, "services/web");
     inspect(&mut browser, "dependencies", "blog healthy (probable)");
     assert_eq!(browser.value("document.querySelectorAll('.probable').length"), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+async fn the_page_of_a_service_says_that_it_is_no_caller() {
+    let cluster = Cluster::new();
+    let mut browser = browser(&cluster);
+    let site = Site::new(&cluster, 1, &[]).await;
+    site.register("web", "shop-1", "critical", "").await;
+    site.open(&mut browser, "services/web");
+
+    let reads = "performance.getEntriesByType('resource').filter(read => read.name.includes('/v1/health/service/web'))";
+    browser.until(&format!("{reads}.length"));
+    assert_eq!(
+        browser.value(&format!("{reads}.every(read => new URL(read.name).searchParams.get('caller') === '')")),
+        true
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
+async fn a_healthy_service_shows_a_caller_that_is_known_only_by_its_node() {
+    let cluster = Cluster::new();
+    let mut browser = browser(&cluster);
+    let site = Site::new(&cluster, 1, &[]).await;
+    site.register("web", "shop-1", "passing", "").await;
+    for name in ["api", "blog"] {
+        site.put("agent/service/register", json!({"Name": name})).await;
+    }
+    until("the dependency", async || {
+        dig::ports(site.servers[0].ip, "web").await?;
+        site.get("internal/ui/service-topology/web?kind=").await.get("UnidentifiedNodes").cloned()
+    })
+    .await;
+
+    site.open(&mut browser, "services/web");
+    inspect(&mut browser, "calling-node", "used from atlas");
 }

@@ -41,7 +41,7 @@ async fn a_fleet_with_long_names_fits_on_a_screen() {
 
     site.open(&mut browser, "services/web?state=passing");
     inspect(&mut browser, "fleet-service", "ip-10-42-0-1");
-    fit_on_screen(&mut browser, "tbody tr", 12);
+    fit_on_screen(&mut browser, "tbody tr", 11);
     browser.click("00000001");
     browser.shows("Copied _nomad-task-00000001-af8c-3e74-6fa1-26a8ade25655-group-web-web-http");
 

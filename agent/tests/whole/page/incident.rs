@@ -58,7 +58,7 @@ async fn services_that_are_down_stand_out() {
         let check = json!({"CheckID": "beat", "Name": "Heartbeat", "ServiceID": id, "Status": status});
         site.put("catalog/register", json!({"Node": node(2), "Address": "10.42.128.100", "Check": check})).await;
     }
-    browser.shows("payments on ip-10-42-128-2: check “Heartbeat” is passing again");
+    browser.shows("payments (00000002) on ip-10-42-128-2: check “Heartbeat” is passing");
     headline(&mut browser, "payments down");
     assert_eq!(browser.messages, [""; 0], "the console is silent");
 }

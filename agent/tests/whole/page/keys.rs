@@ -54,7 +54,7 @@ async fn a_key_is_edited(site: &Site<'_>, browser: &mut Browser) {
     browser.write("0");
     browser.shows("+ 80");
     browser.click("Save");
-    browser.shows("Saved.");
+    browser.shows("Key saved.");
     assert_eq!(stored().await, 80);
     browser.until("document.querySelector('.value').innerText === '80'");
     browser.click("Undo");
@@ -66,12 +66,13 @@ async fn a_key_is_edited(site: &Site<'_>, browser: &mut Browser) {
     browser.until("document.activeElement.id === 'draft'");
     browser.write("1");
     site.put(&format!("kv/config/web/workers?flags={FLAGS}"), json!("16")).await;
-    inspect(browser, "key-conflict", "Another client has written 16");
+    inspect(browser, "key-conflict", "Another client has changed this key");
+    browser.shows("+ 16");
     browser.press("Ctrl Enter");
     assert_eq!(stored().await, 16, "nothing is overwritten silently");
     browser.click("Keep my edit");
     browser.click("Save");
-    browser.shows("Saved.");
+    browser.shows("Key saved.");
     assert_eq!(stored().await, 81);
 }
 
@@ -82,7 +83,7 @@ fn drafts_survive_navigation(browser: &mut Browser) {
     browser.click("New key");
     browser.fill("[aria-label=Key]", "config/port");
     browser.fill("#draft", "443");
-    inspect(browser, "drafts", "Not saved yet: config/web/workers");
+    inspect(browser, "drafts", "Not saved yet:\nconfig/web/workers");
     for (key, text) in [("config/web/workers", "32"), ("config/port", "443")] {
         assert_eq!(browser.value(ASKS_BEFORE_UNLOAD), true);
         browser.click(key);
@@ -125,7 +126,7 @@ async fn sessions_are_ended(site: &Site<'_>, browser: &mut Browser) {
         let holder = async || site.get(&format!("kv/locks/{name}")).await[0]["Session"].clone();
         site.open(browser, path);
         browser.click("End session");
-        inspect(browser, &format!("end-session-{name}"), name);
+        inspect(browser, &format!("end-session-{name}"), &format!("releases 1 lock: locks/{name}."));
         assert!(holder().await.is_string(), "the first click only asks");
         site.open(browser, path);
         browser.confirm("End session", "Yes, release its locks");

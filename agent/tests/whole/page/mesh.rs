@@ -1,18 +1,11 @@
 //! Intentions, and the routes of a service.
 
 use super::browser::Browser;
-use super::{MANAGEMENT, READ_ONLY, Site, browser, disabled, inspect, rows_begin_with};
+use super::{MANAGEMENT, READ_ONLY, Site, browser, choose, disabled, inspect, rows_begin_with};
 use crate::support::cluster::Cluster;
 use serde_json::{Value, json};
 
 const EXACT: &str = "connect/intentions/exact?source=web&destination=api";
-
-/// In the last list that matches a CSS selector.
-fn choose(browser: &mut Browser, selector: &str, value: &str) {
-    let list = format!("[...document.querySelectorAll({})].at(-1)", Value::from(selector));
-    browser
-        .until(&format!("(list => list && (list.value = '{value}', list.dispatchEvent(new Event('change'))))({list})"));
-}
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Chromium and axe-core: install Chromium, run .ci/ui, and pass --ignored"]
@@ -50,7 +43,7 @@ async fn create(site: &Site<'_>, browser: &mut Browser) {
     browser.fill("[name=source]", "*");
     browser.fill("[name=destination]", "*");
     browser.click("Save");
-    browser.shows("These services have an intention already.");
+    browser.shows("This intention exists.");
     browser.fill("[name=source]", "web");
     browser.fill("[name=destination]", "api");
     browser.fill("[name=description]", "<i>shop</i>");

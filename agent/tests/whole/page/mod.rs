@@ -1,10 +1,13 @@
 //! The web UI in a browser, on real clusters. This module has what its tests share.
 
 mod acl;
+mod awkward;
 mod browse;
 mod browser;
 mod callers;
 mod datacenters;
+mod drafts;
+mod edits;
 mod fleet;
 mod folders;
 mod incident;
@@ -13,6 +16,7 @@ mod keys;
 mod lists;
 mod mesh;
 mod operations;
+mod outages;
 mod sign_in;
 mod troubles;
 mod upkeep;
@@ -31,6 +35,8 @@ const READ_ONLY: &str = "5f0c1a52-0000-4000-8000-000000000002";
 const AUDIT: &str = "axe.run({ resultTypes: ['violations'], preload: false }).then(({ violations }) => violations
     .filter(({ impact }) => impact === 'serious' || impact === 'critical')
     .map(({ id, nodes }) => `${id}: ${nodes[0].html}: ${nodes[0].failureSummary}`))";
+
+const OVERLAPS: &str = include_str!("overlaps.js");
 
 fn axe() -> String {
     let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("../ui-tools/node_modules/axe-core/axe.min.js");
@@ -59,6 +65,7 @@ fn inspect(browser: &mut Browser, name: &str, text: &str) {
         browser.set_viewport(size, dark);
         browser.screenshot(&pictures.join(format!("{name}-{look}.png")));
         browser.until(&format!("document.documentElement.scrollWidth <= {}", size.0));
+        assert_eq!(browser.value(OVERLAPS), json!([]), "{name}, {look}");
         if size == DESKTOP_SIZE {
             assert_eq!(browser.value(AUDIT), json!([]), "{name}, {look}");
         }
@@ -183,10 +190,22 @@ impl<'a> Site<'a> {
     }
 }
 
-/// Enters a token in the form that is shown, and waits for the page that it loads.
+/// Enters a token in the form that is shown.
 fn submit_token(browser: &mut Browser, secret: &str) {
     browser.fill("#token", secret);
-    browser.value("window.left = true");
     browser.press("Enter");
-    browser.until("!window.left && document.querySelector('h1')");
+    browser.until(&format!("sessionStorage.lictorToken === '{secret}' && document.querySelector('h1')"));
+}
+
+/// Waits until the last field that matches a CSS selector has this text.
+fn field_has(browser: &mut Browser, selector: &str, text: &str) {
+    let field = format!("[...document.querySelectorAll({})].at(-1)", Value::from(selector));
+    browser.until(&format!("{field}.value === {}", Value::from(text)));
+}
+
+/// In the last list that matches a CSS selector.
+fn choose(browser: &mut Browser, selector: &str, value: &str) {
+    let list = format!("[...document.querySelectorAll({})].at(-1)", Value::from(selector));
+    browser
+        .until(&format!("(list => list && (list.value = '{value}', list.dispatchEvent(new Event('change'))))({list})"));
 }

@@ -88,8 +88,8 @@ async fn an_instance_is_drained(site: &Site<'_>, browser: &mut Browser) {
     browser.fill("[name=reason]", "deploy <i>2.5</i>");
     browser.fill("[name=for]", "soon");
     drain(browser);
-    browser.shows("Invalid duration \"soon\"");
-    browser.fill("[name=for]", "1h");
+    browser.shows("“soon” is no duration");
+    browser.fill("[name=for]", "1d");
     browser.fill("[name=min-available]", "2");
     drain(browser);
     inspect(browser, "drain-refused", "too few healthy instances");

@@ -52,7 +52,7 @@ async fn all_is_well_only_without_troubles_and_with_a_current_leader() {
     let cut_off = json!({"Kind": "visibility", "Status": "warning", "Check": "Unavailable", "Condition": "no-catalog"});
     snapshot(&mut browser, "troubles", &json!([cut_off]));
     headline(&mut browser, "No server responds");
-    browser.shows("Data is missing or outdated");
+    browser.shows("Statuses are unknown");
     let troubles = json!([
         {"Kind": "cluster", "Status": "critical", "Check": "Majority lost", "Output": "1 of 3", "Remedy": "", "Condition": ""},
         {"Kind": "agent", "Status": "critical", "Node": "atlas", "Check": "Disk full", "Output": "no space left",
@@ -74,9 +74,7 @@ async fn all_is_well_only_without_troubles_and_with_a_current_leader() {
     inspect(&mut browser, "troubles", "Remedy: Free <i>space</i>, then run ");
     browser.click("lictor doctor");
     browser.shows("Copied lictor doctor");
-    // Servers of an earlier release do not say how a service is.
     browser.click("Services");
-    browser.shows("Unknown 1");
     a_vanished_service_keeps_its_row_and_page(&mut browser);
     only_a_healthy_server_is_offered_the_leadership(&mut browser);
 
