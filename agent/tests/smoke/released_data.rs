@@ -1,6 +1,6 @@
 //! What each release stored opens in this version. `agent/tests/released/README.md` describes the data.
 
-use crate::support::cluster::{Agent, Cluster, lictor, write};
+use crate::support::cluster::{Agent, Cluster, lictor, until, write};
 use crate::support::dig;
 use flate2::read::GzDecoder;
 use lictor_harness::checkout;
@@ -10,7 +10,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::fs::{self, File};
 use std::net::{Ipv4Addr, TcpListener};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::slice;
 use std::time::Duration;
 
@@ -248,12 +248,27 @@ async fn open_cluster(name: &str, first: &str) {
             agents.push(agent);
         }
         // The second run opens what the first has migrated.
-        for _ in 0..2 {
+        let reads = format!("{name}.jsonl");
+        for is_last in [false, true] {
             agents.iter_mut().for_each(Agent::start);
-            check(&cluster, &mut agents, commit, &format!("{name}.jsonl")).await;
+            check(&cluster, &mut agents, commit, &reads).await;
+            if is_last {
+                write_key(&cluster, &agents[0], &stored(commit, &reads)).await;
+            }
             agents.iter_mut().for_each(Agent::kill);
         }
     }
+}
+
+/// Writes with the token of the first read, which may do everything.
+async fn write_key(cluster: &Cluster, agent: &Agent, reads: &Path) {
+    let reads = fs::read_to_string(reads).unwrap();
+    let Read { token, .. } = serde_json::from_str(reads.lines().next().unwrap()).unwrap();
+    until("a write to the opened data", async || {
+        let request = cluster.http.put(agent.url("/v1/kv/written")).header("x-consul-token", &token);
+        request.send().await.ok()?.status().is_success().then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -462,6 +462,36 @@ mod tests {
     }
 
     #[test]
+    fn the_leader_names_the_live_agents_of_outdated_releases() {
+        use lictor_catalog::model::{Check, NO_GOSSIP_META, Node};
+        use lictor_gossip::MemberStatus::{Alive, Left};
+        let labels = |pairs: &[(&str, &str)]| pairs.iter().map(|&(key, value)| (key.into(), value.into())).collect();
+
+        let members = [("old", "0.2.0", Alive), ("gone", "0.1.0", Left), ("previous", "0.3.0", Alive)];
+        let members = members.map(|(name, version, status)| Member {
+            id: uuid::Uuid::nil(),
+            name: name.into(),
+            address: SocketAddr::from(([10, 0, 0, 1], 8301)),
+            status,
+            tags: std::sync::Arc::new(labels(&[("lictor", version)])),
+        });
+
+        let mut view = View { leading: true, ..View::default() };
+        for (index, name, status) in [(1, "remote", Status::Passing), (2, "silent", Status::Critical)] {
+            let meta = labels(&[NO_GOSSIP_META, ("lictor-version", "0.2.0")]);
+            let node =
+                Node { id: Some(uuid::Uuid::from_u128(index.into())), name: name.into(), meta, ..Node::default() };
+            let checks = vec![Check { node: name.into(), id: SERF_HEALTH.into(), status, ..Check::default() }];
+            let command = Command::Register(Box::new(lictor_catalog::Register { node, checks, ..Default::default() }));
+            let entry = lictor_catalog::command::Entry { time_ms: 0, id: 0, command };
+            view.store.apply(lictor_catalog::Index(index), &entry);
+        }
+
+        assert_eq!(outdated_agents(&view, &members).unwrap().detail, short_list(["old", "remote"].iter()));
+        assert_eq!(outdated_agents(&View { leading: false, ..view }, &members), None);
+    }
+
+    #[test]
     fn a_connection_failure_is_critical_if_no_server_responds() {
         let servers = [1, 2].map(|port| SocketAddr::from(([10, 0, 0, 1], port)));
         let served = || Ok((ServerStatus { unix_ms: 0, has_leader: true, conditions: None }, 0));

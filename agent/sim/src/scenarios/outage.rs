@@ -260,6 +260,24 @@ fn a_token_that_is_known_to_be_gone_updates_nothing() {
 }
 
 #[test]
+fn a_restarted_follower_serves_reads_as_soon_as_it_has_the_leaders_rows() {
+    for seed in 0..6 {
+        let mut world = cluster(seed);
+        let leader = world.leader().unwrap();
+        let follower = (leader + 1) % 3;
+        world.crash(follower, false);
+        world.instance("mail", "b", "passing");
+        let written = world.process(leader).unwrap().view.applied;
+
+        world.start(follower);
+        assert!(world.run_until(10 * SECOND, |world| world.process(follower).unwrap().view.applied >= written));
+        // Enough for a round trip, but less than a tick.
+        world.run(10 * crate::MS);
+        assert!(world.process(follower).unwrap().view.caught_up, "seed {seed}");
+    }
+}
+
+#[test]
 fn a_denied_registration_is_served_once_the_servers_accept_it() {
     let mut world = cluster(0);
     let token = Token::Temporary(0);
