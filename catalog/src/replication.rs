@@ -169,12 +169,7 @@ impl SharedRows {
         changes
     }
 
-    /// Names the rows that a copy of `primary` would delete or change.
-    pub fn lost_to(&self, primary: &Self) -> Vec<String> {
-        self.lost_at(primary, 0)
-    }
-
-    /// As [`Self::lost_to`], without the tokens that have expired at this Unix time.
+    /// Names the rows that a copy of `primary` would delete or change, without tokens that have expired at this Unix time.
     pub fn lost_at(&self, primary: &Self, now_ms: u64) -> Vec<String> {
         let entry = |kind: Kind, name: &str| self.entries.get(kind, name).map(|_| format!("{kind} {name:?}"));
         let lost = |change: SharedChange| match change {

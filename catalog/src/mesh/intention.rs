@@ -189,11 +189,6 @@ impl ConfigEntries {
         self.of_kind(Kind::ServiceIntentions).flat_map(intentions_of)
     }
 
-    /// The intentions that apply to this service on one side, the highest precedence first.
-    pub fn matching_intentions(&self, side: Side, service: &str) -> Vec<Intention> {
-        sorted(self.matching_refs(side, service)).collect()
-    }
-
     pub(crate) fn matching_refs<'a>(
         &'a self,
         side: Side,

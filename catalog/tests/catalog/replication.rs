@@ -154,7 +154,7 @@ fn a_datacenter_names_the_rows_that_it_would_lose() {
     primary.put(policy(2, 2));
     primary.apply(defaults(1, 0));
     joining.put(token(3, 3, true));
-    assert_eq!(joining.0.shared_rows().lost_to(&primary.0.shared_rows()), [""; 0]);
+    assert_eq!(joining.0.shared_rows().lost_at(&primary.0.shared_rows(), 0), [""; 0]);
 
     let compared = joining.0.shared_index();
     joining.put(policy(4, 4));

@@ -151,7 +151,7 @@ async fn collect<H: Host>(host: &H, nodes: &[Uuid]) -> Collection {
     Collection { contacts: ages.into_iter().map(|(node, age)| (node, start - age)).collect(), missing }
 }
 
-/// Returns `None` if the server does not respond, or its release lacks the path.
+/// Returns `None` if the server does not respond.
 async fn request<H: Host, T: DeserializeOwned>(
     host: &H,
     server: &Server,

@@ -57,7 +57,7 @@ impl WatchStreams {
         inner.open.retain(|(_, other)| !Arc::ptr_eq(other, slot));
         inner.resumable.extend(lock(slot).take());
         while inner.resumable.len() > RESUMABLE_MAX
-            || inner.resumable.iter().map(Feed::len).sum::<usize>() > RESUMABLE_ROWS_MAX
+            || inner.resumable.iter().map(Feed::row_count).sum::<usize>() > RESUMABLE_ROWS_MAX
             || inner.resumable.iter().map(Feed::watches_size).sum::<usize>() > RESUMABLE_BYTES_MAX
         {
             inner.resumable.pop_front();

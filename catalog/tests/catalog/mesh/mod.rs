@@ -178,7 +178,10 @@ fn an_exact_destination_outranks_an_exact_source() {
         found.first().map(|intention| intention.allows_connection())
     };
     assert_eq!([allows("web", "db"), allows("web", "api"), allows("api", "web")], [Some(false), Some(true), None]);
-    assert_eq!(mesh.0.config_entries().matching_intentions(Side::Source, "web").len(), 2);
+
+    let query = Query::Mesh(MeshQuery::Matches(Side::Source, vec!["web".to_owned()]));
+    let (_, Rows::Mesh(MeshRows::Matches(found))) = query.run(&mesh.0, &AllowAll) else { panic!() };
+    assert_eq!(found["web"].len(), 2);
 }
 
 #[test]

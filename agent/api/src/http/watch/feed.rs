@@ -107,7 +107,7 @@ impl Feed {
     }
 
     /// Number of rows that are remembered.
-    pub fn len(&self) -> usize {
+    pub fn row_count(&self) -> usize {
         self.watches.iter().map(|state| state.rows.len()).sum()
     }
 

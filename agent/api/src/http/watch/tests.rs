@@ -122,7 +122,7 @@ fn too_many_deletions_are_forgotten_and_said_so() {
     for rest in (0..=all.len()).step_by(100) {
         bench.0.answered(0, &keys(&all[rest..])).expect("rows");
     }
-    assert_eq!(bench.0.len(), 1024, "the last deletions are remembered");
+    assert_eq!(bench.0.row_count(), 1024, "the last deletions are remembered");
     bench.resume(1, false);
     bench.resume(176, false);
     bench.resume(1101, true);
