@@ -698,7 +698,9 @@ impl Replica {
         // wait for that one.
         let is_heard =
             |peer: &EngineId| self.status.leading || self.server_health.heard_within(*peer, OUTDATED_AFTER, now);
-        let leader = self.status.leader.filter(is_heard).and_then(|peer| {
+        // Below the minimum level, the elected server serves no request.
+        let has_level = !caught_up || self.store.feature_level() >= self.level_min;
+        let leader = self.status.leader.filter(|peer| has_level && is_heard(peer)).and_then(|peer| {
             let id = self.status.members.node(peer)?;
             self.peers.get(&id).filter(|peer| peer.engine.is_some()).map(|peer| Leader { id, rpc: peer.rpc })
         });

@@ -181,6 +181,7 @@ fn a_rolling_upgrade_that_skips_a_release_is_reported_and_can_be_undone() {
         for server in [0, 1] {
             let troubles = troubles(&mut world, server);
             assert!(troubles.contains("0.3.0 first") && troubles.contains("stop all servers"), "{troubles}");
+            assert_eq!(world.process(server).unwrap().view.leader, None);
         }
 
         for server in [1, 0] {

@@ -1,7 +1,6 @@
 //! The problems that a server finds with the other servers and with its settings.
 
 use super::Role;
-use crate::server::replica::Replica;
 use crate::server::standing::Standing;
 use crate::server::tags::ServerTags;
 use crate::server::voters::intended_size;
@@ -30,9 +29,8 @@ impl Role {
     /// The live servers that do not support the cluster's feature level.
     pub(crate) fn outdated_condition(&self) -> Option<Condition> {
         let level_min = self.config.level_min();
-        // A leader that writes reports them for all servers.
-        let has_writing_leader = |replica: &Replica| replica.serves() && self.feature_level() >= level_min;
-        if self.replica.as_ref().is_some_and(|replica| has_writing_leader(replica) && !replica.settled()) {
+        // A leader reports them for all servers.
+        if self.replica.as_ref().is_some_and(|replica| replica.serves() && !replica.settled()) {
             return None;
         }
 

@@ -149,7 +149,12 @@ impl Role {
         if !self.replica.as_ref().is_some_and(|replica| replica.awaits_level()) {
             return false;
         }
-        if self.peers().any(|peer| self.outdated.contains(&peer.engine) && self.standing(peer).is_running()) {
+        // The server port may not have confirmed its tags yet.
+        let is_outdated = |member: &Member| {
+            let offered = ServerTags::of(member).map(|tags| tags.level);
+            Standing::of_node(Some(member)).is_running() && offered.is_some_and(|level| level < self.config.level_min())
+        };
+        if self.peers().filter_map(|peer| self.claimants.get(&peer.node)).any(is_outdated) {
             return false;
         }
 
