@@ -62,8 +62,7 @@ pub trait Source: Send + Sync + 'static {
         false
     }
 
-    /// Whether `_PORT._tcp.NAME` selects only instances with a port, a tag or a service of that name. It is no field of
-    /// the settings, since a new one would break programs that build them.
+    /// Whether `_PORT._tcp.NAME` selects only instances with a port, a tag or a service of that name.
     #[doc(hidden)]
     fn requires_port_name(&self) -> bool {
         false

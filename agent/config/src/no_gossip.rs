@@ -1,4 +1,4 @@
-//! `disable_gossip`. [`Resolved`] can gain no field, so the setting is the metadata that marks the agent's node.
+//! `disable_gossip`. The setting is the metadata that marks the agent's node.
 
 use super::Resolved;
 use super::dial::split;

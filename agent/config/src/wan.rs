@@ -17,7 +17,7 @@ const RECONNECT_TIMEOUT: Duration = Duration::from_secs(72 * 3600);
 /// Shorter intervals would keep a server busy with gossip alone.
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
 
-/// Not part of [`Resolved`], which cannot gain fields, and whose rendering lacks the credentials in `join`.
+/// Not part of [`Resolved`], whose rendering lacks the credentials in `join`.
 #[derive(Clone, Debug)]
 pub struct WanConfig {
     /// The address at which other datacenters reach this agent.

@@ -324,7 +324,6 @@ pub enum News {
 
 /// Why the engine refused a call. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Refused {
     #[error("this server does not lead; ask the leader")]
     NotLeader(Option<Peer>),
@@ -408,7 +407,6 @@ pub struct Status {
 
 /// Why an engine cannot start from what was recovered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum RecoverError {
     #[error("log record {0} cannot be read by this version: run the version that wrote it")]
     Record(u64),

@@ -55,7 +55,7 @@ impl Local {
             let remaining = Duration::from_millis(expires_ms.saturating_sub(now_ms));
             // A machine that boots with an earlier date cannot tell how long it was off.
             let remaining = if remaining > ttl && !is_same_boot { Duration::ZERO } else { remaining.min(ttl) };
-            self.scheduler.begin(now, &key, spec, Some(remaining));
+            self.scheduler.begin(spec.service_id.folded(), now, &key, spec, Some(remaining));
         } else if !is_same_boot && state.status < check.row.status {
             // A success before a reboot says nothing about the program that runs now.
             return true;

@@ -224,8 +224,7 @@ impl Local {
         if !same_spec || (origin == Origin::Api && matches!(spec.kind, Kind::Ttl(_))) {
             self.contacts.stale.insert(service);
             let stored = self.coarse_deadline(&key, &spec.kind);
-            effects
-                .extend(self.scheduler.begin_for(service_name, now, &key, Arc::clone(&spec), None).map(Effect::Stop));
+            effects.extend(self.scheduler.begin(service_name, now, &key, Arc::clone(&spec), None).map(Effect::Stop));
             self.scheduler.start_from(&key, status);
             if !same_spec || self.coarse_deadline(&key, &spec.kind) != stored {
                 self.persist_first_status(&key, effects);

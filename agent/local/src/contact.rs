@@ -215,7 +215,7 @@ impl Local {
             effects.extend(self.scheduler.end(&tcp_key).map(Effect::Stop));
         } else if !self.scheduler.is_run(&tcp_key) {
             test.last = LastContact::default();
-            self.scheduler.begin_for(instance.name.folded(), now, &tcp_key, Arc::new(spec(&tcp_key)?), None);
+            self.scheduler.begin(instance.name.folded(), now, &tcp_key, Arc::new(spec(&tcp_key)?), None);
         }
         let may_serve_udp = is_failing && !test.has_responded && test.last.contact == Some(Contact::Closed);
         if !may_serve_udp {
@@ -224,7 +224,7 @@ impl Local {
         } else if !self.scheduler.is_run(&udp_key) {
             let spec =
                 CheckSpec { kind: Kind::Udp(UdpCheck { address: host_and_port(host, *port) }), ..spec(&udp_key)? };
-            self.scheduler.begin_for(instance.name.folded(), now, &udp_key, Arc::new(spec), None);
+            self.scheduler.begin(instance.name.folded(), now, &udp_key, Arc::new(spec), None);
         }
         let contact = if may_serve_udp { test.udp } else { test.last.contact };
         Some(contact.filter(|_| !test.is_misleading).unwrap_or_default())

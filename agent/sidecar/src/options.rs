@@ -1,4 +1,4 @@
-//! Settings that have no field in [`Settings`], because a new field would break programs that build it.
+//! Settings that have no field in [`Settings`].
 
 use crate::proxy::KeepAlive;
 use crate::settings::{Settings, UpstreamSpec};

@@ -254,7 +254,7 @@ impl World {
                 })
             }
             Request::Settings { request, machine } => self.spawn(node, origin, async move |host| {
-                match port::enrol::settings_for(&*host, &request, Some(machine), None).await {
+                match port::enrol::settings_for(&*host, &request, machine, None).await {
                     Ok(settings) => TaskOutput::Response(settings.into()),
                     Err(error) => TaskOutput::Refusal(RpcError::Denied(error.to_string())),
                 }

@@ -153,7 +153,7 @@ impl Instance {
 }
 
 impl CheckDefinition {
-    /// The fields for which this released struct has no place, by their names in the API.
+    /// The fields for which this stored struct has no place, by their names in the API.
     pub fn extra(&self) -> Map<String, Value> {
         self.header.get(EXTRA_HEADER).and_then(|values| serde_json::from_str(values.first()?).ok()).unwrap_or_default()
     }

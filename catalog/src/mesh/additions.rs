@@ -1,6 +1,6 @@
 //! Fields that Consul has added to entries since their types here were released.
 //!
-//! A public struct cannot gain a field, and servers of earlier releases refuse stored keys that they do not know. So each
+//! Servers of the previous release refuse stored keys that they do not know. So each
 //! is stored in the entry's `Meta` under its JSON pointer, and the API shows it in its place.
 
 use super::{Invalid, Kind, Meta, Opaque};

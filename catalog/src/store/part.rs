@@ -52,7 +52,7 @@ impl Scope {
 
     /// For a scope of the mesh, the service that it is about.
     #[must_use]
-    pub(crate) fn mesh_service(&self) -> Option<&str> {
+    fn mesh_service(&self) -> Option<&str> {
         match self {
             Self::Connect(name) | Self::Ingress(name) | Self::Virtual(name) => Some(name),
             Self::Service(_) | Self::Node(_) | Self::Address(_) | Self::Prepared(_) | Self::Servers => None,
@@ -266,11 +266,7 @@ impl Store {
     /// Whether this store answers for `scope` as the whole catalog would.
     #[must_use]
     pub fn covers(&self, scope: &Scope) -> bool {
-        self.scope.as_ref().is_none_or(|held| match (held, scope.mesh_service()) {
-            // Before that level, the mesh has only native instances.
-            (Scope::Service(held), Some(name)) => self.feature_level < MESH_LEVEL && *held == folded(name),
-            _ => *held == scope.canonical(),
-        })
+        self.scope.as_ref().is_none_or(|held| *held == scope.canonical())
     }
 
     /// Whether the server that made this part has selected its instances as endpoints already.

@@ -54,7 +54,6 @@ impl Census {
 /// Why bytes are not a valid snapshot. The store being built is lost; fetch the snapshot again, from another server or
 /// backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub enum Damaged {
     /// It does not begin as a snapshot does.
     Magic,

@@ -165,25 +165,11 @@ pub(super) fn root(trust_domain: Uuid) -> Result<CertificateParams, Error> {
     Ok(params)
 }
 
-/// Signs a certificate for a service with this public key.
+/// Signs a certificate for a service with this public key, and these further DNS names.
 ///
 /// # Errors
-/// When the CA's private key is invalid.
-pub(crate) fn certify(
-    authority: &Authority,
-    datacenter: &str,
-    service: &str,
-    key: &[u8],
-    unix_s: u64,
-) -> Result<Certificate, Error> {
-    certify_with_names(authority, datacenter, service, &[], key, unix_s)
-}
-
-/// As [`certify`], for a service that also has these DNS names.
-///
-/// # Errors
-/// Also when a name cannot stand in a certificate.
-pub fn certify_with_names(
+/// When the CA's private key is invalid, or a name cannot stand in a certificate.
+pub fn certify(
     authority: &Authority,
     datacenter: &str,
     service: &str,
@@ -362,7 +348,7 @@ mod tests {
         let authority = generate_root(Uuid::from_u128(7), Signing::default(), NOW).expect("a root");
         let key = generate().expect("a key").public;
         let life = 72 * 3600;
-        let leaf = certify(&authority, "dc1", "web", &key, NOW).expect("signed");
+        let leaf = certify(&authority, "dc1", "web", &[], &key, NOW).expect("signed");
         assert_eq!(leaf.uri, "spiffe://00000000-0000-0000-0000-000000000007.consul/ns/default/dc/dc1/svc/web");
         assert_eq!((leaf.not_before, leaf.not_after), (NOW - SKEW, NOW + life));
         let verify = |authority: &Authority, at: u64| {
@@ -380,7 +366,7 @@ mod tests {
         let text = String::from_utf8_lossy(&leaf.der).into_owned();
         assert!(text.contains(&leaf.uri));
         let signing = Signing { leaf_life: Duration::from_secs(3600), ..Signing::default() };
-        let leaf = certify(&Authority { signing, ..authority }, "dc1", "web", &key, NOW).expect("signed");
+        let leaf = certify(&Authority { signing, ..authority }, "dc1", "web", &[], &key, NOW).expect("signed");
         assert_eq!(leaf.not_after, NOW + 3600);
     }
 
@@ -397,7 +383,7 @@ mod tests {
     fn a_certificate_says_whom_it_is_for() {
         let authority = generate_root(Uuid::from_u128(7), Signing::default(), NOW).expect("a root");
         let key = generate().expect("a key").public;
-        let service = certify(&authority, "dc1", "x/agent/client/", &key, NOW).expect("signed");
+        let service = certify(&authority, "dc1", "x/agent/client/", &[], &key, NOW).expect("signed");
         let names = ["server.dc1.consul".to_owned()];
         let identity = AgentIdentity { node: "n1".to_owned(), token: None };
         let agent = certify_agent(&authority, "dc1", &identity, &names, &[], &key, NOW).expect("signed");
@@ -413,7 +399,7 @@ mod tests {
         let certificate = super::super::pem::certificate(params.self_signed(&key).expect("signed").der());
         let pem = |key: &KeyPair| super::super::pem::wrapped("PRIVATE KEY", key.serialized_der());
         let authority = import(Uuid::from_u128(7), &certificate, &pem(&key)).expect("imported");
-        let leaf = certify(&authority, "dc1", "web", &generate().expect("a key").public, NOW).expect("signed");
+        let leaf = certify(&authority, "dc1", "web", &[], &generate().expect("a key").public, NOW).expect("signed");
         let verifier = WebPkiClientVerifier::builder_with_provider(trusting(&authority), lictor_pki::provider().into());
         let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW));
         verifier.build().expect("a verifier").verify_client_cert(&leaf.der.clone().into(), &[], now).expect("valid");
@@ -431,7 +417,7 @@ mod tests {
         let authority = generate_root(Uuid::from_u128(7), Signing::default(), NOW).expect("a root");
         let service = |name: &str| {
             let key = generate().expect("a key");
-            let leaf = certify(&authority, "dc1", name, &key.public, NOW).expect("signed");
+            let leaf = certify(&authority, "dc1", name, &[], &key.public, NOW).expect("signed");
             (vec![CertificateDer::from(leaf.der)], PrivateKeyDer::Sec1(key.private.into()))
         };
         let at_now = Arc::new(Fixed);

@@ -76,7 +76,7 @@ pub fn root(trust_domain: Uuid, settings: &CaSettings, serial: u64, unix_s: u64)
 /// Verifies a leaf of `signer` as a proxy does that has only this root. A cross-signature would hide a failure until the
 /// previous root is retired.
 pub(super) fn verify_trial_leaf(root: &Authority, signer: &Authority, unix_s: u64) -> Result<(), RootError> {
-    let leaf = authority::certify(signer, "trial", "trial", &authority::generate()?.public, unix_s)?.der;
+    let leaf = authority::certify(signer, "trial", "trial", &[], &authority::generate()?.public, unix_s)?.der;
     verify(root, signer, leaf, unix_s).map_err(|error| RootError::Unverifiable(lictor_pki::describe(&error)))
 }
 

@@ -91,7 +91,7 @@ pub const SHARED_BODY_MAX: usize = 32 << 10;
 pub const ECHO: &str = "/echo";
 /// The optional header of `/hello` that names the cluster of a client agent.
 pub const LINEAGE: &str = "x-lictor-lineage";
-/// The optional header of `/settings` by which a machine is recognized when it retries: a random id.
+/// The header of `/settings` by which a machine is recognized when it retries: a random id.
 pub const MACHINE: &str = "x-lictor-machine";
 /// The optional header of responses that names the server's leader, by the address of its server port.
 pub const LEADER: &str = "x-lictor-leader";

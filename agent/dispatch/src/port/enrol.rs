@@ -68,8 +68,6 @@ pub enum EnrolmentError {
     InvitationUsed(NodeName),
     #[error("Failed JWT authorization: {0}")]
     Issuer(String),
-    #[error("the request names no machine: upgrade the agent")]
-    NoMachineId,
     #[error("the invitation is for node {0:?}: set node_name to that")]
     OtherNode(NodeName),
     #[error(
@@ -143,7 +141,7 @@ pub fn issuer<H: Host>(
 pub async fn settings_for<H: Host>(
     host: &H,
     request: &AskedSettings,
-    machine: Option<Uuid>,
+    machine: Uuid,
     key: Option<&Key>,
 ) -> Result<String, EnrolmentError> {
     let config = &host.facts().config;
@@ -197,12 +195,12 @@ pub async fn settings_for<H: Host>(
 }
 
 /// A machine that is refused opens no port, so only the servers can report it.
-fn report_refusal<H: Host>(host: &H, request: &AskedSettings, machine: Option<Uuid>, error: &EnrolmentError) {
+fn report_refusal<H: Host>(host: &H, request: &AskedSettings, machine: Uuid, error: &EnrolmentError) {
     if matches!(error, EnrolmentError::Unserved(_) | EnrolmentError::NoToken) {
         return;
     }
     let mut subject = format!("{:?}", format!("{:.QUOTE_MAX$}", &*request.node));
-    if let (Some(InvitationKind::Group(group)), Some(machine)) = (InvitationKind::of(&request.token), machine) {
+    if let Some(InvitationKind::Group(group)) = InvitationKind::of(&request.token) {
         let name = Invitee::Group(group.to_owned()).name_of(&digest(&machine.to_string()));
         // It goes on with the tokens of another invitation.
         if host.view().store.enrolments().machine(&name).is_some_and(|machine| machine.accessors().is_some()) {
@@ -218,7 +216,7 @@ async fn redeem_jwt<H: Host>(
     host: &H,
     authorization: &Authorization,
     request: &AskedSettings,
-    machine: Option<Uuid>,
+    machine: Uuid,
 ) -> Result<Credentials, EnrolmentError> {
     let claims = claims(authorization, host.state().issuers.as_ref(), &request.token, host.unix_ms() / 1000).await?;
     check_assertions(authorization, &claims, &request.node)?;
@@ -226,7 +224,7 @@ async fn redeem_jwt<H: Host>(
         return Err(Unserved::NoLeader.into());
     }
     match Invitation::of(&request.token, authorization) {
-        Some(invitation) => invitation.redeem(host, &request.node, machine.ok_or(EnrolmentError::NoMachineId)?).await,
+        Some(invitation) => invitation.redeem(host, &request.node, machine).await,
         None => signed::create(host, &request.node).await,
     }
 }

@@ -120,19 +120,8 @@ const POOL_LIMITS: [usize; 2] = [SOCKETS_MAX, SCRIPTS_MAX];
 
 impl Checks {
     /// Begins a check, replacing the one with the same key. `first_ttl` replaces the TTL until the first update.
-    /// Returns the run that must be cancelled.
-    pub(crate) fn begin(
-        &mut self,
-        now: Instant,
-        key: &Arc<str>,
-        spec: Arc<CheckSpec>,
-        first_ttl: Option<Duration>,
-    ) -> Option<Run> {
-        self.begin_for(spec.service_id.folded(), now, key, spec, first_ttl)
-    }
-
-    /// As [`Self::begin`], and charges the runs to the service with this folded name.
-    pub fn begin_for(
+    /// Its runs are charged to the service with this folded name. Returns the run that must be cancelled.
+    pub fn begin(
         &mut self,
         service: Arc<str>,
         now: Instant,
@@ -413,6 +402,12 @@ mod tests {
         spec(&json!({"Name": "a", "TCP": "x:1", "Interval": "10s"}))
     }
 
+    impl Checks {
+        fn begin_own(&mut self, now: Instant, key: &Arc<str>, spec: Arc<CheckSpec>) -> Option<Run> {
+            self.begin(spec.service_id.folded(), now, key, spec, None)
+        }
+    }
+
     fn key(name: &str) -> Arc<str> {
         Arc::from(name)
     }
@@ -421,7 +416,7 @@ mod tests {
     fn redis_with_tls_has_the_options_of_its_check_and_reports_an_expired_certificate() {
         let spec = serde_json::json!({"Name": "a", "TCP": "rediss://a", "Interval": "1s", "TLSSkipVerify": true});
         let mut checks = Checks::default();
-        checks.begin(Instant(0), &"a".into(), Arc::new(CheckSpec::parse(&spec).unwrap()), None);
+        checks.begin_own(Instant(0), &"a".into(), Arc::new(CheckSpec::parse(&spec).unwrap()));
         let Start { run, probe, .. } = checks.start_due(Instant(0), 0).remove(0);
         assert!(matches!(probe, Probe::Tcp { tls: Some(tls), .. } if tls.skip_verify));
         checks.outcome(Instant(0), run, &Outcome::Expiring { outcome: Outcome::Connected.into(), days: 0 });
@@ -432,7 +427,7 @@ mod tests {
     fn a_check_that_starts_as_passing_needs_all_its_failures() {
         let spec = serde_json::json!({"Name": "a", "TCP": "a:1", "Interval": "1s", "Status": "passing", "FailuresBeforeCritical": 3});
         let mut checks = Checks::default();
-        checks.begin(Instant(0), &"a".into(), Arc::new(CheckSpec::parse(&spec).unwrap()), None);
+        checks.begin_own(Instant(0), &"a".into(), Arc::new(CheckSpec::parse(&spec).unwrap()));
         for second in 1..=3 {
             let now = Instant(second * 1_000_000_000);
             let run = checks.start_due(now, 0)[0].run;
@@ -444,7 +439,7 @@ mod tests {
     fn first_run_at_once_next_one_interval_after_the_end() {
         let mut checks = Checks::default();
         let start = Instant(5);
-        assert_eq!(checks.begin(start, &key("a"), tcp(), None), None);
+        assert_eq!(checks.begin_own(start, &key("a"), tcp()), None);
         assert_eq!(checks.deadline(), Some(start));
         let begun = checks.start_due(start, 4096);
         assert_eq!(begun.len(), 1);
@@ -459,7 +454,7 @@ mod tests {
     #[test]
     fn what_the_agent_lacks_changes_no_status_and_is_soon_tried_again() {
         let mut checks = Checks::default();
-        checks.begin(Instant(0), &key("a"), spec(&json!({"Name": "a", "TCP": "x:1", "Interval": "1h"})), None);
+        checks.begin_own(Instant(0), &key("a"), spec(&json!({"Name": "a", "TCP": "x:1", "Interval": "1h"})));
         let run = checks.start_due(Instant(0), 4096)[0].run;
         let judged = checks.outcome(Instant(0), run, &Outcome::Lacking("no files".to_owned())).unwrap();
         assert!(judged.status.is_none() && judged.output.ends_with(": no files"), "{judged:?}");
@@ -471,7 +466,7 @@ mod tests {
         let mut checks = Checks::default();
         let due = Instant(0) + SECOND;
         for (name, windows) in [("a", 0), ("b", 1), ("c", 2)] {
-            checks.begin(due + BATCH_WINDOW * windows, &key(name), tcp(), None);
+            checks.begin_own(due + BATCH_WINDOW * windows, &key(name), tcp());
         }
         assert_eq!([due - BATCH_WINDOW / 2, due].map(|now| checks.start_due(now, 0).len()), [0, 2]);
     }
@@ -481,7 +476,7 @@ mod tests {
         let mut checks = Checks::default();
         let start = Instant(1_000_000_000);
         for number in 0..1_000 {
-            checks.begin(start, &key(&format!("c{number}")), tcp(), None);
+            checks.begin_own(start, &key(&format!("c{number}")), tcp());
         }
         let mut now = start;
         let mut done = 0;
@@ -503,7 +498,7 @@ mod tests {
         let mut checks = Checks::default();
         let script = spec(&json!({"Name": "s", "Args": ["hang"], "Interval": "1s"}));
         for number in 0..200 {
-            checks.begin(Instant(0), &key(&format!("s{number}")), Arc::clone(&script), None);
+            checks.begin_own(Instant(0), &key(&format!("s{number}")), Arc::clone(&script));
         }
         let mut now = Instant(0);
         let mut begun = Vec::new();
@@ -512,7 +507,7 @@ mod tests {
             begun.extend(checks.start_due(now, 4096));
         }
         assert_eq!(begun.len(), SCRIPTS_MAX / 8 * 7);
-        checks.begin(now, &key("t"), tcp(), None);
+        checks.begin_own(now, &key("t"), tcp());
         assert_eq!(checks.start_due(checks.deadline().unwrap(), 4096).len(), 1);
         checks.outcome(now, begun[0].run, &Outcome::Exited { code: Some(0), output: CapturedOutput::default() });
         assert_eq!(checks.deadline().map(|at| at <= now), Some(true), "a place became free");
@@ -524,7 +519,7 @@ mod tests {
             let mut checks = Checks::default();
             let of =
                 |service: String| spec(&json!({"Name": "a", "TCP": "x:1", "Interval": "2s", "ServiceID": service}));
-            checks.begin(Instant(0), &key("quick"), of("own".to_owned()), None);
+            checks.begin_own(Instant(0), &key("quick"), of("own".to_owned()));
             let mut ends = BTreeSet::new();
             let mut starts = BTreeMap::<Arc<str>, usize>::new();
             let mut was_reported = false;
@@ -532,7 +527,7 @@ mod tests {
                 let now = Instant(0) + START_WINDOW * tick;
                 if tick == 10 {
                     for number in 0..2000 {
-                        checks.begin(now, &number.to_string().into(), of((number % subjects).to_string()), None);
+                        checks.begin_own(now, &number.to_string().into(), of((number % subjects).to_string()));
                     }
                 }
                 for (_, run) in ends.extract_if(.., |(end, _)| *end <= now) {
@@ -543,7 +538,7 @@ mod tests {
                     *starts.entry(key).or_default() += 1;
                 }
                 if tick == 100 {
-                    checks.begin(now, &key("new"), of("other".to_owned()), None);
+                    checks.begin_own(now, &key("new"), of("other".to_owned()));
                 }
                 assert!(tick != 101 || subjects > 3 || starts.contains_key("new"), "{subjects}");
                 was_reported |= tick == 300 && checks.delay_condition().is_some();
@@ -556,10 +551,10 @@ mod tests {
     #[test]
     fn a_replaced_check_waits_until_the_old_run_is_called_off() {
         let mut checks = Checks::default();
-        checks.begin(Instant(0), &key("a"), tcp(), None);
+        checks.begin_own(Instant(0), &key("a"), tcp());
         let old = checks.start_due(Instant(0), 4096).remove(0).run;
-        assert_eq!(checks.begin(Instant(1), &key("a"), tcp(), None), Some(old));
-        assert_eq!(checks.begin(Instant(1), &key("a"), tcp(), None), None, "called off once");
+        assert_eq!(checks.begin_own(Instant(1), &key("a"), tcp()), Some(old));
+        assert_eq!(checks.begin_own(Instant(1), &key("a"), tcp()), None, "called off once");
         assert!(checks.start_due(Instant(1) + SECOND, 4096).is_empty());
         assert_eq!(checks.outcome(Instant(2), old, &Outcome::Connected), None, "the old run's result means nothing");
         assert_eq!(checks.start_due(Instant(2) + SECOND * 2, 4096).len(), 1);
@@ -569,7 +564,7 @@ mod tests {
     fn silence_is_counted_from_the_last_beat() {
         let mut checks = Checks::default();
         let ttl = spec(&json!({"Name": "a", "TTL": "10s"}));
-        checks.begin(Instant(0), &key("a"), ttl, None);
+        checks.begin_own(Instant(0), &key("a"), ttl);
         checks.beat(Instant(0) + SECOND * 9, "a");
         assert_eq!(checks.expire(Instant(0) + SECOND * 10), Vec::<Arc<str>>::new());
         let end = Instant(0) + SECOND * 19;
@@ -593,7 +588,7 @@ mod tests {
                 now = now + SECOND;
                 let name = key(&format!("k{number}"));
                 match what {
-                    0 => { checks.begin(now, &name, tcp(), None); }
+                    0 => { checks.begin_own(now, &name, tcp()); }
                     1 => { checks.end(&name); }
                     2 => if !under_way.is_empty() {
                         let (run, _) = under_way.remove(number % under_way.len());

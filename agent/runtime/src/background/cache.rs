@@ -1,7 +1,5 @@
 //! Runs the subscription of the client cache (`tasks/subscription.rs`), and reads and writes its files.
 
-pub use lictor_dispatch::cache::state::ClientCache;
-
 use crate::driver::dispatch::Dispatcher;
 use crate::os::clock;
 use crate::storage::datadir;

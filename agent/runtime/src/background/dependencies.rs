@@ -1,7 +1,5 @@
 //! Runs the reports of service dependencies (`tasks/dependencies.rs`).
 
-pub use lictor_dispatch::tasks::dependencies::Dependencies;
-
 use crate::driver::dispatch::Dispatcher;
 use lictor_dispatch::tasks;
 use std::sync::Arc;

@@ -228,8 +228,8 @@ async fn request_from(
     request: &AskedSettings,
     machine: Uuid,
 ) -> Result<EnrolledSettings, RpcError> {
-    let mut settings = EnrolledSettings::parse(client.settings(server, request, Some(machine)).await?.as_bytes())
-        .ok_or(RpcError::Lost)?;
+    let mut settings =
+        EnrolledSettings::parse(client.settings(server, request, machine).await?.as_bytes()).ok_or(RpcError::Lost)?;
     settings.record_issuer(request);
     Ok(settings)
 }

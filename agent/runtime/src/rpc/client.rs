@@ -243,10 +243,10 @@ impl Client {
         &self,
         to: SocketAddr,
         message: &AskedSettings,
-        machine: Option<Uuid>,
+        machine: Uuid,
     ) -> Result<String, RpcError> {
         let mut request = request("/settings", full(rpc::encode(message)));
-        if let Some(machine) = machine.and_then(|id| id.to_string().try_into().ok()) {
+        if let Ok(machine) = machine.to_string().try_into() {
             request.headers_mut().insert(rpc::MACHINE, machine);
         }
         let mut sender = self.open_unpooled(to, true).await?;

@@ -1,7 +1,5 @@
 //! Connects the DNS listeners to the request path, the settings and the metrics.
 
-pub use lictor_dispatch::cache::lookup::Staleness;
-
 use crate::driver::dispatch::Dispatcher;
 use crate::os::clock;
 use crate::telemetry::meter::Metric;
@@ -11,6 +9,7 @@ use lictor_catalog::store::Scope;
 use lictor_catalog::{Authorizer, Store};
 use lictor_config::{DnsConfig, Resolved};
 use lictor_dispatch::cache::dns::{DnsLookup, DnsRows};
+use lictor_dispatch::cache::lookup::Staleness;
 use lictor_dns::{NoDatacenter, Provenance, Source, Unavailable};
 use std::hash::RandomState;
 use std::net::IpAddr;

@@ -210,7 +210,7 @@ fn nothing_remains_of_a_thousand_machines_and_their_expired_invitation() {
         let request = AskedSettings { datacenter: "dc1".to_owned(), node: "server-0".into(), token, passed: false };
         group.world.spawn_own(group.world.leader().unwrap(), async move |host| {
             for machine in 0..1000 {
-                enrol::settings_for(&*host, &request, Some(Uuid::from_u128(machine)), None).await.unwrap();
+                enrol::settings_for(&*host, &request, Uuid::from_u128(machine), None).await.unwrap();
             }
         });
         group.world.run(RECONNECT_TIMEOUT - 10 * SECOND);

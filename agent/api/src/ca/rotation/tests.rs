@@ -21,7 +21,7 @@ fn updated(active: &Authority, config: &Value, forced: bool) -> Result<CaUpdate,
 /// Whether a peer that trusts only `root` accepts a leaf of `signer` with these intermediates.
 fn accepts(root: &Authority, signer: &Authority, intermediates: &[&[u8]]) -> bool {
     let key = authority::generate().expect("a key").public;
-    let leaf = authority::certify(signer, "dc1", "web", &key, NOW).expect("signed").der;
+    let leaf = authority::certify(signer, "dc1", "web", &[], &key, NOW).expect("signed").der;
     assert_eq!(Identity::of(&leaf), Identity::Service);
     let intermediates: Vec<_> = intermediates.iter().map(|der| CertificateDer::from(*der)).collect();
     let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW));

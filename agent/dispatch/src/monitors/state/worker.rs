@@ -83,7 +83,7 @@ impl Worker {
                     spec.success_before_passing = passing + 1;
                     spec.failures_before_warning = critical + 1;
                     spec.failures_before_critical = critical + 1;
-                    self.checks.begin_for(service, now, &target.to_string().into(), Arc::new(spec), None);
+                    self.checks.begin(service, now, &target.to_string().into(), Arc::new(spec), None);
                     self.checks.continue_from(&target.to_string(), status.unwrap_or(Status::Passing));
                 }
                 Err(reason) => {

@@ -20,10 +20,10 @@ use uuid::Uuid;
 pub(super) async fn redeem<H: Host>(
     host: &H,
     request: &AskedSettings,
-    machine: Option<Uuid>,
+    machine: Uuid,
 ) -> Result<Credentials, EnrolmentError> {
     let invitation = find_at_leader(host, &request.token)?;
-    let machine = digest(&machine.ok_or(EnrolmentError::NoMachineId)?.to_string());
+    let machine = digest(&machine.to_string());
     let name = invitation.invitee().name_of(&machine);
     let is_for_group = invitation.invitee().is_group();
     if !is_for_group && name != request.node {

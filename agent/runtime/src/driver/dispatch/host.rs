@@ -205,7 +205,7 @@ impl Host for Dispatcher {
         let config = &self.handle.facts.config;
         let root = intermediate::limited(root, &view.store, now);
         let names = ingress::dns_names(&view.store, config, service);
-        let signed = authority::certify_with_names(&root, &config.datacenter, service, &names, key, now);
+        let signed = authority::certify(&root, &config.datacenter, service, &names, key, now);
         let reply = match signed {
             Ok(certificate) => http::connect::signed_with(
                 &certificate,

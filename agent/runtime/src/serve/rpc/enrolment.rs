@@ -21,7 +21,7 @@ pub(super) fn enrolment_response<T: Into<Bytes>>(result: Result<T, EnrolmentErro
 }
 
 /// Settings come from the leader, which may be another server.
-pub(super) async fn settings(request: AskedSettings, machine: Option<Uuid>, dispatcher: &Dispatcher) -> PortResponse {
+pub(super) async fn settings(request: AskedSettings, machine: Uuid, dispatcher: &Dispatcher) -> PortResponse {
     let key = dispatcher.handle.gossip_key.load_full();
     let settings = enrol::settings_for(dispatcher, &request, machine, key.as_deref()).await;
     let leader = dispatcher.handle.view.load().leader.as_ref().map(|leader| leader.rpc);

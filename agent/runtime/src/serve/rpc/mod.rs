@@ -322,7 +322,8 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
             enrolment_response(enrol::certificate(&**dispatcher, &connection.message(body, ENROLMENT_MAX).await?))
         }
         Endpoint::Settings => {
-            Box::pin(settings(connection.message(body, ENROLMENT_MAX).await?, machine, dispatcher)).await
+            let request = connection.message(body, ENROLMENT_MAX).await?;
+            Box::pin(settings(request, machine.ok_or(Malformed)?, dispatcher)).await
         }
         Endpoint::Refresh => Box::pin(refresh(connection.message(body, MESSAGE_MAX).await?, connection)).await,
         Endpoint::Hello => {
