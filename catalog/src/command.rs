@@ -26,7 +26,8 @@ use uuid::Uuid;
 /// level 11 the index of a restore; level 12 old dependencies that make room for new ones; level 13 minimums of instances, monitors,
 /// session checks, Vault and the bridge to Consul; level 14 the predecessors of a restored cluster, typed results of checks, and
 /// verdicts of callers; level 15 stored invitations; level 16 reboots, lost nodes in a minimum, lasting revocations,
-/// and the shared node; level 17 the instances and first failures of checks in the journal.
+/// and the shared node; level 17 the instances and first failures of checks in the journal, lasting deletions of
+/// configured tokens, and credentials for the server port.
 pub const FEATURE_LEVEL: u32 = 17;
 
 /// The feature level from which on there is a journal.
@@ -79,6 +80,8 @@ pub(crate) const ENROLMENT_LEVEL: u32 = 15;
 pub const FLEET_LEVEL: u32 = 16;
 /// The feature level of [`Event::CheckResult`](crate::model::Event::CheckResult). It adds no command.
 pub(crate) const CHECK_RESULTS_LEVEL: u32 = 17;
+/// The feature level from which the server port and new servers need credentials, and a configured token stays deleted.
+pub const CREDENTIALS_LEVEL: u32 = 17;
 
 /// First byte of every encoded entry.
 const FORMAT: u8 = 1;

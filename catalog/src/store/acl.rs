@@ -415,6 +415,7 @@ impl Store {
             return Ok(same);
         }
         let row = row.at(created, change.index);
+        self.remember_configured_token(&key, change);
         self.acl.insert(row.clone());
         self.acl_changed(change);
         Ok(row)
@@ -423,6 +424,7 @@ impl Store {
     /// Returns whether the row existed. Deleting an auth method also deletes its binding rules and the tokens of its
     /// logins. Deleting a machine's agent token revokes the machine.
     pub(super) fn delete_acl(&mut self, key: &AclKey, change: &mut Change) -> bool {
+        self.remember_configured_token(key, change);
         if !self.acl.remove(key) {
             return false;
         }

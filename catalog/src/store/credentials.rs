@@ -1,6 +1,7 @@
 //! Removes from a backup whatever would let a thief of its secrets into the cluster that restores it.
 
 use super::Store;
+use super::configured_tokens::ConfiguredTokens;
 use super::delays::Delays;
 use super::mesh::Mesh;
 use super::replication::Secondary;
@@ -24,6 +25,7 @@ impl Store {
         // Every field is named, so that a new table needs a decision.
         Self {
             acl: store.acl.without_credentials(),
+            configured_tokens: ConfiguredTokens::new(),
             authority: None,
             mesh: Mesh {
                 rotation: None,

@@ -10,6 +10,7 @@ mod bridge;
 mod cached;
 mod checks;
 mod conditions;
+mod configured_tokens;
 mod coordinates;
 mod credentials;
 mod delays;
@@ -118,6 +119,7 @@ pub struct Store {
     delays: Delays,
     autopilot: Autopilot,
     acl: Acl,
+    configured_tokens: configured_tokens::ConfiguredTokens,
     secondary: Secondary,
     bridge: Option<Arc<crate::bridge::Bridge>>,
 }

@@ -6,6 +6,7 @@
 //! minute of log time.
 
 use super::apply::Change;
+use super::configured_tokens::ConfiguredTokens;
 use super::restore::Builder;
 use super::snapshot::INDEX_MAX;
 use super::tables::TABLES;
@@ -102,9 +103,13 @@ impl Store {
     /// As [`Self::without_staging`], with the lowest feature level that its content needs. Each release derives that level by
     /// its own rules, so only a backup that states it has the same effect in all of them.
     pub fn to_backup(&self) -> Self {
-        // A restore keeps the live journal, so the results of checks would only rule out a cluster below their level.
-        let journal = self.journal.without_check_results();
-        let store = Self { journal, feature_level: self.feature_level.min(FLEET_LEVEL), ..self.without_staging() };
+        // A restore uses neither table of level 17, so they would only rule out a cluster below that.
+        let store = Self {
+            journal: self.journal.without_check_results(),
+            configured_tokens: ConfiguredTokens::new(),
+            feature_level: self.feature_level.min(FLEET_LEVEL),
+            ..self.without_staging()
+        };
         Self { feature_level: needed_level(&store), ..store }
     }
 

@@ -461,6 +461,17 @@ pub(super) static TABLES: &[Table] = &[
         // The table `Journal` keeps all of the live journal.
         on_restore: None,
     },
+    Table {
+        number: 40,
+        name: "ConfiguredToken",
+        format: 16,
+        header: &[],
+        len: |store| store.configured_tokens.len(),
+        encode: |store| sequence(store.configured_tokens.clone().into_iter()),
+        decode: |store, rows| each(rows, |(digest, index)| _ = store.configured_tokens.insert(digest, index)),
+        // The tokens are replaced, and the configured ones may be the only way in.
+        on_restore: Some(|store, _| store.configured_tokens.clear()),
+    },
 ];
 
 /// Converts the times of a log that is at `from_ms` to those of a log that is at `to_ms`.

@@ -11,8 +11,7 @@ use futures_util::future::{join, join_all};
 use lictor_api::acl::{TokenResolver, digest, generate_ids, rules};
 use lictor_catalog::enrolment::{EnrolmentCommand, Invitation};
 use lictor_catalog::model::{AclPolicy, Grants, Secret, Token};
-use lictor_catalog::store::Acl;
-use lictor_catalog::{AclCommand, AclKey, AclRow, Command};
+use lictor_catalog::{AclCommand, AclKey, AclRow, Command, Store};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,29 +21,6 @@ const DELETIONS_MAX: usize = 64;
 /// The policy of the servers' agent token.
 const SERVERS_POLICY: &str = "servers";
 const SERVERS_RULES: &str = r#"node_prefix "" { policy = "write" } service_prefix "" { policy = "read" }"#;
-
-/// A token that the leader creates from its configuration.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ConfiguredToken {
-    pub description: &'static str,
-    setting: &'static str,
-}
-
-impl ConfiguredToken {
-    const MANAGEMENT: Self = Self { description: "Initial Management Token", setting: "acl.tokens.initial_management" };
-    const AGENT: Self =
-        Self { description: "Nodes of the servers", setting: "acl.tokens.agent (with acl.create_tokens)" };
-    const DNS: Self = Self { description: "DNS", setting: "acl.tokens.dns (with acl.create_tokens)" };
-    pub const ALL: [Self; 3] = [Self::MANAGEMENT, Self::AGENT, Self::DNS];
-
-    pub fn deletion_warning(self) -> String {
-        format!(
-            "the deleted token returns at the next election or restore as long as a server has its secret in {}: replace \
-             it there on every server, and restart them one at a time",
-            self.setting
-        )
-    }
-}
 
 pub async fn run<H: Host>(host: &H) {
     let clean_up = async {
@@ -113,69 +89,55 @@ fn expired_tokens<H: Host>(host: &H) -> Vec<Arc<Token>> {
 
 async fn create_configured<H: Host>(host: &H) {
     let mut configured_in = None;
-    let mut present = Vec::new();
     leader::maintain(host, |view| {
-        let acl = view.store.acl();
         let now_ms = host.unix_ms();
-        if !acl.is_founded() {
+        if !view.store.acl().is_founded() {
             return Some(Command::Acl(AclCommand::Found { anonymous: digest("anonymous"), now_ms }));
         }
         if wan::is_secondary(host, &view.store) {
             return None;
         }
-        // A configured token that is deleted stays deleted until the next election or restore.
+
+        // Once for each election and restore.
         let period = Some((view.epoch, view.store.last_restore()));
         if configured_in != period
-            && let Some(mut command) = missing_row(host.resolver(), acl, now_ms)
+            && let Some(mut command) = missing_row(host.resolver(), &view.store, now_ms)
         {
             generate_ids(&mut command, || host.secret());
             return Some(Command::Acl(command));
         }
-        if configured_in != period {
-            present.clear();
-        }
         configured_in = period;
-        warn_of_deletions(host.resolver(), acl, &mut present);
         None
     })
     .await;
 }
 
-/// Warns once of each configured token that was `present` at the last call, and no longer is.
-fn warn_of_deletions(resolver: &TokenResolver, acl: &Acl, present: &mut Vec<Secret>) {
-    let config = resolver.config();
-    let tokens = resolver.tokens();
-    let secrets = [&config.initial_management, &tokens.agent, &tokens.dns];
-    let previous = std::mem::take(present);
-    for (token, secret) in ConfiguredToken::ALL.into_iter().zip(secrets) {
-        if secret.reveal().is_empty() || (token != ConfiguredToken::MANAGEMENT && !config.create_tokens) {
-            continue;
-        }
-        if acl.token_by(&digest(secret.reveal())).is_some() {
-            present.push(secret.clone());
-        } else if previous.contains(secret) {
-            tracing::warn!(target: LOG, "{}", token.deletion_warning());
-        }
-    }
-}
-
 /// The command that creates the first row which the configuration requires and the catalog lacks.
-fn missing_row(resolver: &TokenResolver, acl: &Acl, now_ms: u64) -> Option<AclCommand> {
-    let missing = |secret: &Secret, token: ConfiguredToken, grants| {
-        let absent = !secret.reveal().is_empty() && acl.token_by(&digest(secret.reveal())).is_none();
-        let secret = secret.clone();
-        let description = token.description.to_owned();
-        if absent {
-            tracing::info!(target: LOG, "creating the token in {}", token.setting);
+fn missing_row(resolver: &TokenResolver, store: &Store, now_ms: u64) -> Option<AclCommand> {
+    let acl = store.acl();
+    let missing = |secret: &Secret, setting: &str, description: &str, grants| {
+        let digest = digest(secret.reveal());
+        if secret.reveal().is_empty() || acl.token_by(&digest).is_some() {
+            return None;
         }
-        absent.then(|| Arc::new(Token { secret, description, grants, created_ms: now_ms, ..Token::default() }))
+        if store.has_deleted_token(&digest) {
+            tracing::info!(target: LOG, "the token in acl.tokens.{setting} was deleted, and is not created again");
+            return None;
+        }
+        tracing::info!(target: LOG, "creating the token in acl.tokens.{setting}");
+        let description = description.to_owned();
+        Some(Arc::new(Token { secret: secret.clone(), description, grants, created_ms: now_ms, ..Token::default() }))
     };
     let policy = |id| Grants { policies: vec![id], ..Grants::default() };
+
     let config = resolver.config();
-    if let Some(token) = missing(&config.initial_management, ConfiguredToken::MANAGEMENT, policy(AclPolicy::MANAGEMENT))
+    let management = policy(AclPolicy::MANAGEMENT);
+    if let Some(token) =
+        missing(&config.initial_management, "initial_management", Token::MANAGEMENT_DESCRIPTION, management)
     {
         return Some(AclCommand::Bootstrap { token, reset: Some(acl.bootstrapped()) });
     }
+
     if !config.create_tokens {
         return None;
     }
@@ -191,7 +153,7 @@ fn missing_row(resolver: &TokenResolver, acl: &Acl, now_ms: u64) -> Option<AclCo
         }))));
     };
     let tokens = resolver.tokens();
-    missing(&tokens.agent, ConfiguredToken::AGENT, policy(servers.id))
-        .or_else(|| missing(&tokens.dns, ConfiguredToken::DNS, dns_grants()))
+    missing(&tokens.agent, "agent", Token::SERVERS_DESCRIPTION, policy(servers.id))
+        .or_else(|| missing(&tokens.dns, "dns", Token::DNS_DESCRIPTION, dns_grants()))
         .map(|token| AclCommand::Create(AclRow::Token(token)))
 }

@@ -10,7 +10,6 @@ use lictor_base::cause::cause;
 use lictor_base::os::private_file_options;
 use lictor_catalog::query::HIDDEN;
 use lictor_config::flags::switch;
-use lictor_dispatch::tasks::acl::ConfiguredToken;
 use std::io::Write as _;
 
 const TOKEN: &str = "/v1/acl/token";
@@ -193,10 +192,6 @@ pub(crate) fn delete(matches: &ArgMatches, environment: &Environment) -> Result<
     let client = environment.client(matches)?;
     let accessor = by_id(&client, &start)?;
     let path = format!("{TOKEN}/{accessor}");
-    // The servers' configuration is not visible from here, but the leader's descriptions are.
-    let description = client.get::<Token>(&path, &[]).unwrap_or_default().description;
-    let configured = ConfiguredToken::ALL.into_iter().find(|token| token.description == description);
-    let warning = configured.map(|token| format!("Warning: {}\n", token.deletion_warning())).unwrap_or_default();
     let output = delete_row(&client, &path, "token", &accessor)?;
-    Ok(Output { stderr: format!("{note}{warning}"), ..output })
+    Ok(Output { stderr: note, ..output })
 }
