@@ -1,9 +1,10 @@
 //! Reads of access control. Rows come with the names of what they link to, and their secrets only for those who may
 //! change them.
 
+use super::secrets::redacted_method;
 use crate::acl::Authorizer;
 use crate::command::AclRow;
-use crate::model::{Grants, Index, PreparedQuery, Secret, Token};
+use crate::model::{AuthMethod, Grants, Index, PreparedQuery, Secret, Token};
 use crate::store::{Acl, Store};
 use std::sync::Arc;
 use uuid::Uuid;
@@ -106,6 +107,7 @@ pub(super) fn run(store: &Store, query: &AclQuery, permissions: &dyn Authorizer)
         AclBy::Name(by) => name(acl, by),
     };
     let token = |token: &Arc<Token>| AclRow::Token(redacted(token, permissions));
+    let method = |method: &Arc<AuthMethod>| AclRow::Method(redacted_method(method, permissions));
     let rows: Vec<AclRow> = match query {
         AclQuery::Policies => {
             let mut policies: Vec<_> = acl.policies().cloned().collect();
@@ -139,8 +141,8 @@ pub(super) fn run(store: &Store, query: &AclQuery, permissions: &dyn Authorizer)
         AclQuery::Token { accessor, now_ms } => {
             acl.token(*accessor).filter(|token| !token.has_expired(*now_ms)).map(token).into_iter().collect()
         }
-        AclQuery::Methods => acl.methods().cloned().map(AclRow::Method).collect(),
-        AclQuery::Method(name) => acl.method(name).cloned().map(AclRow::Method).into_iter().collect(),
+        AclQuery::Methods => acl.methods().map(method).collect(),
+        AclQuery::Method(name) => acl.method(name).map(method).into_iter().collect(),
         AclQuery::Bindings { method } => {
             let of = |rule: &str| method.as_ref().is_none_or(|method| rule == method);
             acl.bindings().filter(|rule| of(&rule.method)).cloned().map(AclRow::Binding).collect()

@@ -60,6 +60,6 @@ impl<'a> Neighbours<'a> {
         } else {
             vec![NodeRange::ALL]
         };
-        dump::all(store, Scan { ranges: &ranges, filter: RowFilter::Instances(&keeps) }, permissions)
+        dump::all(store, Scan { ranges: &ranges, filter: RowFilter::Instances(&keeps), permissions }, permissions)
     }
 }

@@ -2,6 +2,7 @@
 
 use super::acl::without_token;
 use super::order::Ranked as _;
+use super::secrets::redact_checks;
 use super::{Candidate, Instance, Origin, candidates, health, may_read_instance, services, shows_all_instances};
 use crate::acl::{AllowAll, Authorizer};
 use crate::model::{Failover, Index, PreparedQuery, Service, ServiceQuery, Status, Ttl, folded};
@@ -82,7 +83,8 @@ pub fn execute(store: &Store, execution: &Execution, permissions: &dyn Authorize
     let PreparedQuery { service: wanted, dns_ttl, .. } = resolve(store, &execution.name)?;
     let instance = |service: &Arc<Service>| Some(health::instance(store, store.node(&service.node)?, service));
     let selected = select(store, &wanted, execution, permissions, &AllowAll);
-    let instances = selected.iter().map(Candidate::service).filter_map(instance).collect();
+    let mut instances = Vec::from_iter(selected.iter().map(Candidate::service).filter_map(instance));
+    redact_checks(instances.iter_mut().flat_map(|instance| &mut instance.checks), permissions);
     Some(Executed { service: wanted.service, instances, dns_ttl })
 }
 

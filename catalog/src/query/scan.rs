@@ -1,6 +1,7 @@
 //! Lets a list skip the rows that its reader would discard, before they are copied.
 
 use super::health::checks_of;
+use super::secrets::{redact_checks, redacted_check};
 use super::{MeshQuery, Query, Rows};
 use crate::acl::Authorizer;
 use crate::model::{Check, Index, Node, Service, Status, folded};
@@ -34,6 +35,8 @@ pub(super) struct Scan<'a> {
     /// In order, and without overlaps.
     pub(super) ranges: &'a [NodeRange<'a>],
     pub(super) filter: RowFilter<'a>,
+    /// The filter sees checks as this reader does, or it could guess their secrets.
+    pub(super) permissions: &'a dyn Authorizer,
 }
 
 impl<'a> Scan<'a> {
@@ -56,7 +59,8 @@ impl<'a> Scan<'a> {
     }
 
     pub(super) fn keeps_check(self, check: &Check) -> bool {
-        !matches!(self.filter, RowFilter::Checks(keeps) if !keeps(check))
+        let RowFilter::Checks(keeps) = self.filter else { return true };
+        keeps(redacted_check(check, self.permissions).as_deref().unwrap_or(check))
     }
 
     /// The test for instances, which reuses one list of checks.
@@ -67,6 +71,7 @@ impl<'a> Scan<'a> {
             RowFilter::Health(keeps) => {
                 checks.clear();
                 checks.extend(checks_of(store, service).into_iter().flatten().cloned());
+                redact_checks(&mut checks, self.permissions);
                 // Which checks a retained instance shows depends on the query.
                 let is_failing = checks.iter().any(|check| check.status != Status::Passing);
                 keeps(node, service, &checks) || (is_failing && store.marker(service).is_some())
@@ -146,7 +151,9 @@ impl Query {
         filter: RowFilter<'_>,
         authorizer: &dyn Authorizer,
     ) -> (Index, Rows) {
-        let (index, rows) = self.answer(store, Scan { ranges, filter }, authorizer);
+        let (index, mut rows) = self.answer(store, Scan { ranges, filter, permissions: authorizer }, authorizer);
+        rows.redact(authorizer);
+
         // Clients such as libkv use the index of a key's read for a compare-and-set.
         let is_key = matches!(rows, Rows::KvEntry(Some(_)));
         let never_blocks = matches!(self, Self::Execute(_) | Self::Txn { .. });

@@ -166,8 +166,12 @@ impl Store {
             seen.services.remove(&folded(&service.node), &folded(&service.id));
         }
         seen.services.remove_unused_names();
-        for check in self.checks.iter().filter(|check| !query::may_read(may, check)) {
-            seen.checks.remove(&folded(&check.node), &folded(&check.id));
+        for check in self.checks.iter() {
+            if !query::may_read(may, check) {
+                seen.checks.remove(&folded(&check.node), &folded(&check.id));
+            } else if let Some(redacted) = query::redacted_check(check, may) {
+                seen.checks.insert(redacted);
+            }
         }
         for query in self.prepared.rows().values() {
             seen.prepared.insert(Arc::new(PreparedQuery { token: String::new(), session: None, ..(**query).clone() }));

@@ -57,7 +57,10 @@ impl Filtered<Store> {
 impl Filtered<Outcome> {
     pub(crate) fn outcome(mut outcome: Outcome, permissions: &Permissions) -> Self {
         match &mut outcome {
-            Outcome::Txn(Ok(rows)) => rows.retain(|row| row.is_seen(permissions)),
+            Outcome::Txn(Ok(rows)) => {
+                rows.retain(|row| row.is_seen(permissions));
+                rows.iter_mut().for_each(|row| row.redact(permissions));
+            }
             Outcome::Refused(Refusal::TooFewInstances { remaining, .. }) => {
                 remaining.retain(|(service, _)| permissions.service_read(service));
             }
