@@ -166,7 +166,7 @@ def set_up():
         proxy, token = {"Proxy": {"Upstreams": [{"DestinationName": "web", "LocalBindPort": 9000}]}}, token_of("app")
         api("agent/service/register", {"Name": "app", "Port": 1, "Connect": {"SidecarService": proxy}}, token=token)
         flags = [f"-http-addr={ip(CLIENT)}:8500", f"-grpc-addr={ip(CLIENT)}:8502", f"-token={token}"]
-        spawn("envoy", "lictor", "connect", "envoy", "-sidecar-for=app", *flags)
+        spawn("envoy", "lictor", "connect", "envoy", "-sidecar-for=app", "-admin-bind=127.0.0.1:19000", *flags)
     else:
         print("NOT RUN: Envoy")
     configure({"lictor-min-available": "50%"})

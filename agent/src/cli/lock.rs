@@ -33,7 +33,7 @@ pub(crate) fn arguments(command: Command) -> Command {
                 text("n", "N", "Maximum number of simultaneous holders; all must give the same number")
                     .value_parser(value_parser!(i64))
                     .default_value("1"),
-                text("name", "NAME", "Name of the session; derived from the program and the prefix if not given"),
+                text("name", "NAME", "Name of the session; derived from the prefix if not given"),
                 switch("child-exit-code", "Exit with 2 if the program fails; otherwise its failure is only reported"),
                 text("monitor-retry", "N", "How many failures in a row, a second apart, are tolerated before the lock counts as lost")
                     .value_parser(value_parser!(i64))
@@ -81,7 +81,8 @@ impl Settings {
         }
         let retries = number("monitor-retry").ok_or_else(|| usage("Number for 'monitor-retry' must be >= 0"))?;
         let name = matches.get_one::<String>("name").filter(|name| !name.is_empty()).cloned();
-        let name = name.unwrap_or_else(|| format!("Consul lock for '{}' at '{prefix}'", words.join(" ")));
+        // Others can read the session, and the program's arguments may be secret.
+        let name = name.unwrap_or_else(|| format!("Consul lock at '{prefix}'"));
         let timeout = ["timeout", "try"].into_iter().find_map(|name| matches.get_one::<Duration>(name)).copied();
         Ok(Self {
             prefix,

@@ -11,12 +11,16 @@ use lictor_api::http::acl::MISSING_RULE;
 use lictor_api::http::wire::rfc3339;
 use lictor_base::escape;
 use lictor_base::sync::lock;
+use lictor_catalog::query::HIDDEN;
 use lictor_config::AuditFile;
 use serde::Serialize;
 use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
+
+/// Consul's first API for ACLs named a token by its secret. Old clients still send these paths.
+const SECRET_PATHS: [&str; 3] = ["/v1/acl/clone/", "/v1/acl/destroy/", "/v1/acl/info/"];
 
 /// A file of the audit log cannot be written. An agent does not start without it.
 #[derive(Debug, thiserror::Error)]
@@ -112,7 +116,12 @@ impl Audit {
     fn begin(&self, client: String, method: Method, path: &str, from: Option<IpAddr>) -> Line<'_> {
         let time = rfc3339(clock::unix_ms());
         let method = method.as_str();
-        let path = format::truncated(path.to_owned());
+        let path = format::truncated(without_secret(path));
         Line { audit: self, time, client, method, path, from, status: None, allowed: None, unauthenticated: true }
     }
+}
+
+fn without_secret(path: &str) -> String {
+    let end = SECRET_PATHS.iter().find_map(|prefix| Some(path.find(prefix)? + prefix.len()));
+    end.map_or_else(|| path.to_owned(), |end| format!("{}{HIDDEN}", &path[..end]))
 }

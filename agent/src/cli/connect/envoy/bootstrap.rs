@@ -35,7 +35,8 @@ pub(super) struct Bootstrap<'a> {
     pub(super) datacenter: &'a str,
     pub(super) token: &'a str,
     pub(super) xds: Xds,
-    pub(super) admin: SocketAddr,
+    /// The address of the admin API.
+    pub(super) admin: Value,
     pub(super) admin_log: String,
     pub(super) ready: Option<SocketAddr>,
     pub(super) scrape_path: String,
@@ -60,7 +61,7 @@ impl Bootstrap<'_> {
                     "name": "envoy.access_loggers.file",
                     "typed_config": {"@type": type_url("envoy.extensions.access_loggers.file.v3.FileAccessLog"), "path": self.admin_log},
                 }],
-                "address": socket(self.admin),
+                "address": self.admin,
             },
             "node": {"cluster": self.service, "id": self.id, "metadata": {"namespace": "default", "partition": "default"}},
             "layered_runtime": {"layers": [{"name": "base", "static_layer": {"re2.max_program_size.error_level": 1 << 20}}]},
@@ -111,10 +112,10 @@ impl Bootstrap<'_> {
         }
         let mut clusters = vec![agent];
         clusters.extend(objects("envoy_extra_static_clusters_json", &settings.envoy_extra_static_clusters_json)?);
-        let local = |name, address| cluster(name, &socket(address), "5s", "http_protocol_options");
+        let local = |name, address: &Value| cluster(name, address, "5s", "http_protocol_options");
         let mut listeners = Vec::new();
         if !settings.envoy_prometheus_bind_addr.is_empty() {
-            clusters.extend(self.prometheus_backend.map(|address| local(PROMETHEUS_BACKEND, address)));
+            clusters.extend(self.prometheus_backend.map(|address| local(PROMETHEUS_BACKEND, &socket(address))));
             let backend = if self.prometheus_backend.is_some() { PROMETHEUS_BACKEND } else { ADMIN };
             let address = endpoint::resolve(&settings.envoy_prometheus_bind_addr)?;
             let path = json!({"path": self.scrape_path});
@@ -128,7 +129,7 @@ impl Bootstrap<'_> {
             self.ready.map(|address| listener("envoy_ready", address, &json!({"path": "/ready"}), ADMIN, "/ready")),
         );
         if !listeners.is_empty() {
-            clusters.push(local(ADMIN, self.admin));
+            clusters.push(local(ADMIN, &self.admin));
         }
         listeners.extend(objects("envoy_extra_static_listeners_json", &settings.envoy_extra_static_listeners_json)?);
         Ok(if listeners.is_empty() {

@@ -4,6 +4,7 @@ use super::{Error, setting};
 use crate::cli::client::{Client, ClientError, Options};
 use crate::cli::verb::{CommandError, Environment};
 use clap::ArgMatches;
+use lictor_api::acl::digest;
 use lictor_base::cause::cause;
 use lictor_runtime::tls::files_below;
 use serde_json::{Value, json};
@@ -125,6 +126,26 @@ pub(super) fn resolve(address: &str) -> Result<SocketAddr, Error> {
     let found = (if host.is_empty() { "0.0.0.0" } else { host }, port).to_socket_addrs();
     let found = found.map_err(|error| invalid(cause(&error)))?.min_by_key(SocketAddr::is_ipv6);
     found.ok_or_else(|| invalid("the host has no address".to_owned()))
+}
+
+/// The admin API shows the token, and every local user can reach a port.
+pub(super) fn default_admin(proxy_id: &str, token: &str) -> String {
+    if token.is_empty() {
+        return "127.0.0.1:19000".to_owned();
+    }
+
+    // A socket's path is short, and other users must not be able to take it first.
+    let name = proxy_id.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
+    let [a, b, c, d, ..] = digest(&format!("{proxy_id} {token}"));
+    format!("unix:///tmp/envoy-{name:.64}-{:08x}.sock", u32::from_be_bytes([a, b, c, d]))
+}
+
+/// Only Envoy's user can connect to a socket.
+pub(super) fn admin(address: &str) -> Result<Value, Error> {
+    match address.strip_prefix("unix://") {
+        Some(path) => Ok(json!({"pipe": {"path": path, "mode": 0o600}})),
+        None => resolve(address).map(socket),
+    }
 }
 
 pub(super) fn socket(address: SocketAddr) -> Value {

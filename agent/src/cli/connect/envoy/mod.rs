@@ -74,7 +74,11 @@ pub(super) fn arguments(command: Command) -> Command {
         text("grpc-addr", "ADDRESS", "The agent's gRPC port: HOST:PORT, https://… or unix://… [env: CONSUL_GRPC_ADDR]"),
         text("grpc-ca-file", "FILE", "CA certificate for gRPC [env: CONSUL_GRPC_CACERT] [default: -ca-file]"),
         text("grpc-ca-path", "DIRECTORY", "Directory of CA certificates for gRPC [env: CONSUL_GRPC_CAPATH]"),
-        text("admin-bind", "HOST:PORT", "Address of Envoy's admin API [default: 127.0.0.1:19000]"),
+        text(
+            "admin-bind",
+            "ADDRESS",
+            "Envoy's admin API: HOST:PORT or unix://PATH [default: with a token, a socket in /tmp]",
+        ),
         text("admin-access-log-path", "PATH", "Deprecated: where the admin API logs requests [default: /dev/null]"),
         text("gateway", "KIND", "Run a gateway: ingress, terminating or mesh"),
         switch("mesh-gateway", "Deprecated: the same as -gateway=mesh"),
@@ -173,7 +177,9 @@ fn configuration(
     options: &Options,
     id: &str,
 ) -> Result<Value, CommandError> {
-    let admin = endpoint::resolve(&flag_value(matches, "admin-bind").unwrap_or_else(|| "127.0.0.1:19000".to_owned()))?;
+    let admin = flag_value(matches, "admin-bind").unwrap_or_else(|| endpoint::default_admin(id, options.token()));
+    let admin = endpoint::admin(&admin)?;
+
     let context = CommandError::context("failed fetch proxy config from local agent");
     let service: Value = client.get(&format!("/v1/agent/service/{}", client::escape(id)), &[]).map_err(context)?;
     let invalid = |error: weak::Error| Error::Setting { key: error.path.unwrap_or_default(), problem: error.cause };
