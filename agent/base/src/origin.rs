@@ -1,7 +1,7 @@
 //! Which web pages may send requests from a browser. A browser sends whatever a page requests, and names the page's
 //! site in `Origin`; other clients send no such header.
 
-use http::{HeaderMap, header};
+use http::HeaderMap;
 use std::net::IpAddr;
 
 /// The host names of this agent's own page, and other sites that may write.
@@ -32,10 +32,11 @@ impl Origins {
     /// The reason to refuse any request of a browser: another site may have pointed this host name at the agent (DNS
     /// rebinding), and its page could then read the response.
     pub fn refuse_host(&self, origin: &str, host: &str) -> Option<String> {
-        let trusted = self.is_own(host_name(host)) || (!origin.is_empty() && self.allows(origin));
+        let trusted = self.is_own(host_name(host)) || self.allows(origin);
         (!trusted).then(|| {
             format!(
-                "browsers may not reach this agent as {host:?}: use its address, or add the name to ui_config.hosts"
+                "Browsers may not reach this agent as {host:?}, since another site could have pointed that name here. Use \
+                 the agent's IP address, or add the name to ui_config.hosts in its configuration.\n"
             )
         })
     }
@@ -57,15 +58,13 @@ impl Origins {
     }
 }
 
-/// Whether a browser sent a request. A page can suppress `Referer`, and in some browsers replace `User-Agent`, so any
-/// one sign is enough.
+/// Whether a browser sent a request. A page can suppress `Referer`, but not `Accept-Language`. `User-Agent` is no sign,
+/// since many programs imitate a browser's.
 pub fn is_browser(headers: &HeaderMap) -> bool {
     let has = |name: &str| headers.contains_key(name);
-    let agent = headers.get(header::USER_AGENT).and_then(|agent| agent.to_str().ok()).unwrap_or_default();
     // Node's `fetch` also sends `Accept-Language`, but with a lone `Sec-Fetch-Mode`, which no page can send.
     let language = has("accept-language") && !has("sec-fetch-mode");
-    let mozilla = agent.starts_with("Mozilla/") && !agent.contains("PowerShell/");
-    mozilla || language || ["origin", "referer", "sec-fetch-site"].into_iter().any(has)
+    language || ["origin", "referer", "sec-fetch-site"].into_iter().any(has)
 }
 
 /// Whether a page of this origin came from this host. Default ports may be left out.

@@ -73,7 +73,7 @@ pub(crate) fn render(
     };
     insert(&mut all, "RequestLimitsMode", limits_mode.into());
     let verify = raw.get("http_config.verify_browser_host").and_then(|leaf| leaf.value.as_bool());
-    insert(&mut all, "HTTPVerifyBrowserHost", verify.unwrap_or(resolved.dev).into());
+    insert(&mut all, "HTTPVerifyBrowserHost", verify.unwrap_or(true).into());
     let segment = raw.value("raft_logstore.wal.segment_size_mb").as_u64().unwrap_or_default();
     insert(&mut all, "RaftLogStoreConfig.WAL.SegmentSize", segment.saturating_mul(1 << 20).into());
     let retention =

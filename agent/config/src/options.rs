@@ -21,7 +21,7 @@ pub struct Options {
     proxy_ports: PortRanges,
     central_defaults: bool,
     intentions_allow: Option<bool>,
-    verify_browser_host: bool,
+    verify_browser_host: Option<bool>,
     discovery_max_stale: Duration,
     use_cache: bool,
     srv_default_port: bool,
@@ -80,7 +80,7 @@ impl Options {
             },
             central_defaults: flag("enable_central_service_config", true),
             intentions_allow: text("default_intention_policy").map(|word| word == "allow"),
-            verify_browser_host: flag("http_config.verify_browser_host", config.dev),
+            verify_browser_host: value("http_config.verify_browser_host").and_then(Value::as_bool),
             discovery_max_stale: duration("discovery_max_stale").unwrap_or_default(),
             use_cache: flag("http_config.use_cache", true),
             srv_default_port: flag("dns_config.srv_default_port", true),
@@ -139,9 +139,9 @@ impl Options {
         self.intentions_allow
     }
 
-    /// `http_config.verify_browser_host`
-    pub const fn verify_browser_host(&self) -> bool {
-        self.verify_browser_host
+    /// `http_config.verify_browser_host`. Over HTTPS, the browser itself verifies the host.
+    pub fn verify_browser_host(&self, is_encrypted: bool) -> bool {
+        self.verify_browser_host.unwrap_or(!is_encrypted)
     }
 
     /// Whether `?cached` has an effect.

@@ -285,7 +285,7 @@ const TABLE: &[Row] = rows! {
     "http_config.max_header_bytes" Number Unused("0") "Size of a request's headers.";
     "http_config.response_headers" TextMap Works("") "Headers added to every response.";
     "http_config.use_cache" Boolean Works("true") "If false, `?cached` is ignored.";
-    "http_config.verify_browser_host" Boolean Works("false") "Refuses [browsers](../security.md#browsers) that reach the agent by a foreign host name. On with `-dev`.";
+    "http_config.verify_browser_host" Boolean Works("") "Refuses [browsers](../security.md#browsers) that reach the agent by a foreign host name. By default, it is on for plain HTTP only.";
     "key_file" Text Works("") "Old name of `tls.defaults.key_file`.";
     "leader_priority" Number Works("0") "With Paxos, elections [prefer](servers.md#raft-and-paxos) servers with a higher number.";
     "leave_on_terminate" Boolean Works("true") "Leaves the cluster on SIGTERM. Servers: `false`.";

@@ -89,21 +89,21 @@ async fn a_blocked_path_is_blocked_in_every_spelling_and_in_streams() {
 }
 
 #[tokio::test]
-async fn browsers_are_refused_at_foreign_hosts_with_dev_or_on_request() {
+async fn browsers_are_refused_at_foreign_hosts_unless_that_is_turned_off() {
     let cluster = Cluster::new();
     let key = |on| format!("-hcl=http_config {{ verify_browser_host = {on} }}");
     let on = key(true);
     let off = key(false);
-    for (host, args, foreign) in [(1, &["-dev"][..], 403), (2, &["-dev", &off], 200), (3, &[], 200), (4, &[&on], 403)] {
+    for (host, args, foreign) in [(1, &["-dev"][..], 403), (2, &["-dev", &off], 200), (3, &[], 403), (4, &[&on], 403)] {
         let args = [args, &[r#"-hcl=ui_config { hosts = ["own.example"] }"#]].concat();
         let agent = cluster.agent(host, &format!("n{host}"), &args);
         cluster.up(&agent).await;
         for (name, header, value, status) in [
-            ("other.example", "user-agent", "Mozilla/5.0", foreign),
+            ("other.example", "referer", "http://other.example/", foreign),
             ("other.example", "accept-language", "en", foreign),
-            ("other.example", "user-agent", "curl/8", 200),
-            ("own.example", "user-agent", "Mozilla/5.0", 200),
-            ("localhost:8500", "user-agent", "Mozilla/5.0", 200),
+            ("other.example", "user-agent", "Mozilla/5.0", 200),
+            ("own.example", "accept-language", "en", 200),
+            ("localhost:8500", "accept-language", "en", 200),
         ] {
             let request = cluster.http.get(agent.url("/v1/agent/members")).header("host", name).header(header, value);
             assert_eq!(request.send().await.unwrap().status(), status, "{args:?} {name} {value}");

@@ -86,7 +86,7 @@ pub(crate) async fn serve_port(
             match tls {
                 None => {
                     if let Some(builder) = detect_version(&stream).await {
-                        serve_connection(stream, builder, Some(permit), dispatcher).await;
+                        serve_connection(stream, builder, Transport::Tcp(permit), dispatcher).await;
                     }
                 }
                 // On the heap, so that connections without TLS do not reserve memory for it.
@@ -110,7 +110,7 @@ async fn serve_https(mut stream: TcpStream, tls: &Tls, permit: ConnectionPermit,
     if let Some((stream, session)) = tls.accept_session(stream, limit).await {
         let builder = if stream.get_ref().1.alpn_protocol() == Some(b"h2") { &ANY_VERSION } else { &HTTP1_ONLY };
         tokio::select! {
-            () = serve_connection(Box::new(stream) as Box<dyn Stream>, builder, Some(permit), dispatcher) => {}
+            () = serve_connection(Box::new(stream) as Box<dyn Stream>, builder, Transport::Tls(permit), dispatcher) => {}
             () = session.ended(tls) => {}
         }
     }
@@ -120,13 +120,18 @@ async fn serve_https(mut stream: TcpStream, tls: &Tls, permit: ConnectionPermit,
 pub(crate) async fn serve_unix(listener: UnixListener, dispatcher: Arc<Dispatcher>) {
     loop {
         let (stream, _) = listener::next_client(|| listener.accept()).await;
-        task::spawn(serve_connection(Box::new(stream) as Box<dyn Stream>, &ANY_VERSION, None, Arc::clone(&dispatcher)));
+        task::spawn(serve_connection(
+            Box::new(stream) as Box<dyn Stream>,
+            &ANY_VERSION,
+            Transport::Local,
+            Arc::clone(&dispatcher),
+        ));
     }
 }
 
 /// Serves a connection from the agent's own process.
 pub(super) async fn serve_local(stream: DuplexStream, dispatcher: Arc<Dispatcher>) {
-    serve_connection(Box::new(stream) as Box<dyn Stream>, &HTTP1_ONLY, None, dispatcher).await;
+    serve_connection(Box::new(stream) as Box<dyn Stream>, &HTTP1_ONLY, Transport::Local, dispatcher).await;
 }
 
 /// How connections are served. Shared by all, since thousands may be open.
@@ -167,12 +172,13 @@ fn new_builder() -> ConnectionBuilder {
 async fn serve_connection<S>(
     stream: S,
     builder: &'static ConnectionBuilder,
-    permit: Option<ConnectionPermit>,
+    transport: Transport,
     dispatcher: Arc<Dispatcher>,
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let connection = Arc::new(Connection { dispatcher, permit, has_request: false.into(), should_close: false.into() });
+    let connection =
+        Arc::new(Connection { dispatcher, transport, has_request: false.into(), should_close: false.into() });
     let service = service_fn(|request: Request<Incoming>| {
         connection.has_request.store(true, Ordering::Relaxed);
         let connection = Arc::clone(&connection);
@@ -195,11 +201,26 @@ async fn serve_connection<S>(
     unless_silent(serving, || connection.has_request.load(Ordering::Relaxed), HEAD_TIMEOUT).await;
 }
 
+enum Transport {
+    /// A unix socket, or the agent's own process.
+    Local,
+    Tcp(ConnectionPermit),
+    Tls(ConnectionPermit),
+}
+
+impl Transport {
+    const fn permit(&self) -> Option<&ConnectionPermit> {
+        match self {
+            Self::Local => None,
+            Self::Tcp(permit) | Self::Tls(permit) => Some(permit),
+        }
+    }
+}
+
 /// What the requests of one connection share.
 struct Connection {
     dispatcher: Arc<Dispatcher>,
-    /// `None` unless it is one of TCP.
-    permit: Option<ConnectionPermit>,
+    transport: Transport,
     has_request: AtomicBool,
     /// Takes the place of `Connection: close` in HTTP/2.
     should_close: AtomicBool,
@@ -210,7 +231,7 @@ type HttpResponse = Response<Either<SlicedBody, StreamedBody>>;
 
 async fn serve_request(request: Request<Incoming>, connection: &Connection) -> HttpResponse {
     let dispatcher = &connection.dispatcher;
-    let source = connection.permit.as_ref().map(ConnectionPermit::address);
+    let source = connection.transport.permit().map(ConnectionPermit::address);
     let facts = &dispatcher.handle.facts;
     let (head, body) = request.into_parts();
     let refuse = |reply| {
@@ -218,14 +239,14 @@ async fn serve_request(request: Request<Incoming>, connection: &Connection) -> H
         let path = head.uri.path();
         respond(dispatcher.refuse(method, path, source, reply), false)
     };
-    if let Some(permit) = &connection.permit
+    if let Some(permit) = connection.transport.permit()
         && let Err(error) = permit.admit(is_watch(&head)).await
     {
         refusal::report(dispatcher, permit.address(), error);
         discard(body).await;
         return closing(refuse(Reply::text(429, refusal::text(error))));
     }
-    if let Some(refused) = refuse_cross_site(&head, dispatcher) {
+    if let Some(refused) = refuse_cross_site(&head, connection) {
         return refuse(refused);
     }
     if facts.config.ui.enabled && !head.uri.path().starts_with("/v1/") {
@@ -252,7 +273,7 @@ async fn serve_request(request: Request<Incoming>, connection: &Connection) -> H
         Err(refused) => return closing(refuse(refused)),
     };
     let audit = dispatcher.begin_audit(&call).await;
-    let mut reply = match connection.permit.as_ref().map(ConnectionPermit::port) {
+    let mut reply = match connection.transport.permit().map(ConnectionPermit::port) {
         Some(Port::Shared) => dispatcher.serve_shared(call).await,
         Some(Port::Ordinary) | None => dispatcher.serve(call).await,
     };
@@ -414,8 +435,10 @@ fn wants_gzip(accepted: &str) -> bool {
 }
 
 /// Refuses a request that a page of another site makes through a browser.
-fn refuse_cross_site(head: &Parts, dispatcher: &Dispatcher) -> Option<Reply> {
-    let verifies_host = dispatcher.state.options().verify_browser_host() && origin::is_browser(&head.headers);
+fn refuse_cross_site(head: &Parts, Connection { dispatcher, transport, .. }: &Connection) -> Option<Reply> {
+    let is_encrypted = matches!(transport, Transport::Tls(_));
+    let verifies_host =
+        dispatcher.state.options().verify_browser_host(is_encrypted) && origin::is_browser(&head.headers);
     if !verifies_host && !head.headers.contains_key(header::ORIGIN) {
         return None;
     }
