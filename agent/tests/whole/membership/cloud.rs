@@ -257,6 +257,35 @@ async fn gce_finds_instances_by_tag_or_label() {
     setup.logs("provider=gce tag_value=server project_name=other", &[], "Compute Engine answered 404").await;
 }
 
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn the_entry_point_runs_a_development_agent_only_without_a_cluster_in_its_files() {
+    use std::os::unix::fs::PermissionsExt as _;
+    let cluster = Cluster::new();
+    let program = cluster.dir.join("lictor");
+    write(&program, "#!/bin/sh\necho \"$@\"\n");
+    fs::set_permissions(&program, fs::Permissions::from_mode(0o755)).unwrap();
+
+    let cases = [
+        ("a.json", "{\"server\":\r\n\ttrue}", false),
+        ("a.hcl", "node_name = \"a\"\nserver    = true", false),
+        ("a.hcl", "retry_join = [\"a\"]", false),
+        ("a.hcl", "auto_config {\n  enabled = true\n}", false),
+        ("a.hcl", "# server = true\nservice { name = \"server\" }", true),
+        ("a.json", r#"{"server": false, "service": {"name": "web", "meta": {"is_server": "true"}}}"#, true),
+    ];
+    for (number, (name, text, is_dev)) in cases.into_iter().enumerate() {
+        let mounted = cluster.dir.join(number.to_string());
+        fs::create_dir(&mounted).unwrap();
+        write(&mounted.join(name), text);
+        let mut command = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../dist/entrypoint"));
+        command.env("PATH", format!("{}:{}", cluster.dir.display(), std::env::var("PATH").unwrap()));
+        command.env("CONSUL_CONFIG_DIR", &mounted).env("CONSUL_DISABLE_PERM_MGMT", "1");
+        let arguments = String::from_utf8(command.output().await.unwrap().stdout).unwrap();
+        assert!(arguments.starts_with("agent ") && arguments.contains(" -dev") == is_dev, "{text}: {arguments}");
+    }
+}
+
 #[tokio::test]
 #[ignore = "needs namespaces: install ip, allow `unshare --map-root-user`, and pass --ignored"]
 async fn the_entry_point_reads_the_variables_of_consuls_image() {
