@@ -57,6 +57,7 @@ fn certificates_are_made_by_what_was_set_last() {
     let set = |body: &str| format!("PUT {configuration}\n{body}");
     let uninitialized = "500 CA is uninitialized: the leader has not made a root yet, try again";
     check(&set(r#"{"Provider":"consul"}"#), world, uninitialized);
+    world.apply(Command::FeatureLevel(lictor_catalog::command::FEATURE_LEVEL));
     world.apply(authority(7));
     let shown = |leaf: &str, intermediate: &str, state: &str, modify: u64| {
         format!(

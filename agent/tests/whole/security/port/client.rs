@@ -73,7 +73,8 @@ impl Port {
     }
 
     pub async fn post(&self, path: &str, body: Bytes) -> (u16, Bytes) {
-        let response = self.client.post(format!("{}{path}", self.url)).body(body).send().await.unwrap();
+        let request = self.client.post(format!("{}{path}", self.url)).header(rpc::MACHINE, Uuid::max().to_string());
+        let response = request.body(body).send().await.unwrap();
         (response.status().as_u16(), response.bytes().await.unwrap())
     }
 
