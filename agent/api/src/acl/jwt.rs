@@ -316,9 +316,14 @@ impl JwtValidator {
             audience => audience.as_str().map(|audience| vec![audience]),
         };
         let audiences = audiences.ok_or(JwtError::Claims("aud must be a string or a list of strings"))?;
-        // Every ID token has an audience, and Consul accepts any unless some are bound.
-        if self.audiences.is_empty() && !audiences.is_empty() && self.provider().is_none() {
-            return Err(JwtError::Claims("audience claim found in JWT but no audiences are bound"));
+        if self.audiences.is_empty() && !audiences.is_empty() {
+            return Err(JwtError::Claims(match self.provider() {
+                // Consul accepts any audience there, and so the JWTs of the provider's other applications.
+                Some(_) => {
+                    "audience claim found in JWT but no audiences are bound: set BoundAudiences in the auth method"
+                }
+                None => "audience claim found in JWT but no audiences are bound",
+            }));
         }
         if !self.audiences.is_empty() && !self.audiences.iter().any(|bound| audiences.contains(&bound.as_str())) {
             return Err(JwtError::Claims("aud claim does not match any bound audience"));

@@ -165,6 +165,11 @@ async fn discovery_binds_the_issuer() {
     let by = |issuer: &str| {
         signer.sign(&json!({"iss": issuer, "sub": "web", "aud": "any", "iat": 1, "exp": 4.9e9})).unwrap()
     };
+    setup.refuses(&by(&url), "set BoundAudiences").await;
+
+    let mut bound = config(&url);
+    bound["BoundAudiences"] = json!(["any"]);
+    assert_eq!(setup.put_method(bound).await.0, 200);
     assert_eq!(setup.login(&by(&url)).await.as_deref(), Ok("web"));
     setup.refuses(&by("another"), "invalid issuer").await;
     setup.refuses(&signer.sign(&json!({"iss": url, "iat": 1})).unwrap(), "must expire").await;
