@@ -181,6 +181,7 @@ impl Settings<'_> {
             rules::datacenter(self, "acl_datacenter").err(),
             rules::node_id(self).err(),
             rules::encrypt(self).err(),
+            rules::default_policy(self, server && !dev).err(),
             self.log().err(),
             self.limits().err(),
             dns::read(self).err(),

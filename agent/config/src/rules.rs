@@ -352,3 +352,16 @@ pub(crate) fn origins(settings: &Settings<'_>, node_name: &str, dns: &DnsConfig)
         allowed: allowed.map(|(_, value)| value),
     }
 }
+
+/// Servers decide for all agents, and `acl.enabled` alone would look like protection.
+pub(crate) fn default_policy(settings: &Settings<'_>, is_required: bool) -> Result<(), ConfigError> {
+    let is_set = ["acl.default_policy", "acl_default_policy"].into_iter().any(|path| settings.text(path).is_some());
+    if !is_required || !settings.on("acl.enabled") || is_set {
+        return Ok(());
+    }
+    settings.refuse(
+        "acl.enabled",
+        "needs acl.default_policy on a server: \"deny\" keeps out requests without a token, and \"allow\", the default \
+         before 0.4.0, lets them read and write",
+    )
+}
