@@ -17,10 +17,8 @@ use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
 const GOSSIP_SETTING: &str = "gossip setting";
-const GETS_KEY: &str = "\
-Warning: this invitation turns gossip on, so the machine gets the gossip key at its next start.
-         If that is not intended, first install one that was made with -no-gossip.
-";
+const GETS_KEY: &str = "The machine runs without gossip, and this invitation would give it the gossip key. Make one with \
+                        -no-gossip, or add -with-gossip if that is intended.";
 const HAD_KEY: &str = "==> To withdraw a gossip key that it had, replace the key with lictor keyring.\n";
 const IMAGE_WARNING: &str =
     "==> For an image, leave the agent's data directory empty: copies of one count as one machine\n";
@@ -32,7 +30,8 @@ pub(crate) fn arguments(command: Command) -> Command {
         "Invitation printed by secure join-token [env: LICTOR_INVITATION, LICTOR_INVITATION_FILE]",
     );
     let replace = switch("replace", "Also replace an invitation for another node, group, cluster or gossip setting");
-    command.args([invitation, replace, config_dir_flag()]).after_help(
+    let with_gossip = switch("with-gossip", "With -replace, let a machine without gossip get the gossip key");
+    command.args([invitation, replace, with_gossip, config_dir_flag()]).after_help(
         "Writes the configuration of a client agent, which gets its certificate, key and tokens at its first start. A \
          group's machine moves to a new invitation at its next start. Any other agent that has enrolled uses one only if the \
          servers refuse its token, or if its name changes.",
@@ -46,7 +45,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     };
     let dir = config_dir(matches)?;
     if dir.join(CONFIG).exists() {
-        return update(&invitation, &dir, is_on(matches, "replace"));
+        return update(&invitation, &dir, matches);
     }
     if dir.join(CA).exists() && !trusts(&dir, &os::fs::data_dir(), &invitation) && !is_on(matches, "replace") {
         return Err(conflict(&dir.join(CA), "CA"));
@@ -57,7 +56,8 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 }
 
 /// Replaces an earlier invitation, and keeps all other settings.
-fn update(invitation: &Invitation, dir: &Path, may_differ: bool) -> Result<Output, CommandError> {
+fn update(invitation: &Invitation, dir: &Path, matches: &ArgMatches) -> Result<Output, CommandError> {
+    let may_differ = is_on(matches, "replace");
     let path = dir.join(CONFIG);
     let old: Value = serde_json::from_str(&files::read(&path)?).unwrap_or_default();
     let Some(old_token) = old["auto_config"]["intro_token"].as_str() else {
@@ -67,6 +67,8 @@ fn update(invitation: &Invitation, dir: &Path, may_differ: bool) -> Result<Outpu
         )));
     };
     let enrolment = enrolment_files(&data_dir(&old), old_token);
+    let had_gossip = old["disable_gossip"] != true;
+    let gains_key = !had_gossip && !invitation.no_gossip;
     let mut new = old.clone();
     let report = match difference(invitation, &old, dir) {
         None => {
@@ -85,6 +87,9 @@ fn update(invitation: &Invitation, dir: &Path, may_differ: bool) -> Result<Outpu
             } else {
                 "==> Replaced the invitation. After a restart, the agent uses it if it has no valid token."
             }
+        }
+        Some(_) if may_differ && gains_key && !is_on(matches, "with-gossip") => {
+            return Err(CommandError::Refused(GETS_KEY.to_owned()));
         }
         Some(subject) if may_differ => {
             if let Some(settings) = new.as_object_mut() {
@@ -113,10 +118,8 @@ fn update(invitation: &Invitation, dir: &Path, may_differ: bool) -> Result<Outpu
     }
     files::write(dir, CONFIG, PRIVATE, &files::json(&new))?;
     let mut output = Output::line(report);
-    match [&old, &new].map(|config| config["disable_gossip"] == true) {
-        [true, false] => output.stderr = GETS_KEY.to_owned(),
-        [false, true] => output.stdout.extend(HAD_KEY.bytes()),
-        _ => {}
+    if had_gossip && new["disable_gossip"] == true {
+        output.stdout.extend(HAD_KEY.bytes());
     }
     Ok(output)
 }

@@ -26,8 +26,8 @@ const NODE_VALIDITY: Duration = Duration::from_secs(3600);
 const AUTHORITY_MAX: usize = 8 << 10;
 const FIXED_ADDRESSES: &str = "Warning: the invitation has the addresses of the current servers, and fails once all of them \
                                are replaced. Give a lasting DNS name with -server\n";
-const GIVES_KEY: &str = "Warning: unlike another invitation of the group, this one gives its machines the gossip key. If that \
-                         is not intended, revoke it, and add -no-gossip\n";
+const GIVES_KEY: &str = "Unlike another invitation of the group, this one would give its machines the gossip key. Add \
+                         -no-gossip, or -with-gossip if that is intended.";
 
 pub(crate) fn arguments(command: Command) -> Command {
     let command = command.args([
@@ -36,6 +36,7 @@ pub(crate) fn arguments(command: Command) -> Command {
         texts("service", "NAME", "A service that the machines may register; once for each"),
         texts("server", "ADDRESS", "Host or host:port by which the machines reach the servers; once for each"),
         switch("no-gossip", "The machines run with disable_gossip, and never get the gossip key"),
+        switch("with-gossip", "Give the machines the gossip key, although another invitation of their group does not"),
         text("valid", "DURATION", "How long the invitation is valid [default: 1h for a node, no limit for a group]"),
         folder::datacenter_flag(),
         folder::flag(),
@@ -65,7 +66,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let folder = connection::selected_if_any(matches, environment)?;
     // The pods of the chart's servers get new addresses at each restart, unlike its Services.
     if let Some(folder) = folder.as_ref().filter(|folder| servers.is_empty() && folder.cluster.secret.is_some()) {
-        servers.clone_from(&folder.cluster.servers);
+        servers.extend(folder.cluster.servers.iter().map(lasting_service));
     }
     // A signed invitation names only its node.
     let is_plain = flag_values(matches, "service").is_empty() && !is_on(matches, "no-gossip");
@@ -77,6 +78,17 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             let validity = validity.or_else(|| node.is_some().then_some(NODE_VALIDITY));
             store(matches, &connection::open_with(matches, environment, folder.as_ref())?, validity, servers)
         }
+    }
+}
+
+/// The chart's Service `NAME` loses the server port when it is published, whereas `NAME-server` never does.
+fn lasting_service(address: &Address) -> Address {
+    let Address::Name(name) = address else { return address.clone() };
+    match name.split_once('.') {
+        Some((service, rest)) if rest.split('.').nth(1) == Some("svc") && !service.ends_with("-server") => {
+            Address::Name(format!("{service}-server.{rest}"))
+        }
+        _ => address.clone(),
     }
 }
 
@@ -116,21 +128,22 @@ fn store(
     let authority = authority(client)?;
     let node = flag_value(matches, "node");
     let no_gossip = is_on(matches, "no-gossip");
+    let group = flag_value(matches, "group").unwrap_or_default();
+    if !group.is_empty() && !no_gossip && !is_on(matches, "with-gossip") {
+        let others = invitations::list(client)?;
+        if others.iter().any(|other| other.group == group && other.no_gossip) {
+            return Err(CommandError::Refused(GIVES_KEY.to_owned()));
+        }
+    }
+
     let definition = json!({
-        "Group": flag_value(matches, "group").unwrap_or_default(), "Node": node.as_deref().unwrap_or_default(),
+        "Group": group, "Node": node.as_deref().unwrap_or_default(),
         "Services": flag_values(matches, "service"), "ExpirationTTL": validity.map(format_duration).unwrap_or_default(),
         "NoGossip": no_gossip,
     });
     let response = client.send_ok(Request::put(invitations::PATH).json(&definition));
     let created: NewInvitation = response.map_err(CommandError::context("Error storing the invitation"))?.json()?;
     let mut stderr = format!("==> Stored the invitation {}\n", created.id);
-    if let Some(group) = flag_value(matches, "group").filter(|_| !no_gossip) {
-        // The invitation is stored by now, so a failure must not withhold it.
-        let others = invitations::list(client).unwrap_or_default();
-        if others.iter().any(|other| other.group == group && other.no_gossip) {
-            stderr += GIVES_KEY;
-        }
-    }
     if servers.is_empty() {
         servers = created.servers.into_iter().map(Address::Name).collect();
         // An agent without gossip never learns other addresses.

@@ -212,5 +212,5 @@ fn the_secret_follows_a_renewal_and_lacks_the_operators_keys() {
     crate::provisioning::secure_ops::succeed(&joined, &["join", invitation.split_whitespace().last().unwrap()]);
     let files: String =
         fs::read_dir(joined).unwrap().map(|file| fs::read_to_string(file.unwrap().path()).unwrap()).collect();
-    assert!(files.contains("lictor.lictor.svc") && files.contains("lictor.example"), "{files}");
+    assert!(files.contains("lictor-server.lictor.svc") && files.contains("lictor.example"), "{files}");
 }

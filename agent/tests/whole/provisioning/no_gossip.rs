@@ -154,9 +154,10 @@ async fn a_new_invitation_converts_an_agent_in_both_directions() {
         assert_eq!(operator.manage("secure revoke web1").contains("still knows the gossip key"), no_gossip);
         let (invitation, _) = operator.invite(&format!("-node=web1 -service=web -no-gossip={no_gossip}"));
         refuse(&dir, &["join", &invitation], "gossip setting");
-        let folder = format!("-folder={}", dir.display());
-        let (code, _, warnings) = lictor(None, &["secure", "join", &invitation, "-replace", &folder]);
-        assert_eq!((code, warnings.contains("gets the gossip key")), (0, !no_gossip), "{warnings}");
+        if !no_gossip {
+            refuse(&dir, &["join", &invitation, "-replace"], "-with-gossip");
+        }
+        succeed(&dir, &["join", &invitation, "-replace", &format!("-with-gossip={}", !no_gossip)]);
         agent.start();
         operator.serving(&agent).await;
         assert_eq!(binds_gossip_port(&agent), !no_gossip);
