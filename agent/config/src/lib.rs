@@ -9,6 +9,7 @@
 mod address;
 mod audit;
 mod auto_config;
+mod cluster_listeners;
 mod debug;
 mod definition;
 pub mod dial;
@@ -51,11 +52,12 @@ mod wan;
 pub use address::{Flag, Host, HttpAddr, Interface};
 pub use audit::AuditFile;
 pub use auto_config::{Authorization, AutoConfig, Introduction};
+#[doc(hidden)]
+pub use cluster_listeners::ClusterListeners;
 pub use dns::{DnsConfig, Soa};
 pub use error::ConfigError;
 pub use file::Format;
 pub use flags::AgentArgs;
-#[doc(hidden)]
 pub use grpc::GrpcConfig;
 pub use monitor::MonitorConfig;
 pub use options::Options;

@@ -15,6 +15,7 @@ use super::tls::{self, TlsConfig};
 use super::unix_sockets::UnixSockets;
 use super::wan::WanConfig;
 use super::{audit, auto_config, debug, dns, rules, ui, unsupported};
+use crate::cluster_listeners::ClusterListeners;
 use crate::dial;
 use crate::signing::{CaConfigError, CaSettings, VAULT, provided_by};
 use lictor_base::json::Object;
@@ -407,10 +408,11 @@ fn addresses(
     };
     let wan_ip = settings.address(host, "serf_wan")?.unwrap_or(bind);
     let client = tcp(settings.listeners(host, "client_addr", Some(0), false)?);
+    let advertise = advertise(settings, host, bind, warnings)?;
     Ok(Addresses {
         client: client.iter().map(SocketAddr::ip).collect(),
         bind,
-        advertise: advertise(settings, host, bind, warnings)?,
+        advertise,
         http: settings.listeners(host, "addresses.http", ports.http, true)?,
         https: tcp(settings.listeners(host, "addresses.https", ports.https, false)?),
         dns: tcp(settings.listeners(host, "addresses.dns", ports.dns, false)?),
@@ -418,6 +420,7 @@ fn addresses(
         serf_lan_allowed: rules::networks(settings, "serf_lan_allowed_cidrs")?,
         serf_wan: ports.serf_wan.filter(|_| server).map(|port| SocketAddr::new(wan_ip, port)),
         server_rpc: SocketAddr::new(bind, ports.server),
+        cluster: ClusterListeners::read(settings, host, bind, advertise)?,
     })
 }
 

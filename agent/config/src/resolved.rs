@@ -7,6 +7,7 @@ use super::dns::DnsConfig;
 use super::tls::TlsConfig;
 use super::ui::UiConfig;
 use super::unix_sockets::UnixSockets;
+use crate::cluster_listeners::ClusterListeners;
 use ipnet::IpNet;
 use lictor_base::metrics::Telemetry;
 use lictor_base::origin::Origins;
@@ -137,6 +138,8 @@ pub struct Addresses {
     pub serf_lan_allowed: Vec<IpNet>,
     pub serf_wan: Option<SocketAddr>,
     pub server_rpc: SocketAddr,
+    /// Where the last three ports really listen.
+    pub cluster: ClusterListeners,
 }
 
 /// Access control.

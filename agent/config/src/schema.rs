@@ -182,7 +182,7 @@ const TABLE: &[Row] = rows! {
     "backups.interval" Duration Works("0s") "How often a server [saves a backup](../backup.md#automatic-backups) in its data directory. 0 is never. With `backups.retain`, the default is an hour.";
     "backups.retain" Number Works("30") "How many of those it keeps. 0 keeps all.";
     "backups.retain_daily" Number Works("30") "For how many earlier days it also keeps the last one. 0 keeps none.";
-    "bind_addr" Text Works("0.0.0.0") "Address for gossip and server RPC.";
+    "bind_addr" Text Works("") "Address for gossip and server RPC; `0.0.0.0` for all. By default, [the advertised addresses and loopback](networks.md#addresses).";
     "bootstrap" Boolean Works("false") "The server forms a cluster alone.";
     "bootstrap_expect" Number Works("0") "Number of servers needed to [form a cluster](../networks.md#join-a-cluster).";
     "build_date" Text Irrelevant("") "Build information.";

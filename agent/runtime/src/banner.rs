@@ -34,7 +34,7 @@ pub(crate) fn banner(resolved: &Resolved, node_id: uuid::Uuid) -> String {
     line("DNS", &list(&resolved.addresses.dns));
     line("Gossip", &gossip(resolved));
     if resolved.server {
-        line("RPC", &reached(resolved.addresses.server_rpc, resolved.addresses.advertise));
+        line("RPC", &reached(&resolved.addresses.cluster.rpc, resolved.ports.server, resolved.addresses.advertise));
     }
     if let Some(path) = &resolved.data_dir {
         line("Data", &path.display().to_string());
@@ -77,7 +77,11 @@ pub(crate) fn log(resolved: &Resolved, node_id: uuid::Uuid) {
 
 fn gossip(resolved: &Resolved) -> String {
     let addresses = &resolved.addresses;
-    if resolved.gossips() { reached(addresses.serf_lan, addresses.advertise) } else { "off".to_owned() }
+    if resolved.gossips() {
+        reached(&addresses.cluster.lan, resolved.ports.serf_lan, addresses.advertise)
+    } else {
+        "off".to_owned()
+    }
 }
 
 fn encryption(resolved: &Resolved) -> &'static str {
@@ -130,9 +134,12 @@ fn list(addresses: &[impl ToString]) -> String {
     addresses.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-fn reached(bound: SocketAddr, advertise: IpAddr) -> String {
-    let advertised = SocketAddr::new(advertise, bound.port());
-    if advertised == bound { bound.to_string() } else { format!("{bound}, advertised as {advertised}") }
+fn reached(bound: &[IpAddr], port: u16, advertise: IpAddr) -> String {
+    let listeners = list(&Vec::from_iter(bound.iter().map(|ip| SocketAddr::new(*ip, port))));
+    if bound.contains(&advertise) {
+        return listeners;
+    }
+    format!("{listeners}, advertised as {}", SocketAddr::new(advertise, port))
 }
 
 /// Commands that work as shown, with the actual addresses of this agent.
@@ -225,7 +232,7 @@ mod tests {
             Role: client
             HTTP: unix:///run/l.sock
              DNS: 0.0.0.0:53
-          Gossip: 0.0.0.0:8301, advertised as 10.0.0.7:8301
+          Gossip: 10.0.0.7:8301
             Data: /d
        Log level: INFO
       Encryption: gossip

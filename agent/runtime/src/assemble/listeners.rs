@@ -2,6 +2,7 @@
 
 use crate::driver::gossip::PendingResponses;
 use crate::limits::connections::Port;
+use crate::net::listener::Listeners;
 use crate::net::sockets::Sockets;
 use crate::os::unix_socket::UnixListener;
 use crate::reload::Reloadable;
@@ -37,12 +38,12 @@ pub(super) fn serve(
 
     if handle.facts.config.gossips() {
         tasks.spawn(gossip::receive(UdpSocket::from_std(sockets.gossip_udp)?, Arc::clone(handle)));
-        let gossip_tcp = TcpListener::from_std(sockets.gossip_tcp)?;
+        let gossip_tcp = Listeners::from_std(sockets.gossip_tcp)?;
         tasks.spawn(gossip::serve(gossip_tcp, Arc::clone(handle), Arc::clone(gossip_responses)));
     }
 
-    if let Some(listener) = sockets.rpc {
-        tasks.spawn(rpc::serve(TcpListener::from_std(listener)?, Arc::clone(dispatcher), Arc::clone(tls)));
+    if handle.facts.config.server {
+        tasks.spawn(rpc::serve(Listeners::from_std(sockets.rpc)?, Arc::clone(dispatcher), Arc::clone(tls)));
     }
     Ok(())
 }

@@ -71,7 +71,7 @@ impl StateMachineBuilder<'_> {
     /// A server whose WAN port is taken starts without the pool, because earlier releases did not open that port.
     fn add_wan_pool(&mut self, agent: &mut Agent, now: Instant) -> Result<Option<WanListener>, StartError> {
         let Some(address) = self.config.addresses.serf_wan else { return Ok(None) };
-        let mut listener = match WanListener::bind(address) {
+        let mut listener = match WanListener::bind(self.config, address) {
             Ok(listener) => listener,
             Err(error) => {
                 tracing::warn!("this server reaches no other datacenter: {error}");

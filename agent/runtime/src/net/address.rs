@@ -3,7 +3,7 @@
 use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_config::{Addresses, HttpAddr, Resolved};
 use std::io::ErrorKind;
-use std::net::{IpAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 
 /// The agent's addresses that the machine has now. One behind NAT is not among them.
 pub(crate) fn own(config: &Resolved) -> Vec<IpAddr> {
@@ -21,14 +21,14 @@ pub(crate) fn lost(own: &[IpAddr]) -> Option<Condition> {
 
 /// Whether the machine lacks an address that the agent should listen on.
 pub(crate) fn lacks_any(addresses: &Addresses) -> bool {
-    let mut listeners = vec![addresses.serf_lan, addresses.server_rpc];
-    listeners.extend(addresses.https.iter().chain(&addresses.dns));
+    let mut listeners = [&addresses.cluster.lan[..], &addresses.cluster.rpc].concat();
+    listeners.extend(addresses.https.iter().chain(&addresses.dns).map(SocketAddr::ip));
     for listener in &addresses.http {
         if let HttpAddr::Tcp(address) = listener {
-            listeners.push(*address);
+            listeners.push(address.ip());
         }
     }
-    listeners.iter().any(|listener| is_missing(listener.ip()))
+    listeners.into_iter().any(is_missing)
 }
 
 fn is_missing(address: IpAddr) -> bool {

@@ -2,10 +2,29 @@
 
 use crate::os::open_files::{self, Descriptor};
 use std::io;
+use std::net::SocketAddr;
+use std::task::Poll;
 use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
 
 /// After an error, usually a lack of file descriptors, this gives other connections time to end.
 const RETRY: Duration = Duration::from_millis(50);
+
+/// One port at several addresses, whose connections share their limits.
+pub(crate) struct Listeners(Vec<TcpListener>);
+
+impl Listeners {
+    pub(crate) fn from_std(listeners: Vec<std::net::TcpListener>) -> io::Result<Self> {
+        listeners.into_iter().map(TcpListener::from_std).collect::<io::Result<_>>().map(Self)
+    }
+
+    pub(crate) async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
+        std::future::poll_fn(|context| {
+            self.0.iter().map(|listener| listener.poll_accept(context)).find(Poll::is_ready).unwrap_or(Poll::Pending)
+        })
+        .await
+    }
+}
 
 /// The next connection, which may use a file descriptor reserved for the agent.
 pub(crate) async fn next<T, F: Future<Output = io::Result<T>>>(accept: impl Fn() -> F) -> T {

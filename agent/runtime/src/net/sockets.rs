@@ -4,7 +4,7 @@ use crate::os::socket::{PORT_DENIED, allow_rebinding, set_keepalive};
 use crate::os::unix_socket::{self, StdUnixListener};
 use lictor_config::{HttpAddr, Resolved, SharedListener};
 use std::io;
-use std::net::{SocketAddr, TcpListener, UdpSocket};
+use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -35,11 +35,11 @@ pub struct Sockets {
     pub http_unix: Vec<StdUnixListener>,
     pub https: Vec<TcpListener>,
     pub dns: Vec<(Vec<UdpSocket>, TcpListener)>,
-    /// With `disable_gossip`, both are unbound.
+    /// Unbound with `disable_gossip`.
     pub gossip_udp: UdpSocket,
-    pub gossip_tcp: TcpListener,
+    pub gossip_tcp: Vec<TcpListener>,
     /// Servers only.
-    pub rpc: Option<TcpListener>,
+    pub rpc: Vec<TcpListener>,
 }
 
 impl Sockets {
@@ -66,14 +66,9 @@ impl Sockets {
         let bind_dns = |address: &SocketAddr| lictor_dns::server::bind(*address, DNS_SOCKETS).map_err(BindError::Dns);
         let dns = config.addresses.dns.iter().map(bind_dns).collect::<Result<_, _>>()?;
         let (gossip_tcp, gossip_udp) = lan(config)?;
-        let rpc = match config.server {
-            true => Some(tcp(
-                "server RPC",
-                config.addresses.server_rpc,
-                Keys { port: "ports.server", address: "bind_addr" },
-            )?),
-            false => None,
-        };
+        let keys = Keys { port: "ports.server", address: "bind_addr" };
+        let rpc = if config.server { &config.addresses.cluster.rpc[..] } else { &[] };
+        let rpc = tcp_at_each("server RPC", rpc, config.ports.server, keys)?;
         Ok(Self { http, http_unix, https, dns, gossip_udp, gossip_tcp, rpc })
     }
 }
@@ -93,20 +88,34 @@ pub(crate) fn shared(listener: SharedListener) -> Result<(SharedListener, TcpLis
 }
 
 /// Binds the port of the LAN pool, if the agent gossips.
-fn lan(config: &Resolved) -> Result<(TcpListener, UdpSocket), BindError> {
+fn lan(config: &Resolved) -> Result<(Vec<TcpListener>, UdpSocket), BindError> {
     let address = config.addresses.serf_lan;
     if config.gossips() {
-        return Ok((tcp("gossip (TCP)", address, GOSSIP)?, udp(address, GOSSIP)?));
+        return gossip("gossip (TCP)", &config.addresses.cluster.lan, address, GOSSIP);
     }
     let error = |cause| BindError::Port { what: "gossip", address, remedy: remedy(&cause, address, GOSSIP), cause };
-    let unbound = |kind| socket2::Socket::new(socket2::Domain::for_address(address), kind, None).map_err(error);
-    Ok((unbound(socket2::Type::STREAM)?.into(), unbound(socket2::Type::DGRAM)?.into()))
+    let unbound = socket2::Socket::new(socket2::Domain::for_address(address), socket2::Type::DGRAM, None);
+    Ok((Vec::new(), unbound.map_err(error)?.into()))
 }
 
-/// Binds the port of the WAN pool.
-pub(crate) fn wan(address: SocketAddr) -> Result<(TcpListener, UdpSocket), BindError> {
-    let keys = Keys { port: "ports.serf_wan", address: "serf_wan" };
-    Ok((tcp("WAN gossip", address, keys)?, udp(address, keys)?))
+/// Binds the port of the WAN pool, which `serf_wan` has.
+pub(crate) fn wan(config: &Resolved, serf_wan: SocketAddr) -> Result<(Vec<TcpListener>, UdpSocket), BindError> {
+    gossip("WAN gossip", &config.addresses.cluster.wan, serf_wan, Keys { port: "ports.serf_wan", address: "serf_wan" })
+}
+
+/// Packets come only to the advertised address, which is the first.
+fn gossip(
+    what: &'static str,
+    addresses: &[IpAddr],
+    configured: SocketAddr,
+    keys: Keys,
+) -> Result<(Vec<TcpListener>, UdpSocket), BindError> {
+    let first = addresses.first().map_or(configured, |ip| SocketAddr::new(*ip, configured.port()));
+    Ok((tcp_at_each(what, addresses, configured.port(), keys)?, udp(first, keys)?))
+}
+
+fn tcp_at_each(what: &'static str, addresses: &[IpAddr], port: u16, keys: Keys) -> Result<Vec<TcpListener>, BindError> {
+    addresses.iter().map(|ip| tcp(what, SocketAddr::new(*ip, port), keys)).collect()
 }
 
 /// The configuration keys to change for another port or address.

@@ -4,7 +4,7 @@ use crate::driver::gossip::{PendingResponses, Pool};
 use crate::handle::Handle;
 use crate::handle::mailbox::Lane;
 use crate::net::gossip::{TIMEOUT, read_body, read_length, write_frame};
-use crate::net::listener;
+use crate::net::listener::{self, Listeners};
 use crate::os::socket::PacketReceiver;
 use crate::os::task;
 use crate::telemetry::meter::Metric;
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use std::io;
 use std::sync::Arc;
-use tokio::net::{TcpListener, TcpStream, UdpSocket};
+use tokio::net::{TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 
 /// Maximum number of requests served at the same time.
@@ -51,11 +51,11 @@ pub(crate) async fn receive_in(pool: Pool, socket: UdpSocket, handle: Arc<Handle
 }
 
 /// Serves requests until the task is dropped.
-pub(crate) async fn serve(listener: TcpListener, handle: Arc<Handle>, responses: Arc<PendingResponses>) {
+pub(crate) async fn serve(listener: Listeners, handle: Arc<Handle>, responses: Arc<PendingResponses>) {
     serve_in(Pool::Lan, listener, handle, responses).await;
 }
 
-pub(crate) async fn serve_in(pool: Pool, listener: TcpListener, handle: Arc<Handle>, responses: Arc<PendingResponses>) {
+pub(crate) async fn serve_in(pool: Pool, listener: Listeners, handle: Arc<Handle>, responses: Arc<PendingResponses>) {
     let slots = Arc::new(Semaphore::new(REQUESTS_MAX));
     let memory =
         Arc::new(ListMemory { requests: Semaphore::new(LIST_BYTES_MAX), responses: Semaphore::new(LIST_BYTES_MAX) });

@@ -3,8 +3,10 @@
 use super::gossip;
 use crate::driver::dispatch::Dispatcher;
 use crate::driver::gossip::{PendingResponses, Pool};
+use crate::net::listener::Listeners;
 use crate::net::sockets::{self, BindError};
 use crate::os::socket::duplicate;
+use lictor_config::Resolved;
 use lictor_dispatch::tasks::join;
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
@@ -13,15 +15,15 @@ use tokio::task::JoinSet;
 
 /// The port, bound but not yet served.
 pub(crate) struct WanListener {
-    tcp: TcpListener,
+    tcp: Vec<TcpListener>,
     udp: UdpSocket,
     /// The file of the other datacenters' servers is damaged, so this server cannot know which datacenters exist.
     pub(crate) has_lost_peers: bool,
 }
 
 impl WanListener {
-    pub(crate) fn bind(address: SocketAddr) -> Result<Self, BindError> {
-        let (tcp, udp) = sockets::wan(address)?;
+    pub(crate) fn bind(config: &Resolved, address: SocketAddr) -> Result<Self, BindError> {
+        let (tcp, udp) = sockets::wan(config, address)?;
         Ok(Self { tcp, udp, has_lost_peers: false })
     }
 
@@ -38,7 +40,7 @@ impl WanListener {
         }
         let _ = handle.wan_socket.set(duplicate((&self.udp).into())?);
         let udp = tokio::net::UdpSocket::from_std(self.udp)?;
-        let tcp = tokio::net::TcpListener::from_std(self.tcp)?;
+        let tcp = Listeners::from_std(self.tcp)?;
         tasks.spawn(gossip::receive_in(Pool::Wan, udp, Arc::clone(handle)));
         tasks.spawn(gossip::serve_in(Pool::Wan, tcp, Arc::clone(handle), Arc::clone(responses)));
         if !dispatcher.state.options().wan().join.is_empty() {

@@ -1,7 +1,7 @@
 //! Client agents without gossip in a production cluster. The simulator covers their failure detection, which takes 30 s.
 
 use crate::provisioning::invitations::Operator;
-use crate::provisioning::secure_ops::refuse;
+use crate::provisioning::secure_ops::{refuse, succeed};
 use crate::provisioning::upkeep::agent_token;
 use crate::support::cluster::{Agent, lictor, until, write};
 use crate::support::dig;

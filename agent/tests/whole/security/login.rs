@@ -169,6 +169,7 @@ async fn discovery_binds_the_issuer() {
 
     let mut bound = config(&url);
     bound["BoundAudiences"] = json!(["any"]);
+    bound["ClaimMappings"] = json!({"sub": "service"});
     assert_eq!(setup.put_method(bound).await.0, 200);
     assert_eq!(setup.login(&by(&url)).await.as_deref(), Ok("web"));
     setup.refuses(&by("another"), "invalid issuer").await;

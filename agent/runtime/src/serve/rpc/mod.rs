@@ -14,7 +14,7 @@ use crate::driver::dispatch::Dispatcher;
 use crate::handle::mailbox::Lane;
 use crate::limits::pacing::{self, PacedBody, Pacer};
 use crate::net::idle::unless_silent;
-use crate::net::listener;
+use crate::net::listener::{self, Listeners};
 use crate::os::socket::{duplicate, keep_alive};
 use crate::os::throttle::throttled;
 use crate::os::{clock, task};
@@ -54,7 +54,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
@@ -102,7 +102,7 @@ pub(super) struct Connection {
 }
 
 /// Serves the port until the task is dropped, or the agent is about to stop.
-pub(crate) async fn serve(listener: TcpListener, dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
+pub(crate) async fn serve(listener: Listeners, dispatcher: Arc<Dispatcher>, tls: Arc<Tls>) {
     let roots_deadline = clock::now() + ROOTS_TIMEOUT;
     let mut slots = Slots::default();
     let bytes = Arc::new(Semaphore::new(BYTES_MAX));
