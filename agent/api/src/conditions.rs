@@ -36,6 +36,7 @@ pub enum Source {
     Backups,
     Syncs,
     OutdatedAgents,
+    Upgrade,
     Bridge,
     MeshRoot,
     Wan,
@@ -186,6 +187,7 @@ const fn delay(kind: ConditionKind) -> Duration {
         | Kind::AgentToken
         | Kind::UnknownToken
         | Kind::RegistrationRefused
+        | Kind::ServerUnauthorized
         | Kind::AddressLost => 5,
         Kind::MonitorRefused
         | Kind::NameConflict

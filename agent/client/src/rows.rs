@@ -44,6 +44,8 @@ pub struct Node {
     pub address: String,
     #[serde(deserialize_with = "nullable")]
     pub tagged_addresses: BTreeMap<String, String>,
+    #[serde(deserialize_with = "nullable")]
+    pub meta: BTreeMap<String, String>,
 }
 
 /// One instance of a service. An empty `address` stands for the address of its node.

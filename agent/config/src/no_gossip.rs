@@ -38,6 +38,17 @@ impl Resolved {
         self.node_meta.get(key).is_none_or(|own| own != value)
     }
 
+    /// Whether gossip refuses those who lack its key.
+    pub const fn requires_gossip_key(&self) -> bool {
+        self.encrypt.is_some() && !self.gossip_plaintext.incoming
+    }
+
+    /// Whether a new server needs a token, unless its certificate has the servers' name. Where gossip requires a key,
+    /// being a member is its credential.
+    pub const fn admits_servers_by_token(&self) -> bool {
+        self.acl.enabled && !self.acl.open && !self.requires_gossip_key()
+    }
+
     pub fn disable_gossip(&mut self) {
         let (key, value) = NO_GOSSIP_META;
         self.node_meta.insert(key.to_owned(), value.to_owned());

@@ -14,6 +14,8 @@ pub struct TlsConfig {
     pub verify_outgoing: bool,
     /// The name in the certificate of every server of this datacenter; `None` if any certificate of the CA is accepted.
     pub server_name: Option<String>,
+    /// That name, if it is not verified. A server whose own certificate has it still requires it of the others.
+    pub unverified_server_name: Option<String>,
     pub auto_encrypt: AutoEncrypt,
     /// A missing setting that prevents the agent from starting.
     pub incomplete: Option<String>,
@@ -196,6 +198,7 @@ pub(super) fn read(
         https: https.read(&mut new_warnings)?,
         rpc: rpc.read(&mut new_warnings)?,
         verify_outgoing: rpc.on("verify_outgoing") || named,
+        unverified_server_name: (server && !named).then(|| server_name.clone()),
         server_name: named.then_some(server_name),
         auto_encrypt,
         incomplete: None,

@@ -96,12 +96,14 @@ pub struct AgentComponents {
 
 impl Agent {
     pub fn new(parts: AgentComponents) -> Self {
-        let AgentComponents { facts, mut gossip, mut role, owned } = parts;
+        let AgentComponents { facts, mut gossip, mut role, mut owned } = parts;
         let config = &facts.config;
         gossip.set_retry_join(&if config.gossips() { config.join.names() } else { config.server_names() });
         if let Some(role) = &mut role {
             role.set_trust(GossipTrust::new(&facts.config, facts.config.tls.rpc.verify_incoming));
+            role.set_admission(config.admits_servers_by_token());
         }
+        owned.set_gossip_keys(&gossip.own_keys());
         let server_tags = role.as_ref().map(|role| (role.tags(), role.cluster_tags()));
         let listed_members = gossip.members().into();
         Self {
@@ -329,6 +331,14 @@ impl Agent {
                 self.gossip.adopt_keys(keys);
                 effects.push(done);
             }
+            AgentAction::AdmitServer(server) => {
+                let is_admitted = self.role.as_mut().is_some_and(|role| role.admit_server(server, now));
+                effects.push(if is_admitted { done } else { no_leader(ticket) });
+            }
+            AgentAction::DelayUpgrade(is_delayed) => {
+                self.with_role(|role| role.delay_upgrade(is_delayed));
+                effects.push(done);
+            }
             AgentAction::Resync => {
                 self.registry.resync(now);
                 effects.push(done);
@@ -488,6 +498,7 @@ impl Agent {
                     if let Some(wan) = &mut self.wan {
                         wan.set_keys(&keys);
                     }
+                    self.registry.set_gossip_keys(&keys);
                     effects.push(Effect::KeepKeys(keys));
                 }
                 Output::Gone => self.finish_leave(effects),

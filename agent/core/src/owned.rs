@@ -11,6 +11,7 @@
 use crate::effect::{Answer, Effect, PushResult, Ticket};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
+use lictor_catalog::model::GOSSIP_KEYS_META;
 use lictor_catalog::model::{CheckId, ServiceId};
 use lictor_catalog::{Check, Command, Coordinate, Node, Outcome as Applied, Refusal, Service, Store, TxnFault};
 use lictor_local::checks::{CheckSpec, Outcome, Run};
@@ -162,12 +163,34 @@ impl LocalRegistry {
         let Settings { mut node, local, sync, services, checks } = settings;
         // A change of `disable_gossip` needs a restart.
         node.set_without_gossip(self.local.node().is_without_gossip());
-        if self.local.configure(node, local) {
-            self.sync.node_changed();
-        }
+        let keys = self.local.node().meta.get_key_value(GOSSIP_KEYS_META);
+        node.meta.extend(keys.map(|(key, value)| (key.clone(), value.clone())));
+        self.local.configure(local);
+        self.set_node(node);
         self.sync.configure(sync);
         self.define(now, services, checks);
         self.changed = true;
+    }
+
+    fn set_node(&mut self, node: Node) {
+        if self.local.set_node(node) {
+            self.sync.node_changed();
+            self.changed = true;
+        }
+    }
+
+    /// Gossip cannot ask an agent without it for its keys, so its node names them.
+    pub(crate) fn set_gossip_keys(&mut self, keys: &[lictor_gossip::Key]) {
+        if keys.is_empty() || !self.local.node().is_without_gossip() {
+            return;
+        }
+
+        // Sorted, so that a new primary key causes no write.
+        let mut fingerprints = Vec::from_iter(keys.iter().map(lictor_gossip::Key::fingerprint));
+        fingerprints.sort_unstable();
+        let mut node = Node::clone(self.local.node());
+        node.meta.insert(GOSSIP_KEYS_META.to_owned(), fingerprints.join(","));
+        self.set_node(node);
     }
 
     /// When [`Self::finish`] has something to do.

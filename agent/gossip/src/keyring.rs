@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 pub(super) const NONCE: usize = 12;
 pub(super) const TAG: usize = 16;
 /// Maximum number of keys. A packet that cannot be decrypted is tried with all of them.
-const KEYS_MAX: usize = 16;
+pub const KEYS_MAX: usize = 16;
 
 /// A gossip key. Its `Debug` output hides the bytes.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]

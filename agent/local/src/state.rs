@@ -196,15 +196,18 @@ impl Local {
         }
     }
 
-    /// Takes the node's registration and the limits of outputs from settings that were read again. Returns whether the
-    /// node has changed.
-    pub fn configure(&mut self, node: Node, options: LocalOptions) -> bool {
+    /// Takes the limits of outputs from settings that were read again.
+    pub fn configure(&mut self, options: LocalOptions) {
         self.options = LocalOptions {
             output_max: options.output_max,
             discard_output: options.discard_output,
             flap_half_life: options.flap_half_life,
             ..std::mem::take(&mut self.options)
         };
+    }
+
+    /// Returns whether the node has changed.
+    pub fn set_node(&mut self, node: Node) -> bool {
         let changed = *self.node != node;
         self.node = Arc::new(node);
         self.exposure.is_stale |= changed;

@@ -18,7 +18,7 @@ use lictor_dispatch::host::Host as _;
 use lictor_dispatch::monitors::{monitor, protection, verdicts};
 use lictor_dispatch::servers::connections;
 use lictor_dispatch::sync::{reboot, registration};
-use lictor_dispatch::tasks::{Task, acl, ca, conditions, contacts, dependencies, enrol, starvation};
+use lictor_dispatch::tasks::{Task, acl, ca, conditions, contacts, credentials, dependencies, enrol, starvation};
 use lictor_dispatch::wan::{probes, replication, secondaries};
 use std::convert::Infallible;
 use std::sync::atomic::Ordering;
@@ -138,6 +138,8 @@ async fn run(host: &SimHost, task: Task, Files { peers, cache, last_boot, boot }
         }
         Task::Verdicts => verdicts::run(host, &host.state).await,
         Task::Timeouts => lictor_dispatch::tasks::timeouts::run(host).await,
+        Task::ServerAdmission => credentials::request_admission(host).await,
+        Task::GossipKeys => credentials::follow_keys(host).await,
         Task::Admission => lictor_dispatch::admission::run(host, host.state.admission()).await,
         Task::Bridge => lictor_migrate::bridge::run(host, &host.state).await,
         Task::Contacts => contacts::run(host, &host.state).await,

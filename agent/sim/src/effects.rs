@@ -104,8 +104,13 @@ impl World {
             }
             // The outcome arrives anyway, as it may from a real prober; the agent knows that the run was cancelled.
             Effect::StopProbe { run: _ } => {}
-            // Simulation runs use no gossip keys, and these effects change nothing that is simulated.
-            Effect::KeepKeys(keys) => self.nodes[node].gossip_keys = keys,
+            Effect::KeepKeys(keys) => {
+                if let Some(process) = self.process(node) {
+                    process.host.state.gossip_keys.send_replace(keys.clone());
+                }
+                self.nodes[node].gossip_keys = keys;
+            }
+            // These effects change nothing that is simulated.
             Effect::Told { after: _ } | Effect::MarkDuplicate(_) => {}
             Effect::Retire(store) => drop(store),
             Effect::Persist { ticket, writes } => self.persist(node, ticket, writes),

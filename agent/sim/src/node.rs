@@ -279,6 +279,7 @@ impl Node {
         let view = Arc::new(View::default());
         let thresholds = hub::thresholds(seed[0]);
         let host = Arc::new(SimHost::new(Arc::clone(&facts), options, thresholds, rng));
+        host.state.gossip_keys.send_replace(self.gossip_keys.clone());
         host.state.set_denied_services(agent.denied_services());
         let mut process = Process {
             local: Arc::new(agent.local_view()),

@@ -19,7 +19,7 @@ use lictor_catalog::{Command, MeshCommand};
 use lictor_core::view::View;
 use lictor_dispatch::host::Host as _;
 use lictor_dispatch::port::enrol::{self, EnrolmentError};
-use lictor_dispatch::port::{Peer, PeerConnection};
+use lictor_dispatch::port::{Peer, PeerConnection, Security};
 use lictor_dispatch::tasks::enrol::AgentCertificate;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -130,7 +130,7 @@ impl World {
         if let [Some(from), Some(to)] = [agent, server].map(|node| self.nodes[node].datacenter.map(federation::name))
             && from != to
         {
-            let caller = PeerConnection::new(Peer::Client, true);
+            let caller = PeerConnection::new(Peer::Client, Security::OtherName);
             let name = self.nodes[agent].name.clone();
             let from = Hello { version: VERSION, datacenter: from, cluster: None, node: Uuid::nil(), name };
             let _ = caller.greet_remote(&to.clone(), Greeting { from, to }, self.nodes[agent].server);
@@ -145,7 +145,8 @@ impl World {
         let name = self.nodes[agent].name.clone();
         let crashed = Hello { version: VERSION, datacenter: String::new(), cluster: None, node: Uuid::nil(), name };
         let hello = process.map_or(&crashed, |process| &process.hello);
-        let caller = PeerConnection::new(peer, true);
+        let security = if peer == Peer::Server { Security::ServerName } else { Security::OtherName };
+        let caller = PeerConnection::new(peer, security);
         if let Some(lineage) = self.nodes[agent].lineage.filter(|_| !self.nodes[agent].server) {
             caller.set_lineage(lineage);
         }

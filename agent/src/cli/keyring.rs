@@ -1,5 +1,8 @@
 //! `keyring`: the keys of gossip, which can be changed while all agents run.
 
+mod followers;
+
+use self::followers::Lacking;
 use super::args::{flag_value, is_on, text};
 use super::client::{self, Client, ClientError};
 use super::keygen;
@@ -98,20 +101,36 @@ fn rotate(client: &Client) -> Result<Output, CommandError> {
     const UNFINISHED: &str =
         "The rotation is not finished, so an old key may still work. Remove the cause, and repeat it";
     let key = keygen::generate()?;
-    let steps = || {
+    let install = || {
         // Earlier attempts may have filled the keyring.
         remove_unused(client)?;
         change(client, Method::POST, &key)?;
+        followers::await_key(client, &key)
+    };
+    let Lacking { live, failed } = install().map_err(CommandError::context(UNFINISHED))?;
+    if !live.is_empty() {
+        let names = live.join(", ");
+        return Err(CommandError::Refused(format!("{UNFINISHED}: agents without gossip lack the new key: {names}")));
+    }
+
+    let replace = || {
         change(client, Method::PUT, &key)?;
         remove_unused(client)?;
         get_from_all::<Vec<Ring>>(client, PATH, &[])
     };
-    let (rings, missing) = steps().map_err(CommandError::context(UNFINISHED))?;
+    let (rings, missing) = replace().map_err(CommandError::context(UNFINISHED))?;
     if !missing.is_empty() || rings.iter().flat_map(|ring| ring.keys.keys()).any(|installed| *installed != key) {
         let cause = "a datacenter has stopped responding, or the keys were changed at the same time";
         return Err(CommandError::Refused(format!("{UNFINISHED}: {cause}")));
     }
-    Ok(Output::line("==> All live members have one new gossip key, and no other"))
+
+    let mut report = "==> All live members have one new gossip key, and no other\n".to_owned();
+    if !failed.is_empty() {
+        let names = failed.join(", ");
+        report +=
+            &format!("==> Give the new key to these failed agents without gossip, if they are to return: {names}\n");
+    }
+    Ok(Output::text(report))
 }
 
 /// Removes the keys with which no member encrypts.

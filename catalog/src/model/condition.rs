@@ -263,6 +263,15 @@ kinds! {
     AgentOutdated "agent-outdated" Warning "Agent too old"
         "A live client agent runs 0.2.0 or earlier, which these servers do not support."
         "Upgrade and restart the agents that are named. Until then, their look-ups and registrations may fail.";
+    UpgradeDelayed "upgrade-delayed" Warning "Upgrade waits for agents"
+        "The [feature level](servers.md#feature-level) does not rise, since live agents run 0.3.0 or would then be refused."
+        "Upgrade the agents that are named. Give those without a credential `encrypt` or `acl.tokens.agent`, and give \
+         all servers certificates with the servers' name. Until the level is 17, the server port needs no gossip key, a \
+         new server needs no credential, and a deleted token returns if it is in a server's configuration.";
+    ServerUnauthorized "server-unauthorized" Warning "New server has no credential"
+        "A server waits to be added, and has shown no [credential](../security.md#what-each-protection-keeps-out)."
+        "If it is yours, enable ACLs there, and set its `acl.tokens.agent` to a token with `node:write` on its name. \
+         Otherwise stop it, and encrypt gossip to keep others out.";
     VoterLost "voter-lost" Critical "Voter is missing"
         "A voter has been down for so long that its node is forgotten."
         "Start that server, or add one in its place. To go on with fewer servers, run `lictor operator raft remove-peer -id=ID`.";

@@ -24,11 +24,14 @@
 //! | `/contacts` | node IDs | those that have talked to this server lately, each with the time since then |
 //! | `/suspects` | node IDs, each with the length of its silence | whether this server was lately too busy to accept a connection |
 //! | `/promptness` | nothing | whether this server could take over from a leader that lacks CPU time |
+//! | `/admission` | an `AdmissionRequest` | 200 from the leader, or 403 with the reason as text |
+//! | `/keys` | a `KeysRequest` | a `KeysResponse` |
 //! | `/settings` | [`AskedSettings`], also without [`Hello`] | a configuration in JSON, or 403 or 503 with the reason as text |
 //! | `/certificate` | [`AskedCertificate`], also without [`Hello`] | the certificate in DER, or 403 or 503 with the reason as text |
 //! | `/refresh` | a `RefreshRequest`, also without [`Hello`] | a `RefreshResponse`, or 403 or 503 with the reason as text |
 //!
-//! The paths for other datacenters are in [`wan`]. `port` decides which caller may use which path.
+//! [`credentials`] describes how a caller proves the gossip key. The paths for other datacenters are in [`wan`].
+//! `port` decides which caller may use which path.
 //!
 //! A message never changes: a new format gets a new path. An agent uses it if the answer to `/hello` lists it, and that
 //! of the latest release otherwise, so that servers can be upgraded in any order.
@@ -37,6 +40,7 @@
 
 mod answered;
 mod bounded;
+pub mod credentials;
 pub mod leader;
 pub mod monitor;
 pub mod refresh;
@@ -182,6 +186,8 @@ impl Paths {
             leader::CONTACTS,
             leader::SUSPECTS,
             leader::PROMPTNESS,
+            credentials::ADMISSION,
+            credentials::KEYS,
             refresh::REFRESH,
             servers::SERVERS,
         ];

@@ -175,6 +175,8 @@ pub struct Role {
     pruned_peers: BTreeMap<Uuid, Member>,
     /// `None` while gossip is fully trusted.
     claims: Option<Claims>,
+    /// Whether a new server must show a credential to the leader.
+    needs_admission: bool,
     /// The live servers that claim to have a cluster, confirmed or not.
     established: Vec<Candidate>,
     /// When a leader does the reconciler's work, or a follower discards it.
@@ -237,6 +239,7 @@ impl Role {
             outdated: Vec::new(),
             pruned_peers: BTreeMap::new(),
             claims: None,
+            needs_admission: false,
             established: Vec::new(),
             next_pass: now,
             operations: Vec::new(),

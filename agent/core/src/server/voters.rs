@@ -1,7 +1,8 @@
 //! Who should vote: the replicated configuration that fits the living servers. The rules are Consul's autopilot's, and
 //! replicated themselves ([`Autopilot`]).
 //!
-//! A new server that supports the cluster's feature level becomes a learner, and a voter once it has caught up and has been
+//! A new server that supports the cluster's feature level, and has been admitted where that is needed, becomes a
+//! learner. It becomes a voter once it has caught up and has been
 //! healthy for a while. A voter that leaves or is retired is removed. One that has failed is removed after a while, but only
 //! if the cluster is larger than intended: a removal costs it a vote that a reboot would bring back at once. Otherwise it
 //! stays until a healthy server takes its place. No voter is removed if the living ones would not be a majority without
@@ -39,6 +40,10 @@ pub(crate) struct VoterPlanner {
     failed_since: BTreeMap<EngineId, Instant>,
     /// Voters that are not removed as failed, whatever gossip says of them.
     exempt: BTreeSet<EngineId>,
+    /// Whether a new server must first show a credential to this leader.
+    needs_admission: bool,
+    /// The new servers that have done so.
+    admitted: BTreeSet<Voter>,
 }
 
 /// Whether the living voters are a majority of all.
@@ -63,11 +68,27 @@ impl VoterPlanner {
             gone_since: BTreeMap::new(),
             failed_since: BTreeMap::new(),
             exempt: BTreeSet::new(),
+            needs_admission: false,
+            admitted: BTreeSet::new(),
         }
     }
 
     pub(super) const fn set_level(&mut self, level: u32) {
         self.level = level;
+    }
+
+    pub(super) const fn set_admission(&mut self, is_needed: bool) {
+        self.needs_admission = is_needed;
+    }
+
+    pub(super) fn admit(&mut self, server: Voter) {
+        self.admitted.retain(|other| other.node != server.node);
+        self.admitted.insert(server);
+    }
+
+    /// Whether a server is neither a member, nor may become one.
+    pub(super) fn awaits_admission(&self, server: &Voter, current: &Members) -> bool {
+        self.needs_admission && current.node(server.engine).is_none() && !self.admitted.contains(server)
     }
 
     pub(super) fn set_exempt(&mut self, voters: BTreeSet<EngineId>) {
@@ -97,7 +118,10 @@ impl VoterPlanner {
             Standing::Leaving => progress.matched.get(&server.engine).is_some_and(|matched| matched.0 > 0),
             standing => standing == Standing::Retired,
         };
-        let eligible = self.eligible_servers(gossip, cluster, datacenter);
+        let mut eligible = self.eligible_servers(gossip, cluster, datacenter);
+        // A server that is removed later must show its credential again.
+        self.admitted.retain(|server| eligible.contains(server) && current.node(server.engine).is_none());
+        eligible.retain(|server| !self.awaits_admission(server, current));
         self.watch_learners(now, current, gossip, progress);
         let mut target = current.clone();
 
@@ -130,7 +154,7 @@ impl VoterPlanner {
     }
 
     /// The servers that may become learners and voters, in the order of their IDs.
-    fn eligible_servers(&self, gossip: &[Member], cluster: Uuid, datacenter: &str) -> Vec<Voter> {
+    pub(super) fn eligible_servers(&self, gossip: &[Member], cluster: Uuid, datacenter: &str) -> Vec<Voter> {
         let fits = |tags: &ServerTags| {
             tags.datacenter == datacenter
                 && tags.cluster.is_none_or(|theirs| theirs == cluster)

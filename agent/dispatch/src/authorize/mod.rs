@@ -391,6 +391,8 @@ pub(crate) fn act<H: Host>(host: &H, act: &AgentAction, caller: &Caller, permiss
         | AgentAction::Keys(_)
         | AgentAction::ListOwnKeys
         | AgentAction::AdoptKeys(_)
+        | AgentAction::AdmitServer(_)
+        | AgentAction::DelayUpgrade(_)
         | AgentAction::TransferLeadership(_)
         | AgentAction::RemoveServer(_)
         | AgentAction::Recover(_)

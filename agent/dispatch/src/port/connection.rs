@@ -1,6 +1,7 @@
 //! A connection to the server port, and the identity of its peer.
 
 use super::PortError;
+use super::credentials::Proof;
 use crate::authorize::{self, Filtered};
 use crate::forward::status;
 use crate::host::{ClusterMember, Host};
@@ -36,26 +37,42 @@ pub enum Peer {
     Server,
 }
 
+/// How far TLS protects a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Security {
+    Plain,
+    /// No certificate of the peer was verified.
+    Encrypted,
+    /// The peer has a certificate. The servers' name is not required, since this server's own certificate lacks it too.
+    Certified,
+    /// The peer has a certificate with the servers' name.
+    ServerName,
+    /// The peer has a certificate without the servers' name, which this server's has.
+    OtherName,
+}
+
 /// The state of one connection.
 #[derive(Debug)]
 pub struct PeerConnection {
     pub peer: Peer,
-    pub(super) encrypted: bool,
+    pub(super) security: Security,
+    pub(super) proof: Proof,
     hello: OnceLock<Hello>,
     /// The cluster that a client agent expects at this address, once it has joined one.
     lineage: OnceLock<Lineage>,
-    /// The peer's datacenter, if the peer has greeted as a server of another datacenter.
-    remote: OnceLock<String>,
+    /// The greeting of a server of another datacenter.
+    remote: OnceLock<Hello>,
     pub(super) subscribed: AtomicBool,
     /// The `Instant` from which the next contact is recorded.
     next_contact: AtomicU64,
 }
 
 impl PeerConnection {
-    pub const fn new(peer: Peer, encrypted: bool) -> Self {
+    pub const fn new(peer: Peer, security: Security) -> Self {
         Self {
             peer,
-            encrypted,
+            security,
+            proof: Proof::new(),
             hello: OnceLock::new(),
             lineage: OnceLock::new(),
             remote: OnceLock::new(),
@@ -107,13 +124,19 @@ impl PeerConnection {
         if !is_server {
             return Err(PortError::NotRemoteServer(from.datacenter));
         }
-        let _ = self.remote.set(from.datacenter);
+        let _ = self.remote.set(from);
         Ok(())
     }
 
     /// The datacenter of a server that has greeted from another one.
     pub fn remote(&self) -> Option<&str> {
-        self.remote.get().map(String::as_str)
+        Some(&self.remote.get()?.datacenter)
+    }
+
+    /// How an operator knows the peer, once it has greeted.
+    pub(super) fn label(&self) -> Option<String> {
+        let remote = self.remote.get().map(|hello| format!("{}.{}", hello.name, hello.datacenter));
+        remote.or_else(|| self.name().map(str::to_owned))
     }
 
     /// The node that the certificate names.
@@ -129,13 +152,20 @@ impl PeerConnection {
         }
     }
 
-    /// Whether the certificate is bound to a token.
-    pub const fn is_revocable(&self) -> bool {
-        matches!(&self.peer, Peer::Agent(agent) if agent.token.is_some())
+    /// Whether [`Self::check_again`] may ever fail.
+    pub fn is_revocable<H: Host>(&self, host: &H) -> bool {
+        matches!(&self.peer, Peer::Agent(agent) if agent.token.is_some()) || !self.has_lasting_credential(host)
+    }
+
+    /// For a connection that stays open, whose streams may outlast what has admitted them.
+    pub fn check_again<H: ClusterMember>(&self, host: &H) -> Result<(), PortError> {
+        self.check_revocation(host)?;
+        // Until its greeting, it is served nothing.
+        if self.label().is_some() { self.check_credential(host) } else { Ok(()) }
     }
 
     /// Refuses a certificate whose token was deleted.
-    pub fn check_revocation<H: Host>(&self, host: &H) -> Result<(), PortError> {
+    pub(super) fn check_revocation<H: Host>(&self, host: &H) -> Result<(), PortError> {
         let Peer::Agent(agent) = &self.peer else { return Ok(()) };
         let view = host.view();
         let age_ms = u64::try_from(view.age(host.now()).as_millis()).unwrap_or(u64::MAX);

@@ -8,6 +8,8 @@
 //! holds. `serve` decodes the body, and passes the request on. A forwarded HTTP request goes to `crate::dispatch`, and
 //! a request for a view to `crate::cache::views`. The other submodules have these subjects:
 //!
+//! - `credentials`: the gossip key or token that a caller needs, the admission of new servers, and the keys for agents
+//!   without gossip.
 //! - `submission`: the commands that agents submit.
 //! - `restore`: the sending side of a backup's restore, which passes through the log in steps. It serves no path:
 //!   steps that arrive at the port go to `submission`.
@@ -17,13 +19,15 @@
 //! - `wan`: the requests of other datacenters.
 
 mod connection;
+mod credentials;
 pub mod enrol;
 pub mod restore;
 mod servers;
 mod submission;
 mod wan;
 
-pub use connection::{Peer, PeerConnection};
+pub use connection::{Peer, PeerConnection, Security};
+pub use credentials::requires_credentials;
 
 use crate::admission;
 use crate::admission::state::Class;
@@ -115,6 +119,10 @@ pub enum Unary {
     RelayPart,
     /// The agents without gossip that the leader has not heard from.
     Suspects,
+    /// A new server asks the leader to add it.
+    Admission,
+    /// An agent without gossip waits for other gossip keys.
+    Keys,
 }
 
 impl Endpoint {
@@ -141,6 +149,8 @@ impl Endpoint {
             rpc::leader::CONTACTS => Self::Unary(Unary::Contacts),
             rpc::leader::SUSPECTS => Self::Unary(Unary::Suspects),
             rpc::leader::PROMPTNESS => Self::Unary(Unary::Promptness),
+            rpc::credentials::ADMISSION => Self::Unary(Unary::Admission),
+            rpc::credentials::KEYS => Self::Unary(Unary::Keys),
             SUBSCRIBE => Self::Subscribe,
             rpc::SAVE | remote::SAVE => Self::Save,
             rpc::SAVE_BEFORE_RESTORE => Self::SaveBeforeRestore,
@@ -178,7 +188,7 @@ impl Unary {
             Self::Part { .. } | Self::View | Self::RelayPart => Some(Class::Subscription),
             Self::Call | Self::BatchedCall | Self::Submit | Self::Remote => None,
             Self::Registration | Self::Status | Self::Echo | Self::Monitor | Self::Protected => None,
-            Self::RelayedMonitor | Self::Servers => None,
+            Self::RelayedMonitor | Self::Servers | Self::Admission | Self::Keys => None,
             Self::Contacts | Self::Suspects | Self::Promptness => None,
         }
     }
@@ -218,6 +228,21 @@ pub enum PortError {
     Unverified,
     #[error("only servers take part in consensus, and the certificate of this agent does not name one")]
     NotServer,
+    #[error(
+        "this server's certificate has the name server.<datacenter>.<domain>, so since 0.4.0 every server's must have it"
+    )]
+    NoServerName,
+    #[error(
+        "gossip is encrypted here, so since 0.4.0 the server port requires a credential: set encrypt to the cluster's \
+         gossip key, also with disable_gossip. A client agent may have a valid token in acl.tokens.agent instead"
+    )]
+    NoCredential,
+    #[error(
+        "since 0.4.0, a new server of this cluster needs a token with 'node:write' on {0:?}: set it in acl.tokens.agent"
+    )]
+    NoServerToken(String),
+    #[error("this agent has none of the servers' gossip keys: set encrypt, and remove serf/ from its data directory")]
+    OtherKeys,
     #[error("this server is of datacenter {ours:?}, and the caller meant {meant:?}: correct advertise_addr_wan there")]
     OtherDatacenter { ours: String, meant: String },
     #[error(
@@ -254,17 +279,20 @@ pub fn admit<H: ClusterMember>(host: &H, connection: &PeerConnection, path: &str
     match endpoint {
         // These carry their own credential.
         Endpoint::Certificate | Endpoint::Settings | Endpoint::Refresh => {
-            return if connection.encrypted { Ok(endpoint) } else { Err(PortError::PlainText) };
+            return if connection.security == Security::Plain { Err(PortError::PlainText) } else { Ok(endpoint) };
         }
         _ if connection.peer == Peer::Unverified => return Err(PortError::Unverified),
         Endpoint::Letters
         | Endpoint::State
         | Endpoint::Bootstrap
         | Endpoint::Replica
-        | Endpoint::Unary(Unary::Contacts | Unary::Suspects | Unary::Promptness | Unary::RelayedMonitor) => {
+        | Endpoint::Unary(
+            Unary::Contacts | Unary::Suspects | Unary::Promptness | Unary::RelayedMonitor | Unary::Admission,
+        ) => {
             if connection.peer != Peer::Server {
                 return Err(PortError::NotServer);
             }
+            connection.proof.note_server_request();
         }
         // By this an agent learns that its cluster has a successor.
         Endpoint::Unary(Unary::Servers) => connection.check_revocation(host)?,
@@ -281,6 +309,11 @@ pub fn admit<H: ClusterMember>(host: &H, connection: &PeerConnection, path: &str
             connection.note_contact(host);
         }
     }
+    if endpoint == Endpoint::RemoteHello {
+        connection.proof.note_remote_greeting();
+    }
+    connection.check_credential(host)?;
+
     // Agents open a connection for each subscription, so a second one on the same connection is refused.
     if endpoint == Endpoint::Subscribe && connection.subscribed.swap(true, Ordering::Relaxed) {
         return Err(Unserved::Busy.into());
@@ -328,6 +361,10 @@ pub async fn serve<H: ClusterMember>(
         Unary::Registration => rpc::encode(&views::registration(host, connection.node(&host.view().store))?),
         Unary::Servers => rpc::encode(&servers::list(host, connection)?),
         Unary::Echo => body,
+        Unary::Admission => {
+            rpc::encode(&Box::pin(credentials::admit_server(host, connection, decode_request(&body)?)).await?)
+        }
+        Unary::Keys => rpc::encode(&Box::pin(credentials::changed_keys(host, decode_request(&body)?)).await?),
         Unary::Promptness => rpc::encode(&Box::pin(promptness(host)).await),
         Unary::Contacts => {
             let nodes: Vec<_> = decode_request(&body)?;

@@ -3,6 +3,7 @@
 use crate::host::Host;
 use lictor_api::call::AgentAction;
 use lictor_core::effect::Answer;
+use lictor_core::server::tags::ServerTags;
 use lictor_core::view::LocalView;
 use lictor_gossip::{Key, Member};
 use std::net::SocketAddr;
@@ -21,6 +22,11 @@ pub(crate) fn server_members(local: &LocalView) -> impl Iterator<Item = &Member>
 /// The gossip addresses of the live servers, at most `SERVERS_MAX`.
 pub(crate) fn live_servers<H: Host>(host: &H) -> Vec<SocketAddr> {
     server_members(&host.local()).map(|member| member.address).collect()
+}
+
+/// Whether every live server supports this feature level.
+pub(crate) fn all_servers_offer<H: Host>(host: &H, level: u32) -> bool {
+    server_members(&host.local()).filter_map(ServerTags::of).all(|tags| tags.level >= level)
 }
 
 /// Whether gossip shows a client agent no live server, or a server no majority of the voters.

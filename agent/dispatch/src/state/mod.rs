@@ -3,6 +3,7 @@
 mod contacts;
 mod date;
 pub(crate) mod leaves;
+mod open_port;
 mod pause;
 mod timeouts;
 
@@ -23,6 +24,7 @@ use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_catalog::Index;
 use lictor_config::Options;
+use lictor_gossip::Key;
 use lictor_local::{DeniedServices, WithdrawnServices};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock};
@@ -38,6 +40,9 @@ pub struct State {
     bridge: Option<BridgeState>,
     pub(crate) leaves: LeafCache,
     pub(crate) contacts: contacts::Contacts,
+    pub(crate) unproved_callers: open_port::UnprovedCallers,
+    /// The primary key first.
+    pub gossip_keys: watch::Sender<Vec<Key>>,
     /// The latest applied index for which the hub is known to have woken all waiters.
     hub_index: AtomicU64,
     /// When this server last gave leadership up for lack of CPU time.
@@ -83,6 +88,8 @@ impl State {
             is_reboot_pending: watch::Sender::new(false),
             leaves: LeafCache::default(),
             contacts: contacts::Contacts::default(),
+            unproved_callers: open_port::UnprovedCallers::default(),
+            gossip_keys: watch::Sender::default(),
             hub_index: AtomicU64::new(0),
             last_handover: Mutex::new(None),
             date: date::DateMonitor::default(),

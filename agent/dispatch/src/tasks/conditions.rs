@@ -6,8 +6,10 @@
 
 mod registrations;
 mod schedule;
+mod versions;
 
 use self::schedule::Schedule;
+use self::versions::{UpgradeDelay, outdated_agents};
 use super::announcement::Announcement;
 use super::{LOG, date};
 use crate::authorize;
@@ -27,13 +29,12 @@ use lictor_api::rpc::status::{Digest, ServerStatus};
 use lictor_base::list::short_list;
 use lictor_catalog::acl::Resource;
 use lictor_catalog::mesh::Kind;
-use lictor_catalog::model::{Condition, ConditionKind, SERF_HEALTH, Status};
+use lictor_catalog::model::{Condition, ConditionKind, Status};
 use lictor_catalog::{Command, Outcome};
 use lictor_core::effect::PushResult;
 use lictor_core::view::View;
 use lictor_gossip::Member;
 use lictor_local::Credential;
-use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -47,8 +48,6 @@ const HEALTHY_INTERVALS: u32 = 5;
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(300);
 /// How long a follower may take to apply a write.
 const APPLY_DELAY: Duration = Duration::from_secs(1);
-/// The versions before the previous release.
-const OUTDATED: [&str; 2] = ["0.1.0", "0.2.0"];
 const SERVERS_MAX: usize = 7;
 /// More would not fit into a condition.
 const SYNCS_MAX: usize = 32;
@@ -72,6 +71,7 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
     sleep(host, FIRST_DELAY).await;
     let local = async {
         let mut announcement = Announcement::default();
+        let mut upgrade_delay = UpgradeDelay::default();
         loop {
             conditions.set(Source::Machine, machine().await, host.now());
             if let Some(found) = examine_tokens(host).await {
@@ -80,6 +80,7 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
             conditions.set(Source::Backups, overdue_backup(&host.view(), host.unix_ms()), host.now());
             conditions.set(Source::Syncs, of_syncs(&host.view()), host.now());
             conditions.set(Source::OutdatedAgents, outdated_agents(&host.view(), &host.local().members), host.now());
+            conditions.set(Source::Upgrade, upgrade_delay.update(host).await, host.now());
             conditions.set(Source::MeshRoot, expiring_root(&host.view(), host.unix_ms()), host.now());
             conditions.set(Source::Leaves, host.state().leaves.condition(host.now(), host.unix_ms()), host.now());
             conditions.set(Source::ConfigEntries, denying_extensions(&host.view()), host.now());
@@ -122,29 +123,6 @@ fn of_syncs(view: &View) -> Vec<Condition> {
     let stopped = of_kind(ConditionKind::SyncStopped, false);
     let incomplete = of_kind(ConditionKind::SyncIncomplete, true);
     stopped.into_iter().chain(incomplete).collect()
-}
-
-/// The leader names the live client agents that the servers do not support.
-fn outdated_agents(view: &View, members: &[Member]) -> Option<Condition> {
-    if !view.leading {
-        return None;
-    }
-
-    let clients = members.iter().filter(|member| member.is_live() && !member.is_server() && !member.is_foreign());
-    let outdated = clients.filter(|member| is_outdated(&member.tags, "lictor"));
-    let mut names = BTreeSet::from_iter(outdated.map(|member| member.name.as_str()));
-
-    // An agent without gossip has its version in its node.
-    let store = &view.store;
-    let nodes = store.nodes_without_gossip().filter(|node| is_outdated(&node.meta, "lictor-version"));
-    let is_live = |name: &&str| store.check(name, SERF_HEALTH).is_some_and(|check| check.status != Status::Critical);
-    names.extend(nodes.map(|node| node.name.as_str()).filter(is_live));
-
-    (!names.is_empty()).then(|| Condition::new(ConditionKind::AgentOutdated, short_list(names.iter())))
-}
-
-fn is_outdated(labels: &BTreeMap<String, String>, version_key: &str) -> bool {
-    labels.get(version_key).is_some_and(|version| OUTDATED.contains(&version.as_str()))
 }
 
 /// Config entries with an unsupported extension that denies traffic. The leader reports them, since the built-in proxy
@@ -459,36 +437,6 @@ mod tests {
         let mut view = View { leading: true, ..View::default() };
         view.store.apply(lictor_catalog::Index(1), &entry);
         assert_eq!([189, 190, 300].map(|unix_s| expiring_root(&view, unix_s * 1000).is_some()), [false, true, true]);
-    }
-
-    #[test]
-    fn the_leader_names_the_live_agents_of_outdated_releases() {
-        use lictor_catalog::model::{Check, NO_GOSSIP_META, Node};
-        use lictor_gossip::MemberStatus::{Alive, Left};
-        let labels = |pairs: &[(&str, &str)]| pairs.iter().map(|&(key, value)| (key.into(), value.into())).collect();
-
-        let members = [("old", "0.2.0", Alive), ("gone", "0.1.0", Left), ("previous", "0.3.0", Alive)];
-        let members = members.map(|(name, version, status)| Member {
-            id: uuid::Uuid::nil(),
-            name: name.into(),
-            address: SocketAddr::from(([10, 0, 0, 1], 8301)),
-            status,
-            tags: std::sync::Arc::new(labels(&[("lictor", version)])),
-        });
-
-        let mut view = View { leading: true, ..View::default() };
-        for (index, name, status) in [(1, "remote", Status::Passing), (2, "silent", Status::Critical)] {
-            let meta = labels(&[NO_GOSSIP_META, ("lictor-version", "0.2.0")]);
-            let node =
-                Node { id: Some(uuid::Uuid::from_u128(index.into())), name: name.into(), meta, ..Node::default() };
-            let checks = vec![Check { node: name.into(), id: SERF_HEALTH.into(), status, ..Check::default() }];
-            let command = Command::Register(Box::new(lictor_catalog::Register { node, checks, ..Default::default() }));
-            let entry = lictor_catalog::command::Entry { time_ms: 0, id: 0, command };
-            view.store.apply(lictor_catalog::Index(index), &entry);
-        }
-
-        assert_eq!(outdated_agents(&view, &members).unwrap().detail, short_list(["old", "remote"].iter()));
-        assert_eq!(outdated_agents(&View { leading: false, ..view }, &members), None);
     }
 
     #[test]

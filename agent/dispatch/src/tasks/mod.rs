@@ -9,6 +9,7 @@ mod announcement;
 pub mod ca;
 pub mod conditions;
 pub mod contacts;
+pub mod credentials;
 pub(crate) mod date;
 pub mod dependencies;
 pub mod enrol;
@@ -86,6 +87,10 @@ pub enum Task {
     Reboot,
     /// Expires the TTL checks of the shared node, and removes its instances that stay critical.
     Timeouts,
+    /// Shows a new server's token to the leader.
+    ServerAdmission,
+    /// Follows the gossip keys at an agent without gossip.
+    GossipKeys,
 }
 
 impl Task {
@@ -120,6 +125,9 @@ impl Task {
             (Self::Refresh, refresh::applies_to(config)),
             (Self::Reboot, true),
             (Self::Timeouts, config.server),
+            // The leader may deny by default before this server does.
+            (Self::ServerAdmission, config.server && config.acl.enabled && !config.requires_gossip_key()),
+            (Self::GossipKeys, !config.gossips() && config.encrypt.is_some()),
         ];
         tasks.into_iter().filter_map(|(task, applies)| applies.then_some(task))
     }

@@ -38,7 +38,8 @@ impl Network {
 
         let tls = Arc::new(Tls::of_agent(config)?);
         let hello = enrol::hello(config, identity.node_id);
-        let client = Arc::new(Client::new(hello, Arc::clone(&tls)).bound_to(config.addresses.bind));
+        let client = Client::new(hello, Arc::clone(&tls)).bound_to(config.addresses.bind);
+        let client = Arc::new(client.with_keys(identity.gossip_keys.clone()));
         if config.tls.auto_encrypt.take {
             let mut tokens = config.acl.tokens.clone();
             if let Some(file) = &identity.tokens {

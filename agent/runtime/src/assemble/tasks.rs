@@ -16,7 +16,7 @@ use lictor_dispatch::dispatch::leaves;
 use lictor_dispatch::monitors::{monitor, protection, verdicts};
 use lictor_dispatch::servers::connections;
 use lictor_dispatch::sync::registration;
-use lictor_dispatch::tasks::{Task, contacts, join, mesh, servers, starvation, timeouts};
+use lictor_dispatch::tasks::{Task, contacts, credentials, join, mesh, servers, starvation, timeouts};
 use lictor_dispatch::wan::{probes, replication, secondaries};
 use lictor_gossip::Key;
 use std::sync::Arc;
@@ -96,6 +96,8 @@ pub(super) fn spawn(
             }
             Task::Verdicts => tasks.spawn(async move { verdicts::run(&*host, &host.state).await }),
             Task::Timeouts => tasks.spawn(async move { timeouts::run(&*host).await }),
+            Task::ServerAdmission => tasks.spawn(async move { credentials::request_admission(&*host).await }),
+            Task::GossipKeys => tasks.spawn(async move { credentials::follow_keys(&*host).await }),
             Task::Admission => tasks.spawn(async move { admission::run(&*host, host.state.admission()).await }),
             Task::Bridge => tasks.spawn(async move { lictor_migrate::bridge::run(&*host, &host.state).await }),
             Task::Contacts => tasks.spawn(async move { contacts::run(&*host, &host.state).await }),

@@ -25,10 +25,10 @@ use lictor_core::effect::{Effect, ExitReason, Job, ServerClaim, WanEffect};
 use lictor_core::event::Event;
 use lictor_core::report::{Digest, ReplicaReport};
 use lictor_core::view::{LocalView, View};
-use lictor_dispatch::forward;
 use lictor_dispatch::servers::request::EncodedRequest;
 use lictor_dispatch::sync::rows;
 use lictor_dispatch::tasks::join;
+use lictor_dispatch::{forward, port};
 use lictor_gossip::{Key, Lineage, ListJob};
 use lictor_local::checks::Probe;
 use std::io;
@@ -212,7 +212,8 @@ impl EffectRunner {
     }
 
     fn confirm_server(&self, claim: ServerClaim) {
-        task::spawn(claims::confirm(claim, Arc::clone(&self.client), Arc::clone(&self.handle)));
+        let requires_name = port::requires_credentials(&*self.dispatcher);
+        task::spawn(claims::confirm(claim, requires_name, Arc::clone(&self.client), Arc::clone(&self.handle)));
     }
 
     /// The hub first: a client that has seen the new view must find the hub at least as new.
@@ -257,7 +258,7 @@ impl EffectRunner {
     /// Publishes and persists the gossip keys, before the change is acknowledged. If they cannot be written, the change lasts
     /// only until the next start.
     fn persist_keys(&self, keys: &[Key]) {
-        self.handle.gossip_key.store(keys.first().cloned().map(Arc::new));
+        self.dispatcher.state.gossip_keys.send_replace(keys.to_vec());
         if !self.handle.facts.config.disable_keyring_file {
             self.persist("the gossip keys", Some("a restart restores the old ones"), |dir| keyring::write(dir, keys));
         }

@@ -23,7 +23,6 @@ use lictor_core::event::{Event, WanEvent};
 use lictor_core::owned::Settings;
 use lictor_core::unserved::Unserved;
 use lictor_core::view::{LocalView, View};
-use lictor_gossip::Key;
 use std::collections::HashMap;
 use std::net::UdpSocket;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -49,10 +48,10 @@ pub struct Handle {
     pub telemetry: ArcSwap<Telemetry>,
     /// Rises whenever leader, epoch, readiness or the living servers change, so that waiting requests are retried.
     pub leadership: watch::Sender<u64>,
-    /// The primary gossip key.
-    pub gossip_key: ArcSwapOption<Key>,
     /// The TLS configuration with which members are confirmed as servers.
     pub(crate) probe_tls: ArcSwapOption<Tls>,
+    /// Takes its place once the cluster requires credentials, if only this server's certificate asks for the servers' name.
+    pub(crate) named_probe_tls: ArcSwapOption<Tls>,
     /// Sends the packets of a server's WAN pool.
     pub(crate) wan_socket: OnceLock<UdpSocket>,
     /// Rises with every applied index, for reads that wait for their read index.
@@ -83,8 +82,8 @@ impl Handle {
         Self {
             telemetry: ArcSwap::from_pointee(facts.config.telemetry.clone()),
             probe_tls: ArcSwapOption::empty(),
+            named_probe_tls: ArcSwapOption::empty(),
             wan_socket: OnceLock::new(),
-            gossip_key: ArcSwapOption::new(facts.config.encrypt.clone().map(Arc::new)),
             facts,
             mailbox: Mailbox::default(),
             view: ArcSwap::from_pointee(View { heard: clock::now(), ..View::default() }),

@@ -25,18 +25,27 @@ pub(crate) fn configure(handle: &Handle, config: &TlsConfig, tls: &Arc<Tls>) -> 
     } else {
         Arc::clone(tls)
     };
+    let named = if config.rpc.verify_incoming && tls.has_unverified_server_name() {
+        let server_name = config.unverified_server_name.clone();
+        Some(Arc::new(Tls::new(&TlsConfig { verify_outgoing: true, server_name, ..config.clone() })?))
+    } else {
+        None
+    };
     handle.probe_tls.store(Some(verifying));
+    handle.named_probe_tls.store(named);
     Ok(())
 }
 
 /// Reports the claim to the agent if it holds. The agent repeats probes that report nothing.
-pub(crate) async fn confirm(claim: ServerClaim, client: Arc<Client>, handle: Arc<Handle>) {
-    let Some(tls) = handle.probe_tls.load_full() else { return };
+pub(crate) async fn confirm(claim: ServerClaim, requires_name: bool, client: Arc<Client>, handle: Arc<Handle>) {
+    let named = if requires_name { handle.named_probe_tls.load_full() } else { None };
+    let Some(tls) = named.or_else(|| handle.probe_tls.load_full()) else { return };
     let hello = client.hello();
     let signature = frame(&rpc::encode(&Signature { from: client.engine().unwrap_or_default(), to: claim.engine }));
     let probe = |cluster| {
         let client = Client::new(Hello { cluster: Some(cluster), ..hello.clone() }, Arc::clone(&tls))
-            .bound_to(handle.facts.config.addresses.bind);
+            .bound_to(handle.facts.config.addresses.bind)
+            .with_keys(client.keys());
         let signature = signature.clone();
         async move { client.request(claim.address, &EncodedRequest("/letters", signature), TIMEOUT).await }
     };

@@ -12,12 +12,14 @@ use crate::os::{clock, task};
 use crate::tls::{self, ConnectError, Tls};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use http::{Request, Response, StatusCode};
+use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
 use hyper::client::conn::http2::SendRequest;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use lictor_api::acl::TokenResolver;
+use lictor_api::rpc::credentials::{self, Credentials};
 use lictor_api::rpc::refresh::{REFRESH, RefreshRequest, RefreshResponse};
 use lictor_api::rpc::transport::{ConnectionKey, ConnectionKind, RpcError};
 use lictor_api::rpc::wan::{self, Greeting};
@@ -30,6 +32,7 @@ use lictor_dispatch::servers::request::EncodedRequest;
 use lictor_dispatch::servers::state::Timing;
 use lictor_dispatch::state::State;
 use lictor_dispatch::wan::state::SILENCE_MAX;
+use lictor_gossip::Key;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::io::ErrorKind;
@@ -38,6 +41,7 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 use tokio::sync::Notify;
+use tokio::time::error::Elapsed;
 use uuid::Uuid;
 
 /// Maximum size of the response to the first request on a connection, in bytes.
@@ -79,6 +83,10 @@ pub struct Client {
     /// Limits the memory of large responses.
     pub(super) responses: Budget,
     pub(crate) state: OnceLock<Arc<State>>,
+    /// The gossip keys until there is a state.
+    first_keys: Vec<Key>,
+    /// It has the agent's own token.
+    pub(crate) resolver: OnceLock<Arc<TokenResolver>>,
     /// The open streams of consensus messages.
     pub(super) envelopes: Mutex<HashMap<StreamKey, Stream>>,
     /// The number of the next stream of consensus messages.
@@ -102,6 +110,8 @@ impl Client {
             batches: PendingBatches::default(),
             responses: Budget::default(),
             state: OnceLock::new(),
+            first_keys: Vec::new(),
+            resolver: OnceLock::new(),
             envelopes: Mutex::default(),
             streams: AtomicU64::new(0),
             consensus_runtime: OnceLock::new(),
@@ -114,6 +124,40 @@ impl Client {
     #[must_use]
     pub(crate) fn bound_to(self, source: IpAddr) -> Self {
         Self { source: Some(source), ..self }
+    }
+
+    #[must_use]
+    pub(crate) fn with_keys(self, first_keys: Vec<Key>) -> Self {
+        Self { first_keys, ..self }
+    }
+
+    pub(crate) fn keys(&self) -> Vec<Key> {
+        self.state.get().map_or_else(|| self.first_keys.clone(), |state| state.gossip_keys.borrow().clone())
+    }
+
+    /// Sends the first request of a connection, and repeats it with credentials if the server asks for them.
+    async fn send_with_credentials(
+        &self,
+        sender: &mut Sender,
+        request: impl Fn() -> Request<Payload>,
+        timeout: Duration,
+    ) -> Result<hyper::Result<Response<Incoming>>, Elapsed> {
+        let mut send = |mut header: HeaderValue| {
+            let mut request = request();
+            header.set_sensitive(true);
+            request.headers_mut().insert(credentials::HEADER, header);
+            tokio::time::timeout(timeout, sender.send_request(request))
+        };
+        let response = match send(HeaderValue::from_static("")).await? {
+            Ok(response) if response.status() == StatusCode::UNAUTHORIZED => response,
+            result => return Ok(result),
+        };
+
+        let challenge = tokio::time::timeout(timeout, whole(response.into_body(), MESSAGE_MAX)).await?;
+        let challenge = challenge.ok().and_then(|body| rpc::decode(&body).ok()).unwrap_or_default();
+        let token = self.resolver.get().map(|resolver| resolver.tokens().for_agent().clone()).unwrap_or_default();
+        let header = Credentials::new(challenge, &self.keys(), token).to_header();
+        send(header.try_into().expect("base64 is valid in a header")).await
     }
 
     pub(crate) fn disconnect(&self) {
@@ -182,14 +226,17 @@ impl Client {
     ) -> Result<ServerConnection, Failed> {
         let (mut sender, tls_failure) =
             self.open(kind, key, |timeout| self.tls.connect_local(self.source, to, false, timeout)).await?;
-        let mut hello = request("/hello", full(rpc::encode(&self.hello())));
         let lineage =
             self.state.get().filter(|_| self.engine().is_none()).and_then(|state| state.servers().lock().lineage());
-        if let Some(lineage) = lineage.and_then(|lineage| lineage.to_string().try_into().ok()) {
-            hello.headers_mut().insert(rpc::LINEAGE, lineage);
-        }
+        let hello = || {
+            let mut hello = request("/hello", full(rpc::encode(&self.hello())));
+            if let Some(lineage) = lineage.and_then(|lineage| lineage.to_string().try_into().ok()) {
+                hello.headers_mut().insert(rpc::LINEAGE, lineage);
+            }
+            hello
+        };
         let response =
-            tokio::time::timeout(CONNECT_TIMEOUT + self.timeout_extension(kind), sender.send_request(hello)).await;
+            self.send_with_credentials(&mut sender, hello, CONNECT_TIMEOUT + self.timeout_extension(kind)).await;
         // A slow or busy server has not rejected the certificate, and a renewal would add to its load.
         let is_busy = |response: &Response<_>| response.status() == StatusCode::SERVICE_UNAVAILABLE;
         let response = response.ok().filter(|response| !response.as_ref().is_ok_and(is_busy)).ok_or(Failed::NotSent)?;
@@ -208,8 +255,10 @@ impl Client {
         let connect = |timeout| self.tls.connect_remote(self.source, to, &datacenter, timeout);
         let (mut sender, tls_failure) = self.open(ConnectionKind::Remote, None, connect).await?;
         let greeting = rpc::encode(&Greeting { from: self.hello(), to: datacenter });
-        let response = first_request(&mut sender, request(wan::HELLO, full(greeting)), SILENCE_MAX).await;
-        let response_body = response.map_err(|error| greeting_failure(to, error, &tls_failure))?;
+        let hello = || request(wan::HELLO, full(greeting.clone()));
+        let response = self.send_with_credentials(&mut sender, hello, SILENCE_MAX).await.or(Err(Failed::NotSent))?;
+        let response_body =
+            first_response(response).await.map_err(|error| greeting_failure(to, error, &tls_failure))?;
         Ok(ServerConnection::new(sender, &response_body, Some(Pacer::default())))
     }
 
@@ -235,7 +284,9 @@ impl Client {
     /// Requests a certificate, which an agent may do before it has one.
     pub(crate) async fn certificate(&self, to: SocketAddr, message: &AskedCertificate) -> Result<Bytes, Failed> {
         let mut sender = self.open_unpooled(to, true).await?;
-        Ok(first_request(&mut sender, request("/certificate", full(rpc::encode(message))), ENROLMENT_TIMEOUT).await?)
+        let request = || request("/certificate", full(rpc::encode(message)));
+        let response = self.send_with_credentials(&mut sender, request, ENROLMENT_TIMEOUT).await;
+        Ok(first_response(response.or(Err(Failed::NotSent))?).await?)
     }
 
     /// Requests the settings that an agent lacks, for a machine that the servers recognize when it retries.

@@ -35,6 +35,8 @@ pub(super) struct TlsContexts {
     pub(super) grpc_clients: Option<ClientVerifier>,
     /// The name that a certificate must have to be a server's; `None` if any will do.
     pub(super) server_name: Option<ServerName<'static>>,
+    /// The same name, if it is only required because this server's own certificate has it.
+    pub(super) own_server_name: Option<ServerName<'static>>,
     /// When the first of the agent's certificates expires, in seconds since 1970.
     pub(super) earliest_expiry: Option<u64>,
 }
@@ -213,8 +215,14 @@ impl TlsMaterial {
             https_clients,
             rpc_clients,
             server_name,
+            own_server_name: self.own_server_name(),
             earliest_expiry: self.presented().map(|own| own.not_after).min(),
         })
+    }
+
+    fn own_server_name(&self) -> Option<ServerName<'static>> {
+        let name = ServerName::try_from(self.config.unverified_server_name.clone()?).ok()?;
+        verify_name(self.rpc.own.as_ref()?.key.cert.first()?, &name).is_ok().then_some(name)
     }
 
     fn https(&self, clients: Option<ClientVerifier>) -> Result<Option<TlsAcceptor>, TlsError> {

@@ -186,6 +186,11 @@ impl Tls {
         self.contexts.load().server_name.is_some()
     }
 
+    /// Whether this server's certificate has the servers' name, although that is not verified.
+    pub(crate) fn has_unverified_server_name(&self) -> bool {
+        self.contexts.load().own_server_name.is_some()
+    }
+
     /// How many certificates an operator must replace within a week.
     pub(crate) fn count_expiring(&self) -> usize {
         self.material().count_expiring(clock::unix_ms() / 1000, 7 * 24 * 3600)

@@ -4,7 +4,7 @@ use super::Tls;
 use super::contexts::{ClientVerifier, TlsContexts};
 use crate::os::clock;
 use lictor_api::ca::identity;
-use lictor_dispatch::port::Peer;
+use lictor_dispatch::port::{Peer, Security};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub(super) enum Port {
 /// The result of a handshake.
 pub(crate) struct Session {
     port: Port,
-    pub(crate) encrypted: bool,
+    encrypted: bool,
     /// The client's certificates; empty if it sent none.
     chain: Vec<CertificateDer<'static>>,
     /// Unix time in ms.
@@ -42,6 +42,19 @@ impl Session {
 
     pub(crate) fn peer(&self) -> Peer {
         self.contexts.peer(self.chain.first())
+    }
+
+    pub(crate) fn security(&self) -> Security {
+        let name = self.contexts.server_name.as_ref().or(self.contexts.own_server_name.as_ref());
+        match (self.peer(), self.chain.first(), name) {
+            _ if !self.encrypted => Security::Plain,
+            (Peer::Unverified, ..) | (_, None, _) => Security::Encrypted,
+            (_, Some(_), None) => Security::Certified,
+            (Peer::Server, Some(leaf), Some(name)) if lictor_pki::verify_name(leaf, name).is_ok() => {
+                Security::ServerName
+            }
+            (_, Some(_), Some(_)) => Security::OtherName,
+        }
     }
 
     /// Whether the client has a trusted certificate with the name of this datacenter's servers.

@@ -86,6 +86,9 @@ fn progress(status: &UpgradeStatus) -> String {
             "the level rises to {next} in {}, or by `lictor operator upgrade finish`",
             format_duration(Duration::from_secs(seconds))
         ),
+        None if status.servers.iter().all(|server| server.level >= Some(next)) => {
+            "waits for the agents that `lictor troubles` names".to_owned()
+        }
         None => format!("waits until every server supports level {next}"),
     }
 }

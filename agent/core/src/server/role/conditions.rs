@@ -17,6 +17,7 @@ impl Role {
         let mut found = vec![(ConditionKind::SettingOverridden, overridden(&self.config.autopilot, store.autopilot()))];
         if replica.settled() {
             found.push((ConditionKind::VoterLost, self.lost_voters(store)));
+            found.push((ConditionKind::ServerUnauthorized, self.unadmitted_servers()));
             let voters = &replica.status().members.voters;
             let intended = intended_size(voters, &self.servers, store.autopilot());
             let shortage = (voters.len() < intended).then(|| format!("{} of {intended} servers vote", voters.len()));

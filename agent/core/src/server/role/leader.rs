@@ -8,9 +8,10 @@ use crate::server::reports::Reports;
 use crate::server::standing::Standing;
 use crate::server::voters::{Progress, VoterPlanner};
 use lictor_base::time::Instant;
+use lictor_catalog::command::CREDENTIALS_LEVEL;
 use lictor_catalog::model::{NodeName, ServerState};
 use lictor_catalog::{Autopilot, Command, Index, Store};
-use lictor_consensus::Members;
+use lictor_consensus::{Member as Voter, Members};
 use lictor_gossip::{Member, MemberStatus};
 use std::time::Duration;
 use uuid::Uuid;
@@ -100,6 +101,7 @@ impl Role {
         let datacenter = &self.config.datacenter;
         let voters = status.members.voters.iter().map(|voter| voter.engine);
         electorate.set_level(replica.store().feature_level());
+        electorate.set_admission(self.needs_admission && replica.store().feature_level() >= CREDENTIALS_LEVEL);
         electorate.set_exempt(voters.filter(|engine| replica.is_responsive(*engine, now)).collect());
         let Some(target) = electorate.plan(now, &status.members, &self.servers, cluster, datacenter, &progress) else {
             return electorate.has_failed_voter().then_some(SHORT_PASS_INTERVAL);
@@ -113,6 +115,32 @@ impl Role {
             Err(refused) => tracing::debug!("servers are not changed now: {refused}"),
         }
         Some(SHORT_PASS_INTERVAL)
+    }
+
+    /// Whether new servers need [`Self::admit_server`], once the cluster has the feature level for that.
+    pub(crate) const fn set_admission(&mut self, is_needed: bool) {
+        self.needs_admission = is_needed;
+    }
+
+    /// Returns `false` unless this server leads.
+    pub(crate) fn admit_server(&mut self, server: Voter, now: Instant) -> bool {
+        let Some(leadership) = &mut self.leadership else { return false };
+        leadership.electorate.admit(server);
+        self.next_pass = now;
+        true
+    }
+
+    /// The names of the servers that this leader would add if they had a credential.
+    pub(super) fn unadmitted_servers(&self) -> Vec<String> {
+        let (Some(replica), Some(leadership), Some(cluster)) = (&self.replica, &self.leadership, self.cluster) else {
+            return Vec::new();
+        };
+        let electorate = &leadership.electorate;
+        let mut waiting = electorate.eligible_servers(&self.servers, cluster, &self.config.datacenter);
+        waiting.retain(|server| electorate.awaits_admission(server, &replica.status().members));
+
+        let members = self.servers.iter().filter(|member| waiting.iter().any(|server| server.node == member.id));
+        members.map(|member| format!("{} at {}", member.name, member.address.ip())).collect()
     }
 
     /// The members to mark as left, so that a server that an autoscaling group has replaced is no lasting trouble.

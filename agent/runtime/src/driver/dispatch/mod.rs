@@ -58,7 +58,7 @@ pub struct Dispatcher {
     pub monitor: Arc<Monitor>,
     pub streams: Arc<WatchStreams>,
     /// Resolves tokens to callers, and holds the agent's own tokens.
-    pub speakers: TokenResolver,
+    pub speakers: Arc<TokenResolver>,
     pub(crate) state: Arc<State>,
     /// For tokens that are set over the API; `None` if they are not persisted.
     tokens: Option<Mutex<TokenFile>>,
@@ -106,12 +106,14 @@ impl Dispatcher {
     pub(crate) fn new(parts: DispatcherParts) -> Self {
         let DispatcherParts { state, handle, hub, client, monitor, rng, reloads, tokens, audit } = parts;
         // These two exist before the state.
+        state.gossip_keys.send_replace(client.keys());
         let _ = client.state.set(Arc::clone(&state));
         let _ = handle.meter.state.set(Arc::clone(&state));
 
         let facts = &handle.facts;
         let config = &facts.config;
-        let speakers = TokenResolver::of_agent(facts);
+        let speakers = Arc::new(TokenResolver::of_agent(facts));
+        let _ = client.resolver.set(Arc::clone(&speakers));
         if let Some(file) = &tokens {
             speakers.set_tokens(|tokens| file.apply(tokens));
         }

@@ -22,8 +22,8 @@ pub(super) fn enrolment_response<T: Into<Bytes>>(result: Result<T, EnrolmentErro
 
 /// Settings come from the leader, which may be another server.
 pub(super) async fn settings(request: AskedSettings, machine: Uuid, dispatcher: &Dispatcher) -> PortResponse {
-    let key = dispatcher.handle.gossip_key.load_full();
-    let settings = enrol::settings_for(dispatcher, &request, machine, key.as_deref()).await;
+    let key = dispatcher.state.gossip_keys.borrow().first().cloned();
+    let settings = enrol::settings_for(dispatcher, &request, machine, key.as_ref()).await;
     let leader = dispatcher.handle.view.load().leader.as_ref().map(|leader| leader.rpc);
     match (settings, leader) {
         (Err(EnrolmentError::Unserved(Unserved::NoLeader)), Some(leader)) if !request.passed => {

@@ -34,7 +34,7 @@ use lictor_api::rpc::transport::RpcError;
 use lictor_api::rpc::wan::Greeting;
 use lictor_api::rpc::{
     self, AskedToSave, ENVELOPE_MAX, LEADER, LINEAGE, MACHINE, Malformed, Message, Paths, RETRY_AFTER, SHARED_BODY_MAX,
-    Saved, Signature,
+    Saved, Signature, credentials,
 };
 use lictor_catalog::store::{Damaged, Restore};
 use lictor_consensus::bootstrap::Message as BootstrapMessage;
@@ -79,7 +79,7 @@ const ENROLMENT_MAX: usize = 32 << 10;
 const BYTES_MAX: usize = 96 << 20;
 /// Maximum time until the body of a request is complete.
 pub(super) const BODY_TIMEOUT: Duration = Duration::from_secs(60);
-/// How often a connection whose certificate is bound to a token is checked against the catalog.
+/// How often a connection whose credential may end is checked against the catalog.
 const REVOCATION_INTERVAL: Duration = Duration::from_secs(2);
 /// How long before its certificate expires a connection stops taking requests, so that open ones can finish.
 const DRAIN: Duration = Duration::from_secs(60);
@@ -171,7 +171,7 @@ async fn connection(
     let greeting_timeout = if slot.is_reserved { RESERVE_GREETING_TIMEOUT } else { GREETING_TIMEOUT };
     let awaits_roots = needs_roots(&slot, &dispatcher) && !(dispatcher.handle.view.load().caught_up && tls.has_roots());
     let Some((stream, session)) = tls.admit(stream, greeting_timeout, awaits_roots).await else { return };
-    let caller = PeerConnection::new(session.peer(), session.encrypted);
+    let caller = PeerConnection::new(session.peer(), session.security());
     let streams_max = if caller.peer == Peer::Unverified { UNVERIFIED_STREAMS_MAX } else { STREAMS_MAX };
     let is_client = matches!(caller.peer, Peer::Agent(_) | Peer::Client);
     if let Some(socket) = socket.load().as_ref().filter(|_| is_client) {
@@ -234,17 +234,15 @@ impl Connection {
         if is_server { state.admission().retry_after(clock::now()) } else { state.retry_after(clock::now()) }
     }
 
-    /// Completes when the caller's certificate is revoked.
+    /// Completes when the caller's certificate is revoked, or it lacks a credential that is required now.
     async fn revoked(&self) {
-        if !self.caller.is_revocable() {
-            return std::future::pending().await;
-        }
-        loop {
+        while self.caller.is_revocable(&*self.dispatcher) {
             sleep(clock::now().until_tick(REVOCATION_INTERVAL)).await;
-            if self.caller.check_revocation(&*self.dispatcher).is_err() {
+            if self.caller.check_again(&*self.dispatcher).is_err() {
                 return;
             }
         }
+        std::future::pending().await
     }
 
     /// Reads a body, which counts towards [`BYTES_MAX`] while the permit lives. `None`: the limit is reached.
@@ -310,6 +308,12 @@ fn reply(status: StatusCode, body: impl Into<Bytes>) -> PortResponse {
 
 async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Result<PortResponse, PortError> {
     let Connection { dispatcher, caller, .. } = &**connection;
+    if let Some(header) = request.headers().get(credentials::HEADER)
+        && let Some(challenge) = caller.authenticate(&**dispatcher, header.as_bytes())
+    {
+        return Ok(reply(StatusCode::UNAUTHORIZED, rpc::encode(&challenge)));
+    }
+
     let endpoint = port::admit(&**dispatcher, caller, request.uri().path())?;
     let machine = request.headers().get(MACHINE).and_then(|id| Uuid::try_parse_ascii(id.as_bytes()).ok());
     let machine = machine.filter(|id| !id.is_nil());
@@ -319,7 +323,9 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
     let body = request.into_body();
     Ok(match endpoint {
         Endpoint::Certificate => {
-            enrolment_response(enrol::certificate(&**dispatcher, &connection.message(body, ENROLMENT_MAX).await?))
+            let request = connection.message(body, ENROLMENT_MAX).await?;
+            caller.check_enrolment(&**dispatcher, &request)?;
+            enrolment_response(enrol::certificate(&**dispatcher, &request))
         }
         Endpoint::Settings => {
             let request = connection.message(body, ENROLMENT_MAX).await?;

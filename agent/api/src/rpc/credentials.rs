@@ -1,0 +1,64 @@
+//! The messages by which an agent shows a credential at the server port, and follows the gossip keys without gossip.
+//!
+//! The first request of a connection has an empty [`HEADER`]. A server that wants more than the certificate responds with
+//! status 401 and a challenge, and the agent repeats the request with its [`Credentials`] in that header.
+
+use super::{decode, encode};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use lictor_catalog::model::Secret;
+use lictor_gossip::{Key, KeyProof, SealedKeys};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+use uuid::Uuid;
+
+pub const HEADER: &str = "x-lictor-credentials";
+/// The path of an [`AdmissionRequest`].
+pub const ADMISSION: &str = "/admission";
+/// The path of a [`KeysRequest`].
+pub const KEYS: &str = "/keys";
+/// How long a server holds a [`KeysRequest`] while its keys do not change.
+pub const KEYS_WAIT: Duration = Duration::from_secs(300);
+
+/// The response to a challenge.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Credentials {
+    /// One for each of the agent's keys, since a rotation may be under way.
+    pub keys: Vec<KeyProof>,
+    /// The agent's own token; empty if it has none.
+    pub token: Secret,
+}
+
+impl Credentials {
+    pub fn new(challenge: Uuid, keys: &[Key], token: Secret) -> Self {
+        Self { keys: keys.iter().map(|key| key.prove(challenge)).collect(), token }
+    }
+
+    pub fn to_header(&self) -> String {
+        URL_SAFE_NO_PAD.encode(encode(self))
+    }
+
+    pub fn from_header(value: &[u8]) -> Option<Self> {
+        decode(&URL_SAFE_NO_PAD.decode(value).ok()?).ok()
+    }
+}
+
+/// The server in the greeting asks the leader to add it.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct AdmissionRequest {
+    pub token: Secret,
+    /// Its log store, since others can copy its name and ID from gossip.
+    pub engine: lictor_consensus::EngineId,
+}
+
+/// An agent without gossip waits until the servers' gossip keys differ from its own.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct KeysRequest {
+    /// Random, so that no earlier response can be played back.
+    pub id: Uuid,
+    /// Those of the agent's keys, the primary one first.
+    pub fingerprints: Vec<String>,
+}
+
+/// The servers' keys, sealed with one that the agent has. `None` if they have not changed.
+pub type KeysResponse = Option<SealedKeys>;

@@ -1,0 +1,213 @@
+//! The credentials that the server port requires, besides those of TLS itself.
+//!
+//! Where gossip requires a key, every caller needs that key, a certificate or a token. A token is not enough to act as a
+//! server. Nor is a certificate that lacks the servers' name, if this server's own has it.
+//!
+//! Below [`CREDENTIALS_LEVEL`], a caller that lacks these is served, and delays the rise of the level.
+
+use super::{Peer, PeerConnection, PortError, Security};
+use crate::authorize::{authorize_node_write, identify_locally};
+use crate::forward::CALL_TIMEOUT;
+use crate::host::{ClusterMember, Host, with_timeout};
+use crate::servers::gossip;
+use lictor_api::acl::Principal;
+use lictor_api::call::AgentAction;
+use lictor_api::rpc::AskedCertificate;
+use lictor_api::rpc::credentials::{AdmissionRequest, Credentials, KEYS_WAIT, KeysRequest, KeysResponse};
+use lictor_catalog::command::CREDENTIALS_LEVEL;
+use lictor_catalog::model::Secret;
+use lictor_consensus::Member as Voter;
+use lictor_core::effect::Answer;
+use lictor_core::server::tags::ServerTags;
+use lictor_core::unserved::Unserved;
+use lictor_core::view::View;
+use lictor_gossip::{KEYS_MAX, Key, Member};
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, Ordering};
+use uuid::Uuid;
+
+/// What a peer has shown since the handshake.
+#[derive(Debug)]
+pub(super) struct Proof {
+    challenge: OnceLock<Uuid>,
+    credential: OnceLock<Credential>,
+    /// It has used a path that only servers may use.
+    acts_as_server: AtomicBool,
+    /// It has begun to greet as a server of another datacenter.
+    is_remote: AtomicBool,
+}
+
+#[derive(Debug)]
+enum Credential {
+    /// It holds for as long as the connection does, so that a rotation interrupts nothing.
+    GossipKey,
+    /// It is verified at each use, since it may be deleted.
+    Token(Secret),
+}
+
+impl Proof {
+    pub(super) const fn new() -> Self {
+        Self {
+            challenge: OnceLock::new(),
+            credential: OnceLock::new(),
+            acts_as_server: AtomicBool::new(false),
+            is_remote: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn note_server_request(&self) {
+        self.acts_as_server.store(true, Ordering::Relaxed);
+    }
+
+    pub(super) fn note_remote_greeting(&self) {
+        self.is_remote.store(true, Ordering::Relaxed);
+    }
+
+    fn has_key(&self) -> bool {
+        matches!(self.credential.get(), Some(Credential::GossipKey))
+    }
+
+    fn has_token<H: Host>(&self, host: &H) -> bool {
+        matches!(self.credential.get(), Some(Credential::Token(token)) if is_token(host, &host.view(), token.reveal()))
+    }
+}
+
+/// Whether this server refuses callers without a credential. One that has no level yet does, unless it is joining servers
+/// of the previous release.
+pub fn requires_credentials<H: Host>(host: &H) -> bool {
+    match host.view().store.feature_level() {
+        0 => gossip::all_servers_offer(host, CREDENTIALS_LEVEL),
+        level => level >= CREDENTIALS_LEVEL,
+    }
+}
+
+/// Neither the default policy nor the anonymous token is a credential.
+fn is_token<H: Host>(host: &H, view: &View, secret: &str) -> bool {
+    !secret.is_empty()
+        && identify_locally(host, view, secret).is_ok_and(|caller| matches!(caller.who, Principal::Token(_)))
+}
+
+impl PeerConnection {
+    const fn is_certified(&self) -> bool {
+        !matches!(self.security, Security::Plain | Security::Encrypted)
+    }
+
+    /// Whether the next certificate of the peer needs a key or a token, which the level should wait for.
+    fn will_need_proof<H: Host>(&self, host: &H) -> bool {
+        matches!(self.peer, Peer::Agent(_)) && host.facts().config.tls.auto_encrypt.give && !requires_credentials(host)
+    }
+
+    fn lacks_key<H: Host>(&self, host: &H) -> bool {
+        host.facts().config.requires_gossip_key()
+            && !self.proof.has_key()
+            && (!self.is_certified() || self.will_need_proof(host))
+    }
+
+    pub(super) fn has_lasting_credential<H: Host>(&self, host: &H) -> bool {
+        let may_lack_name = self.peer == Peer::Server && self.security == Security::OtherName;
+        !may_lack_name && !self.lacks_key(host)
+    }
+
+    /// Takes the header for credentials. Returns the challenge for which the peer must send them.
+    pub fn authenticate<H: Host>(&self, host: &H, header: &[u8]) -> Option<Uuid> {
+        if !self.lacks_key(host) {
+            return None;
+        }
+        let (Some(&challenge), Some(Credentials { keys, token })) =
+            (self.proof.challenge.get(), Credentials::from_header(header))
+        else {
+            return Some(*self.proof.challenge.get_or_init(|| host.secret()));
+        };
+
+        let is_proved = |own: &Key| keys.iter().take(KEYS_MAX).any(|proof| own.verifies(challenge, proof));
+        let has_key = host.state().gossip_keys.borrow().iter().any(is_proved);
+        let _ = self.proof.credential.set(if has_key { Credential::GossipKey } else { Credential::Token(token) });
+        None
+    }
+
+    fn missing_credential<H: Host>(&self, host: &H) -> Option<PortError> {
+        let acts_as_server = self.proof.acts_as_server.load(Ordering::Relaxed);
+        if acts_as_server && self.security == Security::OtherName {
+            return Some(PortError::NoServerName);
+        }
+
+        let needs_key = acts_as_server || self.proof.is_remote.load(Ordering::Relaxed);
+        let is_missing = self.lacks_key(host) && (needs_key || !self.proof.has_token(host));
+        is_missing.then_some(PortError::NoCredential)
+    }
+
+    pub(super) fn check_credential<H: ClusterMember>(&self, host: &H) -> Result<(), PortError> {
+        match self.missing_credential(host) {
+            Some(error) => refuse(host, error, self.label().as_deref()),
+            None => Ok(()),
+        }
+    }
+
+    /// The request's own token is a credential too.
+    pub fn check_enrolment<H: ClusterMember>(&self, host: &H, request: &AskedCertificate) -> Result<(), PortError> {
+        if self.lacks_key(host) && !is_token(host, &host.view(), &request.token) {
+            return refuse(host, PortError::NoCredential, Some(&request.node));
+        }
+        Ok(())
+    }
+}
+
+/// Refuses a caller that lacks a credential, or only remembers it.
+fn refuse<H: ClusterMember>(host: &H, error: PortError, caller: Option<&str>) -> Result<(), PortError> {
+    if !requires_credentials(host) {
+        if let Some(name) = caller {
+            host.state().unproved_callers.note(name, host.now());
+        }
+        return Ok(());
+    }
+
+    // Its log may still bring the caller's token, or a lower level.
+    let is_starting = host.cluster().is_some() && !host.view().caught_up;
+    Err(if is_starting { Unserved::NotCaughtUp.into() } else { error })
+}
+
+/// Lets the leader add the server that has greeted, if it has the servers' name in its certificate or a token for its node.
+pub(super) async fn admit_server<H: Host>(
+    host: &H,
+    connection: &PeerConnection,
+    AdmissionRequest { token, engine }: AdmissionRequest,
+) -> Result<(), PortError> {
+    let view = host.view();
+    let hello = connection.hello().ok_or(PortError::NoHello)?;
+    if !view.leading {
+        return Err(Unserved::NoLeader.into());
+    }
+
+    let is_sender = |member: &&Member| member.id == hello.node && *member.name == *hello.name;
+    let local = host.local();
+    let listed = local.members.iter().find(is_sender).and_then(ServerTags::of);
+    if listed.and_then(|tags| tags.engine) != Some(engine) {
+        return Err(Unserved::NotCaughtUp.into());
+    }
+
+    let token = token.reveal();
+    let has_token = is_token(host, &view, token) && authorize_node_write(host, &view, token, &hello.name).is_ok();
+    let is_needed = view.store.feature_level() >= CREDENTIALS_LEVEL && host.facts().config.admits_servers_by_token();
+    if is_needed && !has_token && connection.security != Security::ServerName {
+        return Err(PortError::NoServerToken(hello.name.clone()));
+    }
+    match host.act(AgentAction::AdmitServer(Voter { engine, node: hello.node }), host.now() + CALL_TIMEOUT).await {
+        Answer::Done => Ok(()),
+        _ => Err(Unserved::NoLeader.into()),
+    }
+}
+
+/// Waits until this server's gossip keys differ from the caller's, and seals them with one that both have.
+pub(super) async fn changed_keys<H: Host>(host: &H, request: KeysRequest) -> Result<KeysResponse, PortError> {
+    let differ = |keys: &Vec<Key>| !keys.iter().map(Key::fingerprint).eq(request.fingerprints.iter().cloned());
+    let mut changes = host.state().gossip_keys.subscribe();
+    let change = async { changes.wait_for(differ).await.map(|keys| keys.clone()) };
+    let Some(Ok(keys)) = with_timeout(host, KEYS_WAIT, change).await else { return Ok(None) };
+
+    // Such a server may have missed a rotation itself.
+    if gossip::is_isolated(host) {
+        return Err(Unserved::NotCaughtUp.into());
+    }
+    let common = keys.iter().find(|key| request.fingerprints.contains(&key.fingerprint()));
+    Ok(common.ok_or(PortError::OtherKeys)?.seal(&keys, request.id, host.secret()))
+}
