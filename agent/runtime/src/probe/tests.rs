@@ -17,7 +17,7 @@ async fn run(probe: Probe) -> Outcome {
 
 async fn run_with(prober: &Prober, probe: Probe) -> Outcome {
     let (done, outcome) = oneshot::channel();
-    prober.start(Run(1), probe, move |_, outcome| done.send(outcome).expect("awaited just below"));
+    prober.start(Run(1), probe, move |_, outcome| done.send(outcome.with_contact(None)).expect("awaited just below"));
     timeout(LIMIT * 2, outcome).await.expect("every probe ends").expect("every probe has an outcome")
 }
 

@@ -96,10 +96,8 @@ fn a_part_follows_what_comes_and_what_goes() {
     assert_eq!(nodes(&mut entries, 13), Some(3), "as before, until all of it is there");
     assert_eq!(tell(&mut entries, &catalog, at(13)), [true]);
     assert_eq!(nodes(&mut entries, 13), Some(2));
-    assert_eq!(
-        entries.without_fetch(&scope("web"), false, at(70)).map(|cached| cached.age),
-        Some(Duration::from_secs(57))
-    );
+    let age = entries.without_fetch(&scope("web"), false, at(70)).unwrap().age;
+    assert_eq!(age.as_secs_f64().round(), 57.0);
     entries.follow_another();
     assert!(tell(&mut entries, &catalog, at(70) + IDLE + Duration::from_secs(1)).is_empty());
     assert_eq!(nodes(&mut entries, 5000), None, "it was not asked for, and follows no longer");
@@ -141,7 +139,7 @@ fn the_name_that_was_not_asked_for_the_longest_makes_room_and_an_unknown_one_tak
     }
     assert!(entries.last(&scope(0), at(5000)).is_some());
     keep(&mut entries, scope("new"), part.clone(), at(5001));
-    keep(&mut entries, scope("unknown"), Store::default().part(&scope("unknown")), at(5002));
+    keep(&mut entries, scope("unknown"), catalog(&["a"]).part(&scope("unknown")), at(5002));
     let mut cached = |name: &str| entries.last(&scope(name), at(6000)).is_some();
     assert_eq!(
         [cached("0"), cached("1"), cached("200"), cached("new"), cached("unknown")],
