@@ -65,14 +65,14 @@ export function parseDatacenters(text) {
 }
 
 /**
- * The API would take a list for one name, which then matches nothing.
+ * The API would take a list or `namespace/name` for one name, which then matches nothing.
  * @param {string} text
  * @param {string[]} registered These are accepted whatever they contain.
  */
 export function parseName(text, registered = []) {
   const name = text.trim();
-  if (!/^[^\s,;]+$/.test(name) && !registered.includes(name)) {
-    throw new InputError(`“${text}” is not one name. Enter a single one, without commas or spaces.`);
+  if (!/^[^\s,;/]+$/.test(name) && !registered.includes(name)) {
+    throw new InputError(`“${text}” is not one name. Enter a single one, without commas, spaces or slashes.`);
   }
   return name;
 }

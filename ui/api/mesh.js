@@ -28,9 +28,15 @@ export function findIntention(intentions, source, destination) {
   return intentions.find((one) => !one.SourcePeer && one.SourceName === source && one.DestinationName === destination);
 }
 
-/** @param {Intention} intention */
-export function namesQuery({ SourceName: source, DestinationName: destination }) {
-  return new URLSearchParams({ source, destination }).toString();
+/**
+ * The API takes the start of a name with slashes for its partition and namespace.
+ * @param {Intention} intention
+ */
+function exactUrl(intention) {
+  const [source, destination] = [intention.SourceName, intention.DestinationName].map((name) =>
+    name.includes('/') ? `default/default/${name}` : name,
+  );
+  return `${LIST_URL}/exact?${new URLSearchParams({ source, destination })}`;
 }
 
 /**
@@ -79,12 +85,12 @@ async function writeIntention(intention) {
   if (canSaveById(intention) && (await fetchSiblingsWithIds(intention))?.length !== 0) {
     return request('POST', LIST_URL, JSON.stringify(intention));
   }
-  return request('PUT', `${LIST_URL}/exact?${namesQuery(intention)}`, JSON.stringify(intention));
+  return request('PUT', exactUrl(intention), JSON.stringify(intention));
 }
 
 /** @param {Intention} intention */
 export function deleteIntention(intention) {
-  return request('DELETE', `${LIST_URL}/${intention.ID ?? `exact?${namesQuery(intention)}`}`);
+  return request('DELETE', intention.ID ? `${LIST_URL}/${intention.ID}` : exactUrl(intention));
 }
 
 /**

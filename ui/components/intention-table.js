@@ -1,6 +1,5 @@
 // Intentions as a table.
 
-import { namesQuery } from '../api/mesh.js';
 import { html } from '../dom.js';
 import { pageUrl, withQuery } from '../router.js';
 import { describeConditions } from './conditions.js';
@@ -22,10 +21,11 @@ function serviceName(name) {
  * @param {Intention} intention
  */
 export function intentionLink(intention) {
-  const names = `${serviceName(intention.SourceName)} → ${serviceName(intention.DestinationName)}`;
+  const { SourceName: source, DestinationName: destination } = intention;
+  const names = `${serviceName(source)} → ${serviceName(destination)}`;
   return intention.SourcePeer
     ? `${names} (from the peer ${intention.SourcePeer})`
-    : rowLink(withQuery(pageUrl('intentions', 'edit'), namesQuery(intention)), names);
+    : rowLink(withQuery(pageUrl('intentions', 'edit'), new URLSearchParams({ source, destination })), names);
 }
 
 /** @param {Intention} intention */
