@@ -317,7 +317,9 @@
  * @property {ValueCondition[]} [QueryParam]
  */
 
-/** @typedef {{Action: string, HTTP?: HttpConditions, JWT?: object}} HttpPermission */
+/** @typedef {{Providers?: object[]}} JwtRequirement */
+
+/** @typedef {{Action: string, HTTP?: HttpConditions, JWT?: JwtRequirement}} HttpPermission */
 
 /**
  * @typedef {object} Intention
@@ -327,7 +329,7 @@
  * @property {string} [SourcePeer]
  * @property {string} [Action] Absent if there are permissions.
  * @property {HttpPermission[]} [Permissions]
- * @property {object} [JWT]
+ * @property {JwtRequirement} [JWT]
  * @property {string} [Description]
  * @property {number} [Precedence]
  * @property {number} [CreateIndex] Absent until it is stored.

@@ -12,7 +12,7 @@ import { describeConditions } from './conditions.js';
 import { formField, planButton, reportWrite } from './controls.js';
 import { boundInput, boundSelect, editorForm } from './editor.js';
 import { mutedParagraph, mutedText } from './elements.js';
-import { JWT_NOTE } from './intention-table.js';
+import { JWT_NOTE, requiresJwt } from './intention-table.js';
 
 /** @import { HttpPermission, Intention } from '../api/types.js' */
 /** @import { Draft } from '../drafts.js' */
@@ -88,7 +88,7 @@ export function intentionEditor(stored, { isNew, destination }) {
       html('datalist', { id: 'service-names' }, suggestions),
       formField('Description', boundInput(fields, 'description', 'Description')),
       formField('Decision', decision),
-      original?.JWT && html('p.note', `Whatever you choose, this intention denies: ${JWT_NOTE}.`),
+      requiresJwt(original) && html('p.note', `Whatever you choose, this intention denies: ${JWT_NOTE}.`),
       fields.action === BY_REQUEST && permissionEditor(fields.rows),
     ],
     actions: original && planButton(permission, { label: 'Delete', plan: () => planDeletion(draft, original) }),
@@ -139,7 +139,7 @@ function rowEditor(row, rows) {
     html('button', { type: 'button', disabled: !position, click: () => replace([row, ...before]) }, 'Move up'),
     html('button', { type: 'button', click: () => replace(before) }, 'Remove'),
     headers && mutedText(`and ${headers}`),
-    row.original.JWT && mutedText(`Denies: ${JWT_NOTE}.`),
+    requiresJwt(row.original) && mutedText(`Denies: ${JWT_NOTE}.`),
   );
 }
 

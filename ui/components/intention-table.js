@@ -6,7 +6,7 @@ import { describeConditions } from './conditions.js';
 import { mutedText, rowLink } from './elements.js';
 import { byText } from './table.js';
 
-/** @import { Intention } from '../api/types.js' */
+/** @import { HttpPermission, Intention } from '../api/types.js' */
 /** @import { Column } from './table.js' */
 
 export const JWT_NOTE = 'it requires a JWT, which no proxy verifies';
@@ -28,27 +28,26 @@ export function intentionLink(intention) {
     : rowLink(withQuery(pageUrl('intentions', 'edit'), new URLSearchParams({ source, destination })), names);
 }
 
+/** @param {Intention | HttpPermission} [rule] */
+export function requiresJwt(rule) {
+  return Boolean(rule?.JWT?.Providers?.length);
+}
+
 /** @param {Intention} intention */
-export function intentionDecision({ Action: action, Permissions: permissions, JWT: jwt }) {
-  /**
-   * @param {string | undefined} decision
-   * @param {unknown} needsJwt
-   */
-  const tag = (decision, needsJwt) =>
-    needsJwt && decision !== 'deny'
-      ? [html('span.tag.deny', 'deny'), mutedText(` (${JWT_NOTE})`)]
-      : html('span', { class: `tag ${decision}` }, decision);
-  if (!permissions?.length) {
-    return tag(action, jwt);
+export function intentionDecision(intention) {
+  if (!intention.Permissions?.length || requiresJwt(intention)) {
+    return decisionTag(intention);
   }
-  return permissions.map((permission) =>
-    html(
-      'div.permission',
-      tag(permission.Action, permission.JWT ?? jwt),
-      ' ',
-      describeConditions(permission.HTTP) || 'all requests',
-    ),
+  return intention.Permissions.map((permission) =>
+    html('div.permission', decisionTag(permission), ' ', describeConditions(permission.HTTP) || 'all requests'),
   );
+}
+
+/** @param {Intention | HttpPermission} rule */
+function decisionTag(rule) {
+  return requiresJwt(rule) && rule.Action !== 'deny'
+    ? [html('span.tag.deny', 'deny'), mutedText(` (${JWT_NOTE})`)]
+    : html('span', { class: `tag ${rule.Action}` }, rule.Action);
 }
 
 /** @type {Column<Intention>[]} */
