@@ -3,7 +3,7 @@
 import { canSaveById, deleteIntention, fetchIntention, fetchSiblingsWithIds, saveIntention } from '../api/mesh.js';
 import { livePermission, writePermission } from '../api/permissions.js';
 import { html } from '../dom.js';
-import { closeDraft, editsOf, isEqual, openDraft, rebase } from '../drafts.js';
+import { closeDraft, isEqual, openDraft, rebase } from '../drafts.js';
 import { listNames } from '../format.js';
 import { InputError, isBlank, parseName, splitNames } from '../parse.js';
 import { navigate, pageUrl, renderImmediately } from '../router.js';
@@ -195,12 +195,11 @@ function toStored({ original, fields }) {
  */
 function toPermission(row) {
   const { original, action, pathField } = row;
-  const path = editsOf({ baseline: toRow(original), fields: row }).path?.trim() ?? row.path;
-  const methods = isBlank(row.methods, ANY_METHOD) ? undefined : splitNames(row.methods.toUpperCase());
+  const path = row.path === toRow(original).path ? row.path : parsePath(row);
   const conditions = {
-    ...(!isBlank(path, ANY_PATH) && { [pathField]: path }),
+    [pathField]: path || undefined,
     Header: original.HTTP?.Header,
-    Methods: methods,
+    Methods: isBlank(row.methods, ANY_METHOD) ? undefined : splitNames(row.methods.toUpperCase()),
   };
   // The API refuses a permission without a condition.
   return {
@@ -208,6 +207,18 @@ function toPermission(row) {
     Action: action,
     HTTP: Object.values(conditions).some(Boolean) ? conditions : { PathPrefix: '/' },
   };
+}
+
+/**
+ * The API would take a list for one path, which then matches no request.
+ * @param {Row} row
+ */
+function parsePath({ path, pathField }) {
+  const text = isBlank(path, ANY_PATH) ? '' : path.trim();
+  if (pathField !== 'PathRegex' && /\s|,\//.test(text)) {
+    throw new InputError(`“${path}” is not one path. Add a permission for each path.`);
+  }
+  return text;
 }
 
 /**
