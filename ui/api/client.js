@@ -59,6 +59,14 @@ export function isAclDenial({ status, text }) {
 }
 
 /**
+ * Whether ACLs have removed rows from a response. The agent says so only to a request with a token.
+ * @param {Headers | undefined} headers
+ */
+export function isFiltered(headers) {
+  return Boolean(headers?.has('x-consul-results-filtered-by-acls'));
+}
+
+/**
  * Keeps the reason of any other 403 for the banner.
  * @param {ApiResponse<unknown>} response
  */

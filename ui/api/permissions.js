@@ -2,7 +2,7 @@
 
 import { scheduleRender } from '../router.js';
 import { agent, isLive, isRemote, outage, store } from '../store.js';
-import { isAclDenial, noteRefusal, request } from './client.js';
+import { isAclDenial, isFiltered, noteRefusal, request } from './client.js';
 import { versionOf } from './queries.js';
 import { TOKEN_EVENT, aclToken } from './token.js';
 
@@ -166,5 +166,5 @@ async function isHidden({ resource, url }) {
   if (!status || status >= 500) {
     return undefined;
   }
-  return isAclDenial({ status, text }) || headers?.has('x-consul-results-filtered-by-acls');
+  return isAclDenial({ status, text }) || isFiltered(headers);
 }

@@ -1,5 +1,6 @@
 // The keys and subfolders of one folder, or the results of a search below it.
 
+import { isFiltered } from '../api/client.js';
 import { parentFolder, queryFolder, queryNamesBelow } from '../api/kv.js';
 import { byId, html, stableOrder } from '../dom.js';
 import { keyUrl, navigate, withQuery } from '../router.js';
@@ -42,7 +43,7 @@ export function keyList(folder, selectedKey) {
   return [
     rows.length ? html('div.tree', stableOrder(), rows) : noMatches('keys'),
     pager,
-    response.headers?.has('x-consul-results-filtered-by-acls') && mutedParagraph('ACLs hide some keys in this folder.'),
+    isFiltered(response.headers) && mutedParagraph('ACLs hide some keys in this folder.'),
   ];
 }
 

@@ -1,6 +1,6 @@
 // Ends sessions, and says what that does to their keys.
 
-import { request } from '../api/client.js';
+import { isFiltered, request } from '../api/client.js';
 import { fetchFolder } from '../api/kv.js';
 import { writePermission } from '../api/permissions.js';
 import { listNames, pluralize } from '../format.js';
@@ -30,8 +30,7 @@ export function endSessionButton(session, knownLocks = []) {
  */
 export async function describeEnd(sessions, knownLocks = []) {
   const { json: entries = knownLocks, ok, status, headers } = await fetchFolder('');
-  const isComplete =
-    (ok || status === 404) && !mayBeHidden('keys') && !headers?.has('x-consul-results-filtered-by-acls');
+  const isComplete = (ok || status === 404) && !mayBeHidden('keys') && !isFiltered(headers);
 
   const effects = sessions.map(({ ID: id, Name: name, Behavior: behavior }) => {
     const keys = entries.filter((entry) => entry.Session === id).map((entry) => entry.Key);

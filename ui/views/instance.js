@@ -1,6 +1,6 @@
 // One instance of a service: its checks, tags, metadata, maintenance and deregistration.
 
-import { request } from '../api/client.js';
+import { isFiltered, request } from '../api/client.js';
 import { writePermission } from '../api/permissions.js';
 import { queryNode } from '../api/queries.js';
 import { checkList } from '../components/checks.js';
@@ -103,7 +103,10 @@ function describeDeregistration(node, checks) {
  */
 async function describeEndedSessions(node, removed) {
   /** @type {ApiResponse<Session[]>} */
-  const { json: sessions = [] } = await request('GET', `/v1/session/node/${encodeURIComponent(node)}`);
+  const { json: sessions = [], ok, headers } = await request('GET', `/v1/session/node/${encodeURIComponent(node)}`);
+  if (removed.length && (!ok || isFiltered(headers))) {
+    return ['The sessions of its node could not be read. Those that depend on its checks end too.'];
+  }
   const ended = sessions.filter((session) => {
     const needed = [...(session.NodeChecks ?? []), ...(session.ServiceChecks ?? []).map((check) => check.ID)];
     return removed.some((check) => needed.includes(check.CheckID));
