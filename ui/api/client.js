@@ -7,6 +7,8 @@ import { aclToken } from './token.js';
 /** The one request that must succeed whichever datacenter is selected. */
 export const DATACENTERS_URL = '/v1/catalog/datacenters';
 
+const TIMEOUT_MS = 60_000;
+
 /**
  * @template T
  * @typedef {object} ApiResponse
@@ -39,7 +41,7 @@ export async function fetchWithToken(url, options) {
  */
 export async function request(method, url, body) {
   try {
-    const response = await fetchWithToken(url, { method, body });
+    const response = await fetchWithToken(url, { method, body, signal: AbortSignal.timeout(TIMEOUT_MS) });
     const { ok, status, headers } = response;
     const text = await response.text();
     const json = /^[[{]/.test(text) ? /** @type {T} */ (parseJson(text)) : undefined;

@@ -76,7 +76,10 @@ export function editorForm(editor, draft, { permission, fields, actions }) {
       html('p.note', { role: 'alert' }, draft.warning, ' ', writeButton(permission, 'Save anyway', { click: accept })),
     html(
       'div.bar',
-      writeButton({ ...permission, allowed: canSave }, 'Save', { type: 'submit', class: 'main' }),
+      writeButton({ ...permission, allowed: canSave }, draft.saving ? 'Saving…' : 'Save', {
+        type: 'submit',
+        class: 'main',
+      }),
       isModified(draft)
         ? confirmButton(ALWAYS, { label: 'Cancel', confirmation: 'Yes, discard my edit', action: cancel })
         : writeButton(ALWAYS, 'Cancel', { click: cancel }),
@@ -97,6 +100,7 @@ async function save(editor, draft, acceptedWarning) {
     return;
   }
   Object.assign(draft, { saving: true, error: '', warning: '' });
+  renderImmediately();
   try {
     await writeDraft(editor, draft, acceptedWarning);
   } catch (error) {
