@@ -142,7 +142,7 @@ export function outage() {
 }
 
 /** @param {string} name */
-function hasCondition(name) {
+export function hasCondition(name) {
   return store.troubles.some((trouble) => trouble.Condition === name);
 }
 

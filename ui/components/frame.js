@@ -11,6 +11,7 @@ import {
   currentRefusal,
   dataAgeSeconds,
   failingWatches,
+  hasCondition,
   isCurrent,
   outage,
   shortNodeName,
@@ -138,12 +139,15 @@ function banner() {
       return {
         severity: 'critical',
         content: [
-          `No leader since ${formatClockTime(leaderlessSince)}. Statuses are unknown, and writes are disabled. `,
+          `No leader since ${formatClockTime(leaderlessSince)}. ${effect}`,
           missing > 0 && textLink(pageUrl('cluster'), `${pluralize(missing, 'more server')} needed for a quorum`),
         ],
       };
     case 'stale':
       return { severity: 'warning', content: [`No updates arrive. ${effect}`, store.streamComment] };
+  }
+  if (hasCondition('outdated')) {
+    return { severity: 'warning', content: `The server has lost contact with the leader. ${age}Statuses are unknown.` };
   }
   if (store.connection === 'connected' && failingWatches().length) {
     const failing = new Intl.ListFormat('en').format(failingWatches());

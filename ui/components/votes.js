@@ -3,7 +3,7 @@
 import { isCallerCheck } from '../api/callers.js';
 import { cachedQuery, versionOf } from '../api/queries.js';
 import { html } from '../dom.js';
-import { knownStatus } from '../store.js';
+import { isCurrent, knownStatus } from '../store.js';
 import { mutedText, overflowNote, resourceLink, section } from './elements.js';
 import { statusIcon } from './status.js';
 
@@ -49,7 +49,9 @@ function checkItem(check) {
     statusIcon(knownStatus(check.Status)),
     html('p', html('b', check.CheckID), ' on ', resourceLink('nodes', check.Node)),
     check.Problem && html('p.note', check.Problem),
-    check.Votes.map((vote) => html('p', `${vote.Monitor || '(hidden)'}: ${vote.Status} `, mutedText(vote.Output))),
+    check.Votes.map((vote) =>
+      html('p', `${vote.Monitor || '(hidden)'}: ${isCurrent() ? vote.Status : 'unknown'} `, mutedText(vote.Output)),
+    ),
   );
 }
 

@@ -12,7 +12,7 @@ import { compareNames, hostNameOf } from '../format.js';
 import { omitMiddle } from '../names.js';
 import { pageUrl, queryParameter } from '../router.js';
 import { searchIn } from '../search.js';
-import { allInstances, shortNodeName, store } from '../store.js';
+import { allInstances, outage, shortNodeName, store } from '../store.js';
 
 /** @import { CatalogNode, Coordinate, Instance, Status } from '../api/types.js' */
 /** @import { Column } from '../components/table.js' */
@@ -98,7 +98,7 @@ function nameCell(node) {
   const name = node.Node;
   const hostName = hostNameOf(node);
   const server = store.cluster.Servers?.find((candidate) => candidate.Node === name);
-  const role = name === store.cluster.Leader ? 'leader' : 'server';
+  const role = name === store.cluster.Leader && !outage() ? 'leader' : 'server';
   return [
     rowLink(pageUrl('nodes', name), nodeName(name)),
     server && [' ', html('span.tag', role)],

@@ -26,6 +26,7 @@ import {
   actualTroubles,
   allInstances,
   isRemote,
+  knownStatus,
   mayBeHidden,
   outage,
   secondsSince,
@@ -147,7 +148,7 @@ function maintenanceList(checks) {
     const link = check.ServiceID
       ? textLink(url, [abbreviate(check.ServiceID), ' on ', nodeName(check.Node)])
       : resourceLink('nodes', check.Node);
-    return html('li', statusIcon('maintenance'), link, ' ', mutedText(check.Notes));
+    return html('li', statusIcon(knownStatus('maintenance')), link, ' ', mutedText(check.Notes));
   });
   const more = overflowNote(checks, MAX_MAINTENANCE);
   const links = mutedParagraph(
