@@ -7,7 +7,7 @@ import { instanceUrl, urlWithParameter } from '../router.js';
 import { hasSelectedTag, searchIn } from '../search.js';
 import { failingChecks } from './checks.js';
 import { copyButton, filterChip, searchField } from './controls.js';
-import { elapsedTime, noMatches, nodeName, rowLink } from './elements.js';
+import { elapsedTime, nodeName, rowLink } from './elements.js';
 import { callerBadge, compareStatus, historyStrip, statusFilter, statusIcon } from './status.js';
 import { byText, dataTable } from './table.js';
 import { troubleOutput } from './trouble.js';
@@ -32,7 +32,7 @@ export function instanceTable(instances, field, troubles) {
   const found = searchIn(tagged, (instance) => [instance[field], ...searchTerms(instance), versionOf(instance)]);
   const { links, matches } = statusFilter(found);
   const shortId = idShortener(instances);
-  const table = dataTable(matches, [
+  const table = dataTable('instances', matches, [
     { heading: 'Status', style: 'icon', compare: compareStatus, cell: (instance) => statusIcon(instance.Status) },
     {
       heading: field,
@@ -79,7 +79,7 @@ export function instanceTable(instances, field, troubles) {
   ]);
   return [
     html('div.bar', searchField(`${field}, ID, address, tag or version`), links, filterChip('tag', 'Tag')),
-    matches.length ? table : noMatches('instances'),
+    table,
   ];
 }
 

@@ -4,8 +4,9 @@ import { html, stableOrder } from '../dom.js';
 import { compareNames } from '../format.js';
 import { queryParameter, urlWithParameter } from '../router.js';
 import { searchText } from '../search.js';
-import { mutedText, textLink } from './elements.js';
+import { loadingPlaceholder, mutedText, noMatches, textLink } from './elements.js';
 
+/** @import { Cached } from '../api/queries.js' */
 /** @import { Content } from '../dom.js' */
 
 /**
@@ -33,10 +34,17 @@ export function byText(textOf) {
  * Sorted by the column that the URL names, or else by the first sortable one. Equal items keep their order, as do the
  * results of a search, which has put the best first.
  * @template T
- * @param {T[]} items
+ * @param {string} plural What the items are.
+ * @param {Cached<T[]>} items
  * @param {Column<T>[]} allColumns
  */
-export function dataTable(items, allColumns) {
+export function dataTable(plural, items, allColumns) {
+  if (!items) {
+    return items === null ? html('p.empty', `The ${plural} cannot be read.`) : loadingPlaceholder();
+  }
+  if (!items.length) {
+    return noMatches(plural);
+  }
   const columns = allColumns.filter((column) => !column.isHidden);
   const sortable = columns.filter((column) => column.compare);
   const requested = queryParameter('sort');

@@ -4,14 +4,7 @@ import { ACL_KINDS, PLURALS, idOf, nameOf, queryAclObjects, queryInvitations, qu
 import { isAllowed, writePermission } from '../api/permissions.js';
 import { aclToken } from '../api/token.js';
 import { copyButton, disabledReason, searchField, writeButton } from '../components/controls.js';
-import {
-  commandNote,
-  loadingPlaceholder,
-  mutedParagraph,
-  mutedText,
-  noMatches,
-  rowLink,
-} from '../components/elements.js';
+import { commandNote, loadingPlaceholder, mutedParagraph, mutedText, rowLink } from '../components/elements.js';
 import { grantTags, grantsOf } from '../components/grants.js';
 import { tokenForm } from '../components/sign-in.js';
 import { byText, dataTable } from '../components/table.js';
@@ -115,7 +108,7 @@ function objectList(kind) {
       writeButton(permission, `New ${kind}`, { click: create }),
       disabledReason(permission),
     ),
-    matches.length ? dataTable(matches, columnsOf(kind)) : noMatches(PLURALS[kind]),
+    dataTable(PLURALS[kind], matches, columnsOf(kind)),
   ];
 }
 
@@ -174,7 +167,7 @@ function invitationList() {
   ]);
   return [
     html('div.bar', searchField('Group, node, ID, service or status')),
-    matches.length ? dataTable(matches, INVITATION_COLUMNS) : noMatches(INVITATIONS),
+    dataTable(INVITATIONS, matches, INVITATION_COLUMNS),
     mutedParagraph(
       'Signed invitations are not listed. To revoke a stored one, run ',
       html('code', 'lictor secure revoke -invitation=ID'),

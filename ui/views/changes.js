@@ -51,7 +51,7 @@ export function changesView() {
       filterChip('about', 'Only'),
     ),
     changes && timeline(changes, period),
-    changeList(changes && visible),
+    changeList(results.includes(null) ? null : changes && visible),
     pager,
   ];
 }

@@ -3,7 +3,7 @@
 import { findIntention, queryIntentions } from '../api/mesh.js';
 import { livePermission } from '../api/permissions.js';
 import { disabledReason, searchField, writeButton } from '../components/controls.js';
-import { breadcrumbs, loadingPlaceholder, mutedParagraph, noMatches } from '../components/elements.js';
+import { breadcrumbs, loadingPlaceholder, mutedParagraph } from '../components/elements.js';
 import { intentionEditor } from '../components/intention-editor.js';
 import { INTENTION_COLUMNS } from '../components/intention-table.js';
 import { dataTable } from '../components/table.js';
@@ -19,8 +19,7 @@ export function intentionsView(action) {
 
 function listView() {
   const intentions = queryIntentions();
-  const matches = searchIn(intentions ?? [], (one) => [one.SourceName, one.DestinationName, one.Description]);
-  const list = matches.length ? dataTable(matches, INTENTION_COLUMNS) : noMatches('intentions');
+  const matches = intentions && searchIn(intentions, (one) => [one.SourceName, one.DestinationName, one.Description]);
   const permission = livePermission();
   return [
     breadcrumbs([pageUrl('services'), 'Services']),
@@ -32,7 +31,7 @@ function listView() {
       writeButton(permission, 'New intention', { click: () => navigate(pageUrl('intentions', 'create')) }),
       disabledReason(permission),
     ),
-    intentions === undefined ? loadingPlaceholder() : list,
+    dataTable('intentions', matches, INTENTION_COLUMNS),
   ];
 }
 

@@ -3,7 +3,7 @@
 import { SHARED_NODE, VERSION_KEY, groupName, isWithoutGossip, nodeAddress, nodeProperty } from '../api/fleet.js';
 import { queryCoordinates } from '../api/queries.js';
 import { copyButton, filterLinks, searchField } from '../components/controls.js';
-import { mutedParagraph, mutedText, noMatches, nodeName, rowLink, section, textLink } from '../components/elements.js';
+import { mutedParagraph, mutedText, nodeName, rowLink, section, textLink } from '../components/elements.js';
 import { latencyMap, roundTripMs } from '../components/latency-map.js';
 import { compareStatus, nodeStatuses, statusCounts, statusFilter, statusIcon } from '../components/status.js';
 import { byText, dataTable } from '../components/table.js';
@@ -62,7 +62,7 @@ export function nodesView() {
     ...Object.entries(node.Meta ?? {}).map(([key, value]) => `${key}=${value}`),
   ]);
   const { links, matches } = statusFilter(found.filter((node) => !version || node.version === version));
-  const table = matches.length ? dataTable(matches, COLUMNS) : noMatches('nodes');
+  const table = dataTable('nodes', matches, COLUMNS);
   return [
     html('h1', 'Nodes'),
     group && mutedParagraph(`By ${group}: ${groupName(group, groupValue)}. `, textLink(pageUrl('nodes'), 'Show all')),

@@ -2,7 +2,7 @@
 
 import { queryMaintenance } from '../api/maintenance.js';
 import { filterChip, filterLinks, searchField } from '../components/controls.js';
-import { mutedText, noMatches, nodeName, rowLink, textLink } from '../components/elements.js';
+import { mutedText, nodeName, rowLink, textLink } from '../components/elements.js';
 import {
   allServices,
   compareServices,
@@ -35,7 +35,7 @@ export function servicesView() {
     searchIn(selected, (service) => [service.name, ...service.instances.flatMap(searchTerms)]),
   );
   const maintenance = queryMaintenance();
-  const table = dataTable(matches, [
+  const table = dataTable('services', matches, [
     { heading: 'Status', style: 'icon', compare: compareServices, cell: (service) => healthLabel(service.health) },
     {
       heading: 'Service',
@@ -67,7 +67,7 @@ export function servicesView() {
       textLink(pageUrl('intentions'), 'Intentions'),
     ),
     (kind.links || source.links) && html('div.bar', kind.links, source.links),
-    matches.length ? table : noMatches('services'),
+    table,
   ];
 }
 

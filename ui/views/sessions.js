@@ -2,7 +2,7 @@
 
 import { querySessions } from '../api/queries.js';
 import { copyButton, searchField } from '../components/controls.js';
-import { breadcrumbs, loadingPlaceholder, noMatches, resourceLink } from '../components/elements.js';
+import { breadcrumbs, resourceLink } from '../components/elements.js';
 import { endSessionButton } from '../components/sessions.js';
 import { byText, dataTable } from '../components/table.js';
 import { html } from '../dom.js';
@@ -33,12 +33,11 @@ const COLUMNS = [
 
 export function sessionsView() {
   const sessions = querySessions();
-  const matches = searchIn(sessions ?? [], (session) => [session.Name, session.Node, session.ID]);
-  const list = matches.length ? dataTable(matches, COLUMNS) : noMatches('sessions');
+  const matches = sessions && searchIn(sessions, (session) => [session.Name, session.Node, session.ID]);
   return [
     breadcrumbs([pageUrl('keys'), 'Keys']),
     html('h1', 'Sessions'),
     html('div.bar', searchField('Name, node or ID')),
-    sessions === undefined ? loadingPlaceholder() : list,
+    dataTable('sessions', matches, COLUMNS),
   ];
 }
