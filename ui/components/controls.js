@@ -3,7 +3,7 @@
 import { invalidateQueries } from '../api/queries.js';
 import { TOKEN_EVENT } from '../api/token.js';
 import { html, inputValue, patch } from '../dom.js';
-import { excerpt } from '../format.js';
+import { compareNames, excerpt } from '../format.js';
 import { navigate, queryParameter, renderImmediately, urlWithParameter } from '../router.js';
 
 /** @import { ApiResponse } from '../api/client.js' */
@@ -73,6 +73,26 @@ export function filterLinks(parameter, options, selected) {
     html('a', { href: urlWithParameter(parameter, value), current: value === selected }, label),
   );
   return html('span.filters', links);
+}
+
+/**
+ * Selects the items that have the value of a query parameter. Has links only if there is a choice.
+ * @template T
+ * @param {string} parameter
+ * @param {T[]} items
+ * @param {(item: T) => string[]} valuesOf
+ */
+export function valueFilter(parameter, items, valuesOf) {
+  const selected = queryParameter(parameter);
+  const values = items.flatMap((item) => [...new Set(valuesOf(item))]).filter(Boolean);
+  const options = [...Map.groupBy(values, (value) => value)]
+    .sort(([left], [right]) => compareNames(left, right))
+    .map(([value, members]) => ({ value, label: `${value} (${members.length})` }));
+  const isUseful = options.length > 1 || selected !== '';
+  return {
+    links: isUseful && filterLinks(parameter, [{ value: '', label: `Any ${parameter}` }, ...options], selected),
+    accepts: (/** @type {T} */ item) => !selected || valuesOf(item).includes(selected),
+  };
 }
 
 /**

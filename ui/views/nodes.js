@@ -2,13 +2,13 @@
 
 import { SHARED_NODE, VERSION_KEY, groupName, isWithoutGossip, nodeAddress, nodeProperty } from '../api/fleet.js';
 import { queryCoordinates } from '../api/queries.js';
-import { copyButton, filterLinks, searchField } from '../components/controls.js';
+import { copyButton, searchField, valueFilter } from '../components/controls.js';
 import { mutedParagraph, mutedText, nodeName, rowLink, section, textLink } from '../components/elements.js';
 import { latencyMap, roundTripMs } from '../components/latency-map.js';
 import { compareStatus, nodeStatuses, statusCounts, statusFilter, statusIcon } from '../components/status.js';
 import { byText, dataTable } from '../components/table.js';
 import { html } from '../dom.js';
-import { compareNames, hostNameOf } from '../format.js';
+import { hostNameOf } from '../format.js';
 import { omitMiddle } from '../names.js';
 import { pageUrl, queryParameter } from '../router.js';
 import { searchIn } from '../search.js';
@@ -55,18 +55,18 @@ export function nodesView() {
   const groupValue = queryParameter('value');
   const valueOf = nodeProperty(group);
   const nodes = nodeRows(origin, coordinates).filter((node) => !group || valueOf(node) === groupValue);
-  const version = queryParameter('version');
+  const version = valueFilter('version', nodes, (node) => [node.version]);
   const found = searchIn(nodes, (node) => [
     node.Node,
     node.Address,
     ...Object.entries(node.Meta ?? {}).map(([key, value]) => `${key}=${value}`),
   ]);
-  const { links, matches } = statusFilter(found.filter((node) => !version || node.version === version));
+  const { links, matches } = statusFilter(found.filter(version.accepts));
   const table = dataTable('nodes', matches, COLUMNS);
   return [
     html('h1', 'Nodes'),
     group && mutedParagraph(`By ${group}: ${groupName(group, groupValue)}. `, textLink(pageUrl('nodes'), 'Show all')),
-    html('div.bar', searchField('Name, address or meta'), links, versionFilter(nodes, version)),
+    html('div.bar', searchField('Name, address or meta'), links, version.links),
     coordinates.size >= MIN_NODES_FOR_MAP ? html('div.split', html('div', table), map(origin, coordinates)) : table,
   ];
 }
@@ -106,19 +106,6 @@ function nameCell(node) {
     name === SHARED_NODE && [' ', html('span.tag', 'shared port')],
     hostName && html('div', mutedText(hostName)),
   ];
-}
-
-/**
- * @param {NodeRow[]} nodes
- * @param {string} selected
- */
-function versionFilter(nodes, selected) {
-  const options = [...Map.groupBy(nodes, (node) => node.version)]
-    .filter(([version]) => version)
-    .sort(([left], [right]) => compareNames(right, left))
-    .map(([version, members]) => ({ value: version, label: `${version} (${members.length})` }));
-  const isUseful = options.length > 1 || selected !== '';
-  return isUseful && filterLinks('version', [{ value: '', label: 'Any version' }, ...options], selected);
 }
 
 /**

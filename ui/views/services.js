@@ -1,7 +1,7 @@
 // The list of services, filtered by text, health, kind and source.
 
 import { queryMaintenance } from '../api/maintenance.js';
-import { filterChip, filterLinks, searchField } from '../components/controls.js';
+import { filterChip, searchField, valueFilter } from '../components/controls.js';
 import { mutedText, nodeName, rowLink, textLink } from '../components/elements.js';
 import {
   allServices,
@@ -15,18 +15,18 @@ import { countTags, searchTerms, tagLinks } from '../components/instance-table.j
 import { callerBadge, historyStrip, worstStatus } from '../components/status.js';
 import { byText, dataTable } from '../components/table.js';
 import { html } from '../dom.js';
-import { AGENT_CHECK, checkTitle, compareNames, excerpt } from '../format.js';
+import { AGENT_CHECK, checkTitle, excerpt } from '../format.js';
 import { instanceUrl, pageUrl, queryParameter } from '../router.js';
 import { hasSelectedTag, searchIn } from '../search.js';
 import { isCurrent } from '../store.js';
 
-/** @import { Check, Instance } from '../api/types.js' */
+/** @import { Check } from '../api/types.js' */
 /** @import { Service } from '../components/health.js' */
 
 export function servicesView() {
   const services = allServices();
-  const kind = propertyFilter('kind', services, (instance) => instance.Kind || 'service');
-  const source = propertyFilter('source', services, (instance) => instance.Source || 'none');
+  const kind = valueFilter('kind', services, ({ instances }) => instances.map((one) => one.Kind || 'service'));
+  const source = valueFilter('source', services, ({ instances }) => instances.map((one) => one.Source || 'none'));
   const selected = services
     .filter(kind.accepts)
     .filter(source.accepts)
@@ -69,25 +69,6 @@ export function servicesView() {
     (kind.links || source.links) && html('div.bar', kind.links, source.links),
     table,
   ];
-}
-
-/**
- * Selects the services with an instance that has the value of a query parameter. Has links only if there is a choice.
- * @param {string} parameter
- * @param {Service[]} services
- * @param {(instance: Instance) => string} valueOf
- */
-function propertyFilter(parameter, services, valueOf) {
-  const selected = queryParameter(parameter);
-  const values = services.flatMap((service) => [...new Set(service.instances.map(valueOf))]);
-  const options = [...Map.groupBy(values, (value) => value)]
-    .sort(([left], [right]) => compareNames(left, right))
-    .map(([value, members]) => ({ value, label: `${value} (${members.length})` }));
-  const isUseful = options.length > 1 || selected !== '';
-  return {
-    links: isUseful && filterLinks(parameter, [{ value: '', label: `Any ${parameter}` }, ...options], selected),
-    accepts: (/** @type {Service} */ service) => !selected || service.instances.map(valueOf).includes(selected),
-  };
 }
 
 /** @param {Service} service */
