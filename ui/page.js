@@ -26,7 +26,7 @@ import {
   renderImmediately,
   scheduleRender,
 } from './router.js';
-import { actualTroubles, agent, isRemote, outage, store } from './store.js';
+import { actualTroubles, agent, isRemote, isTokenInvalid, outage, store } from './store.js';
 import { accessView } from './views/access.js';
 import { aclObjectView } from './views/acl-object.js';
 import { changesView } from './views/changes.js';
@@ -112,8 +112,7 @@ function currentView() {
 
 function render() {
   renderFrame();
-  const hasLostToken = outage() === 'forbidden' && !store.streamRefusal && isEditing();
-  patch('main', draftsNote(), hasLostToken && signInNote(), currentView());
+  patch('main', draftsNote(), isTokenInvalid() && isEditing() && signInNote(), currentView());
 }
 
 /**

@@ -141,6 +141,11 @@ export function outage() {
   return Date.now() - store.lastHeartbeat > STALE_AFTER_MS ? 'stale' : undefined;
 }
 
+/** Whether the token has expired, was deleted or was mistyped. */
+export function isTokenInvalid() {
+  return store.connection === 'forbidden' && !store.streamRefusal;
+}
+
 /** @param {string} name */
 export function hasCondition(name) {
   return store.troubles.some((trouble) => trouble.Condition === name);

@@ -1,7 +1,7 @@
 // What this tab's token may do, so that a control is disabled before it is tried. The agent still authorizes every request.
 
 import { scheduleRender } from '../router.js';
-import { agent, isLive, isRemote, outage, store } from '../store.js';
+import { agent, isLive, isRemote, isTokenInvalid, outage, store } from '../store.js';
 import { isAclDenial, isFiltered, noteRefusal, request } from './client.js';
 import { versionOf } from './queries.js';
 import { TOKEN_EVENT, aclToken } from './token.js';
@@ -54,7 +54,7 @@ export function isAllowed(access, resource, segment = '') {
   if (!agent.aclEnabled) {
     return true;
   }
-  if (store.connection === 'forbidden' && !store.streamRefusal) {
+  if (isTokenInvalid()) {
     return false;
   }
   // The agent decides by the rules for its own datacenter, which may differ. So the request itself must tell.

@@ -104,7 +104,7 @@ export function showToast(message, undo) {
     hideToast();
     undo?.();
   };
-  patch('said', message, undo && html('button', { click }, 'Undo'));
+  patch('said', message, undo && button('Undo', click));
   clearTimeout(toastTimer);
   toastTimer = setTimeout(hideToast, undo ? UNDO_MS : TOAST_MS);
 }
@@ -115,7 +115,7 @@ export function showToast(message, undo) {
  */
 export function showError(message) {
   clearTimeout(toastTimer);
-  patch('said', message, html('button', { click: hideToast }, 'Close'));
+  patch('said', message, button('Close', hideToast));
 }
 
 function hideToast() {
@@ -157,11 +157,7 @@ export async function copyToClipboard(text, description = excerpt(text)) {
 
 /** @param {string} text */
 export function copyButton(text, shown = text) {
-  return html(
-    'button.copy',
-    { type: 'button', title: `Copy ${text}`, label: `Copy ${shown}`, click: () => copyToClipboard(text) },
-    shown,
-  );
+  return button(shown, () => copyToClipboard(text), { class: 'copy', title: `Copy ${text}`, label: `Copy ${shown}` });
 }
 
 /**
@@ -174,6 +170,15 @@ export function formField(label, control) {
 }
 
 /**
+ * @param {string} label
+ * @param {() => unknown} click
+ * @param {Attributes} [attributes]
+ */
+export function button(label, click, attributes) {
+  return html('button', { type: 'button', click, ...attributes }, label);
+}
+
+/**
  * @param {Permission} permission
  * @param {string} label
  * @param {Attributes} attributes
@@ -183,11 +188,12 @@ export function writeButton({ allowed, reason }, label, attributes) {
 }
 
 /**
- * Says why the write controls beside it are disabled, if they are.
+ * A row of controls, with the reason why those that write are disabled, if they are.
  * @param {Permission} permission
+ * @param {Content[]} controls
  */
-export function disabledReason({ reason }) {
-  return reason && html('span.reason', reason);
+export function actionBar({ reason }, ...controls) {
+  return html('div.bar', controls, reason && html('span.reason', reason));
 }
 
 /**

@@ -4,6 +4,7 @@ import { queryDatacenters } from '../api/datacenters.js';
 import { html, inputValue } from '../dom.js';
 import { BASE_PATH, currentPath } from '../router.js';
 import { agent, datacenter, store } from '../store.js';
+import { button } from './controls.js';
 import { mutedParagraph } from './elements.js';
 
 /** The datacenter's name, or a selector if there are several. */
@@ -35,7 +36,7 @@ export function unreachableView() {
     html(
       'div.bar',
       mutedParagraph('Its data appears as soon as it responds.'),
-      html('button', { click: () => switchTo(agent.datacenter) }, `Show ${agent.datacenter}`),
+      button(`Show ${agent.datacenter}`, () => switchTo(agent.datacenter)),
     ),
   ];
 }

@@ -7,7 +7,7 @@ import { closeDraft, currentDraft, editsOf, isModified, otherDrafts, rebase, rec
 import { capitalize } from '../format.js';
 import { InputError } from '../parse.js';
 import { navigate, renderImmediately, scheduleRender } from '../router.js';
-import { confirmButton, disabledReason, inputField, showToast, writeButton } from './controls.js';
+import { actionBar, button, confirmButton, inputField, showToast, writeButton } from './controls.js';
 import { overflowNote, textLink } from './elements.js';
 
 /** @import { ApiResponse } from '../api/client.js' */
@@ -74,17 +74,16 @@ export function editorForm(editor, draft, { permission, fields, actions }) {
     draft.error && html('p.note.error', { role: 'alert' }, draft.error),
     draft.warning &&
       html('p.note', { role: 'alert' }, draft.warning, ' ', writeButton(permission, 'Save anyway', { click: accept })),
-    html(
-      'div.bar',
+    actionBar(
+      permission,
       writeButton({ ...permission, allowed: canSave }, draft.saving ? 'Saving…' : 'Save', {
         type: 'submit',
         class: 'main',
       }),
       isModified(draft)
         ? confirmButton(ALWAYS, { label: 'Cancel', confirmation: 'Yes, discard my edit', action: cancel })
-        : writeButton(ALWAYS, 'Cancel', { click: cancel }),
+        : button('Cancel', cancel),
       actions,
-      disabledReason(permission),
     ),
   );
 }
@@ -203,7 +202,7 @@ function conflictNote({ noun, describe }, draft) {
     draft.original ? `Another client has ${stored ? 'changed' : 'deleted'} this ${noun}.` : `This ${noun} exists.`,
     ' Your edit is not saved.',
     changes.map(([name, text]) => [html('p.reason', `${name}, as stored now:`), textDiff(baseline[name], text ?? '')]),
-    html('p', writeButton(ALWAYS, 'Keep my edit', { click: keep })),
+    html('p', button('Keep my edit', keep)),
   );
 }
 
@@ -225,13 +224,8 @@ export function textDiff(before, after) {
 export function draftsNote() {
   const items = otherDrafts().map((draft) => {
     const action = () => closeDraft(draft);
-    const button = confirmButton(ALWAYS, {
-      label: 'Discard',
-      confirmation: 'Yes, discard it',
-      subject: draft.url,
-      action,
-    });
-    return html('span', textLink(draft.url, draft.title()), ' ', button);
+    const plan = { label: 'Discard', confirmation: 'Yes, discard it', subject: draft.url, action };
+    return html('span', textLink(draft.url, draft.title()), ' ', confirmButton(ALWAYS, plan));
   });
   return items.length > 0 && html('div.note.bar.drafts', 'Not saved yet: ', items);
 }
@@ -272,6 +266,20 @@ export function boundTextarea(values, name, original, attributes) {
   };
   const rows = Math.max(MIN_ROWS, Math.min(splitLines(text).length + 1, MAX_ROWS));
   return html('textarea', { name, rows, spellcheck: 'false', input, ...attributes }, text);
+}
+
+/**
+ * A button that changes the rows of a draft in place.
+ * @param {string} label
+ * @param {() => unknown} change
+ * @param {Attributes} [attributes]
+ */
+export function rowButton(label, change, attributes) {
+  const click = () => {
+    change();
+    renderImmediately();
+  };
+  return button(label, click, attributes);
 }
 
 /**

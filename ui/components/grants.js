@@ -6,7 +6,8 @@ import { isEqual } from '../drafts.js';
 import { parseDatacenter, parseDatacenters, parseName } from '../parse.js';
 import { pageUrl, renderImmediately } from '../router.js';
 import { datacenter as shownDatacenter } from '../store.js';
-import { boundInput } from './editor.js';
+import { button } from './controls.js';
+import { boundInput, rowButton } from './editor.js';
 
 /** @import { AclKind } from '../api/acl.js' */
 /** @import { AclObject, Grant } from '../api/types.js' */
@@ -150,40 +151,27 @@ export function grantEditor(kind, rows) {
     document.querySelector('.grant:last-child')?.querySelector('input')?.focus();
   };
   const types = GRANT_TYPES.filter((type) => kind === 'token' || type.field !== 'Roles');
-  const buttons = types.map((type) => html('button', { type: 'button', click: () => add(type) }, `Add ${type.label}`));
+  const buttons = types.map((type) => button(`Add ${type.label}`, () => add(type)));
   const suggestions = types.map((type) => {
     const options = type.suggestions?.().map((value) => html('option', { value }));
     return html('datalist', { id: type.field }, options);
   });
-  return html(
-    'fieldset',
-    html('legend', 'Permissions'),
-    html(
-      'div',
-      rows.map((row) => rowEditor(row, rows)),
-    ),
-    html('div.bar', buttons),
-    suggestions,
-  );
+  const lines = html('div', rows.map(rowEditor));
+  return html('fieldset', html('legend', 'Permissions'), lines, html('div.bar', buttons), suggestions);
 }
 
 /**
  * @param {GrantRow} row
+ * @param {number} position
  * @param {GrantRow[]} rows
  */
-function rowEditor(row, rows) {
+function rowEditor(row, position, rows) {
   const type = typeOf(row);
   const inputs = type.inputs.map((label, index) =>
     boundInput(row.values, index, label, { placeholder: label, list: index === 0 && type.suggestions && type.field }),
   );
-  const remove = () => {
-    rows.splice(rows.indexOf(row), 1);
-    renderImmediately();
-  };
-  const button = html(
-    'button',
-    { type: 'button', label: `Remove ${type.label} ${row.values[0]}`, click: remove },
-    'Remove',
-  );
-  return html('div.grant', html('span.kind', type.label), inputs, button);
+  const remove = rowButton('Remove', () => rows.splice(position, 1), {
+    label: `Remove ${type.label} ${row.values[0]}`,
+  });
+  return html('div.grant', html('span.kind', type.label), inputs, remove);
 }

@@ -6,11 +6,11 @@ import { html } from '../dom.js';
 import { closeDraft, isEqual, openDraft, rebase } from '../drafts.js';
 import { listNames } from '../format.js';
 import { InputError, isBlank, parseName, splitNames } from '../parse.js';
-import { navigate, pageUrl, renderImmediately } from '../router.js';
+import { navigate, pageUrl } from '../router.js';
 import { allInstances } from '../store.js';
 import { describeConditions } from './conditions.js';
 import { formField, planButton, reportWrite } from './controls.js';
-import { boundInput, boundSelect, editorForm } from './editor.js';
+import { boundInput, boundSelect, editorForm, rowButton } from './editor.js';
 import { mutedParagraph, mutedText } from './elements.js';
 import { JWT_NOTE, requiresJwt } from './intention-table.js';
 
@@ -101,34 +101,22 @@ function serviceNames() {
 
 /** @param {Row[]} rows */
 function permissionEditor(rows) {
-  const add = () => {
-    rows.push(toRow({ Action: 'allow' }));
-    renderImmediately();
-  };
+  const add = rowButton('Add permission', () => rows.push(toRow({ Action: 'allow' })));
   return html(
     'fieldset',
     html('legend', 'Permissions'),
     mutedParagraph('The first that matches a request decides. The default policy decides about all others.'),
-    html(
-      'div',
-      rows.map((row) => rowEditor(row, rows)),
-    ),
-    html('div.bar', html('button', { type: 'button', click: add }, 'Add permission')),
+    html('div', rows.map(rowEditor)),
+    html('div.bar', add),
   );
 }
 
 /**
  * @param {Row} row
+ * @param {number} position
  * @param {Row[]} rows
  */
-function rowEditor(row, rows) {
-  const position = rows.indexOf(row);
-  /** @param {Row[]} replacement Of the row and the one before it. */
-  const replace = (replacement) => {
-    rows.splice(Math.max(0, position - 1), position ? 2 : 1, ...replacement);
-    renderImmediately();
-  };
-  const before = position ? [rows[position - 1]] : [];
+function rowEditor(row, position, rows) {
   const headers = describeConditions({ Header: row.original.HTTP?.Header });
   return html(
     'div.grant.wrapping',
@@ -136,8 +124,8 @@ function rowEditor(row, rows) {
     boundSelect(row, 'pathField', 'Comparison of the path', PATH_FIELDS),
     boundInput(row, 'path', 'Path', { placeholder: ANY_PATH }),
     boundInput(row, 'methods', 'Methods', { placeholder: ANY_METHOD }),
-    html('button', { type: 'button', disabled: !position, click: () => replace([row, ...before]) }, 'Move up'),
-    html('button', { type: 'button', click: () => replace(before) }, 'Remove'),
+    rowButton('Move up', () => rows.splice(position - 1, 2, row, rows[position - 1]), { disabled: !position }),
+    rowButton('Remove', () => rows.splice(position, 1)),
     headers && mutedText(`and ${headers}`),
     requiresJwt(row.original) && mutedText(`Denies: ${JWT_NOTE}.`),
   );

@@ -8,7 +8,7 @@ import { closeDraft, openDraft } from '../drafts.js';
 import { shellQuote } from '../format.js';
 import { InputError, parseDuration } from '../parse.js';
 import { agent, isRemote, SERVERS_SERVICE } from '../store.js';
-import { confirmButton, copyButton, disabledReason, formField, reportWrite, showError } from './controls.js';
+import { actionBar, confirmButton, copyButton, formField, reportWrite, showError } from './controls.js';
 import { boundInput } from './editor.js';
 import { mutedParagraph, nodeName, resourceLink, section } from './elements.js';
 
@@ -96,12 +96,8 @@ function commandHint({ node, serviceId }, inMaintenance) {
  */
 function endButton(target, permission) {
   const action = async () => reportWrite(await endMaintenance(target), 'Maintenance ended.');
-  const button = confirmButton(permission, {
-    label: 'End maintenance',
-    confirmation: 'Yes, return to service',
-    action,
-  });
-  return html('div.bar', button, disabledReason(permission));
+  const plan = { label: 'End maintenance', confirmation: 'Yes, return to service', action };
+  return actionBar(permission, confirmButton(permission, plan));
 }
 
 /**
@@ -124,11 +120,7 @@ function drainForm(target, permission) {
       `A drain removes ${target.serviceId ? 'the instance' : 'all its instances'} from DNS and discovery.`,
     ),
     fields,
-    html(
-      'div.bar',
-      confirmButton(permission, { label: 'Drain', confirmation: 'Yes, drain it', action }),
-      disabledReason(permission),
-    ),
+    actionBar(permission, confirmButton(permission, { label: 'Drain', confirmation: 'Yes, drain it', action })),
   );
 }
 

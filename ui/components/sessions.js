@@ -3,9 +3,10 @@
 import { isFiltered, request } from '../api/client.js';
 import { fetchFolder } from '../api/kv.js';
 import { writePermission } from '../api/permissions.js';
+import { html } from '../dom.js';
 import { listNames, pluralize } from '../format.js';
 import { mayBeHidden } from '../store.js';
-import { disabledReason, planButton, reportWrite } from './controls.js';
+import { planButton, reportWrite } from './controls.js';
 
 /** @import { KeyEntry, Session } from '../api/types.js' */
 
@@ -20,7 +21,10 @@ export function endSessionButton(session, knownLocks = []) {
     effects: await describeEnd([session], knownLocks),
     action: async () => reportWrite(await request('PUT', `/v1/session/destroy/${session.ID}`), 'Session ended.'),
   });
-  return [planButton(permission, { label: 'End session', subject: session.ID, plan }), disabledReason(permission)];
+  return [
+    planButton(permission, { label: 'End session', subject: session.ID, plan }),
+    permission.reason && html('span.reason', permission.reason),
+  ];
 }
 
 /**

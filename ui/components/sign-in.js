@@ -7,7 +7,7 @@ import { capitalize } from '../format.js';
 import { BASE_PATH, currentPath, currentQuery, navigate, pageUrl, withQuery } from '../router.js';
 import { mayBeHidden, store } from '../store.js';
 import { changesUrl } from './change-list.js';
-import { inputField } from './controls.js';
+import { button, inputField } from './controls.js';
 import { mutedParagraph, textLink } from './elements.js';
 
 /** The token form, from which the user returns to the current view. */
@@ -64,8 +64,7 @@ export function tokenForm() {
     { submit },
     inputField('Secret ID of a token', { id: 'token', type: 'password', required: true }),
     html('button.main', 'Use token'),
-    aclToken &&
-      html('button', { type: 'button', click: () => discardDrafts() && signOut(pageUrl('access')) }, 'Sign out'),
+    aclToken && button('Sign out', () => discardDrafts() && signOut(pageUrl('access'))),
   );
 }
 

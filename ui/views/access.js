@@ -3,7 +3,7 @@
 import { ACL_KINDS, PLURALS, idOf, nameOf, queryAclObjects, queryInvitations, queryOwnToken } from '../api/acl.js';
 import { isAllowed, writePermission } from '../api/permissions.js';
 import { aclToken } from '../api/token.js';
-import { copyButton, disabledReason, searchField, writeButton } from '../components/controls.js';
+import { actionBar, copyButton, searchField, writeButton } from '../components/controls.js';
 import { commandNote, loadingPlaceholder, mutedParagraph, mutedText, rowLink } from '../components/elements.js';
 import { grantTags, grantsOf } from '../components/grants.js';
 import { tokenForm } from '../components/sign-in.js';
@@ -12,7 +12,7 @@ import { html } from '../dom.js';
 import { capitalize, formatClockTime, pluralize } from '../format.js';
 import { navigate, pageUrl, queryParameter, urlWithParameter, withQuery } from '../router.js';
 import { searchIn } from '../search.js';
-import { currentRefusal, store } from '../store.js';
+import { currentRefusal, isTokenInvalid } from '../store.js';
 
 /** @import { AclKind } from '../api/acl.js' */
 /** @import { AclObject, Invitation } from '../api/types.js' */
@@ -65,7 +65,7 @@ function identity() {
   if (!aclToken) {
     return 'This tab has no token. A token is stored until the tab closes.';
   }
-  const ownToken = store.connection === 'forbidden' && !store.streamRefusal ? null : queryOwnToken();
+  const ownToken = isTokenInvalid() ? null : queryOwnToken();
   if (ownToken === null && currentRefusal()) {
     return 'The token of this tab could not be checked.';
   }
@@ -101,12 +101,11 @@ function objectList(kind) {
   const permission = writePermission('acl');
   const create = () => navigate(pageUrl('access', kind, 'create'));
   return [
-    html(
-      'div.bar',
+    actionBar(
+      permission,
       searchField(kind === 'policy' ? 'Name, description or ID' : 'Name, description, ID or permission'),
       usedId && html('a.tag', { href: urlWithParameter('uses', '') }, `Linked to ${usedId.slice(0, 8)} ×`),
       writeButton(permission, `New ${kind}`, { click: create }),
-      disabledReason(permission),
     ),
     dataTable(PLURALS[kind], matches, columnsOf(kind)),
   ];

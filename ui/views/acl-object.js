@@ -14,10 +14,11 @@ import { denied, isAllowed, writePermission } from '../api/permissions.js';
 import { aclToken } from '../api/token.js';
 import { aclEditor } from '../components/acl-editor.js';
 import {
+  actionBar,
+  button,
   confirmButton,
   copyButton,
   copyToClipboard,
-  disabledReason,
   reportWrite,
   writeButton,
 } from '../components/controls.js';
@@ -149,8 +150,8 @@ function secret(secretId) {
   return html(
     'span.secret',
     isRevealed && html('code', secretId),
-    html('button', { click: toggle }, isRevealed ? 'Hide secret' : 'Show secret'),
-    html('button', { click: () => copyToClipboard(secretId, 'the secret') }, 'Copy secret'),
+    button(isRevealed ? 'Hide secret' : 'Show secret', toggle),
+    button('Copy secret', () => copyToClipboard(secretId, 'the secret')),
   );
 }
 
@@ -184,10 +185,9 @@ function actions(kind, object) {
       navigate(pageUrl('access', PLURALS[kind]), { replace: true });
     }
   };
-  return html(
-    'div.bar',
+  return actionBar(
+    mayDelete,
     writeButton(mayEdit, 'Edit', { id: 'edit', click: () => navigate(urlWithParameter('edit', 'true')) }),
     confirmButton(mayDelete, { label: 'Delete', confirmation: `Yes, delete this ${kind}`, action }),
-    disabledReason(mayDelete),
   );
 }

@@ -5,7 +5,7 @@ import { MEMBER_ALIVE, queryAgents } from '../api/fleet.js';
 import { writePermission } from '../api/permissions.js';
 import { queryChanges } from '../api/queries.js';
 import { changeList } from '../components/change-list.js';
-import { confirmButton, disabledReason, reportWrite } from '../components/controls.js';
+import { actionBar, confirmButton, reportWrite } from '../components/controls.js';
 import { elapsedTime, mutedParagraph, nodeName, rowLink, section } from '../components/elements.js';
 import { isTroubleCurrent, serverStatus } from '../components/status.js';
 import { upkeep } from '../components/upkeep.js';
@@ -35,11 +35,7 @@ export function clusterView() {
   return [
     html('h1', headline(servers)),
     html('div.facts', statistics(servers, members, changes)),
-    section(
-      'Replication lag',
-      lagChart(servers),
-      leader && servers.length > 1 && !outage() && html('div.bar', transferButton(servers)),
-    ),
+    section('Replication lag', lagChart(servers), leader && servers.length > 1 && !outage() && transferButton(servers)),
     upkeep(members),
     section('Server changes', changeList(changes)),
   ];
@@ -151,7 +147,7 @@ function lagLabel(server) {
 function transferButton(servers) {
   const successor = servers.find((server) => server.State === 'follows' && server.Voter && isHealthy(server));
   if (!successor) {
-    return mutedParagraph('Leadership cannot be transferred: no other voter is healthy.');
+    return html('p.bar.quiet', 'Leadership cannot be transferred: no other voter is healthy.');
   }
   const permission = writePermission('operator');
   const action = async () => {
@@ -159,8 +155,8 @@ function transferButton(servers) {
     reportWrite(response, `Transferring leadership to ${successor.Node}.`);
   };
   const label = `Transfer leadership to ${shortNodeName(successor.Node)}`;
-  return [
+  return actionBar(
+    permission,
     confirmButton(permission, { label, confirmation: 'Yes, pause writes for a second', action }),
-    disabledReason(permission),
-  ];
+  );
 }

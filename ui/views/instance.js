@@ -4,7 +4,7 @@ import { isFiltered, request } from '../api/client.js';
 import { writePermission } from '../api/permissions.js';
 import { queryNode } from '../api/queries.js';
 import { checkList } from '../components/checks.js';
-import { copyButton, disabledReason, planButton, reportWrite } from '../components/controls.js';
+import { actionBar, copyButton, planButton, reportWrite } from '../components/controls.js';
 import {
   breadcrumbs,
   elapsedTime,
@@ -79,7 +79,7 @@ function deregistrationSection({ Service, Node, ID }, checks) {
   return section(
     'Deregistration',
     mutedParagraph(describeDeregistration(Node, checks)),
-    html('div.bar', planButton(permission, { label: 'Deregister', plan }), disabledReason(permission)),
+    actionBar(permission, planButton(permission, { label: 'Deregister', plan })),
   );
 }
 

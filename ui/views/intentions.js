@@ -2,7 +2,7 @@
 
 import { findIntention, queryIntentions } from '../api/mesh.js';
 import { livePermission } from '../api/permissions.js';
-import { disabledReason, searchField, writeButton } from '../components/controls.js';
+import { actionBar, searchField, writeButton } from '../components/controls.js';
 import { breadcrumbs, loadingPlaceholder, mutedParagraph } from '../components/elements.js';
 import { intentionEditor } from '../components/intention-editor.js';
 import { INTENTION_COLUMNS } from '../components/intention-table.js';
@@ -25,11 +25,10 @@ function listView() {
     breadcrumbs([pageUrl('services'), 'Services']),
     html('h1', 'Intentions'),
     mutedParagraph('Which services of the mesh may connect. Of those that match, the highest precedence decides.'),
-    html(
-      'div.bar',
+    actionBar(
+      permission,
       searchField('Service or description'),
       writeButton(permission, 'New intention', { click: () => navigate(pageUrl('intentions', 'create')) }),
-      disabledReason(permission),
     ),
     dataTable('intentions', matches, INTENTION_COLUMNS),
   ];

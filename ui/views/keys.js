@@ -14,8 +14,9 @@ import {
 import { writePermission } from '../api/permissions.js';
 import { queryChanges, querySession } from '../api/queries.js';
 import {
+  actionBar,
+  button,
   copyToClipboard,
-  disabledReason,
   planButton,
   reportWrite,
   searchField,
@@ -113,16 +114,15 @@ function keyDetails(entry) {
     mutedParagraph(changedAt ? ['Changed ', elapsedTime(changedAt), ' ago'] : `Changed at index ${entry.ModifyIndex}`),
     entry.Session && lockNote(entry, entry.Session),
     text === null ? mutedParagraph(`${decodeBytes(entry.Value).length} bytes of binary data`) : html('pre.value', text),
-    html(
-      'div.bar',
+    actionBar(
+      permission,
       text !== null && [
         writeButton(permission, 'Edit', { id: 'edit', click: () => startEditing(entry) }),
-        html('button', { click: () => copyToClipboard(text) }, 'Copy'),
+        button('Copy', () => copyToClipboard(text)),
       ],
-      html('button', { click: () => download(entry) }, 'Download'),
+      button('Download', () => download(entry)),
       uploadButton(permission, () => openKeyDraft(entry.Key, entry)),
       planButton(permission, { label: 'Delete', plan: () => planDeletion([entry], 'it') }),
-      disabledReason(permission),
     ),
   ];
 }
@@ -151,8 +151,7 @@ function lockNote(entry, sessionId) {
 /** @param {string} folder */
 function folderDeletion(folder) {
   const permission = writePermission('key', folder);
-  const button = planButton(permission, { label: 'Delete all', plan: () => planFolderDeletion(folder) });
-  return html('div.bar', button, disabledReason(permission));
+  return actionBar(permission, planButton(permission, { label: 'Delete all', plan: () => planFolderDeletion(folder) }));
 }
 
 /**
