@@ -17,7 +17,7 @@ const handlersByElement = new WeakMap();
 
 /**
  * Builds an HTML element.
- * @param {string} selector A tag name and classes, such as `p.quiet.gap`.
+ * @param {string} selector A tag name and classes, such as `p.note.error`.
  * @param {[(Attributes | Content)?, ...Content[]]} content
  */
 export function html(selector, ...content) {
