@@ -79,7 +79,7 @@ function statistics(servers, members, changes) {
   if (outage() === 'leaderless') {
     const silent = servers.filter((server) => server.State === 'silent');
     return [
-      statistic(`${silent.length} of ${servers.length}`, 'servers are unreachable'),
+      statistic(`${silent.length} of ${servers.length}`, 'servers are known to be unreachable'),
       Boolean(cluster.Missing) && statistic(cluster.Missing, 'more needed for a quorum'),
       statistic(elapsedTime(cluster.LeaderlessSince), 'without a leader'),
     ];
