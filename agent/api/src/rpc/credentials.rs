@@ -4,11 +4,15 @@
 //! status 401 and a challenge, and the agent repeats the request with its [`Credentials`] in that header.
 
 use super::{decode, encode};
+use crate::acl::digest;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use lictor_catalog::model::Secret;
+use lictor_catalog::model::{Secret, Token};
+use lictor_catalog::store::Acl;
+use lictor_consensus::EngineId;
 use lictor_gossip::{Key, KeyProof, SealedKeys};
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 use std::time::Duration;
 use uuid::Uuid;
 
@@ -43,12 +47,36 @@ impl Credentials {
     }
 }
 
-/// The server in the greeting asks the leader to add it.
+/// The server in the greeting asks the leader to add it. It sends no token, since anyone can pose as a server in gossip
+/// that has no key.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct AdmissionRequest {
-    pub token: Secret,
     /// Its log store, since others can copy its name and ID from gossip.
-    pub engine: lictor_consensus::EngineId,
+    pub engine: EngineId,
+    /// For each of its tokens, the digest of the secret and a proof that holds only for this log store.
+    tokens: Vec<([u8; 32], KeyProof)>,
+}
+
+impl AdmissionRequest {
+    pub fn new(engine: EngineId, secrets: &[&Secret]) -> Self {
+        let prove = |secret: &&Secret| (digest(secret.reveal()), key_of(secret).prove(challenge_of(engine)));
+        Self { engine, tokens: secrets.iter().filter(|secret| !secret.reveal().is_empty()).map(prove).collect() }
+    }
+
+    /// The tokens whose secrets the server has proved.
+    pub fn tokens<'a>(&'a self, acl: &'a Acl) -> impl Iterator<Item = &'a Arc<Token>> {
+        self.tokens.iter().filter_map(|(digest, proof)| {
+            acl.token_by(digest).filter(|token| key_of(&token.secret).verifies(challenge_of(self.engine), proof))
+        })
+    }
+}
+
+fn key_of(secret: &Secret) -> Key {
+    secret.reveal().as_bytes().to_vec().into()
+}
+
+fn challenge_of(engine: EngineId) -> Uuid {
+    Uuid::from_u128(engine.0.into())
 }
 
 /// An agent without gossip waits until the servers' gossip keys differ from its own.

@@ -152,9 +152,14 @@ impl PeerConnection {
         }
     }
 
+    /// Whether the certificate is bound to a token.
+    pub(super) const fn is_enrolled(&self) -> bool {
+        matches!(&self.peer, Peer::Agent(agent) if agent.token.is_some())
+    }
+
     /// Whether [`Self::check_again`] may ever fail.
     pub fn is_revocable<H: Host>(&self, host: &H) -> bool {
-        matches!(&self.peer, Peer::Agent(agent) if agent.token.is_some()) || !self.has_lasting_credential(host)
+        self.is_enrolled() || !self.has_lasting_credential(host)
     }
 
     /// For a connection that stays open, whose streams may outlast what has admitted them.

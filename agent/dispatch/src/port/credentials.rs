@@ -170,8 +170,9 @@ fn refuse<H: ClusterMember>(host: &H, error: PortError, caller: Option<&str>) ->
 pub(super) async fn admit_server<H: Host>(
     host: &H,
     connection: &PeerConnection,
-    AdmissionRequest { token, engine }: AdmissionRequest,
+    request: AdmissionRequest,
 ) -> Result<(), PortError> {
+    let engine = request.engine;
     let view = host.view();
     let hello = connection.hello().ok_or(PortError::NoHello)?;
     if !view.leading {
@@ -185,8 +186,9 @@ pub(super) async fn admit_server<H: Host>(
         return Err(Unserved::NotCaughtUp.into());
     }
 
-    let token = token.reveal();
-    let has_token = is_token(host, &view, token) && authorize_node_write(host, &view, token, &hello.name).is_ok();
+    let may_write_node =
+        |secret| is_token(host, &view, secret) && authorize_node_write(host, &view, secret, &hello.name).is_ok();
+    let has_token = request.tokens(view.store.acl()).any(|token| may_write_node(token.secret.reveal()));
     let is_needed = view.store.feature_level() >= CREDENTIALS_LEVEL && host.facts().config.admits_servers_by_token();
     if is_needed && !has_token && connection.security != Security::ServerName {
         return Err(PortError::NoServerToken(hello.name.clone()));

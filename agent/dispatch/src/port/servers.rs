@@ -12,7 +12,7 @@ pub(super) fn list<H: ClusterMember>(host: &H, caller: &PeerConnection) -> Resul
         cluster: Lineage::of(host.cluster().ok_or(Unserved::NotCaughtUp)?),
         feature_level: caught_up(host.view())?.store.feature_level(),
         // The last server of a lost cluster must not take agents back from its successor.
-        has_enrolled_caller: caller.is_revocable() && !host.view().is_outdated(host.now()),
+        has_enrolled_caller: caller.is_enrolled() && !host.view().is_outdated(host.now()),
         servers: gossip::server_members(&host.local()).map(LiveServer::from).collect(),
         size: servers::timing(host).members(),
     })

@@ -53,7 +53,8 @@ async fn send_admission<H: Host>(host: &H) -> Option<String> {
         servers::gossip::server_members(&local).partition(|member| member.id == host.facts().node_id);
     let engine = ServerTags::of(own.first()?)?.engine?;
     let token = host.resolver().tokens().for_agent().clone();
-    let request = EncodedRequest(ADMISSION, rpc::encode(&AdmissionRequest { token, engine }));
+    let request = AdmissionRequest::new(engine, &[&token, &host.resolver().config().initial_management]);
+    let request = EncodedRequest(ADMISSION, rpc::encode(&request));
 
     let established = others.into_iter().filter_map(ServerTags::of).filter(|tags| tags.cluster.is_some());
     let links = Vec::from_iter(established.map(|tags| Link::background(host, tags.rpc)));

@@ -193,5 +193,5 @@ pub(crate) fn delete(matches: &ArgMatches, environment: &Environment) -> Result<
     let accessor = by_id(&client, &start)?;
     let path = format!("{TOKEN}/{accessor}");
     let output = delete_row(&client, &path, "token", &accessor)?;
-    Ok(Output { stderr: note, ..output })
+    Ok(Output { stderr: note.to_owned(), ..output })
 }
