@@ -261,3 +261,52 @@ fn each_command_says_what_it_needs() {
     let second = Denied::Operations(vec![(1, Right::new(Access::Write, Resource::Key, "b"))]);
     check(&Command::Txn(txn), &below, Err(second));
 }
+
+#[test]
+fn a_configured_token_is_remembered_from_level_17_on_but_not_in_backups() {
+    let management = Grants { policies: vec![AclPolicy::MANAGEMENT], ..Grants::default() };
+    let tokens = [
+        Token { grants: management.clone(), ..Token::default() },
+        Token { description: Token::DNS_DESCRIPTION.to_owned(), ..Token::default() },
+        Token { grants: management, expires_ms: Some(9), ..Token::default() },
+        Token::default(),
+    ];
+    let remembered = |store: &Store| [0, 1, 2, 3].map(|number| store.has_deleted_token(&[number; 32]));
+    for (level, expected) in [(16, [false; 4]), (17, [true, true, false, false])] {
+        let mut scene = Scene::default();
+        scene.apply(Command::FeatureLevel(level));
+        for (number, token) in (0..).zip(tokens.clone()) {
+            let bare = Token { accessor: Uuid::max(), digest: [number; 32], ..Token::default() };
+            scene.create(AclRow::Token(Arc::new(Token { accessor: bare.accessor, digest: bare.digest, ..token })));
+            // It loses all that marks it first.
+            scene.update(AclRow::Token(Arc::new(bare)));
+            assert!(!scene.store.has_deleted_token(&[number; 32]));
+            assert_eq!(scene.delete(AclKey::Token(Uuid::max())), Outcome::Done);
+        }
+
+        let snapshot = Vec::from_iter(scene.store.chunks().flatten());
+        assert_eq!(snapshot[8] == 16, level == 17);
+        assert_eq!(remembered(&lictor_catalog::Restore::whole(&snapshot).expect("sound")), expected);
+        assert_eq!(remembered(&scene.store.to_backup()), [false; 4]);
+        if level == 17 {
+            let hex = String::from_iter(snapshot.iter().map(|byte| format!("{byte:02x}")));
+            assert_eq!(hex, include_str!("../stored/configured-tokens.16.hex").trim());
+        }
+    }
+}
+
+#[test]
+fn an_auth_methods_token_is_shown_only_with_acl_write() {
+    let mut scene = Scene::default();
+    scene.apply(Command::FeatureLevel(17));
+    let config = r#"{"Host": "k8s", "service_account_jwt": "swordfish"}"#.to_owned();
+    scene.create(AclRow::Method(Arc::new(AuthMethod { name: "k8s".to_owned(), config, ..AuthMethod::default() })));
+    for (level, is_shown) in [(Level::Read, false), (Level::Write, true)] {
+        let rights = Rights::new(false, &[Rule::every(Resource::Acl, level)]);
+        let (_, Rows::Acl(rows)) = Query::Acl(AclQuery::Method("k8s".to_owned())).run(&scene.store, &rights) else {
+            panic!("other rows")
+        };
+        let AclRow::Method(method) = &rows[0].row else { panic!("another row") };
+        assert!(method.config.contains("k8s") && method.config.contains("swordfish") == is_shown, "{}", method.config);
+    }
+}

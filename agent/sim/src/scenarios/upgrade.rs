@@ -2,11 +2,13 @@
 
 use crate::scenarios::network::each_seed;
 use crate::{SECOND, Setup, World};
-use lictor_api::call::Method;
+use lictor_api::call::{AgentAction, Method};
 use lictor_catalog::Command;
 use lictor_catalog::command::FEATURE_LEVEL;
 use lictor_consensus::Algorithm;
+use lictor_dispatch::host::Host as _;
 use serde_json::{Value, json};
+use std::time::Duration;
 
 const PREVIOUS: u32 = 16;
 /// The level of a release before the previous one.
@@ -95,6 +97,21 @@ fn the_level_rises_a_day_after_the_last_upgrade() {
         assert!((3000..3600).contains(&status["RisesInSeconds"].as_u64().unwrap()), "{status}");
         wait(&mut world, HOUR);
         assert_eq!(level(&mut world), FEATURE_LEVEL);
+    });
+}
+
+#[test]
+fn the_level_waits_while_any_server_knows_an_agent_that_is_not_ready() {
+    each_seed(1, |algorithm, seed| {
+        let mut world = upgraded(algorithm, seed);
+        let follower = (world.leader().unwrap() + 1) % SERVERS.len();
+        for (is_delayed, expected) in [(true, PREVIOUS), (false, FEATURE_LEVEL)] {
+            let action = AgentAction::DelayUpgrade(is_delayed);
+            world.finish(follower, async move |host| host.act(action, host.now() + Duration::from_secs(1)).await);
+            world.run(10 * SECOND);
+            wait(&mut world, 25 * HOUR);
+            assert_eq!(level(&mut world), expected);
+        }
     });
 }
 

@@ -69,6 +69,7 @@ async fn each_request_is_a_line_without_secrets() {
         ("unknown", "PUT", "/v1/event/fire/a", json!(1), 500, false),
         (SECRET, "PUT", "/v1/snapshot", json!("no archive"), 500, true),
     ];
+    send_request(&cluster, &agent, SECRET, "PUT", &format!("/v1/acl/destroy/{SECRET}"), &json!(1)).await;
     for (token, method, path, body, status, _) in &cases {
         assert_eq!(send_request(&cluster, &agent, token, method, path, body).await.0, *status, "{path}");
     }

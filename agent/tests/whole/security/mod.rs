@@ -6,8 +6,11 @@ mod audit;
 mod certificates;
 #[cfg(target_os = "linux")]
 mod cost;
+mod credentials;
 mod exposure;
 mod login;
 mod narrow_tokens;
+mod outsiders;
 pub mod port;
+mod secrets;
 mod tls;

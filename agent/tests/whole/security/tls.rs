@@ -14,14 +14,14 @@ fn run_tls_command(folder: &Path, args: &[&str]) {
 }
 
 /// Creates a CA, and certificates for servers and for client agents.
-fn create_certificates(folder: &Path) {
+pub(super) fn create_certificates(folder: &Path) {
     run_tls_command(folder, &["ca", "create"]);
     run_tls_command(folder, &["cert", "create", "-server"]);
     run_tls_command(folder, &["cert", "create", "-client"]);
 }
 
 /// The settings of an agent of this kind, and further ones.
-fn settings(folder: &Path, kind: &str, more: &str) -> String {
+pub(super) fn settings(folder: &Path, kind: &str, more: &str) -> String {
     let file = |name: String| folder.join(name).display().to_string();
     format!(
         "tls {{ defaults {{ ca_file = {:?} cert_file = {:?} key_file = {:?} {more} }} }}",

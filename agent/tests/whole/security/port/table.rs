@@ -6,6 +6,7 @@ use crate::support::cluster::LICTOR;
 use crate::support::production::Secure;
 use bytes::Bytes;
 use lictor_api::call::Consistency;
+use lictor_api::rpc::credentials::KeysRequest;
 use lictor_api::rpc::refresh::RefreshRequest;
 use lictor_api::rpc::wan;
 use lictor_api::rpc::{
@@ -24,7 +25,7 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 34] = [
+const TABLE: [(&str, &str); 36] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
     ("/calls", "--ooooY"),
@@ -52,6 +53,9 @@ const TABLE: [(&str, &str); 34] = [
     ("/contacts", "-----Y-"),
     ("/suspects", "-----Y-"),
     ("/promptness", "-----Y-"),
+    ("/admission", "-----Y-"),
+    // No caller has a gossip key.
+    ("/keys", "-------"),
     ("/certificate", "------Y"),
     ("/settings", "-------"),
     ("/refresh", "-----Y-"),
@@ -99,6 +103,7 @@ fn request(path: &str, token: &str) -> Bytes {
             let key = lictor_api::ca::authority::generate().unwrap().public;
             encode(&AskedCertificate { datacenter, node, key, names: Vec::new(), addresses: Vec::new(), token })
         }
+        "/keys" => encode(&KeysRequest { id: Uuid::nil(), fingerprints: Vec::new() }),
         "/monitor/2" => encode(&(token, [0_u8; 6])),
         "/settings" => encode(&AskedSettings { datacenter, node, token, passed: false }),
         "/refresh" if token.is_empty() => encode(&RefreshRequest::Server { cluster: None }),
@@ -124,9 +129,11 @@ async fn verdict(port: &Port, path: &str, token: &str) -> char {
     let served = match (status, path) {
         (403, _) => return '-',
         // The empty message has reached its decoder.
-        (400, "/letters" | "/state" | "/bootstrap" | "/replica" | "/contacts" | "/suspects" | "/monitor/relayed") => {
-            true
-        }
+        (
+            400,
+            "/letters" | "/state" | "/bootstrap" | "/replica" | "/contacts" | "/suspects" | "/monitor/relayed"
+            | "/admission",
+        ) => true,
         (200, "/hello" | "/wan/hello" | "/save/2" | "/wan/save" | "/certificate" | "/settings") => true,
         (200, "/submit/2") => decode(&body) == Ok(Submitted::Applied(Outcome::Done)),
         (200, "/identify/2") => decode::<(Told, Duration)>(&body).unwrap().0.unwrap().rights.service_read(SECRET),
