@@ -52,7 +52,7 @@ start_sidecars() {
   local machine command
   command=$(block autoscaling.md Sidecar)
   for machine; do
-    ssh "$machine" "hostname s1 && echo \$\$ >sidecar.pid && INVITATION=$INVITATION && exec $command" >"$machine/sidecar.log" 2>&1 &
+    ssh "$machine" "hostname s1 && echo \$\$ >sidecar.pid && INVITATION=$INVITATION && ${command/ lictor / exec lictor }" >"$machine/sidecar.log" 2>&1 &
   done
 }
 
@@ -129,7 +129,7 @@ cloud_init() {
   ssh booted ./web &
   mkdir -p $seed
   echo 'instance-id: booted' >$seed/meta-data
-  block autoscaling.md cloud-init | sed "s/INVITATION/$INVITATION/" >$seed/user-data
+  block autoscaling.md cloud-init | sed "s/=INVITATION/=$INVITATION/" >$seed/user-data
   cat >booted/cloud/cloud.cfg <<'CONFIG'
 datasource_list: [NoCloud]
 datasource: {NoCloud: {fs_label: null}}
