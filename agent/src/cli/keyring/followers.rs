@@ -31,6 +31,7 @@ pub(super) fn await_key(client: &Client, key: &str) -> Result<Lacking, ClientErr
         if found.live.is_empty() {
             break;
         }
+        #[expect(clippy::disallowed_methods, reason = "the command has no other work")]
         std::thread::sleep(POLL_INTERVAL);
         found = lacking(client, &datacenters, &fingerprint)?;
     }
