@@ -104,13 +104,15 @@ fn rotate(client: &Client) -> Result<Output, CommandError> {
     let install = || {
         // Earlier attempts may have filled the keyring.
         remove_unused(client)?;
-        change(client, Method::POST, &key)?;
-        followers::await_key(client, &key)
+        change(client, Method::POST, &key)
     };
-    let Lacking { live, failed } = install().map_err(CommandError::context(UNFINISHED))?;
-    if !live.is_empty() {
-        let names = live.join(", ");
-        return Err(CommandError::Refused(format!("{UNFINISHED}: agents without gossip lack the new key: {names}")));
+    install().map_err(CommandError::context(UNFINISHED))?;
+
+    let unfinished = |cause: String| CommandError::Refused(format!("{UNFINISHED}: {cause}"));
+    let Lacking { pending, absent } =
+        followers::await_key(client, &key).map_err(|error| unfinished(error.to_string()))?;
+    if !pending.is_empty() {
+        return Err(unfinished(format!("agents without gossip lack the new key: {}", pending.join(", "))));
     }
 
     let replace = || {
@@ -121,14 +123,18 @@ fn rotate(client: &Client) -> Result<Output, CommandError> {
     let (rings, missing) = replace().map_err(CommandError::context(UNFINISHED))?;
     if !missing.is_empty() || rings.iter().flat_map(|ring| ring.keys.keys()).any(|installed| *installed != key) {
         let cause = "a datacenter has stopped responding, or the keys were changed at the same time";
-        return Err(CommandError::Refused(format!("{UNFINISHED}: {cause}")));
+        return Err(unfinished(cause.to_owned()));
     }
 
     let mut report = "==> All live members have one new gossip key, and no other\n".to_owned();
-    if !failed.is_empty() {
-        let names = failed.join(", ");
-        report +=
-            &format!("==> Give the new key to these failed agents without gossip, if they are to return: {names}\n");
+    if !absent.is_empty() {
+        report += &format!(
+            "==> These agents without gossip lack it: {}
+",
+            absent.join(", ")
+        );
+        report += "==> On each, set encrypt to the new key, and remove serf/ from the data directory
+";
     }
     Ok(Output::text(report))
 }

@@ -234,7 +234,8 @@ pub enum PortError {
     NoServerName,
     #[error(
         "gossip is encrypted here, so since 0.4.0 the server port requires a credential: set encrypt to the cluster's \
-         gossip key, also with disable_gossip. A client agent may have a valid token in acl.tokens.agent instead"
+         gossip key, also with disable_gossip, and after a missed rotation remove serf/ from the data directory. A \
+         client agent may have a valid token in acl.tokens.agent instead"
     )]
     NoCredential,
     #[error(

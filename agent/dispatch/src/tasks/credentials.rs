@@ -68,13 +68,19 @@ async fn send_admission<H: Host>(host: &H) -> Option<String> {
 /// Takes each change of the servers' gossip keys at once, so that a rotation can go on.
 pub async fn follow_keys<H: Host>(host: &H) {
     let mut backoff = KEYS_BACKOFF;
+    let mut is_refused = false;
     loop {
         match changed_keys(host).await {
             Ok(keys) => {
                 backoff = KEYS_BACKOFF;
+                is_refused = false;
                 let Some(keys) = keys else { continue };
                 host.act(AgentAction::AdoptKeys(keys), host.now() + CALL_TIMEOUT).await;
                 tracing::info!(target: LOG, "the gossip keys have changed, and this agent has taken the servers'");
+            }
+            Err(RpcError::Denied(reason)) if !is_refused => {
+                is_refused = true;
+                tracing::warn!(target: LOG, "the gossip keys are not followed: {reason}");
             }
             Err(error) => tracing::debug!(target: LOG, "the gossip keys are not followed: {error}"),
         }

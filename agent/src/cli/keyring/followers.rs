@@ -2,9 +2,10 @@
 //! nodes.
 
 use super::{PATH, Ring};
-use crate::cli::client::{Client, ClientError};
+use crate::cli::client::Client;
+use crate::cli::verb::CommandError;
 use lictor_catalog::model::{GOSSIP_KEYS_META, NO_GOSSIP_META, SERF_HEALTH};
-use lictor_client::rows;
+use lictor_client::{Request, rows};
 use lictor_gossip::Key;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -12,39 +13,52 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// For about as long as the servers need to notice the failure of such an agent.
 const POLLS_MAX: usize = 160;
+const HIDDEN_NODES: &str =
+    "the token may not read all agents without gossip, which may need the new key: give it node:read";
 
 /// The names of those that lack a key.
 #[derive(Default)]
 pub(super) struct Lacking {
-    pub(super) live: Vec<String>,
-    pub(super) failed: Vec<String>,
+    /// They can still receive it.
+    pub(super) pending: Vec<String>,
+    /// They have failed, or have missed an earlier rotation.
+    pub(super) absent: Vec<String>,
 }
 
-/// Waits until the live ones have this key, which is in base64.
-pub(super) fn await_key(client: &Client, key: &str) -> Result<Lacking, ClientError> {
-    let fingerprint = Key::from(lictor_config::encoding::base64(key).unwrap_or_default()).fingerprint();
+/// Waits until all that can receive this key, which is in base64, have it.
+pub(super) fn await_key(client: &Client, key: &str) -> Result<Lacking, CommandError> {
     let rings: Vec<Ring> = client.get(PATH, &[])?;
-    let datacenters = BTreeSet::from_iter(rings.iter().filter(|ring| !ring.wan).map(|ring| ring.datacenter.as_str()));
-
-    let mut found = lacking(client, &datacenters, &fingerprint)?;
+    let mut found = lacking(client, &rings, key)?;
     for _ in 0..POLLS_MAX {
-        if found.live.is_empty() {
+        if found.pending.is_empty() {
             break;
         }
         #[expect(clippy::disallowed_methods, reason = "the command has no other work")]
         std::thread::sleep(POLL_INTERVAL);
-        found = lacking(client, &datacenters, &fingerprint)?;
+        found = lacking(client, &rings, key)?;
     }
     Ok(found)
 }
 
-fn lacking(client: &Client, datacenters: &BTreeSet<&str>, fingerprint: &str) -> Result<Lacking, ClientError> {
+fn has_key(node: &rows::Node, key: &str) -> bool {
+    let fingerprint = Key::from(lictor_config::encoding::base64(key).unwrap_or_default()).fingerprint();
+    node.meta.get(GOSSIP_KEYS_META).is_some_and(|keys| keys.contains(&fingerprint))
+}
+
+fn lacking(client: &Client, rings: &[Ring], key: &str) -> Result<Lacking, CommandError> {
+    let datacenters = BTreeSet::from_iter(rings.iter().filter(|ring| !ring.wan).map(|ring| ring.datacenter.as_str()));
+    let installed = BTreeSet::from_iter(rings.iter().flat_map(|ring| ring.keys.keys()));
     let (meta_key, meta_value) = NO_GOSSIP_META;
+
     let mut found = Lacking::default();
-    for &datacenter in datacenters {
+    for &datacenter in &datacenters {
         let query = [("dc", datacenter.to_owned()), ("node-meta", format!("{meta_key}:{meta_value}"))];
-        let mut nodes: Vec<rows::Node> = client.get("/v1/catalog/nodes", &query)?;
-        nodes.retain(|node| node.meta.get(GOSSIP_KEYS_META).is_some_and(|keys| !keys.contains(fingerprint)));
+        let response = client.send_ok(Request::get("/v1/catalog/nodes").queries(query.clone()))?;
+        if response.is_filtered() {
+            return Err(CommandError::Refused(HIDDEN_NODES.to_owned()));
+        }
+        let mut nodes: Vec<rows::Node> = response.json()?;
+        nodes.retain(|node| node.meta.contains_key(GOSSIP_KEYS_META) && !has_key(node, key));
         if nodes.is_empty() {
             continue;
         }
@@ -53,7 +67,8 @@ fn lacking(client: &Client, datacenters: &BTreeSet<&str>, fingerprint: &str) -> 
         let failed =
             BTreeSet::from_iter(critical.iter().filter(|check| &*check.id == SERF_HEALTH).map(|check| &*check.node));
         for node in nodes {
-            let names = if failed.contains(&*node.name) { &mut found.failed } else { &mut found.live };
+            let can_follow = !failed.contains(&*node.name) && installed.iter().any(|key| has_key(&node, key));
+            let names = if can_follow { &mut found.pending } else { &mut found.absent };
             names.push(if datacenters.len() > 1 { format!("{}.{datacenter}", node.name) } else { node.name });
         }
     }
