@@ -9,8 +9,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use lictor_catalog::model::{Secret, Token};
 use lictor_catalog::store::Acl;
-use lictor_consensus::EngineId;
-use lictor_gossip::{Key, KeyProof, SealedKeys};
+use lictor_core::server::tags::ServerTags;
+use lictor_gossip::{Key, KeyProof, Member, SealedKeys};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,22 +51,21 @@ impl Credentials {
 /// that has no key.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct AdmissionRequest {
-    /// Its log store, since others can copy its name and ID from gossip.
-    pub engine: EngineId,
-    /// For each of its tokens, the digest of the secret and a proof that holds only for this log store.
+    /// For each of its tokens, the digest of the secret and a proof that holds only for this server.
     tokens: Vec<([u8; 32], KeyProof)>,
 }
 
 impl AdmissionRequest {
-    pub fn new(engine: EngineId, secrets: &[&Secret]) -> Self {
-        let prove = |secret: &&Secret| (digest(secret.reveal()), key_of(secret).prove(challenge_of(engine)));
-        Self { engine, tokens: secrets.iter().filter(|secret| !secret.reveal().is_empty()).map(prove).collect() }
+    pub fn new(server: &Member, secrets: &[&Secret]) -> Self {
+        let prove = |secret: &&Secret| (digest(secret.reveal()), key_of(secret).prove(challenge_of(server)));
+        Self { tokens: secrets.iter().filter(|secret| !secret.reveal().is_empty()).map(prove).collect() }
     }
 
-    /// The tokens whose secrets the server has proved.
-    pub fn tokens<'a>(&'a self, acl: &'a Acl) -> impl Iterator<Item = &'a Arc<Token>> {
-        self.tokens.iter().filter_map(|(digest, proof)| {
-            acl.token_by(digest).filter(|token| key_of(&token.secret).verifies(challenge_of(self.engine), proof))
+    /// The tokens whose secrets this server has proved.
+    pub fn tokens<'a>(&'a self, server: &Member, acl: &'a Acl) -> impl Iterator<Item = &'a Arc<Token>> {
+        let challenge = challenge_of(server);
+        self.tokens.iter().filter_map(move |(digest, proof)| {
+            acl.token_by(digest).filter(|token| key_of(&token.secret).verifies(challenge, proof))
         })
     }
 }
@@ -75,8 +74,11 @@ fn key_of(secret: &Secret) -> Key {
     secret.reveal().as_bytes().to_vec().into()
 }
 
-fn challenge_of(engine: EngineId) -> Uuid {
-    Uuid::from_u128(engine.0.into())
+/// It covers the log store and the address, since a recipient can copy the server's name and ID into gossip.
+fn challenge_of(server: &Member) -> Uuid {
+    let engine = ServerTags::of(server).and_then(|tags| tags.engine).map_or(0, |engine| engine.0);
+    let hash = digest(&format!("{} {engine} {} {}", server.id, server.address, server.name));
+    Uuid::from_bytes(std::array::from_fn(|at| hash[at]))
 }
 
 /// An agent without gossip waits until the servers' gossip keys differ from its own.

@@ -172,7 +172,6 @@ pub(super) async fn admit_server<H: Host>(
     connection: &PeerConnection,
     request: AdmissionRequest,
 ) -> Result<(), PortError> {
-    let engine = request.engine;
     let view = host.view();
     let hello = connection.hello().ok_or(PortError::NoHello)?;
     if !view.leading {
@@ -181,17 +180,17 @@ pub(super) async fn admit_server<H: Host>(
 
     let is_sender = |member: &&Member| member.id == hello.node && *member.name == *hello.name;
     let local = host.local();
-    let listed = local.members.iter().find(is_sender).and_then(ServerTags::of);
-    if listed.and_then(|tags| tags.engine) != Some(engine) {
-        return Err(Unserved::NotCaughtUp.into());
-    }
+    let sender = local.members.iter().find(is_sender).ok_or(Unserved::NotCaughtUp)?;
+    let engine = ServerTags::of(sender).and_then(|tags| tags.engine).ok_or(Unserved::NotCaughtUp)?;
 
     let may_write_node =
         |secret| is_token(host, &view, secret) && authorize_node_write(host, &view, secret, &hello.name).is_ok();
-    let has_token = request.tokens(view.store.acl()).any(|token| may_write_node(token.secret.reveal()));
+    let has_token = request.tokens(sender, view.store.acl()).any(|token| may_write_node(token.secret.reveal()));
     let is_needed = view.store.feature_level() >= CREDENTIALS_LEVEL && host.facts().config.admits_servers_by_token();
     if is_needed && !has_token && connection.security != Security::ServerName {
-        return Err(PortError::NoServerToken(hello.name.clone()));
+        // A voter that has restarted needs none, and will hear from this leader.
+        let is_member = view.servers.iter().any(|server| server.id == sender.id);
+        return Err(if is_member { Unserved::Busy.into() } else { PortError::NoServerToken(hello.name.clone()) });
     }
     match host.act(AgentAction::AdmitServer(Voter { engine, node: hello.node }), host.now() + CALL_TIMEOUT).await {
         Answer::Done => Ok(()),

@@ -51,9 +51,8 @@ async fn send_admission<H: Host>(host: &H) -> Option<String> {
     let local = host.local();
     let (own, others): (Vec<_>, Vec<_>) =
         servers::gossip::server_members(&local).partition(|member| member.id == host.facts().node_id);
-    let engine = ServerTags::of(own.first()?)?.engine?;
     let token = host.resolver().tokens().for_agent().clone();
-    let request = AdmissionRequest::new(engine, &[&token, &host.resolver().config().initial_management]);
+    let request = AdmissionRequest::new(own.first()?, &[&token, &host.resolver().config().initial_management]);
     let request = EncodedRequest(ADMISSION, rpc::encode(&request));
 
     let established = others.into_iter().filter_map(ServerTags::of).filter(|tags| tags.cluster.is_some());

@@ -125,8 +125,8 @@ impl Task {
             (Self::Refresh, refresh::applies_to(config)),
             (Self::Reboot, true),
             (Self::Timeouts, config.server),
-            // The leader may deny by default before this server does.
-            (Self::ServerAdmission, config.server && config.acl.enabled && !config.requires_gossip_key()),
+            // The leader's default policy and gossip settings may differ from this server's.
+            (Self::ServerAdmission, config.server && config.acl.enabled),
             (Self::GossipKeys, !config.gossips() && config.encrypt.is_some()),
         ];
         tasks.into_iter().filter_map(|(task, applies)| applies.then_some(task))

@@ -155,7 +155,9 @@ impl Client {
 
         let challenge = tokio::time::timeout(timeout, whole(response.into_body(), MESSAGE_MAX)).await?;
         let challenge = challenge.ok().and_then(|body| rpc::decode(&body).ok()).unwrap_or_default();
-        let token = self.resolver.get().map(|resolver| resolver.tokens().for_agent().clone()).unwrap_or_default();
+        // A server's token is no credential here, and would admit its recipient as a server.
+        let resolver = if self.engine().is_some() { None } else { self.resolver.get() };
+        let token = resolver.map(|resolver| resolver.tokens().for_agent().clone()).unwrap_or_default();
         let header = Credentials::new(challenge, &self.keys(), token).to_header();
         send(header.try_into().expect("base64 is valid in a header")).await
     }
