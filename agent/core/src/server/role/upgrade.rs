@@ -119,7 +119,8 @@ impl Role {
         }
         let common = self.server_levels().iter().map(|server| server.level).min().flatten();
         let offered = common.map(|level| level.min(FEATURE_LEVEL)).filter(|level| *level > current);
-        if offered != self.upgrade.offer.map(|(level, _)| level) {
+        // The last agent that delays it may only be rebooting.
+        if self.is_delayed() || offered != self.upgrade.offer.map(|(level, _)| level) {
             self.upgrade.offer = offered.map(|level| (level, now));
         }
     }
