@@ -415,7 +415,6 @@ impl Store {
             return Ok(same);
         }
         let row = row.at(created, change.index);
-        self.remember_configured_token(&key, change);
         self.acl.insert(row.clone());
         self.acl_changed(change);
         Ok(row)

@@ -1,7 +1,7 @@
 //! Remembers the tokens that a server may have in its configuration, so that no leader creates one a second time.
 //!
-//! The store does not know the servers' configurations, and remembering every token would grow with history. So it
-//! remembers those that look as a leader creates them, before they change or go.
+//! The store does not know the servers' configurations, so it remembers every lasting token that is deleted. The table is
+//! bounded, and forgets those last that look as a leader creates them.
 
 use super::Store;
 use super::apply::Change;
@@ -9,11 +9,11 @@ use crate::command::{AclKey, CREDENTIALS_LEVEL};
 use crate::model::{AclPolicy, Index, Token};
 use imbl::OrdMap;
 
-/// Maximum number of remembered tokens. Beyond it, the one that changed longest ago is forgotten.
+/// Maximum number of remembered tokens. Beyond it, half of them are forgotten.
 const TOKENS_MAX: usize = 4096;
 
-/// The digests of their secrets, each with the index of its last change.
-pub(super) type ConfiguredTokens = OrdMap<[u8; 32], Index>;
+/// By the digest of the secret: whether it looked configured, and the index of its deletion.
+pub(super) type ConfiguredTokens = OrdMap<[u8; 32], (bool, Index)>;
 
 impl Token {
     /// The description of `acl.tokens.initial_management`.
@@ -23,34 +23,32 @@ impl Token {
     /// The same for `acl.tokens.dns`.
     pub const DNS_DESCRIPTION: &str = "DNS";
 
-    fn may_be_configured(&self) -> bool {
+    pub(super) fn looks_configured(&self) -> bool {
         let descriptions = [Self::MANAGEMENT_DESCRIPTION, Self::SERVERS_DESCRIPTION, Self::DNS_DESCRIPTION];
-        let is_lasting = self.expires_ms.is_none() && self.method.is_empty();
-        let is_management = self.grants.policies.contains(&AclPolicy::MANAGEMENT);
-        is_lasting && (is_management || descriptions.contains(&self.description.as_str()))
+        self.grants.policies.contains(&AclPolicy::MANAGEMENT) || descriptions.contains(&self.description.as_str())
     }
 }
 
 impl Store {
-    /// Whether a configured token with this digest of its secret has existed since the last restore, and is gone.
+    /// Whether a token with this digest of its secret was deleted since a restore last replaced the tokens.
     pub fn has_deleted_token(&self, digest: &[u8; 32]) -> bool {
         self.configured_tokens.contains_key(digest) && self.acl.token_by(digest).is_none()
     }
 
-    /// Call it before a row is changed or deleted.
+    /// Call it before a row is deleted.
     pub(super) fn remember_configured_token(&mut self, key: &AclKey, change: &Change) {
         let AclKey::Token(accessor) = key else { return };
         let Some(token) = self.acl.token(*accessor) else { return };
-        if self.feature_level < CREDENTIALS_LEVEL || !token.may_be_configured() {
+        if self.feature_level < CREDENTIALS_LEVEL || token.expires_ms.is_some() || !token.method.is_empty() {
             return;
         }
 
         let tokens = &mut self.configured_tokens;
-        tokens.insert(token.digest, change.index);
-        if tokens.len() > TOKENS_MAX
-            && let Some((&oldest, _)) = tokens.iter().min_by_key(|(_, index)| **index)
-        {
-            tokens.remove(&oldest);
+        tokens.insert(token.digest, (token.looks_configured(), change.index));
+        if tokens.len() > TOKENS_MAX {
+            let mut rows = Vec::from_iter(std::mem::take(tokens));
+            rows.sort_by_key(|(_, rank)| *rank);
+            *tokens = rows.into_iter().skip(TOKENS_MAX / 2).collect();
         }
     }
 }

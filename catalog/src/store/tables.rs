@@ -468,7 +468,7 @@ pub(super) static TABLES: &[Table] = &[
         header: &[],
         len: |store| store.configured_tokens.len(),
         encode: |store| sequence(store.configured_tokens.clone().into_iter()),
-        decode: |store, rows| each(rows, |(digest, index)| _ = store.configured_tokens.insert(digest, index)),
+        decode: |store, rows| each(rows, |(digest, rank)| _ = store.configured_tokens.insert(digest, rank)),
         // The tokens are replaced, and the configured ones may be the only way in.
         on_restore: Some(|store, _| store.configured_tokens.clear()),
     },

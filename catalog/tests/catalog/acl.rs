@@ -272,14 +272,11 @@ fn a_configured_token_is_remembered_from_level_17_on_but_not_in_backups() {
         Token::default(),
     ];
     let remembered = |store: &Store| [0, 1, 2, 3].map(|number| store.has_deleted_token(&[number; 32]));
-    for (level, expected) in [(16, [false; 4]), (17, [true, true, false, false])] {
+    for (level, expected) in [(16, [false; 4]), (17, [true, true, false, true])] {
         let mut scene = Scene::default();
         scene.apply(Command::FeatureLevel(level));
         for (number, token) in (0..).zip(tokens.clone()) {
-            let bare = Token { accessor: Uuid::max(), digest: [number; 32], ..Token::default() };
-            scene.create(AclRow::Token(Arc::new(Token { accessor: bare.accessor, digest: bare.digest, ..token })));
-            // It loses all that marks it first.
-            scene.update(AclRow::Token(Arc::new(bare)));
+            scene.create(AclRow::Token(Arc::new(Token { accessor: Uuid::max(), digest: [number; 32], ..token })));
             assert!(!scene.store.has_deleted_token(&[number; 32]));
             assert_eq!(scene.delete(AclKey::Token(Uuid::max())), Outcome::Done);
         }
@@ -292,6 +289,14 @@ fn a_configured_token_is_remembered_from_level_17_on_but_not_in_backups() {
             let hex = String::from_iter(snapshot.iter().map(|byte| format!("{byte:02x}")));
             assert_eq!(hex, include_str!("../stored/configured-tokens.16.hex").trim());
         }
+
+        for number in 0..5000_u16 {
+            let mut digest = [9; 32];
+            digest[..2].copy_from_slice(&number.to_be_bytes());
+            scene.create(AclRow::Token(Arc::new(Token { accessor: Uuid::max(), digest, ..Token::default() })));
+            scene.delete(AclKey::Token(Uuid::max()));
+        }
+        assert_eq!(remembered(&scene.store), [expected[0], expected[1], false, false]);
     }
 }
 
