@@ -130,11 +130,11 @@ pub(super) fn resolve(address: &str) -> Result<SocketAddr, Error> {
 
 /// The admin API shows the token, and every local user can reach a port.
 pub(super) fn default_admin(proxy_id: &str, token: &str) -> String {
-    if token.is_empty() {
+    if token.is_empty() || cfg!(windows) {
         return "127.0.0.1:19000".to_owned();
     }
 
-    // A socket's path is short, and other users must not be able to take it first.
+    // A socket's path is short, and the proxies of two agents may have the same ID.
     let name = proxy_id.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
     let [a, b, c, d, ..] = digest(&format!("{proxy_id} {token}"));
     format!("unix:///tmp/envoy-{name:.64}-{:08x}.sock", u32::from_be_bytes([a, b, c, d]))
