@@ -3,10 +3,10 @@
 use crate::os::{clock, machine};
 use lictor_catalog::Node;
 use lictor_catalog::model::NodeName;
+use lictor_catalog::model::VERSION_META;
 use lictor_config::Resolved;
 use lictor_consensus::{self as consensus, Algorithm};
 use lictor_core::owned::Settings;
-use lictor_core::server::reconcile::VERSION_META;
 use lictor_core::server::role::RoleConfig;
 use lictor_core::view::{CONSUL_LEVEL, VERSION};
 use lictor_local::{LocalOptions, SyncOptions};

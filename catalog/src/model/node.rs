@@ -8,6 +8,8 @@ use uuid::Uuid;
 /// The metadata of a node whose agent has `disable_gossip`. The agent writes it, so it grants nothing.
 #[doc(hidden)]
 pub const NO_GOSSIP_META: (&str, &str) = ("lictor-gossip", "off");
+/// The key of the metadata that every agent registers.
+pub const VERSION_META: &str = "consul-version";
 /// The key of the metadata in which an agent without gossip lists the fingerprints of its gossip keys.
 pub const GOSSIP_KEYS_META: &str = "lictor-gossip-keys";
 /// The key of the metadata with the host name of a group's machine, whose node name comes from the servers.

@@ -3,7 +3,7 @@
 use super::secondary::{SecondaryIndex, parse_ip};
 use super::{NodeRange, Store};
 use crate::diff::differences;
-use crate::model::{Index, NO_GOSSIP_META, Node};
+use crate::model::{Index, NO_GOSSIP_META, Node, SERF_HEALTH, VERSION_META};
 use imbl::OrdMap;
 use std::net::IpAddr;
 use std::ops::Bound;
@@ -72,6 +72,11 @@ impl Store {
     /// The folded names of the nodes whose metadata has this pair, and perhaps a few others. `None` in a partial store.
     pub(crate) fn nodes_with_meta(&self, key: &str, value: &str) -> Option<impl Iterator<Item = &Arc<str>>> {
         self.scope.is_none().then(|| self.nodes.by_meta.get(pair_hash(key, value)).map(|(name, ())| name))
+    }
+
+    /// Whether an agent or the leader wrote this node, rather than a client of the catalog API.
+    pub fn is_agent(&self, node: &Node) -> bool {
+        node.meta.contains_key(VERSION_META) || self.check(&node.name, SERF_HEALTH).is_some()
     }
 
     /// The nodes whose agents have `disable_gossip`. A partial store has none.

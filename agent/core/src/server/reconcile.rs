@@ -45,8 +45,6 @@ const UNKNOWN_DOUBT: Duration = Duration::from_secs(50);
 const DATED_GRACE: Duration = Duration::from_secs(600);
 /// Maximum number of removed nodes whose addresses are remembered.
 const REMOVED_MAX: usize = 16_384;
-/// The key of node metadata that every agent registers.
-pub const VERSION_META: &str = "consul-version";
 
 /// What this leader has noticed, and since when. Not replicated: a new leader begins anew.
 #[derive(Debug, Default)]
@@ -252,7 +250,7 @@ impl Reconciler {
     /// row was written.
     fn dead_member_write(&mut self, member: &Member, store: &Store, me: Uuid) -> Option<Command> {
         let trusted = self.trust == GossipTrust::Full;
-        let node = store.node_by_id(member.id).filter(|node| trusted || is_agent(store, node))?;
+        let node = store.node_by_id(member.id).filter(|node| trusted || store.is_agent(node))?;
         match member.status {
             _ if node.is_without_gossip() => None,
             MemberStatus::Left if member.id == me => None,
@@ -288,7 +286,7 @@ impl Reconciler {
         let was_server = store.service(&member.name, SERVERS_SERVICE).is_some();
         let is_renamed = by_id.is_some_and(|node| folded(&node.name) != folded(&member.name));
         let is_registered =
-            !is_renamed && by_id.is_some_and(|node| has_address_of(node, member) && is_agent(store, node));
+            !is_renamed && by_id.is_some_and(|node| has_address_of(node, member) && store.is_agent(node));
         // Only confirmed servers have their tags here.
         let is_new = by_name.is_none() && by_id.is_none() && (member.is_server() || self.may_create(member));
         let replaces_server = self.trust == GossipTrust::NewNodes && member.is_server() && was_server && !is_renamed;
@@ -296,14 +294,14 @@ impl Reconciler {
             return live_member_write(member, store, &self.roster);
         }
         self.unregistered.insert(member.id);
-        let former = by_id.filter(|node| is_renamed && is_agent(store, node));
+        let former = by_id.filter(|node| is_renamed && store.is_agent(node));
         if let Some(node) = former.filter(|node| has_address_of(node, member)) {
             // As if it had left: the agent's token may not cover its former name.
             return Some(self.remove(node));
         }
         // The catalog refuses the agent's registration while a passing node has its name or ID.
         let predecessor =
-            by_name.filter(|node| is_agent(store, node) && node.id.is_some_and(|id| !self.roster.is_live(id)));
+            by_name.filter(|node| store.is_agent(node) && node.id.is_some_and(|id| !self.roster.is_live(id)));
         former.into_iter().chain(predecessor).find_map(|node| failure_write(store, &node.name))
     }
 
@@ -383,11 +381,6 @@ impl Reconciler {
     pub(crate) const fn due(&self) -> Option<Instant> {
         self.due
     }
-}
-
-/// Whether an agent or the leader wrote this node, rather than a client of the catalog API.
-fn is_agent(store: &Store, node: &Node) -> bool {
-    node.meta.contains_key(VERSION_META) || serf_health(store, &node.name).is_some()
 }
 
 fn has_address_of(node: &Node, member: &Member) -> bool {
