@@ -215,9 +215,11 @@ impl PeerConnection {
         }))
     }
 
-    /// The caller's node: by its certificate, or else by a greeting that has the node's id.
+    /// The caller's node: by its certificate, or else by a greeting that has the id of an agent's node.
     pub(super) fn node(&self, store: &Store) -> Option<&str> {
-        let has_id = |hello: &&Hello| store.node(&hello.name).is_some_and(|node| node.id == Some(hello.node));
+        let has_id = |hello: &&Hello| {
+            store.node(&hello.name).is_some_and(|node| node.id == Some(hello.node) && store.is_agent(node))
+        };
         self.certified_node().or_else(|| Some(&self.hello().filter(has_id)?.name))
     }
 
