@@ -2,8 +2,7 @@
 
 use crate::os::{clock, machine};
 use lictor_catalog::Node;
-use lictor_catalog::model::NodeName;
-use lictor_catalog::model::VERSION_META;
+use lictor_catalog::model::{NodeName, VERSION_META};
 use lictor_config::Resolved;
 use lictor_consensus::{self as consensus, Algorithm};
 use lictor_core::owned::Settings;

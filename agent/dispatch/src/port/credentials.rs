@@ -181,7 +181,9 @@ pub(super) async fn admit_server<H: Host>(
     let is_sender = |member: &&Member| member.id == hello.node && *member.name == *hello.name;
     let local = host.local();
     let sender = local.members.iter().find(is_sender).ok_or(Unserved::NotCaughtUp)?;
-    let engine = ServerTags::of(sender).and_then(|tags| tags.engine).ok_or(Unserved::NotCaughtUp)?;
+    let Some(ServerTags { engine: Some(engine), cluster, .. }) = ServerTags::of(sender) else {
+        return Err(Unserved::NotCaughtUp.into());
+    };
 
     let may_write_node =
         |secret| is_token(host, &view, secret) && authorize_node_write(host, &view, secret, &hello.name).is_ok();
@@ -189,7 +191,7 @@ pub(super) async fn admit_server<H: Host>(
     let is_needed = view.store.feature_level() >= CREDENTIALS_LEVEL && host.facts().config.admits_servers_by_token();
     if is_needed && !has_token && connection.security != Security::ServerName {
         // A voter that has restarted needs none, and will hear from this leader.
-        let is_member = view.servers.iter().any(|server| server.id == sender.id);
+        let is_member = cluster.is_some() && view.servers.iter().any(|server| server.id == sender.id);
         return Err(if is_member { Unserved::Busy.into() } else { PortError::NoServerToken(hello.name.clone()) });
     }
     match host.act(AgentAction::AdmitServer(Voter { engine, node: hello.node }), host.now() + CALL_TIMEOUT).await {

@@ -66,6 +66,11 @@ async fn send_admission<H: Host>(host: &H) -> Option<String> {
 
 /// Takes each change of the servers' gossip keys at once, so that a rotation can go on.
 pub async fn follow_keys<H: Host>(host: &H) {
+    // The key may come from the servers' settings, so the configuration does not tell.
+    if host.state().gossip_keys.borrow().is_empty() {
+        return;
+    }
+
     let mut backoff = KEYS_BACKOFF;
     let mut is_refused = false;
     loop {

@@ -127,7 +127,7 @@ impl Task {
             (Self::Timeouts, config.server),
             // The leader's default policy and gossip settings may differ from this server's.
             (Self::ServerAdmission, config.server && config.acl.enabled),
-            (Self::GossipKeys, !config.gossips() && config.encrypt.is_some()),
+            (Self::GossipKeys, !config.gossips()),
         ];
         tasks.into_iter().filter_map(|(task, applies)| applies.then_some(task))
     }

@@ -161,5 +161,6 @@ async fn a_new_invitation_converts_an_agent_in_both_directions() {
         agent.start();
         operator.serving(&agent).await;
         assert_eq!(binds_gossip_port(&agent), !no_gossip);
+        assert!(!operator.manage("keyring -rotate").contains("web1"));
     }
 }
