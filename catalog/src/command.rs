@@ -27,7 +27,7 @@ use uuid::Uuid;
 /// session checks, Vault and the bridge to Consul; level 14 the predecessors of a restored cluster, typed results of checks, and
 /// verdicts of callers; level 15 stored invitations; level 16 reboots, lost nodes in a minimum, lasting revocations,
 /// and the shared node; level 17 the instances and first failures of checks in the journal, lasting deletions of
-/// configured tokens, and credentials for the server port.
+/// configured tokens, credentials for the server port, and restores that take only the data.
 pub const FEATURE_LEVEL: u32 = 17;
 
 /// The feature level from which on there is a journal.
@@ -82,6 +82,8 @@ pub const FLEET_LEVEL: u32 = 16;
 pub(crate) const CHECK_RESULTS_LEVEL: u32 = 17;
 /// The feature level from which the server port and new servers need credentials, and a configured token stays deleted.
 pub const CREDENTIALS_LEVEL: u32 = 17;
+/// The feature level of [`RestoreCommand::CommitData`].
+pub const DATA_RESTORE_LEVEL: u32 = 17;
 
 /// First byte of every encoded entry.
 const FORMAT: u8 = 1;
@@ -198,6 +200,7 @@ impl Command {
             // The catalog in a backup comes with the level of the cluster that it was taken from.
             Self::Restore(RestoreCommand::Stage { number: 0, rows, .. }) => return crate::store::level_of(rows),
             Self::Restore(RestoreCommand::CommitAsSuccessor { .. }) => return SUCCESSOR_LEVEL,
+            Self::Restore(RestoreCommand::CommitData { .. }) => return DATA_RESTORE_LEVEL,
             Self::Acl(AclCommand::Create(AclRow::SpelledToken(..)) | AclCommand::Update(AclRow::SpelledToken(..))) => {
                 return SPELLING_LEVEL;
             }
@@ -597,6 +600,13 @@ pub enum RestoreCommand {
         count: u64,
         /// The ID of that cluster or, if the backup has none, the node IDs of its servers.
         predecessors: Vec<Uuid>,
+    },
+    /// As [`Self::Commit`], for a backup of this cluster. It takes the data, and keeps today's trust, agents and locks.
+    CommitData {
+        /// The restore.
+        id: u64,
+        /// How many [`Self::Stage`] there were.
+        count: u64,
     },
 }
 

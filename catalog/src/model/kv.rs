@@ -6,6 +6,9 @@ use std::fmt;
 use std::sync::Arc;
 use uuid::Uuid;
 
+/// The flags of the keys of a semaphore, as Consul's clients set them.
+pub const SEMAPHORE_FLAGS: u64 = 0xe0f6_9a2b_aa41_4de0;
+
 /// One key, its value, and the holder of its lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KvEntry<'a> {

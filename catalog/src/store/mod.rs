@@ -26,6 +26,7 @@ mod key;
 mod kv;
 mod locks;
 mod losses;
+mod merge;
 mod mesh;
 mod nodes;
 mod part;

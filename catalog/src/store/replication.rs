@@ -140,7 +140,7 @@ impl Store {
     }
 
     /// The primary has checked the entries against each other.
-    fn copy_entry(&mut self, kind: Kind, name: &str, entry: Option<&Arc<ConfigEntry>>, change: &mut Change) {
+    pub(super) fn copy_entry(&mut self, kind: Kind, name: &str, entry: Option<&Arc<ConfigEntry>>, change: &mut Change) {
         self.mesh.entries.set(kind, name, entry.cloned(), change.index);
         self.entry_changed(kind, name, change);
     }

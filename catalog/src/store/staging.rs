@@ -9,7 +9,7 @@ use super::apply::Change;
 use super::configured_tokens::ConfiguredTokens;
 use super::restore::Builder;
 use super::snapshot::INDEX_MAX;
-use super::tables::TABLES;
+use super::tables::{SameCluster, TABLES};
 use super::{Damaged, Refusal, Store};
 use crate::command::{
     CONDITIONS_LEVEL, ENROLMENT_LEVEL, FLEET_LEVEL, HEALTH_LEVEL, JOURNAL_LEVEL, MESH_LEVEL, PROVIDER_LEVEL,
@@ -135,6 +135,12 @@ impl Store {
             RestoreCommand::CommitAsSuccessor { id, count, predecessors } => {
                 self.commit(*id, *count, predecessors, change)
             }
+            RestoreCommand::CommitData { id, .. } if self.restored == Some(*id) => Ok(()),
+            RestoreCommand::CommitData { id, count } => {
+                let backup = self.take_staged(*id, *count)?;
+                self.merge(&backup, *id, change);
+                Ok(())
+            }
             RestoreCommand::Abort { id } => {
                 self.staging.take_if(|staging| staging.progress.id == *id);
                 Ok(())
@@ -182,21 +188,41 @@ impl Store {
 
     pub(super) fn replace(&mut self, mut store: Self, id: u64, change: &mut Change) {
         store.continue_from(self);
-        store.restored = Some(id);
-        if store.feature_level >= RESTORE_INDEX_LEVEL {
-            if store.lift > self.lift && store.highest_index().0 < INDEX_MAX / 2 {
-                store.lift += FOREIGN_INDEX_GAP;
+        store.begin_history(id, self.lift, change);
+        *self = store;
+        self.load_health_settings(change);
+    }
+
+    /// Takes the data of a backup of this cluster, as each table's descriptor says.
+    fn merge(&mut self, backup: &Self, id: u64, change: &mut Change) {
+        // A cluster that was recovered from a survivor may be behind its backup.
+        let former_lift = self.lift;
+        self.lift = former_lift.max(backup.highest_index().0.saturating_sub(self.index.0));
+        self.begin_history(id, former_lift, change);
+
+        self.autopilot = backup.autopilot.clone();
+        for table in TABLES {
+            if let SameCluster::Merge(merge) = table.in_same_cluster {
+                merge(self, backup, change);
             }
-            store.restore_index = store.highest_index();
         }
-        if store.feature_level >= JOURNAL_LEVEL {
+    }
+
+    /// Marks a restore, so that every reader starts again. Later changes of this entry get an index above all rows.
+    fn begin_history(&mut self, id: u64, former_lift: u64, change: &mut Change) {
+        self.restored = Some(id);
+        if self.feature_level >= RESTORE_INDEX_LEVEL {
+            if self.lift > former_lift && self.highest_index().0 < INDEX_MAX / 2 {
+                self.lift += FOREIGN_INDEX_GAP;
+            }
+            self.restore_index = self.highest_index();
+        }
+        if self.feature_level >= JOURNAL_LEVEL {
             // Any service may be gone. Restored rows keep their indexes, so only this makes incremental readers start
             // again.
-            store.services.extinct = store.services.extinct.max(change.index).max(store.restore_index);
+            self.services.extinct = self.services.extinct.max(change.index).max(self.restore_index);
         }
-        *self = store;
         change.index = self.highest_index();
-        self.load_health_settings(change);
         change.touch_all();
     }
 

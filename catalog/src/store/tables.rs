@@ -10,6 +10,8 @@
 //! While a table is unused, snapshots keep an older format, which older servers can read. Nothing about a released
 //! table may change: its payloads are also in the log, as the steps of a restore.
 
+use self::SameCluster::{Follow, Keep, KeepTrust, Merge};
+use super::apply::Change;
 use super::kv::Tombstone;
 use super::nodes::NodeRow;
 use super::rows::{Encoder, each, encode, entries, one, sequence, values};
@@ -37,6 +39,19 @@ pub(super) struct Table {
     pub(super) decode: fn(&mut Store, &[u8]) -> Result<u64, Damaged>,
     /// Adapts a backup, which still has its own log time, to the live store that it is about to replace.
     pub(super) on_restore: Option<fn(&mut Store, &Store)>,
+    pub(super) in_same_cluster: SameCluster,
+}
+
+/// What the restore of a cluster's own backup does with a table.
+#[derive(Clone, Copy)]
+pub(super) enum SameCluster {
+    /// It changes the live store, given the backup.
+    Merge(fn(&mut Store, &Store, &mut Change)),
+    /// The rows change with those of another table, to which they belong.
+    Follow,
+    Keep,
+    /// It keeps the table, which says who is trusted. An operator knows the rows by this name.
+    KeepTrust(&'static str),
 }
 
 impl Table {
@@ -72,6 +87,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| entries(store.nodes.rows(), |out, _, row| encode(out, &(&row.node, row.index))),
         decode: |store, rows| each(rows, |(node, index)| store.insert_node(NodeRow { node: Arc::new(node), index })),
         on_restore: None,
+        in_same_cluster: Merge(Store::merge_nodes),
     },
     Table {
         number: 2,
@@ -82,6 +98,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| entries(store.services.names(), |out, name, row| encode(out, &(name, row.index))),
         decode: |store, rows| each(rows, |(name, index): (Arc<str>, _)| store.services.set_name_index(name, index)),
         on_restore: None,
+        in_same_cluster: Follow,
     },
     Table {
         number: 3,
@@ -92,6 +109,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| values(store.services.rows()),
         decode: |store, rows| each(rows, |service| insert_service(store, service)),
         on_restore: None,
+        in_same_cluster: Follow,
     },
     Table {
         number: 4,
@@ -102,6 +120,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| values(store.checks.rows()),
         decode: |store, rows| each(rows, |check| insert_check(store, check)),
         on_restore: None,
+        in_same_cluster: Follow,
     },
     Table {
         number: 5,
@@ -112,6 +131,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| values(store.coordinates.rows()),
         decode: |store, rows| each(rows, |coordinate| insert_coordinate(store, coordinate)),
         on_restore: None,
+        in_same_cluster: Follow,
     },
     Table {
         number: 6,
@@ -127,6 +147,7 @@ pub(super) static TABLES: &[Table] = &[
         },
         decode: |store, rows| each(rows, |entry: KvEntry<'_>| store.kv.insert(entry.into())),
         on_restore: Some(|store, live| store.kv.next_number = store.kv.next_number.max(live.kv.next_number)),
+        in_same_cluster: Merge(Store::merge_keys),
     },
     Table {
         number: 7,
@@ -139,6 +160,7 @@ pub(super) static TABLES: &[Table] = &[
             each(rows, |(key, index, time_ms): (Arc<str>, _, _)| store.kv.bury(key, Tombstone { index, time_ms }))
         },
         on_restore: Some(|store, live| store.kv.carry_over(time_shift(store.time_ms, live.time_ms))),
+        in_same_cluster: Follow,
     },
     Table {
         number: 8,
@@ -150,6 +172,7 @@ pub(super) static TABLES: &[Table] = &[
         decode: |store, rows| each(rows, |(session, renewed_ms)| insert_session(store, session, renewed_ms)),
         // Sessions could not be renewed while they were in the backup.
         on_restore: Some(|store, live| store.sessions.renew(live.time_ms)),
+        in_same_cluster: Keep,
     },
     Table {
         number: 9,
@@ -160,6 +183,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| values(store.prepared.rows()),
         decode: |store, rows| each(rows, |query| store.prepared.insert(Arc::new(query))),
         on_restore: None,
+        in_same_cluster: Merge(Store::merge_queries),
     },
     Table {
         number: 10,
@@ -170,6 +194,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| entries(store.delays.rows(), |out, key, until_ms| encode(out, &(key, until_ms))),
         decode: |store, rows| each(rows, |(key, until_ms)| store.delays.insert(key, until_ms)),
         on_restore: Some(|store, live| store.delays.carry_over(time_shift(store.time_ms, live.time_ms))),
+        in_same_cluster: Keep,
     },
     Table {
         number: 11,
@@ -183,6 +208,7 @@ pub(super) static TABLES: &[Table] = &[
             Ok(1)
         },
         on_restore: None,
+        in_same_cluster: KeepTrust("CA"),
     },
     Table {
         number: 15,
@@ -195,6 +221,7 @@ pub(super) static TABLES: &[Table] = &[
             each(rows, |([node, check], row): ([Arc<str>; 2], _)| store.history.insert(node, check, row))
         },
         on_restore: Some(|store, live| store.history.zero_ms = live.history.zero_ms),
+        in_same_cluster: Follow,
     },
     Table {
         number: 16,
@@ -206,6 +233,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| values(&store.acl.policies),
         decode: |store, rows| each(rows, |row| store.acl.insert(AclRow::Policy(row))),
         on_restore: None,
+        in_same_cluster: KeepTrust("policies"),
     },
     Table {
         number: 17,
@@ -216,6 +244,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| values(&store.acl.roles),
         decode: |store, rows| each(rows, |row| store.acl.insert(AclRow::Role(row))),
         on_restore: None,
+        in_same_cluster: KeepTrust("roles"),
     },
     Table {
         number: 18,
@@ -226,6 +255,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| values(&store.acl.tokens),
         decode: |store, rows| each(rows, |row| store.acl.insert(AclRow::Token(row))),
         on_restore: None,
+        in_same_cluster: KeepTrust("tokens"),
     },
     Table {
         number: 19,
@@ -236,6 +266,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| values(&store.acl.methods),
         decode: |store, rows| each(rows, |row| store.acl.insert(AclRow::Method(row))),
         on_restore: None,
+        in_same_cluster: KeepTrust("auth methods"),
     },
     Table {
         number: 20,
@@ -246,6 +277,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| values(&store.acl.bindings),
         decode: |store, rows| each(rows, |row| store.acl.insert(AclRow::Binding(row))),
         on_restore: None,
+        in_same_cluster: KeepTrust("binding rules"),
     },
     Table {
         number: 21,
@@ -257,6 +289,7 @@ pub(super) static TABLES: &[Table] = &[
         decode: |store, rows| each(rows, |entry| store.journal.push(Arc::new(entry))),
         // A backup does not undo what has happened in this cluster.
         on_restore: Some(|store, live| store.journal = live.journal.clone()),
+        in_same_cluster: Keep,
     },
     Table {
         number: 22,
@@ -267,6 +300,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| entries(store.dependencies.rows(), |out, key, reported_ms| encode(out, &(&key.0, reported_ms))),
         decode: |store, rows| each(rows, |(names, reported_ms)| store.dependencies.insert(names, reported_ms)),
         on_restore: Some(|store, live| store.dependencies = live.dependencies.clone()),
+        in_same_cluster: Keep,
     },
     Table {
         number: 23,
@@ -277,6 +311,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| entries(&store.acl.spellings, |out, accessor, row| encode(out, &(accessor, row))),
         decode: |store, rows| each(rows, |(accessor, row)| _ = store.acl.spellings.insert(accessor, row)),
         on_restore: None,
+        in_same_cluster: KeepTrust("tokens"),
     },
     Table {
         number: 24,
@@ -288,6 +323,7 @@ pub(super) static TABLES: &[Table] = &[
         decode: |store, rows| each(rows, |(node, row)| _ = store.conditions.rows.insert(node, row)),
         // Those of a backup are outdated, and agents report theirs again.
         on_restore: Some(|store, _| store.conditions.rows.clear()),
+        in_same_cluster: Keep,
     },
     Table {
         number: 25,
@@ -298,6 +334,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| values(store.mesh.entries.rows()),
         decode: |store, rows| each(rows, |row| store.mesh.entries.insert(row)),
         on_restore: None,
+        in_same_cluster: Merge(Store::merge_entries),
     },
     Table {
         number: 26,
@@ -308,6 +345,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| entries(&store.mesh.addresses, |out, name, offset| encode(out, &(name, offset))),
         decode: |store, rows| each(rows, |(name, offset)| _ = store.mesh.addresses.insert(name, offset)),
         on_restore: None,
+        in_same_cluster: Follow,
     },
     Table {
         number: 27,
@@ -321,6 +359,7 @@ pub(super) static TABLES: &[Table] = &[
             Ok(1)
         },
         on_restore: None,
+        in_same_cluster: KeepTrust("CA"),
     },
     Table {
         number: 28,
@@ -334,6 +373,7 @@ pub(super) static TABLES: &[Table] = &[
             Ok(1)
         },
         on_restore: None,
+        in_same_cluster: Keep,
     },
     Table {
         number: 29,
@@ -344,6 +384,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| sequence(store.secondary.intermediates.clone().into_iter()),
         decode: |store, rows| each(rows, |row| store.secondary.intermediates.push(row)),
         on_restore: None,
+        in_same_cluster: KeepTrust("CA"),
     },
     Table {
         number: 30,
@@ -354,6 +395,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |_| sequence(std::iter::empty::<()>()),
         decode: |_, _| Err(Damaged::Row),
         on_restore: Some(|backup, _| backup.restore_index = Index(0)),
+        in_same_cluster: Keep,
     },
     Table {
         number: 31,
@@ -364,6 +406,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| entries(&store.retention.settings, |out, name, row| encode(out, &(name, row))),
         decode: |store, rows| each(rows, |(name, row)| _ = store.retention.settings.insert(name, row)),
         on_restore: None,
+        in_same_cluster: Follow,
     },
     Table {
         number: 32,
@@ -380,6 +423,7 @@ pub(super) static TABLES: &[Table] = &[
             })
         },
         on_restore: Some(|store, live| store.retention.carry_over(time_shift(store.time_ms, live.time_ms))),
+        in_same_cluster: Follow,
     },
     Table {
         number: 33,
@@ -393,6 +437,7 @@ pub(super) static TABLES: &[Table] = &[
             Ok(1)
         },
         on_restore: None,
+        in_same_cluster: KeepTrust("CA"),
     },
     Table {
         number: 34,
@@ -409,6 +454,7 @@ pub(super) static TABLES: &[Table] = &[
         on_restore: Some(|store, live| {
             store.bridge = live.bridge.clone().filter(|bridge| !bridge.connection.reveal().is_empty())
         }),
+        in_same_cluster: Keep,
     },
     Table {
         number: 35,
@@ -419,6 +465,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| sequence(store.predecessors.clone().into_iter()),
         decode: |store, rows| each(rows, |cluster| store.predecessors.push(cluster)),
         on_restore: Some(|store, live| store.predecessors.clone_from(&live.predecessors)),
+        in_same_cluster: Keep,
     },
     Table {
         number: 36,
@@ -429,6 +476,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| values(&store.enrolments().invitations),
         decode: |store, rows| each(rows, |row| store.acl.enrolments.insert_invitation(row)),
         on_restore: None,
+        in_same_cluster: KeepTrust("invitations"),
     },
     Table {
         number: 37,
@@ -439,6 +487,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| values(&store.enrolments().machines),
         decode: |store, rows| each(rows, |row| store.acl.enrolments.insert_machine(row)),
         on_restore: None,
+        in_same_cluster: KeepTrust("machines"),
     },
     Table {
         number: 38,
@@ -449,6 +498,7 @@ pub(super) static TABLES: &[Table] = &[
         encode: |store| values(&store.enrolments().readmissions),
         decode: |store, rows| each(rows, |row| store.acl.enrolments.insert_readmission(Arc::new(row))),
         on_restore: None,
+        in_same_cluster: KeepTrust("machines"),
     },
     Table {
         number: 39,
@@ -460,6 +510,7 @@ pub(super) static TABLES: &[Table] = &[
         decode: |store, rows| each(rows, |entry| store.journal.push(Arc::new(entry))),
         // The table `Journal` keeps all of the live journal.
         on_restore: None,
+        in_same_cluster: Keep,
     },
     Table {
         number: 40,
@@ -471,11 +522,12 @@ pub(super) static TABLES: &[Table] = &[
         decode: |store, rows| each(rows, |(digest, rank)| _ = store.configured_tokens.insert(digest, rank)),
         // The tokens are replaced, and the configured ones may be the only way in.
         on_restore: Some(|store, _| store.configured_tokens.clear()),
+        in_same_cluster: Keep,
     },
 ];
 
 /// Converts the times of a log that is at `from_ms` to those of a log that is at `to_ms`.
-fn time_shift(from_ms: u64, to_ms: u64) -> impl Fn(u64) -> u64 {
+pub(super) fn time_shift(from_ms: u64, to_ms: u64) -> impl Fn(u64) -> u64 {
     move |time_ms| to_ms.saturating_add(time_ms).saturating_sub(from_ms)
 }
 

@@ -42,7 +42,11 @@ impl Replica {
             command,
             Command::Mesh(_)
                 | Command::Replication(_)
-                | Command::Restore(RestoreCommand::Commit { .. } | RestoreCommand::CommitAsSuccessor { .. })
+                | Command::Restore(
+                    RestoreCommand::Commit { .. }
+                        | RestoreCommand::CommitAsSuccessor { .. }
+                        | RestoreCommand::CommitData { .. }
+                )
         );
         if !changes_entries {
             self.admit(ticket, command, now);

@@ -1,0 +1,192 @@
+//! Restores the data of a cluster's own backup. What is alive stays as it is today, and what has ended stays ended.
+//!
+//! Keys are taken whole. Nodes and config entries are written row by row, so that all that is derived from them follows.
+
+use super::Store;
+use super::apply::Change;
+use super::locks::Lock;
+use super::tables::{SameCluster, TABLES, time_shift};
+use crate::command::Register;
+use crate::diff::differences;
+use crate::model::{Behavior, Check, KvRow, Node, SEMAPHORE_FLAGS, Service, Token, folded};
+use crate::shared_node::is_shared_node;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+impl Store {
+    /// A checksum of each kind of trust that the restore of an own backup keeps, by its name.
+    pub fn trust_checksums(&self) -> BTreeMap<String, u32> {
+        let mut checksums = BTreeMap::<String, u32>::new();
+        for table in TABLES {
+            let SameCluster::KeepTrust(name) = table.in_same_cluster else { continue };
+            let checksum = checksums.entry(name.to_owned()).or_default();
+            let mut fill = (table.encode)(self);
+            while let Some(payload) = fill(Vec::new()) {
+                *checksum = crc32c::crc32c_append(*checksum, &payload);
+            }
+        }
+        checksums
+    }
+
+    /// Whether it has nothing but what agents, the servers' configuration or a primary datacenter would write again.
+    pub fn is_empty(&self) -> bool {
+        let is_copy = self.replication().is_some();
+        let mut tokens = self.acl.tokens().filter(|token| token.local || !is_copy);
+        let has_own_tokens = tokens.any(|token| token.accessor != Token::ANONYMOUS && !token.looks_configured());
+        let has_own_entries = !is_copy && !self.mesh.entries.rows().is_empty();
+        let has_data = self.kv.len() + self.prepared.len() + self.enrolments().invitations.len() > 0;
+        !has_own_tokens && !has_own_entries && !has_data && self.nodes().all(|node| self.is_agent(node))
+    }
+
+    fn is_external(&self, node: &Node) -> bool {
+        !self.is_agent(node) && !is_shared_node(&node.name)
+    }
+
+    /// The external nodes become those of the backup.
+    pub(super) fn merge_nodes(&mut self, backup: &Self, change: &mut Change) {
+        let today = self.clone();
+        for node in today.nodes().filter(|node| today.is_external(node)) {
+            self.remove_unsaved_rows(node, backup, change);
+        }
+
+        for node in backup.nodes().filter(|node| backup.is_external(node)) {
+            if self.node(&node.name).is_none_or(|present| self.is_external(present)) {
+                self.add_saved_rows(node, backup, change);
+            }
+        }
+    }
+
+    /// Removes what the backup lacks of an external node, unless a session depends on it.
+    fn remove_unsaved_rows(&mut self, node: &Node, backup: &Self, change: &mut Change) {
+        let key = node.name.folded();
+        let is_saved = backup.node(&key).is_some_and(|saved| backup.is_external(saved));
+        if !is_saved && self.sessions.of_node(&key).next().is_none() {
+            return self.remove_node(&key, change);
+        }
+
+        let needed = self.checks_of_sessions(&key);
+        let is_needed = |check: &Arc<Check>| needed.contains(&check.id.folded());
+        for id in Vec::from_iter(self.services_of(&key).map(|instance| instance.id.folded())) {
+            let stays = is_saved && backup.service(&key, &id).is_some();
+            if !stays && !self.checks.of_instance(&key, &id).iter().any(is_needed) {
+                self.remove_service(&key, &id, change);
+            }
+        }
+        for check in Vec::from_iter(self.checks_of(&key).cloned()) {
+            let stays = is_saved && backup.check(&key, &check.id).is_some();
+            if !stays && !is_needed(&check) && !check.is_verdict() {
+                self.remove_check(&key, &check.id.folded(), change);
+            }
+        }
+    }
+
+    /// Registers an external node of the backup. Today's results of its checks stay.
+    fn add_saved_rows(&mut self, node: &Node, backup: &Self, change: &mut Change) {
+        let key = node.name.folded();
+        // Taking the ID of another node would remove that.
+        let id = node.id.filter(|id| self.node_by_id(*id).is_none_or(|holder| holder.name.folded() == key));
+        let node = Node { id, ..node.clone() };
+
+        let needed = self.checks_of_sessions(&key);
+        let has_result = |saved: &Check| {
+            let definition = self.check(&key, &saved.id).and_then(|present| present.plain_definition());
+            definition.is_some() && definition == saved.plain_definition()
+        };
+        let is_taken =
+            |saved: &Check| !saved.is_verdict() && !has_result(saved) && !needed.contains(&saved.id.folded());
+        let checks = backup.checks_of(&key).filter(|saved| is_taken(saved)).map(|saved| Check::clone(saved)).collect();
+
+        let instances = backup.services_of(&key).map(|instance| (Some(Service::clone(instance)), Vec::new()));
+        for (service, checks) in instances.chain([(None, checks)]) {
+            let register = Register { node: node.clone(), skip_node_update: false, service, checks };
+            // Only a conflict with an agent's node is refused, and there is none.
+            let _ = self.register_unprotected(&register, change);
+        }
+
+        // Checks of the type `session` follow today's sessions.
+        change.sessions.extend(backup.sessions.of_node(&key).chain(self.sessions.of_node(&key)).cloned());
+    }
+
+    /// The folded IDs of the checks on which the sessions of a node depend.
+    fn checks_of_sessions(&self, node: &str) -> BTreeSet<Arc<str>> {
+        self.sessions.of_node(node).flat_map(|session| session.checks()).map(|id| folded(id).into()).collect()
+    }
+
+    /// The keys become those of the backup, and the locks stay today's.
+    pub(super) fn merge_keys(&mut self, backup: &Self, change: &mut Change) {
+        let today = std::mem::replace(&mut self.kv, backup.kv.clone());
+        self.kv.next_number = self.kv.next_number.max(today.next_number);
+        self.kv.carry_over(time_shift(backup.time_ms, self.time_ms));
+
+        for row in today.under("") {
+            self.keep_lock(row, change);
+        }
+
+        for session in backup.sessions.iter() {
+            for saved in backup.kv.held_by(session.id).filter_map(|key| backup.kv.get(key)).map(KvRow::entry) {
+                let is_held = today.get(saved.key).is_some_and(|row| row.entry().session.is_some());
+                let lock = Lock { session: None, ..self.lock_of(saved.key) };
+                match session.behavior {
+                    _ if is_held => {}
+                    Behavior::Release => self.put_key(saved.key, saved.value, saved.flags, lock, change),
+                    // No session would ever delete it again.
+                    Behavior::Delete => self.remove_key(saved.key, change),
+                }
+            }
+        }
+    }
+
+    /// Carries a lock of today over to the restored keys. Its index never falls, since fencing relies on that.
+    fn keep_lock(&mut self, row: &KvRow, change: &mut Change) {
+        let today = row.entry();
+        // The key that lists a semaphore's holders is not locked itself.
+        let is_semaphore = today.flags == SEMAPHORE_FLAGS;
+        if today.lock_index == 0 && !is_semaphore {
+            return;
+        }
+
+        let saved = self.kv.get(today.key).cloned();
+        let saved = saved.as_ref().map(KvRow::entry);
+        let has_new_holder = today.session.is_some() && today.session != saved.and_then(|saved| saved.session);
+        if has_new_holder || is_semaphore {
+            self.kv.index = change.index;
+            self.kv.insert(row.clone());
+        } else if let Some(saved) = saved {
+            let index = if today.session.is_some() { today.lock_index } else { today.lock_index.max(saved.lock_index) };
+            self.put_key(saved.key, saved.value, saved.flags, Lock { session: today.session, index }, change);
+        }
+    }
+
+    /// The queries become those of the backup, except that those with a session last as long as it does.
+    pub(super) fn merge_queries(&mut self, backup: &Self, change: &mut Change) {
+        let today = std::mem::replace(&mut self.prepared, backup.prepared.clone());
+        for session in backup.sessions.iter() {
+            if self.session(session.id).is_none() {
+                self.end_prepared_of(session.id, change);
+            }
+        }
+
+        for query in today.rows().values() {
+            if query.session.is_some() && self.prepared(query.id).is_none() {
+                self.copy_prepared(query.id, Some(query), change);
+            }
+        }
+    }
+
+    /// The config entries become those of the backup, unless they are copies of a primary's.
+    pub(super) fn merge_entries(&mut self, backup: &Self, change: &mut Change) {
+        if self.replication().is_some() {
+            return;
+        }
+
+        let today = self.mesh.entries.clone();
+        for (_, present, saved) in differences(today.rows(), backup.mesh.entries.rows()) {
+            let [present, saved] = [present, saved].map(|row| row.map(|row| &row.entry));
+            if present != saved
+                && let Some(entry) = saved.or(present)
+            {
+                self.copy_entry(entry.kind(), entry.name(), saved, change);
+            }
+        }
+    }
+}
