@@ -157,7 +157,7 @@ impl Reply {
             // Several JSON objects in a row are not valid JSON.
             Source::Log { .. } | Source::Figures(_) => reply.with("content-type", "text/plain; charset=utf-8"),
             Source::Backup(..) | Source::RemoteBackup(..) => reply.with("content-type", "application/x-gzip"),
-            Source::Restore(_) => reply,
+            Source::Restore(..) => reply,
             Source::Watch(_) => reply.with("content-type", "text/event-stream").with("cache-control", "no-cache"),
         };
         Self { stream: Some(source), ..reply }
@@ -377,6 +377,16 @@ pub enum Shown {
     WithId,
 }
 
+/// The dangerous variants of a restore.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RestoreOptions {
+    /// Also in the same cluster, it takes the backup's trust, nodes and sessions.
+    pub is_whole: bool,
+    /// It goes on if the former data cannot be saved.
+    pub allows_unsaved: bool,
+    pub allows_other_datacenter: bool,
+}
+
 /// A stream that accompanies the call.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
@@ -390,7 +400,7 @@ pub enum Source {
     Backup(Consistency, Secret),
     /// Restores the archive in the call's body, which is read as a stream, with this token. The reply follows when it is
     /// done.
-    Restore(Secret),
+    Restore(Secret, RestoreOptions),
     /// As [`Self::Backup`], of another datacenter.
     RemoteBackup(String, Consistency, Secret),
 }

@@ -26,7 +26,7 @@ pub(crate) fn service(context: &Context<'_>, call: &Call, rest: &str) -> Result<
     if call.params.get("sg").is_some_and(|group| !group.is_empty()) {
         return Err(Reply::text(500, "sameness groups are not supported in consul CE"));
     }
-    let (tags, meta, passing) = (options::tags(call), options::node_meta(call), options::passing(call)?);
+    let (tags, meta, passing) = (options::tags(call), options::node_meta(call), options::switch(call, "passing")?);
     let query = Query::HealthService { name, native: false, tags, meta, passing };
     options::read_list(context, call, options::merged(call, query), shape::HEALTH)
 }
@@ -42,7 +42,7 @@ pub(crate) fn services(context: &Context<'_>, call: &Call, _: &str) -> Result<Pl
     let form = if call.params.has("history") { Form::History } else { Form::Plain };
     // A filter may drop the last row of a service, which only a whole answer shows.
     let seen = options::blocking(context.facts, call)?.filter(|_| call.params.has("partial") && filter.is_none());
-    let query = Query::Standings { passing: options::passing(call)?, after: seen.map(|seen| seen.min_index) };
+    let query = Query::Standings { passing: options::switch(call, "passing")?, after: seen.map(|seen| seen.min_index) };
     options::read_as(context, call, query, Encoding { form, filter, ..Encoding::default() })
 }
 

@@ -196,12 +196,12 @@ pub(crate) fn tags(call: &Call) -> Vec<String> {
     call.params.all("tag").map(str::to_owned).collect()
 }
 
-/// `?passing`: true if present without a value, otherwise its value.
-pub(crate) fn passing(call: &Call) -> Result<bool, Reply> {
-    match call.params.get("passing") {
+/// A parameter that is true if present without a value, and otherwise has its value.
+pub(crate) fn switch(call: &Call, name: &str) -> Result<bool, Reply> {
+    match call.params.get(name) {
         None => Ok(false),
         Some("") => Ok(true),
-        Some(text) => parse_bool(text).ok_or_else(|| Reply::text(400, "Invalid value for ?passing")),
+        Some(text) => parse_bool(text).ok_or_else(|| Reply::text(400, format!("Invalid value for ?{name}"))),
     }
 }
 

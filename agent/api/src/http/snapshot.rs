@@ -3,7 +3,7 @@
 //! forwarded as a whole.
 
 use super::{Context, options, wan};
-use crate::call::{Call, Consistency, Plan, Reply, Source};
+use crate::call::{Call, Consistency, Plan, Reply, RestoreOptions, Source};
 
 pub(crate) fn save(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let remote = options::remote_datacenter(context.facts, call).filter(|_| wan::is_federated(context));
@@ -26,5 +26,11 @@ pub(crate) fn restore(context: &Context<'_>, call: &Call, _: &str) -> Result<Pla
     if options::consistency(context, call)? == Consistency::Stale {
         return Err(Reply::text(400, "stale not allowed for restores"));
     }
-    Ok(Plan::Stream(Source::Restore(call.secret().to_owned().into())))
+
+    let options = RestoreOptions {
+        is_whole: options::switch(call, "whole")?,
+        allows_unsaved: options::switch(call, "without-saving")?,
+        allows_other_datacenter: options::switch(call, "other-datacenter")?,
+    };
+    Ok(Plan::Stream(Source::Restore(call.secret().to_owned().into(), options)))
 }

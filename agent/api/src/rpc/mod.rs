@@ -17,6 +17,7 @@
 //! | `/registration` | nothing | the `Registration` of the caller's node |
 //! | `/servers` | nothing | the `ServerList`, also for an agent of another cluster |
 //! | `/save/2` | [`AskedToSave`] and the secret of a token | a framed `Result` of [`Saved`] or [`Unserved`], then the archive |
+//! | `/restore/target` | the secret of a token | a `RestoreTarget` |
 //! | `/letters` | a framed [`Signature`], then an endless stream of framed Raft messages | at the end |
 //! | `/state` | a framed [`Signature`] and Raft message, then the chunks of a store | 200 when it was handled |
 //! | `/bootstrap` | one bootstrap message | 200 |
@@ -44,6 +45,7 @@ pub mod credentials;
 pub mod leader;
 pub mod monitor;
 pub mod refresh;
+pub mod restore;
 pub mod servers;
 pub mod settings;
 pub mod status;
@@ -189,6 +191,7 @@ impl Paths {
             credentials::ADMISSION,
             credentials::KEYS,
             refresh::REFRESH,
+            restore::RESTORE_TARGET,
             servers::SERVERS,
         ];
         Self([&own[..], &views::PATHS, &wan::PATHS, &monitor::PATHS].concat().join("\n"))

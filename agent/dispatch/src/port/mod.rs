@@ -11,8 +11,8 @@
 //! - `credentials`: the gossip key or token that a caller needs, the admission of new servers, and the keys for agents
 //!   without gossip.
 //! - `submission`: the commands that agents submit.
-//! - `restore`: the sending side of a backup's restore, which passes through the log in steps. It serves no path:
-//!   steps that arrive at the port go to `submission`.
+//! - `restore`: the sending side of a backup's restore, which passes through the log in steps. Steps that arrive at the
+//!   port go to `submission`. `restore_plan` decides beforehand what a restore may replace.
 //! - `enrol`: certificates and settings for new agents, and the current gossip keys and CAs for enrolled ones.
 //!   The host calls it, not `serve`. Its paths need TLS, but no client certificate and no greeting.
 //! - `servers`: the list of servers.
@@ -22,6 +22,7 @@ mod connection;
 mod credentials;
 pub mod enrol;
 pub mod restore;
+pub mod restore_plan;
 mod servers;
 mod submission;
 mod wan;
@@ -31,6 +32,7 @@ pub use credentials::requires_credentials;
 
 use crate::admission;
 use crate::admission::state::Class;
+use crate::authorize::AccessError;
 use crate::cache::views;
 use crate::dispatch::serve_forwarded;
 use crate::forward::{confirmed_view, promptness, status};
@@ -123,6 +125,8 @@ pub enum Unary {
     Admission,
     /// An agent without gossip waits for other gossip keys.
     Keys,
+    /// What a restore would change.
+    RestoreTarget,
 }
 
 impl Endpoint {
@@ -151,6 +155,7 @@ impl Endpoint {
             rpc::leader::PROMPTNESS => Self::Unary(Unary::Promptness),
             rpc::credentials::ADMISSION => Self::Unary(Unary::Admission),
             rpc::credentials::KEYS => Self::Unary(Unary::Keys),
+            rpc::restore::RESTORE_TARGET => Self::Unary(Unary::RestoreTarget),
             SUBSCRIBE => Self::Subscribe,
             rpc::SAVE | remote::SAVE => Self::Save,
             rpc::SAVE_BEFORE_RESTORE => Self::SaveBeforeRestore,
@@ -189,7 +194,7 @@ impl Unary {
             Self::Call | Self::BatchedCall | Self::Submit | Self::Remote => None,
             Self::Registration | Self::Status | Self::Echo | Self::Monitor | Self::Protected => None,
             Self::RelayedMonitor | Self::Servers | Self::Admission | Self::Keys => None,
-            Self::Contacts | Self::Suspects | Self::Promptness => None,
+            Self::Contacts | Self::Suspects | Self::Promptness | Self::RestoreTarget => None,
         }
     }
 
@@ -268,6 +273,8 @@ pub enum PortError {
     Registration(#[from] registration::Bad),
     #[error(transparent)]
     Token(#[from] TokenError),
+    #[error(transparent)]
+    Access(#[from] AccessError),
     #[error(transparent)]
     Malformed(#[from] Malformed),
     #[error(transparent)]
@@ -366,6 +373,9 @@ pub async fn serve<H: ClusterMember>(
             rpc::encode(&Box::pin(credentials::admit_server(host, connection, decode_request(&body)?)).await?)
         }
         Unary::Keys => rpc::encode(&Box::pin(credentials::changed_keys(host, decode_request(&body)?)).await?),
+        Unary::RestoreTarget => {
+            rpc::encode(&Box::pin(restore_plan::own_target(host, &decode_request::<String>(&body)?)).await?)
+        }
         Unary::Promptness => rpc::encode(&Box::pin(promptness(host)).await),
         Unary::Contacts => {
             let nodes: Vec<_> = decode_request(&body)?;

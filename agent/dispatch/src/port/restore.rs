@@ -9,6 +9,7 @@ use lictor_api::acl::digest;
 use lictor_api::call::{Call, Method, Params, Reply};
 use lictor_api::http::wire::enrolment::WireInvitation;
 use lictor_api::http::{refusal, wan};
+use lictor_api::rpc::restore::RestoreTarget;
 use lictor_base::list::short_list;
 use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::enrolment::InvitationStatus;
@@ -16,7 +17,7 @@ use lictor_catalog::model::Token;
 use lictor_catalog::{Authorizer as _, Command, Outcome, RestoreCommand, Store};
 use lictor_core::archive::{Meta, Source};
 use lictor_core::unserved::Unserved;
-use lictor_gossip::{Lineage, Member};
+use lictor_gossip::Lineage;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
@@ -106,7 +107,7 @@ fn added_tokens<H: Host>(host: &H, store: &Store, origin: &Origin, rows: Option<
     let (common, mut added): (Vec<_>, _) = saved.partition(|token| present.contains(&token.accessor));
     // Older backups and clusters lack identities, so a common token is evidence too, unless it is the primary's.
     let copies_tokens = wan::primary(config, store) != config.datacenter;
-    let subject = if origin.is_known(host) || common.iter().any(|token| token.local || !copies_tokens) {
+    let subject = if origin.is_own || common.iter().any(|token| token.local || !copies_tokens) {
         "tokens that were deleted since the snapshot have returned"
     } else {
         // Rebuilt servers have created their configured tokens under other accessors.
@@ -157,21 +158,43 @@ pub struct Origin {
     source: Source,
     /// The node IDs of its servers, which stand for the cluster if the backup names none.
     servers: Vec<Uuid>,
+    /// The datacenter of a snapshot of Consul; empty if it names none.
+    consul_datacenter: Option<String>,
+    /// Whether this cluster has saved the backup, or was restored from the one that has.
+    pub(super) is_own: bool,
 }
 
 impl Origin {
     pub fn new(source: Source, meta: &Meta) -> Self {
         let servers = meta.configuration.servers.iter().map(|server| server.id).filter(|id| !id.is_nil());
-        Self { source, servers: servers.collect() }
+        Self { source, servers: servers.collect(), ..Self::default() }
     }
 
-    /// Whether this cluster has saved the backup, or was restored from the one that has.
-    fn is_known<H: Host>(&self, host: &H) -> bool {
-        let local = host.local();
-        let servers = local.members.iter().filter(|member| member.is_server() && member.is_live());
-        let own = host.state().servers().lock().lineage();
-        let mut known = servers.flat_map(Member::predecessors).chain(own);
-        known.any(|lineage| self.source.cluster.iter().chain(&self.servers).any(|id| Lineage::of(*id) == lineage))
+    #[must_use]
+    pub fn with_consul_datacenter(self, consul_datacenter: Option<String>) -> Self {
+        Self { consul_datacenter, ..self }
+    }
+
+    /// Finds out whether the backup is the target's own.
+    pub(super) fn compared_with(self, backup: &Store, target: &RestoreTarget) -> Self {
+        let is_listed = |id: &Uuid| target.clusters.iter().any(|cluster| Lineage::of(*cluster) == Lineage::of(*id));
+        // A rebuilt cluster may have the same servers, but has another CA.
+        let has_same_ca = backup.authority().is_some_and(|root| target.trust_domain == Some(root.trust_domain));
+        let is_own = match self.source.cluster {
+            Some(cluster) if is_listed(&cluster) => true,
+            Some(_) => self.servers.iter().any(is_listed),
+            None => self.servers.iter().any(|id| is_listed(id) || (has_same_ca && target.servers.contains(id))),
+        };
+        Self { is_own: is_own && self.consul_datacenter.is_none(), ..self }
+    }
+
+    /// The name of the backup's datacenter, if that is not `own`.
+    pub(super) fn other_datacenter<'a>(&'a self, backup: &Store, own: &str) -> Option<&'a str> {
+        match self.source.datacenter.as_deref().or(self.consul_datacenter.as_deref()) {
+            // An older snapshot names no datacenter, but that of a secondary names its primary.
+            None | Some("") => backup.replication().is_some_and(|copy| copy.source == own).then_some("(a secondary)"),
+            Some(name) => (name != own).then_some(name),
+        }
     }
 
     /// The ids that identify the cluster which saved the backup; empty if that is this one.
@@ -185,38 +208,49 @@ impl Origin {
     }
 }
 
-/// Restores `store` with the permissions of `token`, and returns what an operator should know about it. The error is
+/// Restores `store` whole with the permissions of `token`, and returns what an operator should know about it. The error is
 /// the response to the client.
 pub async fn restore<H: Host>(host: &H, store: &Store, origin: &Origin, token: &str) -> Result<Vec<String>, Reply> {
     let own = &host.facts().config.datacenter;
-    let datacenter = origin.source.datacenter.as_deref();
     let former_tokens = list_tokens(host, token).await;
     let warnings = Box::pin(warnings(host, store, origin, former_tokens.as_deref(), token)).await;
-    // An older snapshot names no datacenter, but that of a secondary names its primary.
-    let is_foreign =
-        datacenter.is_some_and(|origin| origin != own) || store.replication().is_some_and(|copy| copy.source == *own);
+
+    // A move from Consul may rename its datacenter.
+    let is_foreign = origin.consul_datacenter.is_none() && origin.other_datacenter(store, own).is_some();
     let id = host.rng().number() | if is_foreign { FOREIGN_ID } else { 0 };
-    let submitter = Submitter::Token(token);
     // Client agents of another datacenter cannot move to this one.
     let predecessors = if is_foreign { Vec::new() } else { origin.predecessors(host) };
-    let steps = async {
-        let count = stage(host, id, store, submitter).await?;
-        let commit = match predecessors.is_empty() {
-            true => RestoreCommand::Commit { id, count },
-            false => RestoreCommand::CommitAsSuccessor { id, count, predecessors },
-        };
-        apply(host, commit, submitter).await
+    let last_step = |count| match predecessors.is_empty() {
+        true => RestoreCommand::Commit { id, count },
+        false => RestoreCommand::CommitAsSuccessor { id, count, predecessors },
     };
-    if let Err(reply) = steps.await {
-        // If this fails too, the staged rows are removed after a timeout.
-        submit(host, Command::Restore(RestoreCommand::Abort { id }), submitter, || {}).await;
-        return Err(reply);
-    }
+    commit(host, id, store, token, last_step).await?;
+
     if host.resolver().enabled() {
         await_tokens(host, token).await;
     }
     let removed = removed_tokens(host, store, former_tokens.unwrap_or_default(), token).await;
     Ok(removed.into_iter().chain(warnings).collect())
+}
+
+/// Stages a backup, and commits it by the command for that number of steps.
+pub(super) async fn commit<H: Host>(
+    host: &H,
+    id: u64,
+    store: &Store,
+    token: &str,
+    last_step: impl FnOnce(u64) -> RestoreCommand,
+) -> Result<(), Reply> {
+    let submitter = Submitter::Token(token);
+    let result = match stage(host, id, store, submitter).await {
+        Ok(count) => apply(host, last_step(count), submitter).await,
+        Err(reply) => Err(reply),
+    };
+    if result.is_err() {
+        // If this fails too, the staged rows are removed after a timeout.
+        submit(host, Command::Restore(RestoreCommand::Abort { id }), submitter, || {}).await;
+    }
+    result
 }
 
 /// Sends the rows of a restore through the log, and returns the number of steps.

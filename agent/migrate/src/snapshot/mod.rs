@@ -48,6 +48,8 @@ pub struct Snapshot {
     pub census: Vec<Count>,
     /// `None` if lictor wrote the snapshot.
     pub report: Option<Report>,
+    /// The same. It is empty if Consul's snapshot names no datacenter.
+    pub consul_datacenter: Option<String>,
 }
 
 /// The records of one type in a snapshot.
@@ -88,13 +90,14 @@ pub fn unpack(input: impl Read, target: Target<'_>) -> Result<Snapshot, Error> {
         Content::Lictor(restore) => {
             let archive::Backup { meta, store, census } = archive::Backup::new(meta, *restore)?;
             let census = census.rows().map(|(name, records, bytes)| Count { name, records, bytes }).collect();
-            Ok(Snapshot { meta, source, store, census, report: None })
+            Ok(Snapshot { meta, source, store, census, report: None, consul_datacenter: None })
         }
         Content::Consul(state) => {
             let state = (*state)?;
             let census = state.census();
+            let consul_datacenter = Some(state.datacenter.clone());
             let (store, report) = state.finish(Index(meta.index))?;
-            Ok(Snapshot { meta, source, store, census, report: Some(report) })
+            Ok(Snapshot { meta, source, store, census, report: Some(report), consul_datacenter })
         }
     }
 }

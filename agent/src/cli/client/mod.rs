@@ -215,7 +215,7 @@ impl Client {
     /// A PUT whose body is read from a file as it is sent.
     pub(crate) fn send_file(
         &self,
-        path: &str,
+        request: Request,
         file: Box<dyn std::io::Read + Send + Sync>,
         size: u64,
         progress: Progress,
@@ -225,7 +225,7 @@ impl Client {
             self.send_blocking(Request::get("/v1/status/leader"))?;
         }
         let body = reqwest::Body::wrap(FileBody { file, left: size, progress });
-        let request = self.build(&self.token.secret(), Request::put(path)).timeout(FOREVER).body(body);
+        let request = self.build(&self.token.secret(), request).timeout(FOREVER).body(body);
         self.runtime.block_on(async {
             let response = succeeded(self.execute(request).await?).await?;
             // The status already means success, so a body that cannot be read is no error.

@@ -32,6 +32,16 @@ Restored snapshot without its credentials
 const TOKEN_LOST: &str = "Warning: the servers refuse your token now. Use that of acl.tokens.initial_management. If the leader has \
                           none, set it on all servers, and restart them one at a time\n";
 
+/// Each is a flag, and a parameter of the route.
+const RESTORE_OPTIONS: [(&str, &str); 3] = [
+    (
+        "whole",
+        "Also in the same cluster, restore the snapshot's credentials, CA, nodes, instances and sessions, even revoked and ended ones",
+    ),
+    ("without-saving", "Restore even if a server cannot save the current data first"),
+    ("other-datacenter", "Restore even a snapshot of another datacenter"),
+];
+
 fn file_argument() -> Arg {
     Arg::new("file").value_name("FILE").help("The snapshot")
 }
@@ -144,12 +154,14 @@ pub(crate) fn restore_arguments(command: Command) -> Command {
         command
             .after_help(
                 "Accepts snapshots of lictor and of Consul. All writes made after the snapshot are lost, so a server \
-                 first saves the current data. A damaged file is refused, and an interrupted restore changes nothing.",
+                 first saves the current data. A cluster's own snapshot brings back only data: today's tokens, CA, \
+                 agents, sessions and locks stay. A damaged file is refused, and an interrupted restore changes nothing.",
             )
             .arg(switch(
                 "without-credentials",
                 "Leave out all tokens, auth methods, invitations, sessions and the built-in CA, as after a theft. The servers need acl.tokens.initial_management",
             ))
+            .args(RESTORE_OPTIONS.map(|(name, help)| switch(name, help)))
             .arg(file_argument()),
     )
 }
@@ -159,13 +171,13 @@ pub(crate) fn restore(matches: &ArgMatches, environment: &Environment) -> Result
     let (file, size) = regular(&path)?;
     let client = environment.client(matches)?;
     if !is_on(matches, "without-credentials") {
-        return upload(&client, Box::new(file), size);
+        return upload(&client, matches, Box::new(file), size);
     }
     // Filtered here, so that the credentials never reach a server.
     let backup = read(file, &path)?;
     let archive = without_credentials(&backup).map_err(failed("filtering", &path))?;
     let size = archive.len() as u64;
-    let mut restored = upload(&client, Box::new(Cursor::new(archive)), size)?;
+    let mut restored = upload(&client, matches, Box::new(Cursor::new(archive)), size)?;
     if client.send_ok(Request::get("/v1/acl/token/self")).is_err_and(|error| error.is_denied()) {
         restored.stderr += TOKEN_LOST;
     }
@@ -182,18 +194,48 @@ fn without_credentials(backup: &Snapshot) -> std::io::Result<Vec<u8>> {
     Ok(archive)
 }
 
-fn upload(client: &client::Client, file: Box<dyn Read + Send + Sync>, size: u64) -> Result<Output, CommandError> {
+fn upload(
+    client: &client::Client,
+    matches: &ArgMatches,
+    file: Box<dyn Read + Send + Sync>,
+    size: u64,
+) -> Result<Output, CommandError> {
+    let options = RESTORE_OPTIONS.into_iter().filter(|(name, _)| is_on(matches, name));
+    let request = Request::put("/v1/snapshot").queries(options.map(|(name, _)| (name, String::new())));
     let progress = Progress::of("restoring", size);
-    let restored = client.send_file("/v1/snapshot", file, size, progress.clone());
+    let restored = client.send_file(request, file, size, progress.clone());
     progress.finish();
     let (headers, response) = restored.map_err(CommandError::context("Error restoring snapshot"))?;
+
     // There is a report only for a snapshot of Consul.
     let report: Report = serde_json::from_slice(&response).unwrap_or_default();
-    let line = |label: &str, name: &str| {
-        headers.get(name).map(|text| format!("{label} {}\n", String::from_utf8_lossy(text.as_bytes())))
-    };
-    let lines = [line("==> The former data is saved as", "x-lictor-former-data"), line("Warning:", "x-lictor-warning")];
-    Ok(Output { stderr: lines.into_iter().flatten().collect(), ..Output::text(format!("Restored snapshot\n{report}")) })
+    let header = |name: &str| headers.get(name).map(|text| String::from_utf8_lossy(text.as_bytes()));
+    let mut stderr = String::new();
+    if let Some(file) = header("x-lictor-former-data") {
+        let flag = if header("x-lictor-restored").as_deref() == Some("data") { "" } else { " -whole" };
+        let name = file.rsplit('/').next().unwrap_or_default();
+        stderr += &format!(
+            "==> The former data is saved as {file}
+"
+        );
+        stderr += &format!(
+            "==> To undo the restore, fetch that file, and run: lictor snapshot restore{flag} {name}
+"
+        );
+    }
+    stderr.extend(header("x-lictor-warning").map(|warning| {
+        format!(
+            "Warning: {warning}
+"
+        )
+    }));
+    Ok(Output {
+        stderr,
+        ..Output::text(format!(
+            "Restored snapshot
+{report}"
+        ))
+    })
 }
 
 pub(crate) fn inspect_arguments(command: Command) -> Command {

@@ -49,7 +49,7 @@ pub(super) fn endpoints(
     let service = require_name(name, "Missing service name")?;
     let tags = options::tags(call);
     let meta = options::node_meta(call);
-    let passing = with_checks && options::passing(call)?;
+    let passing = with_checks && options::switch(call, "passing")?;
     let query = MeshQuery::Endpoints(EndpointQuery { service, origin, with_checks, passing, tags, meta });
     let fields = if with_checks { shape::HEALTH } else { shape::CATALOG_SERVICE };
     options::read_list(context, call, options::merged(call, Query::Mesh(query)), fields)

@@ -171,6 +171,15 @@ pub(crate) const DATACENTER: &[Param] = &[DC, DC_ALIAS];
 pub(crate) const ALLOW_STALE: &[Param] = &[DC, DC_ALIAS, STALE];
 /// The consistency mode of a backup.
 pub(crate) const BACKUP: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE];
+pub(crate) const RESTORE: &[Param] = &[
+    Param::new(
+        "whole",
+        Flag,
+        "Also in the same cluster, restores the snapshot's trust, nodes, instances and sessions.",
+    ),
+    Param::new("without-saving", Flag, "Goes on if the former data cannot be saved."),
+    Param::new("other-datacenter", Flag, "Accepts a snapshot of another datacenter."),
+];
 /// The consistency mode of a read.
 pub(crate) const CONSISTENCY: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE, CACHED];
 /// Blocking until something changes.

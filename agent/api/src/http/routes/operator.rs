@@ -19,9 +19,16 @@ pub(super) const CLUSTER: &[Route] = &[
         &[ARCHIVE],
     ),
     agent_put("/v1/snapshot", Write(Resource::Acl), Body::Streamed, snapshot::restore)
-        .says("Restores a snapshot; for a Consul snapshot, the response lists what was skipped", &[param::BACKUP], &[])
+        .says(
+            "Restores a snapshot; for a Consul snapshot, the response lists what was skipped",
+            &[param::BACKUP, param::RESTORE],
+            &[],
+        )
         .reads(ARCHIVE)
-        .or(&[words(500, "The body is not a valid snapshot; nothing was changed.")]),
+        .or(&[
+            words(409, "The restore needs the parameter that the text names; nothing was changed."),
+            words(500, "The body is not a valid snapshot; nothing was changed."),
+        ]),
     get("/v1/status/leader", Open, Catalog, status::leader).says(
         "The address of the leader; empty when there is none",
         &[param::DATACENTER],

@@ -5,17 +5,19 @@ use super::backup::too_many_backups;
 use crate::body::channel;
 use crate::os::clock;
 use hyper::body::Incoming;
-use lictor_api::call::Reply;
+use lictor_api::call::{Reply, RestoreOptions};
 use lictor_api::http::wire;
 use lictor_api::rpc::transport::RpcError;
 use lictor_api::rpc::{self, SAVE_BEFORE_RESTORE};
 use lictor_base::sync::lock;
+use lictor_catalog::Store;
 use lictor_core::archive::{self, ARCHIVE_MAX};
 use lictor_core::unserved::Unserved;
 use lictor_dispatch::authorize;
-use lictor_dispatch::forward::{self, CALL_TIMEOUT, confirmed_view, with_retries};
-use lictor_dispatch::host::{Attempt, Host as _, Operation};
-use lictor_dispatch::port::restore;
+use lictor_dispatch::forward::{CALL_TIMEOUT, confirmed_view};
+use lictor_dispatch::host::Host as _;
+use lictor_dispatch::port::restore::Origin;
+use lictor_dispatch::port::restore_plan::{RestorePlan, RestoreRefusal, until_served};
 use lictor_dispatch::servers::request::EncodedRequest;
 use lictor_dispatch::servers::{self, Policy, Prefer, Traffic, Urgency, Verdict};
 use lictor_migrate::snapshot::{self, Snapshot};
@@ -31,7 +33,7 @@ type SavedFile = Option<(String, String)>;
 
 impl Dispatcher {
     /// Replaces the catalog by the archive in a body, once all of it was found valid. `token`: that of the client.
-    pub(crate) async fn restore(&self, body: Incoming, token: &str) -> Reply {
+    pub(crate) async fn restore(&self, body: Incoming, token: &str, options: RestoreOptions) -> Reply {
         let Some(_permit) = self.backup_permit() else { return too_many_backups() };
         let facts = Arc::clone(&self.handle.facts);
         let unpack = move |input| {
@@ -39,44 +41,55 @@ impl Dispatcher {
             let http = &facts.config.http_config;
             snapshot::unpack(input, snapshot::Target { datacenter, session_ttl_exact: http.session_ttl_exact })
         };
-        let Snapshot { store, report, source, meta, .. } = match channel::read(body, ARCHIVE_MAX, unpack).await {
-            Ok(Ok(snapshot)) => snapshot,
-            Ok(Err(invalid)) => return Reply::text(500, format!("{invalid}; nothing was changed")),
-            Err(lost) => return Reply::text(500, lost.to_string()),
-        };
-        let token = self.speakers.secret_for(token);
-        // The steps of a restore outlast an election, so this must too.
-        let attempt = || async {
-            match self.save_former_data(&token).await {
-                Err(RpcError::Unserved(reason)) => Attempt::Unserved(reason),
-                Err(RpcError::NotSent) => Attempt::Unserved(Unserved::Unreachable),
-                result => Attempt::Done(result),
-            }
-        };
-        let former = match with_retries(self, 0, Operation::Read, attempt).await {
-            Ok(result) => result.unwrap_or(Err(RpcError::Lost)),
-            Err(reason) => return forward::refusal(self, reason),
-        };
-        let mut warnings = match restore::restore(self, &store, &restore::Origin::new(source, &meta), &token).await {
-            Ok(warnings) => warnings,
+        let Snapshot { store, report, source, meta, consul_datacenter, .. } =
+            match channel::read(body, ARCHIVE_MAX, unpack).await {
+                Ok(Ok(snapshot)) => snapshot,
+                Ok(Err(invalid)) => return Reply::text(500, format!("{invalid}; nothing was changed")),
+                Err(lost) => return Reply::text(500, lost.to_string()),
+            };
+
+        let origin = Origin::new(source, &meta).with_consul_datacenter(consul_datacenter);
+        let headers = match self.save_and_restore(&store, origin, options, &self.speakers.secret_for(token)).await {
+            Ok(headers) => headers,
             Err(reply) => return reply,
         };
-        tracing::info!(index = %store.index(), "a snapshot was restored");
+
         for note in report.iter().flat_map(|report| &report.notes) {
             tracing::warn!("{} in Consul's snapshot: {note}", if note.skipped { "skipped" } else { "changed" });
         }
-        let mut reply = report.map_or_else(|| Reply::empty(200), |report| Reply::json(wire::shown(&report, false)));
-        match former {
-            Ok(Some((node, path))) => reply = reply.with("x-lictor-former-data", header(&format!("{node}:{path}"))),
+        let reply = report.map_or_else(|| Reply::empty(200), |report| Reply::json(wire::shown(&report, false)));
+        headers.into_iter().fold(reply, |reply, (name, value)| reply.with(name, value))
+    }
+
+    /// Returns the headers that report on the restore.
+    async fn save_and_restore(
+        &self,
+        backup: &Store,
+        origin: Origin,
+        options: RestoreOptions,
+        token: &str,
+    ) -> Result<Vec<(&'static str, String)>, Reply> {
+        let plan = RestorePlan::new(self, backup, origin, options, token).await?;
+        let mut headers = Vec::new();
+        let mut warnings = Vec::new();
+        match until_served(self, || self.save_former_data(token)).await? {
+            Ok(Some((node, path))) => {
+                headers.push(("x-lictor-former-data", header(&format!("{node}:{path}"))));
+                headers.push(("x-lictor-restored", if plan.is_whole() { "whole" } else { "data" }.to_owned()));
+            }
             Ok(None) => {}
-            Err(error) => warnings.insert(0, format!("the former data was not saved: {error}")),
+            Err(error) if plan.needs_former_data() => return Err(RestoreRefusal::Unsaved(error).into()),
+            Err(error) => warnings.push(format!("the former data was not saved: {error}")),
         }
-        if warnings.is_empty() {
-            return reply;
+
+        warnings.extend(plan.run(self, token).await?);
+        tracing::info!(index = %backup.index(), whole = plan.is_whole(), "a snapshot was restored");
+        if !warnings.is_empty() {
+            let warning = header(&warnings.join("; "));
+            tracing::warn!("{warning}");
+            headers.push(("x-lictor-warning", warning));
         }
-        let warning = header(&warnings.join("; "));
-        tracing::warn!("{warning}");
-        reply.with("x-lictor-warning", warning)
+        Ok(headers)
     }
 
     /// A backup has every secret, so a client agent leaves it to a server.

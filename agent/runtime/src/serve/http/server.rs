@@ -381,8 +381,8 @@ async fn open_stream(
             set_backup_headers(reply, saved);
             Ok(archive.boxed_unsync())
         }
-        Source::Restore(token) => Err(match streamed {
-            Some(body) => Box::pin(dispatcher.restore(body, token.reveal())).await,
+        Source::Restore(token, options) => Err(match streamed {
+            Some(body) => Box::pin(dispatcher.restore(body, token.reveal(), options)).await,
             None => Reply::text(400, "the archive to restore is missing"),
         }),
     }
