@@ -208,6 +208,13 @@ pub fn read<T>(
     Ok((serde_json::from_slice(&meta)?, state))
 }
 
+/// Where an archive was saved. Only its beginning is read, and nothing is verified.
+pub fn read_source(input: impl Read) -> Result<Source, ArchiveError> {
+    let mut tar = tar::Archive::new(GzDecoder::new(input).take(TEXT_MAX));
+    let mut meta = tar.entries()?.next().ok_or(ArchiveError::Missing(META))??;
+    Ok(serde_json::from_slice(&text(&mut meta)?.0)?)
+}
+
 fn text(entry: &mut impl Read) -> Result<(Vec<u8>, Digest), ArchiveError> {
     let mut text = Vec::new();
     let mut entry = HashingReader::new(entry.take(TEXT_MAX + 1));

@@ -136,7 +136,11 @@ impl<'a, A: Download> Saver<'a, A> {
         if saved.may_be_outdated {
             tracing::warn!("{}", download::OUTDATED);
         }
-        let retained = if self.settings.retain == 0 { Ok(()) } else { self.directory.retain(self.settings.retain) };
+        let retained = if self.settings.retain == 0 {
+            Ok(())
+        } else {
+            self.directory.retain_of_newest_cluster(self.settings.retain)
+        };
         let error = retained.and(cleaned).err().map(|error| format!("old backups are not removed: {error}"));
         self.set_error(|status| &mut status.retention_error, error);
         Ok(())

@@ -3,6 +3,8 @@
 
 use lictor_base::cause::cause;
 use lictor_base::os::{self, TemporaryFile};
+use lictor_core::archive;
+use lictor_gossip::Lineage;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 use std::{fs, io};
@@ -114,9 +116,26 @@ impl<'a> Directory<'a> {
     }
 
     /// Removes all but the newest `count` snapshots.
-    pub fn retain(&self, count: usize) -> Result<(), DirectoryError> {
+    pub(crate) fn retain(&self, count: usize) -> Result<(), DirectoryError> {
         let ids = self.ids("")?;
         self.remove(ids.into_iter().rev().skip(count), "")
+    }
+
+    /// As [`Self::retain`], among the snapshots of the newest one's cluster. A new and empty cluster must not displace
+    /// the backups that it needs.
+    pub fn retain_of_newest_cluster(&self, count: usize) -> Result<(), DirectoryError> {
+        let mut ids = Vec::new();
+        let mut newest = None;
+        for id in self.ids("")?.into_iter().rev() {
+            let path = self.path(id, "");
+            let file = fs::File::open(&path).map_err(failed("read", &path))?;
+            let lineage = archive::read_source(file).map(|source| source.cluster.map(Lineage::of));
+            // A damaged file is of no use to any cluster.
+            if lineage.ok().is_none_or(|lineage| *newest.get_or_insert(lineage) == lineage) {
+                ids.push(id);
+            }
+        }
+        self.remove(ids.into_iter().skip(count), "")
     }
 
     /// Removes the partial files of saves that began before this time, which a killed saver has left.
@@ -156,6 +175,19 @@ impl<'a> Directory<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_cluster_displaces_no_backup_of_another() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = Directory::new(root.path());
+        for (now_ms, cluster) in (1..).zip([1, 1, 1, 2, 2, 2]) {
+            let source = archive::Source { datacenter: None, cluster: Some(uuid::Uuid::from_bytes([cluster; 16])) };
+            let file = fs::File::create(directory.next_path(now_ms).unwrap()).unwrap();
+            archive::write(&lictor_core::view::View::default(), source, file).unwrap();
+            directory.retain_of_newest_cluster(2).unwrap();
+        }
+        assert_eq!(Vec::from_iter(directory.times().unwrap()), [2, 3, 5, 6]);
+    }
 
     #[test]
     fn only_own_files_are_removed_and_the_last_saved_stays() {

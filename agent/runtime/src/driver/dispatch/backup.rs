@@ -26,7 +26,10 @@ use tokio::sync::OwnedSemaphorePermit;
 /// Maximum number of backups that an agent saves or restores at the same time.
 pub(super) const BACKUPS_MAX: usize = 4;
 
-/// The start of an archive, or the reason why the token is denied, which may be the text of another server.
+const BRIDGED: &str = "Consul still has the keys, tokens and config entries, and the copy here is outdated: run `consul snapshot \
+                       save` until the migration is finished";
+
+/// The start of an archive, or the reason for a refusal, which may be the text of another server.
 type SaveResult = Result<(Saved, ChannelBody), String>;
 
 impl Dispatcher {
@@ -47,7 +50,7 @@ impl Dispatcher {
             };
         match result {
             Ok(Some(Ok((saved, archive)))) => Ok((saved, archive.seated(permit))),
-            Ok(Some(Err(refused))) => Err(Reply::text(403, refused)),
+            Ok(Some(Err(reason))) => Err(refusal(reason)),
             // A lost read is repeated, so its outcome is never unknown.
             Ok(None) => Err(forward::refusal(self, Unserved::Unreachable)),
             Err(reason) => Err(forward::refusal(self, reason)),
@@ -80,7 +83,7 @@ impl Dispatcher {
             match response {
                 Some(Ok(Ok((saved, archive)))) => return Ok((saved, archive.seated(permit))),
                 Some(Ok(Err(reason))) => failure = forward::unserved_response(reason),
-                Some(Err(BackupError::Denied(reason))) => failure = Reply::text(403, reason),
+                Some(Err(BackupError::Denied(reason))) => failure = refusal(reason),
                 Some(Err(BackupError::Failed(Failed::Refused(reason)))) => failure = Reply::text(500, reason),
                 Some(Err(BackupError::Failed(Failed::NotSent | Failed::Lost))) | None => {}
             }
@@ -103,6 +106,9 @@ impl Dispatcher {
 
     fn save_view(&self, view: Arc<View>, consistency: Consistency, token: &str) -> SaveResult {
         authorize::authorize_backup(self, &view, token).map_err(|error| error.to_string())?;
+        if view.store.defers_to_consul() {
+            return Err(BRIDGED.to_owned());
+        }
         Ok(stream_archive(self, view, consistency))
     }
 
@@ -167,6 +173,11 @@ impl Dispatcher {
     pub(crate) fn backup_source(&self) -> archive::Source {
         archive::Source { datacenter: Some(self.facts().config.datacenter.clone()), cluster: self.client.cluster() }
     }
+}
+
+/// Any other reason is the denial of a token.
+fn refusal(reason: String) -> Reply {
+    Reply::text(if reason == BRIDGED { 500 } else { 403 }, reason)
 }
 
 pub(super) fn too_many_backups() -> Reply {
