@@ -8,7 +8,7 @@ use crate::storage::disk::Reopen;
 use crate::storage::peers::Peers;
 use crate::storage::records::{Records, StoredRecords};
 use crate::storage::writer::LocalStore;
-use crate::storage::{duplicate, hold, log_store, takeover};
+use crate::storage::{bootstrap_permit, duplicate, hold, log_store, takeover};
 use lictor_base::rng::Rng;
 use lictor_config::Resolved;
 use lictor_consensus::store;
@@ -69,7 +69,9 @@ fn open_server_log(config: &Resolved, identity: &NodeIdentity, rng: Rng) -> Resu
     let log = log_store::open(data_dir, identity.node_id, has_peers || has_join_addresses)?;
 
     // Look for signs of an earlier cluster: a server that has lost its log must not bootstrap a second one beside it.
-    let history = if log.has_orphans {
+    let history = if bootstrap_permit::is_missing(config) {
+        History::PermitUsed
+    } else if log.has_orphans {
         History::Log
     } else if has_peers {
         History::Peers
@@ -87,6 +89,11 @@ fn open_server_log(config: &Resolved, identity: &NodeIdentity, rng: Rng) -> Resu
     }
     role.set_hold(data_dir.and_then(|dir| hold::read(dir.path())));
     role.set_history(history);
+    if let (Some(dir), Some(_)) = (data_dir, role.tags().cluster)
+        && let Err(error) = bootstrap_permit::remove(dir.path())
+    {
+        tracing::warn!("cannot remove {} from {}: {error}", bootstrap_permit::PERMIT, dir.path().display());
+    }
 
     let reopen = log_store::reopener(data_dir, identity.node_id, role.tags().engine);
     Ok((role, ServerLog { storage: log.storage, reopen }))

@@ -14,7 +14,7 @@ use crate::rpc::claims;
 use crate::rpc::client::Client;
 use crate::storage::peers::Peers;
 use crate::storage::writer::LocalWriter;
-use crate::storage::{duplicate, hold, keyring};
+use crate::storage::{bootstrap_permit, duplicate, hold, keyring};
 use crate::telemetry::meter::Metric;
 use lictor_api::conditions::Source;
 use lictor_api::{hub, rpc};
@@ -100,7 +100,10 @@ impl EffectRunner {
                 self.handle.leadership.send_modify(|changes| *changes += 1);
             }
             Effect::ConfirmServer(claim) => self.confirm_server(claim),
-            Effect::Cluster(cluster) => self.client.introduce(|hello| hello.cluster = Some(cluster)),
+            Effect::Cluster(cluster) => {
+                self.client.introduce(|hello| hello.cluster = Some(cluster));
+                self.persist("the use of the permit to bootstrap", None, bootstrap_permit::remove);
+            }
             Effect::Lineage(lineage) => self.set_cluster(lineage),
             Effect::KeepHistory(history) => {
                 *self.dispatcher.state.servers().history() = history;

@@ -7,11 +7,12 @@
 //! - `writer` writes the local services and checks to `records`. It also retries the small files that a full disk has
 //!   refused, which wait in `deferred`.
 //!
-//! `peers`, `wan_peers`, `keyring`, `tokens`, `hold` and `duplicate` read and write small files. `backups` manages a
-//! directory of snapshots, and `server_backups` arranges a server's own. `takeover` converts the data directory of a
-//! Consul agent, and leaves Consul's files as they are.
+//! `peers`, `wan_peers`, `keyring`, `tokens`, `hold`, `bootstrap_permit` and `duplicate` read and write small files.
+//! `backups` manages a directory of snapshots, and `server_backups` arranges a server's own. `takeover` converts the
+//! data directory of a Consul agent, and leaves Consul's files as they are.
 
 pub mod backups;
+pub mod bootstrap_permit;
 pub mod datadir;
 pub(crate) mod deferred;
 pub mod disk;

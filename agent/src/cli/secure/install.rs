@@ -4,11 +4,14 @@ use super::files::{self, CA, CERTIFICATE, CONFIG, KEY, PRIVATE, PUBLIC};
 use super::handshake::leads_to;
 use super::init::{merge, tls_settings};
 use super::outdated::FORCE;
+use super::peers::forms_cluster;
 use super::{certificates, config_dir, config_dir_flag, shared_port, start_command};
 use crate::cli::args::{is_on, required};
+use crate::cli::os;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
 use lictor_config::flags::switch;
+use lictor_runtime::storage::bootstrap_permit::{PERMIT, REQUIREMENT};
 use serde_json::Value;
 use std::path::Path;
 
@@ -21,7 +24,7 @@ pub(crate) fn arguments(command: Command) -> Command {
             switch(FORCE, "Install them even if they trust a CA that this server has dropped"),
             Arg::new("source").value_name("DIRECTORY").required(true).help("This server's directory, such as server1"),
         ])
-        .after_help("Run it on the server, with a copy of the directory that secure init or add-server has written.")
+        .after_help("Run it on the server, with a copy of the directory that secure init or add-server has written. It lets the server form a new cluster once.")
 }
 
 pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, CommandError> {
@@ -47,8 +50,10 @@ pub(crate) fn run(matches: &ArgMatches, _: &Environment) -> Result<Output, Comma
     } else if is_on(matches, "certificates") {
         "Reload the agent: systemctl reload lictor, or send it SIGHUP".to_owned()
     } else {
-        contents.push((CONFIG, PRIVATE, configuration(&source, &dir, is_on(matches, "replace"))?));
+        let config = configuration(&source, &dir, is_on(matches, "replace"))?;
+        contents.push((CONFIG, PRIVATE, files::json(&config)));
         files::make_dir(&dir)?;
+        permit_one_bootstrap(&config, &dir)?;
         format!("Start the agent: {}", start_command(&dir))
     };
     for (name, mode, text) in contents {
@@ -67,7 +72,7 @@ fn restores_dropped_ca(source: &Path, dir: &Path) -> bool {
 }
 
 /// The configuration in `source`, with the paths that it needs in `dir`.
-fn configuration(source: &Path, dir: &Path, may_replace: bool) -> Result<String, CommandError> {
+fn configuration(source: &Path, dir: &Path, may_replace: bool) -> Result<Value, CommandError> {
     let mut config = Value::Object(files::read_json(&source.join(CONFIG))?);
     merge(&mut config, tls_settings(dir));
     let existing = dir.join(CONFIG);
@@ -78,5 +83,27 @@ fn configuration(source: &Path, dir: &Path, may_replace: bool) -> Result<String,
             source.join(CONFIG).display()
         )));
     }
-    Ok(files::json(&config))
+    Ok(config)
+}
+
+/// A server that cannot get the permit needs none: its user will choose another data directory.
+fn permit_one_bootstrap(config: &Value, dir: &Path) -> Result<(), CommandError> {
+    match config["data_dir"].as_str().map(Path::new) {
+        Some(data_dir) if forms_cluster(config) && data_dir.is_absolute() && write_permit(data_dir).is_ok() => {
+            files::write(dir, REQUIREMENT, PUBLIC, &format!("{}\n", data_dir.display()))
+        }
+        _ => files::remove(&dir.join(REQUIREMENT)),
+    }
+}
+
+fn write_permit(data_dir: &Path) -> Result<(), CommandError> {
+    if let Some(parent) = data_dir.parent()
+        && !data_dir.exists()
+    {
+        // Its owner would otherwise be root, where the agent's user could have created it.
+        files::make_dir(data_dir)?;
+        let inherited = parent.metadata().and_then(|model| os::fs::inherit_permissions(data_dir, &model, 0o700));
+        inherited.map_err(files::cannot("make", data_dir))?;
+    }
+    files::write(data_dir, PERMIT, PUBLIC, "")
 }

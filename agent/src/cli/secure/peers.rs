@@ -61,12 +61,15 @@ pub(super) fn update_all(folder: &Folder) -> Result<String, CommandError> {
 /// The servers that form a cluster if all of them are empty: those that could before, and others until there are three.
 /// Their number is also the intended size, which a server that is added before another retires must not raise.
 fn founders(folder: &Folder, configs: &BTreeMap<usize, Value>) -> Vec<usize> {
-    let forms_cluster = |config: &Value| config["bootstrap"] == true || config["bootstrap_expect"].as_u64() > Some(0);
     let (mut founders, others): (Vec<_>, Vec<_>) =
         folder.servers().into_keys().partition(|number| configs.get(number).is_some_and(forms_cluster));
     founders.extend(others.into_iter().take(FIRST_SERVERS.saturating_sub(founders.len())));
     // An added server may be the only one before it has joined the one that it replaces.
     if founders.len() == 1 && founders != [1] { Vec::new() } else { founders }
+}
+
+pub(super) fn forms_cluster(config: &Value) -> bool {
+    config["bootstrap"] == true || config["bootstrap_expect"].as_u64() > Some(0)
 }
 
 fn forms_cluster_alone(config: &Value) -> bool {

@@ -16,6 +16,8 @@ pub enum History {
     Peers,
     /// The remains of a log are in its data directory.
     Log,
+    /// The server was set up to form one cluster, and has had one.
+    PermitUsed,
 }
 
 impl Role {
@@ -45,6 +47,9 @@ impl Role {
             History::Log => {
                 "move the directory raft and the file peers out of its data directory, and restart it".to_owned()
             }
+            History::PermitUsed => "stop it, empty its data directory except for backups, run `lictor secure install \
+                                    -replace` with its files again, and start it"
+                .to_owned(),
             History::Peers if self.config.expect > 1 && !self.servers.iter().any(is_failed_server) => return None,
             History::Peers => "stop it, remove the file peers from its data directory, and start it again".to_owned(),
         };
