@@ -34,6 +34,7 @@ mod order;
 mod push;
 mod remote;
 mod retry;
+mod twin;
 
 use super::credential::Credential;
 use super::state::{Key, Local};
@@ -191,6 +192,7 @@ pub struct AntiEntropy {
     /// Tokens that are not tried again for a unit until it changes or the catalog is read again.
     denied: BTreeMap<Unit, Vec<Credential>>,
     refusals: BTreeMap<Unit, LastRefusal>,
+    overwrite: Option<twin::Overwrite>,
     retries: Retries,
     failed_pushes: FailedPushes,
     /// `remote` is known to be missing or wrong, so changes may depend on the next read.
@@ -245,6 +247,7 @@ impl AntiEntropy {
             delayed_outputs: DelayedOutputs::default(),
             denied: BTreeMap::new(),
             refusals: BTreeMap::new(),
+            overwrite: None,
             retries: Retries::default(),
             failed_pushes: FailedPushes::default(),
             needs_read: true,

@@ -86,6 +86,10 @@ kinds! {
     NameConflict "name-conflict" Critical "Duplicate node name"
         "A live agent has the same node name (*local*)."
         "Give one of the two agents another `node_name`, or stop it.";
+    DuplicateAgent "duplicate-agent" Critical "Copied data directory"
+        "Two agents without gossip have one node ID, and overwrite each other's node and instances."
+        "Stop one of them, empty its data directory, and give it its own `node_name` or invitation. Leave the data directory \
+         out of machine images.";
     JoinRefused "join-refused" Critical "Join refused"
         "A member refuses the join for another reason (*local*)."
         "Correct what the error names. Restart the agent if that changes its settings.";

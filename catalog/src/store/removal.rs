@@ -43,10 +43,11 @@ impl Store {
     }
 
     /// The index of the latest change that the agent of this node must read: such a request, or a write of an instance
-    /// whose tags the catalog owns.
+    /// whose tags the catalog owns. Without gossip, only a later change of the node shows a copy of the agent.
     pub fn last_change_for_agent(&self, node: &str) -> Option<Index> {
         let requests = self.removal_requests(node).map(|check| check.modify_index);
         let instances = self.services_of(node).filter(|service| service.enable_tag_override);
-        requests.chain(instances.map(|service| service.modify_index)).max()
+        let changed = self.node(node).filter(|node| node.is_without_gossip() && node.modify_index > node.create_index);
+        requests.chain(instances.map(|service| service.modify_index)).chain(changed.map(|node| node.modify_index)).max()
     }
 }

@@ -1,6 +1,7 @@
 //! The read that begins a full sync: it replaces the copy of the catalog's rows.
 
 use super::remote::RemoteState;
+use super::twin::Overwrite;
 use super::{AntiEntropy, FetchResult, SyncEffect, SyncError, SyncTicket, Unit};
 use crate::state::{Key, Local};
 use lictor_base::backoff::stretch;
@@ -60,6 +61,11 @@ impl AntiEntropy {
                     }
                     FetchResult::Unchanged => self.remote.take().unwrap_or_default(),
                 };
+                // After an own write that has failed, the same row is no news.
+                let is_new = self.remote.as_ref().is_some_and(|former| former.node != remote.node);
+                let listed = if is_new { remote.node.as_deref() } else { None };
+                self.overwrite = Overwrite::after_read(self.overwrite.take(), local.node(), listed, now);
+
                 self.replace_remote(remote, local);
                 self.needs_read = false;
                 self.denied.clear();

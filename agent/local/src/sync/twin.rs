@@ -1,0 +1,42 @@
+//! Notices another running agent with this one's node ID. Gossip refuses such an agent, but without gossip, the two
+//! overwrite each other's node.
+
+use lictor_base::time::Instant;
+use lictor_catalog::Node;
+use lictor_catalog::model::{Condition, ConditionKind, VERSION_META};
+use std::time::Duration;
+
+/// How long an overwrite counts. It is longer than the interval of full syncs in a small cluster.
+const MEMORY: Duration = Duration::from_secs(150);
+
+/// The last time that the catalog had this agent's ID at another address.
+#[derive(Debug)]
+pub(super) struct Overwrite {
+    at: Instant,
+    /// In order, so that both agents report the same text.
+    addresses: [String; 2],
+    /// A single one may come from a restore, or from this agent's previous address.
+    is_repeated: bool,
+}
+
+impl Overwrite {
+    /// Compares the node that was read with this agent's.
+    pub(super) fn after_read(last: Option<Self>, own: &Node, listed: Option<&Node>, now: Instant) -> Option<Self> {
+        let last = last.filter(|last| now.since(last.at) < MEMORY);
+        let is_twin = |listed: &&Node| {
+            let is_agent = listed.is_without_gossip() && listed.meta.contains_key(VERSION_META);
+            is_agent && listed.id == own.id && listed.address != own.address
+        };
+        let Some(twin) = listed.filter(is_twin) else { return last };
+
+        let mut addresses = [own.address.clone(), twin.address.clone()];
+        addresses.sort_unstable();
+        Some(Self { at: now, addresses, is_repeated: last.is_some() })
+    }
+
+    pub(super) fn condition(&self) -> Option<Condition> {
+        let [first, second] = &self.addresses;
+        let detail = format!("the agents at {first} and {second} have one node ID");
+        self.is_repeated.then(|| Condition::new(ConditionKind::DuplicateAgent, detail))
+    }
+}
