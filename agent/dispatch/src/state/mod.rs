@@ -26,6 +26,7 @@ use lictor_catalog::Index;
 use lictor_config::Options;
 use lictor_gossip::Key;
 use lictor_local::{DeniedServices, WithdrawnServices};
+use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
@@ -41,6 +42,8 @@ pub struct State {
     pub(crate) leaves: LeafCache,
     pub(crate) contacts: contacts::Contacts,
     pub(crate) unproved_callers: open_port::UnprovedCallers,
+    /// When a server last refused this agent's certificate, its address, and the reason.
+    pub certificate_refusal: Mutex<Option<(Instant, SocketAddr, String)>>,
     /// The primary key first.
     pub gossip_keys: watch::Sender<Vec<Key>>,
     /// The latest applied index for which the hub is known to have woken all waiters.
@@ -89,6 +92,7 @@ impl State {
             leaves: LeafCache::default(),
             contacts: contacts::Contacts::default(),
             unproved_callers: open_port::UnprovedCallers::default(),
+            certificate_refusal: Mutex::default(),
             gossip_keys: watch::Sender::default(),
             hub_index: AtomicU64::new(0),
             last_handover: Mutex::new(None),

@@ -27,6 +27,7 @@ use lictor_api::http::wire::rfc3339;
 use lictor_api::rpc::Failed;
 use lictor_api::rpc::status::{Digest, ServerStatus};
 use lictor_base::list::short_list;
+use lictor_base::sync::lock;
 use lictor_catalog::acl::Resource;
 use lictor_catalog::mesh::Kind;
 use lictor_catalog::model::{Condition, ConditionKind, Status};
@@ -46,6 +47,8 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const HEALTHY_INTERVALS: u32 = 5;
 /// Leadership may return to a server with a wrong date, for example by its priority.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(300);
+/// How long the refusal of a certificate explains a server that does not respond.
+const REFUSAL_TTL: Duration = Duration::from_secs(30);
 /// How long a follower may take to apply a write.
 const APPLY_DELAY: Duration = Duration::from_secs(1);
 const SERVERS_MAX: usize = 7;
@@ -341,7 +344,11 @@ async fn report<H: Host>(host: &H, conditions: &Conditions, stored: Digest) -> O
 type Response = Result<(ServerStatus, i128), Failed>;
 
 async fn request_status<H: Host>(host: &H, server: SocketAddr) -> Response {
-    let status = date::server_status(host, server).await?;
+    let refusal = || {
+        let (at, refuser, reason) = lock(&host.state().certificate_refusal).clone()?;
+        (refuser == server && host.now().since(at) < REFUSAL_TTL).then_some(Failed::Refused(reason))
+    };
+    let status = date::server_status(host, server).await.map_err(|failure| refusal().unwrap_or(failure))?;
     Ok((status, i128::from(host.unix_ms()) - i128::from(status.unix_ms)))
 }
 

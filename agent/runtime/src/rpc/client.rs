@@ -244,8 +244,16 @@ impl Client {
         let response = response.ok().filter(|response| !response.as_ref().is_ok_and(is_busy)).ok_or(Failed::NotSent)?;
         let response_body = first_response(response).await.map_err(|error| {
             self.hello_failed.notify_one();
-            // A certificate from the servers is renewed now, which requests may wait for.
-            if self.tls.is_issued_valid() { error.into() } else { greeting_failure(to, error, &tls_failure) }
+            let failure = greeting_failure(to, error.clone(), &tls_failure);
+            if !self.tls.is_issued_valid() {
+                return failure;
+            }
+
+            // A certificate from the servers is renewed now, which requests may wait for. The renewal may fail, too.
+            if let (Some(state), Failed::Refused(reason)) = (self.state.get(), failure) {
+                *lock(&state.certificate_refusal) = Some((clock::now(), to, reason));
+            }
+            error.into()
         })?;
         Ok(ServerConnection::new(sender, &response_body, None))
     }

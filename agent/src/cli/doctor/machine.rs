@@ -22,6 +22,7 @@ use std::io::ErrorKind::PermissionDenied;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
+use tokio::io::AsyncReadExt as _;
 use tokio::task::JoinSet;
 
 /// Maximum number of members that are contacted.
@@ -278,7 +279,16 @@ async fn servers(config: &Resolved, tls: &Tls, members: Vec<SocketAddr>, report:
     servers.truncate(MEMBERS_MAX);
     for server in &servers {
         match tokio::time::timeout(TIMEOUT, tls.connect_from(Some(config.addresses.bind), *server, false)).await {
-            Ok(Ok(_stream)) => return,
+            Ok(Ok(mut stream)) => {
+                // With TLS 1.3, a server refuses a certificate only after the client's handshake.
+                if let Ok(Err(error)) = tokio::time::timeout(TIMEOUT, stream.read_u8()).await
+                    && let Some(error) = lictor_pki::tls_error(&error)
+                {
+                    let detail = format!("no TLS with the server at {server}: {}", lictor_pki::describe(error));
+                    report.confirm(Condition::new(ConditionKind::ServerRefused, detail));
+                }
+                return;
+            }
             Ok(Err(tls::ConnectError::Unreachable(_))) | Err(_) => {}
             Ok(Err(error)) => return report.confirm(Condition::new(ConditionKind::ServerRefused, error.to_string())),
         }
