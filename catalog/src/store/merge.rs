@@ -38,19 +38,20 @@ impl Store {
         !has_own_tokens && !has_own_entries && !has_data && self.nodes().all(|node| self.is_agent(node))
     }
 
-    fn is_external(&self, node: &Node) -> bool {
+    /// Whether a node is external, so that no agent or application keeps it current.
+    fn is_data(&self, node: &Node) -> bool {
         !self.is_agent(node) && !is_shared_node(&node.name)
     }
 
     /// The external nodes become those of the backup.
     pub(super) fn merge_nodes(&mut self, backup: &Self, change: &mut Change) {
         let today = self.clone();
-        for node in today.nodes().filter(|node| today.is_external(node)) {
+        for node in today.nodes().filter(|node| today.is_data(node)) {
             self.remove_unsaved_rows(node, backup, change);
         }
 
-        for node in backup.nodes().filter(|node| backup.is_external(node)) {
-            if self.node(&node.name).is_none_or(|present| self.is_external(present)) {
+        for node in backup.nodes().filter(|node| backup.is_data(node)) {
+            if self.node(&node.name).is_none_or(|present| self.is_data(present)) {
                 self.add_saved_rows(node, backup, change);
             }
         }
@@ -59,7 +60,7 @@ impl Store {
     /// Removes what the backup lacks of an external node, unless a session depends on it.
     fn remove_unsaved_rows(&mut self, node: &Node, backup: &Self, change: &mut Change) {
         let key = node.name.folded();
-        let is_saved = backup.node(&key).is_some_and(|saved| backup.is_external(saved));
+        let is_saved = backup.node(&key).is_some_and(|saved| backup.is_data(saved));
         if !is_saved && self.sessions.of_node(&key).next().is_none() {
             return self.remove_node(&key, change);
         }

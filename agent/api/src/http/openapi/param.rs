@@ -174,11 +174,11 @@ pub(crate) const BACKUP: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE
 pub(crate) const RESTORE: &[Param] = &[
     Param::new(
         "whole",
-        Flag,
+        Switch,
         "Also in the same cluster, restores the snapshot's trust, nodes, instances and sessions.",
     ),
-    Param::new("without-saving", Flag, "Goes on if the former data cannot be saved."),
-    Param::new("other-datacenter", Flag, "Accepts a snapshot of another datacenter."),
+    Param::new("without-saving", Switch, "Goes on if the former data cannot be saved."),
+    Param::new("other-datacenter", Switch, "Accepts a snapshot of another datacenter."),
 ];
 /// The consistency mode of a read.
 pub(crate) const CONSISTENCY: &[Param] = &[DC, DC_ALIAS, STALE, CONSISTENT, MAX_STALE, CACHED];
