@@ -76,7 +76,7 @@ async fn reconfigure(secure: &mut Secure, config: &Value) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_certificate_needs_tls_and_a_credential_unless_allow_tls_is_set() {
+async fn a_certificate_needs_tls_and_a_credential() {
     let mut secure = Secure::new(1).await;
     let request = |token: &str| {
         let key = lictor_api::ca::authority::generate().unwrap().public;
@@ -90,13 +90,18 @@ async fn a_certificate_needs_tls_and_a_credential_unless_allow_tls_is_set() {
     let client = secure.client(2, "web1").await;
     let (_, own) = secure.send_request(&client, &secure.root, "GET", "/v1/agent/self", Value::Null).await;
     assert!(own.contains(r#""ACLDownPolicy":"deny""#) && own.contains(r#""ACLTokenTTL":"7s""#), "{own}");
-    for token in ["", "anonymous", &secure.service_token("web").await] {
+    let web = secure.service_token("web").await;
+    for (token, reason) in
+        [("", "requires a credential"), ("anonymous", "requires a credential"), (&web, "needs a token")]
+    {
         let (status, text) = secure.post_to_server_port(None, "/certificate", request(token)).await;
-        assert!(status == 403 && text.contains("needs a token"), "{status} {text}");
+        assert!(status == 403 && text.contains(reason), "{status} {text}");
     }
 
     reconfigure(&mut secure, &json!({"acl": acl, "auto_encrypt": {"allow_tls": true}})).await;
-    assert_eq!(secure.post_to_server_port(None, "/certificate", request("")).await.0, 200);
+    for (token, expected) in [("", 403), (&web, 200)] {
+        assert_eq!(secure.post_to_server_port(None, "/certificate", request(token)).await.0, expected);
+    }
     let plain = reqwest::Client::builder().no_proxy().http2_prior_knowledge().build().unwrap();
     let plain = plain.post(format!("http://{}:8300/certificate", secure.servers[0].ip)).body(request(""));
     assert_eq!(plain.send().await.unwrap().status(), 403);

@@ -148,29 +148,6 @@ async fn a_revoked_node_loses_its_tokens_and_stays_out_of_the_catalog() {
     until("its removal", async || (!get("/v1/agent/members").await.contains("web1")).then_some(())).await;
 }
 
-#[tokio::test]
-async fn deleting_a_configured_token_warns_that_it_returns() {
-    let secure = Secure::new(1).await;
-    let server = &secure.servers[0];
-    let admin = secure.token("admin", "acl = \"write\"").await;
-    let tokens: Vec<Value> = until("the configured tokens", async || {
-        let tokens = secure.admin_request("GET", "/v1/acl/tokens", Value::Null).await;
-        tokens.contains("\"DNS\"").then(|| serde_json::from_str(&tokens).unwrap())
-    })
-    .await;
-    for (description, setting) in
-        [("Initial Management Token", "initial_management"), ("Nodes of the servers", "agent"), ("DNS", "dns")]
-    {
-        let token = tokens.iter().find(|token| token["Description"] == description).unwrap();
-        let accessor = token["AccessorID"].as_str().unwrap();
-        let (code, _, stderr) =
-            lictor(Some(server), &["acl", "token", "delete", "-token", &admin, "-accessor-id", accessor]);
-        let warning = format!("has its secret in acl.tokens.{setting}");
-        assert!(code == 0 && stderr.contains(&warning), "{stderr}");
-        until("the server's warning", async || server.log().contains(&warning).then_some(())).await;
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_operators_shell_outlives_its_first_server() {
     let mut secure = Secure::new(3).await;

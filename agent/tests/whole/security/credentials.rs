@@ -27,7 +27,7 @@ async fn leader(cluster: &Cluster, args: &[&str]) -> Agent {
 
 fn joiner(cluster: &Cluster, host: u8, name: &str, args: &[&str]) -> Agent {
     let join = format!("-retry-join={}", cluster.ip(1));
-    cluster.agent(host, name, &[&[join.as_str(), r#"-hcl=rpc_hold_timeout = "1s""#], args].concat())
+    cluster.agent(host, name, &[&[join.as_str(), r#"-hcl=performance { rpc_hold_timeout = "1s" }"#], args].concat())
 }
 
 /// Waits until a request of the operator gets a response with this text.
@@ -157,7 +157,7 @@ async fn a_new_server_needs_the_servers_name_if_the_leader_has_it() {
 }
 
 #[tokio::test]
-async fn a_deleted_token_of_the_configuration_returns_only_with_a_restore() {
+async fn a_deleted_token_of_the_configuration_returns_only_with_a_whole_restore() {
     let cluster = Cluster::new();
     let mut server = leader(&cluster, &[&acl("deny", "initial_management", TOKEN)]).await;
     let own =
@@ -175,8 +175,10 @@ async fn a_deleted_token_of_the_configuration_returns_only_with_a_restore() {
     assert_eq!(own(&server).await.0, 403);
 
     let backup = cluster.dir.join("backup.snap");
-    for command in ["save", "restore"] {
-        let (code, _, error) = lictor(Some(&server), &["snapshot", command, "-token", ROOT, backup.to_str().unwrap()]);
+    for command in [&["save"][..], &["restore"], &["restore", "-whole"]] {
+        assert_eq!(own(&server).await.0, 403);
+        let (code, _, error) =
+            lictor(Some(&server), &[&["snapshot"], command, &["-token", ROOT, backup.to_str().unwrap()]].concat());
         assert_eq!(code, 0, "{error}");
     }
     until("the token", async || (own(&server).await.0 == 200).then_some(())).await;

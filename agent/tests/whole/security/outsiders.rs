@@ -55,7 +55,7 @@ impl Site<'_> {
         let join = format!("-retry-join={}", self.server.ip);
         let join_wan = format!("-retry-join-wan={}", self.server.ip);
         let start = |host, name, args: &[&str]| {
-            self.cluster.agent(host, name, &[args, &[r#"-hcl=rpc_hold_timeout = "1s""#]].concat())
+            self.cluster.agent(host, name, &[args, &[r#"-hcl=performance { rpc_hold_timeout = "1s" }"#]].concat())
         };
         let outsiders = [
             start(11, "gossiping", &[&join]),

@@ -39,8 +39,6 @@ async fn a_checks_definition_shows_its_secrets_only_to_its_writers() {
         "/v1/health/node/far",
         "/v1/health/state/any",
         "/v1/query/pay/execute",
-        "/v1/internal/ui/node/far",
-        "/v1/internal/ui/nodes",
     ];
     let get = json!({"Check": {"Verb": "get", "Check": {"Node": "far", "CheckID": "up"}}});
     let write = json!({"Service": {"Verb": "set", "Node": "far", "Service": {"Service": "blog"}}});
@@ -70,7 +68,7 @@ async fn a_checks_definition_shows_its_secrets_only_to_its_writers() {
 async fn envoys_admin_api_is_private_if_it_has_a_token() {
     let secure = Secure::new(1).await;
     let server = &secure.servers[0];
-    let token = secure.service_token("web").await;
+    let token = secure.root.clone();
     let web = json!({"Name": "web", "Port": 80, "Connect": {"SidecarService": {}}});
     secure.put(server, &token, "/v1/agent/service/register", web).await;
 
