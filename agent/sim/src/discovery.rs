@@ -130,6 +130,8 @@ pub(super) struct Discovery {
     pub(super) misjudged: Differences,
     conditions: BTreeMap<(usize, u64), Conditions>,
     last_restore: Option<u64>,
+    /// No operator has asked for a whole restore.
+    pub(super) restores_only_data: bool,
     /// When the workload runs next; `None` until it is started.
     next_tick: Option<u64>,
     rng: Rng,
@@ -152,6 +154,7 @@ impl Discovery {
             misjudged: Differences::default(),
             conditions: BTreeMap::new(),
             last_restore: None,
+            restores_only_data: false,
             next_tick: None,
             rng,
         }

@@ -12,7 +12,7 @@ pub(super) use engine::engine;
 pub(super) use storage::storage;
 
 use bytes::Bytes;
-use lictor_api::call::AgentAction;
+use lictor_api::call::{AgentAction, RestoreOptions};
 use lictor_api::rpc::transport::{RpcError, RpcResponse};
 use lictor_catalog::model::NodeName;
 use lictor_catalog::{Command, Deregister, Outcome, Refusal};
@@ -72,11 +72,12 @@ pub enum Bug {
     UnknownTakenForRefused,
     /// An agent reports its conditions only through the catalog, which loses those that keep it from writing.
     ConditionsNotAnnounced,
+    /// The restore of a cluster's own backup also rewinds its tokens and sessions, as Consul's does.
+    RewindingRestore,
 }
 
 impl Bug {
-    /// The first sixteen. Its length is part of the public API.
-    pub(crate) const ALL: [Self; 16] = [
+    const ALL: [Self; 20] = [
         Self::VoteNotPersisted,
         Self::AckBeforeSync,
         Self::StaleReadIndex,
@@ -93,14 +94,14 @@ impl Bug {
         Self::LostTakenForUnsent,
         Self::LossIgnored,
         Self::ReplicasNotCompared,
+        Self::UnorderedRemoval,
+        Self::UnknownTakenForRefused,
+        Self::ConditionsNotAnnounced,
+        Self::RewindingRestore,
     ];
 
     pub fn all() -> impl Iterator<Item = Self> {
-        Self::ALL.into_iter().chain([
-            Self::UnorderedRemoval,
-            Self::UnknownTakenForRefused,
-            Self::ConditionsNotAnnounced,
-        ])
+        Self::ALL.into_iter()
     }
 
     /// The name used in the command that replays a run.
@@ -125,6 +126,7 @@ impl Bug {
             Self::UnorderedRemoval => "unordered-removal",
             Self::UnknownTakenForRefused => "unknown-taken-for-refused",
             Self::ConditionsNotAnnounced => "conditions-not-announced",
+            Self::RewindingRestore => "rewinding-restore",
         }
     }
 
@@ -206,4 +208,9 @@ pub(super) fn answered(bug: Option<Bug>, answer: Result<RpcResponse, RpcError>) 
         (Some(Bug::LostTakenForUnsent), Err(RpcError::Lost)) => Err(RpcError::NotSent),
         (_, answer) => answer,
     }
+}
+
+/// The options of a restore for which the operator has given none.
+pub(super) fn restore_options(bug: Option<Bug>) -> RestoreOptions {
+    RestoreOptions { is_whole: bug == Some(Bug::RewindingRestore), ..RestoreOptions::default() }
 }

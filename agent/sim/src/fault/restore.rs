@@ -1,21 +1,30 @@
 //! An operator restores a backup.
 
 use crate::production::Token;
-use crate::{Simulation, tls};
+use crate::{Simulation, World, bug, tls};
 use lictor_api::acl::digest;
 use lictor_catalog::model::AclPolicy;
 use lictor_catalog::{AclCommand, AclRow, Command, Entry, Index, Store};
+use lictor_core::archive::{Meta, Source};
 use lictor_dispatch::port::restore;
+use lictor_dispatch::port::restore_plan::RestorePlan;
 use std::sync::Arc;
 use uuid::Uuid;
 
-/// Restores an earlier state of this cluster, or a backup of another one.
+/// Restores the data of an earlier state of this cluster, all of such a state, or a backup of another cluster.
 pub(super) fn restore(sim: &mut Simulation) -> bool {
-    // A restore suspends the invariants about keys and locks, so most runs have none.
+    // A restore suspends the invariants about keys, so most runs have none.
     let Some(node) = sim.random_running(true).filter(|_| sim.seed % 7 >= 5) else { return false };
     let position = sim.below(sim.world.discovery.states.len());
     let Some((_, earlier)) = sim.world.discovery.states.values().nth(position) else { return false };
     let mut backup = earlier.without_staging();
+    if sim.seed % 7 == 6 {
+        let node = sim.random_running(false).unwrap_or(node);
+        sim.note(format!("agent {node} restores the data at index {}", backup.index()));
+        sim.world.restore_data(node, backup);
+        return true;
+    }
+
     if sim.rng.below(2) == 0 {
         backup = of_another_cluster(&backup, sim.rng.uuid());
         sim.note(format!("server {node} restores a backup of another cluster"));
@@ -27,6 +36,22 @@ pub(super) fn restore(sim: &mut Simulation) -> bool {
         restore::restore(&*host, &backup, &restore::Origin::default(), &token).await
     });
     true
+}
+
+impl World {
+    /// An operator restores a backup of this cluster, without any option.
+    pub fn restore_data(&mut self, node: usize, backup: Store) {
+        self.discovery.restores_only_data = true;
+        let cluster = self.nodes.iter().find_map(|node| node.process.as_ref()?.hello.cluster);
+        let origin = restore::Origin::new(Source { datacenter: None, cluster }, &Meta::default());
+        let options = bug::restore_options(self.nodes[node].bug);
+        let token = Token::Management.secret();
+        if cluster.is_some() {
+            self.spawn_own(node, async move |host| {
+                RestorePlan::new(&*host, &backup, origin, options, &token).await?.run(&*host, &token).await
+            });
+        }
+    }
 }
 
 /// A catalog with another CA and no nodes. Of the tokens in `model`, it lacks those that the servers are configured

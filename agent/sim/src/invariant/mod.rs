@@ -8,6 +8,7 @@
 //! - Reads and locks: `linearizable`, `stale`, `indexes`, `waiters`, `watchers`, `locks`, `holders` and `reboots`.
 //! - Discovery: `checks`, `answers`, `targets`, `deploys`, `registered`, `withdrawn`, `heartbeats` and `honesty`.
 //! - Tokens and background tasks: `revoked` and `background`.
+//! - Restores: `restored_credentials` and `restored_locks`, both in `restores`.
 //! - Failures and recovery: `endings`, `progress`, `failover`, `membership`, `catalog` and `critical`.
 
 mod acknowledged;
@@ -34,6 +35,7 @@ mod once;
 mod progress;
 mod reboots;
 mod registered;
+mod restores;
 mod revoked;
 mod stale;
 mod state_machine;
@@ -64,12 +66,14 @@ pub static INVARIANTS: &[Invariant] = &[
     Invariant { name: "linearizable", check: |sim| unless_restored(sim, linearizable::check) },
     Invariant { name: "stale", check: |sim| unless_restored(sim, stale::check) },
     Invariant { name: "locks", check: |sim| unless_restored(sim, locks::check) },
-    Invariant { name: "holders", check: |sim| unless_restored(sim, holders::check) },
+    Invariant { name: "holders", check: |sim| unless_replaced(sim, holders::check) },
     Invariant { name: "indexes", check: indexes::check },
     Invariant { name: "checks", check: checks::check },
     Invariant { name: "answers", check: answers::check },
     Invariant { name: "targets", check: targets::check },
     Invariant { name: "revoked", check: revoked::check },
+    Invariant { name: "restored_credentials", check: restores::check_credentials },
+    Invariant { name: "restored_locks", check: restores::check_locks },
     Invariant { name: "deploys", check: deploys::check },
     Invariant { name: "registered", check: registered::check },
     Invariant { name: "withdrawn", check: withdrawn::check },
@@ -87,7 +91,12 @@ pub static INVARIANTS: &[Invariant] = &[
     Invariant { name: "honesty", check: honesty::check },
 ];
 
-/// A restore takes keys and sessions back in time on purpose.
+/// A whole restore takes sessions back in time on purpose.
+fn unless_replaced(sim: &Simulation, check: fn(&Simulation) -> Result<(), String>) -> Result<(), String> {
+    if sim.world.discovery.restores_only_data { check(sim) } else { unless_restored(sim, check) }
+}
+
+/// Every restore takes keys back in time on purpose.
 fn unless_restored(sim: &Simulation, check: fn(&Simulation) -> Result<(), String>) -> Result<(), String> {
     if sim.world.discovery.has_restored() { Ok(()) } else { check(sim) }
 }

@@ -50,6 +50,7 @@ fn case(bug: Bug) -> (Situation, u64, &'static str) {
         Bug::UnorderedRemoval => (provoke::deploys_while_leaders_pause, 2, "deploys"),
         Bug::UnknownTakenForRefused => (provoke::deregistered_while_the_disk_stalls, 3, "withdrawn"),
         Bug::ConditionsNotAnnounced => (provoke::held_fault, 1, "honesty"),
+        Bug::RewindingRestore => (provoke::restore_after_a_revocation, 1, "restored_credentials"),
     }
 }
 
@@ -213,6 +214,13 @@ fn an_unknown_outcome_that_is_taken_for_a_refusal() {
 #[test]
 fn conditions_that_are_not_announced() {
     caught(Bug::ConditionsNotAnnounced);
+}
+
+#[test]
+fn a_restore_that_rewinds_tokens_and_locks() {
+    caught(Bug::RewindingRestore);
+    let Outcome { violations, .. } = outcome(provoke::restore_after_a_revocation, 1, Some(Bug::RewindingRestore));
+    assert!(violations.iter().any(|(name, _)| *name == "restored_locks"), "{violations:?}");
 }
 
 /// An older copy loses writes with or without the bug, so the other invariants do not apply.

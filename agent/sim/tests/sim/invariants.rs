@@ -40,6 +40,8 @@ hold! {
     answers
     targets
     revoked
+    restored_credentials
+    restored_locks
     deploys
     registered
     withdrawn

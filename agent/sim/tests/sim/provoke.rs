@@ -482,6 +482,35 @@ pub(crate) fn wanted_lock(seed: u64, bug: Option<Bug>) -> ScenarioResult {
     scenario.finish()
 }
 
+/// A token is deleted and a lock passes on. Then a client agent restores an earlier backup.
+pub(crate) fn restore_after_a_revocation(seed: u64, bug: Option<Bug>) -> ScenarioResult {
+    let mut world = World::production(setup(seed, 3, 1, bug));
+    world.run(5 * SECOND);
+    let request = |world: &mut World, method, path: &str, body: &str| {
+        let reply = world.answer(0, method, path, body, 10 * SECOND).expect("a response");
+        serde_json::from_slice::<serde_json::Value>(&reply.body).expect("JSON")
+    };
+    let token = request(&mut world, Method::Put, "/v1/acl/token", "{}");
+    let sessions = [(); 2].map(|()| request(&mut world, Method::Put, "/v1/session/create", "{}"));
+    let [first, second] = sessions.each_ref().map(|session| session["ID"].as_str().expect("a session"));
+    request(&mut world, Method::Put, &format!("/v1/kv/lock-0?acquire={first}"), "first");
+    let leader = world.leader().and_then(|leader| world.process(leader)).expect("a leader");
+    let backup = leader.view.store.without_staging();
+
+    request(
+        &mut world,
+        Method::Delete,
+        &format!("/v1/acl/token/{}", token["AccessorID"].as_str().expect("a token")),
+        "",
+    );
+    request(&mut world, Method::Put, &format!("/v1/kv/lock-0?release={first}"), "free");
+    request(&mut world, Method::Put, &format!("/v1/kv/lock-0?acquire={second}"), "second");
+    world.restore_data(3, backup);
+    world.run(5 * SECOND);
+    assert!(world.process(0).is_some_and(|server| server.view.store.last_restore().is_some()));
+    ScenarioResult { sim: Simulation::over(seed, world, Vec::new(), RECOVERY_TIME), violated: None }
+}
+
 /// A simulation run without random faults. With the first seed, a client agent reaches only the other client agents.
 pub(crate) fn held_fault(seed: u64, bug: Option<Bug>) -> ScenarioResult {
     let plan = Plan { servers: 3, clients: 4, rage: 0, bug, ..Plan::of(replay::algorithm(), seed) };
