@@ -340,15 +340,13 @@ scenario_restore() {
   expect "the key is changed" lictor kv put config/color "after-$color"
   step backup.md#restore 1
   # An interrupted command may have lost its response.
-  expect "the returning token is named" grep "have returned: .*$ID" steps.log ./s*/agent.log
-  expect "so is the one that ends" grep "have ended, .*$newer (newer)" steps.log ./s*/agent.log
-  expect "the former is deleted again" lictor acl token delete -accessor-id="$ID"
+  expect "what was kept is named" grep "were kept as they are.*tokens" steps.log ./s*/agent.log
+  expect "the deleted token stays deleted" prints '^$' sh -c "lictor acl token list | grep $ID"
+  expect "the newer one stays" lictor acl token read -accessor-id="$newer"
   expect_restored_key
   for former in ./s*/lib/lictor/backups/*/before-restore/*.snap; do lictor kv export -snapshot="$former" config/color; done >former.json
   expect "a file has the replaced value" grep -F "$(printf %s "after-$color" | base64)" former.json
-  replace_db_token backup.md#restore 2
-  client=app1 step backup.md#restore 4
-  await_step backup.md#restore 5
+  await_step backup.md#restore 2
 }
 
 scenario_recover_keys() {

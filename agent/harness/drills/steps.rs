@@ -160,6 +160,16 @@ impl Site<'_> {
         Ok(())
     }
 
+    /// As both releases can, below the feature level that takes only the data.
+    async fn restore_whole(&self, agent: &Agent, saved: &Range<Moment>) -> Result<()> {
+        let begun = self.observer.now();
+        let archive = fs::read(self.operator.cluster.dir.join(BACKUP))?;
+        let request = self.operator.cluster.http.put(agent.url("/v1/snapshot?whole")).body(archive);
+        request.bearer_auth(&self.operator.folder.root).send().await?.error_for_status()?;
+        self.observer.ledger.borrow_mut().restored(saved, begun);
+        Ok(())
+    }
+
     async fn save_and_restore(&self) -> Result<()> {
         let saved = self.save().await?;
         self.restore(&self.clients[1], &saved).await
@@ -259,7 +269,7 @@ impl Site<'_> {
             server.start()?;
             self.has_caught_up(&self.servers[place]).await?;
             if place == restore_after && place < last {
-                self.restore(&self.clients[1], &saved).await?;
+                self.restore_whole(&self.clients[1], &saved).await?;
             }
         }
         program.clone_into(&mut self.operator.cluster.program);

@@ -5,6 +5,7 @@ mod bytes;
 mod coordinates;
 mod drain;
 mod enrolment;
+mod merge;
 mod mesh;
 mod model;
 mod prepared;

@@ -122,11 +122,17 @@ async fn datacenters_that_were_joined_by_hand_find_each_other_after_a_restart() 
     let (code, _, error) = lictor(Some(&servers[0]), &["snapshot", "restore", "-datacenter=dc2", &file]);
     assert_eq!(code, 1, "{error}");
     await_response(&cluster, &servers[0], "", "/v1/kv/far", 404, "").await;
+    cluster.put(&servers[0], "/v1/kv/near", "1").await.unwrap();
+    let (code, _, error) = lictor(Some(&servers[0]), &["snapshot", "restore", &file]);
+    assert!(code == 1 && error.contains("is of datacenter dc2") && error.contains("-other-datacenter"), "{error}");
+    await_response(&cluster, &servers[0], "", "/v1/kv/near", 200, "near").await;
     for (server, warning) in
         servers.iter().zip(["Warning: the snapshot is of datacenter dc2, and has replaced the data of dc1\n", ""])
     {
-        let (code, out, err) = lictor(Some(server), &["snapshot", "restore", &file]);
-        let (former, warnings) = err.split_once('\n').unwrap();
+        let (code, out, err) = lictor(Some(server), &["snapshot", "restore", "-other-datacenter", &file]);
+        let (former, warnings) = err.split_once(".snap\n").unwrap();
+        let (undo, warnings) = warnings.split_once('\n').unwrap();
+        assert_eq!(undo.contains("-whole"), !warning.is_empty(), "{undo}");
         assert_eq!((code, out.as_str(), warnings), (0, "Restored snapshot\n", warning));
         assert!(former.contains("before-restore"), "{former}");
     }
@@ -244,7 +250,7 @@ async fn a_secondary_keeps_its_copy_from_an_empty_primary_and_becomes_independen
 
     // The secondary's own backup makes the primary no secondary of itself.
     assert_eq!(lictor(Some(&secondary), &["snapshot", "save", &file]).0, 0);
-    assert_eq!(lictor(Some(&primary), &["snapshot", "restore", &file]).0, 0);
+    assert_eq!(lictor(Some(&primary), &["snapshot", "restore", "-other-datacenter", &file]).0, 0);
     let write = async || cluster.put(&primary, "/v1/config", entry("again").to_string()).await.ok();
     until("a write in the primary", async || write().await.filter(|(status, _)| *status == 200)).await;
     await_response(&cluster, &secondary, "", "/v1/config/service-defaults", 200, "again").await;
@@ -301,6 +307,8 @@ async fn a_primary_that_is_rebuilt_from_an_old_backup_is_copied_and_returned_tok
 
     assert_eq!(revoke().await, 200);
     let (_, _, warning) = snapshot(&primary, "restore");
+    assert!(warning.contains("were kept as they are") && warning.ends_with("tokens\n"), "{warning}");
+    let (_, _, warning) = lictor(Some(&primary), &["snapshot", "restore", "-whole", "-token", ROOT, &file]);
     assert!(warning.ends_with(&format!("have returned: {accessor}\n")), "{warning}");
 }
 
@@ -327,6 +335,8 @@ async fn a_rebuilt_secondary_reports_only_the_tokens_that_it_has_deleted() {
     assert_eq!(send_request(&cluster, &secondary, ROOT, "DELETE", &path, &Value::Null).await.0, 200);
     await_response(&cluster, &secondary, ROOT, "/v1/agent/members", 200, "predecessors").await;
     let (_, _, warning) = snapshot(&secondary, "restore");
+    assert!(warning.contains("were kept as they are") && warning.ends_with("tokens\n"), "{warning}");
+    let (_, _, warning) = lictor(Some(&secondary), &["snapshot", "restore", "-whole", "-token", ROOT, &file]);
     assert!(warning.ends_with(&format!("have returned: {accessor}\n")), "{warning}");
 }
 

@@ -222,7 +222,7 @@ async fn agents_and_sidecars_that_are_newer_than_a_backup_return_while_they_run(
     });
     assert!(!variables.await.contains("INVITATION"));
 
-    operator.manage(&format!("snapshot restore {backup}"));
+    operator.manage(&format!("snapshot restore -whole {backup}"));
     assert_eq!([operator.name_of(&agent).await, operator.name_of(&sidecar).await], names);
     // A reload keeps the new tokens.
     operator.secure.configure(&agent, "more.json", json!({"service": {"id": "more", "name": "web"}})).await;

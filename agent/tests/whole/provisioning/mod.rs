@@ -7,4 +7,4 @@ mod no_gossip;
 mod repetition;
 mod secure;
 pub mod secure_ops;
-mod upkeep;
+pub mod upkeep;

@@ -188,7 +188,7 @@ async fn a_rotation_leaves_one_key_wherever_the_last_has_ended() {
 }
 
 #[tokio::test]
-async fn restores_keep_the_former_data_and_name_the_tokens_that_end() {
+async fn whole_restores_keep_the_former_data_and_name_the_tokens_that_end() {
     let secure = Secure::new(1).await;
     let client = secure.client(4, "web1").await;
     let backup = secure.cluster.dir.join("backup.snap").display().to_string();
@@ -200,7 +200,8 @@ async fn restores_keep_the_former_data_and_name_the_tokens_that_end() {
 
     let mut files = Vec::new();
     for (agent, ended) in [(&client, true), (&secure.servers[0], false)] {
-        let (code, _, report) = lictor(Some(agent), &["snapshot", "restore", "-token", &secure.root, &backup]);
+        let (code, _, report) =
+            lictor(Some(agent), &["snapshot", "restore", "-whole", "-token", &secure.root, &backup]);
         assert_eq!((code, report.contains("(db)"), report.contains("Warning")), (0, ended, ended), "{report}");
         files.push(report.lines().next().unwrap().split_once("server1:").unwrap().1.to_owned());
     }

@@ -263,7 +263,11 @@ async fn automatic_backups_leave_room_and_survive_a_rebuild() {
     let report = manage(&secure, &["snapshot", "restore", &file]);
     assert!(report.contains("The former data is saved"), "{report}");
     fs::write(dir.join("more"), vec![0; 140 << 10]).unwrap();
-    let report = manage(&secure, &["snapshot", "restore", &file]);
+    manage(&secure, &["kv", "put", "unsaved", "1"]);
+    let (code, _, refusal) = lictor(secure.servers.first(), &["snapshot", "restore", "-token", &secure.root, &file]);
+    assert!(code == 1 && refusal.contains("-without-saving"), "{refusal}");
+    manage(&secure, &["kv", "get", "unsaved"]);
+    let report = manage(&secure, &["snapshot", "restore", "-without-saving", &file]);
     fs::remove_file(dir.join("more")).unwrap();
     assert!(report.contains("Warning: the former data was not saved: server1 cannot save"), "{report}");
 

@@ -6,4 +6,5 @@ mod consensus;
 mod damage;
 mod faults;
 mod overload;
+mod restore;
 mod snapshot;

@@ -61,7 +61,7 @@ async fn a_snapshot_is_saved_and_restored_through_any_agent() {
     // A waiting query wakes even if the snapshot does not change its result.
     let waiting = cluster.http.get(format!("http://{}:8500/v1/kv/large/0?index={}&wait=60s", agents[2].ip, before.1));
     let waiting = tokio::spawn(waiting.send());
-    let (code, out, err) = lictor(Some(&client), &["snapshot", "restore", path]);
+    let (code, out, err) = lictor(Some(&client), &["snapshot", "restore", "-whole", path]);
     assert_eq!((code, out.as_str()), (0, "Restored snapshot\n"), "{err}");
     waiting.await.unwrap().expect("it wakes within the client's timeout");
     for agent in agents.iter().chain([&client]) {

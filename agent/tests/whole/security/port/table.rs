@@ -25,7 +25,7 @@ use uuid::Uuid;
 ///
 /// The callers: no certificate; a service's; an agent's; that with a narrow token; an operator's client certificate; a
 /// server's; and, to show that the request is valid, an agent's with the management token.
-const TABLE: [(&str, &str); 36] = [
+const TABLE: [(&str, &str); 37] = [
     ("/hello", "--YYYYY"),
     ("/call", "--ooooY"),
     ("/calls", "--ooooY"),
@@ -45,6 +45,7 @@ const TABLE: [(&str, &str); 36] = [
     ("/protected", "--ooooo"),
     ("/save/2", "------Y"),
     ("/save/before-restore", "------Y"),
+    ("/restore/target", "------Y"),
     ("/letters", "-----Y-"),
     ("/state", "-----Y-"),
     ("/bootstrap", "-----Y-"),
@@ -82,7 +83,7 @@ fn request(path: &str, token: &str) -> Bytes {
         "/call" => forwarded(&token, "GET", "/v1/catalog/node/db1", ""),
         "/calls" => frame(&request("/call", &token)),
         "/submit/2" => encode(&(submission(registration("web1", SECRET)), token)),
-        "/identify/2" | "/save/before-restore" => encode(&token),
+        "/identify/2" | "/save/before-restore" | "/restore/target" => encode(&token),
         "/part/3" | "/part/current" => encode(&AskedPart { scope, known: None, token, current: false }),
         "/view/2" => encode(&(1_u64, scope, token, Duration::ZERO)),
         "/subscribe/5" => stream(encode(&(0_u8, 1_u64, watch, Index(0)))),
@@ -139,7 +140,7 @@ async fn verdict(port: &Port, path: &str, token: &str) -> char {
         (200, "/identify/2") => decode::<(Told, Duration)>(&body).unwrap().0.unwrap().rights.service_read(SECRET),
         // The message ends with the node's optional index.
         (200, "/registration") => body.last() != Some(&0),
-        (200, "/echo" | "/servers" | "/promptness" | "/refresh" | "/save/before-restore") => true,
+        (200, "/echo" | "/servers" | "/promptness" | "/refresh" | "/save/before-restore" | "/restore/target") => true,
         (200, "/status") => decode::<lictor_api::rpc::status::ServerStatus>(&body).unwrap().conditions.is_some(),
         (200, _) => contains(&body, SECRET),
         _ => panic!("{path}: {status} {body:?}"),
