@@ -128,13 +128,8 @@ fn rotate(client: &Client) -> Result<Output, CommandError> {
 
     let mut report = "==> All live members have one new gossip key, and no other\n".to_owned();
     if !absent.is_empty() {
-        report += &format!(
-            "==> These agents without gossip lack it: {}
-",
-            absent.join(", ")
-        );
-        report += "==> On each, set encrypt to the new key, and remove serf/ from the data directory
-";
+        report += &format!("==> These agents without gossip lack it: {}\n", absent.join(", "));
+        report += "==> On each, set encrypt to the new key, and remove serf/ from the data directory\n";
     }
     Ok(Output::text(report))
 }

@@ -392,7 +392,7 @@ const VERBS: &[Verb] = &[
             ),
             Verb::Leaf(
                 "restore",
-                "Replaces the whole catalog with a snapshot",
+                "Replaces the cluster's data with a snapshot's",
                 snapshot::restore_arguments,
                 snapshot::restore,
             ),

@@ -214,28 +214,11 @@ fn upload(
     if let Some(file) = header("x-lictor-former-data") {
         let flag = if header("x-lictor-restored").as_deref() == Some("data") { "" } else { " -whole" };
         let name = file.rsplit('/').next().unwrap_or_default();
-        stderr += &format!(
-            "==> The former data is saved as {file}
-"
-        );
-        stderr += &format!(
-            "==> To undo the restore, fetch that file, and run: lictor snapshot restore{flag} {name}
-"
-        );
+        stderr += &format!("==> The former data is saved as {file}\n");
+        stderr += &format!("==> To undo the restore, fetch that file, and run: lictor snapshot restore{flag} {name}\n");
     }
-    stderr.extend(header("x-lictor-warning").map(|warning| {
-        format!(
-            "Warning: {warning}
-"
-        )
-    }));
-    Ok(Output {
-        stderr,
-        ..Output::text(format!(
-            "Restored snapshot
-{report}"
-        ))
-    })
+    stderr.extend(header("x-lictor-warning").map(|warning| format!("Warning: {warning}\n")));
+    Ok(Output { stderr, ..Output::text(format!("Restored snapshot\n{report}")) })
 }
 
 pub(crate) fn inspect_arguments(command: Command) -> Command {
