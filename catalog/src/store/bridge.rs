@@ -16,6 +16,11 @@ impl Store {
         self.bridge.as_ref()
     }
 
+    /// A bridge that is still connected to Consul survives a restore. A stopped one is dropped.
+    pub(super) fn connected_bridge(&self) -> Option<Arc<Bridge>> {
+        self.bridge.clone().filter(|bridge| !bridge.connection.reveal().is_empty())
+    }
+
     /// Whether Consul is still the source of truth for keys and the other migrated data.
     pub fn defers_to_consul(&self) -> bool {
         self.bridge().is_some_and(|bridge| !matches!(bridge.phase, Phase::Finished(_) | Phase::Closed))

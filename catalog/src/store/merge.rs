@@ -8,7 +8,7 @@ use super::locks::Lock;
 use super::tables::{SameCluster, TABLES, time_shift};
 use crate::command::Register;
 use crate::diff::differences;
-use crate::model::{Behavior, Check, KvRow, Node, SEMAPHORE_FLAGS, Service, Token, folded};
+use crate::model::{Behavior, Check, KvRow, Node, SEMAPHORE_FLAGS, SERVERS_SERVICE, Service, Token, folded};
 use crate::shared_node::is_shared_node;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -28,19 +28,22 @@ impl Store {
         checksums
     }
 
-    /// Whether it has nothing but what agents, the servers' configuration or a primary datacenter would write again.
+    /// Whether it has nothing but the agents' nodes, and what the servers' configuration or a primary datacenter writes.
     pub fn is_empty(&self) -> bool {
         let is_copy = self.replication().is_some();
         let mut tokens = self.acl.tokens().filter(|token| token.local || !is_copy);
-        let has_own_tokens = tokens.any(|token| token.accessor != Token::ANONYMOUS && !token.looks_configured());
-        let has_own_entries = !is_copy && !self.mesh.entries.rows().is_empty();
-        let has_data = self.kv.len() + self.prepared.len() + self.enrolments().invitations.len() > 0;
-        !has_own_tokens && !has_own_entries && !has_data && self.nodes().all(|node| self.is_agent(node))
+        let has_tokens = tokens.any(|token| token.accessor != Token::ANONYMOUS && !token.looks_configured());
+        let has_entries = !is_copy && !self.mesh.entries.rows().is_empty();
+        let has_logins = self.acl.methods.len() + self.enrolments().invitations.len() > 0;
+        let has_data = self.kv.len() + self.sessions.len() + self.prepared.len() > 0;
+        let has_services = self.services().any(|instance| instance.name.as_str() != SERVERS_SERVICE);
+        let has_external_nodes = self.nodes().any(|node| self.is_data(node));
+        ![has_tokens, has_entries, has_logins, has_data, has_services, has_external_nodes].contains(&true)
     }
 
     /// Whether a node is external, so that no agent or application keeps it current.
     fn is_data(&self, node: &Node) -> bool {
-        !self.is_agent(node) && !is_shared_node(&node.name)
+        !self.is_agent(node) && !node.is_mirror() && !is_shared_node(&node.name)
     }
 
     /// The external nodes become those of the backup.
@@ -125,19 +128,18 @@ impl Store {
 
         for session in backup.sessions.iter() {
             for saved in backup.kv.held_by(session.id).filter_map(|key| backup.kv.get(key)).map(KvRow::entry) {
-                let is_held = today.get(saved.key).is_some_and(|row| row.entry().session.is_some());
                 let lock = Lock { session: None, ..self.lock_of(saved.key) };
-                match session.behavior {
-                    _ if is_held => {}
-                    Behavior::Release => self.put_key(saved.key, saved.value, saved.flags, lock, change),
+                match today.get(saved.key).map(|row| row.entry().session) {
+                    Some(Some(_holder)) => {}
                     // No session would ever delete it again.
-                    Behavior::Delete => self.remove_key(saved.key, change),
+                    None if session.behavior == Behavior::Delete => self.remove_key(saved.key, change),
+                    _ => self.put_key(saved.key, saved.value, saved.flags, lock, change),
                 }
             }
         }
     }
 
-    /// Carries a lock of today over to the restored keys. Its index never falls, since fencing relies on that.
+    /// Carries a lock of today over to the restored keys. A key that stays keeps its lock index, on which fencing relies.
     fn keep_lock(&mut self, row: &KvRow, change: &mut Change) {
         let today = row.entry();
         // The key that lists a semaphore's holders is not locked itself.

@@ -450,11 +450,8 @@ pub(super) static TABLES: &[Table] = &[
             store.bridge = Some(Arc::new(one(rows)?));
             Ok(1)
         },
-        // A bridge that is still connected to Consul survives a restore. A stopped one is dropped.
-        on_restore: Some(|store, live| {
-            store.bridge = live.bridge.clone().filter(|bridge| !bridge.connection.reveal().is_empty())
-        }),
-        in_same_cluster: Keep,
+        on_restore: Some(|store, live| store.bridge = live.connected_bridge()),
+        in_same_cluster: Merge(|store, _, _| store.bridge = store.connected_bridge()),
     },
     Table {
         number: 35,
