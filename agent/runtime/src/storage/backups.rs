@@ -127,8 +127,8 @@ impl<'a> Directory<'a> {
         let mut ids = Vec::new();
         let mut newest = None;
         for id in self.ids("")?.into_iter().rev() {
-            let path = self.path(id, "");
-            let file = fs::File::open(&path).map_err(failed("read", &path))?;
+            // One that cannot be opened may be another cluster's.
+            let Ok(file) = fs::File::open(self.path(id, "")) else { continue };
             let lineage = archive::read_source(file).map(|source| source.cluster.map(Lineage::of));
             // A damaged file is of no use to any cluster.
             if lineage.ok().is_none_or(|lineage| *newest.get_or_insert(lineage) == lineage) {

@@ -86,13 +86,18 @@ fn configuration(source: &Path, dir: &Path, may_replace: bool) -> Result<Value, 
     Ok(config)
 }
 
-/// A server that cannot get the permit needs none: its user will choose another data directory.
 fn permit_one_bootstrap(config: &Value, dir: &Path) -> Result<(), CommandError> {
-    match config["data_dir"].as_str().map(Path::new) {
-        Some(data_dir) if forms_cluster(config) && data_dir.is_absolute() && write_permit(data_dir).is_ok() => {
-            files::write(dir, REQUIREMENT, PUBLIC, &format!("{}\n", data_dir.display()))
-        }
-        _ => files::remove(&dir.join(REQUIREMENT)),
+    let requirement = dir.join(REQUIREMENT);
+    let data_dir = Path::new(config["data_dir"].as_str().unwrap_or_default());
+    if !forms_cluster(config) || !data_dir.is_absolute() {
+        return files::remove(&requirement);
+    }
+
+    match write_permit(data_dir) {
+        Ok(()) => files::write(dir, REQUIREMENT, PUBLIC, &format!("{}\n", data_dir.display())),
+        Err(error) if requirement.exists() => Err(error),
+        // A user who may not write that directory will choose another.
+        Err(_) => Ok(()),
     }
 }
 
