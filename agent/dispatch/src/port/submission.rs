@@ -6,8 +6,10 @@ use crate::admission;
 use crate::admission::state::Class;
 use crate::host::{Host, Operation, sleep};
 use crate::sync::submit_forwarded;
+use lictor_api::conditions::Source;
 use lictor_api::http::registration;
 use lictor_api::rpc::{Submission, Submitted};
+use lictor_catalog::model::{Condition, ConditionKind};
 use lictor_catalog::{Command, Deregister, NodeCoordinate, Outcome, Refusal, SessionCommand, Txn, TxnOp};
 use lictor_core::unserved::Unserved;
 
@@ -50,7 +52,21 @@ pub(super) async fn submit<H: Host>(
     if host.state().pause.has_backlog(host.now()) {
         return Submitted::Unserved(Unserved::NotCaughtUp);
     }
-    submit_forwarded(host, Submission { command, ..submission }).await
+    let submitted = submit_forwarded(host, Submission { command, ..submission }).await;
+    report_taken_id(host, &submitted);
+    submitted
+}
+
+/// An agent without a node cannot report its own conditions. Without gossip, only the servers know of it.
+fn report_taken_id<H: Host>(host: &H, submitted: &Submitted) {
+    if let Submitted::Applied(Outcome::Refused(Refusal::IdTaken { node, holder, .. })) = submitted
+        && host.view().store.node(holder).is_some_and(|holder| holder.is_without_gossip())
+    {
+        let detail =
+            || format!("{node} has the node ID of {holder}: unless that was renamed, its data directory was copied");
+        let condition = || Condition::new(ConditionKind::JoinerRefused, detail());
+        host.state().conditions().note_event(Source::Enrolments, condition, host.now());
+    }
 }
 
 fn validate(command: Command, size: usize, connection: &PeerConnection) -> Result<Command, PortError> {

@@ -15,6 +15,7 @@ use futures_util::future::join_all;
 use lictor_api::call::AgentAction;
 use lictor_api::rpc::views::Registration;
 use lictor_catalog::Index;
+use lictor_catalog::model::ConditionKind;
 use lictor_core::server::rpc_addresses;
 use lictor_core::server::tags::ServerTags;
 use lictor_core::view::OUTDATED_AFTER;
@@ -69,13 +70,19 @@ pub async fn run<H: ClusterMember>(host: &H, dependencies: &Dependencies) {
             }
         }
         let change = last_change(host);
-        if change.is_some() && change != known_change {
+        if change.is_some() && change != known_change && !has_twin(host) {
             known_change = change;
             host.act(AgentAction::Resync, host.now() + READ_TIMEOUT).await;
         }
         unless(host.pause(servers::timing(host).poll_interval(), leadership), state.servers().new_heartbeat.notified())
             .await;
     }
+}
+
+/// Two agents with one node would otherwise overwrite each other at every heartbeat.
+fn has_twin<H: Host>(host: &H) -> bool {
+    let active = host.state().conditions().active(host.now());
+    active.iter().any(|active| active.condition.kind() == Some(ConditionKind::DuplicateAgent))
 }
 
 fn last_change<H: Host>(host: &H) -> Option<Index> {

@@ -3,7 +3,7 @@
 
 use lictor_base::time::Instant;
 use lictor_catalog::Node;
-use lictor_catalog::model::{Condition, ConditionKind, VERSION_META};
+use lictor_catalog::model::{Condition, ConditionKind, HOST_NAME_META, VERSION_META};
 use std::time::Duration;
 
 /// How long an overwrite counts. It is longer than the interval of full syncs in a small cluster.
@@ -25,11 +25,11 @@ impl Overwrite {
         let last = last.filter(|last| now.since(last.at) < MEMORY);
         let is_twin = |listed: &&Node| {
             let is_agent = listed.is_without_gossip() && listed.meta.contains_key(VERSION_META);
-            is_agent && listed.id == own.id && listed.address != own.address
+            is_agent && listed.id == own.id && location(listed) != location(own)
         };
         let Some(twin) = listed.filter(is_twin) else { return last };
 
-        let mut addresses = [own.address.clone(), twin.address.clone()];
+        let mut addresses = [own, twin].map(location);
         addresses.sort_unstable();
         Some(Self { at: now, addresses, is_repeated: last.is_some() })
     }
@@ -38,5 +38,13 @@ impl Overwrite {
         let [first, second] = &self.addresses;
         let detail = format!("the agents at {first} and {second} have one node ID");
         self.is_repeated.then(|| Condition::new(ConditionKind::DuplicateAgent, detail))
+    }
+}
+
+/// A group's machines may have the same address behind different NATs.
+fn location(node: &Node) -> String {
+    match node.meta.get(HOST_NAME_META) {
+        Some(host) => format!("{} ({host})", node.address),
+        None => node.address.clone(),
     }
 }

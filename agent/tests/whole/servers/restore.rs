@@ -98,17 +98,20 @@ async fn two_agents_with_one_data_directory_are_reported() {
     let cluster = Cluster::new();
     let server = cluster.agent(1, "server1", &["-server", "-bootstrap"]);
     cluster.leader(slice::from_ref(&server)).await;
-    let start = |host, name| -> Agent {
+    let start = |host, name, node| -> Agent {
         let join = format!("-retry-join={}", server.ip);
-        let identity = ["-node=clone", "-node-id=6d7f0c11-3c3c-4c3c-8c3c-3c3c3c3c3c3c"];
+        let identity = [node, "-node-id=6d7f0c11-3c3c-4c3c-8c3c-3c3c3c3c3c3c"];
         cluster.agent(host, name, &[&[&join, "-hcl=disable_gossip = true"], &identity[..]].concat())
     };
     let sees = async |path, text| cluster.get(&server, path).await.ok()?.1.contains(text).then_some(());
 
-    let _original = start(2, "original");
+    let _original = start(2, "original", "-node=clone");
     until("the node", async || sees("/v1/catalog/nodes", "clone").await).await;
-    let _copy = start(3, "copy");
-    until("the trouble", async || sees("/v1/health/troubles", "duplicate-agent").await).await;
+    let _copy = start(3, "copy", "-node=clone");
+    let _renamed = start(4, "renamed", "-node=other");
+    for text in ["duplicate-agent", "other has the node ID of clone"] {
+        until(text, async || sees("/v1/health/troubles", text).await).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
