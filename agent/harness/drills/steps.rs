@@ -16,6 +16,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 const BACKUP: &str = "backup.snap";
+const DATA_RESTORE_LEVEL: u64 = 17;
 
 impl Site<'_> {
     pub async fn perform(&mut self, step: Step) -> Result<()> {
@@ -172,6 +173,10 @@ impl Site<'_> {
 
     async fn save_and_restore(&self) -> Result<()> {
         let saved = self.save().await?;
+        let status = self.operator.get(&self.clients[1], "/v1/operator/upgrade").await?;
+        if status["FeatureLevel"].as_u64().ok_or("no feature level")? < DATA_RESTORE_LEVEL {
+            return self.restore_whole(&self.clients[1], &saved).await;
+        }
         self.restore(&self.clients[1], &saved).await
     }
 
