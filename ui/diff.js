@@ -54,6 +54,32 @@ function nextCommonLine(left, right, leftStart, rightStart) {
 }
 
 /**
+ * Applies the changes of both sides. Where they replace the same lines, `mine` applies.
+ * @param {string[]} base
+ * @param {string[]} mine
+ * @param {string[]} theirs
+ */
+export function mergeLines(base, mine, theirs) {
+  const own = diffLines(base, mine);
+  /** @param {Hunk} hunk */
+  const endOf = ({ start, removed }) => start + removed.length;
+  /** @param {Hunk} hunk */
+  const isSeparate = (hunk) =>
+    own.every(
+      (other) =>
+        (other.start >= endOf(hunk) || hunk.start >= endOf(other)) && JSON.stringify(other) !== JSON.stringify(hunk),
+    );
+  const hunks = [...own, ...diffLines(base, theirs).filter(isSeparate)];
+
+  // From the end, so that the positions of the others stay valid.
+  hunks.sort((left, right) => right.start - left.start || endOf(right) - endOf(left));
+  return hunks.reduce(
+    (lines, hunk) => [...lines.slice(0, hunk.start), ...hunk.added, ...lines.slice(endOf(hunk))],
+    base,
+  );
+}
+
+/**
  * A textarea turns every line end into `\n`. This gives each line the end that it had, and a new line that of the
  * line before it.
  * @param {string} original

@@ -1,6 +1,7 @@
 // What has been typed and not saved, for all editors. A draft outlasts navigation, conflicts and a change of token.
 // It may hold secrets, so it is only in memory, and the browser asks before it unloads one.
 
+import { keepLineEnds, mergeLines, splitLines } from './diff.js';
 import { currentQuery, withQuery } from './router.js';
 
 /**
@@ -116,15 +117,32 @@ export function editsOf({ baseline, fields }) {
 }
 
 /**
- * Makes a draft replace `stored`. The fields that were not edited follow it.
+ * Makes a draft replace `stored`. The fields, rows and lines that were not edited follow it.
  * @param {AnyDraft} draft
  * @param {unknown} stored
  */
 export function rebase(draft, stored) {
   if (stored && draft.original) {
-    draft.fields = { ...draft.toFields(stored), ...editsOf(draft) };
+    const fields = draft.toFields(stored);
+    for (const [name, value] of Object.entries(editsOf(draft))) {
+      fields[name] = mergeField(draft.baseline[name], value, fields[name]);
+    }
+    draft.fields = fields;
   }
   Object.assign(draft, { original: stored, baseline: draft.toFields(stored), conflict: undefined, sent: undefined });
+}
+
+/** @param {unknown[]} versions The baseline, the edit, and what is stored now. */
+function mergeField(...versions) {
+  if (versions.every((version) => typeof version === 'string')) {
+    const [base, mine, theirs] = versions.map(splitLines);
+    return keepLineEnds(versions[2], mergeLines(base, mine, theirs).join('\n'));
+  }
+  if (versions.every(Array.isArray)) {
+    const [base, mine, theirs] = versions.map((rows) => rows.map((row) => JSON.stringify(row)));
+    return mergeLines(base, mine, theirs).map((row) => JSON.parse(row));
+  }
+  return versions[1];
 }
 
 /**

@@ -134,9 +134,15 @@ function handleMessage(message) {
   const event = { ...JSON.parse(messageField(message, 'data')), type: messageField(message, 'event') };
   lastEventId = messageField(message, 'id');
   receivedWatches.add(event.Watch);
+  const wasCutOff = store.watchFailures.has('state') || !store.cluster.Leader;
   store.watchFailures.delete(event.Watch);
   applyEvent(event);
   store.streamComment = '';
+
+  // A watch that recovers without a change sends nothing, and may still be in its backoff.
+  if (event.Watch === 'state' && wasCutOff && store.cluster.Leader && store.watchFailures.size > 0) {
+    setTimeout(reconnect);
+  }
 }
 
 /**

@@ -3,6 +3,7 @@
 import { invalidateQueries } from '../api/queries.js';
 import { TOKEN_EVENT } from '../api/token.js';
 import { html, inputValue, patch } from '../dom.js';
+import { isEqual } from '../drafts.js';
 import { compareNames, excerpt } from '../format.js';
 import { navigate, queryParameter, renderImmediately, urlWithParameter } from '../router.js';
 
@@ -212,10 +213,12 @@ export function planButton(permission, { label, plan, subject = '' }) {
       return;
     }
     pending = undefined;
-    if (shown) {
+    // It may affect more by now than it has shown.
+    const current = await plan();
+    if (shown && ('error' in current || isEqual(current.effects, shown.effects))) {
       shown.action();
     } else {
-      propose(buttonId, await plan());
+      propose(buttonId, current);
     }
     renderImmediately();
   };

@@ -51,6 +51,7 @@ import {
 
 /** What the API returns in place of a secret to a token without `acl:write`. */
 const REDACTED = '<hidden>';
+const UUID = /^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/i;
 
 /** The view in which the secret was requested. Leaving it hides the secret again. */
 let revealedAt = '';
@@ -82,7 +83,8 @@ export function aclObjectView(kind, id) {
   if (mayRead === false) {
     return [trail, html('h1', capitalize(kind)), mutedParagraph('This needs a token with acl:read.'), tokenForm()];
   }
-  const object = mayRead && (id === 'create' ? {} : queryAclObject(kind, id));
+  const query = () => (UUID.test(id) ? queryAclObject(kind, id) : null);
+  const object = mayRead && (id === 'create' ? {} : query());
   if (object === undefined) {
     return [trail, html('h1', capitalize(kind)), loadingPlaceholder()];
   }

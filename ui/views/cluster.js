@@ -20,6 +20,21 @@ import { isRemote, mayBeHidden, outage, shortNodeName, store } from '../store.js
 
 /** In log entries. Keeps a small lag from filling the whole chart. */
 const MIN_LAG_SCALE = 100;
+/** The leader reports these for other servers, or for the whole datacenter. */
+const DATACENTER_CONDITIONS = [
+  'backup-overdue',
+  'bridge',
+  'datacenter-lost',
+  'duplicate-datacenter',
+  'mesh-denial',
+  'replication-blocked',
+  'replication-stalled',
+  'secondary-stalled',
+  'sync-stopped',
+  'too-few-servers',
+  'two-primaries',
+  'voter-lost',
+];
 
 export function clusterView() {
   const { Leader: leader, Servers: servers = [] } = store.cluster;
@@ -59,9 +74,10 @@ function headline(servers) {
  * @param {Server} server
  */
 function criticalTrouble(server) {
-  return store.troubles.find(
-    (trouble) => trouble.Node === server.Node && trouble.Status === 'critical' && isTroubleCurrent(trouble),
+  const own = store.troubles.filter(
+    ({ Node: node, Condition: name }) => node === server.Node && !DATACENTER_CONDITIONS.includes(name ?? ''),
   );
+  return own.find((trouble) => trouble.Status === 'critical' && isTroubleCurrent(trouble));
 }
 
 /** @param {Server} server */

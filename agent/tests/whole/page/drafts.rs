@@ -82,6 +82,18 @@ async fn a_conflict_keeps_both_edits(site: &Site<'_>, browser: &mut Browser) {
     browser.until("!document.querySelector('form.editor')");
     let stored = site.get("acl/policy/name/reader").await;
     assert_eq!((&stored["Description"], &stored["Rules"]), (&json!("Mine"), &policy["Rules"]));
+
+    // A line that another client has removed does not return with an edit beside it.
+    browser.click("Edit");
+    browser.fill("[name=Rules]", "operator = \"read\"\nmesh = \"read\"\n");
+    policy["Rules"] = json!("");
+    policy["Description"] = json!("Mine");
+    site.put(&format!("acl/policy/{}", policy["ID"].as_str().unwrap()), policy).await;
+    browser.click("Save");
+    browser.click("Keep my edit");
+    field_has(browser, "[name=Rules]", "mesh = \"read\"\n");
+    browser.click("Save");
+    browser.until("!document.querySelector('form.editor')");
 }
 
 fn signing_out_ends_the_drafts(browser: &mut Browser) {
