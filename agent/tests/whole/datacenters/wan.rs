@@ -190,6 +190,10 @@ async fn a_secondary_follows_a_restore_of_its_primary_and_signs_with_an_intermed
     primary.start();
     await_response(&cluster, &primary, ROOT, "/v1/acl/token/self", 200, ROOT).await;
     assert_eq!(snapshot(&primary, "restore"), 0);
+    let later = put(&cluster, &primary, "/v1/acl/token", json!({})).await;
+    await_response(&cluster, &secondary, later["SecretID"].as_str().unwrap(), "/v1/acl/token/self", 200, "").await;
+    await_response(&cluster, &secondary, web, "/v1/acl/token/self", 200, web).await;
+    assert_eq!(lictor(Some(&primary), &["snapshot", "restore", "-whole", "-token", ROOT, &file]).0, 0);
     await_response(&cluster, &secondary, web, "/v1/acl/token/self", 403, "").await;
     await_response(&cluster, &secondary, local["SecretID"].as_str().unwrap(), "/v1/acl/token/self", 200, "").await;
 }

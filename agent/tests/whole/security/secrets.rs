@@ -29,8 +29,12 @@ async fn a_checks_definition_shows_its_secrets_only_to_its_writers() {
     let secure = Secure::new(1).await;
     let client = secure.client(4, "client").await;
     register_external_check(&secure).await;
-    let owner = secure.service_token("pay").await;
-    let other = secure.service_token("blog").await;
+    let rules = |service| {
+        let reads = ["node", "service", "query"].map(|kind| format!(r#"{kind}_prefix "" {{ policy = "read" }}"#));
+        format!(r#"service "{service}" {{ policy = "write" }} {}"#, reads.join(" "))
+    };
+    let owner = secure.token("pay", &rules("pay")).await;
+    let other = secure.token("blog", &rules("blog")).await;
 
     let paths = [
         "/v1/health/service/pay",

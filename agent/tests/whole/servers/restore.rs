@@ -37,7 +37,7 @@ async fn a_restore_brings_back_data_and_nothing_else() {
     let own = secure.send_request(&client, &revoked, "GET", "/v1/acl/token/self", Value::Null).await.1;
     let accessor = serde_json::from_str::<Value>(&own).unwrap()["AccessorID"].as_str().unwrap().to_owned();
     secure.admin_request("DELETE", &format!("/v1/acl/token/{accessor}"), Value::Null).await;
-    let newer = secure.service_token("db").await;
+    let newer = secure.service_token("web").await;
     gone.stop().await;
     until("the node's removal", async || (!get(&secure, "/v1/catalog/nodes").await.contains("gone")).then_some(()))
         .await;
@@ -88,8 +88,8 @@ async fn an_installed_server_forms_one_cluster() {
         fs::remove_dir_all(&data_dir).unwrap();
         server.start();
         until("the refusal", async || server.log().contains("`lictor secure install -replace`").then_some(())).await;
-        assert_eq!(secure.cluster.get(server, "/v1/status/leader").await.unwrap().1.trim(), r#""""#);
         server.kill();
+        assert!(!data_dir.join("may-bootstrap").exists());
     }
 }
 
