@@ -14,7 +14,7 @@ pub struct TlsConfig {
     pub verify_outgoing: bool,
     /// The name in the certificate of every server of this datacenter; `None` if any certificate of the CA is accepted.
     pub server_name: Option<String>,
-    /// That name, if it is not verified. A server whose own certificate has it still requires it of the others.
+    /// The servers' name, if it is not verified. A server whose own certificate has it still requires it of the others.
     pub unverified_server_name: Option<String>,
     pub auto_encrypt: AutoEncrypt,
     /// A missing setting that prevents the agent from starting.

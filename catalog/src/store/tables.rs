@@ -45,12 +45,12 @@ pub(super) struct Table {
 /// What the restore of a cluster's own backup does with a table.
 #[derive(Clone, Copy)]
 pub(super) enum SameCluster {
-    /// It changes the live store, given the backup.
+    /// The function changes the live store, given the backup.
     Merge(fn(&mut Store, &Store, &mut Change)),
     /// The rows change with those of another table, to which they belong.
     Follow,
     Keep,
-    /// It keeps the table, which says who is trusted. An operator knows the rows by this name.
+    /// The table stays, and says who is trusted. An operator knows the rows by this name.
     KeepTrust(&'static str),
 }
 

@@ -74,7 +74,7 @@ fn key_of(secret: &Secret) -> Key {
     secret.reveal().as_bytes().to_vec().into()
 }
 
-/// It covers the log store and the address, since a recipient can copy the server's name and ID into gossip.
+/// The challenge covers the log store and the address, since a recipient can copy the server's name and ID into gossip.
 fn challenge_of(server: &Member) -> Uuid {
     let engine = ServerTags::of(server).and_then(|tags| tags.engine).map_or(0, |engine| engine.0);
     let hash = digest(&format!("{} {engine} {} {}", server.id, server.address, server.name));
@@ -86,7 +86,7 @@ fn challenge_of(server: &Member) -> Uuid {
 pub struct KeysRequest {
     /// Random, so that no earlier response can be played back.
     pub id: Uuid,
-    /// Those of the agent's keys, the primary one first.
+    /// The fingerprints of the agent's keys, the primary one first.
     pub fingerprints: Vec<String>,
 }
 

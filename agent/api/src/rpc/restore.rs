@@ -11,14 +11,13 @@ pub const RESTORE_TARGET: &str = "/restore/target";
 /// The cluster that a restore would change, from a state that a quorum has confirmed.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct RestoreTarget {
-    /// Its ID, and those of its predecessors.
+    /// The IDs of the cluster and its predecessors.
     pub clusters: Vec<Uuid>,
     /// The node IDs of its servers.
     pub servers: Vec<Uuid>,
-    /// That of its CA.
     pub trust_domain: Option<Uuid>,
     pub feature_level: u32,
-    /// It is empty, or keeps its data only in memory.
+    /// The cluster is empty, or keeps its data only in memory.
     pub is_expendable: bool,
     pub trust_checksums: BTreeMap<String, u32>,
     pub shared_instances: BTreeSet<ServiceId>,

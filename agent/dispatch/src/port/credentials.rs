@@ -31,17 +31,17 @@ use uuid::Uuid;
 pub(super) struct Proof {
     challenge: OnceLock<Uuid>,
     credential: OnceLock<Credential>,
-    /// It has used a path that only servers may use.
+    /// The peer has used a path that only servers may use.
     acts_as_server: AtomicBool,
-    /// It has begun to greet as a server of another datacenter.
+    /// The peer has begun to greet as a server of another datacenter.
     is_remote: AtomicBool,
 }
 
 #[derive(Debug)]
 enum Credential {
-    /// It holds for as long as the connection does, so that a rotation interrupts nothing.
+    /// The proof holds for as long as the connection does, so that a rotation interrupts nothing.
     GossipKey,
-    /// It is verified at each use, since it may be deleted.
+    /// The token is verified at each use, since it may be deleted.
     Token(Secret),
 }
 

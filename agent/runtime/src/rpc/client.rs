@@ -85,7 +85,7 @@ pub struct Client {
     pub(crate) state: OnceLock<Arc<State>>,
     /// The gossip keys until there is a state.
     first_keys: Vec<Key>,
-    /// It has the agent's own token.
+    /// The source of the agent's own token.
     pub(crate) resolver: OnceLock<Arc<TokenResolver>>,
     /// The open streams of consensus messages.
     pub(super) envelopes: Mutex<HashMap<StreamKey, Stream>>,

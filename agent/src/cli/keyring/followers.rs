@@ -19,9 +19,9 @@ const HIDDEN_NODES: &str =
 /// The names of those that lack a key.
 #[derive(Default)]
 pub(super) struct Lacking {
-    /// They can still receive it.
+    /// The agents that can still receive it.
     pub(super) pending: Vec<String>,
-    /// They have failed, or have missed an earlier rotation.
+    /// The agents that have failed, or have missed an earlier rotation.
     pub(super) absent: Vec<String>,
 }
 

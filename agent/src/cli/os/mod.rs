@@ -17,6 +17,8 @@ use std::path::Path;
 pub(super) const PACKAGE_CONFIG_DIR: &str = "/etc/lictor.d";
 pub(super) const PACKAGE_DATA_DIR: &str = "/var/lib/lictor";
 
+pub(super) const HAS_UNIX_SOCKETS: bool = cfg!(unix);
+
 /// Refuses a command on Windows, before it has any effect.
 pub(super) fn require_unix(command: &str) -> Result<(), CommandError> {
     if cfg!(unix) {

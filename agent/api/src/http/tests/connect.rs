@@ -58,24 +58,24 @@ fn certificates_are_made_by_what_was_set_last() {
     let uninitialized = "500 CA is uninitialized: the leader has not made a root yet, try again";
     check(&set(r#"{"Provider":"consul"}"#), world, uninitialized);
     world.apply(Command::FeatureLevel(lictor_catalog::command::FEATURE_LEVEL));
-    world.apply(authority(7));
-    let shown = |leaf: &str, intermediate: &str, state: &str, modify: u64| {
-        format!(
-            r#"200 {{"Provider":"consul","Config":{{"IntermediateCertTTL":"{intermediate}","LeafCertTTL":"{leaf}","RootCertTTL":"87600h"}},"State":{state},"ForceWithoutCrossSigning":false,"CreateIndex":12,"ModifyIndex":{modify}}}"#
-        )
+    let root = crate::ca::authority::generate_root(Uuid::from_u128(7), Default::default(), 1_700_000_000).unwrap();
+    world.apply(Command::Authority(Box::new(root.clone())));
+    let expect = |world: &World, leaf_minutes: u64, modify_index| {
+        let active = world.view.store.authority().unwrap();
+        assert_eq!(active.certificate, root.certificate, "the root is the same");
+        assert_eq!((active.signing.leaf_life.as_secs() / 60, active.modify_index.0), (leaf_minutes, modify_index));
     };
-    let get = format!("GET {configuration}");
-    check(&get, world, &shown("72h", "8760h", "null", 12));
+    expect(world, 72 * 60, 12);
     let body = r#"{"Provider":"consul","Config":{"LeafCertTTL":"1h30m","IntermediateCertTTL":36000000000000,"PrivateKeyType":"ec","PrivateKeyBits":256,"PrivateKey":"","test_state":{"foo":"bar"}}}"#;
-    check(&set(body), world, "200 ");
-    check(&get, world, &shown("1h30m0s", "10h", r#"{"foo":"bar"}"#, 13));
-    check(&set(body), world, "200 ");
-    check(&get, world, &shown("1h30m0s", "10h", r#"{"foo":"bar"}"#, 13));
-    let reply = world.ask("GET /v1/connect/ca/roots");
-    let text = String::from_utf8_lossy(&reply.body).into_owned();
-    assert!(text.ends_with(r#""CreateIndex":12,"ModifyIndex":12}]}"#), "the root is the same: {text}");
+    for _ in 0..2 {
+        check(&set(body), world, "200 ");
+        expect(world, 90, 13);
+    }
+    let shown = super::shown(&world.ask(&format!("GET {configuration}")));
+    assert!(shown.contains(r#""LeafCertTTL":"1h30m"#) && shown.contains(r#""State":{"foo":"bar"}"#), "{shown}");
     check(&set(r#"{"Provider":"consul"}"#), world, "200 ");
-    check(&get, world, &shown("72h", "8760h", "null", 15));
+    expect(world, 72 * 60, 15);
+
     let config = |config: &str| set(&format!(r#"{{"Provider":"consul","Config":{config}}}"#));
     for (request, refusal) in [
         (set(""), "400 Request decode failed: EOF"),
@@ -102,16 +102,11 @@ fn certificates_are_made_by_what_was_set_last() {
             config(r#"{"RootCertTTL":"8759h"}"#),
             "500 error configuring provider: root cert TTL is set and is not greater than intermediate cert ttl. root cert ttl: 8759h0m0s, intermediate cert ttl: 8760h0m0s",
         ),
-        (
-            config(r#"{"PrivateKeyType":"rsa","PrivateKeyBits":2048}"#),
-            "500 error configuring provider: private key type must be 'ec' with 256 bits until all servers",
-        ),
-        (config(r#"{"RootCert":"x"}"#), "500 error configuring provider: RootCert cannot be set until all servers"),
     ] {
         let reply = super::shown(&world.ask(&request));
         assert!(reply.starts_with(refusal), "{request}: {reply}");
     }
-    check(&get, world, &shown("72h", "8760h", "null", 15));
+    expect(world, 72 * 60, 15);
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use super::{Error, setting};
 use crate::cli::client::{Client, ClientError, Options};
+use crate::cli::os;
 use crate::cli::verb::{CommandError, Environment};
 use clap::ArgMatches;
 use lictor_api::acl::digest;
@@ -130,7 +131,7 @@ pub(super) fn resolve(address: &str) -> Result<SocketAddr, Error> {
 
 /// The admin API shows the token, and every local user can reach a port.
 pub(super) fn default_admin(proxy_id: &str, token: &str) -> String {
-    if token.is_empty() || cfg!(windows) {
+    if token.is_empty() || !os::HAS_UNIX_SOCKETS {
         return "127.0.0.1:19000".to_owned();
     }
 
