@@ -26,7 +26,9 @@ pub(crate) fn service(context: &Context<'_>, call: &Call, rest: &str) -> Result<
     if call.params.get("sg").is_some_and(|group| !group.is_empty()) {
         return Err(Reply::text(500, "sameness groups are not supported in consul CE"));
     }
-    let (tags, meta, passing) = (options::tags(call), options::node_meta(call), options::switch(call, "passing")?);
+    let tags = options::tags(call);
+    let meta = options::node_meta(call);
+    let passing = options::switch(call, "passing")?;
     let query = Query::HealthService { name, native: false, tags, meta, passing };
     options::read_list(context, call, options::merged(call, query), shape::HEALTH)
 }

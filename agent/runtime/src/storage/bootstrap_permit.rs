@@ -14,7 +14,8 @@ pub const REQUIREMENT: &str = "bootstrap-once";
 
 /// Whether this server needs a permit, and has none.
 pub(crate) fn is_missing(config: &Resolved) -> bool {
-    let (Some(data_dir), Some((certificate, _))) = (&config.data_dir, &config.tls.rpc.own) else { return false };
+    let Some(data_dir) = &config.data_dir else { return false };
+    let Some((certificate, _)) = &config.tls.rpc.own else { return false };
     let named = fs::read_to_string(certificate.with_file_name(REQUIREMENT));
     named.is_ok_and(|named| Path::new(named.trim_end()) == data_dir) && !data_dir.join(PERMIT).exists()
 }

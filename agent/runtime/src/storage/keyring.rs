@@ -59,8 +59,11 @@ pub(crate) fn replaced_key(config: &Resolved) -> Option<Key> {
 pub(crate) fn load(config: &Resolved) -> Result<Vec<Key>, KeyringFileError> {
     let configured: Vec<Key> = config.encrypt.iter().cloned().collect();
     // An agent that has given up gossip and its key must not follow the rotation that withdraws that key.
-    let uses_keys = config.gossips() || !configured.is_empty();
-    let (Some(dir), true) = (&config.data_dir, uses_keys) else { return Ok(configured) };
+    if !config.gossips() && configured.is_empty() {
+        return Ok(configured);
+    }
+
+    let Some(dir) = &config.data_dir else { return Ok(configured) };
     let copy = dir.join(CONFIGURED);
     if config.disable_keyring_file {
         for path in [file(dir), copy].iter().filter(|path| path.exists()) {
