@@ -1,10 +1,10 @@
 //! Builds a store from rows that another system wrote, with their indexes, so that it can be restored.
 
 use super::acl::built_in;
+use super::decoded::{insert_check, insert_coordinate, insert_service, insert_session};
 use super::kv::Tombstone;
 use super::nodes::NodeRow;
 use super::snapshot::INDEX_MAX;
-use super::tables::{insert_check, insert_coordinate, insert_service, insert_session};
 use super::{Damaged, Store};
 use crate::command::{AclRow, FEATURE_LEVEL};
 use crate::mesh::{ConfigRow, Kind};

@@ -5,7 +5,8 @@
 use super::Store;
 use super::apply::Change;
 use super::locks::Lock;
-use super::tables::{SameCluster, TABLES, time_shift};
+use super::table::SameCluster;
+use super::tables::{TABLES, time_shift};
 use crate::command::Register;
 use crate::diff::differences;
 use crate::model::{Behavior, Check, KvRow, Node, SEMAPHORE_FLAGS, SERVERS_SERVICE, Service, Token, folded};

@@ -13,6 +13,7 @@ mod conditions;
 mod configured_tokens;
 mod coordinates;
 mod credentials;
+mod decoded;
 mod delays;
 mod delta;
 mod dependencies;
@@ -44,6 +45,7 @@ mod sessions;
 mod shared_node;
 mod snapshot;
 mod staging;
+mod table;
 mod tables;
 mod txn;
 

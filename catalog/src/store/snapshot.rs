@@ -14,7 +14,8 @@
 //! so that older releases can read it.
 
 use super::rows::{encode, next};
-use super::tables::{Field, TABLES, Table};
+use super::table::{Field, Table};
+use super::tables::TABLES;
 use super::{Damaged, Store};
 use std::ops::RangeInclusive;
 

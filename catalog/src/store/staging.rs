@@ -9,7 +9,8 @@ use super::apply::Change;
 use super::configured_tokens::ConfiguredTokens;
 use super::restore::Builder;
 use super::snapshot::INDEX_MAX;
-use super::tables::{SameCluster, TABLES};
+use super::table::SameCluster;
+use super::tables::TABLES;
 use super::{Damaged, Refusal, Store};
 use crate::command::{
     CONDITIONS_LEVEL, ENROLMENT_LEVEL, FLEET_LEVEL, HEALTH_LEVEL, JOURNAL_LEVEL, MESH_LEVEL, PROVIDER_LEVEL,

@@ -10,62 +10,16 @@
 //! While a table is unused, snapshots keep an older format, which older servers can read. Nothing about a released
 //! table may change: its payloads are also in the log, as the steps of a restore.
 
-use self::SameCluster::{Follow, Keep, KeepTrust, Merge};
-use super::apply::Change;
+use super::decoded::{insert_check, insert_coordinate, insert_service, insert_session};
 use super::kv::Tombstone;
 use super::nodes::NodeRow;
-use super::rows::{Encoder, each, encode, entries, one, sequence, values};
-use super::sessions::SessionRow;
+use super::rows::{each, encode, entries, one, sequence, values};
+use super::table::SameCluster::{Follow, Keep, KeepTrust, Merge};
+use super::table::{Field, Table};
 use super::{Damaged, Store};
 use crate::command::AclRow;
-use crate::model::{Check, Index, KvEntry, NodeCoordinate, NodeName, Service, Session, folded};
+use crate::model::{Index, KvEntry};
 use std::sync::Arc;
-
-/// How one table is saved and restored.
-pub(super) struct Table {
-    /// The first byte of its payloads. Unique among all [kinds](super::snapshot::Kind).
-    pub(super) number: u8,
-    /// The table's name in a [`Census`](super::Census): the same as in Consul, if Consul has such rows.
-    pub(super) name: &'static str,
-    /// The first snapshot format that has it.
-    pub(super) format: u32,
-    /// What it stores in the snapshot's header, such as the index of its last change.
-    pub(super) header: &'static [Field],
-    /// The number of rows, which the trailer records.
-    pub(super) len: fn(&Store) -> usize,
-    /// Starts to encode the rows.
-    pub(super) encode: fn(&Store) -> Encoder,
-    /// Inserts the rows of one payload, and returns their number. Earlier tables are complete by then.
-    pub(super) decode: fn(&mut Store, &[u8]) -> Result<u64, Damaged>,
-    /// Adapts a backup, which still has its own log time, to the live store that it is about to replace.
-    pub(super) on_restore: Option<fn(&mut Store, &Store)>,
-    pub(super) in_same_cluster: SameCluster,
-}
-
-/// What the restore of a cluster's own backup does with a table.
-#[derive(Clone, Copy)]
-pub(super) enum SameCluster {
-    /// The function changes the live store, given the backup.
-    Merge(fn(&mut Store, &Store, &mut Change)),
-    /// The rows change with those of another table, to which they belong.
-    Follow,
-    Keep,
-    /// The table stays, and says who is trusted. An operator knows the rows by this name.
-    KeepTrust(&'static str),
-}
-
-impl Table {
-    /// Whether a snapshot without this table would lose anything.
-    pub(super) fn is_used(&self, store: &Store) -> bool {
-        (self.len)(store) > 0 || self.header.iter().any(|field| (field.get)(store) != 0)
-    }
-}
-
-/// Access to a number in the store.
-pub(super) struct Field {
-    pub(super) get: fn(&Store) -> u64,
-    pub(super) set: fn(&mut Store, u64),
-}
 
 macro_rules! field {
     ($($path:tt)+) => {
@@ -526,37 +480,4 @@ pub(super) static TABLES: &[Table] = &[
 /// Converts the times of a log that is at `from_ms` to those of a log that is at `to_ms`.
 pub(super) fn time_shift(from_ms: u64, to_ms: u64) -> impl Fn(u64) -> u64 {
     move |time_ms| to_ms.saturating_add(time_ms).saturating_sub(from_ms)
-}
-
-pub(super) fn insert_service(store: &mut Store, mut service: Service) {
-    share_node(store, &mut service.node);
-    service.name = store.services.shared(&service.name);
-    store.services.insert(Arc::new(service));
-}
-
-pub(super) fn insert_check(store: &mut Store, mut check: Check) {
-    share_node(store, &mut check.node);
-    let service = store.services.get(&folded(&check.node), &folded(&check.service_id));
-    if let Some(service) = service.filter(|s| s.id == check.service_id && s.name == check.service_name) {
-        check.service_id = service.id.clone();
-        check.service_name = service.name.clone();
-    }
-    store.checks.insert(Arc::new(check));
-}
-
-pub(super) fn insert_coordinate(store: &mut Store, mut coordinate: NodeCoordinate) {
-    share_node(store, &mut coordinate.node);
-    store.coordinates.insert(Arc::new(coordinate));
-}
-
-pub(super) fn insert_session(store: &mut Store, mut session: Session, renewed_ms: u64) {
-    share_node(store, &mut session.node);
-    store.sessions.insert(SessionRow { session: Arc::new(session), renewed_ms });
-}
-
-/// Rows on a node share the one copy of its name, as they did in the store that was encoded.
-fn share_node(store: &Store, name: &mut NodeName) {
-    if let Some(row) = store.nodes.get(&folded(name)).filter(|row| row.node.name == *name) {
-        *name = row.node.name.clone();
-    }
 }
