@@ -204,6 +204,7 @@ impl Command {
             Self::Acl(AclCommand::Create(AclRow::SpelledToken(..)) | AclCommand::Update(AclRow::SpelledToken(..))) => {
                 return SPELLING_LEVEL;
             }
+            Self::Acl(AclCommand::RememberDeletion(_)) => return CREDENTIALS_LEVEL,
             Self::Acl(_) => return crate::store::Acl::LEVEL,
             Self::Server { .. } | Self::Depend { .. } => return JOURNAL_LEVEL,
             Self::Drain { .. } => return DRAIN_LEVEL,
@@ -465,6 +466,8 @@ pub enum AclCommand {
     },
     /// Deletes a row, which must exist.
     Delete(AclKey),
+    /// Remembers a configured token that was deleted below [`CREDENTIALS_LEVEL`], by the digest of its secret.
+    RememberDeletion([u8; 32]),
 }
 
 /// A row of access control.

@@ -351,6 +351,10 @@ impl Store {
                 self.initialize_acl(*anonymous, *now_ms, change);
                 return Outcome::Done;
             }
+            AclCommand::RememberDeletion(digest) => {
+                self.configured_tokens.insert(*digest, (true, change.index));
+                return Outcome::Done;
+            }
             AclCommand::Create(row) => self.put_acl(row, true, change),
             AclCommand::Update(row) => self.put_acl(row, false, change),
             AclCommand::Bootstrap { token, reset } => {

@@ -34,7 +34,9 @@ pub fn generate_ids(command: &mut AclCommand, next: impl Fn() -> Uuid) {
     let row = match command {
         AclCommand::Bootstrap { token, .. } => return generate_token_ids(token, next),
         AclCommand::Create(row) => row,
-        AclCommand::Found { .. } | AclCommand::Update(_) | AclCommand::Delete(_) => return,
+        AclCommand::Found { .. } | AclCommand::Update(_) | AclCommand::Delete(_) | AclCommand::RememberDeletion(_) => {
+            return;
+        }
     };
     match row {
         AclRow::Policy(policy) if policy.id.is_nil() => {
