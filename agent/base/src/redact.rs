@@ -12,7 +12,12 @@ pub fn url(url: &str) -> String {
     let cut_short =
         !authority.starts_with('[') && authority.split_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_err());
     let end = authority.rfind('@').or_else(|| rest.rfind('@').filter(|_| cut_short));
+    let is_http = url.starts_with("http");
     match (authority.find(':'), end) {
+        // Without a password, the user is an API key.
+        (colon, Some(end)) if is_http && colon.is_none_or(|colon| colon + 1 >= end) => {
+            format!("{}***{}", &url[..start], &rest[end..])
+        }
         (Some(colon), Some(end)) if colon < end => format!("{}:***{}", &url[..start + colon], &rest[end..]),
         _ => url.to_owned(),
     }
@@ -56,7 +61,10 @@ mod tests {
             assert_eq!(url(&format!("http://u:{password}@h:1/x")), "http://u:***@h:1/x");
             assert_eq!(url(&format!("u:{password}@h")), "u:***@h");
         }
-        for plain in ["http://h:80/a@b", "http://[::1]/a@b", "http://u@h:1", "unix:///a:b@c", ""] {
+        for user in ["key", "key:"] {
+            assert_eq!(url(&format!("https://{user}@h:1/x")), "https://***@h:1/x");
+        }
+        for plain in ["http://h:80/a@b", "http://[::1]/a@b", "mysql://u@h:1", "unix:///a:b@c", ""] {
             assert_eq!(url(plain), plain);
         }
         assert_eq!(urls(r#"a:b@c ["x://u:p@h","y://:p@h"]"#), r#"a:b@c ["x://u:***@h","y://:***@h"]"#);
