@@ -111,7 +111,7 @@ kinds! {
         "Open the server port of all servers to this agent. If it is open, check the MTU and any load balancer between them.";
     ServerRefused "server-refused" Critical "Connection to a server refused"
         "TLS with a server fails, or it refuses this agent (*local* while it is a warning). It is a warning if another server responds."
-        "Check `datacenter` and `tls.internal_rpc`. If a server has missed a new CA, install its current certificates. If the agent's certificate is revoked, invite it again: repeat `lictor secure join-token` with all flags of its first invitation, such as -group, -service and -no-gossip. Then restart it.";
+        "Check `encrypt`, `datacenter` and `tls.internal_rpc`. If a server has missed a new CA, install its current certificates. If the agent's certificate is revoked, invite it again: repeat `lictor secure join-token` with all flags of its first invitation, such as -group, -service and -no-gossip. Then restart it.";
     NoCluster "no-cluster" Critical "Cluster not formed"
         "A server cannot form or enter a cluster, for example because `bootstrap_expect` differs."
         "Start all servers with the same `bootstrap_expect`, and let them join each other. If the cluster existed before, read the servers' logs first.";

@@ -240,7 +240,7 @@ pub enum PortError {
     #[error(
         "gossip is encrypted here, so since 0.4.0 the server port requires a credential: set encrypt to the cluster's \
          gossip key, also with disable_gossip, and after a missed rotation remove serf/ from the data directory. A \
-         client agent may have a valid token in acl.tokens.agent instead"
+         client agent may have a valid token in acl.tokens.agent instead. Upgrade an agent of 0.3.0"
     )]
     NoCredential,
     #[error(

@@ -4,7 +4,9 @@ use crate::cli::format::{self, Format};
 use crate::cli::verb::{CommandError, Environment, Output};
 use crate::cli::{client, table};
 use clap::{ArgMatches, Command};
+use lictor_api::http::wire::WireTrouble;
 use lictor_base::time::format_duration;
+use lictor_catalog::model::ConditionKind;
 use lictor_client::Request;
 use lictor_core::upgrade::{ServerLevel, UpgradeStatus};
 use reqwest::Method;
@@ -24,7 +26,7 @@ pub(crate) fn hold_arguments(command: Command) -> Command {
 }
 
 pub(crate) fn finish_arguments(command: Command) -> Command {
-    status_arguments(command).after_help("Afterwards, no server can be rolled back to an earlier release.")
+    status_arguments(command).after_help("Afterwards, no server can be rolled back to an earlier release. It does not wait for the agents that `lictor troubles` names.")
 }
 
 pub(crate) fn status(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
@@ -36,7 +38,14 @@ pub(crate) fn hold(matches: &ArgMatches, environment: &Environment) -> Result<Ou
 }
 
 pub(crate) fn finish(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    request(matches, environment, Method::PUT, &format!("{PATH}/finish"), "Error finishing the upgrade")
+    // Afterwards, the trouble is gone. A token that may not read it still finishes the upgrade.
+    let troubles: Vec<WireTrouble> = environment.client(matches)?.get("/v1/health/troubles", &[]).unwrap_or_default();
+    let delays = troubles.iter().filter(|trouble| trouble.condition == ConditionKind::UpgradeDelayed.name());
+    let stderr =
+        delays.map(|delay| format!("Warning: the servers may now refuse these agents, {}\n", delay.output)).collect();
+
+    let output = request(matches, environment, Method::PUT, &format!("{PATH}/finish"), "Error finishing the upgrade")?;
+    Ok(Output { stderr, ..output })
 }
 
 fn request(
