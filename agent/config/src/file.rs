@@ -185,6 +185,9 @@ pub(super) fn written_twice(file: &str, key: &str) -> String {
     format!("{file}: {}", DocumentError::Repeated(key.to_owned()))
 }
 
+/// The file by which `secure install` names the data directory that needs a permit to bootstrap.
+pub const BOOTSTRAP_ONCE: &str = "bootstrap-once";
+
 /// A file, or every `.hcl` and `.json` file of a directory in alphabetical order (not its subdirectories).
 ///
 /// # Errors
@@ -211,6 +214,7 @@ pub fn list(
             Some(format) => found.push((file, format)),
             // Certificates are often kept here, so they get no warning.
             None if file.extension().is_some_and(|extension| extension == "pem") => {}
+            None if file.ends_with(BOOTSTRAP_ONCE) => {}
             None => warnings.push(format!(
                 "skipping file {}, extension must be .hcl or .json, or config format must be set",
                 file.display()

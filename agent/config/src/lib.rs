@@ -56,7 +56,7 @@ pub use auto_config::{Authorization, AutoConfig, Introduction};
 pub use cluster_listeners::ClusterListeners;
 pub use dns::{DnsConfig, Soa};
 pub use error::ConfigError;
-pub use file::Format;
+pub use file::{BOOTSTRAP_ONCE, Format};
 pub use flags::AgentArgs;
 pub use grpc::GrpcConfig;
 pub use monitor::MonitorConfig;

@@ -10,8 +10,9 @@ use crate::cli::args::{is_on, required};
 use crate::cli::os;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
+use lictor_config::BOOTSTRAP_ONCE;
 use lictor_config::flags::switch;
-use lictor_runtime::storage::bootstrap_permit::{PERMIT, REQUIREMENT};
+use lictor_runtime::storage::bootstrap_permit::PERMIT;
 use serde_json::Value;
 use std::path::Path;
 
@@ -87,14 +88,14 @@ fn configuration(source: &Path, dir: &Path, may_replace: bool) -> Result<Value, 
 }
 
 fn permit_one_bootstrap(config: &Value, dir: &Path) -> Result<(), CommandError> {
-    let requirement = dir.join(REQUIREMENT);
+    let requirement = dir.join(BOOTSTRAP_ONCE);
     let data_dir = Path::new(config["data_dir"].as_str().unwrap_or_default());
     if !forms_cluster(config) || !data_dir.is_absolute() {
         return files::remove(&requirement);
     }
 
     match write_permit(data_dir) {
-        Ok(()) => files::write(dir, REQUIREMENT, PUBLIC, &format!("{}\n", data_dir.display())),
+        Ok(()) => files::write(dir, BOOTSTRAP_ONCE, PUBLIC, &format!("{}\n", data_dir.display())),
         Err(error) if requirement.exists() => Err(error),
         // A user who may not write that directory will choose another.
         Err(_) => Ok(()),

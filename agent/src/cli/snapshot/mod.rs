@@ -215,7 +215,9 @@ fn upload(
         let flag = if header("x-lictor-restored").as_deref() == Some("data") { "" } else { " -whole" };
         let name = file.rsplit('/').next().unwrap_or_default();
         stderr += &format!("==> The former data is saved as {file}\n");
-        stderr += &format!("==> To undo the restore, fetch that file, and run: lictor snapshot restore{flag} {name}\n");
+        stderr += &format!(
+            "==> To undo the restore, fetch that file, and run this at a server: lictor snapshot restore{flag} {name}\n"
+        );
     }
     stderr.extend(header("x-lictor-warning").map(|warning| format!("Warning: {warning}\n")));
     Ok(Output { stderr, ..Output::text(format!("Restored snapshot\n{report}")) })
