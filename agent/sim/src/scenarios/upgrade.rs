@@ -1,7 +1,9 @@
 //! When the feature level rises after an upgrade. A server stands for the previous release by announcing its level.
 
+use crate::production::Token;
 use crate::scenarios::network::each_seed;
 use crate::{SECOND, Setup, World};
+use lictor_api::acl::digest;
 use lictor_api::call::{AgentAction, Method};
 use lictor_catalog::Command;
 use lictor_catalog::command::FEATURE_LEVEL;
@@ -112,6 +114,28 @@ fn the_level_waits_while_any_server_knows_an_agent_that_is_not_ready() {
             wait(&mut world, 25 * HOUR);
             assert_eq!(level(&mut world), expected);
         }
+    });
+}
+
+#[test]
+fn a_configured_token_that_was_deleted_before_the_level_rose_stays_deleted() {
+    each_seed(1, |algorithm, seed| {
+        let mut world = World::new(Setup::new(algorithm, seed, SERVERS.len(), 1));
+        world.nodes.iter_mut().for_each(|node| node.level = Some(PREVIOUS));
+        world.start_production();
+        SERVERS.into_iter().for_each(|server| restart(&mut world, server, None));
+        let accessor = |world: &World| {
+            let acl = world.process(world.leader().unwrap()).unwrap().view.store.acl();
+            acl.token_by(&digest(&Token::Dns.secret())).map(|token| token.accessor)
+        };
+
+        let path = format!("/v1/acl/token/{}", accessor(&world).unwrap());
+        assert_eq!(world.answer(0, Method::Delete, &path, "", 10 * SECOND).unwrap().status, 200);
+        assert_eq!(request(&mut world, Method::Put, "/finish").unwrap()["FeatureLevel"], FEATURE_LEVEL);
+        world.run(SECOND);
+        let leader = world.leader().unwrap();
+        restart(&mut world, leader, None);
+        assert_eq!(accessor(&world), None);
     });
 }
 
