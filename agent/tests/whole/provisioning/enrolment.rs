@@ -91,11 +91,9 @@ async fn a_certificate_needs_tls_and_a_credential() {
     let (_, own) = secure.send_request(&client, &secure.root, "GET", "/v1/agent/self", Value::Null).await;
     assert!(own.contains(r#""ACLDownPolicy":"deny""#) && own.contains(r#""ACLTokenTTL":"7s""#), "{own}");
     let web = secure.service_token("web").await;
-    for (token, reason) in
-        [("", "requires a credential"), ("anonymous", "requires a credential"), (&web, "needs a token")]
-    {
+    for token in ["", "anonymous", &web] {
         let (status, text) = secure.post_to_server_port(None, "/certificate", request(token)).await;
-        assert!(status == 403 && text.contains(reason), "{status} {text}");
+        assert!(status == 403 && text.contains("needs a token"), "{status} {text}");
     }
 
     reconfigure(&mut secure, &json!({"acl": acl, "auto_encrypt": {"allow_tls": true}})).await;

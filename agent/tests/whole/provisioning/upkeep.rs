@@ -69,6 +69,20 @@ async fn an_agent_returns_after_two_keys_and_a_ca() {
 }
 
 #[tokio::test]
+async fn a_revoked_agent_that_missed_a_key_returns_with_a_new_invitation() {
+    let secure = Secure::new(1).await;
+    let mut agent = secure.client(4, "web1").await;
+    agent.stop().await;
+    succeed(&secure.folder, &["revoke", "web1"]);
+    secure.rotate_gossip_key();
+
+    let command = succeed(&secure.folder, &["join-token", "-node=web1"]);
+    succeed(&secure.config_dir("web1"), &["join", "-replace", command.split_whitespace().last().unwrap()]);
+    agent.start();
+    secure.joined(&agent).await;
+}
+
+#[tokio::test]
 async fn two_servers_with_an_old_key_join_at_once() {
     let mut secure = Secure::new(1).await;
     for host in [2, 3] {

@@ -324,8 +324,12 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
     Ok(match endpoint {
         Endpoint::Certificate => {
             let request = connection.message(body, ENROLMENT_MAX).await?;
-            caller.check_enrolment(&**dispatcher, &request)?;
-            enrolment_response(enrol::certificate(&**dispatcher, &request))
+            let certificate = enrol::certificate(&**dispatcher, &request);
+            // An agent enrols again only when it is told that its token is deleted.
+            if certificate.is_ok() {
+                caller.check_enrolment(&**dispatcher, &request)?;
+            }
+            enrolment_response(certificate)
         }
         Endpoint::Settings => {
             let request = connection.message(body, ENROLMENT_MAX).await?;
