@@ -78,7 +78,7 @@ async fn a_sidecar_keeps_its_port_follows_the_defaults_and_goes_with_its_service
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_restore_brings_back_entries_and_both_roots() {
+async fn a_whole_restore_brings_back_entries_and_both_roots() {
     let mut secure = Secure::new(1).await;
     let before = secure.client(4, "before").await;
     let deny = |name: &str| json!({"Kind": "service-intentions", "Name": name, "Sources": [{"Name": "web", "Action": "deny"}]});
@@ -102,7 +102,7 @@ async fn a_restore_brings_back_entries_and_both_roots() {
     assert_eq!(lictor(Some(&before), &["snapshot", "save", &token, &file]).0, 0);
     secure.admin_request("DELETE", "/v1/config/service-intentions/service-7", Value::Null).await;
     rotate(&secure, 521).await;
-    assert_eq!(lictor(Some(&before), &["snapshot", "restore", &token, &file]).0, 0);
+    assert_eq!(lictor(Some(&before), &["snapshot", "restore", "-whole", &token, &file]).0, 0);
 
     secure.servers[0].kill();
     secure.servers[0].start();

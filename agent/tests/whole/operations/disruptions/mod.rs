@@ -23,17 +23,20 @@ use tokio::process::{Child, Command};
 enum Disruption {
     /// The client agent leaves the cluster, and starts again.
     Restart,
-    /// The servers return to a backup from before the command's start.
+    /// The data returns to a backup from before the command's start.
     Restore,
+    /// So do the nodes and sessions.
+    WholeRestore,
     /// All requests get this status for a while.
     Refusal(StatusCode),
     /// The token file gets a new token, and the old one is deleted.
     NewToken,
 }
 
-const DISRUPTIONS: [Disruption; 5] = [
+const DISRUPTIONS: [Disruption; 6] = [
     Disruption::Restart,
     Disruption::Restore,
+    Disruption::WholeRestore,
     Disruption::Refusal(StatusCode::FORBIDDEN),
     Disruption::Refusal(StatusCode::TOO_MANY_REQUESTS),
     Disruption::NewToken,
@@ -46,7 +49,7 @@ const TABLE: [(Job, &[Disruption]); 6] = [
     (Job::KubernetesSync, &[]),
     (Job::Watch, &[]),
     // Both end the session. The lock is then really lost, so the child must not go on.
-    (Job::Lock, &[Disruption::Restart, Disruption::Restore]),
+    (Job::Lock, &[Disruption::Restart, Disruption::WholeRestore]),
     (Job::SnapshotAgent, &[]),
 ];
 
@@ -73,7 +76,7 @@ impl Site {
         let stand_in = StandIn::start(agent.ip, None).await;
         let site = Self { job, agent, secure, proxy, stand_in };
         site.issue_token("first").await;
-        site.snapshot("save");
+        site.snapshot(&["save"]);
         site
     }
 
@@ -90,9 +93,9 @@ impl Site {
         fs::rename(self.file(name), self.file("token")).unwrap();
     }
 
-    fn snapshot(&self, verb: &str) {
+    fn snapshot(&self, words: &[&str]) {
         let file = self.file("start.snap");
-        let arguments = ["snapshot", verb, "-token", &self.secure.root, file.to_str().unwrap()];
+        let arguments = [&["snapshot"], words, &["-token", &self.secure.root, file.to_str().unwrap()]].concat();
         let (code, _, error) = lictor(Some(&self.secure.servers[0]), &arguments);
         assert_eq!(code, 0, "{error}");
     }
@@ -111,7 +114,8 @@ impl Site {
     async fn disrupt(&mut self, disruption: Disruption, round: u16) {
         match disruption {
             Disruption::Restart => self.restart_agent().await,
-            Disruption::Restore => self.snapshot("restore"),
+            Disruption::Restore => self.snapshot(&["restore"]),
+            Disruption::WholeRestore => self.snapshot(&["restore", "-whole"]),
             Disruption::Refusal(status) => return self.refuse(status, round).await,
             Disruption::NewToken => self.replace_token().await,
         }
