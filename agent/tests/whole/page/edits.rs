@@ -105,8 +105,10 @@ async fn a_confirmation_names_the_locks_that_it_affects() {
     inspect(&mut browser, "delete-locks", "Locked: app/deep/lock.");
     site.put("kv/app/later", json!("1")).await;
     browser.click("Yes, delete 2 keys and break 1 lock");
-    browser.shows("2 of 2 keys deleted");
-    assert_eq!(site.get("kv/app/?keys").await, json!(["app/later"]), "only what was confirmed");
+    browser.shows("This deletes app/colour, app/deep/lock, app/later.");
+    assert_eq!(site.get("kv/app/?keys").await.as_array().unwrap().len(), 3, "it asks again");
+    browser.click("Yes, delete 3 keys and break 1 lock");
+    browser.shows("3 of 3 keys deleted");
     browser.click("Undo");
     browser.shows("restored, without the locks on app/deep/lock");
 }

@@ -102,9 +102,9 @@ async fn a_denied_service_is_logged_and_registered_once_it_has_a_token() {
     assert!(!client.log().contains("need a restart"));
 }
 
-fn snapshot(secure: &Secure, action: &str, file: &str) {
-    let (code, _, error) =
-        lictor(Some(&secure.servers[0]), &["snapshot", action, &format!("-token={}", secure.root), file]);
+fn snapshot(secure: &Secure, action: &str, arguments: &[&str]) {
+    let token = format!("-token={}", secure.root);
+    let (code, _, error) = lictor(Some(&secure.servers[0]), &[&["snapshot", action, &token], arguments].concat());
     assert_eq!(code, 0, "{error}");
 }
 
@@ -118,7 +118,7 @@ async fn a_restore_into_a_new_cluster_keeps_its_configured_tokens_and_drops_the_
         json!({"Node": "external", "Address": old.cluster.ip(9), "Service": {"Service": "shop", "Port": SHOP_PORT}});
     old.admin_request("PUT", "/v1/catalog/register", external).await;
     let backup = old.cluster.dir.join("backup").display().to_string();
-    snapshot(&old, "save", &backup);
+    snapshot(&old, "save", &[&backup]);
     old.servers.clear();
 
     let new = Secure::new(3).await;
@@ -131,7 +131,7 @@ async fn a_restore_into_a_new_cluster_keeps_its_configured_tokens_and_drops_the_
     for server in &new.servers {
         until("the new key", async || (read(server, &removed).await.1 == "2").then_some(())).await;
     }
-    snapshot(&new, "restore", &backup);
+    snapshot(&new, "restore", &[&backup]);
     for server in &new.servers {
         until("the restored token", async || (read(server, &restored).await.1 == "1").then_some(())).await;
         assert_eq!(read(server, &removed).await.0, 403);
@@ -146,7 +146,7 @@ async fn a_restore_into_a_new_cluster_keeps_its_configured_tokens_and_drops_the_
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_client_agent_undoes_what_a_restore_did_to_its_services_and_drops_cached_tokens() {
+async fn a_client_agent_undoes_what_a_whole_restore_did_to_its_services_and_drops_cached_tokens() {
     let secure = Secure::new(1).await;
     let client = secure.client(4, "app1").await;
     let token = secure.service_token("web").await;
@@ -154,13 +154,13 @@ async fn a_client_agent_undoes_what_a_restore_did_to_its_services_and_drops_cach
     secure.put(&client, &token, register, json!({"Name": "web", "Port": WEB_PORTS[0]})).await;
     expect_ports(&secure.servers, "web", &WEB_PORTS[..1]).await;
     let backup = secure.cluster.dir.join("backup").display().to_string();
-    snapshot(&secure, "save", &backup);
+    snapshot(&secure, "save", &[&backup]);
     secure.put(&client, &token, register, json!({"Name": "web", "Port": WEB_PORTS[1]})).await;
     let removed = secure.service_token("shop").await;
     let status = async || secure.send_request(&client, &removed, "GET", "/v1/agent/services", Value::Null).await.0;
     assert_eq!(status().await, 200);
 
-    snapshot(&secure, "restore", &backup);
+    snapshot(&secure, "restore", &["-whole", &backup]);
     expect_ports(&secure.servers, "web", &WEB_PORTS[1..2]).await;
     until("the removed token to be refused", async || (status().await == 403).then_some(())).await;
 }
