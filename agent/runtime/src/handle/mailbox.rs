@@ -64,7 +64,8 @@ impl Mailbox {
         Ok(())
     }
 
-    /// Waits for events, at most `timeout`, and moves one turn's worth into `turn`. `false` once closed.
+    /// As [`Self::fill`], for a reader that leaves no events over.
+    #[cfg(any(test, feature = "light"))]
     pub(crate) fn take(&self, timeout: Duration, turn: &mut Vec<Event>) -> bool {
         let mut backlog = Backlog::default();
         let is_open = self.fill(timeout, &mut backlog);
@@ -72,7 +73,7 @@ impl Mailbox {
         is_open
     }
 
-    /// As [`Self::take`], for a reader whose last turn may have left events over. It then does not wait.
+    /// Fills `backlog` with one turn's worth of events. Waits at most `timeout`, if there are none. `false` once closed.
     pub(crate) fn fill(&self, timeout: Duration, backlog: &mut Backlog) -> bool {
         let is_empty = |queues: &Queues| queues.iter().all(VecDeque::is_empty);
         let idle = |lanes: &mut Lanes| !lanes.closed && is_empty(&lanes.queues) && is_empty(&backlog.queues);
