@@ -20,6 +20,7 @@ import { overflowNote, textLink } from './elements.js';
  * @template Stored, Fields
  * @typedef {object} Editor
  * @property {string} noun
+ * @property {string} [savedMessage] By default, it names the noun.
  * @property {string} cancelUrl
  * @property {(draft: Draft<Stored, Fields>) => Stored} toStored The original with the edits. May throw `InputError`.
  * @property {(object: Stored) => Promise<ApiResponse<Stored>>} read From the leader; status 404 if there is none.
@@ -154,7 +155,7 @@ async function writeDraft(editor, draft, acceptedWarning) {
 
   const saved = response.json;
   const undo = saved && editor.undo && (() => editor.undo?.(saved, original));
-  finish(draft, editor.urlOf(saved ?? object), `${capitalize(editor.noun)} saved.`, undo);
+  finish(draft, editor.urlOf(saved ?? object), editor.savedMessage ?? `${capitalize(editor.noun)} saved.`, undo);
 }
 
 /**

@@ -142,6 +142,7 @@ export function uploadButton(permission, draftOf) {
 function editorOf(key, path) {
   return {
     noun: 'key',
+    savedMessage: 'Saved.',
     cancelUrl: keyUrl(path),
     toStored: ({ original, fields: { value } }) => {
       if (!key) {

@@ -59,7 +59,7 @@ async fn readers_find_what_they_came_for() {
     browser.click("Edit");
     browser.fill("#draft", "80");
     browser.click("Save");
-    browser.shows("Key saved.");
+    browser.shows("Saved.");
     assert_eq!((browser.clicks, site.get("kv/config/web/workers?raw").await), (6, json!(80)));
 
     an_instance_shows_everything(&site, &mut browser);

@@ -55,7 +55,7 @@ async fn reads_and_writes_go_to_the_selected_datacenter() {
     browser.click("Edit");
     browser.fill("#draft", "blue");
     browser.click("Save");
-    browser.shows("Key saved.");
+    browser.shows("Saved.");
     assert_eq!(remote.get("kv/color?raw").await, "blue");
     assert_eq!(site.get("kv/color").await, Value::Null);
 

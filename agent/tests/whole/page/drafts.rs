@@ -35,7 +35,7 @@ async fn drafts_outlast_navigation_and_their_token() {
     assert_eq!(browser.value("JSON.stringify([localStorage, sessionStorage]).includes('secret-')"), false);
     browser.click("Save");
     browser.shows("Intention saved.");
-    for (draft, message) in [("app/colour", "Key saved."), ("policy reader", "Policy saved.")] {
+    for (draft, message) in [("app/colour", "Saved."), ("policy reader", "Policy saved.")] {
         browser.click(draft);
         browser.click("Save");
         browser.shows(message);

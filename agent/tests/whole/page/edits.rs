@@ -36,7 +36,7 @@ async fn a_key_keeps_every_byte_that_was_not_edited() {
         store(&site, "text", value.as_bytes()).await;
         edit_key(&site, &mut browser, "text");
         browser.write("x");
-        save(&mut browser, "Key saved.");
+        save(&mut browser, "Saved.");
         assert_eq!(stored(&site, "text").await, format!("{value}x").as_bytes());
     }
 
@@ -46,7 +46,7 @@ async fn a_key_keeps_every_byte_that_was_not_edited() {
     browser.fill("#draft", &format!("FIRST\nadded\n{}LAST", middle.replace('\r', "")));
     browser.until("document.querySelectorAll('del, ins').length === 5 && draft.offsetHeight > 400");
     inspect(&mut browser, "long-key", "+ LAST");
-    save(&mut browser, "Key saved.");
+    save(&mut browser, "Saved.");
     assert_eq!(stored(&site, "text").await, format!("FIRST\r\nadded\r\n{middle}LAST").as_bytes());
 
     a_binary_value_is_downloaded_and_uploaded(&site, &mut browser).await;
@@ -66,7 +66,7 @@ async fn a_binary_value_is_downloaded_and_uploaded(site: &Site<'_>, browser: &mu
     std::fs::write(&file, &bytes).unwrap();
     browser.upload(&file);
     inspect(browser, "upload", "258 bytes");
-    save(browser, "Key saved.");
+    save(browser, "Saved.");
     assert_eq!(stored(site, "files/blob").await, bytes);
 }
 
@@ -78,7 +78,7 @@ async fn a_save_without_a_response_is_recognised(site: &Site<'_>, browser: &mut 
         window.fetch = (url, options) => realFetch(url, options).then(response => url.startsWith('/v1/txn') ? Promise.reject() : response); 0",
     );
     browser.write("2");
-    save(browser, "Key saved.");
+    save(browser, "Saved.");
     browser.click("Undo");
     until("the undo", async || (stored(site, "lost").await == b"1").then_some(())).await;
 }

@@ -51,6 +51,6 @@ async fn a_team_works_in_the_only_folder_that_it_may_list() {
     browser.click("Edit");
     browser.fill("#draft", "blue");
     browser.click("Save");
-    browser.shows("Key saved.");
+    browser.shows("Saved.");
     assert_eq!(site.get("kv/shop/colour?raw").await, "blue");
 }

@@ -54,7 +54,7 @@ async fn a_key_is_edited(site: &Site<'_>, browser: &mut Browser) {
     browser.write("0");
     browser.shows("+ 80");
     browser.click("Save");
-    browser.shows("Key saved.");
+    browser.shows("Saved.");
     assert_eq!(stored().await, 80);
     browser.until("document.querySelector('.value').innerText === '80'");
     browser.click("Undo");
@@ -72,7 +72,7 @@ async fn a_key_is_edited(site: &Site<'_>, browser: &mut Browser) {
     assert_eq!(stored().await, 16, "nothing is overwritten silently");
     browser.click("Keep my edit");
     browser.click("Save");
-    browser.shows("Key saved.");
+    browser.shows("Saved.");
     assert_eq!(stored().await, 81);
 }
 
