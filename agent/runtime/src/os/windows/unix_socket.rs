@@ -18,11 +18,11 @@ pub(crate) fn bind(_path: &Path) -> io::Result<StdUnixListener> {
 
 /// Stands in for the standard library's unix listener. It has no values, since binding always fails.
 #[derive(Debug)]
-pub(crate) enum StdUnixListener {}
+pub enum StdUnixListener {}
 
 /// Stands in for tokio's unix listener. It has no values, since binding always fails.
 #[derive(Debug)]
-pub enum UnixListener {}
+pub(crate) enum UnixListener {}
 
 impl UnixListener {
     pub(crate) const fn from_std(listener: StdUnixListener) -> io::Result<Self> {
