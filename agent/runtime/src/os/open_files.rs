@@ -1,7 +1,7 @@
 //! The limit of open files. The agent raises its own, since each client takes one, and reserves some for its own work,
 //! its checks above all.
 
-/// A socket whose number [`is_reserved`] can read.
+/// A socket whose number `is_reserved` can read.
 pub use std::os::fd::AsRawFd as Descriptor;
 
 use super::exhaustion::OncePerMinute;

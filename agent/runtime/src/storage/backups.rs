@@ -121,7 +121,7 @@ impl<'a> Directory<'a> {
         self.remove(ids.into_iter().rev().skip(count), "")
     }
 
-    /// As [`Self::retain`], among the snapshots of the newest one's cluster. A new and empty cluster must not displace
+    /// As `retain`, among the snapshots of the newest one's cluster. A new and empty cluster must not displace
     /// the backups that it needs.
     pub fn retain_of_newest_cluster(&self, count: usize) -> Result<(), DirectoryError> {
         let mut ids = Vec::new();

@@ -206,7 +206,7 @@ pub(crate) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
     sync_directory(&path.with_file_name("."))
 }
 
-/// As [`replace`], through the temporary file `fresh` in the same directory, which must exist and is not synced.
+/// As `replace`, through the temporary file `fresh` in the same directory, which must exist and is not synced.
 /// Only its owner may read the file.
 pub fn replace_via(path: &Path, fresh: &Path, content: &[u8]) -> io::Result<()> {
     TemporaryFile::write(fresh.to_owned(), content)?.rename(path)
