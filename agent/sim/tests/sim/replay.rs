@@ -7,8 +7,8 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Mutex, OnceLock};
 
 /// The fixed set of simulation runs. With each engine it has every kind of fault, and one large cluster. Only in the
-/// later seeds does a client agent return (12, 22), a server leave (15), or the gossip port stay blocked (23).
-const FIXED_SEEDS: [u64; 18] = [1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 13, 14, 15, 16, 20, 22, 23];
+/// later seeds does a server leave or lose its data, or the gossip port stay blocked.
+const FIXED_SEEDS: [u64; 19] = [1, 2, 3, 4, 5, 6, 7, 8, 9, 11, 12, 13, 14, 15, 16, 20, 22, 23, 35];
 
 /// Seeds that `LICTOR_SEEDS` adds to its own. Some once found a bug: a stale answer reported as fresh (162, 185, 382,
 /// 776), a name taken over and given up (19), a deposed leader that returned a value that its successor had not applied
