@@ -22,7 +22,7 @@ pub fn now() -> Instant {
 /// Now, on a clock that keeps running while the machine is suspended.
 #[cfg(windows)]
 #[expect(clippy::disallowed_methods, reason = "this is the one place that reads the clock")]
-pub(crate) fn now() -> Instant {
+pub fn now() -> Instant {
     // The tick count starts at the boot, but only the performance counter is precise.
     static START: std::sync::LazyLock<(Instant, std::time::Instant)> = std::sync::LazyLock::new(|| {
         (Instant::BOOT + Duration::from_millis(winsafe::GetTickCount64()), std::time::Instant::now())
