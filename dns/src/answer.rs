@@ -90,7 +90,7 @@ pub(crate) struct Context<'a> {
 }
 
 /// Answers a query. `question` is the query, its parsed name and the client's address. `store` must cover
-/// [`Asked::scope`]. `rng(n)` returns a random number below `n`.
+/// `Asked::scope`. `rng(n)` returns a random number below `n`.
 pub fn answer(
     store: &Store,
     settings: &Settings,

@@ -1,7 +1,7 @@
 //! DNS for a lictor datacenter: names under `consul.` answered from the catalog, as Consul answers them.
 //!
-//! The path of a query: [`message::read`] decodes it, [`name`] parses its name, a [`Source`] supplies the rows of the
-//! catalog that it needs, [`answer`](answer::answer) builds the answer, [`recursion`] decides what recursors must add,
+//! The path of a query: `message::read` decodes it, [`name`] parses its name, a [`Source`] supplies the rows of the
+//! catalog that it needs, [`answer`](answer::answer) builds the answer, `recursion` decides what recursors must add,
 //! and the reply is truncated to fit its transport. All of this is pure, except [`Ages`], which tracks when services
 //! changed, and `server`, which has the sockets, threads, tasks and caches.
 

@@ -78,7 +78,7 @@ impl ExtendedError {
     }
 }
 
-/// The result of [`read`].
+/// The result of `read`.
 #[derive(Debug)]
 pub enum Read {
     /// Not to be answered: not DNS, or itself a reply. Answering replies could make two servers answer each other
@@ -128,7 +128,7 @@ pub enum Outcome {
 pub enum Needs {
     /// The rows of this scope of the catalog; [`resolve`] fetches them and writes the reply.
     Part(Scope),
-    /// Other name servers; [`Question::pass_on`] or [`Question::complete`] then writes the reply.
+    /// Other name servers; `Question::pass_on` or `Question::complete` then writes the reply.
     Recursion(Recursion),
 }
 

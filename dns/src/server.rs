@@ -9,7 +9,7 @@
 //! forwards queries to recursors, and caches their replies.
 //!
 //! Over TCP and TLS, each connection is a task (`tcp.rs`). hickory-server decodes each query into its `Request`, and
-//! [`Handler`] answers it. `outbox.rs` collects the responses to pipelined queries into one write.
+//! `Handler` answers it. `outbox.rs` collects the responses to pipelined queries into one write.
 
 mod handler;
 mod limiter;

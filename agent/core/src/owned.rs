@@ -1,7 +1,7 @@
 //! The services and checks of this agent: local state, its anti-entropy, and the requests that wait for either.
 //!
-//! A registration passes through three stages. [`LocalRegistry::change`] validates it and has it written to disk.
-//! [`LocalRegistry::persisted`] applies it, and anti-entropy pushes it to the catalog. [`LocalRegistry::finish`]
+//! A registration passes through three stages. `LocalRegistry::change` validates it and has it written to disk.
+//! `LocalRegistry::persisted` applies it, and anti-entropy pushes it to the catalog. `LocalRegistry::finish`
 //! responds once nothing is left to push for its service, or after a short timeout. Deregistrations and maintenance apply
 //! in the first stage. Their responses still wait for the disk, but neither for long nor for its success.
 //!

@@ -2,7 +2,7 @@
 //!
 //! - [`snapshot::unpack`] reads an archive of Consul or of lictor into a store, which is then restored like any other.
 //!   For Consul's, a [`report::Report`] lists what the store lacks.
-//! - [`data_dir::Folder::convert`] turns a file of a Consul agent into a record of local state.
+//! - [`data_dir`] turns a file of a Consul agent into a record of local state.
 //!
 //! Rows are decoded by the readers of the HTTP API, but not validated: Consul may hold what the API would refuse.
 //! Nothing here opens a file.

@@ -37,7 +37,7 @@ impl NodeDump {
         })
     }
 
-    /// Each instance with [its checks](Self::checks_of), in one pass over a node that may have thousands.
+    /// Each instance with its checks, in one pass over a node that may have thousands.
     pub fn services_with_checks(&self) -> impl Iterator<Item = (&Arc<Service>, Vec<&Arc<Check>>)> {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for check in self.checks.iter().filter(|check| !check.service_id.is_empty()) {

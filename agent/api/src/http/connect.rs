@@ -136,14 +136,14 @@ pub(crate) fn sign(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
     Ok(Plan::Certify(Certify { service, key }))
 }
 
-/// Builds the request that [`sign`] handles.
+/// Builds the request that `sign` handles.
 pub fn signing_request(service: &str, public_key: &[u8], token: &str) -> Call {
     let body = serde_json::json!({"Service": service, "PublicKey": STANDARD.encode(public_key)});
     let call = Call::new(Method::Put, "/v1/internal/connect/sign", Params::default());
     Call { body: body.to_string().into(), token: token.to_owned(), ..call }
 }
 
-/// The response to [`sign`]: a certificate, and how long it is valid.
+/// The response to `sign`: a certificate, and how long it is valid.
 pub fn signed(certificate: &Certificate, index: Index, life: Duration) -> Reply {
     signed_with(certificate, &[], index, life)
 }
@@ -197,7 +197,7 @@ pub(crate) fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<P
     }
 }
 
-/// The response to [`authorize`], given the intention that decides.
+/// The response to `authorize`, given the intention that decides.
 pub fn verdict(intention: Option<&Intention>, allows_by_default: bool, options: &Options) -> Verdict {
     let Some(intention) = intention else {
         let is_set = options.intentions_allow().is_some();

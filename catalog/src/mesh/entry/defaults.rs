@@ -218,7 +218,7 @@ impl ProxyDefaults {
     /// Checks the name of an entry of this kind.
     ///
     /// # Errors
-    /// If it is not [`Self::NAME`].
+    /// If it is not `NAME`.
     pub fn validate_name(name: &str) -> Result<(), Invalid> {
         ensure!(name == Self::NAME, "invalid name ({name:?}), only {:?} is supported", Self::NAME);
         Ok(())

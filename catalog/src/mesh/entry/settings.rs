@@ -5,7 +5,7 @@ use crate::mesh::{DEFAULT, Invalid, Meta, WILDCARD};
 document! {
     /// Settings of the whole mesh.
     MeshSettings {
-        /// Always [`Self::NAME`], and never shown.
+        /// Always `NAME`, and never shown.
         #[serde(skip_serializing)]
         name: String = "Name",
         transparent_proxy: MeshTransparentProxy = "TransparentProxy",

@@ -110,7 +110,7 @@ pub(crate) fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan
     Ok(Plan::Write(Command::Enrolment(EnrolmentCommand::Invite(Box::new(invitation))), WriteAnswer::Empty))
 }
 
-/// The response to [`create`], which the log cannot provide: it has no secret.
+/// The response to `create`, which the log cannot provide: it has no secret.
 pub fn created(id: Uuid, secret: &Secret, config: &Resolved, view: &View, pretty: bool) -> Reply {
     let invitation = NewInvitation {
         id,

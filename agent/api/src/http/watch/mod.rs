@@ -1,6 +1,6 @@
 //! `GET /v1/watch`: one stream for many watches, as server-sent events (WHATWG HTML §9.2). An addition to Consul's API.
 //!
-//! Parameters name what to watch. Each may be repeated; [`WATCHES_MAX`] limits their total number.
+//! Parameters name what to watch. Each may be repeated; `WATCHES_MAX` limits their total number.
 //!
 //! | Parameter | The rows are those of | `Key` of a row |
 //! |---|---|---|

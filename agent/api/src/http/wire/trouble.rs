@@ -168,7 +168,7 @@ impl WireTrouble {
         (self.kind == Self::SERVICE).then_some(&self.service).into_iter().chain(&self.touches)
     }
 
-    /// What it shows of [these services](Self::services).
+    /// What it shows of its services.
     pub fn health(&self) -> ServiceHealth {
         ServiceHealth::parse(&self.health)
     }
