@@ -89,6 +89,8 @@ pub struct Replica {
     store: Store,
     /// The feature level that the store must reach before any other write.
     level_min: u32,
+    /// Whether an outdated server keeps the cluster below that level.
+    pub(super) is_level_blocked: bool,
     /// States that arrived with messages in this turn; the engine installs at most one of them.
     received_states: BTreeMap<Index, Store>,
     /// The state at the index to which the engine is compacting.
@@ -153,6 +155,7 @@ impl Replica {
             view: View { store: store.clone(), algorithm: Some(status.algorithm), heard: now, ..View::default() },
             store,
             level_min,
+            is_level_blocked: false,
             received_states: BTreeMap::new(),
             compacting: None,
             writes: BTreeMap::new(),
@@ -698,9 +701,10 @@ impl Replica {
         // wait for that one.
         let is_heard =
             |peer: &EngineId| self.status.leading || self.server_health.heard_within(*peer, OUTDATED_AFTER, now);
-        // Below the minimum level, the elected server serves no request.
-        let has_level = !caught_up || self.store.feature_level() >= self.level_min;
-        let leader = self.status.leader.filter(|peer| has_level && is_heard(peer)).and_then(|peer| {
+        // Below the minimum level, only a leader of the previous release serves requests.
+        let is_waiting = self.status.leading || self.is_level_blocked;
+        let is_serving = !caught_up || !is_waiting || self.store.feature_level() >= self.level_min;
+        let leader = self.status.leader.filter(|peer| is_serving && is_heard(peer)).and_then(|peer| {
             let id = self.status.members.node(peer)?;
             self.peers.get(&id).filter(|peer| peer.engine.is_some()).map(|peer| Leader { id, rpc: peer.rpc })
         });

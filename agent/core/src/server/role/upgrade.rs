@@ -166,7 +166,7 @@ impl Role {
     /// The work of a leader below the minimum level, which returns whether it has proposed that level. It waits while an
     /// outdated voter or learner runs, so that a mistaken upgrade can be undone.
     pub(super) fn raise_to_minimum(&mut self, now: Instant) -> bool {
-        if !self.replica.as_ref().is_some_and(|replica| replica.awaits_level()) {
+        if self.feature_level() >= self.config.level_min() {
             return false;
         }
         // The server port may not have confirmed its tags yet.
@@ -174,7 +174,10 @@ impl Role {
             let offered = ServerTags::of(member).map(|tags| tags.level);
             Standing::of_node(Some(member)).is_running() && offered.is_some_and(|level| level < self.config.level_min())
         };
-        if self.peers().filter_map(|peer| self.claimants.get(&peer.node)).any(is_outdated) {
+        let is_blocked = self.peers().filter_map(|peer| self.claimants.get(&peer.node)).any(is_outdated);
+        let Some(replica) = &mut self.replica else { return false };
+        replica.is_level_blocked = is_blocked;
+        if is_blocked || !replica.awaits_level() {
             return false;
         }
 
