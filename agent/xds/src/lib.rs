@@ -18,6 +18,7 @@ mod listeners;
 pub mod malformed;
 mod mesh_gateway;
 mod overrides;
+mod path_patterns;
 mod proto;
 mod rbac;
 mod request;

@@ -3,12 +3,13 @@
 //! The rules always list what is allowed, so that anything unforeseen is denied.
 
 use crate::generator::non_default;
+use crate::path_patterns;
 use crate::proto::core::StringMatcher;
 use crate::proto::rbac::{
     Authenticated, PathMatcher, Permission, PermissionSet, Policy, Principal, PrincipalSet, Rules,
 };
 use crate::routes::header_matchers;
-use lictor_catalog::mesh::{self, HeaderMatch, Intention, WILDCARD};
+use lictor_catalog::mesh::{self, HeaderMatch, HttpPermission, Intention, WILDCARD};
 use lictor_mesh::{Intentions, Roots};
 
 const ALLOW: i32 = 0;
@@ -71,38 +72,76 @@ fn allowed_requests(permissions: &[mesh::Permission], allows_by_default: bool) -
     let mut not_denied = Vec::new();
     for permission in permissions {
         if permission.action == "allow" {
-            allowed.push(all([&not_denied[..], &[requests(permission)]].concat()));
+            allowed.push(all([&not_denied[..], &[permission.http.as_ref().map_or_else(any, permitted)]].concat()));
         } else {
-            not_denied.push(Permission { not_rule: Some(requests(permission).into()), ..Permission::default() });
+            not_denied.push(not(permission.http.as_ref().map_or_else(any, denied)));
         }
     }
     allowed.extend(allows_by_default.then(|| all(not_denied)));
     allowed
 }
 
-fn requests(permission: &mesh::Permission) -> Permission {
-    let Some(http) = &permission.http else { return any() };
-    let path = non_default(http.path_exact.clone()).map(StringMatcher::equal_to);
-    let path = path.or_else(|| non_default(http.path_regex.clone()).map(StringMatcher::regex));
-    let path = path
-        .or_else(|| non_default(StringMatcher { prefix: non_default(http.path_prefix.clone()), ..Default::default() }));
-    let path = path.map(|path| Permission { url_path: Some(PathMatcher { path: Some(path) }), ..Default::default() });
-    let widen = |header: &HeaderMatch| {
-        let widened = if permission.action == "allow" { None } else { in_any_line(header) };
-        widened.unwrap_or_else(|| header.clone())
-    };
-    let headers = header_matchers(&Vec::from_iter(http.header.iter().map(widen)), &http.methods).into_iter();
-    all(path
-        .into_iter()
-        .chain(headers.map(|header| Permission { header: Some(header), ..Default::default() }))
-        .collect())
+/// The requests that a permission allows, without the paths that a service might read as others.
+fn permitted(http: &HttpPermission) -> Permission {
+    let mut rules = Vec::new();
+    if let Some(path) = path_matcher(http).filter(|path| path.prefix.as_deref() != Some("/")) {
+        rules.push(has_path(path));
+        rules.push(not(matches_path(path_patterns::with_dot_segment())));
+        rules.extend(non_default(&*http.path_regex).map(path_patterns::unambiguous).map(matches_path));
+    }
+    rules.extend(has_headers(&http.header, &http.methods));
+    all(rules)
+}
+
+/// The requests that a permission denies, in every spelling.
+fn denied(http: &HttpPermission) -> Permission {
+    let mut rules = Vec::new();
+    if let Some(path) = path_matcher(http) {
+        let spellings = match (&path.exact, &path.prefix) {
+            (Some(exact), _) => path_patterns::spellings_of_exact(exact),
+            (_, Some(prefix)) => path_patterns::spellings_of_prefix(prefix),
+            _ => path_patterns::spellings_of_regex(&http.path_regex),
+        };
+        let paths = vec![has_path(path), matches_path(spellings), matches_path(path_patterns::with_dot_segment())];
+        rules.push(Permission { or_rules: Some(PermissionSet { rules: paths }), ..Permission::default() });
+    }
+    for header in &http.header {
+        if header.invert {
+            // Envoy's own inversion does not match a missing header.
+            rules.extend(has_headers(&[HeaderMatch { invert: false, ..header.clone() }], &[]).into_iter().map(not));
+        } else {
+            rules.extend(has_headers(&[in_any_line(header).unwrap_or_else(|| header.clone())], &[]));
+        }
+    }
+    rules.extend(has_headers(&[], &http.methods));
+    all(rules)
+}
+
+fn path_matcher(http: &HttpPermission) -> Option<StringMatcher> {
+    let exact = non_default(http.path_exact.clone()).map(StringMatcher::equal_to);
+    let regex = non_default(http.path_regex.clone()).map(StringMatcher::regex);
+    let prefix = non_default(StringMatcher { prefix: non_default(http.path_prefix.clone()), ..Default::default() });
+    exact.or(regex).or(prefix)
+}
+
+fn has_path(path: StringMatcher) -> Permission {
+    Permission { url_path: Some(PathMatcher { path: Some(path) }), ..Permission::default() }
+}
+
+fn matches_path(regex: String) -> Permission {
+    has_path(StringMatcher::regex(regex))
+}
+
+fn has_headers(headers: &[HeaderMatch], methods: &[String]) -> Vec<Permission> {
+    let matchers = header_matchers(headers, methods).into_iter();
+    matchers.map(|header| Permission { header: Some(header), ..Permission::default() }).collect()
 }
 
 /// Envoy 1.36 matches the lines of a repeated header only joined by commas, so a second line would defeat a denial.
 fn in_any_line(header: &HeaderMatch) -> Option<HeaderMatch> {
     let HeaderMatch { name, exact, prefix, suffix, regex, .. } = header;
     let literal = |text| format!("(?{}:{})", if header.ignore_case { "i" } else { "" }, regex_lite::escape(text));
-    if header.invert || name.starts_with(':') {
+    if name.starts_with(':') {
         return None;
     }
     let line = if !exact.is_empty() {
@@ -121,6 +160,10 @@ fn in_any_line(header: &HeaderMatch) -> Option<HeaderMatch> {
 
 fn any() -> Permission {
     Permission { any: Some(true), ..Permission::default() }
+}
+
+fn not(rule: Permission) -> Permission {
+    Permission { not_rule: Some(rule.into()), ..Permission::default() }
 }
 
 fn all(mut rules: Vec<Permission>) -> Permission {

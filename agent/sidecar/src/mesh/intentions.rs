@@ -38,7 +38,7 @@ impl Rule {
         let permissions = intention.permissions.iter().map(|permission| {
             let matcher = Matcher::of_permission(permission.http.clone().unwrap_or_default())?;
             let decision = decide(&permission.action);
-            Ok((if decision.is_ok() { matcher } else { matcher.in_any_line() }, decision))
+            Ok((if decision.is_ok() { matcher } else { matcher.into_denial() }, decision))
         });
         permissions
             .collect::<Result<_, _>>()

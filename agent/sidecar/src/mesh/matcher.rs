@@ -17,6 +17,8 @@ pub(super) struct RegexError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Position {
     Whole,
+    /// The whole value, apart from a final slash.
+    WholePath,
     Start,
     End,
     Anywhere,
@@ -50,9 +52,10 @@ impl Pattern {
             Self::Text { text, position, ignores_case } => (text.as_bytes(), *position, *ignores_case),
         };
         let is_equal = |part: &[u8]| if ignores_case { part.eq_ignore_ascii_case(text) } else { part == text };
-        let mut parts = value.as_bytes().windows(text.len());
+        let mut parts = value.as_bytes().windows(text.len().max(1));
         match position {
             Position::Whole => is_equal(value.as_bytes()),
+            Position::WholePath => is_equal(value.trim_end_matches('/').as_bytes()),
             Position::Start => parts.next().is_some_and(is_equal),
             Position::End => parts.next_back().is_some_and(is_equal),
             Position::Anywhere => parts.any(is_equal),
@@ -72,7 +75,7 @@ struct Header {
     name: String,
     pattern: Pattern,
     is_inverted: bool,
-    matches_any_line: bool,
+    is_of_denial: bool,
 }
 
 impl Header {
@@ -85,19 +88,19 @@ impl Header {
             (contains, Position::Anywhere),
         ];
         let pattern = Pattern::new(&texts, regex, header.ignore_case)?;
-        Ok(Self { name: name.to_ascii_lowercase(), pattern, is_inverted: header.invert, matches_any_line: false })
+        Ok(Self { name: name.to_ascii_lowercase(), pattern, is_inverted: header.invert, is_of_denial: false })
     }
 
-    /// An absent header satisfies only an inverted `Present`.
+    /// An absent header satisfies an inverted `Present`, and every inverted condition of a denial.
     fn matches(&self, head: &request::Parts) -> bool {
-        match self.value(head) {
-            Some(joined) => {
-                let lines = head.headers.get_all(&self.name).into_iter().filter(|_| self.matches_any_line);
-                let mut values = [joined].into_iter().chain(lines.map(|line| String::from_utf8_lossy(line.as_bytes())));
-                values.any(|value| self.pattern.matches(&value) != self.is_inverted)
-            }
-            None => self.is_inverted && matches!(self.pattern, Pattern::Any),
-        }
+        let Some(joined) = self.value(head) else {
+            return self.is_inverted && (self.is_of_denial || matches!(self.pattern, Pattern::Any));
+        };
+        let is_match = |value: &str| self.pattern.matches(value) != self.is_inverted;
+        // The service may read any one line of a repeated header.
+        let mut lines =
+            head.headers.get_all(&self.name).into_iter().map(|line| String::from_utf8_lossy(line.as_bytes()));
+        is_match(&joined) || (self.is_of_denial && lines.any(|line| is_match(&line)))
     }
 
     /// Repeated headers are joined by commas.
@@ -157,10 +160,17 @@ impl Matcher {
         patterns.any(|pattern| pattern.matches(path)) && self.matches_apart_from_path(head)
     }
 
-    /// Also matches each line of a repeated header by itself. Deny rules need this, since the service may read any one
-    /// line.
-    pub(super) fn in_any_line(mut self) -> Self {
-        self.headers.iter_mut().for_each(|header| header.matches_any_line = true);
+    /// Widens the conditions to what a service may take for the same request.
+    pub(super) fn into_denial(mut self) -> Self {
+        for path in [&mut self.path].into_iter().chain(&mut self.decoded_path) {
+            let Pattern::Text { text, position, ignores_case } = path else { continue };
+            *ignores_case = true;
+            if *position == Position::Whole {
+                *position = Position::WholePath;
+                text.truncate(text.trim_end_matches('/').len());
+            }
+        }
+        self.headers.iter_mut().for_each(|header| header.is_of_denial = true);
         self
     }
 

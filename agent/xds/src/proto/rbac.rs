@@ -53,6 +53,8 @@ pub(crate) struct Policy {
 pub(crate) struct Permission {
     #[prost(message, optional, tag = "1")]
     pub(crate) and_rules: Option<PermissionSet>,
+    #[prost(message, optional, tag = "2")]
+    pub(crate) or_rules: Option<PermissionSet>,
     #[prost(bool, optional, tag = "3")]
     pub(crate) any: Option<bool>,
     #[prost(message, optional, tag = "4")]

@@ -1,6 +1,7 @@
 //! Real Envoys as sidecars and gateways of a production cluster, each with the token of its own service. `ENVOY` names the
 //! program.
 
+mod denials;
 mod discovery;
 mod fields;
 mod isolation;
@@ -29,15 +30,16 @@ pub fn program() -> String {
     program
 }
 
-/// Responds to every request with its name.
+/// Responds with its name, or at `/visitor` with `X-Forwarded-For`.
 async fn application(ip: Ipv4Addr, name: &'static str) {
     let listener = TcpListener::bind((ip, 8080)).await.unwrap();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let service =
-                service_fn(
-                    move |_| async move { Ok::<_, Infallible>(http::Response::new(Full::new(Bytes::from(name)))) },
-                );
+            let service = service_fn(move |request: http::Request<_>| async move {
+                let visitor = request.headers().get("x-forwarded-for").filter(|_| request.uri() == "/visitor");
+                let body = visitor.map_or_else(|| Bytes::from(name), |visitor| visitor.as_bytes().to_vec().into());
+                Ok::<_, Infallible>(http::Response::new(Full::new(body)))
+            });
             tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service));
         }
     });

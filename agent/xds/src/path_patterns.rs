@@ -1,0 +1,157 @@
+//! Regular expressions that judge a path as a service may read it.
+//!
+//! Services decode escapes, merge slashes and drop parameters (`;v=1`). Envoy matches only the path that it forwards, so a
+//! denial must list those spellings, and a permission that allows must exclude them.
+
+use regex_syntax::ParserBuilder;
+use regex_syntax::hir::{Class, Hir, HirKind};
+
+const SLASH: &str = r"(?:[/\\]|(?i:%2F|%5C))";
+const SEMICOLON: &str = "(?:;|(?i:%3B))";
+const NON_ASCII: &str = r"[^\x00-\x7F]";
+
+/// Paths with the segment `.` or `..` in any spelling, which can lead anywhere.
+pub(crate) fn with_dot_segment() -> String {
+    format!(r"\C*{SLASH}(?:\.|(?i:%2E)){{1,2}}(?:(?:{SLASH}|{SEMICOLON})\C*)?")
+}
+
+/// Every spelling of this path, in any case, and with or without a final slash.
+pub(crate) fn spellings_of_exact(path: &str) -> String {
+    let path = path.strip_suffix('/').unwrap_or(path);
+    format!("{}(?:{})?{}", spellings_of_text(path), separator(), parameters())
+}
+
+/// Every spelling of the paths with this prefix, in any case.
+pub(crate) fn spellings_of_prefix(prefix: &str) -> String {
+    spellings_of_text(prefix) + r"\C*"
+}
+
+/// Every spelling of the paths that match. Of a pattern that cannot be analysed, every path that is not plain.
+pub(crate) fn spellings_of_regex(regex: &str) -> String {
+    match parse(regex, false) {
+        Some(hir) => print(&hir, true, &spellings_of_class) + &parameters(),
+        None => r"\C*(?:[%;\\]|//)\C*".to_owned(),
+    }
+}
+
+/// Of the paths that match, those that still do however they are read.
+pub(crate) fn unambiguous(regex: &str) -> String {
+    match parse(regex, false) {
+        Some(hir) => print(&hir, true, &unambiguous_class),
+        None => r"[^%;\\]*".to_owned(),
+    }
+}
+
+fn spellings_of_text(text: &str) -> String {
+    let decoded = percent_encoding::percent_decode_str(text).decode_utf8_lossy();
+    let mut texts = vec![text, &decoded];
+    texts.dedup();
+
+    let patterns = texts.iter().filter_map(|text| parse(&regex_syntax::escape(text), true));
+    any_of(patterns.map(|hir| print(&hir, false, &spellings_of_class)))
+}
+
+fn parse(regex: &str, ignores_case: bool) -> Option<Hir> {
+    ParserBuilder::new().unicode(false).utf8(false).case_insensitive(ignores_case).build().parse(regex).ok()
+}
+
+/// One position of a pattern.
+enum Atom {
+    Literal(char),
+    Class { ascii: Vec<u8>, has_non_ascii: bool, is_last: bool },
+}
+
+/// Writes a pattern for RE2, with each atom replaced. Anchors are left out, since Envoy matches whole paths.
+fn print(hir: &Hir, is_last: bool, replace: &dyn Fn(Atom) -> String) -> String {
+    match hir.kind() {
+        HirKind::Empty | HirKind::Look(_) => String::new(),
+        HirKind::Literal(literal) => {
+            String::from_utf8_lossy(&literal.0).chars().map(Atom::Literal).map(replace).collect()
+        }
+        HirKind::Class(class) => {
+            let ranges: Vec<_> = match class {
+                Class::Bytes(class) => {
+                    class.iter().map(|range| char::from(range.start())..=char::from(range.end())).collect()
+                }
+                Class::Unicode(class) => class.iter().map(|range| range.start()..=range.end()).collect(),
+            };
+            let ascii =
+                (0..0x80).filter(|byte| ranges.iter().any(|range| range.contains(&char::from(*byte)))).collect();
+            let has_non_ascii = ranges.iter().any(|range| !range.end().is_ascii());
+            replace(Atom::Class { ascii, has_non_ascii, is_last })
+        }
+        HirKind::Repetition(repetition) => {
+            let max = repetition.max.map(|max| max.to_string()).unwrap_or_default();
+            format!("(?:{}){{{},{max}}}", print(&repetition.sub, is_last, replace), repetition.min)
+        }
+        HirKind::Capture(capture) => print(&capture.sub, is_last, replace),
+        HirKind::Concat(parts) => {
+            let last = parts.iter().rposition(|part| !matches!(part.kind(), HirKind::Look(_)));
+            parts.iter().enumerate().map(|(at, part)| print(part, is_last && Some(at) == last, replace)).collect()
+        }
+        HirKind::Alternation(parts) => any_of(parts.iter().map(|part| print(part, is_last, replace))),
+    }
+}
+
+fn spellings_of_class(atom: Atom) -> String {
+    match atom {
+        Atom::Literal('/') => separator(),
+        Atom::Literal(literal) => {
+            let escapes: String = literal.to_string().bytes().map(|byte| format!("%{byte:02X}")).collect();
+            format!("(?:{}|(?i:{escapes}))", code_point(literal))
+        }
+        Atom::Class { ascii, has_non_ascii, .. } => {
+            let mut spellings = Vec::from_iter(set_of(&ascii));
+            for row in ascii.chunk_by(|a, b| a >> 4 == b >> 4) {
+                let digits: String = row.iter().map(|byte| format!("{:X}", byte & 15)).collect();
+                spellings.push(format!("%{}(?i:[{digits}])", row[0] >> 4));
+            }
+            spellings.extend(ascii.contains(&b'/').then(separator));
+            spellings.extend(has_non_ascii.then(|| format!("{NON_ASCII}|(?i:%[89A-F][0-9A-F])+")));
+            any_of(spellings.into_iter())
+        }
+    }
+}
+
+/// A hidden slash would add a segment. A parameter would cut off the rest of the pattern, unless nothing follows.
+fn unambiguous_class(atom: Atom) -> String {
+    let (mut ascii, has_non_ascii, is_last) = match atom {
+        Atom::Literal(literal) => return code_point(literal),
+        Atom::Class { ascii, has_non_ascii, is_last } => (ascii, has_non_ascii, is_last),
+    };
+    let has_slash = ascii.contains(&b'/');
+
+    let mut spellings = Vec::from_iter(has_non_ascii.then(|| NON_ASCII.to_owned()));
+    if ascii.contains(&b'%') {
+        let slashes = if has_slash { "[25]" } else { "2[^F]|5[^C]" };
+        let semicolon = if is_last { "3" } else { "3[^B]" };
+        spellings.push(format!("%(?i:[^235]|{slashes}|{semicolon})"));
+    }
+    ascii.retain(|byte| *byte != b'%' && (has_slash || *byte != b'\\') && (is_last || *byte != b';'));
+    spellings.extend(set_of(&ascii));
+    any_of(spellings.into_iter())
+}
+
+/// One or more slashes, each perhaps after parameters.
+fn separator() -> String {
+    format!("(?:{}{SLASH})+", parameters())
+}
+
+fn parameters() -> String {
+    format!("(?:{SEMICOLON}[^/]*)?")
+}
+
+fn code_point(literal: char) -> String {
+    if literal.is_ascii_alphanumeric() { literal.into() } else { format!(r"\x{{{:X}}}", u32::from(literal)) }
+}
+
+/// `ascii` is sorted.
+fn set_of(ascii: &[u8]) -> Option<String> {
+    let runs = ascii.chunk_by(|a, b| a + 1 == *b);
+    let ranges: String = runs.map(|run| format!(r"\x{:02X}-\x{:02X}", run[0], run[run.len() - 1])).collect();
+    (!ranges.is_empty()).then(|| format!("[{ranges}]"))
+}
+
+fn any_of(patterns: impl Iterator<Item = String>) -> String {
+    format!("(?:{})", Vec::from_iter(patterns).join("|"))
+}
