@@ -3,10 +3,12 @@
 use crate::clusters::{FailureCounts, Protection};
 use crate::generator::{Generator, non_default};
 use crate::listeners::{OUTBOUND, upstream_stats};
+use crate::proto::core::HeaderValue;
 use crate::proto::listener::{FilterChain, FilterChainMatch};
+use crate::proto::route::HeaderValueOption;
 use crate::proto::route::{RouteAction, VirtualHost};
 use crate::proto::tls::{SdsSecretConfig, TransportSocket};
-use crate::routes::{chain_routes, modify_headers, only_cluster};
+use crate::routes::{APPEND, chain_routes, modify_headers, only_cluster};
 use crate::tls;
 use lictor_catalog::mesh::{
     IngressDefaults, IngressListener, IngressService, PassiveHealthCheck, SdsSource, TlsParameters, UpstreamLimits,
@@ -149,7 +151,22 @@ fn virtual_host(offer: &OfferedService<'_>, port: u16) -> VirtualHost {
     let routes = chain_routes(&offer.outbound.chain);
     let mut host = VirtualHost { name: offer.name.to_owned(), domains, routes, ..VirtualHost::default() };
     modify_headers!(host, offer.definition);
+    append_visitor(&mut host);
     host
+}
+
+/// Appends the peer to `X-Forwarded-For`, unless the entry changes that header itself. `use_remote_address` would also
+/// rewrite `X-Forwarded-Proto` and `X-Request-Id`.
+fn append_visitor(host: &mut VirtualHost) {
+    const NAME: &str = "x-forwarded-for";
+    let added = host.request_headers_to_add.iter().filter_map(|option| Some(&option.header.as_ref()?.key));
+    if added.chain(&host.request_headers_to_remove).any(|name| name.eq_ignore_ascii_case(NAME)) {
+        return;
+    }
+
+    let value = "%DOWNSTREAM_DIRECT_REMOTE_ADDRESS_WITHOUT_PORT%".to_owned();
+    let header = Some(HeaderValue { key: NAME.to_owned(), value });
+    host.request_headers_to_add.push(HeaderValueOption { header, append_action: APPEND });
 }
 
 fn own_certificate<'a>(offer: &OfferedService<'a>) -> Option<&'a SdsSource> {

@@ -14,9 +14,7 @@ use lictor_catalog::mesh::{
     SignedDuration,
 };
 
-/// Envoy's default request timeout.
-const DEFAULT_TIMEOUT_NS: u64 = 15_000_000_000;
-const APPEND: i32 = 0;
+pub(crate) const APPEND: i32 = 0;
 const OVERWRITE: i32 = 2;
 
 /// Sets the four fields for header changes, which routes, weighted clusters and virtual hosts all have.
@@ -55,8 +53,9 @@ impl Route {
 }
 
 impl RouteAction {
+    /// Without a timeout: Envoy's default would cut every response off after 15 s.
     pub(crate) fn to(cluster: String) -> Self {
-        Self { cluster: Some(cluster), ..Self::default() }
+        Self { cluster: Some(cluster), timeout: Some(Duration::default()), ..Self::default() }
     }
 }
 
@@ -97,7 +96,7 @@ pub(crate) fn only_cluster(chain: &Chain) -> Option<String> {
 fn action(chain: &Chain, node: &ChainNode) -> RouteAction {
     let hash_policy = hash_policies(node.load_balancer.as_ref());
     if let Some(resolver) = &node.resolver {
-        let timeout = timeout(resolver.request_timeout);
+        let timeout = Some(request_timeout(resolver.request_timeout));
         return RouteAction { timeout, hash_policy, ..RouteAction::to(cluster_name(chain, resolver)) };
     }
     let clusters = node.splits.iter().filter_map(|split| {
@@ -108,16 +107,23 @@ fn action(chain: &Chain, node: &ChainNode) -> RouteAction {
         Some(cluster)
     });
     let weighted_clusters = Some(WeightedCluster { clusters: clusters.collect() });
-    // A route has one timeout, so the longest applies. A negative one is none.
+    // A route has one timeout, so the longest applies.
     let resolvers = node.splits.iter().filter_map(|split| chain.nodes.get(&split.next_node)?.resolver.as_ref());
-    let length =
-        |timeout: &SignedDuration<_>| if timeout.0 == 0 { DEFAULT_TIMEOUT_NS } else { timeout.0.cast_unsigned() };
-    let timeout = resolvers.map(|resolver| resolver.request_timeout).max_by_key(length).and_then(timeout);
+    let longest = resolvers.map(|resolver| resolver.request_timeout).max_by_key(|timeout| match timeout.0 {
+        ..=0 => i64::MAX,
+        length => length,
+    });
+    let timeout = Some(request_timeout(longest.unwrap_or_default()));
     RouteAction { weighted_clusters, timeout, hash_policy, ..RouteAction::default() }
 }
 
-/// Zero leaves Envoy's default, and a negative value turns the timeout off.
-pub(crate) fn timeout<const TEXT: bool>(value: SignedDuration<TEXT>) -> Option<Duration> {
+/// Only a positive value sets a timeout.
+pub(crate) fn request_timeout<const TEXT: bool>(value: SignedDuration<TEXT>) -> Duration {
+    timeout(value).unwrap_or_default()
+}
+
+/// Zero leaves what applies otherwise, and a negative value turns the timeout off.
+fn timeout<const TEXT: bool>(value: SignedDuration<TEXT>) -> Option<Duration> {
     non_default(value).map(|value| value.get().unwrap_or_default().into())
 }
 

@@ -98,7 +98,7 @@ impl<'a> Generator<'a> {
         let own = &self.snapshot.registration;
         let timeout = |ms: Option<u64>| ms.map(|ms| Duration::from_millis(ms).into());
         let action = RouteAction {
-            timeout: timeout(settings.local_request_timeout_ms),
+            timeout: timeout(settings.local_request_timeout_ms.or(Some(0))),
             idle_timeout: timeout(settings.local_idle_timeout_ms),
             ..RouteAction::to(LOCAL_APP.to_owned())
         };

@@ -7,7 +7,7 @@ use crate::proto::cluster::Cluster;
 use crate::proto::listener::{FilterChain, FilterChainMatch};
 use crate::proto::route::RouteAction;
 use crate::resources::Kind;
-use crate::routes::{hash_policies, timeout};
+use crate::routes::{hash_policies, request_timeout};
 use crate::tls;
 use lictor_mesh::{Instance, LinkedService};
 use std::collections::BTreeSet;
@@ -33,7 +33,7 @@ impl Generator<'_> {
                 self.linked_cluster(sni.clone(), service, instances, only_passing);
                 let action = RouteAction {
                     auto_host_rewrite: non_default(service.link.auto_host_rewrite),
-                    timeout: timeout(service.resolver.request_timeout),
+                    timeout: Some(request_timeout(service.resolver.request_timeout)),
                     hash_policy: hash_policies(service.resolver.load_balancer.as_ref()),
                     ..RouteAction::to(sni.clone())
                 };

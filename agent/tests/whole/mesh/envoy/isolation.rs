@@ -41,6 +41,14 @@ async fn a_bad_route_or_a_missing_file_breaks_one_service_of_a_gateway() {
     let ingress = start("ingress", mesh.secure.cluster.ip(23), &["in"]).await;
     mesh.expect(&ingress, 8000, "/", "shop").await;
     mesh.expect(&ingress, 8001, "/", "mail").await;
+    let forged = b"GET /visitor HTTP/1.1\r\nhost: shop.example\r\nx-forwarded-for: a\r\nconnection: close\r\n\r\n";
+    let response = raw(ingress.ip, 8000, forged).await;
+    assert!(response.contains("\r\n\r\na,127."), "the gateway appends its peer: {response}");
+    let routes: Value =
+        serde_json::from_str(&mesh.fetch(&ingress, 19000, "/config_dump?resource=dynamic_route_configs").await)
+            .unwrap();
+    let route = &routes["configs"][0]["route_config"]["virtual_hosts"][0]["routes"][0]["route"];
+    assert_eq!(route["timeout"], "0s", "Envoy's default would cut long responses off: {routes}");
     mesh.expect_trouble(r#"without the services ["bad", "worse", "worst"]"#, true).await;
     for name in bad {
         mesh.secure.admin_request("DELETE", &format!("/v1/config/service-router/{name}"), Value::Null).await;
