@@ -92,7 +92,7 @@ impl Options {
         Self { http_proxy, domains, ..self }
     }
 
-    /// Lets requests with `X-Forwarded-For` or `Forwarded` reach all that other requests to the HTTP proxy do.
+    /// Lets requests that were forwarded for visitors reach all that other requests to the HTTP proxy do.
     #[must_use]
     pub fn allowing_forwarded(self, allows_forwarded: bool) -> Self {
         Self { allows_forwarded, ..self }

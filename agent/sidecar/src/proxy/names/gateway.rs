@@ -3,10 +3,12 @@
 //! Through a proxy, Go and Node take a request's destination from `Host`, which a gateway copies from its visitor. The proxy
 //! never learns the intended backend.
 
+use super::target::split;
 use crate::balancer::Address;
 use crate::proxy::router::Rejection;
-use http::header::FORWARDED;
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use http::header::{FORWARDED, HOST};
+use http::uri::Authority;
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, request};
 use std::net::{IpAddr, ToSocketAddrs as _};
 use std::time::Duration;
 use tokio::sync::Semaphore;
@@ -16,6 +18,7 @@ const HOPS: HeaderName = HeaderName::from_static("lictor-hops");
 /// Services that copy all headers into their own calls pass several times without a loop.
 const HOP_COUNTS: [&str; 10] = ["1", "2", "3", "4", "5", "6", "7", "8", "9", "10"];
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
+const FORWARDED_HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
 /// Behind a proxy, this machine's resolver may never respond for outside names.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(1);
 /// A lookup cannot be cancelled, and blocks a thread.
@@ -23,7 +26,7 @@ static LOOKUPS: Semaphore = Semaphore::const_new(16);
 
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "a request with X-Forwarded-For or Forwarded may not reach {0}; make the gateway set Host to its backend, \
+    "a request that was forwarded for a visitor may not reach {0}; make the gateway set Host to its backend, \
      or pass -http-proxy-allow-forwarded if the program chooses its destinations itself"
 )]
 pub(in crate::proxy) struct VisitorError(pub(super) String);
@@ -50,6 +53,28 @@ pub(super) fn count_hop(headers: &mut HeaderMap) -> Result<(), Rejection> {
 
 pub(super) fn is_forwarded(headers: &HeaderMap) -> bool {
     headers.contains_key(FORWARDED_FOR) || headers.contains_key(FORWARDED)
+}
+
+/// Refuses a request for the very host that the visitor has named: the gateway has not chosen it.
+pub(super) fn check_destination(head: &request::Parts) -> Result<(), VisitorError> {
+    let lines = |name| head.headers.get_all(name).into_iter().filter_map(|line| line.to_str().ok());
+    let pairs = lines(FORWARDED).flat_map(|line| line.split([',', ';'])).filter_map(|pair| pair.split_once('='));
+    let standard = pairs.filter(|(key, _)| key.trim().eq_ignore_ascii_case("host")).map(|(_, host)| host);
+    let mut named = lines(FORWARDED_HOST).flat_map(|line| line.split(',')).chain(standard);
+
+    let Some(destination) = head.uri.authority().map(Authority::as_str).or_else(|| lines(HOST).next()) else {
+        return Ok(());
+    };
+    if named.any(|host| address(host.trim_matches([' ', '\t', '"'])) == address(destination)) {
+        return Err(VisitorError(format!("{destination}, which the visitor has named")));
+    }
+    Ok(())
+}
+
+fn address(text: &str) -> Option<(String, u16)> {
+    let authority = text.parse().ok()?;
+    let (host, port) = split(&authority, super::port::HTTP_PORT)?;
+    Some((host.to_ascii_lowercase(), port))
 }
 
 /// Refuses the addresses whose servers trust any caller for being on this machine.

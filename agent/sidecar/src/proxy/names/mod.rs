@@ -121,6 +121,9 @@ impl NameRouter {
             return self.resolve(target, head).await;
         }
         let target = self.names.parser.parse(head)?;
+        if !self.names.allows_forwarded {
+            gateway::check_destination(head)?;
+        }
         let destination = self.resolve(&target, head).await?;
         target::to_origin_form(head);
         head.headers.remove(header::PROXY_AUTHORIZATION);

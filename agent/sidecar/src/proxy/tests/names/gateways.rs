@@ -34,6 +34,29 @@ async fn a_visitor_reaches_this_machine_only_at_registered_ports() {
 }
 
 #[tokio::test]
+async fn a_visitor_does_not_choose_the_destination() {
+    let backend = mirror();
+    for is_allowed in [false, true] {
+        run(&[backend], Options::default().allowing_forwarded(is_allowed), async |fixture| {
+            for (target, header, is_chosen) in [
+                ("http://api.service.consul/", "X-Forwarded-Host: shop.example", false),
+                ("http://api.service.consul/", "X-Forwarded-Host: api.service.consul:8443", false),
+                ("http://api.service.consul/", "X-Forwarded-Host: API.service.consul:80", true),
+                ("http://api.service.consul/", "X-Forwarded-Host: shop.example, api.service.consul", true),
+                ("http://api.service.consul/", "Forwarded: for=a;Host=\"api.service.consul\"", true),
+                ("/", "Host: api.service.consul\r\nX-Forwarded-Host: api.service.consul", true),
+            ] {
+                let mut client = TcpStream::connect(fixture.private).await.unwrap();
+                let response = exchange(&mut client, &format!("GET {target} HTTP/1.1\r\n{header}\r\n\r\n")).await;
+                let status = if is_chosen && !is_allowed { "HTTP/1.1 403" } else { "HTTP/1.1 200" };
+                assert!(response.starts_with(status), "{header}: {response}");
+            }
+        })
+        .await;
+    }
+}
+
+#[tokio::test]
 async fn a_visitor_reaches_no_local_address_through_the_next_hop() {
     run_behind(&format!("http_proxy={}", mirror()), &[], Options::default(), async |fixture| {
         let mut client = TcpStream::connect(fixture.private).await.unwrap();
