@@ -3,7 +3,6 @@
 use super::labels::{LabelError, PortLabels};
 use super::objects::State;
 use crate::definition::CheckDefinition;
-use lictor_base::boolean::parse_bool;
 use lictor_base::time::parse_duration;
 use lictor_catalog::Status;
 use std::net::SocketAddr;
@@ -93,18 +92,17 @@ impl ServiceCheck {
     /// Reads the check that the labels define. If they define several kinds, the one that registrator would choose
     /// applies.
     pub(super) fn of(labels: PortLabels<'_>, adds_tcp: bool) -> Result<Option<Self>, LabelError> {
-        let wants_tcp = labels.get("CHECK_TCP").map(|label| parse_bool(label.value) != Some(false));
         let kind = if let Some(kind) = http(labels, "CHECK_HTTP", "http")? {
             kind
         } else if let Some(kind) = http(labels, "CHECK_HTTPS", "https")? {
             kind
         } else if let Some(ttl) = duration(labels, "CHECK_TTL")? {
             Kind::Ttl(ttl)
-        } else if wants_tcp == Some(true) {
+        } else if labels.is_on("CHECK_TCP") {
             Kind::Tcp
-        } else if labels.has("CHECK_GRPC") {
-            Kind::Grpc { uses_tls: labels.has("CHECK_GRPC_USE_TLS") }
-        } else if adds_tcp && wants_tcp.is_none() {
+        } else if labels.is_on("CHECK_GRPC") {
+            Kind::Grpc { uses_tls: labels.is_on("CHECK_GRPC_USE_TLS") }
+        } else if adds_tcp && !labels.has("CHECK_TCP") {
             Kind::Tcp
         } else {
             return Ok(None);
@@ -117,7 +115,7 @@ impl ServiceCheck {
             interval: duration(labels, "CHECK_INTERVAL")?,
             timeout: duration(labels, "CHECK_TIMEOUT")?,
             deregister_after: duration(labels, "CHECK_DEREGISTER_AFTER")?,
-            skips_verification: labels.has("CHECK_TLS_SKIP_VERIFY"),
+            skips_verification: labels.is_on("CHECK_TLS_SKIP_VERIFY"),
         }))
     }
 

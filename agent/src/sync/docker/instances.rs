@@ -94,7 +94,7 @@ pub(super) fn convert(settings: &Settings, inspection: &Inspection) -> Container
         started_at: inspection.state.started_at.clone(),
         stop_signal: signal_number(if config.stop_signal.is_empty() { "TERM" } else { &config.stop_signal }),
         stop_timeout: Duration::from_secs(stop_seconds).min(STOP_TIMEOUT_MAX),
-        is_ignored: labels.for_port(None).has("IGNORE"),
+        is_ignored: labels.for_port(None).is_on("IGNORE"),
         is_one_off: config.labels.get("com.docker.compose.oneoff").is_some_and(|value| value == "True"),
         instances: Vec::new(),
         ipv6_instances: Vec::new(),
@@ -140,8 +140,8 @@ impl Converter<'_> {
         let has_several = ports.len() > 1;
         ports.retain(|port, _| {
             let labels = self.labels.for_port(Some(port.number));
-            self.container.is_ignored |= labels.has("IGNORE");
-            !labels.has("IGNORE") && (self.settings.all || labels.has("NAME"))
+            self.container.is_ignored |= labels.is_on("IGNORE");
+            !labels.is_on("IGNORE") && (self.settings.all || labels.has("NAME"))
         });
         if ports.len() > INSTANCES_MAX {
             return self.report(LabelError::TooManyPorts);
@@ -155,11 +155,10 @@ impl Converter<'_> {
             match self.instance(port, location, has_several) {
                 Ok(mut instance) => {
                     if Some(port) == recipient {
-                        let (tags, error) = copied.tags(location, self.ports);
-                        instance.tags.extend(tags);
-                        // On the host's network, any port is reachable.
-                        if self.inspection.host_config.network_mode != "host" {
-                            self.container.errors.extend(error);
+                        let is_on_host = self.inspection.host_config.network_mode == "host";
+                        match copied.tags(location, self.ports, is_on_host) {
+                            Ok(tags) => instance.tags.extend(tags),
+                            Err(error) => self.report(error),
                         }
                     }
                     self.container.instances.push(Rc::new(instance));

@@ -70,7 +70,9 @@ pub(super) enum LabelError {
     TooLarge,
     #[error("not registered: it has more than {INSTANCES_MAX} ports; select some with SERVICE_<port>_NAME")]
     TooManyPorts,
-    #[error("{0} names a port that the container does not publish at its address; correct or remove that label")]
+    #[error(
+        "no labels are copied: {0} names a port that the container does not publish at its address; correct or remove it"
+    )]
     ServerPort(String),
 }
 
@@ -115,7 +117,7 @@ impl<'a> Labels<'a> {
     pub(super) fn named_ports(&self) -> impl Iterator<Item = u16> {
         self.0.keys().flatten().copied().filter(|port| {
             let labels = self.for_port(Some(*port));
-            labels.has_own_name() && !labels.has("IGNORE")
+            labels.has_own_name() && !labels.is_on("IGNORE")
         })
     }
 }
@@ -154,6 +156,12 @@ impl<'a> PortLabels<'a> {
 
     pub(super) fn has(self, key: &str) -> bool {
         self.get(key).is_some()
+    }
+
+    /// As with registrator, any value turns a switch on, except one that says false.
+    pub(super) fn is_on(self, key: &str) -> bool {
+        self.get(key)
+            .is_some_and(|label| !["0", "f", "false", "n", "no", "off"].contains(&&*label.value.to_lowercase()))
     }
 
     pub(super) fn has_own_name(self) -> bool {

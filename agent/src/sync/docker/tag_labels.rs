@@ -32,10 +32,15 @@ impl<'a> TagLabels<'a> {
     }
 
     /// The tags for an instance at `location`. Traefik connects to `server.port` at the instance's address, so a port inside the
-    /// container is replaced with the published one.
-    pub(super) fn tags(&self, location: Location, ports: &Ports<'_>) -> (Vec<String>, Option<LabelError>) {
+    /// container is replaced with the published one. Any other may belong to another container, unless this one uses the host's
+    /// network.
+    pub(super) fn tags(
+        &self,
+        location: Location,
+        ports: &Ports<'_>,
+        is_on_host: bool,
+    ) -> Result<Vec<String>, LabelError> {
         let mut tags = Vec::new();
-        let mut error = None;
         for &(name, value) in &self.0 {
             let mut value = value.clone();
             if let (Some(port), Location::Host(own)) = (server_port(name, &value), location) {
@@ -43,12 +48,13 @@ impl<'a> TagLabels<'a> {
                     Some((_, Location::Host(bound))) if bound.ip().is_unspecified() || bound.ip() == own.ip() => {
                         value = bound.port().to_string();
                     }
-                    _ => error = Some(LabelError::ServerPort(name.clone())),
+                    _ if is_on_host => {}
+                    _ => return Err(LabelError::ServerPort(name.clone())),
                 }
             }
             tags.push(format!("{name}={value}"));
         }
-        (tags, error)
+        Ok(tags)
     }
 }
 

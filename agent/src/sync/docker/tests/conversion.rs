@@ -30,7 +30,7 @@ fn only_named_ports_that_clients_can_reach_are_registered() {
         &["h:web:80 web :8080 [v1]"],
         &["port 81 is not registered"],
     );
-    check(&settings(), "healthy", "SERVICE_IGNORE=false SERVICE_81_NAME=admin", &[], &[]);
+    check(&settings(), "healthy", "SERVICE_IGNORE=yes SERVICE_81_NAME=admin", &[], &[]);
     check(&settings(), "ports", "SERVICE_8081_NAME=a", &[], &["SERVICE_8081_NAME names the host's port"]);
     check(&settings(), "exited", "", &[], &[]);
     check(&settings(), "ports", "", &[], &[]);
@@ -201,13 +201,14 @@ fn copied_labels_go_to_one_port() {
     for (labels, expected, errors) in [
         ("t.a=1", "80: t.a=1", 0),
         ("t.a=1 SERVICE_80_IGNORE=1", "443: t.a=1", 0),
+        ("t.a=1 SERVICE_80_IGNORE=False", "80: t.a=1", 0),
         ("t.a=1 SERVICE_80_CHECK_HTTP=wrong", "", 1),
         ("t.Server.Port=443", "443: t.Server.Port=8443", 0),
         ("t.server.port=8443", "443: t.server.port=8443", 0),
         ("t.server.port=80 SERVICE_80_IGNORE=1", "443: t.server.port=8081", 0),
         ("t.udp.services.a.server.port=53", "53:udp: t.udp.services.a.server.port=5353", 0),
-        ("t.server.port=7", "80: t.server.port=7", 1),
-        ("t.a.server.port=80 t.b.server.port=9000", "80: t.a.server.port=8081, 80: t.b.server.port=9000", 1),
+        ("t.server.port=7", "", 1),
+        ("t.a.server.port=80 t.b.server.port=9000", "", 1),
     ] {
         let container = convert(&settings, &inspection("docker", "ports", &format!("SERVICE_NAME=a {labels}")));
         let copied = container.instances.iter().flat_map(|instance| {
