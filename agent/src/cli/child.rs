@@ -19,14 +19,14 @@ pub(crate) struct Program {
     pub(crate) in_agent: bool,
 }
 
-/// A program's input, and which processes are stopped with it.
+/// A program's input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Input {
     /// A pipe from this process. The terminal sends its signals to the program directly.
     Pipe,
     /// This process's own input. Only programs in its process group can read from a terminal.
     Inherit,
-    /// Nothing. The program gets its own process group, so that everything it starts is stopped with it.
+    /// Nothing. The program gets its own process group.
     Null,
 }
 
@@ -97,18 +97,20 @@ pub(crate) struct Exit {
     pub(crate) stop_requested: bool,
 }
 
-/// Stops a program with this signal, or with SIGKILL once `grace` is over. If it has its own process group, everything it
-/// started is killed too.
+/// Stops a program and all that it has started with this signal, or with SIGKILL once `grace` is over.
 pub(crate) async fn stop(process: &mut Process, first: Signal, grace: Duration) -> io::Result<ExitStatus> {
     process.signal(first);
-    let ended = tokio::time::timeout(grace, process.wait()).await;
-    if ended.is_err() || process.has_own_group() {
+    // It may be suspended.
+    process.signal(Signal::SIGCONT);
+
+    let end = async {
+        let _ = process.wait().await;
+        process.wait_for_all().await;
+    };
+    if tokio::time::timeout(grace, end).await.is_err() {
         process.signal(Signal::SIGKILL);
     }
-    match ended {
-        Ok(status) => status,
-        Err(_over) => process.wait().await,
-    }
+    process.wait().await
 }
 
 /// Begins to receive the signals that are passed on to a program.

@@ -11,7 +11,7 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 use lictor_base::time::parse_duration;
 use lictor_client::lock::{Lock, LockError, Session, Slots, clean_prefix};
 use lictor_config::flags::switch;
-use lictor_runtime::os::process::Process;
+use lictor_runtime::os::process::{Process, exit_code};
 use lictor_runtime::os::signals::{Signal, Signals};
 use std::fmt::Display;
 use std::future::Future;
@@ -34,7 +34,7 @@ pub(crate) fn arguments(command: Command) -> Command {
                     .value_parser(value_parser!(i64))
                     .default_value("1"),
                 text("name", "NAME", "Name of the session; derived from the prefix if not given"),
-                switch("child-exit-code", "Exit with 2 if the program fails; otherwise its failure is only reported"),
+                switch("child-exit-code", "Exit with 2 if the program fails, instead of with its code"),
                 text("monitor-retry", "N", "How many failures in a row, a second apart, are tolerated before the lock counts as lost")
                     .value_parser(value_parser!(i64))
                     .default_value("3"),
@@ -160,8 +160,15 @@ async fn hold_for(
 ) -> Result<Output, CommandError> {
     settings.log("Starting handler");
     let variables = [("CONSUL_LOCK_HELD", "true"), ("LICTOR_LOCK_SEQUENCER", sequencer)];
+    // A suspended command would lose the lock, while its program goes on.
+    let mut suspension = Signals::new(&[Signal::SIGTSTP]).map_err(failed("Error starting handler"))?;
     let mut running = settings.program.start(&variables, settings.input).map_err(failed("Error starting handler"))?;
+    if let Err(error) = running.start_watchdog(GRACE) {
+        let _ = writeln!(terminal::stderr(), "Warning: if this command is killed, the program will go on: {error}");
+    }
+
     tokio::pin!(lost);
+    let mut is_stop_requested = false;
     let ended = loop {
         tokio::select! {
             biased;
@@ -173,18 +180,26 @@ async fn hold_for(
             signal = signals.next() => match signal {
                 Signal::SIGINT | Signal::SIGTERM => {
                     settings.log("Shutdown triggered, killing child");
+                    is_stop_requested = true;
                     break stop(settings, &mut running, signal).await?;
                 }
                 other => running.signal(other),
             },
+            // The terminal has also sent it to a program that reads from there.
+            _ = suspension.next() => running.signal(Signal::SIGCONT),
             status = running.wait() => break status.map_err(failed("Error running handler"))?,
         }
     };
+
     settings.log("Child terminated, releasing lock");
     if ended.success() {
         return Ok(Output::default());
     }
-    let code = if settings.child_exit_code { 2 } else { 0 };
+    let code = match (settings.child_exit_code, is_stop_requested) {
+        (true, _) => 2,
+        (false, true) => 0,
+        (false, false) => exit_code(ended),
+    };
     Ok(Output::stderr_line(format_args!("Error running handler: {}", describe_exit(ended)), code))
 }
 

@@ -44,7 +44,7 @@ pub(super) fn own_path() -> io::Result<PathBuf> {
 }
 
 /// A command that starts a program with this process's standard streams, and with the original limits if they were
-/// raised. On Linux, a program without its own process group gets SIGTERM when the thread that starts it ends.
+/// raised.
 ///
 /// # Errors
 /// When the limits or the path of lictor are unknown.
@@ -114,12 +114,7 @@ fn exec_supervised(mut arguments: impl Iterator<Item = OsString>) -> Option<Exit
     for variable in ["LISTEN_PID", "WATCHDOG_PID"].into_iter().filter(|variable| names_process(variable, parent)) {
         command.env(variable, std::process::id().to_string());
     }
-    // Otherwise the program of a killed sidecar would keep its port, and the next sidecar could not start.
-    // A program with its own group has a watchdog, and may take a second signal as an order to abort.
-    #[cfg(target_os = "linux")]
-    if nix::unistd::getpgrp() != nix::unistd::getpid() {
-        let _ = nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGTERM);
-    }
+    // A sidecar that was killed meanwhile may not have started the watchdog.
     if std::os::unix::process::parent_id() == parent {
         let error = cause(&exec(files, &mut command));
         let program = command.get_program();

@@ -6,7 +6,7 @@
 //!
 //! - Child processes: `exec` starts a program with the original limit of open files. `process` spawns a child, and
 //!   signals it or its process group. `group` kills that group on drop. `init` reaps orphans as PID 1, and `watchdog`
-//!   ends a program whose sidecar was killed. `hide_invitation` removes invitations from a child's environment.
+//!   ends a program whose supervisor was killed. `hide_invitation` removes invitations from a child's environment.
 //! - This process: `clock`, `signals`, `runtime_thread`, and `task`, which spawns tokio tasks.
 //! - Service managers: `service_manager` reports this process's state to systemd or Windows. On Linux, `notify_relay`
 //!   passes the messages of a sidecar's program on to systemd.
@@ -46,7 +46,7 @@ pub(crate) mod throttle;
 #[cfg_attr(windows, path = "windows/unix_socket.rs")]
 pub(crate) mod unix_socket;
 #[cfg(unix)]
-pub mod watchdog;
+mod watchdog;
 
 /// The variable from which commands read an invitation.
 pub const INVITATION_VARIABLE: &str = "LICTOR_INVITATION";

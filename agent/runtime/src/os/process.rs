@@ -3,13 +3,19 @@
 pub use nix::unistd::Pid;
 pub(crate) use tokio::net::unix::pipe::Receiver as OutputPipe;
 
-use super::service_manager;
+use super::{service_manager, watchdog};
 use nix::sys::signal::{Signal, kill, killpg};
+use nix::unistd::getpgid;
 use std::fs::File;
 use std::io::{self, PipeWriter};
 use std::os::fd::AsFd as _;
+use std::os::unix::process::ExitStatusExt as _;
 use std::process::ExitStatus;
+use std::time::Duration;
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
+
+/// There is no event for the end of processes that are not children.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Keeps a child of the agent from reporting to the service manager in the agent's name.
 pub fn hide_manager(command: &mut Command) {
@@ -23,19 +29,15 @@ pub fn pid(child: &Child) -> Option<Pid> {
     child.id().and_then(|id| i32::try_from(id).ok()).map(Pid::from_raw)
 }
 
-/// Makes the child the leader of a new process group, which [`signal_group`] reaches.
-pub fn use_own_group(command: &mut Command) -> &mut Command {
-    command.process_group(0)
-}
-
 /// Returns whether the process was reached. Sending `None` only tests that.
 pub fn signal(pid: Pid, signal: Option<Signal>) -> bool {
     kill(pid, signal).is_ok()
 }
 
-/// Returns whether any process of the group was reached. Sending `None` only tests that.
-pub fn signal_group(leader: Pid, signal: Option<Signal>) -> bool {
-    killpg(leader, signal).is_ok()
+/// The exit code as a shell reports it: 128 plus the signal's number if a signal ended the process.
+pub fn exit_code(status: ExitStatus) -> u8 {
+    let code = status.code().or_else(|| Some(128 + status.signal()?));
+    code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)
 }
 
 /// A pipe for a child's output, which the agent reads without blocking.
@@ -49,25 +51,75 @@ pub(crate) fn unlocked_stderr() -> io::Result<File> {
     Ok(File::from(io::stderr().as_fd().try_clone_to_owned()?))
 }
 
-/// A child, and with its own group also the processes that it starts.
+/// A program and the processes that it starts.
+pub(super) enum ProcessSet {
+    /// The program leads this group.
+    Group(Pid),
+    /// The program shares its parent's group, since only the foreground group can read from a terminal.
+    Tree { group: Pid, members: Vec<Pid> },
+}
+
+impl ProcessSet {
+    pub(super) fn of(program: Pid) -> Self {
+        match getpgid(Some(program)) {
+            Ok(group) if group != program => Self::Tree { group, members: vec![program] },
+            _ => Self::Group(program),
+        }
+    }
+
+    /// Returns whether any process was reached. Sending `None` only tests that, and records the processes of a tree, which
+    /// cannot be found once their parents have exited.
+    pub(super) fn signal(&mut self, signal: Option<Signal>) -> bool {
+        let (group, members) = match self {
+            Self::Group(leader) => return killpg(*leader, signal).is_ok(),
+            Self::Tree { group, members } => (*group, members),
+        };
+
+        let mut pending = std::mem::take(members);
+        while let Some(pid) = pending.pop() {
+            // A pid that is no longer in the group may have been reused by an unrelated process.
+            if getpgid(Some(pid)) == Ok(group) && !members.contains(&pid) {
+                members.push(pid);
+                pending.extend(children(pid));
+            }
+        }
+
+        members.retain(|pid| self::signal(*pid, signal));
+        !members.is_empty()
+    }
+}
+
+/// Empty without Linux's `/proc`.
+fn children(pid: Pid) -> Vec<Pid> {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let lists: String = threads.flat_map(|thread| std::fs::read_to_string(thread.path().join("children"))).collect();
+    lists.split_whitespace().flat_map(str::parse).map(Pid::from_raw).collect()
+}
+
+/// A child, with the processes that it starts.
 pub struct Process {
     child: Child,
-    /// Unlike the child's id, this outlasts its exit.
-    group: Option<Pid>,
+    pid: Pid,
+    processes: ProcessSet,
+    watchdog: Option<Child>,
 }
 
 impl Process {
     pub fn spawn(mut command: Command, has_own_group: bool) -> io::Result<Self> {
         if has_own_group {
-            use_own_group(&mut command);
+            command.process_group(0);
         }
+
         let child = command.spawn()?;
-        let group = pid(&child).filter(|_| has_own_group);
-        Ok(Self { child, group })
+        let pid = pid(&child).ok_or(io::ErrorKind::NotFound)?;
+        let processes = if has_own_group { ProcessSet::Group(pid) } else { ProcessSet::of(pid) };
+        Ok(Self { child, pid, processes, watchdog: None })
     }
 
-    pub const fn has_own_group(&self) -> bool {
-        self.group.is_some()
+    /// Until this value is dropped, the processes end if this one is killed. They get SIGKILL after `grace`.
+    pub fn start_watchdog(&mut self, grace: Duration) -> io::Result<()> {
+        self.watchdog = Some(watchdog::start(self.pid, grace)?);
+        Ok(())
     }
 
     pub const fn take_stdin(&mut self) -> Option<ChildStdin> {
@@ -85,10 +137,21 @@ impl Process {
 
     /// Processes that have ended meanwhile need no signal, so this cannot fail.
     pub fn signal(&mut self, signal: Signal) {
-        if let Some(group) = self.group {
-            signal_group(group, Some(signal));
-        } else if let Some(pid) = pid(&self.child) {
+        self.processes.signal(Some(signal));
+    }
+
+    /// Signals only the child, which decides what its workers do.
+    pub fn signal_child(&mut self, signal: Signal) {
+        self.processes.signal(None);
+        if let Some(pid) = pid(&self.child) {
             self::signal(pid, Some(signal));
+        }
+    }
+
+    /// Waits until all the processes have ended, after [`Self::wait`].
+    pub async fn wait_for_all(&mut self) {
+        while self.processes.signal(None) {
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -70,6 +70,15 @@ impl Signals {
         signals.iter().map(stream).collect::<io::Result<_>>().map(Self)
     }
 
+    /// Also receives these signals. One that has arrived already stays pending.
+    ///
+    /// # Errors
+    /// When a handler cannot be installed.
+    pub fn with(mut self, signals: &[Signal]) -> io::Result<Self> {
+        self.0.extend(Self::new(signals)?.0);
+        Ok(self)
+    }
+
     pub async fn next(&mut self) -> Signal {
         std::future::poll_fn(|context| {
             let mut received = self

@@ -2,8 +2,6 @@
 
 #[cfg(unix)]
 mod executable;
-#[cfg(unix)]
-mod process;
 #[cfg_attr(windows, path = "no_program.rs")]
 pub(crate) mod program;
 pub(crate) mod tcp;

@@ -270,3 +270,45 @@ async fn the_program_runs_without_a_sequencer_only_if_the_key_has_its_session() 
         assert_eq!((code == 0, &*output), (holder == "own", expected), "{error}");
     }
 }
+
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_program_ends_with_a_killed_command_and_outlives_ctrl_z() {
+    let cluster = Cluster::new();
+    let agent = dev(&cluster).await;
+    let program = "(trap 'echo term; exit' TERM; echo ready; while :; do sleep 0.05; done); true";
+    for (prefix, input) in [("own-group", "-pass-stdin=false"), ("shared-group", "-pass-stdin")] {
+        let mut lock = Lock::start(&agent, &[input, prefix, program]);
+        assert_eq!(lock.line().await.as_deref(), Some("ready"));
+        // Its children are the program and the watchdog.
+        let children = format!("/proc/{0}/task/{0}/children", lock.child.id().unwrap());
+        let has_both = || std::fs::read_to_string(&children).unwrap().split_whitespace().count() == 2;
+        until("the watchdog", async || has_both().then_some(())).await;
+
+        lock.signal(Signal::SIGKILL);
+        assert_eq!(lock.line().await.as_deref(), Some("term"), "{prefix}");
+        assert_eq!(lock.line().await, None, "{prefix}");
+    }
+
+    let mut lock = Lock::start_holding(&agent, &["suspended"]);
+    lock.line().await.unwrap();
+    lock.signal(Signal::SIGTSTP);
+    lock.done();
+    assert_eq!(lock.ended().await, (0, String::new()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_exit_code_is_the_programs_and_what_it_leaves_lives_on() {
+    let cluster = Cluster::new();
+    let agent = dev(&cluster).await;
+    for (program, code) in [("exit 3", 3), ("no-such-program", 127), ("kill -KILL $$", 137)] {
+        assert_eq!(Lock::start(&agent, &["job", program]).ended().await.0, code, "{program}");
+    }
+
+    let go = cluster.dir.join("go");
+    let program = format!("(until [ -e {} ]; do sleep 0.05; done; echo alive) &", go.display());
+    let mut lock = Lock::start(&agent, &["job", &program]);
+    assert!(lock.child.wait().await.unwrap().success());
+    std::fs::write(go, "").unwrap();
+    assert_eq!(lock.line().await.as_deref(), Some("alive"));
+}

@@ -34,6 +34,11 @@ pub(crate) fn unlocked_stderr() -> io::Result<File> {
     Ok(File::from(io::stderr().as_handle().try_clone_to_owned()?))
 }
 
+/// The exit code of a child, or 255 if it is larger.
+pub fn exit_code(status: ExitStatus) -> u8 {
+    status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)
+}
+
 /// A child, and the processes that it starts.
 pub struct Process {
     job: Box<dyn ChildWrapper>,
@@ -47,8 +52,14 @@ impl Process {
         Ok(Self { job, has_own_group })
     }
 
-    pub const fn has_own_group(&self) -> bool {
-        self.has_own_group
+    /// Windows has no watchdog.
+    pub const fn start_watchdog(&mut self, _grace: std::time::Duration) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// Waits until all the processes have ended.
+    pub async fn wait_for_all(&mut self) {
+        let _ = self.job.wait().await;
     }
 
     pub fn take_stdin(&mut self) -> Option<ChildStdin> {

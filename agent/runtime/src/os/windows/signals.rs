@@ -16,6 +16,7 @@ pub enum Signal {
     SIGUSR1 = 10,
     SIGUSR2 = 12,
     SIGALRM = 14,
+    SIGCONT = 18,
     SIGTSTP = 20,
     SIGTTIN = 21,
     SIGTTOU = 22,
@@ -73,6 +74,15 @@ impl Signals {
             }
         }
         Ok(Self(sources))
+    }
+
+    /// Also receives these signals. One that has arrived already stays pending.
+    ///
+    /// # Errors
+    /// When a handler cannot be installed.
+    pub fn with(mut self, signals: &[Signal]) -> io::Result<Self> {
+        self.0.extend(Self::new(signals)?.0);
+        Ok(self)
     }
 
     pub async fn next(&mut self) -> Signal {
