@@ -51,9 +51,14 @@ async fn start_and_serve(
 ) -> Result<ExitCode, StartError> {
     // Caught before the start: by default these end the process. A reload that is requested meanwhile runs afterwards.
     let control_signals = Signals::new(&[Signal::SIGHUP, Signal::SIGUSR1]).map_err(StartError::Signals)?;
-    let agent = ManagedAgent::start(config, sources, log).await?;
+    // By default, SIGQUIT dumps the memory, with its secrets.
+    let mut quit = Signals::new(&[Signal::SIGQUIT]).map_err(StartError::Signals)?;
+    let agent = tokio::select! {
+        agent = ManagedAgent::start(config, sources, log) => agent?,
+        _ = quit.next() => return Ok(ExitCode::FAILURE),
+    };
     // Caught only after the start, so that Ctrl-C still ends an agent that waits for an address or for servers.
-    let stop_signals = Signals::new(&[Signal::SIGINT, Signal::SIGTERM]).map_err(StartError::Signals)?;
+    let stop_signals = quit.with(&[Signal::SIGINT, Signal::SIGTERM]).map_err(StartError::Signals)?;
     announce(&agent);
     Ok(handle_signals(agent, control_signals, stop_signals).await)
 }
@@ -85,6 +90,8 @@ async fn handle_signals(mut agent: ManagedAgent, mut control_signals: Signals, m
             Wakeup::External(Signal::SIGHUP) => agent.reload().await,
             Wakeup::External(Signal::SIGUSR1) => console::write(LogLevel::Info, &metrics::dump(&agent.running.handle)),
             Wakeup::External(Signal::SIGINT) => break !agent.config.leave.skip_leave_on_interrupt,
+            // A restart: the machine's programs go on, and keep their instances and locks.
+            Wakeup::External(Signal::SIGQUIT) => break false,
             Wakeup::External(_) => break agent.config.leave.leave_on_terminate,
             Wakeup::Exited(exit_reason) => {
                 service_manager::stopping();

@@ -5,4 +5,5 @@ mod host;
 mod json_log;
 mod limits;
 mod reload;
+mod restart;
 mod sockets_and_files;
