@@ -227,17 +227,49 @@ impl<'a, A: Agent> Registration<'a, A> {
                 "another sidecar uses the id {id:?}, for port {port}; change -id"
             )));
         }
-        let maintenance = CheckId::maintenance_of(&self.service.id);
-        if health.checks.iter().any(|check| check.id == maintenance && check.notes != DRAIN_REASON) {
+        if self.is_withdrawn_by_operator(&health) {
             return Ok(());
+        }
+        self.deregister().await
+    }
+
+    /// Whether an operator has drained the instance, or put it into maintenance.
+    fn is_withdrawn_by_operator(&self, health: &HealthEntry) -> bool {
+        let maintenance = CheckId::maintenance_of(&self.service.id);
+        health.checks.iter().any(|check| check.id == maintenance && check.notes != DRAIN_REASON)
+    }
+
+    /// Removes the registration for good. An operator's maintenance must outlast a restart, so such an instance only fails,
+    /// and the agent removes it unless a sidecar returns.
+    async fn remove(&self) -> Result<(), ClientError> {
+        let Some(health) = self.health().await? else { return Ok(()) };
+        if self.has_foreign_heartbeat(&health) {
+            return Ok(());
+        }
+
+        if self.is_withdrawn_by_operator(&health) {
+            self.heartbeat().update(Some("The sidecar has exited.")).await?;
+            // A restart ends a drain. Only this request tells it from maintenance.
+            let end_of_drain =
+                self.agent.send(Request::delete("/v1/agent/drain/service/").name(&self.service.id)).await?;
+            if end_of_drain.status != 200 {
+                tracing::info!(
+                    "{:?} stays in maintenance; the agent will remove it in about a minute",
+                    self.service.id
+                );
+                return Ok(());
+            }
         }
         self.deregister().await
     }
 
     /// Whether another sidecar has registered the same id since.
     async fn is_replaced(&self) -> Result<bool, ClientError> {
-        let is_foreign = |check: &Check| *check.id == *self.service.heartbeat && check.notes != *HEARTBEAT_NOTES;
-        Ok(self.health().await?.is_some_and(|health| health.checks.iter().any(is_foreign)))
+        Ok(self.health().await?.is_some_and(|health| self.has_foreign_heartbeat(&health)))
+    }
+
+    fn has_foreign_heartbeat(&self, health: &HealthEntry) -> bool {
+        health.checks.iter().any(|check| *check.id == *self.service.heartbeat && check.notes != *HEARTBEAT_NOTES)
     }
 
     /// `None` if the agent does not have the service.
@@ -298,8 +330,7 @@ impl<'a, A: Agent> Registration<'a, A> {
 
     async fn finish(&self, mut retry: Retry) {
         let attempts = async {
-            let attempt = async || if self.is_replaced().await? { Ok(()) } else { self.deregister().await };
-            while let Err(error) = attempt().await {
+            while let Err(error) = self.remove().await {
                 sleep(retry.failed(error)).await;
             }
         };

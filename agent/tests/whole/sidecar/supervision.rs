@@ -172,6 +172,16 @@ async fn a_failed_program_is_restarted_and_stays_in_an_operators_maintenance() {
     }
     sidecar.type_line("exit 0");
     assert_eq!(sidecar.exit_code().await, 0);
+
+    let mut next = setup.sidecar("-name=web -id=w", &["sh", "-c", ECHO]);
+    until("its registration", async || next.stderr().contains(" registered").then_some(())).await;
+    setup.web_becomes(&["maintenance"]).await;
+    assert_eq!(lictor(Some(&setup.agent), &["maint", "-disable", "-service=w"]).0, 0);
+    setup.web_becomes(&["passing"]).await;
+
+    assert_eq!(lictor(Some(&setup.agent), &["drain", "-service=w"]).0, 0);
+    next.type_line("exit 1");
+    assert_eq!(next.exit_code().await, 1);
     setup.web_becomes(&[]).await;
 }
 
