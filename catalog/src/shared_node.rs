@@ -44,6 +44,26 @@ pub enum InstanceChange {
     Heartbeat(CheckId, Status, String),
 }
 
+/// Which of an instance's checks a registration removes, if it does not define them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CheckReplacement {
+    None,
+    /// Those of the earlier definition, unless the new one has no checks.
+    Embedded,
+    /// Also those that were registered separately.
+    All,
+}
+
+impl CheckReplacement {
+    pub const fn removes(self, is_embedded: bool, has_new_checks: bool) -> bool {
+        match self {
+            Self::None => false,
+            Self::Embedded => is_embedded && has_new_checks,
+            Self::All => true,
+        }
+    }
+}
+
 /// What follows when the time of a check is over.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Timeout {

@@ -558,6 +558,7 @@ mod tests {
     use super::*;
     use lictor_catalog::Index;
     use lictor_catalog::command::{Entry, Register};
+    use lictor_catalog::shared_node::CheckReplacement;
     use serde_json::json;
 
     /// Ends a turn, and returns everything that the agent wants done.
@@ -580,7 +581,7 @@ mod tests {
         let now = Instant(1_000_000_000);
         let mut registry = LocalRegistry::start(settings, None, Vec::new(), Rng::new(7), now);
         let spec = ServiceSpec::parse(&json!({"Name": "web"})).expect("a service");
-        registry.change(now, 1, Change::RegisterService { spec, replace_checks: false });
+        registry.change(now, 1, Change::RegisterService { spec, replace_checks: CheckReplacement::None });
         assert!(!answered(&finish(&mut registry, now)), "no server was asked yet");
         (registry, now)
     }
@@ -652,14 +653,14 @@ mod tests {
         let spec = || {
             ServiceSpec::parse(&json!({"Name": "api", "Check": {"CheckID": "ttl", "TTL": "10s"}})).expect("a service")
         };
-        registry.change(now, 1, Change::RegisterService { spec: spec(), replace_checks: false });
+        registry.change(now, 1, Change::RegisterService { spec: spec(), replace_checks: CheckReplacement::None });
         assert!(answered(&finish(&mut registry, now)), "the next one");
         assert!(pass(&mut registry, now), "and those of its checks");
         registry.server_known(now);
         assert!(!pass(&mut registry, now), "a server is there again");
         let long_after = now + SYNC_TIMEOUT * 2;
         let (mut alone, _) = awaiting_sync();
-        alone.change(long_after, 1, Change::RegisterService { spec: spec(), replace_checks: false });
+        alone.change(long_after, 1, Change::RegisterService { spec: spec(), replace_checks: CheckReplacement::None });
         assert!(answered(&finish(&mut alone, long_after)), "no server was ever reached");
     }
 

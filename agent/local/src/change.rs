@@ -5,16 +5,16 @@ use super::spec::ServiceSpec;
 use crate::checks::CheckSpec;
 use lictor_catalog::Refusal;
 use lictor_catalog::model::{CheckId, ServiceId, Status};
+use lictor_catalog::shared_node::CheckReplacement;
 
 /// One change of local state, made completely or not at all. It is answered when it is persisted and synced to the
 /// catalog.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Change {
-    /// The service and the checks inside its definition. A registration of the same id replaces the service; checks of
-    /// other ids stay unless `replace_checks`.
+    /// The service and the checks inside its definition. A registration of the same id replaces the service.
     RegisterService {
         spec: ServiceSpec,
-        replace_checks: bool,
+        replace_checks: CheckReplacement,
     },
     DeregisterService(ServiceId),
     RegisterCheck(CheckSpec),
@@ -35,7 +35,7 @@ pub enum Change {
     /// As [`Self::RegisterService`], for the result of [`ServiceSpec::sidecar`]. It is deregistered with its service.
     RegisterSidecar {
         spec: ServiceSpec,
-        replace_checks: bool,
+        replace_checks: CheckReplacement,
     },
     /// Says whether the central defaults give a proxy `Expose.Checks`. No client can send it.
     InheritExposedChecks {

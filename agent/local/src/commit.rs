@@ -11,6 +11,7 @@ use super::validate::{Origin, check_removal};
 use crate::checks::{CheckSpec, Flaps, Kind, Placement};
 use lictor_base::time::Instant;
 use lictor_catalog::model::{CheckId, ServiceId};
+use lictor_catalog::shared_node::CheckReplacement;
 use lictor_catalog::{Check, Status};
 use std::sync::Arc;
 
@@ -88,7 +89,13 @@ impl Local {
         }
     }
 
-    fn commit_service(&mut self, now: Instant, spec: ServiceSpec, replace_checks: bool, effects: &mut Vec<Effect>) {
+    fn commit_service(
+        &mut self,
+        now: Instant,
+        spec: ServiceSpec,
+        replace_checks: CheckReplacement,
+        effects: &mut Vec<Effect>,
+    ) {
         let requested = self.requested_state(&spec, replace_checks);
         self.put_service(now, spec, replace_checks, Origin::Api, effects);
         if let Some(state) = requested {
@@ -115,7 +122,7 @@ impl Local {
         &mut self,
         now: Instant,
         spec: ServiceSpec,
-        replace_checks: bool,
+        replace_checks: CheckReplacement,
         origin: Origin,
         effects: &mut Vec<Effect>,
     ) {
@@ -149,16 +156,15 @@ impl Local {
             self.relabel_checks(&key);
         }
         let defined: Vec<Key> = checks.iter().map(|check| check.id.folded()).collect();
-        if replace_checks {
+        let is_replaced = |check: &&Key| {
+            let is_embedded = self.checks.get(*check).is_some_and(|entry| Placement::of(&entry.row).is_embedded());
             // Maintenance is an operator's decision about the service, not part of its definition.
-            let dropped: Vec<Key> = self
-                .checks_of(&key)
-                .filter(|check| !defined.contains(check) && !self.is_maintenance(check))
-                .cloned()
-                .collect();
-            for check in &dropped {
-                self.remove_check(check, effects);
-            }
+            !defined.contains(check)
+                && !self.is_maintenance(check)
+                && replace_checks.removes(is_embedded, !checks.is_empty())
+        };
+        for check in Vec::from_iter(self.checks_of(&key).filter(is_replaced).cloned()) {
+            self.remove_check(&check, effects);
         }
         for check in checks {
             self.put_check(now, Arc::new(check), Placement::Embedded, origin, effects);

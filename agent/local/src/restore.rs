@@ -10,6 +10,7 @@ use super::validate::{Origin, check_removal};
 use crate::checks::{CheckSpec, Placement};
 use lictor_base::time::Instant;
 use lictor_catalog::model::{CheckId, ServiceId};
+use lictor_catalog::shared_node::CheckReplacement;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -48,7 +49,7 @@ impl Local {
                 self.remove_overridden_record(RecordKind::Check, &check.id.folded(), effects);
             }
             let sidecar = is_sidecar(&spec.service).then(|| spec.service.id.folded());
-            self.put_service(now, spec, false, Origin::File, effects);
+            self.put_service(now, spec, CheckReplacement::None, Origin::File, effects);
             if let Some(key) = sidecar {
                 self.mark_sidecar(&key);
             }
@@ -131,7 +132,7 @@ impl Local {
                     } else {
                         let token = token.reveal().to_owned();
                         let spec = ServiceSpec { service: *service, token, checks: Vec::new(), warnings: Vec::new() };
-                        self.put_service(now, spec, false, Origin::Api, effects);
+                        self.put_service(now, spec, CheckReplacement::None, Origin::Api, effects);
                         if is_sidecar {
                             self.mark_sidecar(&key);
                         }

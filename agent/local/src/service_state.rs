@@ -10,6 +10,7 @@ use super::spec::ServiceSpec;
 use super::state::{Key, Local, LocalService};
 use crate::checks::{CheckSpec, Placement};
 use lictor_catalog::Service;
+use lictor_catalog::shared_node::CheckReplacement;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -87,7 +88,7 @@ impl Local {
     }
 
     /// The state that a request gives to a service with `enable_tag_override`, unless it repeats the last definition.
-    pub(super) fn requested_state(&self, spec: &ServiceSpec, replace_checks: bool) -> Option<ServiceState> {
+    pub(super) fn requested_state(&self, spec: &ServiceSpec, replace_checks: CheckReplacement) -> Option<ServiceState> {
         let states_tags = spec.service.enable_tag_override && !self.is_repetition(spec, replace_checks);
         states_tags.then(|| self.pending_state(spec.service.id.folded(), spec.service.tags.clone()))
     }
@@ -98,7 +99,7 @@ impl Local {
     }
 
     /// Whether a request equals the last definition in everything but its token, and that is still in effect.
-    fn is_repetition(&self, spec: &ServiceSpec, replace_checks: bool) -> bool {
+    fn is_repetition(&self, spec: &ServiceSpec, replace_checks: CheckReplacement) -> bool {
         let key = spec.service.id.folded();
         let Some(LocalService { row, defined: Some(defined), .. }) = self.services.get(&key) else { return false };
         let last = Service { node: spec.service.node.clone(), tags: defined.tags.clone(), ..Service::clone(row) };
@@ -108,7 +109,8 @@ impl Local {
         };
         let existing = self.checks_of(&key).filter_map(|check| self.checks.get(check));
         let embedded = existing.filter(|check| check.spec.is_some() && Placement::of(&check.row).is_embedded());
-        let drops_checks = replace_checks && embedded.count() > spec.checks.len();
+        let drops_checks =
+            replace_checks.removes(true, !spec.checks.is_empty()) && embedded.count() > spec.checks.len();
         last == spec.service && spec.checks.iter().all(has_check) && !drops_checks && !defined.are_lost
     }
 

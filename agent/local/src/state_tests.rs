@@ -2,6 +2,7 @@ use super::*;
 use crate::checks::{CapturedOutput, CheckSpec, Outcome, Run};
 use lictor_base::time::Instant;
 use lictor_catalog::model::{CheckId, Secret, ServiceId};
+use lictor_catalog::shared_node::CheckReplacement;
 use lictor_catalog::{Node, Status};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -116,7 +117,7 @@ impl Bench {
 }
 
 fn service(body: &Value) -> Change {
-    Change::RegisterService { spec: ServiceSpec::parse(body).unwrap(), replace_checks: false }
+    Change::RegisterService { spec: ServiceSpec::parse(body).unwrap(), replace_checks: CheckReplacement::None }
 }
 
 fn web() -> Value {
@@ -266,8 +267,27 @@ fn registering_again_keeps_the_status_and_does_not_run_early() {
     assert_eq!(bench.local.view().1["x"].service_tags, ["new"], "checks repeat their service's tags");
     let spec = ServiceSpec::parse(&json!({"Name": "web", "Check": {"CheckID": "x", "TTL": "1m"}})).unwrap();
     bench.apply(Change::ServiceMaintenance("web".into(), Some(String::new()))).unwrap();
-    bench.apply(Change::RegisterService { spec, replace_checks: true }).unwrap();
+    bench.apply(Change::RegisterService { spec, replace_checks: CheckReplacement::All }).unwrap();
     assert_eq!(bench.ids().1, ["_service_maintenance:web", "x"]);
+}
+
+#[test]
+fn a_definition_replaces_its_own_checks() {
+    let define = |ids: &[&str]| {
+        let checks = Value::from_iter(ids.iter().map(|id| json!({"CheckID": id, "TTL": "1m"})));
+        let spec = ServiceSpec::parse(&json!({"Name": "web", "Checks": checks})).unwrap();
+        Change::RegisterService { spec, replace_checks: CheckReplacement::Embedded }
+    };
+    let mut bench = Bench::new();
+    bench.apply(define(&["a", "b"])).unwrap();
+    let separate = json!({"ID": "separate", "Name": "separate", "ServiceID": "web", "TTL": "1m"});
+    bench.apply(Change::RegisterCheck(CheckSpec::parse(&separate).unwrap())).unwrap();
+
+    bench.apply(define(&[])).unwrap();
+    assert_eq!(bench.ids().1, ["a", "b", "separate"]);
+    bench.apply(define(&["b", "c"])).unwrap();
+    assert_eq!(bench.ids().1, ["b", "c", "separate"]);
+    assert_eq!(bench.restart(SECOND, bench.options(), Vec::new()).ids().1, ["b", "c", "separate"]);
 }
 
 #[test]
@@ -368,7 +388,7 @@ fn the_default_limit_applies_only_to_registrations_without_one() {
         spec("proxy", json!([{"AliasService": "own"}])),
         spec("own", json!([{"TTL": "10s"}, {"TTL": "10s", "DeregisterCriticalServiceAfter": "1h"}])),
     ] {
-        bench.apply(Change::RegisterService { spec, replace_checks: false }).unwrap();
+        bench.apply(Change::RegisterService { spec, replace_checks: CheckReplacement::None }).unwrap();
     }
     bench.after(SECOND * 59);
     assert_eq!(bench.ids().0, ["file", "own", "plain", "proxy"], "the limit is at least a minute");

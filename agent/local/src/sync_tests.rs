@@ -8,6 +8,7 @@ use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
 use lictor_catalog::command::{Command, Deregister, Entry, Register};
 use lictor_catalog::model::{CheckId, Secret};
+use lictor_catalog::shared_node::CheckReplacement;
 use lictor_catalog::{Check, Coordinate, Index, Node, Outcome, Scope, Service, Status, Store};
 use serde_json::json;
 use std::sync::Arc;
@@ -125,7 +126,10 @@ impl Bench {
     }
 
     fn register(&mut self, body: &serde_json::Value) {
-        self.change(Change::RegisterService { spec: ServiceSpec::parse(body).unwrap(), replace_checks: false });
+        self.change(Change::RegisterService {
+            spec: ServiceSpec::parse(body).unwrap(),
+            replace_checks: CheckReplacement::None,
+        });
     }
 
     fn report(&mut self, id: &str, status: Status, output: &str) {

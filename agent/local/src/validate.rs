@@ -12,6 +12,7 @@ use crate::checks::{CheckSpec, Placement};
 use lictor_base::time::Instant;
 use lictor_catalog::Service;
 use lictor_catalog::model::{ServiceId, folded};
+use lictor_catalog::shared_node::CheckReplacement;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -95,16 +96,11 @@ impl Local {
     fn validate_service(
         &self,
         spec: &ServiceSpec,
-        replace_checks: bool,
+        replace_checks: CheckReplacement,
         is_sidecar: bool,
     ) -> Result<ChangePlan, Refused> {
         spec.checks.iter().try_for_each(|check| self.validate_definition(check))?;
-        let key = spec.service.id.folded();
-        let fresh: BTreeSet<Key> = spec.checks.iter().map(|check| check.id.folded()).collect();
-        let dropped: Vec<Key> = match replace_checks {
-            true => self.checks_expected_of(&key).into_iter().filter(|check| !fresh.contains(check)).collect(),
-            false => Vec::new(),
-        };
+        let dropped = self.replaced_checks(spec, replace_checks);
         if self.staged.is_empty() && dropped.is_empty() && self.has_same_service(spec, is_sidecar) {
             // An unchanged service waits for no write, so a full disk cannot refuse it. Its TTLs still start anew, and
             // their deadlines are stored afterwards.
@@ -116,10 +112,34 @@ impl Local {
         for check in &spec.checks {
             writes.push(records::check(check, Placement::Embedded));
         }
-        for check in dropped.iter().filter(|check| !self.is_maintenance(check)) {
+        for check in &dropped {
             writes.extend(check_removal(check));
         }
         Ok(ChangePlan::Writes(writes))
+    }
+
+    /// The checks that a registration removes, including those whose writes are pending.
+    pub(super) fn replaced_checks(&self, spec: &ServiceSpec, replacement: CheckReplacement) -> Vec<Key> {
+        let defined: BTreeSet<Key> = spec.checks.iter().map(|check| check.id.folded()).collect();
+        let is_replaced = |check: &Key| {
+            // Maintenance is an operator's decision about the service, not part of its definition.
+            let is_maintenance = *check == maintenance::key(&spec.service.id) || self.is_maintenance(check);
+            !is_maintenance && replacement.removes(self.is_embedded(check), !defined.is_empty())
+        };
+        self.checks_expected_of(&spec.service.id.folded())
+            .difference(&defined)
+            .filter(|check| is_replaced(check))
+            .cloned()
+            .collect()
+    }
+
+    /// Whether a check will be part of its service's definition once all pending writes are on disk.
+    fn is_embedded(&self, key: &Key) -> bool {
+        let staged = self.staged.values().rev().find_map(|change| match change {
+            Change::RegisterCheck(spec) => (spec.id.folded() == *key).then_some(false),
+            other => other.service_spec()?.checks.iter().any(|check| check.id.folded() == *key).then_some(true),
+        });
+        staged.unwrap_or_else(|| self.checks.get(key).is_some_and(|entry| Placement::of(&entry.row).is_embedded()))
     }
 
     fn validate_check(&self, spec: &CheckSpec) -> Result<ChangePlan, Refused> {

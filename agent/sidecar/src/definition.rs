@@ -27,6 +27,7 @@ pub(crate) static HEARTBEAT_NOTES: LazyLock<String> = LazyLock::new(|| {
 });
 const LOCAL_CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
 const CHECK_TIMEOUT: &str = "5s";
+const MYSQL_PORT: u16 = 3306;
 
 /// Fields that replace or extend those of a service file.
 #[derive(Debug, Default)]
@@ -122,9 +123,11 @@ impl Definition {
         let has_default_check = options.checks.is_empty() && service.port != 0 && fields.parse()?.checks.is_empty();
         let checks_node_address = has_default_check && address.is_none() && options.connect.is_none();
         if has_default_check {
+            // MySQL blocks a host that often connects without logging in.
+            let scheme = if service.port == MYSQL_PORT { "mysql" } else { "tcp" };
             let url = match host.parse::<Ipv6Addr>() {
-                Ok(_) => format!("tcp://[{host}]:{}", service.port),
-                Err(_) => format!("tcp://{host}:{}", service.port),
+                Ok(_) => format!("{scheme}://[{host}]:{}", service.port),
+                Err(_) => format!("{scheme}://{host}:{}", service.port),
             };
             fields.push("Checks", check(&url, options.check_interval)?);
         }

@@ -10,7 +10,7 @@ use crate::call::{AgentAction, Call, Plan, Read, Reply, Subject, WriteAnswer};
 use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::health::ReservedId;
 use lictor_catalog::model::{SERF_HEALTH, ServiceKind, ServiceName, folded};
-use lictor_catalog::shared_node::{InstanceChange, SHARED_NODE, SharedNodeCommand};
+use lictor_catalog::shared_node::{CheckReplacement, InstanceChange, SHARED_NODE, SharedNodeCommand};
 use lictor_catalog::{Check, Command, Index, Node, Service, Status, Store};
 use lictor_config::MonitorConfig;
 use lictor_core::view::LocalView;
@@ -156,7 +156,11 @@ fn instance_change(context: &Context<'_>, change: Change) -> Result<Option<(Serv
             let checks = spec.checks.iter().map(check_row).collect::<Result<_, _>>()?;
             (
                 service,
-                InstanceChange::Register { instance: Box::new(spec.service), checks, replaces_checks: replace_checks },
+                InstanceChange::Register {
+                    instance: Box::new(spec.service),
+                    checks,
+                    replaces_checks: replace_checks == CheckReplacement::All,
+                },
             )
         }
         Change::DeregisterService(id) => (service_of(&id, Refused::UnknownService)?, InstanceChange::Deregister(id)),

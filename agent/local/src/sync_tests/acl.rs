@@ -152,7 +152,7 @@ fn a_service_whose_token_was_deleted_keeps_its_checks_until_it_is_removed() {
     assert_eq!(bench.of_catalog().1, ["web"]);
     let check = json!({"TTL": "1h", "Status": "passing"});
     let spec = ServiceSpec::parse(&json!({"Name": "web", "Token": "web", "Check": check})).unwrap();
-    bench.change(Change::RegisterService { spec, replace_checks: true });
+    bench.change(Change::RegisterService { spec, replace_checks: CheckReplacement::All });
     bench.answer();
     bench.after(SECOND * 10);
     assert_eq!(bench.of_catalog().1, ["web"], "its replacement is denied");

@@ -8,7 +8,10 @@ fn instance(name: &str, id: &str, status: &str) -> Value {
 }
 
 fn registration(name: &str, id: &str, status: &str) -> Change {
-    Change::RegisterService { spec: ServiceSpec::parse(&instance(name, id, status)).unwrap(), replace_checks: false }
+    Change::RegisterService {
+        spec: ServiceSpec::parse(&instance(name, id, status)).unwrap(),
+        replace_checks: CheckReplacement::None,
+    }
 }
 
 fn maintenance(id: &str, is_enabled: bool) -> Change {

@@ -8,7 +8,7 @@ use crate::http::wire::{self, AgentService};
 use crate::http::{Context, options, parse_body};
 use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
 use lictor_catalog::model::ServiceKind;
-use lictor_catalog::shared_node::is_shared_node;
+use lictor_catalog::shared_node::{CheckReplacement, is_shared_node};
 use lictor_catalog::{Authorizer as _, Index};
 use lictor_local::checks::SpecError;
 use lictor_local::{Change, ServiceSpec};
@@ -65,9 +65,9 @@ pub(crate) fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Pl
             .map(|ip| SocketAddr::new(ip, spec.service.port).to_string());
         for check in &mut spec.checks {
             if let lictor_local::checks::Kind::Tcp(tcp) = &mut check.kind
-                && tcp.address == loopback
+                && let Some(scheme @ ("" | "mysql://")) = tcp.address.strip_suffix(&loopback)
             {
-                tcp.address.clone_from(&published);
+                tcp.address = format!("{scheme}{published}");
             }
         }
     }
@@ -76,7 +76,11 @@ pub(crate) fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Pl
         call.secret().clone_into(&mut spec.token);
         spec.checks.iter_mut().for_each(|check| call.secret().clone_into(&mut check.token));
     }
-    let replace_checks = matches!(call.params.get("replace-existing-checks"), Some("" | "true"));
+    let replace_checks = match options::switch(call, "replace-existing-checks")? {
+        true => CheckReplacement::All,
+        false if call.params.has("replace-existing-checks") => CheckReplacement::None,
+        false => CheckReplacement::Embedded,
+    };
     let service = Change::RegisterService { spec, replace_checks };
     let Some(spec) = sidecar else { return Ok(Plan::local(service)) };
     let changes = [service, Change::RegisterSidecar { spec, replace_checks }];
