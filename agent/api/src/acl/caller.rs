@@ -118,8 +118,7 @@ impl Caller {
                  request does not specify a token."
             ),
             Principal::Anyone => format!("{PERMISSION_DENIED}: the client {lacks}"),
-            // `down_policy` has decided.
-            Principal::Token(accessor) if accessor.is_nil() => format!(
+            Principal::Token(accessor) if self.is_unresolved() => format!(
                 "{PERMISSION_DENIED}: token with AccessorID '{accessor}' {lacks}. This agent cannot resolve the \
                  token, because it reaches no server with a leader; acl.down_policy applies until it does."
             ),
@@ -128,6 +127,11 @@ impl Caller {
                 format!("{PERMISSION_DENIED}: token with AccessorID 'agent-recovery:{node}' {lacks}")
             }
         }
+    }
+
+    /// Whether `down_policy` has decided, because no server has resolved the token.
+    pub fn is_unresolved(&self) -> bool {
+        matches!(self.who, Principal::Token(accessor) if accessor.is_nil())
     }
 
     /// Whether responses tell this caller that ACLs have filtered them. As in Consul, anonymous callers are not told.

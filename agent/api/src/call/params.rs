@@ -1,5 +1,6 @@
 //! The query string, parsed once.
 
+use lictor_base::boolean::parse_bool;
 use serde::{Deserialize, Serialize};
 
 /// The parameters of a query string, in order, decoded. A parameter may come several times.
@@ -68,6 +69,16 @@ impl Params {
     #[must_use]
     pub fn without(&self, name: &str) -> Self {
         Self(self.0.iter().filter(|(key, _)| key != name).cloned().collect())
+    }
+
+    /// The same without the switches of writes that are set to false; `None` if there is none. They are removed and not
+    /// only ignored, since the request may go on to an agent of Consul, which looks only at their presence.
+    #[must_use]
+    pub fn without_false_switches(&self) -> Option<Self> {
+        const SWITCHES: [&str; 7] =
+            ["recurse", "sequence", "prune", "wan", "local-only", "report", "check-node-address"];
+        let is_off = |(name, value): &(String, String)| SWITCHES.contains(&&**name) && parse_bool(value) == Some(false);
+        self.0.iter().any(is_off).then(|| Self(self.0.iter().filter(|param| !is_off(param)).cloned().collect()))
     }
 
     /// Removes the first value of a parameter.

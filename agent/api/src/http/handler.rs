@@ -44,6 +44,10 @@ impl<'a> Context<'a> {
 
     /// Adds the header that says that ACLs hid some rows, if they did and the caller may know it.
     pub(super) fn filtered(&self, reply: Reply, seen: &RecordingAuthorizer<'_>) -> Reply {
+        if seen.left_out() && self.speaker.is_unresolved() {
+            let cause = "this agent cannot resolve the token, because it reaches no server with a leader";
+            return Reply::text(500, format!("No cluster leader: {cause}"));
+        }
         if seen.left_out() && self.speaker.hears_of_filters() { reply.with(acl::FILTERED, "true") } else { reply }
     }
 }

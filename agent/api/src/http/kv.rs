@@ -27,7 +27,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan,
     exclusive(call, &["cas", "sequence", "release"])?;
     let flags = number(call, "flags")?.unwrap_or_default();
     let value = call.body.clone();
-    let command = if call.params.has("sequence") {
+    let command = if options::switch(call, "sequence")? {
         let session = call.params.get("acquire").map(locker).transpose()?;
         KvCommand::Sequence { prefix: key, value, flags, session }
     } else if let Some(id) = call.params.get("acquire") {
@@ -45,7 +45,7 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan,
 pub(crate) fn delete(context: &Context<'_>, call: &Call, key: &str) -> Result<Plan, Reply> {
     options::here(context, call)?;
     exclusive(call, &["recurse", "cas"])?;
-    let command = if call.params.has("recurse") {
+    let command = if options::switch(call, "recurse")? {
         KvCommand::DeleteTree { prefix: key.to_owned() }
     } else {
         let key = present(key)?;

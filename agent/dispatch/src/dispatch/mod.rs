@@ -118,6 +118,8 @@ async fn serve_route<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static 
             (Reply::text(400, NEEDS_GOSSIP), Some(route))
         }
         Found::Route(route, rest) => {
+            let switched = call.params.without_false_switches().map(|params| Box::new(Call { params, ..call.clone() }));
+            let call = switched.as_deref().unwrap_or(call);
             let uncached = without_disabled_cache(host, call);
             let call = uncached.as_deref().unwrap_or(call);
             let stale = with_discovery_max_stale(host, route, call);

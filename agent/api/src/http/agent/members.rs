@@ -75,12 +75,12 @@ pub(crate) fn force_leave(context: &Context<'_>, call: &Call, name: &str) -> Res
         if wan::has_pool(context) {
             return Ok(Plan::Act(AgentAction::ForceLeaveWan {
                 node: name.to_owned(),
-                prune: call.params.has("prune"),
+                prune: options::switch(call, "prune")?,
             }));
         }
         let hint =
             if call.params.has("wan") && wan::is_federated(context) { "; only servers know the WAN" } else { "" };
         return Err(Reply::text(500, format!("agent: No node found with name '{name}'{hint}")));
     }
-    Ok(Plan::Act(AgentAction::ForceLeave { node: node.to_owned(), prune: call.params.has("prune") }))
+    Ok(Plan::Act(AgentAction::ForceLeave { node: node.to_owned(), prune: options::switch(call, "prune")? }))
 }

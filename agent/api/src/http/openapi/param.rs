@@ -151,7 +151,7 @@ const INDEX: Param = Param::new(
 .invalid_status(400);
 const WAIT: Param = Param::new("wait", Duration, "How long to wait for a change. 5 minutes by default, 10 at most.")
     .invalid_status(400);
-const RECURSE: Param = Param::new("recurse", Flag, "Applies to all keys with this prefix.");
+const RECURSE: Param = Param::new("recurse", Flag, "Applies to all keys with this prefix, unless it is `false`.");
 const CAS: Param = Param::new(
     "cas",
     Number,
@@ -275,13 +275,15 @@ pub(crate) const KEY_PUT: &[Param] = &[
     Param::new("release", Id, "The session that releases the lock. An invalid ID releases nothing."),
     Param::new(
         "sequence",
-        Flag,
+        Switch,
         "Creates a key by appending the next ten-digit sequence number to this one. Not with `cas` or `release`. An \
          addition to Consul's API.",
-    ),
+    )
+    .invalid_status(400),
     SEQUENCER,
 ];
-pub(crate) const KEY_DELETE: &[Param] = &[DC, DC_ALIAS, RECURSE, CAS, SEQUENCER];
+pub(crate) const KEY_DELETE: &[Param] =
+    &[DC, DC_ALIAS, Param { kind: Switch, ..RECURSE }.invalid_status(400), CAS, SEQUENCER];
 /// Makes a write depend on a lock.
 pub(crate) const FENCE: &[Param] = &[SEQUENCER];
 
@@ -387,7 +389,7 @@ pub(crate) const MEMBERS: &[Param] =
         .invalid_status(500)];
 pub(crate) const READY: &[Param] = &[Param::new("quorum", Flag, "A server must also be part of a quorum now.")];
 pub(crate) const FORCE_LEAVE: &[Param] = &[
-    Param::new("prune", Flag, "Removes the member from the member list immediately."),
+    Param::new("prune", Switch, "Removes the member from the member list immediately.").invalid_status(400),
     Param::new("wan", Flag, "The node is a WAN member, written as `name.datacenter`."),
 ];
 /// For a reload.
@@ -409,7 +411,12 @@ pub(crate) const DRAIN: &[Param] = &[
 ];
 pub(crate) const REGISTER: &[Param] = &[
     Param::new("check-node-address", Flag, "TCP checks of the service's port at 127.0.0.1 go to the node's address."),
-    Param::new("replace-existing-checks", Text, "Empty or `true`: checks that are not in this definition are removed."),
+    Param::new(
+        "replace-existing-checks",
+        Switch,
+        "`true` also removes separately registered checks. `false` keeps those of the earlier definition.",
+    )
+    .invalid_status(400),
     Param::new("token", Text, "The ACL token that the agent stores and uses to sync the service."),
 ];
 pub(crate) const NOTE: &[Param] = &[Param::new("note", Text, "Becomes the check's output.")];
