@@ -74,12 +74,14 @@ pub fn escape_segment(name: &str) -> Cow<'_, str> {
     utf8_percent_encode(name, SEGMENT).into()
 }
 
-/// Escapes a path, except `/`. In keys it also escapes what an agent would clean away: repeated slashes, `.` and `..`.
+/// Escapes a path, except `/`. In keys it also escapes what an agent or a URL parser would clean away: repeated slashes,
+/// `.` and `..`.
 pub fn escape(path: &str) -> String {
-    let escaped = path.split_inclusive('/').map(|segment| match segment {
-        "/" => "%2F".into(),
-        "." | ".." | "./" | "../" => Cow::Owned(segment.replace('.', "%2E")),
-        segment => Cow::from(utf8_percent_encode(segment, PATH)),
+    // Parsers also resolve a segment of escaped dots, so it must not be a segment.
+    let has_dots = path.split('/').any(|segment| matches!(segment, "." | ".."));
+    let escaped = path.split_inclusive('/').map(|segment| match Cow::from(utf8_percent_encode(segment, PATH)) {
+        segment if has_dots || segment == "/" => segment.replace('/', "%2F").into(),
+        segment => segment,
     });
-    escaped.collect()
+    escaped.collect::<Vec<Cow<'_, str>>>().concat()
 }

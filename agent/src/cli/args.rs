@@ -1,6 +1,7 @@
 //! Helpers that declare flags and read their values.
 
 use super::verb::CommandError;
+use clap::builder::NonEmptyStringValueParser;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches};
 use lictor_base::redact;
@@ -14,6 +15,11 @@ pub(crate) fn text(name: &'static str, value: &'static str, help: &'static str) 
 /// A flag that may be given several times.
 pub(crate) fn texts(name: &'static str, value: &'static str, help: &'static str) -> Arg {
     text(name, value, help).action(ArgAction::Append)
+}
+
+/// A flag that narrows a command. An empty value, as from an unset variable, is refused, since it would select everything.
+pub(crate) fn selector(name: &'static str, value: &'static str, help: &'static str) -> Arg {
+    text(name, value, help).value_parser(NonEmptyStringValueParser::new())
 }
 
 /// The value of a flag, unless it is empty.

@@ -1,10 +1,12 @@
 //! `config`: writes, reads, lists and deletes the config entries of the service mesh.
 
 use super::args::{flag_value, flag_values, is_on, operands, text};
+use super::services::configure::{KIND, at_primary};
 use super::verb::{CommandError, Environment, Output};
 use super::{Verb, client, data, format, table};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use lictor_base::json::Members;
+use lictor_catalog::health::{MINIMUM, PROBE, REPORTERS};
 use lictor_client::{Request, Response};
 use lictor_config::flags::switch;
 use serde::Deserialize;
@@ -76,14 +78,14 @@ fn cas_query(matches: &ArgMatches) -> Vec<(&'static str, String)> {
 }
 
 /// The entry in a file, as JSON.
-fn load(path: &str) -> Result<(EntryId, Vec<u8>), CommandError> {
+fn load(path: &str) -> Result<(EntryId, Value), CommandError> {
     let text =
         data::text_in_file(path).map_err(|error| CommandError::Usage(format!("Failed to load data: {error}")))?;
     let invalid =
         |error: &dyn fmt::Display| CommandError::Usage(format!("Failed to decode config entry input: {error}"));
     let entry = lictor_config::entries::parse(&text).map_err(|error| invalid(&error))?;
-    let json = serde_json::to_vec(&entry).map_err(|error| invalid(&error))?;
-    Ok((serde_json::from_slice(&json).map_err(|error| invalid(&error))?, json))
+    let json = serde_json::to_value(&entry).map_err(|error| invalid(&error))?;
+    Ok((EntryId::deserialize(&json).map_err(|error| invalid(&error))?, json))
 }
 
 fn write_arguments(command: Command) -> Command {
@@ -96,17 +98,39 @@ fn write(matches: &ArgMatches, environment: &Environment) -> Result<Output, Comm
         let usage = "Must provide exactly one positional argument to specify the config entry to write";
         return Err(CommandError::Usage(usage.to_owned()));
     };
-    let (id, json) = load(path)?;
+    let (id, mut json) = load(path)?;
     let client = environment.client(matches)?;
+    let mut notes = String::new();
+    if id.kind == KIND {
+        let stored = at_primary(environment.client(matches)?).find::<Value>(&id.path(), &[]);
+        // Whoever may not read the entry may not write it, and the write has the better error.
+        let stored = stored.or_else(|error| if error.is_denied() { Ok(None) } else { Err(error) });
+        let stored = stored.map_err(CommandError::context(format!("Error writing config entry {id}")))?;
+        notes = keep_settings(&mut json, &stored.unwrap_or_default());
+    }
+
     let response = client
-        .send_ok(Request::put("/v1/config").queries(cas_query(matches)).body(json))
+        .send_ok(Request::put("/v1/config").queries(cas_query(matches)).json(&json))
         .and_then(|response| Ok((response.json()?, response)));
     if let (true, response) = response.map_err(CommandError::context(format!("Error writing config entry {id}")))? {
-        let stderr = warning(&response);
+        let stderr = notes + &warning(&response);
         Ok(Output { stderr, ..Output::line(format_args!("Config entry written: {id}")) })
     } else {
         Err(CommandError::Refused(format!("Config entry not updated: {id}")))
     }
+}
+
+/// Adds the settings of `services configure` that the file does not name. Returns a note for each.
+fn keep_settings(entry: &mut Value, stored: &Value) -> String {
+    let mut notes = String::new();
+    for key in [MINIMUM, PROBE, REPORTERS] {
+        let value = &stored["Meta"][key];
+        if value.is_string() && entry["Meta"].get(key).is_none() {
+            entry["Meta"][key] = value.clone();
+            notes += &format!("Kept {key} = {value}; \"lictor services configure\" removes it\n");
+        }
+    }
+    notes
 }
 
 /// The line for standard error, if the agent has warned about a written entry.

@@ -2,7 +2,7 @@
 
 use super::client;
 use super::verb::{CommandError, Environment, Output};
-use crate::cli::args::text;
+use crate::cli::args::{selector, text};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use lictor_client::Request;
 use lictor_client::rows::ObjectId;
@@ -10,9 +10,9 @@ use lictor_client::rows::ObjectId;
 pub(crate) fn arguments(command: Command) -> Command {
     client::server_options(command.args([
         text("name", "NAME", "Name of the event"),
-        text("node", "REGEX", "Only for nodes whose names match"),
-        text("service", "REGEX", "Only for nodes with a service whose name matches"),
-        text("tag", "REGEX", "With -service: only for nodes where that service has a matching tag"),
+        selector("node", "REGEX", "Only for nodes whose names match"),
+        selector("service", "REGEX", "Only for nodes with a service whose name matches"),
+        selector("tag", "REGEX", "With -service: only for nodes where that service has a matching tag"),
         Arg::new("payload").value_name("PAYLOAD").help("Payload of the event").action(ArgAction::Append),
     ]))
 }

@@ -4,7 +4,7 @@ use super::client;
 use super::format::{self, Format};
 use super::table::printable;
 use super::verb::{CommandError, Environment, Output};
-use crate::cli::args::text;
+use crate::cli::args::{selector, text};
 use clap::{ArgMatches, Command};
 use client::Client;
 use lictor_base::nearest::nearest;
@@ -24,7 +24,7 @@ pub(crate) fn arguments(command: Command) -> Command {
         switch("enable", "Begin maintenance: queries for healthy instances no longer return it"),
         switch("disable", "End maintenance"),
         text("reason", "TEXT", "Reason to be shown; with -enable"),
-        text("service", "ID", "A service of this agent, instead of the whole node"),
+        selector("service", "ID", "A service of this agent, instead of the whole node"),
         format::flag(),
     ]))
 }

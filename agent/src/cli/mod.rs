@@ -511,16 +511,12 @@ pub fn main() -> ExitCode {
     result.unwrap_or_else(|failure| failed(&failure, &argv)).print()
 }
 
-/// What a failure prints. On a terminal, a refusal comes with the rule that would have helped; scripts see Consul's words.
+/// What a failure prints.
 fn failed(failure: &CommandError, argv: &[String]) -> Output {
     if let (CommandError::Usage(_), Some(hint)) = (failure, explain::quoting_hint(argv)) {
         return Output::stderr_line(format!("{failure}\n{hint}"), 1);
     }
-    let text = match failure.missing_rule().filter(|_| std::io::stderr().is_terminal()) {
-        Some(rule) => format!("{failure}\nA policy with this rule would allow it: {rule}"),
-        None => failure.to_string(),
-    };
-    Output::stderr_line(text, 1)
+    failure.output()
 }
 
 /// Rewrites `help kv get` to `kv get -h`, and `-v` to `version`.

@@ -100,6 +100,14 @@ impl CommandError {
         move |source| Self::Request { context, source }
     }
 
+    /// What the failure prints. A denial comes with the rule that would have helped.
+    pub(crate) fn output(&self) -> Output {
+        match self.missing_rule() {
+            Some(rule) => Output::stderr_line(format!("{self}\nA policy with this rule would allow it: {rule}"), 1),
+            None => Output::stderr_line(self, 1),
+        }
+    }
+
     /// The rule that the client's token lacks, if that was the reason.
     pub(crate) fn missing_rule(&self) -> Option<&str> {
         match self {

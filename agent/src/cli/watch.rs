@@ -68,11 +68,13 @@ enum PayloadForm {
 pub(super) struct WatchQuery {
     request: Request,
     form: PayloadForm,
+    /// The kind and name of the one service or prefix that it watches.
+    subject: Option<(&'static str, String)>,
 }
 
 impl WatchQuery {
     pub(super) fn list(path: &str) -> Self {
-        Self { request: Request::get(path).queries([client::NO_CALLER]), form: PayloadForm::List }
+        Self { request: Request::get(path).queries([client::NO_CALLER]), form: PayloadForm::List, subject: None }
     }
 
     pub(super) fn read(matches: &ArgMatches) -> Result<Self, CommandError> {
@@ -107,6 +109,7 @@ impl WatchQuery {
             }
             "checks" => match (text("service"), text("state")) {
                 (Some(_), Some(_)) => return Err(usage("Cannot specify service and state")),
+                (None, _) if matches.contains_id("service") => return Err(usage("-service is empty")),
                 (Some(service), None) => {
                     (&["service", "filter"], format!("/v1/health/checks/{}", escape(&service)), PayloadForm::Whole)
                 }
@@ -132,7 +135,9 @@ impl WatchQuery {
             }
         }
         query.extend(text("filter").map(|filter| ("filter", filter)));
-        Ok(Self { request: Request::get(&path).queries(query), form })
+        let prefix = text("prefix").map(|prefix| ("key", prefix.trim_start_matches('/').to_owned()));
+        let subject = text("service").map(|service| ("service", service)).or(prefix);
+        Ok(Self { request: Request::get(&path).queries(query), form, subject })
     }
 
     /// The current result, without a retry.
@@ -144,6 +149,20 @@ impl WatchQuery {
         let is_absent = response.is_missing_key() && matches!(self.form, PayloadForm::Key | PayloadForm::Keys);
         if is_absent { Ok(response) } else { response.success() }
     }
+
+    /// Fails for a result that is empty because of ACLs, which would pass for a loss of all instances or keys.
+    async fn check_visible(&self, client: &Client, response: &Response) -> Result<(), ClientError> {
+        let Some((kind, name)) = &self.subject else { return Ok(()) };
+        let is_empty = response.is_missing_key() || response.body.trim_ascii() == b"[]";
+        if !is_empty || !client.is_hidden(response.is_filtered(), (kind, name)).await {
+            return Ok(());
+        }
+
+        Err(ClientError::Invalid(match *kind {
+            "service" => format!("the token may not read the service {name:?}, or its nodes"),
+            _ => format!("the token may not read the keys under {name:?}"),
+        }))
+    }
 }
 
 /// What a watch has last passed on.
@@ -151,6 +170,8 @@ impl WatchQuery {
 struct WatchState {
     /// Whether ACLs hid rows of the last response.
     filtered: bool,
+    /// Whether they hid all of them.
+    is_hidden: bool,
     /// The last payload that was passed on.
     payload: Option<String>,
     event: Option<String>,
@@ -159,6 +180,7 @@ struct WatchState {
 impl WatchState {
     /// Records a response. Returns its payload if that differs from the last one.
     fn change(&mut self, form: PayloadForm, response: &Response) -> Result<Option<String>, ClientError> {
+        self.is_hidden = false;
         let payload = match form {
             PayloadForm::Key if response.status == 404 => "null".to_owned(),
             PayloadForm::Keys if response.status == 404 => "[]".to_owned(),
@@ -228,6 +250,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     let client = environment.client(matches)?;
     // Later failures are retried, but a wrong address or token at the start is a mistake in the command.
     match watched.send(&client) {
+        Ok(response) if words.is_empty() => client.block_on(watched.check_visible(&client, &response))?,
         Ok(_) => {}
         Err(ClientError::Status { status, .. }) if status != 403 => {}
         Err(error) => return Err(CommandError::context("Error querying Consul agent")(error)),
@@ -288,11 +311,23 @@ impl<'a> Watcher<'a> {
     pub(super) async fn next(&mut self, warn: fn(&str)) -> Result<String, CommandError> {
         let Self { watch, query, state } = self;
         loop {
-            match watch.next(query.request.clone(), |response| state.change(query.form, &query.accept(response)?)).await
-            {
+            let result = match watch.next(query.request.clone(), |response| query.accept(response)).await {
+                Ok(response) => match query.check_visible(watch.agent(), &response).await {
+                    Ok(()) => state.change(query.form, &response),
+                    Err(error) => {
+                        if !std::mem::replace(&mut state.is_hidden, true) {
+                            warn(&format!("Watch skips an empty result: {error}"));
+                        }
+                        continue;
+                    }
+                },
+                Err(error) => Err(error),
+            };
+            match result {
                 Ok(Some(payload)) => return Ok(payload),
                 Ok(None) => {}
                 Err(error) if error.is_temporary() => {
+                    let error = error.message_with_missing_rule();
                     warn(&format!("Watch errored: {error}, retry in {:.0}s", watch.delay().as_secs_f64()));
                 }
                 Err(error) => return Err(CommandError::context("Watch errored")(error)),

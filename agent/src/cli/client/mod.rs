@@ -27,7 +27,7 @@ use file_body::FileBody;
 use lictor_api::http::acl::FILTERED;
 use lictor_base::cause::cause;
 use lictor_base::time::Instant;
-use lictor_client::{Agent, Download, Request, Response, TIMEOUT};
+use lictor_client::{Agent, Download, Request, Response, TIMEOUT, authorize};
 use lictor_runtime::os::clock;
 use lictor_runtime::serve::http::local::LocalApi;
 use options::name_override;
@@ -150,6 +150,7 @@ impl Client {
 
     /// Sends a request with this token, and reads the whole response.
     async fn exchange(&self, token: &str, request: Request) -> Result<Response, ClientError> {
+        check_path(&request)?;
         self.read(self.build(token, request)).await
     }
 
@@ -170,6 +171,7 @@ impl Client {
 
     /// Sends a request whose response is read in chunks, without a timeout.
     pub(crate) async fn open(&self, request: Request) -> Result<reqwest::Response, ClientError> {
+        check_path(&request)?;
         self.reload_token().await;
         succeeded(self.execute(self.build(&self.token.secret(), request).timeout(FOREVER)).await?).await
     }
@@ -274,6 +276,13 @@ impl Client {
             Err(error) if error.is_not_found() => Ok(None),
             result => result.map(Some),
         }
+    }
+
+    /// Whether ACLs may have hidden rows of a response about this resource. Responses do not tell an anonymous caller.
+    pub(crate) async fn is_hidden(&self, is_filtered: bool, resource: (&str, &str)) -> bool {
+        is_filtered
+            || (self.token.secret().is_empty()
+                && authorize(self, "read", &[resource]).await.is_ok_and(|may| may == [false]))
     }
 
     pub(crate) fn parse<T: DeserializeOwned>(&self, body: &[u8]) -> Result<T, ClientError> {
@@ -382,6 +391,14 @@ impl Download for Client {
             write(&chunk)?;
         }
         Ok(Response::new(200, std::mem::take(response.headers_mut()), ""))
+    }
+}
+
+/// A URL cannot hold these names: its parser would address the parent instead.
+fn check_path(request: &Request) -> Result<(), ClientError> {
+    match request.path.split('/').find(|segment| matches!(*segment, "." | "..")) {
+        Some(name) => Err(ClientError::Invalid(format!("{name:?} cannot be used as a name; write the name in full"))),
+        None => Ok(()),
     }
 }
 

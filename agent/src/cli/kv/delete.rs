@@ -1,7 +1,7 @@
-//! `kv delete`: removes a key, or all under a prefix.
+//! `kv delete`: removes a key or a folder.
 
-use crate::cli::args::text;
-use crate::cli::client;
+use crate::cli::args::{is_on, text};
+use crate::cli::client::{self, Client, ClientError};
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command, value_parser};
 use lictor_client::Request;
@@ -11,39 +11,71 @@ pub(crate) fn arguments(command: Command) -> Command {
     client::server_options(command.args([
         switch("cas", "Remove only if the key is still at -modify-index"),
         text("modify-index", "N", "The index that -cas compares with").value_parser(value_parser!(u64)),
-        switch("recurse", "Remove all keys under a prefix"),
+        switch("recurse", "Remove a folder with all its keys"),
+        switch("by-prefix", "With -recurse: remove every key that begins with KEY, such as apple/x for app"),
+        switch("all", "With -recurse and without KEY: remove all keys"),
         super::sequencer(),
         super::positional(),
     ]))
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
-    let on = |name: &str| matches.get_one::<bool>(name) == Some(&true);
-    let usage = |text: &str| Err(CommandError::Usage(text.to_owned()));
     let words = super::positional_args(matches, 1)?;
     let key = words.first().map_or("", |key| key.strip_prefix('/').unwrap_or(key));
     let index = matches.get_one::<u64>("modify-index").copied().filter(|index| *index != 0);
-    match (on("cas"), on("recurse"), index) {
-        // An empty key means the whole store with -recurse, and is an error without it.
-        _ if key.is_empty() && !on("recurse") => return usage("Error! Missing KEY argument"),
+    let [cas, recurse, by_prefix, all] = ["cas", "recurse", "by-prefix", "all"].map(|name| is_on(matches, name));
+
+    let usage = |text: &str| Err(CommandError::Usage(text.to_owned()));
+    match (cas, recurse, index) {
+        (_, false, _) if key.is_empty() => return usage("Error! Missing KEY argument"),
         (true, true, _) => return usage("Cannot specify both -cas and -recurse!"),
         (true, _, None) => return usage("Must specify -modify-index with -cas!"),
         (false, _, Some(_)) => return usage("Cannot specify -modify-index without -cas!"),
+        (_, false, _) if by_prefix || all => return usage("-by-prefix and -all need -recurse"),
+        _ if all && !key.is_empty() => return usage("-all takes no KEY"),
+        _ if key.trim_matches('/').is_empty() && !all => {
+            return usage("Error! KEY is empty; to remove all keys, add -all");
+        }
         _ => {}
     }
-    let mut query = Vec::new();
-    query.extend(on("recurse").then(|| ("recurse", String::new())));
-    query.extend(index.map(|index| ("cas", index.to_string())));
-    query.extend(super::fence(matches));
+
     let client = environment.client(matches)?;
-    let what = if on("recurse") { "prefix" } else { "key" };
-    let context = || CommandError::context(format!("Error! Did not delete {what} {key}"));
-    let response = client.send_ok(Request::delete(&super::path(key)).queries(query)).map_err(context())?;
-    let done: bool = response.json().map_err(context())?;
-    match (done, on("recurse")) {
-        (true, true) => Ok(Output::line(format_args!("Success! Deleted keys with prefix: {key}"))),
-        (true, false) => Ok(Output::line(format_args!("Success! Deleted key: {key}"))),
-        (false, _) if on("cas") => Err(CommandError::Refused(format!("Error! Did not delete key {key}: CAS failed"))),
-        (false, _) => Err(CommandError::Refused(format!("Error! Did not delete {what} {key}"))),
+    let what = if recurse { "prefix" } else { "key" };
+    let failure = format!("Error! Did not delete {what} {key}");
+    let requests = if !recurse {
+        vec![Request::delete("/v1/kv/").key(key).queries(index.map(|index| ("cas", index.to_string())))]
+    } else if by_prefix || all || key.ends_with('/') {
+        vec![delete_tree(key)]
+    } else {
+        delete_folder(&client, key).map_err(CommandError::context(&failure))?
+    };
+    for request in requests {
+        let response = client.send_ok(request.queries(super::fence(matches)));
+        if !response.and_then(|response| response.json::<bool>()).map_err(CommandError::context(&failure))? {
+            return Err(CommandError::Refused(if cas { failure + ": CAS failed" } else { failure }));
+        }
     }
+
+    let what = if recurse { "keys with prefix" } else { "key" };
+    Ok(Output::line(format_args!("Success! Deleted {what}: {key}")))
+}
+
+fn delete_tree(prefix: &str) -> Request {
+    Request::delete("/v1/kv/").key(prefix).query("recurse", "")
+}
+
+/// The requests for a name without a final slash. They spare a neighbour that is created after the check, too.
+fn delete_folder(client: &Client, name: &str) -> Result<Vec<Request>, ClientError> {
+    let folder = format!("{name}/");
+    let query = [("keys", String::new()), ("separator", "/".to_owned())];
+    let found: Vec<String> = client.find(&format!("/v1/kv/{}", client::escape(name)), &query)?.unwrap_or_default();
+    if let Some(neighbour) = found.iter().find(|key| *key != name && **key != folder) {
+        return Err(ClientError::Invalid(format!(
+            "it also matches {neighbour:?}; write {folder:?} for only that folder, or add -by-prefix for both"
+        )));
+    }
+
+    let mut requests = vec![delete_tree(&folder)];
+    requests.extend(found.iter().any(|key| key == name).then(|| Request::delete("/v1/kv/").key(name)));
+    Ok(requests)
 }

@@ -1,7 +1,7 @@
 //! `kv export`: keys with their values, in the format of `kv import`.
 
 use super::Entry;
-use crate::cli::args::text;
+use crate::cli::args::{is_on, text};
 use crate::cli::client::{self, BODY_MAX, Client, ClientError};
 use crate::cli::progress::Progress;
 use crate::cli::snapshot;
@@ -9,15 +9,19 @@ use crate::cli::verb::{CommandError, Environment, Output};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use clap::{ArgMatches, Command};
+use lictor_catalog::acl::{Level, Resource, Rule};
 use lictor_client::Request;
 use lictor_client::rows::Pair;
+use lictor_config::flags::switch;
 use serde::Serialize;
 use std::path::Path;
+use std::sync::atomic::Ordering::Relaxed;
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::server_options(command.args([
         super::positional().value_name("PREFIX").help("Key prefix; all keys if not given"),
         text("snapshot", "FILE", "Read the keys from this snapshot, without an agent"),
+        switch("partial", "Export the keys that the token may read, even if it may not read all"),
     ]))
 }
 
@@ -27,7 +31,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     // Also if it is empty, as from an unset variable: the cluster's own keys must not pass for saved ones.
     let entries = match matches.get_one::<String>("snapshot") {
         Some(file) => from_snapshot(Path::new(file), prefix)?,
-        None => from_agent(&environment.client(matches)?, prefix)?,
+        None => from_agent(&environment.client(matches)?, prefix, is_on(matches, "partial"))?,
     };
     Ok(to_json(&entries))
 }
@@ -38,7 +42,7 @@ fn from_snapshot(path: &Path, prefix: &str) -> Result<Vec<Entry>, CommandError> 
     Ok(rows.map(|row| Entry { key: row.key.to_owned(), flags: row.flags, value: STANDARD.encode(row.value) }).collect())
 }
 
-fn from_agent(client: &Client, prefix: &str) -> Result<Vec<Entry>, CommandError> {
+fn from_agent(client: &Client, prefix: &str, allows_partial: bool) -> Result<Vec<Entry>, CommandError> {
     let progress = Progress::unbounded("exporting");
     let mut body = Vec::new();
     let fetched = client.fetch(Request::get(&super::path(prefix)).query("recurse", ""), |chunk| {
@@ -57,6 +61,14 @@ fn from_agent(client: &Client, prefix: &str) -> Result<Vec<Entry>, CommandError>
         Err(ClientError::Status { status: 404, .. }) => Vec::new(),
         Err(error) => return Err(context()(error)),
     };
+
+    let prefix = prefix.strip_prefix('/').unwrap_or(prefix);
+    if !allows_partial && client.block_on(client.is_hidden(client.saw_filtered.load(Relaxed), ("key", prefix))) {
+        let reason = format!("the token may not read all keys under {prefix:?}; add -partial to export the others");
+        let missing_rule = Rule { prefix: true, ..Rule::exact(Resource::Key, prefix, Level::Read) }.to_string();
+        return Err(ClientError::Filtered { reason, missing_rule }.into());
+    }
+
     let entries =
         pairs.into_iter().map(|Pair { key, flags, value, .. }| Entry { key, flags, value: value.unwrap_or_default() });
     Ok(entries.collect())

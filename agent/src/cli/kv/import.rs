@@ -10,9 +10,10 @@ use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{Arg, ArgMatches, Command};
 use lictor_base::json::{BadField, Object, same};
 use lictor_base::nearest::nearest;
-use lictor_client::Request;
+use lictor_client::{ClientError, Request};
 use lictor_config::encoding::base64;
 use lictor_config::encoding::decode;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::path::Path;
 
@@ -60,7 +61,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     progress.finish();
     Ok(match failed {
         None => Output::text(report),
-        Some(failure) => Output { stdout: report.into_bytes(), ..Output::stderr_line(failure, 1) },
+        Some(failure) => Output { stdout: report.into_bytes(), ..failure.output() },
     })
 }
 
@@ -138,17 +139,41 @@ fn batches(mut entries: &[Entry]) -> impl Iterator<Item = &[Entry]> {
 }
 
 fn write(client: &client::Client, batch: &[Entry]) -> Result<(), CommandError> {
-    let key = &batch[0].key;
-    let context = || CommandError::context(format!("Error! Failed writing data for key {key}"));
+    let context = |entry: &Entry| CommandError::context(format!("Error! Failed writing data for key {}", entry.key));
     if let [entry] = batch {
-        let query = [("flags", entry.flags.to_string())];
         let value = base64(&entry.value).unwrap_or_default();
-        let path = format!("/v1/kv/{}", client::escape(key));
-        return client.send_ok(Request::put(&path).queries(query).body(value)).map(drop).map_err(context());
+        let request = Request::put("/v1/kv/").key(&entry.key).query("flags", entry.flags).body(value);
+        return client.send_ok(request).map(drop).map_err(context(entry));
     }
+
     let operation = |Entry { key, flags, value }: &Entry| json!({"KV": {"Verb": "set", "Key": key, "Flags": flags, "Value": value}});
     let body = Value::from_iter(batch.iter().map(operation));
-    client.send_ok(Request::put("/v1/txn").json(&body)).map(drop).map_err(context())
+    let Err(mut error) = client.send_ok(Request::put("/v1/txn").json(&body)) else { return Ok(()) };
+
+    if let ClientError::Status { body, .. } = &mut error
+        && let Ok(Rollback { errors }) = serde_json::from_str(body)
+        && let Some(failure) = errors.into_iter().next()
+        && let Some(entry) = batch.get(failure.op_index)
+    {
+        *body = failure.what;
+        return Err(context(entry)(error));
+    }
+    let keys = format!("{} keys from {}", batch.len(), batch[0].key);
+    Err(CommandError::context(format!("Error! Failed writing data for {keys}"))(error))
+}
+
+/// The response to a transaction that has failed.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct Rollback {
+    errors: Vec<OperationFailure>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct OperationFailure {
+    op_index: usize,
+    what: String,
 }
 
 /// Data from files and pipes: see [`crate::malformed`].

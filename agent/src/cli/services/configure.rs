@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-const KIND: &str = "service-defaults";
+pub(crate) const KIND: &str = "service-defaults";
 const ATTEMPTS_MAX: usize = 10;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -70,7 +70,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
 }
 
 /// A secondary datacenter passes writes to its primary, where the entry has another index.
-fn at_primary(client: Client) -> Client {
+pub(crate) fn at_primary(client: Client) -> Client {
     let status: Value = client.get("/v1/acl/replication", &[]).unwrap_or_default();
     match status["SourceDatacenter"].as_str() {
         None | Some("") => client,

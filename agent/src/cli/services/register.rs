@@ -1,32 +1,28 @@
 //! `services register`: from files, or from flags.
 
-use crate::cli::args::{text, texts};
+use crate::cli::args::{selector, text, texts};
 use crate::cli::client;
 use crate::cli::sidecar::{Flags, check_flags};
 use crate::cli::verb::{CommandError, Environment, Output};
-use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgMatches, Command, value_parser};
 use lictor_client::Request;
 use serde_json::{Map, Value, json};
 use std::path::PathBuf;
 
 pub(crate) fn arguments(command: Command) -> Command {
-    client::options(
-        command.args(check_flags("none")).args([
-            text("address", "ADDRESS", "Where the service listens; the node's address if not given"),
-            text("id", "ID", "Id of this instance; its name if not given"),
-            text("kind", "KIND", "connect-proxy, mesh-gateway, …"),
-            texts("meta", "KEY=VALUE", "Metadata (repeatable)"),
-            text("name", "NAME", "Name of the service"),
-            text("node", "NAME", "Register on this external node, which has no agent; monitors run the checks")
-                .value_parser(NonEmptyStringValueParser::new()),
-            text("port", "PORT", "Port of the service").value_parser(value_parser!(u16)),
-            text("socket", "PATH", "Unix socket of the service, instead of address and port"),
-            texts("tag", "TAG", "Tag (repeatable)"),
-            texts("tagged-address", "TAG=ADDRESS:PORT", "Address for a network (repeatable)"),
-            super::files_argument(),
-        ]),
-    )
+    client::options(command.args(check_flags("none")).args([
+        text("address", "ADDRESS", "Where the service listens; the node's address if not given"),
+        text("id", "ID", "Id of this instance; its name if not given"),
+        text("kind", "KIND", "connect-proxy, mesh-gateway, …"),
+        texts("meta", "KEY=VALUE", "Metadata (repeatable)"),
+        text("name", "NAME", "Name of the service"),
+        selector("node", "NAME", "Register on this external node, which has no agent; monitors run the checks"),
+        text("port", "PORT", "Port of the service").value_parser(value_parser!(u16)),
+        text("socket", "PATH", "Unix socket of the service, instead of address and port"),
+        texts("tag", "TAG", "Tag (repeatable)"),
+        texts("tagged-address", "TAG=ADDRESS:PORT", "Address for a network (repeatable)"),
+        super::files_argument(),
+    ]))
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {

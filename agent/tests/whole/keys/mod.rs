@@ -1,5 +1,6 @@
 //! Transactions and locks.
 
+mod commands;
 mod lock_command;
 mod locks;
 mod txn;

@@ -32,6 +32,10 @@ async fn concurrent_settings_keep_each_other_and_the_rest_of_the_entry() {
     let meta =
         json!({"team": "shop", "lictor-min-available": "50%", "lictor-probe": "true", "lictor-reporters": "api,shop"});
     assert_eq!(read().await["Meta"], meta);
+    let file = secure.cluster.dir.join("web.json");
+    std::fs::write(&file, original.to_string()).unwrap();
+    let (code, _, notes) = lictor(None, &["config", "write", &address, &token, file.to_str().unwrap()]);
+    assert_eq!((code, &read().await["Meta"]), (0, &meta), "a file that omits the settings keeps them: {notes}");
     for (args, code, message) in [
         (&["web"][..], 1, "at least one"),
         (&["-min-available=150%", "web"], 1, "use a count"),
