@@ -172,7 +172,7 @@ async fn the_programs_failure_is_told_and_handed_on_if_wished() {
     let agent = dev(&cluster).await;
     let run = |args: &[&str]| lictor(Some(&agent), &[&["lock"], args].concat());
     let failed = "Error running handler: exit status 3\n";
-    assert_eq!(run(&["p", "exit 3"]), (0, String::new(), failed.to_owned()));
+    assert_eq!(run(&["p", "exit 3"]), (3, String::new(), failed.to_owned()));
     assert_eq!(run(&["-child-exit-code", "p", "exit", "3"]), (2, String::new(), failed.to_owned()));
     assert_eq!(run(&["-child-exit-code", "p", "echo $CONSUL_LOCK_HELD"]), (0, "true\n".to_owned(), String::new()));
     let (code, out, err) = run(&["-shell=false", "p", "/nowhere/at/all", "-x"]);

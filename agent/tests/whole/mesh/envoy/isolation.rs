@@ -41,9 +41,10 @@ async fn a_bad_route_or_a_missing_file_breaks_one_service_of_a_gateway() {
     let ingress = start("ingress", mesh.secure.cluster.ip(23), &["in"]).await;
     mesh.expect(&ingress, 8000, "/", "shop").await;
     mesh.expect(&ingress, 8001, "/", "mail").await;
-    let forged = b"GET /visitor HTTP/1.1\r\nhost: shop.example\r\nx-forwarded-for: a\r\nconnection: close\r\n\r\n";
-    let response = raw(ingress.ip, 8000, forged).await;
-    assert!(response.contains("\r\n\r\na,127."), "the gateway appends its peer: {response}");
+    let request = mesh.secure.cluster.http.get(format!("http://{}:8000/visitor", ingress.ip));
+    let response = request.header("host", "shop.example").header("x-forwarded-for", "a").send().await.unwrap();
+    let visitors = response.text().await.unwrap();
+    assert!(visitors.starts_with("a,127."), "the gateway appends its peer: {visitors}");
     let routes: Value =
         serde_json::from_str(&mesh.fetch(&ingress, 19000, "/config_dump?resource=dynamic_route_configs").await)
             .unwrap();
