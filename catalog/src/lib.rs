@@ -27,6 +27,7 @@ pub mod shared_node;
 mod splitmix;
 pub mod store;
 pub mod txn;
+pub mod wan_address;
 
 pub use acl::{AllowAll, Authorizer};
 pub use command::{

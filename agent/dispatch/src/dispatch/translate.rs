@@ -5,6 +5,7 @@ use lictor_api::call::{Call, Method, Reply};
 use lictor_api::http::properties::Property;
 use lictor_api::http::route::Route;
 use lictor_api::http::{self, options, wire};
+use lictor_catalog::wan_address::{WAN_FAMILIES, wan_port, wan_tag};
 use serde_json::{Map, Value};
 
 pub(crate) fn translated<H: Host>(host: &H, route: &Route, call: &Call, reply: Reply) -> Reply {
@@ -58,21 +59,23 @@ fn translate(value: &mut Value, own: &str) -> bool {
     }
 }
 
-/// The first WAN address that is set, in Consul's order.
-fn wan_address<'a>(tagged: impl Fn(&str) -> Option<&'a Value>) -> Option<Value> {
-    ["wan_ipv6", "wan_ipv4", "wan"].into_iter().filter_map(tagged).find(|address| *address != "").cloned()
-}
-
 fn translate_node(row: &mut Map<String, Value>) {
-    let address = wan_address(|tag| row.get("TaggedAddresses")?.get(tag));
+    let tagged = |tag: &str| row.get("TaggedAddresses")?.get(tag)?.as_str();
+    let own = row.get("Address").and_then(Value::as_str).unwrap_or_default();
+    let address = wan_tag(own, &WAN_FAMILIES, tagged).and_then(tagged).map(Value::from);
     row.extend(address.map(|address| ("Address".to_owned(), address)));
 }
 
 /// `prefix` is what the names of the service's fields start with in this row.
 fn translate_service(row: &mut Map<String, Value>, prefix: &str) {
-    let Some(tagged) = row.get(&format!("{prefix}TaggedAddresses")) else { return };
-    let address = wan_address(|tag| tagged.get(tag)?.get("Address"));
-    let port = tagged.get("wan").and_then(|wan| wan.get("Port")).filter(|port| **port != 0).cloned();
+    let Some(tagged) = row.get(&format!("{prefix}TaggedAddresses")).cloned() else { return };
+    let own = row.get(&format!("{prefix}Address")).and_then(Value::as_str).unwrap_or_default();
+    let tag = wan_tag(own, &WAN_FAMILIES, |tag| tagged[tag]["Address"].as_str());
+
+    let address = tag.map(|tag| tagged[tag]["Address"].clone());
+    let port = wan_port(tag, own, |tag| {
+        Some((tagged[tag]["Address"].as_str()?, u16::try_from(tagged[tag]["Port"].as_u64()?).ok()?))
+    });
     row.extend(address.map(|address| (format!("{prefix}Address"), address)));
-    row.extend(port.map(|port| (format!("{prefix}Port"), port)));
+    row.extend(port.map(|port| (format!("{prefix}Port"), port.into())));
 }
