@@ -10,6 +10,7 @@ use crate::model::{
     TokenSpelling,
 };
 use crate::replication::ReplicationCommand;
+use crate::shared_node::{InstanceChange, SharedNodeCommand};
 use crate::txn::{Txn, TxnOp, TxnPut};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -84,6 +85,8 @@ pub(crate) const CHECK_RESULTS_LEVEL: u32 = 17;
 pub const CREDENTIALS_LEVEL: u32 = 17;
 /// The feature level of [`RestoreCommand::CommitData`].
 pub const DATA_RESTORE_LEVEL: u32 = 17;
+/// The feature level from which a registration means the same on the shared node as at an agent.
+pub const SHARED_DEFINITIONS_LEVEL: u32 = 17;
 
 /// First byte of every encoded entry.
 const FORMAT: u8 = 1;
@@ -183,7 +186,7 @@ pub enum Command {
     Enrolment(crate::enrolment::EnrolmentCommand),
     /// Changes the instances that were registered at a shared port.
     #[doc(hidden)]
-    SharedNode(crate::shared_node::SharedNodeCommand),
+    SharedNode(SharedNodeCommand),
 }
 
 impl Command {
@@ -211,6 +214,9 @@ impl Command {
             Self::Conditions { .. } => return CONDITIONS_LEVEL,
             Self::Bridge(..) => return BRIDGE_LEVEL,
             Self::Enrolment(_) => return ENROLMENT_LEVEL,
+            Self::SharedNode(SharedNodeCommand::Change(_, InstanceChange::Define { .. })) => {
+                return SHARED_DEFINITIONS_LEVEL;
+            }
             Self::Session(SessionCommand::Reboot { .. }) | Self::SharedNode(_) => return FLEET_LEVEL,
             Self::Health(command) => return command.level(),
             Self::Mesh(MeshCommand::DelegateCa { .. }) => return PROVIDER_LEVEL,

@@ -29,7 +29,7 @@ pub enum SharedNodeCommand {
 /// What an application asks for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum InstanceChange {
-    /// Checks that are unchanged keep their results.
+    /// A registration below [`SHARED_DEFINITIONS_LEVEL`](crate::command::SHARED_DEFINITIONS_LEVEL).
     Register {
         instance: Box<Service>,
         checks: Vec<Check>,
@@ -42,6 +42,12 @@ pub enum InstanceChange {
     DeregisterCheck(CheckId),
     /// The status and the output of a TTL check.
     Heartbeat(CheckId, Status, String),
+    /// A registration, with the meaning that it has at an agent.
+    Define {
+        instance: Box<Service>,
+        checks: Vec<Check>,
+        replacement: CheckReplacement,
+    },
 }
 
 /// Which of an instance's checks a registration removes, if it does not define them.
@@ -83,7 +89,9 @@ pub enum SharedNodeRefusal {
     IdAtOtherAddress(String, String),
     #[error("the ID {0:?} belongs to an instance of another service: choose another ID, or deregister that instance")]
     IdOfOtherService(String),
-    #[error("the check ID {0:?} belongs to another instance: give each check its own CheckID")]
+    #[error(
+        "the check ID {0:?} belongs to another instance, which is live or of another service: give each check its own CheckID"
+    )]
     CheckOfOtherInstance(String),
     #[error("{0:?} was deregistered meanwhile: register it again")]
     Deregistered(String),
@@ -98,7 +106,7 @@ impl InstanceChange {
     /// The checks that it registers.
     pub fn checks(&self) -> &[Check] {
         match self {
-            Self::Register { checks, .. } => checks,
+            Self::Register { checks, .. } | Self::Define { checks, .. } => checks,
             Self::RegisterCheck(check) => std::slice::from_ref(check),
             Self::Deregister(_) | Self::DeregisterCheck(_) | Self::Heartbeat(..) => &[],
         }

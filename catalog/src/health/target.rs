@@ -52,8 +52,7 @@ impl Test {
             Self::Reports => (seconds(5), Duration::ZERO),
             Self::Check(check) => {
                 let interval = if check.interval.is_zero() { seconds(30) } else { check.interval.max(seconds(1)) };
-                let timeout =
-                    if check.timeout.is_zero() { interval.min(seconds(10)) } else { check.timeout.min(seconds(60)) };
+                let timeout = if check.timeout.is_zero() { seconds(10) } else { check.timeout.min(seconds(60)) };
                 (interval, timeout)
             }
         }

@@ -40,8 +40,12 @@ impl Store {
                 self.check_tag_cost(services, checks)
             }
             Command::SharedNode(SharedNodeCommand::Change(_, request)) => {
-                let instance =
-                    if let InstanceChange::Register { instance, .. } = request { Some(instance) } else { None };
+                let instance = match request {
+                    InstanceChange::Register { instance, .. } | InstanceChange::Define { instance, .. } => {
+                        Some(instance)
+                    }
+                    _ => None,
+                };
                 let services = instance.into_iter().map(|instance| (SHARED_NODE, &**instance));
                 self.check_tag_cost(services, request.checks().iter().map(|check| (SHARED_NODE, check)))
             }

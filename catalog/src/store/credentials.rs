@@ -5,6 +5,7 @@ use super::configured_tokens::ConfiguredTokens;
 use super::delays::Delays;
 use super::mesh::Mesh;
 use super::replication::Secondary;
+use super::shared_definitions::SharedDefinitions;
 use crate::command::SessionCommand;
 use crate::model::{Index, PreparedQuery};
 use crate::{Command, Entry};
@@ -26,6 +27,7 @@ impl Store {
         Self {
             acl: store.acl.without_credentials(),
             configured_tokens: ConfiguredTokens::new(),
+            shared_definitions: SharedDefinitions::new(),
             authority: None,
             mesh: Mesh {
                 rotation: None,

@@ -7,7 +7,7 @@ use super::apply::Change;
 use super::key::Key;
 use super::retention::{Liveness, NodeState, PoolKey, Row, State};
 use super::{Store, Watch};
-use crate::command::{FLEET_LEVEL, HEALTH_LEVEL, LIVENESS_LEVEL};
+use crate::command::{FLEET_LEVEL, HEALTH_LEVEL, LIVENESS_LEVEL, SHARED_DEFINITIONS_LEVEL};
 use crate::health::{Contact, Decision, HealthCommand, Settings, Subject, Verdict};
 use crate::mesh::{Kind, Proxy};
 use crate::model::{Check, SERF_HEALTH, Service, ServiceKind, ServiceName, Status, folded};
@@ -423,7 +423,16 @@ impl Store {
                 return;
             }
             let definition = self.check(&node, &check.id).and_then(|stored| stored.definition.clone());
+            let confirms_initial_status =
+                status == check.status && status != Status::Critical && check.output.is_empty();
             let check = Check { status, output: output.to_owned(), definition, ..check.clone() };
+            // The history must show that the instance has passed a test.
+            if confirms_initial_status
+                && check.has_private_definition()
+                && self.feature_level >= SHARED_DEFINITIONS_LEVEL
+            {
+                self.history.record(&check, self.time_ms);
+            }
             let check = if self.feature_level >= LIVENESS_LEVEL { check.with_contact(contact) } else { check };
             self.set_check(&check, change);
         } else if *decision == Decision::Unknown {

@@ -186,7 +186,7 @@ impl Store {
     }
 
     /// Whether a minimum of 0 declares that the service with this folded name may have no instance.
-    pub(crate) fn is_optional(&self, name: &str) -> bool {
+    pub fn is_optional(&self, name: &str) -> bool {
         let entry = self.config_entries().get(Kind::ServiceDefaults, name);
         entry.is_some_and(|row| Settings::declares_optional(row.entry.meta()))
     }

@@ -42,6 +42,7 @@ mod rows;
 mod secondary;
 mod services;
 mod sessions;
+mod shared_definitions;
 mod shared_node;
 mod snapshot;
 mod staging;
@@ -123,6 +124,7 @@ pub struct Store {
     autopilot: Autopilot,
     acl: Acl,
     configured_tokens: configured_tokens::ConfiguredTokens,
+    shared_definitions: shared_definitions::SharedDefinitions,
     secondary: Secondary,
     bridge: Option<Arc<crate::bridge::Bridge>>,
 }

@@ -9,6 +9,7 @@ use super::services::mesh_watch;
 use super::{Refusal, Store, Watch};
 use crate::command::{LIVENESS_LEVEL, Register};
 use crate::model::{Check, CheckId, Event, Node, SERF_HEALTH, Service, ServiceId, ServiceName, Status, Turn, folded};
+use crate::shared_node::is_shared_node;
 use std::sync::Arc;
 
 impl Store {
@@ -283,6 +284,9 @@ impl Store {
     fn take_service(&mut self, node: &str, id: &str, change: &mut Change) -> Option<Arc<Service>> {
         let spellings = self.spellings(self.services.get(node, id));
         let (service, last) = self.services.remove(node, id)?;
+        if is_shared_node(node) {
+            self.shared_definitions.remove(id);
+        }
         self.notice_respelling(&spellings, change);
         self.health_changed(node, id, &service.name, change);
         self.services.index = change.index;

@@ -7,7 +7,7 @@ use super::apply::Change;
 use super::key::Key;
 use super::retention::Row;
 use super::{NodeRange, Refusal, Store};
-use crate::command::{FLEET_LEVEL, Register};
+use crate::command::{FLEET_LEVEL, Register, SHARED_DEFINITIONS_LEVEL};
 use crate::diff::differences;
 use crate::model::{Check, CheckId, Index, Node, Service, ServiceName, Status, folded};
 use crate::shared_node::{InstanceChange, SHARED_NODE, SharedNodeCommand, SharedNodeRefusal, Timeout, is_shared_node};
@@ -134,6 +134,18 @@ impl Store {
                 self.remove_replaced(&instance, checks, *replaces_checks, change);
                 self.register_shared(Some(instance), checks, change)?;
             }
+            InstanceChange::Define { instance, checks, replacement } => {
+                self.define_instance(
+                    Service { name: service.clone(), ..Service::clone(instance) },
+                    checks,
+                    *replacement,
+                    change,
+                )?;
+            }
+            InstanceChange::RegisterCheck(check) if self.feature_level >= SHARED_DEFINITIONS_LEVEL => {
+                let instance = Arc::clone(own_instance(&check.service_id)?);
+                self.define_check(&instance, check, change)?;
+            }
             InstanceChange::RegisterCheck(check) => {
                 own_instance(&check.service_id)?;
                 self.admit_checks(request.checks()).map_err(Refusal::SharedNode)?;
@@ -156,20 +168,23 @@ impl Store {
     }
 
     /// A second host must not take the ID of a live instance: the deregistration of the first would then remove it.
-    fn admit_instance(&self, instance: &Service) -> Result<(), SharedNodeRefusal> {
+    pub(super) fn admit_instance(&self, instance: &Service) -> Result<(), SharedNodeRefusal> {
         let Some(holder) = self.service(SHARED_NODE, &instance.id) else { return Ok(()) };
         if holder.name != instance.name {
             return Err(SharedNodeRefusal::IdOfOtherService(instance.id.to_string()));
         }
-        // A check is critical before its first result, too.
-        let has_failed =
-            |check: &Arc<Check>| check.status == Status::Critical && check.modify_index > check.create_index;
-        let mut checks =
-            self.shared_checks(&holder.id).iter().filter(|check| check.has_private_definition()).peekable();
-        if holder.address != instance.address && checks.peek().is_some() && !checks.any(has_failed) {
+        let has_checks = self.shared_checks(&holder.id).iter().any(|check| check.has_private_definition());
+        if holder.address != instance.address && has_checks && !self.has_failed_check(&holder.id) {
             return Err(SharedNodeRefusal::IdAtOtherAddress(instance.id.to_string(), holder.address.clone()));
         }
         Ok(())
+    }
+
+    pub(super) fn has_failed_check(&self, instance: &str) -> bool {
+        // A check is critical before its first result, too.
+        let has_failed =
+            |check: &&Arc<Check>| check.status == Status::Critical && check.modify_index > check.create_index;
+        self.shared_checks(instance).iter().filter(has_failed).any(|check| check.has_private_definition())
     }
 
     fn admit_checks(&self, checks: &[Check]) -> Result<(), SharedNodeRefusal> {

@@ -8,6 +8,7 @@
 use super::apply::Change;
 use super::configured_tokens::ConfiguredTokens;
 use super::restore::Builder;
+use super::shared_definitions::SharedDefinitions;
 use super::snapshot::INDEX_MAX;
 use super::table::SameCluster;
 use super::tables::TABLES;
@@ -108,6 +109,7 @@ impl Store {
         let store = Self {
             journal: self.journal.without_check_results(),
             configured_tokens: ConfiguredTokens::new(),
+            shared_definitions: SharedDefinitions::new(),
             feature_level: self.feature_level.min(FLEET_LEVEL),
             ..self.without_staging()
         };

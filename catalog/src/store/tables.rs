@@ -475,6 +475,17 @@ pub(super) static TABLES: &[Table] = &[
         on_restore: Some(|store, _| store.configured_tokens.clear()),
         in_same_cluster: Keep,
     },
+    Table {
+        number: 41,
+        name: "SharedDefinition",
+        format: 16,
+        header: &[],
+        len: |store| store.shared_definitions.len(),
+        encode: |store| sequence(store.shared_definitions.clone().into_iter()),
+        decode: |store, rows| each(rows, |(id, definition)| _ = store.shared_definitions.insert(id, definition)),
+        on_restore: None,
+        in_same_cluster: Keep,
+    },
 ];
 
 /// Converts the times of a log that is at `from_ms` to those of a log that is at `to_ms`.

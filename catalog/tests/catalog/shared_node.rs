@@ -2,7 +2,9 @@
 
 use lictor_catalog::health::TargetGroup;
 use lictor_catalog::model::CheckDefinition;
-use lictor_catalog::shared_node::{InstanceChange, SHARED_NODE, SharedNodeCommand, SharedNodeRefusal, Timeout};
+use lictor_catalog::shared_node::{
+    CheckReplacement, InstanceChange, SHARED_NODE, SharedNodeCommand, SharedNodeRefusal, Timeout,
+};
 use lictor_catalog::{
     AllowAll, Check, Command, Deregister, Entry, Index, Node, Outcome, Refusal, Register, Scope, Service, Status,
     Store, Txn, TxnOp,
@@ -189,4 +191,95 @@ fn the_format_of_the_commands_stays() {
         text.push('\n');
     }
     assert_eq!(text, include_str!("../stored/shared_node.16.hex"));
+}
+
+/// A log at feature level 17, whose instances listen at one address.
+impl Log {
+    fn current() -> Self {
+        let mut log = Self(Store::default());
+        log.apply(Command::FeatureLevel(17));
+        log
+    }
+
+    fn define(&mut self, service: &str, id: &str, port: u16, check: Check) -> Result<(), SharedNodeRefusal> {
+        let instance = Box::new(Service { id: id.into(), address: "10.0.0.1".to_owned(), port, ..Service::default() });
+        self.change(
+            service,
+            InstanceChange::Define { instance, checks: vec![check], replacement: CheckReplacement::Embedded },
+        )
+    }
+
+    fn start(&mut self, service: &str, id: &str, port: u16, results: &[Status]) {
+        self.define(service, id, port, check(id, "http://a")).expect("the ID is free");
+        results.iter().for_each(|status| self.change(service, heartbeat(id, *status)).expect("it has the check"));
+    }
+
+    fn ids(&self) -> Vec<&str> {
+        self.0.services_of(SHARED_NODE).map(|instance| instance.id.as_str()).collect()
+    }
+}
+
+#[test]
+fn a_new_id_removes_the_dead_instances_at_its_address() {
+    use Status::{Critical, Passing};
+    for (results, port, is_removed) in [
+        (&[Passing, Critical][..], 80, true),
+        // The successor listens before it registers.
+        (&[Passing, Critical, Passing], 80, true),
+        (&[Passing], 80, false),
+        (&[Critical], 80, false),
+        (&[Passing, Critical], 0, false),
+    ] {
+        let mut log = Log::current();
+        log.start("orders", "old", port, results);
+        log.start("orders", "other", 81, &[Passing, Critical]);
+        log.start("pay", "new", port, &[]);
+        assert_eq!((log.ids().contains(&"old"), log.ids().contains(&"other")), (!is_removed, true), "{results:?}");
+    }
+
+    let mut log = Log::current();
+    log.start("orders", "old", 80, &[Passing, Critical, Passing]);
+    log.0.apply(Index(99), &Entry { time_ms: 60_000, id: 0, command: Command::FeatureLevel(17) });
+    log.start("pay", "new", 80, &[]);
+    assert_eq!(log.ids(), ["new", "old"], "it has recovered long ago");
+}
+
+#[test]
+fn a_program_with_two_services_keeps_both_through_a_restart() {
+    let mut log = Log::current();
+    log.start("web", "fixed", 80, &[Status::Passing]);
+    log.start("admin", "random-1", 80, &[Status::Passing, Status::Critical]);
+    log.change("web", heartbeat("fixed", Status::Critical)).unwrap();
+
+    log.start("web", "fixed", 80, &[]);
+    log.start("admin", "random-2", 80, &[]);
+    assert_eq!(log.ids(), ["fixed", "random-2"]);
+}
+
+#[test]
+fn only_a_failed_instance_of_the_same_service_gives_up_its_check_id() {
+    let mut log = Log::current();
+    log.start("job", "first", 80, &[Status::Passing]);
+    let taken = Check { service_id: "second".into(), ..check("first", "http://b") };
+    assert!(log.define("job", "second", 81, taken.clone()).is_err());
+    log.change("job", heartbeat("first", Status::Critical)).unwrap();
+    assert!(log.define("other", "second", 81, taken.clone()).is_err());
+    log.define("job", "second", 81, taken).unwrap();
+    assert_eq!(log.ids(), ["second"]);
+}
+
+#[test]
+fn maintenance_moves_with_its_id_and_a_changed_check_keeps_its_status() {
+    let mut log = Log::current();
+    log.start("web", "a", 80, &[Status::Passing]);
+    log.define("web", "a", 80, check("a", "http://changed")).unwrap();
+    assert_eq!(log.statuses(), [Status::Passing]);
+
+    log.change("web", heartbeat("a", Status::Critical)).unwrap();
+    log.change("web", InstanceChange::RegisterCheck(Box::new(Check::maintenance(&"a".into(), "why")))).unwrap();
+    let instance = Box::new(Service { id: "a".into(), address: "10.0.0.2".to_owned(), ..Service::default() });
+    log.change("web", InstanceChange::Define { instance, checks: Vec::new(), replacement: CheckReplacement::None })
+        .unwrap();
+    let checks = Vec::from_iter(log.0.shared_checks("a").iter().map(|check| check.id.as_str()));
+    assert_eq!(checks, ["_service_maintenance:a"]);
 }

@@ -52,9 +52,9 @@ pub(crate) fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan
     let request: SessionRequest = Object::decode(&value).map_err(decode_error)?;
     let node = request.node.unwrap_or_default();
     let (node_checks, service_checks) = checks(request.node_checks, request.checks, request.service_checks);
-    let session = Session {
+    let mut session = Session {
         name: request.name.unwrap_or_default(),
-        node: if node.is_empty() { context.called_node(call).clone() } else { node.into() },
+        node: if node.is_empty() { context.called_node(call).clone() } else { node.as_str().into() },
         node_checks,
         service_checks,
         lock_delay: lock_delay(request.lock_delay),
@@ -62,6 +62,9 @@ pub(crate) fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan
         ttl: ttl(context, request.ttl)?,
         ..Session::default()
     };
+    if node.is_empty() {
+        super::shared::place_session(&context.view.store, call, &mut session);
+    }
     Ok(Plan::Write(Command::Session(SessionCommand::Create(Box::new(session))), WriteAnswer::Id))
 }
 

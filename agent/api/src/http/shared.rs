@@ -7,7 +7,9 @@ use super::properties::Property;
 use super::route::Route;
 use super::{Context, acl, answer, wire};
 use crate::call::{AgentAction, Call, Plan, Read, Reply, Subject, WriteAnswer};
+use lictor_catalog::Session;
 use lictor_catalog::acl::{Access, Resource};
+use lictor_catalog::command::SHARED_DEFINITIONS_LEVEL;
 use lictor_catalog::health::ReservedId;
 use lictor_catalog::model::{SERF_HEALTH, ServiceKind, ServiceName, folded};
 use lictor_catalog::shared_node::{CheckReplacement, InstanceChange, SHARED_NODE, SharedNodeCommand};
@@ -15,7 +17,7 @@ use lictor_catalog::{Check, Command, Index, Node, Service, Status, Store};
 use lictor_config::MonitorConfig;
 use lictor_core::view::LocalView;
 use lictor_local::checks::monitored::{self, Unsupported};
-use lictor_local::checks::{CheckSpec, Kind, head};
+use lictor_local::checks::{CheckSpec, head};
 use lictor_local::{Change, Refused, maintenance_check};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -23,6 +25,9 @@ use std::sync::Arc;
 const AGENT: &str = "/v1/agent/";
 const READS: &str = "/v1/shared/read/";
 const WRITES: &str = "/v1/shared/write/";
+const CREATE_SESSION: &str = "/v1/session/create";
+/// Tells the leader at which kind of port a request has arrived.
+const AT_SHARED_PORT: &str = "x-lictor-shared-port";
 const HISTORY: &str = "/v1/agent/check/history/{check}";
 
 /// A request that an agent's ordinary port might accept.
@@ -49,6 +54,8 @@ enum SharedPortError {
     NoEndpoint(String),
     #[error("Invalid check {0:?}: the servers may not connect to {1}; add it to their monitor.allow, or use a TTL")]
     NotAllowed(String, String),
+    #[error("Invalid check {0:?}: the servers run it, so {1} would be their own machine; name the instance's address")]
+    Loopback(String, String),
 }
 
 impl From<SharedPortError> for Reply {
@@ -70,9 +77,10 @@ pub fn rewrite(route: &Route, call: &Call) -> Result<Option<Call>, Reply> {
         return Err(Reply::empty(200));
     }
     if route.pattern.template() == HISTORY && !call.params.has("node") {
-        let mut call = call.clone();
-        call.params.push("node", SHARED_NODE);
-        return Ok(Some(call));
+        return Ok(Some(with_param(call, "node", SHARED_NODE)));
+    }
+    if route.pattern.template() == CREATE_SESSION {
+        return Ok(Some(with_param(call, AT_SHARED_PORT, "")));
     }
     if !route.has(Property::Registration) {
         return Ok(None);
@@ -82,6 +90,21 @@ pub fn rewrite(route: &Route, call: &Call) -> Result<Option<Call>, Reply> {
     let params =
         ["dc", "index", "stale", "cached"].into_iter().fold(call.params.clone(), |all, name| all.without(name));
     Ok(Some(Call { path, params, ..call.clone() }))
+}
+
+fn with_param(call: &Call, name: &str, value: &str) -> Call {
+    let mut call = call.clone();
+    call.params.push(name, value);
+    call
+}
+
+/// Puts a session that names an instance's check on the shared node. It then depends on no server, whose `serfHealth` it drops.
+pub(super) fn place_session(store: &Store, call: &Call, session: &mut Session) {
+    if call.params.has(AT_SHARED_PORT) && session.checks().any(|id| store.check(SHARED_NODE, id).is_some()) {
+        session.node = SHARED_NODE.into();
+        session.node_checks.retain(|id| !id.eq_ignore_ascii_case(SERF_HEALTH));
+        session.service_checks.retain(|check| !check.id.eq_ignore_ascii_case(SERF_HEALTH));
+    }
 }
 
 /// The request that [`rewrite`] has got.
@@ -150,18 +173,23 @@ fn instance_change(context: &Context<'_>, change: Change) -> Result<Option<(Serv
     let find_check =
         |id: &str| store.check(SHARED_NODE, id).ok_or_else(|| refuse(Refused::UnknownCheck(id.to_owned())));
     Ok(Some(match change {
-        Change::RegisterService { spec, replace_checks } => {
+        Change::RegisterService { spec, replace_checks: replacement } => {
             let service = permitted(&spec.service.name)?;
             validate_instance(&spec.service)?;
             let checks = spec.checks.iter().map(check_row).collect::<Result<_, _>>()?;
-            (
-                service,
-                InstanceChange::Register {
-                    instance: Box::new(spec.service),
-                    checks,
-                    replaces_checks: replace_checks == CheckReplacement::All,
-                },
-            )
+            let instance = Box::new(spec.service);
+            if store.feature_level() >= SHARED_DEFINITIONS_LEVEL {
+                (service, InstanceChange::Define { instance, checks, replacement })
+            } else {
+                (
+                    service,
+                    InstanceChange::Register {
+                        instance,
+                        checks,
+                        replaces_checks: replacement == CheckReplacement::All,
+                    },
+                )
+            }
         }
         Change::DeregisterService(id) => (service_of(&id, Refused::UnknownService)?, InstanceChange::Deregister(id)),
         Change::RegisterCheck(spec) if spec.service_id.is_empty() => return Err(SharedPortError::NoInstance.into()),
@@ -203,7 +231,6 @@ fn validate_instance(instance: &Service) -> Result<(), SharedPortError> {
     if instance.address.is_empty() { Err(SharedPortError::NoAddress) } else { Ok(()) }
 }
 
-/// Only a TTL check begins with the given status. Another might pass for ever, if no monitor can run it.
 fn check_row(spec: &CheckSpec) -> Result<Check, SharedPortError> {
     spec.id.ensure_unreserved(&spec.service_id)?;
     if spec.id.eq_ignore_ascii_case(SERF_HEALTH)
@@ -217,7 +244,7 @@ fn check_row(spec: &CheckSpec) -> Result<Check, SharedPortError> {
         node: SHARED_NODE.into(),
         id: spec.id.clone(),
         name: spec.name.clone(),
-        status: spec.status.filter(|_| matches!(spec.kind, Kind::Ttl(_))).unwrap_or(Status::Critical),
+        status: spec.status.unwrap_or(Status::Critical),
         notes: spec.notes.clone(),
         service_id: spec.service_id.clone(),
         kind: spec.kind.word().to_owned(),
@@ -241,7 +268,9 @@ pub fn verify_endpoints(change: &InstanceChange, monitor: &MonitorConfig) -> Res
         let loopback = host.eq_ignore_ascii_case("localhost").then_some(IpAddr::V4(Ipv4Addr::LOCALHOST));
         let address = host.trim_matches(['[', ']']).parse().ok().or(loopback);
         if !address.map_or_else(|| monitor.is_enabled(), |address| monitor.allows(address, Some(port))) {
-            return Err(SharedPortError::NotAllowed(check.id.to_string(), format!("{host}:{port}")).into());
+            let is_loopback = address.is_some_and(|address| address.is_loopback());
+            let error = if is_loopback { SharedPortError::Loopback } else { SharedPortError::NotAllowed };
+            return Err(error(check.id.to_string(), format!("{host}:{port}")).into());
         }
     }
     Ok(())

@@ -96,8 +96,8 @@ pub fn serve_shared<'a, H: Host>(host: &'a H, call: &'a Call) -> BoxFuture<'a, (
 async fn rewrite_and_serve<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static Route>) {
     let Found::Route(route, _) = routes::find(host.facts(), call) else { return serve(host, call).await };
     let rewritten = match http::shared::rewrite(route, call) {
-        Ok(Some(rewritten)) => rewritten,
-        Ok(None) => return serve(host, call).await,
+        Ok(Some(rewritten)) if route.has(Property::Registration) => rewritten,
+        Ok(rewritten) => return serve(host, rewritten.as_ref().unwrap_or(call)).await,
         Err(reply) => return (reply, Some(route)),
     };
     let request = match routes::find(host.facts(), &rewritten) {

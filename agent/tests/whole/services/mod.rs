@@ -11,3 +11,4 @@ mod monitors;
 mod prepared;
 mod service_settings;
 mod shared_port;
+mod shared_port_parity;

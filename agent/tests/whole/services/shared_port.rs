@@ -225,3 +225,34 @@ async fn a_development_agent_needs_only_the_port_which_takes_many_connections() 
     assert_eq!(request.body(body.to_string()).send().await.unwrap().status(), 200);
     served(agent.ip, &[1]).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_session_follows_its_instances_check_and_outlives_any_server() {
+    let mut registry = Registry::new(3).await;
+    let locker = registry.secure.token("locks", r#"session "lictor-shared" { policy = "write" }"#).await;
+    registry.put("agent/service/register", registry.web(1, json!({"TTL": "1h", "Status": "passing"}))).await;
+    for checks in
+        [json!({"Checks": ["serfHealth", "service:web-1"]}), json!({"ServiceChecks": [{"ID": "service:web-1"}]})]
+    {
+        let (status, text) = registry.send(&locker, "PUT", "session/create", checks).await;
+        assert_eq!(status, 200, "{text}");
+    }
+    let count = async |registry: &Registry| Some(registry.get("session/node/lictor-shared").await.as_array()?.len());
+
+    registry.secure.servers[1].kill();
+    until("both sessions", async || count(&registry).await.filter(|count| *count == 2)).await;
+    registry.put("agent/check/fail/service:web-1", Value::Null).await;
+    until("their end", async || count(&registry).await.filter(|count| *count == 0)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_check_that_no_monitor_may_run_loses_its_initial_status() {
+    let registry = Registry::new(1).await;
+    let check = json!({"TCP": "localhost.:80", "Interval": "1s", "Status": "passing"});
+    registry.put("agent/service/register", registry.web(1, check)).await;
+    let check = async || registry.get("health/checks/web").await[0].take();
+    until("its failure", async || {
+        Some(check().await).filter(|check| check["Status"] == "critical" && check["Output"] != "")
+    })
+    .await;
+}

@@ -1,0 +1,193 @@
+//! Applies registrations to the shared node as an agent would, and removes the dead instances whose place they take.
+//!
+//! The catalog's rows change after a registration, so a table has what the application has last defined.
+
+use super::apply::Change;
+use super::{Refusal, Store, Watch};
+use crate::command::Register;
+use crate::model::{Check, CheckId, Node, Service, Status, folded};
+use crate::shared_node::{CheckReplacement, SHARED_NODE, SharedNodeRefusal, is_shared_node};
+use imbl::OrdMap;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// A program listens before it registers, so the check of its predecessor can pass again for this long before that.
+const START_MS_MAX: u64 = 30_000;
+
+/// By the instance's folded ID. An instance from a backup or an earlier feature level has none.
+pub(super) type SharedDefinitions = OrdMap<Arc<str>, Arc<SharedDefinition>>;
+
+#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SharedDefinition {
+    /// Another program may have changed those of the row.
+    tags: Vec<String>,
+    /// The folded IDs of its checks, without the separately registered ones.
+    checks: BTreeSet<Arc<str>>,
+    /// The last failure that the application has outlived by registering again, in ms since 1970.
+    survived_ms: Option<u64>,
+}
+
+impl Store {
+    pub(super) fn define_instance(
+        &mut self,
+        mut instance: Service,
+        checks: &[Check],
+        replacement: CheckReplacement,
+        change: &mut Change,
+    ) -> Result<(), Refusal> {
+        self.admit_instance(&instance).map_err(Refusal::SharedNode)?;
+        let mut predecessors = self.holders_of_check_ids(&instance, checks)?;
+        predecessors.extend(self.predecessors_at_address(&instance));
+
+        let id = instance.id.folded();
+        let old = self.shared_definitions.get(&id).cloned();
+        let replaced = self.replaced_checks(&instance, checks, replacement);
+        let tags = instance.tags.clone();
+        if let Some(row) = self.service(SHARED_NODE, &id)
+            && instance.enable_tag_override
+            && old
+                .as_ref()
+                .is_none_or(|old| old.tags == tags && !replaced.iter().any(|check| old.checks.contains(check)))
+            && self.is_repetition(row, &instance, checks)
+        {
+            instance.tags.clone_from(&row.tags);
+        }
+
+        for check in &replaced {
+            self.remove_check(SHARED_NODE, check, change);
+        }
+        for predecessor in &predecessors {
+            self.remove_service(SHARED_NODE, predecessor, change);
+        }
+        self.put_checks(Some(instance), checks, change)?;
+
+        let kept = old.iter().flat_map(|old| &old.checks).filter(|check| self.check(SHARED_NODE, check).is_some());
+        let checks = kept.cloned().chain(checks.iter().map(|check| check.id.folded())).collect();
+        let survived_ms = self.last_failure_ms(&id).or_else(|| old?.survived_ms);
+        let definition = SharedDefinition { tags, checks, survived_ms };
+        self.put_definition(id, definition, change);
+        Ok(())
+    }
+
+    /// A check that is registered by itself.
+    pub(super) fn define_check(
+        &mut self,
+        instance: &Service,
+        check: &Check,
+        change: &mut Change,
+    ) -> Result<(), Refusal> {
+        let checks = std::slice::from_ref(check);
+        for holder in self.holders_of_check_ids(instance, checks)? {
+            self.remove_service(SHARED_NODE, &holder, change);
+        }
+        self.put_checks(None, checks, change)?;
+
+        let id = instance.id.folded();
+        if let Some(old) = self.shared_definitions.get(&id) {
+            let checks = old.checks.iter().filter(|id| **id != check.id.folded()).cloned().collect();
+            self.put_definition(id, SharedDefinition { tags: old.tags.clone(), checks, ..**old }, change);
+        }
+        Ok(())
+    }
+
+    fn put_definition(&mut self, id: Arc<str>, definition: SharedDefinition, change: &mut Change) {
+        if self.shared_definitions.get(&id).is_none_or(|old| **old != definition) {
+            self.shared_definitions.insert(id, Arc::new(definition));
+            // The leader writes only what touches a watch.
+            change.touch(Watch::Node(SHARED_NODE.into()));
+        }
+    }
+
+    /// A check keeps its status, whatever its new definition says. The output was that of another test.
+    fn put_checks(&mut self, service: Option<Service>, checks: &[Check], change: &mut Change) -> Result<(), Refusal> {
+        let with_status = |check: &Check| match self.check(SHARED_NODE, &check.id) {
+            Some(old) if old.plain_definition() == check.plain_definition() => check.with_result_of(old),
+            Some(old) if old.has_private_definition() => Check { status: old.status, ..check.clone() },
+            _ => check.clone(),
+        };
+        let checks = checks.iter().map(with_status).collect();
+        self.register_unprotected(&Register { node: Node::shared(), skip_node_update: true, service, checks }, change)
+    }
+
+    /// The folded IDs of the checks that a registration removes. At another address, only the maintenance stays.
+    fn replaced_checks(&self, instance: &Service, checks: &[Check], replacement: CheckReplacement) -> Vec<Arc<str>> {
+        let has_moved = self.service(SHARED_NODE, &instance.id).is_some_and(|row| row.address != instance.address);
+        let definition = self.shared_definitions.get(&instance.id.folded());
+        let listed = BTreeSet::from_iter(checks.iter().map(|check| check.id.folded()));
+
+        let is_replaced = |check: &&Arc<Check>| {
+            if has_moved {
+                return check.id != CheckId::maintenance_of(&check.service_id);
+            }
+            let id = check.id.folded();
+            let is_embedded = definition.is_some_and(|definition| definition.checks.contains(&id));
+            check.has_private_definition()
+                && !listed.contains(&id)
+                && replacement.removes(is_embedded, !checks.is_empty())
+        };
+        self.shared_checks(&instance.id).iter().filter(is_replaced).map(|check| check.id.folded()).collect()
+    }
+
+    /// Whether a registration changes nothing but perhaps the tags.
+    fn is_repetition(&self, row: &Service, instance: &Service, checks: &[Check]) -> bool {
+        let Service { node, tags, create_index, modify_index, .. } = row.clone();
+        let is_stored = |check: &Check| {
+            self.check(SHARED_NODE, &check.id).is_some_and(|old| {
+                (&old.name, &old.notes, old.plain_definition()) == (&check.name, &check.notes, check.plain_definition())
+            })
+        };
+        *row == Service { node, tags, create_index, modify_index, ..instance.clone() } && checks.iter().all(is_stored)
+    }
+
+    /// The folded IDs of the other instances that have these checks. Only a failed one of the same service gives way.
+    fn holders_of_check_ids(&self, instance: &Service, checks: &[Check]) -> Result<Vec<Arc<str>>, Refusal> {
+        let mut holders = Vec::new();
+        for old in checks.iter().filter_map(|check| self.check(SHARED_NODE, &check.id)) {
+            let holder = old.service_id.folded();
+            if holder == instance.id.folded() {
+                continue;
+            }
+            if old.service_name != instance.name || !self.has_failed_check(&holder) {
+                return Err(Refusal::SharedNode(SharedNodeRefusal::CheckOfOtherInstance(old.id.to_string())));
+            }
+            holders.push(holder);
+        }
+        Ok(holders)
+    }
+
+    /// The folded IDs of the dead instances at the address that this one takes. Their checks would pass again.
+    fn predecessors_at_address(&self, instance: &Service) -> Vec<Arc<str>> {
+        let Ok(address) = instance.address.parse() else { return Vec::new() };
+        let is_there = |other: &&Arc<Service>| is_shared_node(&other.node) && other.port == instance.port;
+        let neighbours =
+            Vec::from_iter(self.services.at_address(address).filter(is_there).map(|other| other.id.folded()));
+        if instance.port == 0 || neighbours.contains(&instance.id.folded()) {
+            return Vec::new();
+        }
+
+        let is_dead = |id: &Arc<str>| {
+            let failure_ms = self.last_failure_ms(id);
+            failure_ms.is_some() && failure_ms != self.shared_definitions.get(id).and_then(|known| known.survived_ms)
+        };
+        neighbours.into_iter().filter(is_dead).collect()
+    }
+
+    /// When an instance that had passed has failed, if it still fails or has only just recovered.
+    fn last_failure_ms(&self, id: &str) -> Option<u64> {
+        let now_ms = self.clock().saturating_add(self.time_ms);
+        let failure_ms = |check: &Arc<Check>| {
+            let history = self.history.of(SHARED_NODE, &folded(&check.id));
+            let at = history.iter().rposition(|change| change.status == Status::Critical)?;
+            // A heartbeat shows that the application itself runs, whereas any program at its address passes a test.
+            let is_current = history
+                .get(at + 1)
+                .is_none_or(|recovery| check.ttl().is_none() && now_ms.saturating_sub(recovery.unix_ms) < START_MS_MAX);
+            // An initial status is no result of a test.
+            let mut results = history[..at].iter().skip(usize::from(check.ttl().is_none()));
+            let has_passed = results.any(|change| change.status != Status::Critical);
+            (is_current && has_passed).then_some(history[at].unix_ms)
+        };
+        self.shared_checks(id).iter().filter(|check| check.has_private_definition()).filter_map(failure_ms).max()
+    }
+}
