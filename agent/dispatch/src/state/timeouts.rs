@@ -34,6 +34,8 @@ pub(crate) struct Timeouts {
     observed: Instant,
     /// The end of the last gap in the observations.
     resumed: Instant,
+    /// When the last heartbeat of any instance has arrived.
+    heard: Option<Instant>,
     /// By folded check ID, as the following.
     ttls: BTreeMap<Arc<str>, Ttl>,
     queue: BTreeSet<(Instant, Arc<str>)>,
@@ -150,6 +152,7 @@ impl Timeouts {
         let key = id.folded();
         let Some(ttl) = self.ttls.get_mut(&key) else { return true };
         ttl.heard = Some(now);
+        self.heard = Some(now);
         let is_output_due = ttl.check.output.is_empty() || now.since(ttl.written) >= OUTPUT_INTERVAL;
         let needs_write = ttl.check.status != status || (ttl.check.output != output && is_output_due);
         let deadline = now + ttl.span;
@@ -229,7 +232,7 @@ impl Timeouts {
     }
 
     /// When an instance of the service was last known to be well by its own checks. Only one with heartbeats shows that
-    /// these arrive.
+    /// these arrive. A service that may be empty needs no instance of its own for that.
     fn last_success(&self, store: &Store, service: &str, by_heartbeat: bool, now: Instant) -> Option<Instant> {
         let of_check = |check: &Arc<Check>| match self.ttls.get(&*folded(&check.id)) {
             _ if check.status == Status::Critical => None,
@@ -241,7 +244,12 @@ impl Timeouts {
             let is_witness = !by_heartbeat || checks.clone().any(|check| check.ttl().is_some());
             if is_witness { checks.map(of_check).min().flatten() } else { None }
         };
-        store.shared_instances(service).filter_map(of_instance).max()
+
+        if !store.is_optional(service) {
+            return store.shared_instances(service).filter_map(of_instance).max();
+        }
+        let passes_tests = |instance| of_instance(instance) == Some(now);
+        if !by_heartbeat && store.services_of(SHARED_NODE).any(passes_tests) { Some(now) } else { self.heard }
     }
 }
 

@@ -7,6 +7,8 @@ use lictor_catalog::health::{EXTRA_HEADER, Test, is_mysql_url};
 use lictor_catalog::model::{CheckDefinition, ServiceId};
 use serde_json::{Map, Value};
 
+const THRESHOLDS: &str = "Thresholds";
+
 /// The first kind that a definition names. It is never a script.
 pub fn kind(definition: &CheckDefinition) -> Result<Kind, InvalidProtocol> {
     let extra = definition.extra();
@@ -59,6 +61,10 @@ pub fn definition(spec: &CheckSpec) -> Result<CheckDefinition, Unsupported> {
     };
     let mut extra = Map::new();
     describe(spec.kind.clone(), &mut definition, &mut extra)?;
+    let thresholds = [spec.success_before_passing, spec.failures_before_warning, spec.failures_before_critical];
+    if thresholds != [0; 3] && !matches!(spec.kind, Kind::Ttl(_)) {
+        extra.insert(THRESHOLDS.to_owned(), thresholds.into());
+    }
     definition.set_extra(extra);
     if !matches!(spec.kind, Kind::Ttl(_)) {
         kind(&definition)?.validate_protocol()?;
@@ -104,6 +110,11 @@ fn describe(kind: Kind, definition: &mut CheckDefinition, extra: &mut Map<String
     definition.tls_server_name = tls.server_name;
     definition.tls_skip_verify = tls.skip_verify;
     Ok(())
+}
+
+/// The thresholds for passing, warning and critical, if the definition has any.
+pub fn thresholds(definition: &CheckDefinition) -> Option<[u32; 3]> {
+    serde_json::from_value(definition.extra().remove(THRESHOLDS)?).ok()
 }
 
 /// Without thresholds. `name` is `NODE/CHECK`. The error is why monitors do not run it.

@@ -4,6 +4,7 @@ use lictor_api::rpc::monitor::Finding;
 use lictor_base::time::Instant;
 use lictor_catalog::health::{Contact, Decision, Target, Test};
 use lictor_catalog::model::SERF_HEALTH;
+use lictor_catalog::shared_node::is_shared_node;
 use lictor_catalog::{Status, Store};
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -148,6 +149,15 @@ impl Poll {
         let limit = self.target.deregister_after().filter(|_| recorded == Some(Status::Critical));
         if limit.is_some() && store.protects_subject_of(check) {
             self.protected = Some(now);
+        }
+        // A check of the shared port that has never run must neither keep its initial status nor hold its ID.
+        if let Some((refusal, true)) = self.problem(now)
+            && is_shared_node(&check.node)
+            && matches!(self.target.test(), Test::Check(_))
+            && check.output.is_empty()
+            && !awaits_monitors
+        {
+            return Some(Decision::Status(Status::Critical, refusal.to_owned()));
         }
         // A monitor whose look-up fails might refuse the address too.
         let may_refuse = self.ballots.iter().any(|ballot| ballot.refusal().is_some())

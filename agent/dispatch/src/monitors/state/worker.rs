@@ -78,11 +78,14 @@ impl Worker {
             self.requested.remove(&target);
             match monitored::spec(&name, &test) {
                 Ok(mut spec) => {
-                    let (passing, critical) =
-                        if matches!(test, Test::Connect(..)) { (0, 0) } else { config.thresholds() };
-                    spec.success_before_passing = passing + 1;
-                    spec.failures_before_warning = critical + 1;
-                    spec.failures_before_critical = critical + 1;
+                    let (passing, critical) = config.thresholds();
+                    let configured = [passing + 1, critical + 1, critical + 1];
+                    [spec.success_before_passing, spec.failures_before_warning, spec.failures_before_critical] =
+                        match &test {
+                            Test::Connect(..) => [1; 3],
+                            Test::Check(definition) => monitored::thresholds(definition).unwrap_or(configured),
+                            Test::Ping(_) | Test::Reports => configured,
+                        };
                     self.checks.begin(service, now, &target.to_string().into(), Arc::new(spec), None);
                     self.checks.continue_from(&target.to_string(), status.unwrap_or(Status::Passing));
                 }

@@ -131,3 +131,21 @@ fn an_instance_without_heartbeats_is_no_evidence_that_they_arrive() {
     assert_eq!(leader.run(600, &[]), [Status::Critical, Status::Critical, Status::Passing]);
     assert_eq!(leader.run(120, &["a"]), [Status::Passing; 2]);
 }
+
+#[test]
+fn another_service_is_a_witness_only_for_one_that_may_be_empty() {
+    for (meta, remaining) in [(serde_json::json!({}), 2), (serde_json::json!({"lictor-min-available": "0"}), 1)] {
+        let mut leader = Leader::new();
+        let entry = serde_json::json!({"Kind": "service-defaults", "Name": "job", "Meta": meta});
+        let entry = Arc::new(lictor_catalog::mesh::ConfigEntry::decode(&entry).unwrap());
+        leader.apply(Command::Mesh(lictor_catalog::MeshCommand::Put { entry, cas: None }));
+        let check = Check::clone(leader.view.store.check(SHARED_NODE, "b").unwrap());
+        leader.change(InstanceChange::Deregister("b".into()));
+        let instance = Box::new(Service { id: "b".into(), ..Service::default() });
+        let change = InstanceChange::Register { instance, checks: vec![check], replaces_checks: false };
+        leader.apply(Command::SharedNode(SharedNodeCommand::Change("job".into(), change)));
+
+        assert_eq!(leader.run(300, &[]).len(), 2, "an outage removes nothing");
+        assert_eq!(leader.run(100, &["a"]).len(), remaining);
+    }
+}
