@@ -1,5 +1,5 @@
 //! Applications without an agent. They register at the shared port of any server, as through a load balancer, and send
-//! heartbeats. During the random faults they also die, and are replaced.
+//! heartbeats. During the random faults they also die, and are replaced, often at the same address.
 
 use super::client::call;
 use super::production::Token;
@@ -11,6 +11,7 @@ use lictor_catalog::shared_node::SHARED_NODE;
 use lictor_catalog::{Service, Status, Store};
 use lictor_dispatch::dispatch;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex};
 
 pub(super) const SERVICE: &str = "direct";
@@ -23,14 +24,15 @@ const COUNT: usize = 3;
 
 /// A request whose response has not been seen yet.
 struct Request {
-    port: u16,
+    id: String,
     is_heartbeat: bool,
     begun: u64,
     status: Arc<Mutex<Option<u16>>>,
 }
 
 struct Application {
-    /// The port identifies the instance, since all instances have the same address.
+    id: String,
+    /// No other running application has it, since all have the same address.
     port: u16,
     is_registered: bool,
     next_step: u64,
@@ -38,7 +40,7 @@ struct Application {
 
 /// A heartbeat that got 200.
 pub(super) struct Heartbeat {
-    pub(super) port: u16,
+    pub(super) id: String,
     pub(super) begun: u64,
     pub(super) acknowledged: u64,
 }
@@ -48,13 +50,9 @@ pub(super) struct Applications {
     requests: Vec<Request>,
     pub(super) heartbeats: Vec<Heartbeat>,
     pub(super) are_replaced: bool,
-    last_port: u16,
+    started: u16,
     next_server: usize,
     rng: Rng,
-}
-
-fn id(port: u16) -> String {
-    format!("{SERVICE}-{port}")
 }
 
 /// The instances on the shared node, each with the status of its check.
@@ -70,7 +68,7 @@ impl Applications {
             requests: Vec::new(),
             heartbeats: Vec::new(),
             are_replaced: true,
-            last_port: 0,
+            started: 0,
             next_server: 0,
             rng: Rng::new(seed ^ 0x5a4e_d0c7),
         }
@@ -83,45 +81,52 @@ impl Applications {
 
     /// The IDs of the instances whose status in the catalog is not the true one.
     pub(super) fn differences(&self, store: &Store) -> Vec<String> {
-        let served = Vec::from_iter(
-            in_catalog(store).filter(|(_, status)| *status != Status::Critical).map(|(instance, _)| instance.port),
-        );
-        let missing = self.ports().filter(|port| !served.contains(port));
-        missing.chain(served.iter().copied().filter(|port| self.ports().all(|live| live != *port))).map(id).collect()
+        let served = in_catalog(store).filter(|(_, status)| *status != Status::Critical);
+        let served = BTreeSet::from_iter(served.map(|(instance, _)| instance.id.to_string()));
+        let running = BTreeSet::from_iter(self.running.iter().map(|application| application.id.clone()));
+        served.symmetric_difference(&running).cloned().collect()
     }
 
     fn step(&mut self, world: &mut World) {
         self.take_responses(world.now);
         while self.running.len() < COUNT {
-            self.last_port += 1;
+            self.started += 1;
+            let earlier = u16::try_from(1 + self.rng.below(2 * u64::from(self.started))).unwrap_or(u16::MAX);
+            let is_free = earlier < self.started && self.ports().all(|port| port != earlier);
+            let port = if is_free { earlier } else { self.started };
             let next_step = world.now + self.rng.below(INTERVAL);
-            self.running.push(Application { port: self.last_port, is_registered: false, next_step });
+            self.running.push(Application {
+                id: format!("{SERVICE}-{}", self.started),
+                port,
+                is_registered: false,
+                next_step,
+            });
         }
         let Some(position) = self.running.iter().position(|application| application.next_step <= world.now) else {
             return;
         };
         self.running[position].next_step = world.now + INTERVAL;
         let Application { port, is_registered, .. } = self.running[position];
-        let id = id(port);
+        let id = self.running[position].id.clone();
         match self.rng.below(40) {
             choice @ (0 | 1) if self.are_replaced => {
                 self.running.remove(position);
                 if choice == 0 {
-                    self.send(world, port, &format!("service/deregister/{id}"), "");
+                    self.send(world, &id, &format!("service/deregister/{id}"), "");
                 }
             }
             choice if choice == 2 || !is_registered => {
                 let address = std::net::Ipv4Addr::from(ADDRESS);
                 let check = json!({"TTL": TTL});
                 let body = json!({"Name": SERVICE, "ID": id, "Address": address, "Port": port, "Check": check});
-                self.send(world, port, "service/register", &body.to_string());
+                self.send(world, &id, "service/register", &body.to_string());
             }
-            _ => self.send(world, port, &format!("check/pass/service:{id}"), ""),
+            _ => self.send(world, &id, &format!("check/pass/service:{id}"), ""),
         }
     }
 
     /// Sends a request to the next server that runs.
-    fn send(&mut self, world: &mut World, port: u16, path: &str, body: &str) {
+    fn send(&mut self, world: &mut World, id: &str, path: &str, body: &str) {
         let is_up = |node: &usize| world.nodes[*node].server && world.is_awake(&world.nodes[*node]);
         let servers = Vec::from_iter((0..world.nodes.len()).filter(is_up));
         self.next_server += 1;
@@ -130,7 +135,7 @@ impl Applications {
         let request = Call { token, ..call(Method::Put, &format!("/v1/agent/{path}"), body) };
         let status = Arc::default();
         let is_heartbeat = path.starts_with("check/");
-        self.requests.push(Request { port, is_heartbeat, begun: world.now, status: Arc::clone(&status) });
+        self.requests.push(Request { id: id.to_owned(), is_heartbeat, begun: world.now, status: Arc::clone(&status) });
         world.spawn_own(server, async move |host| {
             let (reply, _) = dispatch::serve_shared(&*host, &request).await;
             *lock(&status) = Some(reply.status);
@@ -140,12 +145,12 @@ impl Applications {
     /// An application registers again after 404, which follows a restore.
     fn take_responses(&mut self, now: u64) {
         for request in self.requests.extract_if(.., |request| Arc::strong_count(&request.status) == 1) {
-            let Request { port, is_heartbeat, begun, status } = request;
+            let Request { id, is_heartbeat, begun, status } = request;
             let status = *lock(&status);
             if is_heartbeat && status == Some(200) {
-                self.heartbeats.push(Heartbeat { port, begun, acknowledged: now });
+                self.heartbeats.push(Heartbeat { id: id.clone(), begun, acknowledged: now });
             }
-            if let Some(application) = self.running.iter_mut().find(|application| application.port == port) {
+            if let Some(application) = self.running.iter_mut().find(|application| application.id == id) {
                 application.is_registered = status == Some(200) || (application.is_registered && status != Some(404));
             }
         }

@@ -15,11 +15,12 @@ pub(super) fn check(sim: &Simulation) -> Result<(), String> {
     let discovery = &sim.world.discovery;
     let Some(applications) = &discovery.applications else { return Ok(()) };
     for ((_, before), (published, after)) in discovery.states.values().zip(discovery.states.values().skip(1)) {
-        let was_passing = |port| in_catalog(before).any(|(old, status)| old.port == port && status == Status::Passing);
+        let was_passing =
+            |id: &str| in_catalog(before).any(|(old, status)| *old.id == *id && status == Status::Passing);
         let expired =
-            in_catalog(after).filter(|(instance, status)| *status == Status::Critical && was_passing(instance.port));
+            in_catalog(after).filter(|(instance, status)| *status == Status::Critical && was_passing(&instance.id));
         for (instance, _) in expired.filter(|_| before.last_restore() == after.last_restore()) {
-            let own = applications.heartbeats.iter().filter(|heartbeat| heartbeat.port == instance.port);
+            let own = applications.heartbeats.iter().filter(|heartbeat| *heartbeat.id == *instance.id);
             let last =
                 own.filter(|heartbeat| heartbeat.acknowledged < *published).map(|heartbeat| heartbeat.begun).max();
             if let Some(last) = last.filter(|last| *published < last + TTL_MIN) {
