@@ -1,9 +1,11 @@
-//! Finds the instances that a load balancer has registered at the ordinary ports of several servers.
+//! Finds the instances that a load balancer has registered at the ordinary ports of several servers, and those that a
+//! program has left behind at the shared port.
 
 use super::report::{Finding, Report};
 use crate::cli::client::{self, Client, ClientError};
 use lictor_base::list::short_list;
 use lictor_catalog::model::SERVERS_SERVICE;
+use lictor_catalog::shared_node::SHARED_NODE;
 use lictor_client::rows::{HealthEntry, Service};
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -30,6 +32,34 @@ pub(super) fn examine(client: &Client, service: Option<&str>, report: &mut Repor
         Ok(finding) => report.findings.extend(finding),
         Err(error) => report.unexamined(format!("The instances on the servers' nodes: {error}")),
     }
+    match find_restarted(client, service) {
+        Ok(finding) => report.findings.extend(finding),
+        Err(error) => report.unexamined(format!("The instances of the shared port: {error}")),
+    }
+}
+
+fn instances_on(client: &Client, node: &str, service: Option<&str>) -> Result<Vec<Service>, ClientError> {
+    let path = format!("/v1/catalog/node-services/{}", client::escape(node));
+    let node: Option<NodeServices> = client.get(&path, &[("stale", String::new())])?;
+    let mut instances = node.and_then(|node| node.services).unwrap_or_default();
+    instances.retain(|instance| service.is_none_or(|name| name.eq_ignore_ascii_case(&instance.name)));
+    Ok(instances)
+}
+
+/// A program that restarts faster than its check fails leaves an instance that passes for ever.
+fn find_restarted(client: &Client, service: Option<&str>) -> Result<Option<Finding>, ClientError> {
+    let mut copies = BTreeMap::<_, usize>::new();
+    for instance in instances_on(client, SHARED_NODE, service)?.into_iter().filter(|instance| instance.port != 0) {
+        *copies.entry((instance.name, instance.address, instance.port, instance.tags)).or_default() += 1;
+    }
+
+    let describe =
+        |((name, address, port, _), count)| format!("{name} has {count} instances at {address}, port {port}");
+    let duplicates = Vec::from_iter(copies.into_iter().filter(|(_, count)| *count > 1).map(describe));
+    let remedy = "Their program gets more than its share of the traffic. Give it the same ID at each start, and deregister the others.";
+    Ok((!duplicates.is_empty()).then(|| {
+        Finding::warning("duplicate-instances", "Registered under several IDs", short_list(duplicates.iter()), remedy)
+    }))
 }
 
 fn find(client: &Client, service: Option<&str>) -> Result<Option<Finding>, ClientError> {
@@ -37,12 +67,8 @@ fn find(client: &Client, service: Option<&str>) -> Result<Option<Finding>, Clien
     let servers: Vec<HealthEntry> = client.get(&format!("/v1/health/service/{SERVERS_SERVICE}"), &query)?;
     let mut copies = BTreeMap::<_, usize>::new();
     for server in servers {
-        let path = format!("/v1/catalog/node-services/{}", client::escape(&server.node.name));
-        let node: Option<NodeServices> = client.get(&path, &[("stale", String::new())])?;
-        for instance in node.and_then(|node| node.services).into_iter().flatten().filter(is_elsewhere) {
-            if service.is_none_or(|name| name.eq_ignore_ascii_case(&instance.name)) {
-                *copies.entry((instance.id, instance.address, instance.port)).or_default() += 1;
-            }
+        for instance in instances_on(client, &server.node.name, service)?.into_iter().filter(is_elsewhere) {
+            *copies.entry((instance.id, instance.address, instance.port)).or_default() += 1;
         }
     }
     let describe = |((id, address, _), count)| format!("{id} at {address} is on {count} servers");

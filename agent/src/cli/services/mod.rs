@@ -15,7 +15,12 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<(Vec<(String, Value)>, String), 
     let mut all = Vec::new();
     let mut warnings = Vec::new();
     for path in paths {
-        all.extend(config::services(path, &mut warnings)?);
+        let services = config::services(path, &mut warnings)?;
+        if services.is_empty() {
+            let remedy = "it needs a block service, and its lines must end with LF or CRLF";
+            return Err(CommandError::Usage(format!("{} defines no service: {remedy}", path.display())));
+        }
+        all.extend(services);
     }
     Ok((all, warnings.into_iter().map(|warning| warning + "\n").collect()))
 }
