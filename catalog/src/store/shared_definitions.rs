@@ -3,13 +3,14 @@
 //! The catalog's rows change after a registration, so a table has what the application has last defined.
 
 use super::apply::Change;
-use super::{Refusal, Store, Watch};
+use super::{Refusal, Store, Watch, mix};
 use crate::command::Register;
+
 use crate::model::{Check, CheckId, Node, Service, Status, folded};
 use crate::shared_node::{CheckReplacement, SHARED_NODE, SharedNodeRefusal, is_shared_node};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// A program listens before it registers, so the check of its predecessor can pass again for this long before that.
@@ -18,14 +19,44 @@ const START_MS_MAX: u64 = 30_000;
 /// By the instance's folded ID. An instance from a backup or an earlier feature level has none.
 pub(super) type SharedDefinitions = OrdMap<Arc<str>, Arc<SharedDefinition>>;
 
-#[derive(Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SharedDefinition {
-    /// Another program may have changed those of the row.
-    tags: Vec<String>,
-    /// The folded IDs of its checks, without the separately registered ones.
-    checks: BTreeSet<Arc<str>>,
+    /// Of the instance as it was registered.
+    digest: u64,
+    /// By folded ID.
+    checks: BTreeMap<Arc<str>, DefinedCheck>,
     /// The last failure that the application has outlived by registering again, in ms since 1970.
     survived_ms: Option<u64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct DefinedCheck {
+    digest: u64,
+    /// False if it was registered separately.
+    is_embedded: bool,
+}
+
+fn digest(definition: &impl Serialize) -> u64 {
+    postcard::to_extend(definition, Vec::new()).into_iter().flatten().map(u64::from).fold(0, mix)
+}
+
+impl SharedDefinition {
+    fn is_embedded(&self, check: &str) -> bool {
+        self.checks.get(check).is_some_and(|check| check.is_embedded)
+    }
+
+    fn add_check(&mut self, check: &Check, is_embedded: bool) {
+        self.checks.insert(check.id.folded(), DefinedCheck { digest: digest(check), is_embedded });
+    }
+
+    /// Whether a registration, which removes the `replaced` checks, changes nothing of it.
+    fn is_repeated_by(&self, instance: &Service, checks: &[Check], replaced: &[Arc<str>]) -> bool {
+        let is_known =
+            |check: &Check| self.checks.get(&check.id.folded()).is_some_and(|old| old.digest == digest(check));
+        self.digest == digest(instance)
+            && checks.iter().all(is_known)
+            && !replaced.iter().any(|check| self.is_embedded(check))
+    }
 }
 
 impl Store {
@@ -41,15 +72,12 @@ impl Store {
         predecessors.extend(self.predecessors_at_address(&instance));
 
         let id = instance.id.folded();
-        let old = self.shared_definitions.get(&id).cloned();
+        let old = self.definition_of(&id);
         let replaced = self.replaced_checks(&instance, checks, replacement);
-        let tags = instance.tags.clone();
-        if let Some(row) = self.service(SHARED_NODE, &id)
+        let defined = digest(&instance);
+        if let Some(row) = self.service(SHARED_NODE, &id).filter(|row| row.address == instance.address)
             && instance.enable_tag_override
-            && old
-                .as_ref()
-                .is_none_or(|old| old.tags == tags && !replaced.iter().any(|check| old.checks.contains(check)))
-            && self.is_repetition(row, &instance, checks)
+            && old.as_ref().is_none_or(|old| old.is_repeated_by(&instance, checks, &replaced))
         {
             instance.tags.clone_from(&row.tags);
         }
@@ -62,10 +90,10 @@ impl Store {
         }
         self.put_checks(Some(instance), checks, change)?;
 
-        let kept = old.iter().flat_map(|old| &old.checks).filter(|check| self.check(SHARED_NODE, check).is_some());
-        let checks = kept.cloned().chain(checks.iter().map(|check| check.id.folded())).collect();
-        let survived_ms = self.last_failure_ms(&id).or_else(|| old?.survived_ms);
-        let definition = SharedDefinition { tags, checks, survived_ms };
+        let mut definition = self.definition_of(&id).unwrap_or_default();
+        definition.digest = defined;
+        definition.survived_ms = self.last_failure_ms(&id).or(definition.survived_ms);
+        checks.iter().for_each(|check| definition.add_check(check, true));
         self.put_definition(id, definition, change);
         Ok(())
     }
@@ -81,14 +109,23 @@ impl Store {
         for holder in self.holders_of_check_ids(instance, checks)? {
             self.remove_service(SHARED_NODE, &holder, change);
         }
-        self.put_checks(None, checks, change)?;
 
         let id = instance.id.folded();
-        if let Some(old) = self.shared_definitions.get(&id) {
-            let checks = old.checks.iter().filter(|id| **id != check.id.folded()).cloned().collect();
-            self.put_definition(id, SharedDefinition { tags: old.tags.clone(), checks, ..**old }, change);
+        self.put_checks(None, checks, change)?;
+        if let Some(mut definition) = self.definition_of(&id)
+            && check.has_private_definition()
+        {
+            definition.add_check(check, false);
+            self.put_definition(id, definition, change);
         }
         Ok(())
+    }
+
+    /// Without the checks that were removed since.
+    fn definition_of(&self, id: &str) -> Option<SharedDefinition> {
+        let mut definition = SharedDefinition::clone(self.shared_definitions.get(id)?);
+        definition.checks.retain(|check, _| self.check(SHARED_NODE, check).is_some());
+        Some(definition)
     }
 
     fn put_definition(&mut self, id: Arc<str>, definition: SharedDefinition, change: &mut Change) {
@@ -121,23 +158,12 @@ impl Store {
                 return check.id != CheckId::maintenance_of(&check.service_id);
             }
             let id = check.id.folded();
-            let is_embedded = definition.is_some_and(|definition| definition.checks.contains(&id));
+            let is_embedded = definition.is_some_and(|definition| definition.is_embedded(&id));
             check.has_private_definition()
                 && !listed.contains(&id)
                 && replacement.removes(is_embedded, !checks.is_empty())
         };
         self.shared_checks(&instance.id).iter().filter(is_replaced).map(|check| check.id.folded()).collect()
-    }
-
-    /// Whether a registration changes nothing but perhaps the tags.
-    fn is_repetition(&self, row: &Service, instance: &Service, checks: &[Check]) -> bool {
-        let Service { node, tags, create_index, modify_index, .. } = row.clone();
-        let is_stored = |check: &Check| {
-            self.check(SHARED_NODE, &check.id).is_some_and(|old| {
-                (&old.name, &old.notes, old.plain_definition()) == (&check.name, &check.notes, check.plain_definition())
-            })
-        };
-        *row == Service { node, tags, create_index, modify_index, ..instance.clone() } && checks.iter().all(is_stored)
     }
 
     /// The folded IDs of the other instances that have these checks. Only a failed one of the same service gives way.

@@ -139,7 +139,7 @@ async fn requests_that_cannot_work_are_refused_with_the_remedy() {
         (with("Kind", json!("mesh-gateway")), 400, "local agent"),
         (with("Connect", json!({"SidecarService": {}})), 400, "local agent"),
         (periodic("Args", json!(["true"])), 400, "only HTTP, TCP"),
-        (periodic("HTTP", json!("http://localhost:8500/")), 400, "monitor.allow"),
+        (periodic("HTTP", json!("http://localhost:8500/")), 400, "instance's address"),
         (periodic("TCP", json!("10.0.0.2:80")), 400, "monitor.allow"),
     ] {
         let response = registry.send(root, "PUT", "agent/service/register", body.clone()).await;

@@ -94,6 +94,8 @@ impl Pair {
             return;
         }
         instance["Tags"] = json!([tag]);
+        // A failover manager rarely repeats all fields.
+        instance["TaggedAddresses"].take();
         for side in &self.sides {
             let body = json!({"Node": side.node, "SkipNodeUpdate": true, "Service": instance});
             let url = format!("http://{}:8500/v1/catalog/register", side.agent.ip);
