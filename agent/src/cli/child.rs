@@ -99,16 +99,16 @@ pub(crate) struct Exit {
 
 /// Stops a program and all that it has started with this signal, or with SIGKILL once `grace` is over.
 pub(crate) async fn stop(process: &mut Process, first: Signal, grace: Duration) -> io::Result<ExitStatus> {
-    process.signal(first);
+    process.signal_all(first);
     // It may be suspended.
-    process.signal(Signal::SIGCONT);
+    process.signal_all(Signal::SIGCONT);
 
     let end = async {
         let _ = process.wait().await;
         process.wait_for_all().await;
     };
     if tokio::time::timeout(grace, end).await.is_err() {
-        process.signal(Signal::SIGKILL);
+        process.signal_all(Signal::SIGKILL);
     }
     process.wait().await
 }

@@ -21,6 +21,10 @@ use std::time::Duration;
 /// Time between SIGTERM and SIGKILL. It is shorter than the lock's delay (15 s), which starts when the session ends,
 /// and so not before the program gets SIGTERM.
 const GRACE: Duration = Duration::from_secs(5);
+/// These outlast a restart of the agent. With [`GRACE`], they are still shorter than the lock's delay.
+const LOCK_RETRIES: u32 = 8;
+/// A semaphore has no such delay.
+const SEMAPHORE_RETRIES: u32 = 3;
 
 pub(crate) fn arguments(command: Command) -> Command {
     client::leader_options(
@@ -35,9 +39,8 @@ pub(crate) fn arguments(command: Command) -> Command {
                     .default_value("1"),
                 text("name", "NAME", "Name of the session; derived from the prefix if not given"),
                 switch("child-exit-code", "Exit with 2 if the program fails, instead of with its code"),
-                text("monitor-retry", "N", "How many failures in a row, a second apart, are tolerated before the lock counts as lost")
-                    .value_parser(value_parser!(i64))
-                    .default_value("3"),
+                text("monitor-retry", "N", "How many failures in a row, a second apart, are tolerated before the lock counts as lost [default: 8, or 3 with -n]")
+                    .value_parser(value_parser!(i64)),
                 switch("pass-stdin", "Pass standard input to the program"),
                 switch("shell", "Run the program through a shell; enabled by default"),
                 text("timeout", "DURATION", "Give up after waiting this long for the lock; never if not given")
@@ -79,7 +82,14 @@ impl Settings {
         if prefix.is_empty() || words.is_empty() {
             return Err(usage("Key prefix and child command must be specified"));
         }
-        let retries = number("monitor-retry").ok_or_else(|| usage("Number for 'monitor-retry' must be >= 0"))?;
+        let retries = match number("monitor-retry") {
+            Some(retries) => retries,
+            None if matches.contains_id("monitor-retry") => {
+                return Err(usage("Number for 'monitor-retry' must be >= 0"));
+            }
+            None if limit == 1 => LOCK_RETRIES,
+            None => SEMAPHORE_RETRIES,
+        };
         let name = matches.get_one::<String>("name").filter(|name| !name.is_empty()).cloned();
         // Others can read the session, and the program's arguments may be secret.
         let name = name.unwrap_or_else(|| format!("Consul lock at '{prefix}'"));
@@ -186,7 +196,7 @@ async fn hold_for(
                 other => running.signal(other),
             },
             // The terminal has also sent it to a program that reads from there.
-            _ = suspension.next() => running.signal(Signal::SIGCONT),
+            _ = suspension.next() => running.signal_all(Signal::SIGCONT),
             status = running.wait() => break status.map_err(failed("Error running handler"))?,
         }
     };

@@ -5,7 +5,7 @@ pub(crate) use tokio::net::unix::pipe::Receiver as OutputPipe;
 
 use super::{service_manager, watchdog};
 use nix::sys::signal::{Signal, kill, killpg};
-use nix::unistd::getpgid;
+use nix::unistd::{getpgid, getsid};
 use std::fs::File;
 use std::io::{self, PipeWriter};
 use std::os::fd::AsFd as _;
@@ -51,41 +51,46 @@ pub(crate) fn unlocked_stderr() -> io::Result<File> {
     Ok(File::from(io::stderr().as_fd().try_clone_to_owned()?))
 }
 
-/// A program and the processes that it starts.
-pub(super) enum ProcessSet {
-    /// The program leads this group.
-    Group(Pid),
-    /// The program shares its parent's group, since only the foreground group can read from a terminal.
-    Tree { group: Pid, members: Vec<Pid> },
+/// A program and the processes that it starts. Those that begin a session of their own are daemons, and are left out.
+pub(super) struct ProcessSet {
+    program: Pid,
+    /// False if it shares its parent's group, since only the foreground group can read from a terminal.
+    leads_group: bool,
+    session: Option<Pid>,
+    /// Programs such as `timeout` leave the group, so the processes are also found by their parents.
+    members: Vec<Pid>,
 }
 
 impl ProcessSet {
     pub(super) fn of(program: Pid) -> Self {
-        match getpgid(Some(program)) {
-            Ok(group) if group != program => Self::Tree { group, members: vec![program] },
-            _ => Self::Group(program),
-        }
+        let leads_group = !getpgid(Some(program)).is_ok_and(|group| group != program);
+        Self { program, leads_group, session: getsid(None).ok(), members: vec![program] }
     }
 
-    /// Returns whether any process was reached. Sending `None` only tests that, and records the processes of a tree, which
-    /// cannot be found once their parents have exited.
-    pub(super) fn signal(&mut self, signal: Option<Signal>) -> bool {
-        let (group, members) = match self {
-            Self::Group(leader) => return killpg(*leader, signal).is_ok(),
-            Self::Tree { group, members } => (*group, members),
-        };
-
-        let mut pending = std::mem::take(members);
+    /// Records the processes, which cannot be found once their parents have exited.
+    fn update(&mut self) {
+        let mut pending = std::mem::take(&mut self.members);
         while let Some(pid) = pending.pop() {
-            // A pid that is no longer in the group may have been reused by an unrelated process.
-            if getpgid(Some(pid)) == Ok(group) && !members.contains(&pid) {
-                members.push(pid);
+            // A pid in another session may also have been reused by an unrelated process.
+            let is_related =
+                getsid(Some(pid)).is_ok_and(|session| Some(session) == self.session || session == self.program);
+            if is_related && !self.members.contains(&pid) {
+                self.members.push(pid);
                 pending.extend(children(pid));
             }
         }
+    }
 
-        members.retain(|pid| self::signal(*pid, signal));
-        !members.is_empty()
+    /// Returns whether any process was reached. Sending `None` only tests that.
+    pub(super) fn signal(&mut self, signal: Option<Signal>) -> bool {
+        self.update();
+
+        // No process gets it twice, since a second signal can mean an order to abort.
+        let mut is_reached = false;
+        for pid in self.members.iter().filter(|pid| !self.leads_group || getpgid(Some(**pid)) != Ok(self.program)) {
+            is_reached |= self::signal(*pid, signal);
+        }
+        (self.leads_group && killpg(self.program, signal).is_ok()) || is_reached
     }
 }
 
@@ -99,7 +104,6 @@ fn children(pid: Pid) -> Vec<Pid> {
 /// A child, with the processes that it starts.
 pub struct Process {
     child: Child,
-    pid: Pid,
     processes: ProcessSet,
     watchdog: Option<Child>,
 }
@@ -112,13 +116,13 @@ impl Process {
 
         let child = command.spawn()?;
         let pid = pid(&child).ok_or(io::ErrorKind::NotFound)?;
-        let processes = if has_own_group { ProcessSet::Group(pid) } else { ProcessSet::of(pid) };
-        Ok(Self { child, pid, processes, watchdog: None })
+        let processes = ProcessSet { leads_group: has_own_group, ..ProcessSet::of(pid) };
+        Ok(Self { child, processes, watchdog: None })
     }
 
     /// Until this value is dropped, the processes end if this one is killed. They get SIGKILL after `grace`.
     pub fn start_watchdog(&mut self, grace: Duration) -> io::Result<()> {
-        self.watchdog = Some(watchdog::start(self.pid, grace)?);
+        self.watchdog = Some(watchdog::start(self.processes.program, grace)?);
         Ok(())
     }
 
@@ -135,17 +139,25 @@ impl Process {
         self.child.wait().await
     }
 
-    /// Processes that have ended meanwhile need no signal, so this cannot fail.
+    /// Signals the child's own group, or else the child. Processes that have ended need no signal, so this cannot fail.
     pub fn signal(&mut self, signal: Signal) {
-        self.processes.signal(Some(signal));
+        if self.processes.leads_group {
+            let _ = killpg(self.processes.program, signal);
+        } else {
+            self.signal_child(signal);
+        }
     }
 
     /// Signals only the child, which decides what its workers do.
-    pub fn signal_child(&mut self, signal: Signal) {
-        self.processes.signal(None);
+    pub fn signal_child(&self, signal: Signal) {
         if let Some(pid) = pid(&self.child) {
             self::signal(pid, Some(signal));
         }
+    }
+
+    /// Signals the child and all that it has started.
+    pub fn signal_all(&mut self, signal: Signal) {
+        self.processes.signal(Some(signal));
     }
 
     /// Waits until all the processes have ended, after [`Self::wait`].

@@ -80,26 +80,24 @@ impl Child {
     }
 
     /// Signals only the main process.
-    pub(crate) fn signal(&mut self, signal: Signal) {
+    pub(crate) fn signal(&self, signal: Signal) {
         self.0.signal_child(signal);
     }
 
     /// As [`Self::signal`], for the signal that ends the program.
     pub(crate) fn stop(&mut self, signal: Signal) {
+        // They may be suspended. This also records them, while their parents still run.
+        self.0.signal_all(Signal::SIGCONT);
         self.signal(signal);
-        // It may be suspended.
-        self.signal(Signal::SIGCONT);
     }
 
     pub(crate) fn kill(&mut self) {
-        self.0.signal(Signal::SIGKILL);
-        // It may have left its group.
-        self.signal(Signal::SIGKILL);
+        self.0.signal_all(Signal::SIGKILL);
     }
 
     /// After the program has exited, stops the processes that it has left behind.
     pub(crate) async fn stop_group(&mut self, grace: Duration) {
-        self.0.signal(Signal::SIGTERM);
+        self.0.signal_all(Signal::SIGTERM);
         if timeout(grace, self.0.wait_for_all()).await.is_err() {
             self.kill();
         }

@@ -276,7 +276,8 @@ async fn the_program_runs_without_a_sequencer_only_if_the_key_has_its_session() 
 async fn the_program_ends_with_a_killed_command_and_outlives_ctrl_z() {
     let cluster = Cluster::new();
     let agent = dev(&cluster).await;
-    let program = "(trap 'echo term; exit' TERM; echo ready; while :; do sleep 0.05; done); true";
+    // `timeout` makes a process group of its own.
+    let program = r#"timeout 60 sh -c 'trap "echo term; exit" TERM; echo ready; while :; do sleep 0.05; done'; true"#;
     for (prefix, input) in [("own-group", "-pass-stdin=false"), ("shared-group", "-pass-stdin")] {
         let mut lock = Lock::start(&agent, &[input, prefix, program]);
         assert_eq!(lock.line().await.as_deref(), Some("ready"));

@@ -57,6 +57,11 @@ impl Process {
         Ok(())
     }
 
+    /// As [`Self::signal`].
+    pub fn signal_all(&mut self, signal: Signal) {
+        self.signal(signal);
+    }
+
     /// Waits until all the processes have ended.
     pub async fn wait_for_all(&mut self) {
         let _ = self.job.wait().await;
