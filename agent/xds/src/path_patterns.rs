@@ -4,7 +4,7 @@
 //! denial must list those spellings, and a permission that allows must exclude them.
 
 use regex_syntax::ParserBuilder;
-use regex_syntax::hir::{Class, Hir, HirKind};
+use regex_syntax::hir::{Class, Hir, HirKind, Look};
 
 const SLASH: &str = r"(?:[/\\]|(?i:%2F|%5C))";
 const SEMICOLON: &str = "(?:;|(?i:%3B))";
@@ -18,7 +18,7 @@ pub(crate) fn with_dot_segment() -> String {
 /// Every spelling of this path, in any case, and with or without a final slash.
 pub(crate) fn spellings_of_exact(path: &str) -> String {
     let path = path.strip_suffix('/').unwrap_or(path);
-    format!("{}(?:{})?{}", spellings_of_text(path), separator(), parameters())
+    spellings_of_text(path) + &ending()
 }
 
 /// Every spelling of the paths with this prefix, in any case.
@@ -29,7 +29,7 @@ pub(crate) fn spellings_of_prefix(prefix: &str) -> String {
 /// Every spelling of the paths that match. Of a pattern that cannot be analysed, every path that is not plain.
 pub(crate) fn spellings_of_regex(regex: &str) -> String {
     match parse(regex, false) {
-        Some(hir) => print(&hir, true, &spellings_of_class) + &parameters(),
+        Some(hir) => print(&hir, true, &spellings_of_class) + &ending(),
         None => r"\C*(?:[%;\\]|//)\C*".to_owned(),
     }
 }
@@ -58,12 +58,17 @@ fn parse(regex: &str, ignores_case: bool) -> Option<Hir> {
 /// One position of a pattern.
 enum Atom {
     Literal(char),
-    Class { ascii: Vec<u8>, has_non_ascii: bool, is_last: bool },
+    End,
+    Class { ascii: Vec<u8>, has_non_ascii: bool, ends_segment: bool },
 }
 
-/// Writes a pattern for RE2, with each atom replaced. Anchors are left out, since Envoy matches whole paths.
-fn print(hir: &Hir, is_last: bool, replace: &dyn Fn(Atom) -> String) -> String {
+/// Writes a pattern for RE2, with each atom replaced. `ends_segment`: only a slash or the end can follow it.
+fn print(hir: &Hir, ends_segment: bool, replace: &dyn Fn(Atom) -> String) -> String {
     match hir.kind() {
+        HirKind::Look(Look::Start | Look::StartLF) => "^".to_owned(),
+        HirKind::Look(Look::End | Look::EndLF) => replace(Atom::End),
+        HirKind::Look(Look::WordAscii) => r"\b".to_owned(),
+        HirKind::Look(Look::WordAsciiNegate) => r"\B".to_owned(),
         HirKind::Empty | HirKind::Look(_) => String::new(),
         HirKind::Literal(literal) => {
             String::from_utf8_lossy(&literal.0).chars().map(Atom::Literal).map(replace).collect()
@@ -78,23 +83,40 @@ fn print(hir: &Hir, is_last: bool, replace: &dyn Fn(Atom) -> String) -> String {
             let ascii =
                 (0..0x80).filter(|byte| ranges.iter().any(|range| range.contains(&char::from(*byte)))).collect();
             let has_non_ascii = ranges.iter().any(|range| !range.end().is_ascii());
-            replace(Atom::Class { ascii, has_non_ascii, is_last })
+            replace(Atom::Class { ascii, has_non_ascii, ends_segment })
         }
         HirKind::Repetition(repetition) => {
             let max = repetition.max.map(|max| max.to_string()).unwrap_or_default();
-            format!("(?:{}){{{},{max}}}", print(&repetition.sub, is_last, replace), repetition.min)
+            format!("(?:{}){{{},{max}}}", print(&repetition.sub, ends_segment, replace), repetition.min)
         }
-        HirKind::Capture(capture) => print(&capture.sub, is_last, replace),
+        HirKind::Capture(capture) => print(&capture.sub, ends_segment, replace),
         HirKind::Concat(parts) => {
-            let last = parts.iter().rposition(|part| !matches!(part.kind(), HirKind::Look(_)));
-            parts.iter().enumerate().map(|(at, part)| print(part, is_last && Some(at) == last, replace)).collect()
+            let ends = |at: usize| begins_segment(&parts[at + 1..], ends_segment);
+            parts.iter().enumerate().map(|(at, part)| print(part, ends(at), replace)).collect()
         }
-        HirKind::Alternation(parts) => any_of(parts.iter().map(|part| print(part, is_last, replace))),
+        HirKind::Alternation(parts) => any_of(parts.iter().map(|part| print(part, ends_segment, replace))),
+    }
+}
+
+/// Whether all that these parts match begins with a slash. `if_empty` applies where they match nothing.
+fn begins_segment(parts: &[Hir], if_empty: bool) -> bool {
+    let Some((first, rest)) = parts.split_first() else { return if_empty };
+    let after = begins_segment(rest, if_empty);
+    let begins = |part, if_empty| begins_segment(std::slice::from_ref(part), if_empty);
+    match first.kind() {
+        HirKind::Empty | HirKind::Look(_) => after,
+        HirKind::Literal(literal) => literal.0.starts_with(b"/"),
+        HirKind::Class(_) => false,
+        HirKind::Repetition(repetition) => begins(&repetition.sub, after) && (repetition.min > 0 || after),
+        HirKind::Capture(capture) => begins(&capture.sub, after),
+        HirKind::Concat(parts) => begins_segment(parts, after),
+        HirKind::Alternation(parts) => parts.iter().all(|part| begins(part, after)),
     }
 }
 
 fn spellings_of_class(atom: Atom) -> String {
     match atom {
+        Atom::End => ending() + "$",
         Atom::Literal('/') => separator(),
         Atom::Literal(literal) => {
             let escapes: String = literal.to_string().bytes().map(|byte| format!("%{byte:02X}")).collect();
@@ -113,21 +135,22 @@ fn spellings_of_class(atom: Atom) -> String {
     }
 }
 
-/// A hidden slash would add a segment. A parameter would cut off the rest of the pattern, unless nothing follows.
+/// A hidden slash would add a segment. A parameter would cut off the rest of its segment.
 fn unambiguous_class(atom: Atom) -> String {
-    let (mut ascii, has_non_ascii, is_last) = match atom {
+    let (mut ascii, has_non_ascii, ends_segment) = match atom {
+        Atom::End => return "$".to_owned(),
         Atom::Literal(literal) => return code_point(literal),
-        Atom::Class { ascii, has_non_ascii, is_last } => (ascii, has_non_ascii, is_last),
+        Atom::Class { ascii, has_non_ascii, ends_segment } => (ascii, has_non_ascii, ends_segment),
     };
     let has_slash = ascii.contains(&b'/');
 
     let mut spellings = Vec::from_iter(has_non_ascii.then(|| NON_ASCII.to_owned()));
     if ascii.contains(&b'%') {
         let slashes = if has_slash { "[25]" } else { "2[^F]|5[^C]" };
-        let semicolon = if is_last { "3" } else { "3[^B]" };
+        let semicolon = if ends_segment { "3" } else { "3[^B]" };
         spellings.push(format!("%(?i:[^235]|{slashes}|{semicolon})"));
     }
-    ascii.retain(|byte| *byte != b'%' && (has_slash || *byte != b'\\') && (is_last || *byte != b';'));
+    ascii.retain(|byte| *byte != b'%' && (has_slash || *byte != b'\\') && (ends_segment || *byte != b';'));
     spellings.extend(set_of(&ascii));
     any_of(spellings.into_iter())
 }
@@ -135,6 +158,11 @@ fn unambiguous_class(atom: Atom) -> String {
 /// One or more slashes, each perhaps after parameters.
 fn separator() -> String {
     format!("(?:{}{SLASH})+", parameters())
+}
+
+/// What a service may drop from the end of a path.
+fn ending() -> String {
+    format!("(?:{})?{}", separator(), parameters())
 }
 
 fn parameters() -> String {

@@ -103,18 +103,30 @@ fn denied(http: &HttpPermission) -> Permission {
             _ => path_patterns::spellings_of_regex(&http.path_regex),
         };
         let paths = vec![has_path(path), matches_path(spellings), matches_path(path_patterns::with_dot_segment())];
-        rules.push(Permission { or_rules: Some(PermissionSet { rules: paths }), ..Permission::default() });
+        rules.push(any_of(paths));
     }
     for header in &http.header {
         if header.invert {
-            // Envoy's own inversion does not match a missing header.
-            rules.extend(has_headers(&[HeaderMatch { invert: false, ..header.clone() }], &[]).into_iter().map(not));
+            rules.push(inverted(header));
         } else {
             rules.extend(has_headers(&[in_any_line(header).unwrap_or_else(|| header.clone())], &[]));
         }
     }
     rules.extend(has_headers(&[], &http.methods));
     all(rules)
+}
+
+/// Envoy's own inversion does not match a missing header. It also joins repeated lines by commas, so that one line that
+/// matches would hide the others.
+fn inverted(header: &HeaderMatch) -> Permission {
+    let mut rules = vec![not(all(has_headers(&[HeaderMatch { invert: false, ..header.clone() }], &[])))];
+    let is_partial =
+        [&header.prefix, &header.suffix, &header.contains, &header.regex].iter().any(|text| !text.is_empty());
+    if is_partial && !header.name.starts_with(':') {
+        let regex = r"\C*,(?:[^ ]\C*)?".to_owned();
+        rules.extend(has_headers(&[HeaderMatch { name: header.name.clone(), regex, ..HeaderMatch::default() }], &[]));
+    }
+    any_of(rules)
 }
 
 fn path_matcher(http: &HttpPermission) -> Option<StringMatcher> {
@@ -164,6 +176,10 @@ fn any() -> Permission {
 
 fn not(rule: Permission) -> Permission {
     Permission { not_rule: Some(rule.into()), ..Permission::default() }
+}
+
+fn any_of(rules: Vec<Permission>) -> Permission {
+    Permission { or_rules: Some(PermissionSet { rules }), ..Permission::default() }
 }
 
 fn all(mut rules: Vec<Permission>) -> Permission {

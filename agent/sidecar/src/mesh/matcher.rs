@@ -17,8 +17,6 @@ pub(super) struct RegexError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Position {
     Whole,
-    /// The whole value, apart from a final slash.
-    WholePath,
     Start,
     End,
     Anywhere,
@@ -55,7 +53,6 @@ impl Pattern {
         let mut parts = value.as_bytes().windows(text.len().max(1));
         match position {
             Position::Whole => is_equal(value.as_bytes()),
-            Position::WholePath => is_equal(value.trim_end_matches('/').as_bytes()),
             Position::Start => parts.next().is_some_and(is_equal),
             Position::End => parts.next_back().is_some_and(is_equal),
             Position::Anywhere => parts.any(is_equal),
@@ -123,6 +120,7 @@ impl Header {
 pub(super) struct Matcher {
     path: Pattern,
     decoded_path: Option<Pattern>,
+    ignores_final_slash: bool,
     headers: Vec<Header>,
     parameters: Vec<(String, Pattern)>,
     /// Empty for any.
@@ -139,6 +137,7 @@ impl Matcher {
         Ok(Self {
             decoded_path: path.decoded(),
             path,
+            ignores_final_slash: false,
             headers: conditions.header.iter().map(Header::new).collect::<Result<_, _>>()?,
             parameters: conditions.query_param.iter().map(parameter).collect::<Result<_, _>>()?,
             methods: conditions.methods.clone(),
@@ -151,13 +150,13 @@ impl Matcher {
     }
 
     pub(super) fn matches(&self, head: &request::Parts) -> bool {
-        self.path.matches(head.uri.path()) && self.matches_apart_from_path(head)
+        self.matches_path(&self.path, head.uri.path()) && self.matches_apart_from_path(head)
     }
 
     /// Matches another interpretation of the request's path, which may be percent-decoded.
     pub(super) fn matches_interpretation(&self, head: &request::Parts, path: &str) -> bool {
         let mut patterns = [&self.path].into_iter().chain(&self.decoded_path);
-        patterns.any(|pattern| pattern.matches(path)) && self.matches_apart_from_path(head)
+        patterns.any(|pattern| self.matches_path(pattern, path)) && self.matches_apart_from_path(head)
     }
 
     /// Widens the conditions to what a service may take for the same request.
@@ -166,12 +165,17 @@ impl Matcher {
             let Pattern::Text { text, position, ignores_case } = path else { continue };
             *ignores_case = true;
             if *position == Position::Whole {
-                *position = Position::WholePath;
                 text.truncate(text.trim_end_matches('/').len());
             }
         }
+        self.ignores_final_slash = true;
         self.headers.iter_mut().for_each(|header| header.is_of_denial = true);
         self
+    }
+
+    fn matches_path(&self, pattern: &Pattern, path: &str) -> bool {
+        pattern.matches(path)
+            || (self.ignores_final_slash && path.ends_with('/') && pattern.matches(path.trim_end_matches('/')))
     }
 
     fn matches_apart_from_path(&self, head: &request::Parts) -> bool {

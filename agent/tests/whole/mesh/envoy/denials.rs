@@ -28,6 +28,8 @@ fn cases() -> Vec<(Value, Vec<Case>)> {
         "/x%2F..%2Fadmin/users",
         "/x/%2e%2e%2Fadmin/users",
         "/admin/.;/users",
+        "/admin/users/",
+        "/admin/users%2f.",
     ];
     let others = ["/files//a", "/files/a%2Fb", "/files/a;v=1", "/files/admin/users", "/caf%C3%A9", "/.well-known/x"];
     let tenant = json!({"Header": [{"Name": "x-tenant", "Exact": "a", "Invert": true}], "PathPrefix": "/t"});
@@ -47,6 +49,12 @@ fn cases() -> Vec<(Value, Vec<Case>)> {
         (
             allow(json!({"PathRegex": r".*\.css|/users/[^/]+|/api/.*"})),
             paths(&["/admin;.css", "/users/a%2Fkeys"], &["/a/b.css", "/users/a%20b", "/users/a;v=1", "/api/a%2Fb;c/d"]),
+        ),
+        (deny(json!({"PathRegex": "/a(/|$).*"})), paths(&["/a", "//a/b", "/a;v=1"], &["/about"])),
+        (allow(json!({"PathRegex": "/g/[^/]+/x/?"})), paths(&["/g/a%2Fb/x"], &["/g/a;v=1/x", "/g/a%3Bb/x/"])),
+        (
+            deny(json!({"Header": [{"Name": "x-team", "Prefix": "a", "Invert": true}]})),
+            vec![("/", "x-team: a\r\nx-team: b\r\n", false), ("/", "x-team: a (b, c)\r\n", true)],
         ),
         (deny(tenant), vec![("/t", "", false), ("/t", "x-tenant: b\r\n", false), ("/t", "x-tenant: a\r\n", true)]),
         (
