@@ -168,8 +168,13 @@ impl<'a, A: Agent> Registration<'a, A> {
         if !self.was_sent || self.is_replaced().await? {
             return Ok(());
         }
-        let request = Request::put("/v1/agent/service/maintenance/").name(&self.service.id);
-        self.agent.send(request.query("enable", true).query("reason", DRAIN_REASON)).await?.found()?;
+        // An operator's maintenance can replace a drain. Consul and the shared port have only maintenance.
+        let request = |path| Request::put(path).name(&self.service.id).query("reason", DRAIN_REASON);
+        let mut response = self.agent.send(request("/v1/agent/drain/service/")).await?;
+        if matches!(response.status, 400 | 404) {
+            response = self.agent.send(request("/v1/agent/service/maintenance/").query("enable", true)).await?;
+        }
+        response.found()?;
         self.is_current &= self.heartbeat().send().await?;
         // The agent writes the maintenance with the registration's token, which may have been replaced.
         if self.is_current { self.register().await } else { Ok(()) }
