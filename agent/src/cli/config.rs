@@ -99,10 +99,11 @@ fn write(matches: &ArgMatches, environment: &Environment) -> Result<Output, Comm
         return Err(CommandError::Usage(usage.to_owned()));
     };
     let (id, mut json) = load(path)?;
-    let client = environment.client(matches)?;
+    let mut client = environment.client(matches)?;
     let mut notes = String::new();
     if id.kind == KIND {
-        let stored = at_primary(environment.client(matches)?).find::<Value>(&id.path(), &[]);
+        client = at_primary(client);
+        let stored = client.find::<Value>(&id.path(), &[]);
         // Whoever may not read the entry may not write it, and the write has the better error.
         let stored = stored.or_else(|error| if error.is_denied() { Ok(None) } else { Err(error) });
         let stored = stored.map_err(CommandError::context(format!("Error writing config entry {id}")))?;

@@ -7,7 +7,7 @@ use super::client::{Client, ClientError, escape};
 use super::os::process::describe_exit;
 use super::terminal;
 use super::verb::{CommandError, Environment, Output};
-use crate::cli::args::text;
+use crate::cli::args::{selector, text};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use lictor_base::backoff::Backoff;
 use lictor_client::rows::ObjectId;
@@ -33,11 +33,11 @@ pub(crate) fn arguments(command: Command) -> Command {
             text("key", "KEY", "With -type=key: the key to watch"),
             text("prefix", "PREFIX", "With -type=keyprefix: the prefix to watch"),
             text("service", "NAME", "With -type=service, connect_leaf or checks: the service to watch"),
-            text("tag", "TAG", "With -type=service: only instances with this tag (repeatable)")
+            selector("tag", "TAG", "With -type=service: only instances with this tag (repeatable)")
                 .action(ArgAction::Append),
             switch("passingonly", "With -type=service: only instances all of whose checks pass"),
             text("state", "STATE", "With -type=checks: only checks in this state; any if not given"),
-            text("name", "NAME", "With -type=event: only events of this name"),
+            selector("name", "NAME", "With -type=event: only events of this name"),
             text("filter", "EXPRESSION", "With -type=services, nodes, service or checks: only results that match"),
             switch("shell", "Run the program through a shell; enabled by default"),
             Arg::new("child")
@@ -154,14 +154,22 @@ impl WatchQuery {
     async fn check_visible(&self, client: &Client, response: &Response) -> Result<(), ClientError> {
         let Some((kind, name)) = &self.subject else { return Ok(()) };
         let is_empty = response.is_missing_key() || response.body.trim_ascii() == b"[]";
-        if !is_empty || !client.is_hidden(response.is_filtered(), (kind, name)).await {
-            return Ok(());
-        }
-
-        Err(ClientError::Invalid(match *kind {
-            "service" => format!("the token may not read the service {name:?}, or its nodes"),
-            _ => format!("the token may not read the keys under {name:?}"),
-        }))
+        let resources = [(*kind, name.as_str()), ("node", "")];
+        let reason = match *kind {
+            _ if !is_empty => return Ok(()),
+            "service" if client.is_hidden(response.is_filtered(), &resources).await => {
+                format!("the service {name:?}, or its nodes")
+            }
+            // A token that is denied only some of the keys has seen the deletion of the others.
+            "key"
+                if client.is_hidden(response.is_filtered(), &resources[..1]).await
+                    && client.lacks_any(&resources[..1]).await =>
+            {
+                format!("the keys under {name:?}")
+            }
+            _ => return Ok(()),
+        };
+        Err(ClientError::Invalid(format!("the token may not read {reason}")))
     }
 }
 

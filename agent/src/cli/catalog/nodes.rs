@@ -1,6 +1,6 @@
 //! `catalog nodes`: all nodes, or those that have a service.
 
-use crate::cli::args::text;
+use crate::cli::args::{selector, text};
 use crate::cli::format::{self, Format};
 use crate::cli::verb::{CommandError, Environment, Output};
 use crate::cli::{client, table};
@@ -15,7 +15,7 @@ pub(crate) fn arguments(command: Command) -> Command {
         text("filter", "EXPRESSION", "Only nodes that match"),
         text("near", "NODE", "Sort by round-trip time from this node; _agent is the agent's own"),
         super::node_meta_flag(),
-        text("service", "NAME", "Only nodes with this service"),
+        selector("service", "NAME", "Only nodes with this service"),
         format::flag(),
     ]))
 }

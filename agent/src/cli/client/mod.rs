@@ -27,7 +27,7 @@ use file_body::FileBody;
 use lictor_api::http::acl::FILTERED;
 use lictor_base::cause::cause;
 use lictor_base::time::Instant;
-use lictor_client::{Agent, Download, Request, Response, TIMEOUT, authorize};
+use lictor_client::{Agent, Download, ErrorKind, Request, Response, TIMEOUT, authorize};
 use lictor_runtime::os::clock;
 use lictor_runtime::serve::http::local::LocalApi;
 use options::name_override;
@@ -278,11 +278,17 @@ impl Client {
         }
     }
 
-    /// Whether ACLs may have hidden rows of a response about this resource. Responses do not tell an anonymous caller.
-    pub(crate) async fn is_hidden(&self, is_filtered: bool, resource: (&str, &str)) -> bool {
-        is_filtered
-            || (self.token.secret().is_empty()
-                && authorize(self, "read", &[resource]).await.is_ok_and(|may| may == [false]))
+    /// Whether ACLs may have hidden rows of a response about these resources. Responses do not tell an anonymous caller.
+    pub(crate) async fn is_hidden(&self, is_filtered: bool, resources: &[(&str, &str)]) -> bool {
+        is_filtered || (self.token.secret().is_empty() && self.lacks_any(resources).await)
+    }
+
+    /// Whether the token may not read one of these resources, or the agent cannot tell at present.
+    pub(crate) async fn lacks_any(&self, resources: &[(&str, &str)]) -> bool {
+        match authorize(self, "read", resources).await {
+            Ok(allowed) => allowed.contains(&false),
+            Err(error) => error.kind() == ErrorKind::Unavailable,
+        }
     }
 
     pub(crate) fn parse<T: DeserializeOwned>(&self, body: &[u8]) -> Result<T, ClientError> {

@@ -75,7 +75,9 @@ fn delete_folder(client: &Client, name: &str) -> Result<Vec<Request>, ClientErro
         )));
     }
 
-    let mut requests = vec![delete_tree(&folder)];
+    // The folder is last, since it may hold the lock of a sequencer.
+    let mut requests = Vec::new();
     requests.extend(found.iter().any(|key| key == name).then(|| Request::delete("/v1/kv/").key(name)));
+    requests.push(delete_tree(&folder));
     Ok(requests)
 }

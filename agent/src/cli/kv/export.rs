@@ -63,8 +63,12 @@ fn from_agent(client: &Client, prefix: &str, allows_partial: bool) -> Result<Vec
     };
 
     let prefix = prefix.strip_prefix('/').unwrap_or(prefix);
-    if !allows_partial && client.block_on(client.is_hidden(client.saw_filtered.load(Relaxed), ("key", prefix))) {
+    if !allows_partial && client.block_on(client.is_hidden(client.saw_filtered.load(Relaxed), &[("key", prefix)])) {
         let reason = format!("the token may not read all keys under {prefix:?}; add -partial to export the others");
+        // A narrower denial may be the cause, which no further rule overrides.
+        if !client.block_on(client.lacks_any(&[("key", prefix)])) {
+            return Err(CommandError::Refused(reason));
+        }
         let missing_rule = Rule { prefix: true, ..Rule::exact(Resource::Key, prefix, Level::Read) }.to_string();
         return Err(ClientError::Filtered { reason, missing_rule }.into());
     }

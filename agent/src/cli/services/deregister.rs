@@ -1,9 +1,8 @@
 //! `services deregister`: by id, or by the definitions in files, at this agent or on any node.
 
-use crate::cli::args::text;
+use crate::cli::args::{selector, text};
 use crate::cli::verb::{CommandError, Environment, Output};
 use crate::cli::{client, maint, nodes};
-use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgMatches, Command};
 use lictor_api::http::meta::OTHER_NODES;
 use lictor_catalog::Status;
@@ -12,14 +11,11 @@ use reqwest::Method;
 use std::path::PathBuf;
 
 pub(crate) fn arguments(command: Command) -> Command {
-    client::options(
-        command.args([
-            text("id", "ID", "Id of the instance"),
-            text("node", "NAME", "Node of the instance, if that is not the agent's")
-                .value_parser(NonEmptyStringValueParser::new()),
-            super::files_argument(),
-        ]),
-    )
+    client::options(command.args([
+        text("id", "ID", "Id of the instance"),
+        selector("node", "NAME", "Node of the instance, if that is not the agent's"),
+        super::files_argument(),
+    ]))
 }
 
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {

@@ -1,8 +1,9 @@
 //! `services register -node`: an instance on a machine without an agent, which monitors check.
 
-use crate::cli::client::{self, Client};
+use crate::cli::client::{self, Client, ClientError};
 use crate::cli::verb::CommandError;
 use lictor_client::Request;
+use lictor_client::rows::Check;
 use serde_json::{Value, json};
 
 const EXTERNAL: &str = "external-node";
@@ -22,7 +23,22 @@ pub(super) fn register(client: &Client, node: &str, service: Value) -> Result<()
         return Err(CommandError::Usage(format!("The node {node:?} is new, so it needs -address")));
     }
     let body = registration(node, exists, service);
-    client.send_ok(Request::put("/v1/catalog/register").json(&body)).map(drop).map_err(context())
+    client.send_ok(Request::put("/v1/catalog/register").json(&body)).map_err(context())?;
+    remove_replaced_checks(client, node, &body["Checks"]).map_err(context())
+}
+
+/// As at an agent, a registration with checks replaces those of the earlier one, which have higher numbers.
+fn remove_replaced_checks(client: &Client, node: &str, checks: &Value) -> Result<(), ClientError> {
+    let Some((count, id)) = checks.as_array().map(Vec::len).zip(checks[0]["ServiceID"].as_str()) else { return Ok(()) };
+    let stored: Vec<Check> = client.get(&format!("/v1/health/node/{}", client::escape(node)), &[])?;
+    for check in stored.iter().filter(|check| check.service == id) {
+        let number = check.id.strip_prefix(&format!("service:{id}:")).and_then(|number| number.parse::<usize>().ok());
+        if number.is_some_and(|number| number > count) {
+            client
+                .send_ok(Request::put("/v1/catalog/deregister").json(&json!({"Node": node, "CheckID": &*check.id})))?;
+        }
+    }
+    Ok(())
 }
 
 fn registration(node: &str, exists: bool, mut service: Value) -> Value {

@@ -69,7 +69,7 @@ fn own_arguments(command: Command) -> Command {
             texts("http-upstream", "NAME:PORT", "Like -upstream, but balances each HTTP request (repeatable)"),
             text("upstream-bind", "IP", "Address of the upstreams' ports [default: 127.0.0.1]"),
             text("http-proxy", "[IP:]PORT", "Serve an HTTP proxy that balances requests for any NAME.service.consul, and make the program use it"),
-            switch("http-proxy-allow-forwarded", "Let requests with X-Forwarded-For or Forwarded reach loopback, link-local addresses and unregistered ports"),
+            switch("http-proxy-allow-forwarded", "Let a gateway's requests reach their X-Forwarded-Host, loopback, link-local addresses and unregistered ports"),
             text("domain", "DOMAIN", "Domain of the names at -http-proxy, and of an embedded agent [default: consul]"),
             text("alt-domain", "DOMAIN", "A second domain for the same names"),
             text("zone", "ZONE", "Zone of this instance, and of the instances to prefer [default: the agent's]"),
