@@ -53,6 +53,16 @@ impl Answer {
             record.ttl = 0;
         }
     }
+
+    /// A final CNAME says that its target has no such record (RFC 2308 §2.2). For a target in the domain, that gets the TTL
+    /// of negative answers.
+    pub(crate) fn limit_final_alias(&mut self, settings: &Settings) {
+        if let Some(Record { data: RData::CNAME(target), ttl, .. }) = self.answers.last_mut()
+            && Asked::parse(target, RecordType::A, settings).subject != Subject::Outside
+        {
+            *ttl = settings.soa.min_ttl.min(*ttl);
+        }
+    }
 }
 
 /// The limits of a reply, so that no more records are built than can be sent.
@@ -146,6 +156,8 @@ impl<'a> Context<'a> {
             (Subject::Outside, _) => Answer::empty(ResponseCode::Refused, false),
             (Subject::Reverse(address), _) => reverse::reverse(self, *address),
             (Subject::Bad, _) if is_arpa(self.owner) => self.nx_domain(),
+            // Below the domain, they would claim a zone of its own.
+            (_, RecordType::SOA | RecordType::NS) if self.owner != self.domain => self.no_data(),
             (_, RecordType::SOA) => authority::soa(self, rng),
             (_, RecordType::NS) => authority::name_servers(self, rng),
             _ => self.look_up(asked, rng),
@@ -281,7 +293,7 @@ impl<'a> Context<'a> {
             records.truncate(FOLLOWED_MAX);
         }
         for record in &mut records {
-            record.ttl = ttl;
+            record.ttl = record.ttl.min(ttl);
         }
         records
     }

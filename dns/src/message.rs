@@ -5,16 +5,16 @@ use crate::alias::{Alias, PartialAnswer};
 use crate::answer::{Answer, Context};
 use crate::name::{Asked, Subject};
 use crate::pool::{self, Pools, Slot};
-use crate::recursion::Recursion;
+use crate::recursion::{HostLookup, Recursion};
 use crate::rows::{Key, Loaded, RowOrigin};
 use crate::settings::Settings;
 use crate::source::{Source, Unavailable};
 use crate::trim::SizeLimits;
 use crate::visible::VisibleRows;
-use crate::{selection, wire};
+use crate::wire;
 use hickory_proto::op::{Edns, Header, HeaderCounts, Message, MessageType, Metadata, OpCode, Query, ResponseCode};
+use hickory_proto::rr::Name;
 use hickory_proto::rr::rdata::opt::{EdnsCode, EdnsOption, NSIDPayload};
-use hickory_proto::rr::{Name, Record};
 use hickory_proto::serialize::binary::BinDecodable as _;
 use lictor_catalog::store::Scope;
 use lictor_catalog::{Status, Store};
@@ -510,25 +510,21 @@ impl Question {
     }
 
     /// Writes an answer, truncated to the size that the client accepts.
-    fn write(&self, answer: Answer, settings: &Settings, out: &mut Vec<u8>) {
-        let mut limits = self.size_limits(settings);
-        // Clients of this form, such as MongoDB's, take the answer for the whole list of servers.
-        if let Subject::Service { tag: Some(prefix), .. } = &self.asked.subject {
-            limits.always_set_tc |= selection::port_form(prefix).is_some();
-        }
-        limits.write(self.reply(answer), out);
+    fn write(&self, mut answer: Answer, settings: &Settings, out: &mut Vec<u8>) {
+        answer.limit_final_alias(settings);
+        self.size_limits(settings).write(self.reply(answer), out);
     }
 
     /// Writes an answer, together with the records that recursors have returned for the host names in it.
     pub(crate) fn complete(
         &self,
         mut answer: Answer,
-        resolved: Vec<(Name, Vec<Record>)>,
+        resolved: impl IntoIterator<Item = (Name, HostLookup)>,
         settings: &Settings,
         out: &mut Vec<u8>,
     ) {
-        for (host, records) in resolved {
-            answer.add(&host, records, &self.asked, self.edns.is_some());
+        for (host, lookup) in resolved {
+            answer.add(&host, lookup, &self.asked, self.edns.is_some());
         }
         self.write(answer, settings, out);
     }
@@ -573,7 +569,9 @@ impl Question {
     /// SERVFAIL.
     pub(crate) fn give_up(&self, needs: Needs, settings: &Settings, out: &mut Vec<u8>) {
         match needs {
-            Needs::Recursion(Recursion::Hosts(answer, _)) => self.write(answer, settings, out),
+            Needs::Recursion(Recursion::Hosts(answer, hosts)) => {
+                self.complete(answer, hosts.into_iter().map(|host| (host, HostLookup::default())), settings, out);
+            }
             Needs::Recursion(Recursion::Question) | Needs::Part(_) => self.fail(settings, out),
         }
     }

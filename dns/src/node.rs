@@ -36,9 +36,15 @@ fn own_address(context: &Context<'_>, node: &Node, ttl: u32) -> Vec<Record> {
         Ok(address) if record::wants(context.query_type, address) => {
             vec![record::address_record(context.owner.clone(), ttl, address)]
         }
-        Ok(_) => Vec::new(),
-        Err(_) => context.alias(own, ttl),
+        Err(_) if !has_ip_address(context, node) => context.alias(own, ttl),
+        _ => Vec::new(),
     }
+}
+
+/// A name that has an address of either family is no alias (RFC 1034 §3.6.2).
+fn has_ip_address(context: &Context<'_>, node: &Node) -> bool {
+    let is_ip = |query_type| address(&Context { query_type, ..*context }, node).parse::<IpAddr>().is_ok();
+    record::FAMILIES.into_iter().any(is_ip)
 }
 
 /// The node's address for a question of this kind.

@@ -6,6 +6,9 @@ use hickory_proto::rr::{Name, RData, Record, RecordType};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+/// The types of address records.
+pub(crate) const FAMILIES: [RecordType; 2] = [RecordType::A, RecordType::AAAA];
+
 /// `<node>.node.<dc>.<domain>`; `None` when the node's name is too long or not [valid](is_valid).
 pub(crate) fn node_name(node: &str, datacenter: &str, domain: &Name) -> Option<Name> {
     // `_tcp.node` is the parent of other names.

@@ -55,23 +55,44 @@ impl Recursion {
     }
 }
 
+/// What recursors have returned for a host. The default is a lookup that has failed, or was not made.
+#[derive(Debug, Default)]
+pub(crate) struct HostLookup {
+    pub(crate) records: Vec<Record>,
+    /// If they include no address: for how many seconds that may be cached.
+    pub(crate) negative_ttl: u32,
+}
+
+impl HostLookup {
+    pub(crate) fn has_address(&self) -> bool {
+        self.records.iter().any(|record| record.record_type().is_ip_addr())
+    }
+}
+
 impl Answer {
     /// Adds the records that recursors have returned for a host: to the answer section after a CNAME there, otherwise
-    /// to the additional section. They get the TTL of the record that points to them, except in a node lookup.
-    pub(crate) fn add(&mut self, host: &Name, mut found: Vec<Record>, asked: &Asked, edns: bool) {
+    /// to the additional section. They get at most the TTL of the record that points to them, except in a node lookup.
+    pub(crate) fn add(&mut self, host: &Name, lookup: HostLookup, asked: &Asked, edns: bool) {
+        let is_alias = |record: &Record| matches!(&record.data, RData::CNAME(target) if target.0 == *host);
+        // Caches take a CNAME alone to mean that the host has no address, for as long as its TTL (RFC 2308 §2.2).
+        if !lookup.has_address() {
+            for alias in self.answers.iter_mut().chain(&mut self.additionals).filter(|record| is_alias(record)) {
+                alias.ttl = alias.ttl.min(lookup.negative_ttl);
+            }
+        }
+
+        let mut found = lookup.records;
         if !edns {
             found.truncate(FOLLOWED_MAX);
         }
         let points_to_host = |record: &&Record| points_to(&record.data) == Some(host);
         let Some(pointer) = self.answers.iter().chain(&self.additionals).find(points_to_host) else { return };
         if !matches!(asked.subject, Subject::Node(_)) {
-            let ttl = pointer.ttl;
             for record in &mut found {
-                record.ttl = ttl;
+                record.ttl = record.ttl.min(pointer.ttl);
             }
         }
-        let in_answer =
-            matches!(pointer.data, RData::CNAME(_)) && self.answers.iter().any(|record| points_to_host(&record));
-        if in_answer { self.answers.extend(found) } else { self.additionals.extend(found) }
+
+        if self.answers.iter().any(is_alias) { self.answers.extend(found) } else { self.additionals.extend(found) }
     }
 }

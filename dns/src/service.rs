@@ -14,8 +14,11 @@ use lictor_catalog::query::order::Ranked as _;
 use lictor_catalog::query::{Candidate, Origin};
 use lictor_catalog::{Execution, Node, Service, Status};
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::OnceLock;
+
+/// Port names that never get the default port. Clients such as apt prefer their SRV records to the port in a URL.
+const URL_SCHEMES: [&str; 2] = ["http", "https"];
 
 /// `prefix` has the labels before the service's name.
 pub(crate) fn service(
@@ -35,7 +38,8 @@ pub(crate) fn service(
     let has_port = |instance: &Candidate<'_>| port(instance.service(), context.port, None).is_some();
     let instances = || context.rows.instances(name).filter(has_port);
     let selection = Selection::of(prefix, instances().map(|instance| &**instance.service()));
-    let is_strict = context.row_origin.requires_port_name;
+    let is_strict =
+        context.row_origin.requires_port_name || selection.port.is_some_and(|port| URL_SCHEMES.contains(&port));
     let candidates = instances().filter(|instance| selection.includes(instance.service(), is_strict));
     let Some(prefix) = prefix else { return answer_with_healthy(context, name, candidates, rng) };
 
@@ -295,7 +299,12 @@ enum Endpoint<'a> {
 
 fn endpoint<'a>(context: &Context<'_>, instance: Instance<'a>) -> Endpoint<'a> {
     let Instance { node, service, .. } = instance;
-    let tagged = |network: &str| service.tagged_addresses.get(network).map(|tagged| &tagged.address);
+    // An SRV target has one address, which a second family must not replace.
+    let keeps_own = context.query_type == RecordType::SRV && tags_only_other_family(service);
+    let tagged = |network: &str| match network {
+        "lan_ipv4" | "lan_ipv6" if keeps_own => None,
+        _ => service.tagged_addresses.get(network).map(|tagged| &tagged.address),
+    };
     let own = record::of_family(context, &service.address, tagged);
     let node_address = node::address(context, node);
     match (own, own.parse::<IpAddr>(), node_address.parse::<IpAddr>()) {
@@ -313,8 +322,23 @@ fn endpoint<'a>(context: &Context<'_>, instance: Instance<'a>) -> Endpoint<'a> {
     }
 }
 
-/// A and AAAA records, without duplicates. A CNAME must be the only record of its name, so it is used only if no
-/// instance has an IP address.
+fn tags_only_other_family(service: &Service) -> bool {
+    let has = |network| service.tagged_addresses.contains_key(network);
+    match (has("lan_ipv4"), has("lan_ipv6")) {
+        (false, true) => service.address.parse::<Ipv4Addr>().is_ok(),
+        (true, false) => service.address.parse::<Ipv6Addr>().is_ok(),
+        _ => false,
+    }
+}
+
+fn has_ip_address(context: &Context<'_>, instance: Instance<'_>) -> bool {
+    record::FAMILIES.into_iter().any(|query_type| {
+        matches!(endpoint(&Context { query_type, ..*context }, instance), Endpoint::Node(_) | Endpoint::Other(_))
+    })
+}
+
+/// A and AAAA records, without duplicates. Caches apply a CNAME to every type (RFC 1034 §3.6.2), so it is used only if no
+/// instance has an IP address of either family.
 fn address_records<'a>(context: &Context<'_>, mut instances: impl Iterator<Item = Instance<'a>>, ttl: u32) -> Answer {
     let limit = match context.settings.a_record_limit {
         0 => context.limits.answers_max,
@@ -322,24 +346,35 @@ fn address_records<'a>(context: &Context<'_>, mut instances: impl Iterator<Item 
     };
     let mut answer = context.no_error();
     let mut alias = Vec::new();
+    let mut may_be_alias = !is_srv_name(context.owner);
     let mut seen = BTreeSet::new();
+
     while answer.answers.len() < limit
         && let Some(instance) = instances.next()
     {
+        may_be_alias = may_be_alias && !has_ip_address(context, instance);
         match endpoint(context, instance) {
             Endpoint::Node(address) | Endpoint::Other(address) => {
                 if record::wants(context.query_type, address) && seen.insert(address) {
                     answer.answers.push(record::address_record(context.owner.clone(), ttl, address));
                 }
             }
-            Endpoint::Host(host) if alias.is_empty() => alias = context.alias(host, ttl),
+            Endpoint::Host(host) if may_be_alias && alias.is_empty() => alias = context.alias(host, ttl),
             Endpoint::Host(_) | Endpoint::Nowhere => {}
         }
     }
-    if answer.answers.is_empty() {
+
+    if may_be_alias && answer.answers.is_empty() {
         answer.answers = alias;
     }
     answer
+}
+
+/// Whether a name has the form of RFC 2782. A CNAME would hide its SRV records, since resolvers that minimise their
+/// questions ask for A first.
+fn is_srv_name(name: &Name) -> bool {
+    let mut labels = name.iter().map(|label| label.starts_with(b"_"));
+    labels.next() == Some(true) && labels.any(|has_underscore| has_underscore)
 }
 
 /// SRV records, with the addresses of their targets and the metadata of their nodes in the additional section.

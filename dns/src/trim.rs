@@ -30,7 +30,7 @@ pub(crate) struct SizeLimits {
     /// Whether the client can retry over TCP to get the rest.
     can_retry_by_tcp: bool,
     /// Whether the TC bit is set whenever answers were dropped, and not only when none is left.
-    pub(crate) always_set_tc: bool,
+    always_set_tc: bool,
     compress: bool,
 }
 
@@ -61,7 +61,8 @@ impl SizeLimits {
             size_max,
             uncompressed: is_plain_udp,
             can_retry_by_tcp: udp,
-            always_set_tc: settings.enable_truncate,
+            // Clients take SRV records for the whole list of servers, and addresses for a sample.
+            always_set_tc: settings.enable_truncate || query_type == RecordType::SRV,
             compress,
         }
     }

@@ -30,11 +30,11 @@ async fn a_reload_switches_the_default_port_of_srv_names_off() {
     ] {
         secure.put(&client, &token, REGISTER, instance).await;
     }
-    wait_for_ports(&client, "_http._tcp.web", &[1, 2, 4]).await;
-    secure.configure(&client, "dns.json", json!({"dns_config": {"srv_default_port": false}})).await;
+    wait_for_ports(&client, "_sip._udp.web", &[1, 2, 3]).await;
     wait_for_ports(&client, "_http._tcp.web", &[2, 4]).await;
-    wait_for_ports(&client, "_web._tcp.web", &[1, 2, 3]).await;
+    secure.configure(&client, "dns.json", json!({"dns_config": {"srv_default_port": false}})).await;
     wait_for_ports(&client, "_sip._udp.web", &[]).await;
+    wait_for_ports(&client, "_web._tcp.web", &[1, 2, 3]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -7,6 +7,7 @@ mod slots;
 
 use crate::lock;
 use crate::message::Transport;
+use crate::recursion::HostLookup;
 use crate::settings;
 use failover::Failover;
 use hickory_proto::op::{Message, Query};
@@ -99,12 +100,16 @@ fn cache_ttl(reply: &Message) -> u32 {
     {
         return 0;
     }
-    let negative = reply.authorities.iter().find_map(|record| match &record.data {
+    let positive = reply.answers.iter().map(|record| record.ttl).min();
+    positive.into_iter().chain(negative_ttl(reply)).min().unwrap_or_default().min(TTL_MAX)
+}
+
+/// For how many seconds the absence of a record may be cached (RFC 2308 §5).
+fn negative_ttl(reply: &Message) -> Option<u32> {
+    reply.authorities.iter().find_map(|record| match &record.data {
         RData::SOA(soa) => Some(record.ttl.min(soa.minimum)),
         _ => None,
-    });
-    let positive = reply.answers.iter().map(|record| record.ttl).min();
-    positive.into_iter().chain(negative).min().unwrap_or_default().min(TTL_MAX)
+    })
 }
 
 type InFlight = OnceCell<Option<Arc<Message>>>;
@@ -202,23 +207,25 @@ impl Resolver {
         query_type: RecordType,
         settings: &settings::Recursors,
         now: u32,
-    ) -> Vec<Record> {
+    ) -> HostLookup {
         let families: &[RecordType] = match crate::record::type_at_target(query_type) {
             RecordType::A => &[RecordType::A],
             RecordType::AAAA => &[RecordType::AAAA],
-            RecordType::ANY => &[RecordType::A, RecordType::AAAA],
-            _ => &[],
+            RecordType::ANY => &crate::record::FAMILIES,
+            _ => return HostLookup::default(),
         };
-        let mut records = Vec::new();
+
+        let mut lookup = HostLookup { records: Vec::new(), negative_ttl: TTL_MAX };
         for &family in families {
             // The client does not wait for a second timeout.
-            let Some(found) = self.look_up(host, family, settings, now).await else { break };
-            records = found;
-            if records.iter().any(|record| record.record_type() == family) {
+            let Some(reply) = self.look_up(host, family, settings, now).await else { return HostLookup::default() };
+            lookup.negative_ttl = lookup.negative_ttl.min(negative_ttl(&reply).unwrap_or(0));
+            lookup.records = reply.answers;
+            if lookup.has_address() {
                 break;
             }
         }
-        records
+        lookup
     }
 
     /// `None` if no recursor responds.
@@ -228,7 +235,7 @@ impl Resolver {
         query_type: RecordType,
         settings: &settings::Recursors,
         now: u32,
-    ) -> Option<Vec<Record>> {
+    ) -> Option<Message> {
         let mut message = Message::query();
         message.metadata.recursion_desired = true;
         message.add_query(Query::query(host.clone(), query_type));
@@ -236,7 +243,7 @@ impl Resolver {
         if reply.as_ref().is_some_and(|reply| reply.metadata.truncation) {
             reply = self.query(&message, Transport::Tcp, settings, now).await;
         }
-        reply.map(|reply| reply.answers)
+        reply
     }
 
     fn shared_query(&self, key: &CacheKey) -> Arc<InFlight> {

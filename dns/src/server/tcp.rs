@@ -1,5 +1,5 @@
-//! TCP, and TLS where the agent has a certificate: each connection is a task that passes one message after the other to
-//! the [`Handler`].
+//! TCP, and TLS where the agent has a certificate: each connection is a task that passes its messages to the [`Handler`].
+//! A query that must wait gets a task of its own, so that later ones are answered before it (RFC 7766 §6.2.1.1).
 //!
 //! hickory's own loop is not used: it has no connection limit, writes each response separately, and its `TimeoutStream`
 //! counts the time that a client waits for a response as idle time.
@@ -7,22 +7,25 @@
 use super::outbox::Outbox;
 use super::{CurrentSettings, Handler, Shared};
 use crate::source::Source;
-use futures_util::future::{join, poll_immediate};
+use futures_util::future::poll_immediate;
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// How long a client may be silent, or not read.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of clients (BIND allows 150). Further connections are closed at once, so that they cannot use up
 /// the file descriptors of the whole agent.
 pub(crate) const TCP_MAX: usize = 256;
+/// Maximum number of waiting queries on one connection. Further ones are read when one of them has been answered.
+const WAITING_MAX: usize = 64;
+/// Minimum free space of the buffer for a read, in bytes.
+const READ_SIZE: usize = 4096;
 /// Backoff after a failed accept, usually for lack of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
 
@@ -62,7 +65,7 @@ pub(super) async fn accept<S: Source, F: CurrentSettings>(
                 let shared = Arc::clone(&shared);
                 connections.spawn(async move {
                     if let Ok(Some(stream)) = timeout(IDLE_TIMEOUT, admit(stream)).await {
-                        serve_connection(stream, from, &Handler(shared)).await;
+                        serve_connection(stream, from, &shared).await;
                     }
                 });
             }
@@ -77,40 +80,55 @@ pub(super) async fn accept<S: Source, F: CurrentSettings>(
 
 /// Answers the questions of one client until it disconnects, is silent for too long, does not read, or should reconnect.
 async fn serve_connection<S: Source, F: CurrentSettings>(
-    stream: impl Stream,
+    mut stream: impl Stream,
     from: SocketAddr,
-    handler: &Handler<S, F>,
+    shared: &Arc<Shared<S, F>>,
 ) {
-    let mut stream = BufReader::new(stream);
-    let mut query = Vec::new();
-    let outbox = Outbox::default();
-    let source = &handler.0.source;
+    let source = &shared.source;
     let opened = source.now_unix();
+    let outbox = Outbox::default();
+    let mut received = Vec::new();
+    let mut waiting = JoinSet::new();
+    let mut is_reading = true;
+    let mut last_activity = Instant::now();
+
     loop {
-        // The responses to pipelined queries share one write.
-        let must_flush = outbox.is_full() || !holds_message(stream.buffer());
-        if must_flush && !send(&mut stream, &outbox.take()).await {
-            return;
+        while waiting.len() < WAITING_MAX
+            && !outbox.is_full()
+            && let Some(query) = take_message(&mut received)
+        {
+            let handler = Handler(Arc::clone(shared));
+            let outbox = outbox.clone();
+            let mut handling = Box::pin(async move { handler.handle_message(&query, from, outbox).await });
+            if poll_immediate(&mut handling).await.is_none() {
+                waiting.spawn(handling);
+                last_activity = Instant::now();
+            }
         }
-        let has_responded = !query.is_empty() && stream.buffer().is_empty();
-        // Without any quorum every server does this, so a connection serves for a second at least.
-        if has_responded && source.should_reconnect() && source.now_unix().abs_diff(opened) > 1 {
+
+        // The responses to pipelined queries share one write.
+        let responses = outbox.take();
+        if !responses.is_empty() {
+            if !send(&mut stream, &responses).await {
+                return;
+            }
+            last_activity = Instant::now();
+            // Without any quorum every server does this, so a connection serves for a second at least.
+            if received.is_empty() && source.should_reconnect() && source.now_unix().abs_diff(opened) > 1 {
+                is_reading = false;
+            }
+            continue;
+        }
+        if !is_reading && waiting.is_empty() {
             let _ = timeout(IDLE_TIMEOUT, stream.shutdown()).await;
             return;
         }
-        let read = async {
-            let length = stream.read_u16().await?;
-            query.resize(length.into(), 0);
-            stream.read_exact(&mut query).await
-        };
-        let Ok(Ok(_)) = timeout(IDLE_TIMEOUT, read).await else { return };
-        let mut handling = pin!(handler.handle_message(&query, from, outbox.clone()));
-        if poll_immediate(&mut handling).await.is_none() {
-            // Earlier responses must not wait for this one.
-            let (sent, ()) = join(send(&mut stream, &outbox.take()), handling).await;
-            if !sent {
-                return;
-            }
+
+        received.reserve(READ_SIZE);
+        let read = timeout_at(last_activity + IDLE_TIMEOUT, stream.read_buf(&mut received));
+        tokio::select! {
+            read = read, if is_reading && waiting.len() < WAITING_MAX => is_reading = matches!(read, Ok(Ok(1..))),
+            Some(_) = waiting.join_next() => {}
         }
     }
 }
@@ -121,11 +139,13 @@ async fn send(stream: &mut (impl AsyncWrite + Unpin), replies: &[u8]) -> bool {
         stream.write_all(replies).await?;
         stream.flush().await
     };
-    replies.is_empty() || matches!(timeout(IDLE_TIMEOUT, sent).await, Ok(Ok(())))
+    matches!(timeout(IDLE_TIMEOUT, sent).await, Ok(Ok(())))
 }
 
-/// Whether a whole message has arrived.
-fn holds_message(buffer: &[u8]) -> bool {
-    let Some((length, rest)) = buffer.split_first_chunk() else { return false };
-    rest.len() >= usize::from(u16::from_be_bytes(*length))
+/// Removes the first message, if all of it has arrived.
+fn take_message(buffer: &mut Vec<u8>) -> Option<Vec<u8>> {
+    let (length, rest) = buffer.split_first_chunk()?;
+    let message = rest.get(..usize::from(u16::from_be_bytes(*length)))?.to_vec();
+    buffer.drain(..size_of::<u16>() + message.len());
+    Some(message)
 }

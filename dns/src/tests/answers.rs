@@ -246,12 +246,13 @@ fn the_authorities_are_named() {
     let ns = |n: u8| format!("consul. 0 NS s{n}.node.dc1.consul.");
     let glue = |n: u8, rest: &str| format!("ad s{n}.node.dc1.consul. 0 {rest}");
     let glue = [glue(1, "A 10.0.0.1"), glue(3, "AAAA 2001:db8::3"), glue(4, "A 10.0.0.4")];
-    for name in ["consul.", "web.service.consul.", "anything.consul."] {
-        let expected = ["NOERROR aa", &ns(1), &ns(3), &ns(4), &glue[0], &glue[1], &glue[2]];
-        check(servers, &format!("{name} NS"), &expected);
-        let authority = [1, 3, 4].map(|n| format!("ns {}", ns(n)));
-        let expected = ["NOERROR aa", SOA, &authority[0], &authority[1], &authority[2], &glue[0], &glue[1], &glue[2]];
-        check(servers, &format!("{name} SOA"), &expected);
+    check(servers, "consul. NS", &["NOERROR aa", &ns(1), &ns(3), &ns(4), &glue[0], &glue[1], &glue[2]]);
+    let authority = [1, 3, 4].map(|n| format!("ns {}", ns(n)));
+    let expected = ["NOERROR aa", SOA, &authority[0], &authority[1], &authority[2], &glue[0], &glue[1], &glue[2]];
+    check(servers, "consul. SOA", &expected);
+
+    for query in ["service.consul. NS", "consul.service.consul. SOA", "s1.node.consul. NS"] {
+        check(servers, query, &["NOERROR aa", "ns $SOA"]);
     }
 }
 

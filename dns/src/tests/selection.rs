@@ -16,6 +16,8 @@ const CATALOG: &str = "
     service n2 odd odd 5
     service n1 job job 0
     service n3 dual dual 6
+    service n1 mirror mirror 443
+    service n2 mirror mirror 443 port=https:443
     service n1 far far 7 addr=n2.node.consul";
 
 /// The code, and the data of the answers.
@@ -38,6 +40,8 @@ fn labels_select_a_port_and_tags_unless_they_are_one_tag() {
         ("_admin._tcp.odd.service.consul. SRV", "NoError, 4 n1.node.dc1.consul."),
         ("_admin._tcp.none.service.consul. SRV", "NXDomain"),
         ("_admin._tcp.job.service.consul. SRV", "NXDomain"),
+        ("_http._tcp.mirror.service.consul. SRV", "NXDomain"),
+        ("_HTTPS._tcp.mirror.service.consul. SRV", "NoError, 443 0a000002.mirror.service.consul."),
         ("2.2.db.service.consul. A", "NXDomain"),
         ("_tcp.db.service.consul. A", "NoError"),
         ("_tcp.b.db.service.consul. A", "NoError"),
@@ -66,10 +70,10 @@ fn every_target_below_a_service_resolves() {
 }
 
 #[test]
-fn only_the_port_form_always_sets_the_tc_flag() {
+fn a_shortened_srv_answer_has_the_tc_flag() {
     let store = catalog(CATALOG);
     let settings = Settings { udp_answer_limit: 1, ..Settings::default() };
-    for (prefix, is_set) in [("_mongodb._tcp", true), ("_mongodb._tcp.b", false), ("a", false)] {
+    for (prefix, is_set) in [("_mongodb._tcp", true), ("_mongodb._tcp.b", false), ("a", true)] {
         let (_, reply) = ask(&store, &settings, &question(&format!("{prefix}.db.service.consul. SRV")), Transport::Udp);
         assert_eq!((reply.answers.len(), reply.metadata.truncation), (1, is_set), "{prefix}");
     }

@@ -89,6 +89,10 @@ fn truncation_is_told_when_enabled() {
     let told = Settings { enable_truncate: true, ..Settings::default() };
     for (instances, settings, query, transport, expected) in [
         (10, &Settings::default(), "web.service.consul. A", Udp, false),
+        (200, &Settings::default(), "web.service.consul. A 1232", Udp, false),
+        (10, &Settings::default(), "web.service.consul. SRV", Udp, true),
+        (40, &Settings::default(), "web.service.consul. SRV 1232", Udp, true),
+        (10, &Settings::default(), "web.service.consul. SRV 1232", Udp, false),
         (10, &told, "web.service.consul. A", Udp, true),
         (3, &told, "web.service.consul. A", Udp, false),
         (10, &told, "web.service.consul. A 4096", Udp, false),

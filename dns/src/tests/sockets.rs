@@ -5,8 +5,8 @@ use crate::server::{Server, TCP_MAX, bind};
 use crate::source::{Source, Unavailable};
 use crate::{Recursors, Settings};
 use hickory_proto::op::{Message, ResponseCode};
-use hickory_proto::rr::rdata::{A, AAAA, PTR};
-use hickory_proto::rr::{Name, RData, RecordType};
+use hickory_proto::rr::rdata::{A, AAAA, PTR, SOA};
+use hickory_proto::rr::{Name, RData, Record, RecordType};
 use lictor_catalog::Store;
 use lictor_catalog::store::Scope;
 use std::io::{Read, Write};
@@ -212,8 +212,8 @@ fn recursors_are_asked_for_what_is_outside_the_domain() {
                     "db.service.consul. SRV",
                     "NOERROR aa\ndb.service.consul. 7 SRV 1 1 5432 db.example.com.\nad db.example.com. 7 A 192.0.2.1",
                 ),
-                ("db.service.consul. AAAA", "NOERROR aa\ndb.service.consul. 7 CNAME db.example.com."),
-                ("db.service.consul. MX", "NOERROR aa\ndb.service.consul. 7 CNAME db.example.com."),
+                ("db.service.consul. AAAA", "NOERROR aa\ndb.service.consul. 0 CNAME db.example.com."),
+                ("db.service.consul. MX", "NOERROR aa\ndb.service.consul. 0 CNAME db.example.com."),
                 (
                     "db.service.consul. A",
                     "NOERROR aa\ndb.service.consul. 7 CNAME db.example.com.\ndb.example.com. 7 A 192.0.2.1",
@@ -259,6 +259,59 @@ fn a_host_name_is_resolved_in_the_family_of_the_query() {
                 format!("NOERROR aa\n{name}.consul. 0 {records}")
             );
         }
+    });
+    recursor.stop();
+}
+
+#[test]
+fn no_record_of_a_host_outlives_its_own_ttl() {
+    let recursor = NameServer::start(|_, question| {
+        let (code, answers) = match question.queries[0].name().to_ascii().as_str() {
+            "short.example." => (ResponseCode::NoError, vec![(5, RData::A(A::new(192, 0, 2, 1)))]),
+            "absent.example." => (ResponseCode::NXDomain, Vec::new()),
+            _ => return Some(reply(question, ResponseCode::ServFail, Vec::new())),
+        };
+        let mut reply = reply(question, code, answers);
+        let soa = SOA::new(Name::root(), Name::root(), 1, 1, 1, 1, 9);
+        reply.authorities.push(Record::from_rdata(Name::root(), 60, RData::SOA(soa)));
+        Some(reply)
+    });
+    let recursors = Recursors { servers: vec![recursor.address], random: false, timeout: Duration::from_secs(5) };
+    let service_ttl = [("*".to_owned(), Duration::from_secs(30))].into();
+    let services =
+        ["short", "absent", "failing"].map(|name| format!("service n1 {name} {name} 80 addr={name}.example"));
+    let store = catalog(&format!("node n1 10.0.0.1\n{}", services.join("\n")));
+
+    served(Settings { recursors, service_ttl, ..Settings::default() }, Whole(store), |address| {
+        for (name, expected) in [("short", &[30, 5][..]), ("absent", &[9]), ("failing", &[0])] {
+            let response = over_udp(address, &question(&format!("{name}.service.consul. A")).to_vec().unwrap());
+            let answers = Message::from_vec(&response).unwrap().answers;
+            assert_eq!(Vec::from_iter(answers.iter().map(|record| record.ttl)), expected, "{name}");
+        }
+    });
+    recursor.stop();
+}
+
+#[test]
+fn a_waiting_question_delays_no_other_and_is_answered_after_a_half_close() {
+    let (release, gate) = std::sync::mpsc::channel();
+    let recursor = NameServer::start(move |_, question| {
+        gate.recv().ok().map(|()| reply(question, ResponseCode::NXDomain, Vec::new()))
+    });
+    let recursors = Recursors { servers: vec![recursor.address], random: false, timeout: Duration::from_secs(60) };
+    // The recursor is asked over TCP for an outside name, but over UDP for a host.
+    let store = catalog(&format!("{TEXT}\nservice n1 slow slow 80 addr=slow.example"));
+
+    served(Settings { recursors, ..Settings::default() }, Whole(store), move |address| {
+        let [slow, quick] = ["slow.service.consul. A", "web.service.consul. A"].map(question);
+        let mut stream = connect(address);
+        stream.write_all(&[&slow, &quick].map(|question| framed(&question.to_vec().unwrap())).concat()).unwrap();
+        stream.shutdown(Shutdown::Write).unwrap();
+
+        assert_eq!(Message::from_vec(&receive(&mut stream)).unwrap().queries, quick.queries);
+        release.send(()).unwrap();
+        assert_eq!(Message::from_vec(&receive(&mut stream)).unwrap().queries, slow.queries);
+        assert_eq!(stream.read(&mut [0]).unwrap(), 0);
     });
     recursor.stop();
 }

@@ -6,6 +6,7 @@ use crate::message::Transport;
 use hickory_proto::op::{Message, ResponseCode};
 use hickory_proto::rr::RecordType;
 use lictor_catalog::Store;
+use std::time::Duration;
 
 const TEXT: &str = "
     level 15
@@ -65,4 +66,42 @@ fn a_virtual_name_has_no_ipv6_address() {
     let response = query(&store, "web.virtual.consul.", "AAAA");
     assert!(response.answers.is_empty() && response.additionals.is_empty());
     assert_eq!(response.authorities[0].record_type(), RecordType::SOA);
+}
+
+#[test]
+fn a_name_with_an_ip_address_or_for_srv_is_no_alias() {
+    let store = catalog(
+        "node n1 10.0.0.1
+        node tagged db.example.com tagged=lan_ipv4:10.0.0.2
+        service n1 a mixed 80 addr=db.example.com
+        service n1 b mixed 80
+        service n1 c mixed 80 addr=db2.example.com
+        service n1 d hosts 80 addr=db.example.com
+        service tagged e tagged 80
+        query mixed mixed
+        query hosts hosts",
+    );
+    let names = "mixed.service mixed.query tagged.node tagged.service _hosts._tcp.service _db._tcp.hosts.service _hosts._tcp.query";
+
+    for name in names.split(' ') {
+        for query_type in TYPES.split(' ').chain(["CNAME", "ANY"]) {
+            let response = query(&store, &format!("{name}.consul."), query_type);
+            let is_alias = response.answers.iter().any(|record| record.record_type() == RecordType::CNAME);
+            assert!(response.metadata.response_code == ResponseCode::NoError && !is_alias, "{name} {query_type}");
+        }
+    }
+}
+
+#[test]
+fn the_target_of_a_cname_keeps_a_shorter_ttl() {
+    let store = catalog(TEXT);
+    let service_ttl = [("*", 30), ("web", 5)].map(|(name, seconds)| (name.to_owned(), Duration::from_secs(seconds)));
+    let settings = Settings { service_ttl: service_ttl.into(), ..Settings::default() };
+
+    // Without an address, the last CNAME is a negative answer.
+    for (query_type, expected) in [("A", &[30, 30, 5][..]), ("MX", &[30, 0])] {
+        let question = question(&format!("chain.service.consul. {query_type}"));
+        let answers = ask(&store, &settings, &question, Transport::Tcp).1.answers;
+        assert_eq!(Vec::from_iter(answers.iter().map(|record| record.ttl)), expected);
+    }
 }
