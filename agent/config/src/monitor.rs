@@ -29,10 +29,11 @@ impl MonitorConfig {
             parse(text).map_or_else(|| settings.refuse("monitor.allow", format!("{text:?} {help}")), Ok)
         };
         let login = |url: &String| match Database::parse(url) {
-            Ok(Some(login)) if login.has_password() => Ok(login),
-            _ => {
-                settings.refuse("monitor.logins", "write each as redis://[user]:password@host[:port], percent-encoded")
-            }
+            Ok(Some(login)) if login.has_password() || login.is_mysql() => Ok(login),
+            _ => settings.refuse(
+                "monitor.logins",
+                "write each as redis://[user]:password@host[:port] or mysql://user@host[:port], percent-encoded",
+            ),
         };
         let threshold = |key| settings.number(key, 0, 0, THRESHOLD_MAX).map(|count| count as u32);
         Ok(Self {

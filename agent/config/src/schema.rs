@@ -314,7 +314,7 @@ const TABLE: &[Row] = rows! {
     "max_query_time" Duration Works("10m") "Maximum `wait` of a blocking query.";
     "monitor.allow" Texts Works("") "Makes the agent a [monitor](../health.md#check-an-external-service) of these networks and ports.";
     "monitor.critical_threshold" Number Works("0") "Further failures in a row before a monitor votes critical on an external check.";
-    "monitor.logins" Texts Works("") "URLs with the [passwords](health.md#redis-passwords) of the Redis servers that a monitor checks.";
+    "monitor.logins" Texts Works("") "URLs with the [Redis passwords](health.md#redis-passwords) and [MySQL users](health.md#mysql-logins) of the servers that a monitor checks.";
     "monitor.passing_threshold" Number Works("0") "Further successes in a row before a monitor votes passing on an external check.";
     "node_id" Text Works("") "UUID of the node. Defaults to the one in the data directory, or a random one.";
     "node_meta" TextMap Works("") "Metadata of the node: up to 64 pairs.";

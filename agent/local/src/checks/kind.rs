@@ -136,7 +136,7 @@ impl Kind {
     pub(super) fn validate_protocol(&self) -> Result<(), InvalidProtocol> {
         match self {
             Self::Tcp(check) => match Database::parse(&check.address)? {
-                Some(database) if check.use_tls && !database.supports_tls() => Err(InvalidProtocol::Tls),
+                Some(database) if check.use_tls && database.is_mysql() => Err(InvalidProtocol::Tls),
                 None if check.address.contains("://") && !check.address.starts_with(UNIX) => {
                     Err(InvalidProtocol::Scheme)
                 }

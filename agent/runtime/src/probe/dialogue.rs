@@ -5,7 +5,7 @@ use crate::os::clock;
 use crate::tls::Stream;
 use lictor_base::time::Instant;
 use lictor_catalog::health::Contact;
-use lictor_local::checks::database::Database;
+use lictor_local::checks::database::{Database, Login};
 use lictor_local::checks::protocol::{RESPONSE_MAX, quote};
 use lictor_local::checks::{Outcome, TlsOptions};
 use std::io;
@@ -20,29 +20,39 @@ const GREETING_MAX: usize = 4096;
 /// Maximum time for a database to close its end.
 const CLOSE_TIME: Duration = Duration::from_millis(100);
 
+/// The outcome of a dialogue that passes, or else the cause of its failure.
+pub(super) type DialogueResult = Result<Outcome, (String, Contact)>;
+
 impl Execution<'_> {
     pub(super) async fn check_tcp(&self, address: &str, tls: Option<TlsOptions>, limit: Duration) -> Outcome {
         // Before the probe's own timeout, which would blame the connection.
         let deadline = clock::now() + (limit - limit / 20);
-        let failure = |(cause, contact)| Outcome::Failure { cause: format!("TCP check {address}: {cause}"), contact };
         let dialogue = async {
             let Some(database) = Database::parse(address).map_err(|invalid| Outcome::Failed(invalid.to_string()))?
             else {
                 let stream = self.dial(address, tls.as_ref(), &[], limit / 2).await?;
-                return self.expect_greeting(stream, deadline).await?.map(|()| Outcome::Connected).map_err(failure);
+                return Ok(self.expect_greeting(stream, deadline).await?.map(|()| Outcome::Connected));
             };
             let database = self.with_login(database, tls.as_ref());
+            if database.is_mysql() {
+                return Box::pin(self.check_mysql(database, limit, deadline)).await;
+            }
+
             let stream = match self.dial(database.address(), None, &[], limit / 2).await {
-                // The servers recognize the check of a database by the URL in its output.
-                Err(Outcome::Failure { cause, contact }) => return Err(failure((cause, contact))),
+                Err(Outcome::Failure { cause, contact }) => return Ok(Err((cause, contact))),
                 result => result?,
             };
             let stream = Box::pin(self.secure(stream, &database, tls))
                 .await
                 .map_err(|error| failed(&format!("TCP check {address}"), "", &error))?;
-            converse(stream, &database, deadline).await.map_err(failure)
+            Ok(converse(Response::new(stream, RESPONSE_MAX, deadline), &database, limit).await.0)
         };
-        dialogue.await.unwrap_or_else(|failure| failure)
+
+        match dialogue.await {
+            // The servers recognize the check of a database by the URL in its output.
+            Ok(Err((cause, contact))) => Outcome::Failure { cause: format!("TCP check {address}: {cause}"), contact },
+            Ok(Ok(outcome)) | Err(outcome) => outcome,
+        }
     }
 
     /// The inner error says what the greeting was.
@@ -63,8 +73,13 @@ impl Execution<'_> {
         Ok(Err((format!("the greeting{greeting} does not match expect {:?}", matcher.as_str()), contact)))
     }
 
-    /// Adds the password of the check, or the one that a monitor has for this server.
+    /// Adds the password of the check, or the login that a monitor has for this server.
     fn with_login(&self, mut database: Database, tls: Option<&TlsOptions>) -> Database {
+        // One denial for each of several monitors is enough to lock an account.
+        if self.monitor.is_some() {
+            database.use_own_user();
+        }
+
         // Others define a monitor's checks, and must not remove the protection of its password.
         let is_verified = tls.is_some_and(|tls| *tls == TlsOptions::default());
         let of_monitor = self.monitor.into_iter().flat_map(|monitor| monitor.logins());
@@ -92,59 +107,64 @@ impl Execution<'_> {
     }
 }
 
-async fn converse(
-    stream: Box<dyn Stream>,
+/// Holds the dialogue until the response's deadline, or for at most `query_time` after MySQL has accepted the login.
+pub(super) async fn converse(
+    mut response: Response,
     database: &Database,
-    deadline: Instant,
-) -> Result<Outcome, (String, Contact)> {
-    let mut response = Response::new(stream, RESPONSE_MAX, deadline);
+    query_time: Duration,
+) -> (DialogueResult, Login) {
     let mut sent = 0;
-    let result = loop {
+    let (result, login) = loop {
         let exchange = database.exchange(&response.bytes);
         response.send(exchange.requests.get(sent..).unwrap_or_default()).await;
         sent = exchange.requests.len();
+
         let success = database.success(&exchange);
         if let Some(result) = exchange.result {
-            break result.map(|()| success).map_err(|error| error.to_string());
+            break (result.map(|()| success).map_err(|error| error.to_string()), exchange.login);
+        }
+        if exchange.login == Login::Accepted {
+            response.deadline = response.deadline.min(clock::now() + query_time);
         }
         match response.read_more().await {
             Ok(()) => {}
-            Err(End::Closed) if exchange.passes_if_closed => break Ok(success),
-            Err(end) => break Err(format!("connected, but {end}")),
+            Err(End::Closed) if exchange.passes_if_closed => break (Ok(success), exchange.login),
+            Err(end) => break (Err(end.to_string()), exchange.login),
         }
     };
+
     let contact = response.contact();
     response.close().await;
-    result.map_err(|cause| (cause, contact))
+    (result.map_err(|cause| (cause, contact)), login)
 }
 
 /// Why a response does not continue.
 #[derive(Debug, thiserror::Error)]
-enum End {
-    #[error("the response timed out")]
+pub(super) enum End {
+    #[error("connected, but the response timed out")]
     TimedOut,
-    #[error("there was no complete response; the port may need TLS or a client certificate")]
+    #[error("connected, but there was no complete response; the port may need TLS or a client certificate")]
     Closed,
 }
 
 /// A connection, with all that it has received.
-struct Response {
+pub(super) struct Response {
     stream: tokio::io::Take<Box<dyn Stream>>,
-    bytes: Vec<u8>,
+    pub(super) bytes: Vec<u8>,
     reads: usize,
-    deadline: Instant,
+    pub(super) deadline: Instant,
 }
 
 impl Response {
-    fn new(stream: Box<dyn Stream>, size_max: usize, deadline: Instant) -> Self {
+    pub(super) fn new(stream: Box<dyn Stream>, size_max: usize, deadline: Instant) -> Self {
         Self { stream: stream.take(size_max as u64), bytes: Vec::with_capacity(1024), reads: 0, deadline }
     }
 
-    fn contact(&self) -> Contact {
+    pub(super) fn contact(&self) -> Contact {
         if self.bytes.is_empty() { Contact::Silent } else { Contact::Responds }
     }
 
-    async fn read_more(&mut self) -> Result<(), End> {
+    pub(super) async fn read_more(&mut self) -> Result<(), End> {
         self.reads += 1;
         match timeout(self.deadline.since(clock::now()), self.stream.read_buf(&mut self.bytes)).await {
             Ok(Ok(1..)) if self.reads <= READS_MAX => Ok(()),

@@ -5,7 +5,7 @@
 //!
 //! `lictor_local` schedules the checks, and passes each probe that is due to the `Prober`, which runs it in its own
 //! task. Each kind has a file: `http` (with `connection`, `redirect` and `proxy`), `http2` for gRPC and HTTP/2 pings,
-//! `dialogue` for TCP and databases, `ping`, `script` and `docker`. `stream` opens connections with or without TLS,
+//! `dialogue` for TCP and databases (with `mysql`), `ping`, `script` and `docker`. `stream` opens connections with or without TLS,
 //! `pool` holds the sessions and connections that are reused, and `matching` compares output with `expect` on other
 //! threads.
 
@@ -16,6 +16,7 @@ mod http;
 mod http2;
 pub mod malformed;
 mod matching;
+mod mysql;
 mod ping;
 mod pool;
 mod proxy;
@@ -79,6 +80,7 @@ struct Shared {
     /// Each configuration holds the tickets of one TLS session.
     sessions: Pool<Arc<ClientConfig>>,
     connections: Pool<Connection>,
+    mysql_accounts: mysql::Accounts,
     turns: Turns,
     expiry: Once,
     /// Started by the first check that needs it. `None` if that has failed.
@@ -97,6 +99,7 @@ impl Prober {
             running: Mutex::default(),
             sessions: Pool::new(pool::CAPACITY_MAX),
             connections: Pool::new(pool::CAPACITY_MAX.min(files / FILES_PER_CONNECTION)),
+            mysql_accounts: mysql::Accounts::default(),
             turns: Turns::default(),
             expiry: Once::new(),
             thread: OnceLock::new(),

@@ -1,5 +1,6 @@
 mod contact;
 mod keep_alive;
+mod mysql;
 mod proxies;
 
 use super::*;

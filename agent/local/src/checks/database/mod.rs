@@ -45,6 +45,8 @@ pub enum DatabaseError {
     LoginRefused(String),
     #[error("Redis responds with {0}")]
     PingRefused(String),
+    #[error("Redis refuses {0} with {1}")]
+    CommandRefused(&'static str, String),
     #[error("Redis is a replica without a link to its master")]
     NoLink,
     #[error("Redis refuses writes: it has no replica, and min-replicas-to-write is set")]
@@ -70,6 +72,18 @@ pub struct Database {
     role: Option<Role>,
 }
 
+/// How far a login to MySQL has come.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Login {
+    #[default]
+    Unsent,
+    /// Neither accepted nor denied.
+    Unanswered,
+    Accepted,
+    /// The server counts that against the account.
+    Denied,
+}
+
 /// The state of a dialogue after some response.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Exchange {
@@ -79,6 +93,7 @@ pub struct Exchange {
     pub result: Option<Result<(), DatabaseError>>,
     /// Whether it passes if the server closes the connection now, as proxies do after a command that they do not know.
     pub passes_if_closed: bool,
+    pub login: Login,
     /// What the server has denied to the check, which may pass nevertheless.
     denial: Option<String>,
     /// Whether the server is part of a Redis Cluster, which has a primary for each shard.
@@ -92,7 +107,7 @@ impl Database {
         let (protocol, default_user, default_port) = match scheme.as_deref() {
             Some("postgres" | "postgresql") => (Protocol::Postgres, "postgres", 5432),
             Some("redis" | "rediss") => (Protocol::Redis, "", 6379),
-            Some("mysql" | "mariadb") => (Protocol::Mysql, "lictor", 3306),
+            Some("mysql" | "mariadb") => (Protocol::Mysql, mysql::OWN_USER, 3306),
             _ => return Ok(None),
         };
         // A later `@` or a `#` shows that a password has an unescaped delimiter.
@@ -135,8 +150,19 @@ impl Database {
         self.needs_tls
     }
 
-    pub(super) fn supports_tls(&self) -> bool {
-        self.protocol != Protocol::Mysql
+    pub fn is_mysql(&self) -> bool {
+        self.protocol == Protocol::Mysql
+    }
+
+    pub fn user(&self) -> Vec<u8> {
+        decode(&self.user)
+    }
+
+    /// Replaces the user of a MySQL URL by the check's own.
+    pub fn use_own_user(&mut self) {
+        if self.is_mysql() {
+            mysql::OWN_USER.clone_into(&mut self.user);
+        }
     }
 
     /// Whether a name before the `@` may be a password, as it is for `redis-cli`.

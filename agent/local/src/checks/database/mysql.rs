@@ -1,7 +1,7 @@
 //! The handshake of MySQL and MariaDB. They block a host that abandons `max_connect_errors` handshakes, so the check
-//! completes each, without a password. A denied login does not count.
+//! completes each, without a password. A denied login does not count there, but it counts against its account.
 
-use super::{Database, DatabaseError, Exchange, decode};
+use super::{Database, DatabaseError, Exchange, Login, decode};
 use crate::checks::protocol::{RESPONSE_MAX, quote};
 
 /// `CLIENT_LONG_PASSWORD`, `CLIENT_PROTOCOL_41`, `CLIENT_SECURE_CONNECTION` and `CLIENT_PLUGIN_AUTH`
@@ -12,16 +12,35 @@ const QUIT: u8 = 1;
 /// accepts logins, `SHOW` and `SELECT 1`.
 const QUERY: &[u8] = b"\x03DO 1";
 const ED25519_SIGNATURE: [u8; 64] = [0; 64];
-/// The errors of a server that serves no client: it has too many connections, lacks memory, is not part of its Galera
-/// cluster, is shutting down, lacks a thread, is in offline mode, or is a ProxySQL without backends.
-const OUTAGES: [u16; 7] = [1040, 1041, 1047, 1053, 1135, 3032, 9001];
+/// The errors that reject only this client. Any other may concern all clients.
+const DENIALS: [u16; 18] = [
+    1044, // ER_DBACCESS_DENIED_ERROR
+    1045, // ER_ACCESS_DENIED_ERROR
+    1129, // ER_HOST_IS_BLOCKED
+    1130, // ER_HOST_NOT_PRIVILEGED
+    1203, // ER_TOO_MANY_USER_CONNECTIONS
+    1226, // ER_USER_LIMIT_REACHED
+    1227, // ER_SPECIFIC_ACCESS_DENIED_ERROR
+    1251, // ER_NOT_SUPPORTED_AUTH_MODE
+    1275, // ER_SERVER_IS_IN_SECURE_AUTH_MODE
+    1524, // ER_PLUGIN_IS_NOT_LOADED
+    1698, // ER_ACCESS_DENIED_NO_PASSWORD_ERROR
+    1820, // ER_MUST_CHANGE_PASSWORD
+    1862, // ER_MUST_CHANGE_PASSWORD_LOGIN
+    3118, // ER_ACCOUNT_HAS_BEEN_LOCKED
+    3159, // ER_SECURE_TRANSPORT_REQUIRED
+    3955, // ER_USER_ACCESS_DENIED_FOR_USER_ACCOUNT_BLOCKED_BY_PASSWORD_LOCK
+    4150, // MariaDB's ER_USER_IS_BLOCKED
+    4151, // MariaDB's ER_ACCOUNT_HAS_BEEN_LOCKED
+];
+/// The check's own user, which no application needs.
+pub(super) const OWN_USER: &str = "lictor";
 
 pub(super) fn judge(
     database: &Database,
     mut response: &[u8],
     exchange: &mut Exchange,
 ) -> Option<Result<(), DatabaseError>> {
-    let mut has_session = false;
     let result = loop {
         let (&[low, middle, high, sequence], rest) = response.split_first_chunk::<4>()?;
         let length = u32::from_le_bytes([low, middle, high, 0]) as usize;
@@ -30,27 +49,18 @@ pub(super) fn judge(
         }
         let body;
         (body, response) = rest.split_at_checked(length)?;
-        let is_greeted = !exchange.requests.is_empty();
+        let is_greeted = exchange.login != Login::Unsent;
+        let has_session = exchange.login == Login::Accepted;
         let next = sequence.wrapping_add(1);
         match body {
-            [10, ..] if !is_greeted => exchange.requests = packet(next, &handshake_response(database)),
-            [0xff, low, high, text @ ..] => {
-                let code = u16::from_le_bytes([*low, *high]);
-                // After `#` comes a SQLSTATE.
-                let text = if let [b'#', _, _, _, _, _, text @ ..] = text { text } else { text };
-                let error = format!("{} (error {code})", quote(text));
-                if OUTAGES.contains(&code) && has_session {
-                    break Err(DatabaseError::QueryRefused(error));
-                }
-                if OUTAGES.contains(&code) {
-                    break Err(DatabaseError::SessionRefused("MySQL", error));
-                }
-                exchange.denial = Some(error);
-                break Ok(());
+            [10, ..] if !is_greeted => {
+                exchange.requests = packet(next, &handshake_response(database));
+                exchange.login = Login::Unanswered;
             }
+            [0xff, low, high, text @ ..] => break judge_error(u16::from_le_bytes([*low, *high]), text, exchange),
             _ if has_session => break Ok(()),
             [0, ..] if is_greeted => {
-                has_session = true;
+                exchange.login = Login::Accepted;
                 exchange.requests.extend(packet(0, QUERY));
                 exchange.passes_if_closed = true;
             }
@@ -62,10 +72,27 @@ pub(super) fn judge(
             _ => break Err(DatabaseError::OtherProtocol("MySQL")),
         }
     };
-    if has_session {
+    if exchange.login == Login::Accepted {
         exchange.requests.extend(packet(0, &[QUIT]));
     }
     Some(result)
+}
+
+fn judge_error(code: u16, text: &[u8], exchange: &mut Exchange) -> Result<(), DatabaseError> {
+    // After `#` comes a SQLSTATE.
+    let text = if let [b'#', _, _, _, _, _, text @ ..] = text { text } else { text };
+    let error = format!("{} (error {code})", quote(text));
+
+    match (DENIALS.contains(&code), exchange.login) {
+        (true, Login::Unanswered) => {
+            exchange.login = Login::Denied;
+            exchange.denial = Some(format!("{error}; let the user {OWN_USER} log in without a password"));
+        }
+        (true, _) => exchange.denial = Some(error),
+        (false, Login::Accepted) => return Err(DatabaseError::QueryRefused(error)),
+        (false, _) => return Err(DatabaseError::SessionRefused("MySQL", error)),
+    }
+    Ok(())
 }
 
 fn handshake_response(database: &Database) -> Vec<u8> {

@@ -4,6 +4,9 @@ use super::{Database, DatabaseError, Exchange, Role, decode};
 use crate::checks::protocol::{RESPONSE_MAX, quote};
 
 const FULL: &[u8] = b"ERR max number of clients";
+/// Parts of the errors by which servers and proxies deny only one command, in lower case.
+const COMMAND_DENIALS: [&str; 7] =
+    ["noperm", "noauth", "unknown command", "unknown subcommand", "unsupported", "not supported", "not allowed"];
 
 enum Reply<'a> {
     Status(&'a [u8]),
@@ -17,6 +20,14 @@ impl Reply<'_> {
     fn has(&self, field: &str) -> bool {
         let is_field = |line: &[u8]| line.trim_ascii() == field.as_bytes();
         matches!(self, Self::Text(text) if text.split(|byte| *byte == b'\n').any(is_field))
+    }
+
+    /// The failure, if it is an error that may concern other clients too.
+    fn failure(&self, command: &'static str) -> Option<DatabaseError> {
+        let Self::Error(error) = self else { return None };
+        let text = String::from_utf8_lossy(error).to_ascii_lowercase();
+        let is_denial = COMMAND_DENIALS.iter().any(|denial| text.contains(denial));
+        (!is_denial).then(|| DatabaseError::CommandRefused(command, quote(error)))
     }
 }
 
@@ -60,6 +71,9 @@ pub(super) fn judge(
     *passes_if_closed = database.role.is_none();
 
     let replication = call(&[b"INFO", b"replication"])?;
+    if let Some(error) = replication.failure("INFO") {
+        return Some(Err(error));
+    }
     // A replica that has had a link still serves its copy, unless it has refused the `PING`.
     let needs_link = database.role.is_some() || replication.has("master_link_down_since_seconds:-1");
     if needs_link && replication.has("master_link_status:down") {
@@ -73,9 +87,20 @@ pub(super) fn judge(
     if role == Role::Primary && database.role == Some(role) && replication.has("min_slaves_good_slaves:0") {
         return Some(Err(DatabaseError::NoReplica));
     }
-    *is_shard = call(&[b"INFO", b"cluster"])?.has("cluster_enabled:1");
-    if *is_shard && call(&[b"CLUSTER", b"INFO"])?.has("cluster_state:fail") {
-        return Some(Err(DatabaseError::ClusterDown));
+
+    let cluster = call(&[b"INFO", b"cluster"])?;
+    if let Some(error) = cluster.failure("INFO") {
+        return Some(Err(error));
+    }
+    *is_shard = cluster.has("cluster_enabled:1");
+    if *is_shard {
+        let state = call(&[b"CLUSTER", b"INFO"])?;
+        if let Some(error) = state.failure("CLUSTER INFO") {
+            return Some(Err(error));
+        }
+        if state.has("cluster_state:fail") {
+            return Some(Err(DatabaseError::ClusterDown));
+        }
     }
     Some(database.judge_role(Ok(role)))
 }

@@ -81,6 +81,10 @@ fn redis_fails_without_its_master_or_its_cluster() {
     check(url, &[b"-LOADING\r\n"], "LOADING");
     check(url, &[b"-NOPERM\r\n", b"-NOPERM\r\n"], "");
     check(url, &[pong, &master, &alone], "");
+    check(url, &[pong, b"-ERR unknown command 'INFO'\r\n"], "");
+    check(url, &[pong, b"-BUSY running a script\r\n"], "refuses INFO");
+    check(url, &[pong, &master, b"-NEW\r\n"], "refuses INFO");
+    check(url, &[pong, &master, &text("cluster_enabled:1"), b"-NEW\r\n"], "refuses CLUSTER INFO");
     let orphan =
         |since| text(&format!("role:slave\r\nmaster_link_status:down\r\nmaster_link_down_since_seconds:{since}"));
     check(url, &[pong, &orphan(-1)], "without a link");
@@ -131,4 +135,22 @@ fn mysql_completes_its_handshake() {
     assert!(reason.is_empty() && requests.ends_with(&packet(3, &[])));
     let switch = [greeting, packet(2, b"\xfeclient_ed25519\0")].concat();
     assert!(database(url).exchange(&switch).requests.ends_with(&packet(3, &[0; 64])));
+}
+
+#[test]
+fn mysql_passes_only_for_errors_of_its_own_login() {
+    let url = "mysql://db";
+    let greeting = packet(0, b"\x0a9.6.0\0");
+    let session = [greeting.clone(), packet(2, b"\0")].concat();
+    let error = |code: u16| packet(2, &[&[0xff][..], &code.to_le_bytes(), b"#HY000no"].concat());
+
+    for (before, login) in [(&Vec::new(), Login::Unsent), (&greeting, Login::Denied), (&session, Login::Accepted)] {
+        for code in [1040, 3032, 6400, 9001, 65_000] {
+            check(url, &[before, &error(code)], &format!("error {code}"));
+        }
+        for code in [1045, 1130, 3159, 3955] {
+            check(url, &[before, &error(code)], "");
+            assert_eq!(database(url).exchange(&[before.clone(), error(code)].concat()).login, login);
+        }
+    }
 }

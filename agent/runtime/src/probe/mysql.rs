@@ -1,0 +1,199 @@
+//! The logins of MySQL checks. A denied login counts against its account: MySQL may lock that, or delay each further login
+//! by another second, during which it holds a connection even if the client has gone.
+//!
+//! So a user that was denied is replaced by the check's own, and the checks of one account share one login. That has its own
+//! task, and can outlast the run that began it.
+
+use super::dialogue::{DialogueResult, End, Response, converse};
+use super::{Execution, failed};
+use crate::net::dial;
+use crate::os::socket::keep_alive;
+use crate::os::{clock, task};
+use lictor_base::sync::lock;
+use lictor_base::time::Instant;
+use lictor_catalog::health::Contact;
+use lictor_local::checks::Outcome;
+use lictor_local::checks::database::{Database, Login};
+use lictor_local::checks::protocol::RESPONSE_MAX;
+use socket2::SockRef;
+use std::collections::HashMap;
+use std::io;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::timeout;
+
+/// Beyond this number, the account that was used least recently is forgotten.
+const ACCOUNTS_MAX: usize = 16 << 10;
+/// How long the first login stays open. Denials before the agent's start may have raised its delay.
+const FIRST_WAIT: Duration = Duration::from_secs(600);
+/// How much longer than the previous login a further one stays open.
+const WAIT_MARGIN: Duration = Duration::from_secs(10);
+const WAIT_MAX: Duration = Duration::from_secs(86_400);
+/// The interval and number of the probes that notice a vanished machine meanwhile.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
+const KEEP_ALIVE_PROBES: u32 = 3;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct AccountKey {
+    address: String,
+    user: Vec<u8>,
+    /// A monitor must not see the results for an address that it may not connect to.
+    is_monitored: bool,
+}
+
+/// The accounts that checks have tried, each with the time of its last use.
+#[derive(Debug, Default)]
+pub(super) struct Accounts(Mutex<HashMap<AccountKey, (Arc<Account>, Instant)>>);
+
+impl Accounts {
+    fn get(&self, database: &Database, is_monitored: bool) -> Arc<Account> {
+        let key = AccountKey { address: database.address().to_ascii_lowercase(), user: database.user(), is_monitored };
+        let now = clock::now();
+        let mut accounts = lock(&self.0);
+
+        if accounts.len() >= ACCOUNTS_MAX
+            && !accounts.contains_key(&key)
+            && let Some(oldest) = accounts.iter().min_by_key(|(_, (_, used))| *used).map(|(key, _)| key.clone())
+        {
+            accounts.remove(&oldest);
+        }
+
+        let (account, used) = accounts.entry(key).or_insert_with(|| (Arc::default(), now));
+        *used = now;
+        Arc::clone(account)
+    }
+}
+
+#[derive(Debug, Default)]
+struct Account {
+    /// Held while a login is open.
+    turn: Arc<tokio::sync::Mutex<()>>,
+    history: Mutex<History>,
+}
+
+#[derive(Debug)]
+struct History {
+    was_denied: bool,
+    /// The number of logins that have ended, and the result of the last.
+    logins: u64,
+    last: Option<DialogueResult>,
+    /// The result of runs while a login is unanswered. It passes only if a denial may explain the delay.
+    interim: DialogueResult,
+    /// How long the next login stays open.
+    wait: Duration,
+}
+
+impl Default for History {
+    fn default() -> Self {
+        let interim = Ok(Outcome::Denied("the login is delayed, as after earlier denials".to_owned()));
+        Self { was_denied: false, logins: 0, last: None, interim, wait: FIRST_WAIT }
+    }
+}
+
+impl History {
+    fn record(&mut self, result: DialogueResult, login: Login, duration: Duration) {
+        let sufficient = (duration + WAIT_MARGIN).min(WAIT_MAX);
+        match login {
+            Login::Unsent => {}
+            // The delay may be longer than expected, and abandoned logins must not pile up.
+            Login::Unanswered if duration >= self.wait => self.wait = (self.wait * 2).min(WAIT_MAX),
+            // A server that refuses everyone may delay that too.
+            Login::Unanswered => {
+                self.interim.clone_from(&result);
+                self.wait = self.wait.max(sufficient);
+            }
+            Login::Accepted => {
+                self.interim = Err((End::TimedOut.to_string(), Contact::Responds));
+                self.wait = sufficient;
+            }
+            Login::Denied => {
+                self.interim.clone_from(&result);
+                self.wait = sufficient;
+                self.was_denied = true;
+            }
+        }
+
+        self.logins += 1;
+        self.last = Some(result);
+    }
+
+    /// The last result, if more than this number of logins have ended.
+    fn result_after(&self, logins: u64) -> Option<DialogueResult> {
+        if self.logins > logins { self.last.clone() } else { None }
+    }
+}
+
+impl Account {
+    /// Completes a login whose server has sent its greeting.
+    async fn log_in(
+        self: Arc<Self>,
+        mut response: Response,
+        database: Database,
+        limit: Duration,
+        _turn: OwnedMutexGuard<()>,
+    ) -> DialogueResult {
+        let start = clock::now();
+        response.deadline = response.deadline.max(start + lock(&self.history).wait);
+
+        let (result, login) = converse(response, &database, limit).await;
+        lock(&self.history).record(result.clone(), login, clock::now().since(start));
+        result
+    }
+
+    fn interim(&self) -> DialogueResult {
+        lock(&self.history).interim.clone()
+    }
+}
+
+impl Execution<'_> {
+    /// The outer error is an outcome that says nothing about the server.
+    pub(super) async fn check_mysql(
+        &self,
+        mut database: Database,
+        limit: Duration,
+        deadline: Instant,
+    ) -> Result<DialogueResult, Outcome> {
+        let accounts = &self.shared.mysql_accounts;
+        let mut account = accounts.get(&database, self.monitor.is_some());
+        let mut logins = lock(&account.history).logins;
+        if lock(&account.history).was_denied {
+            database.use_own_user();
+            account = accounts.get(&database, self.monitor.is_some());
+            logins = lock(&account.history).logins;
+        }
+
+        let Ok(turn) = timeout(deadline.since(clock::now()), Arc::clone(&account.turn).lock_owned()).await else {
+            return Ok(account.interim());
+        };
+        if let Some(result) = lock(&account.history).result_after(logins) {
+            return Ok(result);
+        }
+
+        let mut response = match self.dial_mysql(database.address(), limit, deadline).await {
+            Err(Outcome::Failure { cause, contact }) => return Ok(Err((cause, contact))),
+            result => result?,
+        };
+        // Only a server that has sent its greeting gets more time.
+        while database.exchange(&response.bytes) == database.exchange(&[]) {
+            if let Err(end) = response.read_more().await {
+                return Ok(Err((end.to_string(), response.contact())));
+            }
+        }
+
+        let login = task::spawn(Arc::clone(&account).log_in(response, database, limit, turn));
+        match timeout(deadline.since(clock::now()), login).await {
+            Ok(result) => result.or(Err(Outcome::Stopped)),
+            Err(_) => Ok(account.interim()),
+        }
+    }
+
+    async fn dial_mysql(&self, address: &str, limit: Duration, deadline: Instant) -> Result<Response, Outcome> {
+        let connect = async {
+            let stream = dial::any(&self.resolve(address, limit / 2).await?).await?;
+            keep_alive(&SockRef::from(&stream), KEEP_ALIVE_INTERVAL, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_PROBES)?;
+            Ok(Response::new(Box::new(stream), RESPONSE_MAX, deadline))
+        };
+        connect.await.map_err(|error: io::Error| failed(&format!("dial tcp {address}"), ": connect", &error))
+    }
+}
