@@ -365,6 +365,13 @@ def protocols():
     spawn("pooler", "pgbouncer", "pooler.ini", user="postgres")
     for url in "HOST:6432?role=primary", "nobody@HOST:6432", "HOST:6432/none", "HOST:6432/pgbouncer":
         finds(f"postgres://{url}")
+    with open("primary/pg_hba.conf", "r+") as rules:
+        trusted = rules.read()
+        rules.seek(0)
+        rules.write(f"host all app all scram-sha-256\n{trusted}")
+    run(programs / "psql", "-h", host, "-U", "postgres", "-c", "CREATE USER app PASSWORD 'x'; SELECT pg_reload_conf()")
+    finds("postgres://app@HOST?role=primary", "asks for a password")
+    assert "authentication failed" not in Path("primary.log").read_text()
     assert not re.search("reset by peer|unexpected EOF", Path("primary.log").read_text())
     primary.send_signal(signal.SIGINT)
     primary.wait()
@@ -407,6 +414,60 @@ def protocols():
     assert sql("SELECT SUM(sum_connect_errors) FROM performance_schema.host_cache") == "0"
 
 
+def mysql() -> None:
+    """MySQL with account locking and connection control, checked by an agent and by monitors."""
+    programs, host, folder = Path(os.environ["LICTOR_TOOLS"], "mysql/bin"), ip(EXTERNAL + 3), Path("mysql").absolute()
+    options = "--no-defaults", f"--datadir={folder}", "--user=root"
+    run(programs / "mysqld", *options, "--initialize-insecure")
+
+    def sql(statement: str, *login: str) -> str:
+        return run(programs / "mysql", "--no-defaults", f"--socket={folder}/socket", "-uroot", *login, "-NBe", statement).strip()
+
+    def start_server() -> subprocess.Popen[bytes]:
+        return spawn("mysql", programs / "mysqld", *options, f"--socket={folder}/socket", f"--bind-address={host}", "--mysqlx=OFF")
+
+    def all_are(status: str, reason: str = "") -> bool:
+        checks = api("health/checks/mysql")
+        return len(checks) == 3 and all(check["Status"] == status and reason in check["Output"] for check in checks)
+
+    def delayed_logins() -> int:
+        return int(sql("SELECT COUNT(*) FROM performance_schema.processlist WHERE state LIKE '%connection_control%'"))
+
+    server = start_server()
+    within(60, "MySQL starts", lambda: "ready for connections" in Path("mysql.log").read_text())
+    sql("CREATE USER app IDENTIFIED BY 'x' FAILED_LOGIN_ATTEMPTS 2 PASSWORD_LOCK_TIME 1")
+    sql("INSTALL COMPONENT 'file://component_connection_control'")
+    url = f"mysql://app@{host}"
+    external("mysql", {"TCP": url, "Timeout": "1s"})
+    checks = [{"TCP": url, "Interval": "1s", "Timeout": "1s"}] * 2
+    api("agent/service/register", {"Name": "mysql", "Checks": checks})
+
+    within(30, "denied checks pass, and name their user", lambda: all_are("passing", "let the user lictor"))
+    within(30, "MySQL delays logins", lambda: delayed_logins() > 0)
+    throughout(40, "the agent and each monitor hold one login at most", lambda: all_are("passing") and delayed_logins() <= 4)
+    assert sql("SELECT 1", "-uapp", "-px") == "1", "the account is not locked"
+
+    with dropped(f"ip daddr {host}"):
+        within(25, "a machine vanishes during a delay", lambda: all_are("critical"))
+    within(90, "it returns", lambda: all_are("passing"))
+    server.kill()
+    server.wait()
+    within(10, "MySQL dies during a delay", lambda: all_are("critical"))
+    server = start_server()
+    within(60, "it restarts", lambda: all_are("passing"))
+    server.send_signal(signal.SIGSTOP)
+    within(40, "MySQL is stopped", lambda: all_are("critical"))
+    server.send_signal(signal.SIGCONT)
+    within(60, "it continues", lambda: all_are("passing"))
+
+    sql("CREATE USER lictor")
+    within(90, "a user that is created later is used", lambda: all_are("passing") and "denied" not in str(api("health/checks/mysql")))
+    sql("SET GLOBAL offline_mode = ON")
+    within(10, "offline mode", lambda: all_are("critical", "offline mode"))
+    throughout(15, "refused logins do not pile up", lambda: all_are("critical") and delayed_logins() <= 4)
+    server.kill()
+
+
 def allow():
     serve(EXTERNAL)
     serve(OUTSIDE)
@@ -435,6 +496,6 @@ def scale():
 run("lictor", "secure", "init", *(f"-server={ip(host)}" for host in SERVERS))
 ROOT = Path("secure/operator/management-token").read_text().strip()
 set_up()
-for step in minimum, reachability, callers, databases, protocols, allow, scale:
+for step in minimum, reachability, callers, databases, protocols, mysql, allow, scale:
     if sys.argv[1:] in ([], [step.__name__]):
         step()
