@@ -39,6 +39,7 @@ pub enum Source {
     Upgrade,
     Bridge,
     MeshRoot,
+    AuthMethods,
     Wan,
     Secondaries,
     Vault,

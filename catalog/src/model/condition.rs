@@ -158,6 +158,9 @@ kinds! {
     MeshRoot "mesh-root" Warning "Mesh CA certificate expires"
         "The leader finds the [root of the mesh](../mesh.md#replace-the-root-ca) in the last tenth of its lifetime, or expired. It is critical if it is not valid."
         "An intermediate CA is renewed once Vault, or the primary datacenter, responds again. Replace a root with `lictor connect ca set-config -config-file=FILE`. Proxies refuse all certificates of an expired CA.";
+    AuthMethodToken "auth-method-token" Warning "Token of an auth method expires"
+        "The token with which a [Kubernetes auth method](../access-control.md#logins) verifies logins expires within 30 days. It is critical on the last day, and afterwards."
+        "Logins fail once it has expired. Create a Secret of the type `kubernetes.io/service-account-token`, whose token does not expire. Then run `lictor acl auth-method update -name=NAME -kubernetes-service-account-jwt=@FILE` with that token.";
     DatacenterLost "datacenter-lost" Critical "Datacenter unreachable"
         "The leader reaches no server of another [datacenter](../datacenters.md)."
         "Start its servers, and check the server port and TLS between both datacenters. If it is gone for good, run `lictor force-leave -wan -prune NODE.DATACENTER` on a server here, for each of its servers.";

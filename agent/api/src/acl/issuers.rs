@@ -74,7 +74,7 @@ impl Issuers {
         Ok(match validator {
             Validator::Jwt(trust) => Identity::Jwt(self.claims(trust, bearer, unix_s).await?),
             Validator::Kubernetes(cluster) => {
-                Identity::Kubernetes { serviceaccount: self.review(cluster, bearer).await? }
+                Identity::Kubernetes { serviceaccount: self.review(cluster, bearer, unix_s).await? }
             }
         })
     }
@@ -109,13 +109,13 @@ impl Issuers {
         Ok(trust.check(&jwt, unix_s)?)
     }
 
-    async fn review(&self, cluster: &Kubernetes, bearer: &str) -> Result<ServiceAccount, LoginError> {
+    async fn review(&self, cluster: &Kubernetes, bearer: &str, unix_s: u64) -> Result<ServiceAccount, LoginError> {
         Jwt::parse(bearer)?;
         let now = self.transport.now();
         let entry = self.api_servers.get(&cluster.endpoint, now);
         let ApiServer { rate, waiters } = &*entry;
         let _permit = waiters.enter().filter(|_| rate.admits(now)).ok_or(LoginError::Busy)?;
-        Ok(cluster.review(&*self.transport, bearer).await?)
+        Ok(cluster.review(&*self.transport, bearer).await.map_err(|error| cluster.explain(error, unix_s))?)
     }
 }
 

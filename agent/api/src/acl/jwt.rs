@@ -142,6 +142,11 @@ impl<'a> Jwt<'a> {
         Ok(Self { signed, payload })
     }
 
+    /// The claim `exp`, in Unix seconds. It is not verified.
+    pub(super) fn expiry(&self) -> Option<u64> {
+        decode_json(self.payload).ok()?["exp"].as_u64()
+    }
+
     pub(super) fn is_signed_by(&self, keys: &KeySet) -> bool {
         keys.verifies(&self.signed)
     }

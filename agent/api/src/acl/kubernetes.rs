@@ -12,6 +12,7 @@ const FIELDS: [&str; 3] = ["Host", "CACert", "ServiceAccountJWT"];
 const NAME_ANNOTATION: &str = "consul.hashicorp.com/service-name";
 /// Maximum number of characters that are quoted from the API server's reason for a refusal.
 const REASON_MAX: usize = 200;
+const EXPIRED: &str = "has expired: use the token of a Secret of the type kubernetes.io/service-account-token";
 
 /// Why a configuration is refused.
 #[derive(Debug, thiserror::Error)]
@@ -28,6 +29,8 @@ pub enum KubernetesConfigError {
     Certificate,
     #[error("Config.ServiceAccountJWT is not a valid JWT: {0}")]
     Jwt(JwtError),
+    #[error("Config.ServiceAccountJWT {EXPIRED}")]
+    Expired,
 }
 
 /// Why a bearer token is not accepted.
@@ -35,6 +38,8 @@ pub enum KubernetesConfigError {
 pub enum ReviewError {
     #[error("token review failed: {0}; check Host and CACert, and that ServiceAccountJWT may create tokenreviews")]
     Review(RequestError),
+    #[error("token review failed: {0}; ServiceAccountJWT {EXPIRED}")]
+    Expired(RequestError),
     #[error("lookup failed: {0}")]
     Refused(String),
     #[error("lookup failed: service account jwt not valid")]
@@ -60,6 +65,8 @@ pub struct ServiceAccount {
 pub struct Kubernetes {
     pub(super) endpoint: Endpoint,
     reviewer: Secret,
+    /// When that token expires, in Unix seconds.
+    expiry: Option<u64>,
 }
 
 impl Kubernetes {
@@ -82,8 +89,25 @@ impl Kubernetes {
             return Err(KubernetesConfigError::Certificate);
         }
         let reviewer = reviewer?.trim().to_owned();
-        Jwt::parse(&reviewer).map_err(KubernetesConfigError::Jwt)?;
-        Ok(Self { endpoint, reviewer: reviewer.into() })
+        let expiry = Jwt::parse(&reviewer).map_err(KubernetesConfigError::Jwt)?.expiry();
+        Ok(Self { endpoint, reviewer: reviewer.into(), expiry })
+    }
+
+    /// When `ServiceAccountJWT` expires, in Unix seconds.
+    pub const fn expiry(&self) -> Option<u64> {
+        self.expiry
+    }
+
+    pub(crate) fn has_expired(&self, unix_s: u64) -> bool {
+        self.expiry.is_some_and(|expiry| expiry <= unix_s)
+    }
+
+    /// Names an expired token as the cause of a failed review. The API server's clock decides whether it fails.
+    pub(super) fn explain(&self, error: ReviewError, unix_s: u64) -> ReviewError {
+        match error {
+            ReviewError::Review(cause) if self.has_expired(unix_s) => ReviewError::Expired(cause),
+            other => other,
+        }
     }
 
     /// Asks the API server whose token this is.

@@ -4,10 +4,12 @@
 //! The servers' status includes a digest of what the catalog has, so that nothing is written unless it differs, and so
 //! that a restore or a restart needs no special case.
 
+mod auth_methods;
 mod registrations;
 mod schedule;
 mod versions;
 
+use self::auth_methods::expiring_token;
 use self::schedule::Schedule;
 use self::versions::{UpgradeDelay, outdated_agents};
 use super::announcement::Announcement;
@@ -85,6 +87,7 @@ pub async fn run<H: Host, F: Future<Output = Vec<Condition>>>(
             conditions.set(Source::OutdatedAgents, outdated_agents(&host.view(), &host.local().members), host.now());
             conditions.set(Source::Upgrade, upgrade_delay.update(host).await, host.now());
             conditions.set(Source::MeshRoot, expiring_root(&host.view(), host.unix_ms()), host.now());
+            conditions.set(Source::AuthMethods, expiring_token(&host.view(), host.unix_ms()), host.now());
             conditions.set(Source::Leaves, host.state().leaves.condition(host.now(), host.unix_ms()), host.now());
             conditions.set(Source::ConfigEntries, denying_extensions(&host.view()), host.now());
             let overload = host.state().admission().condition(host.now());

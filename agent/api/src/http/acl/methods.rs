@@ -5,7 +5,7 @@ use super::{
     field_error, invalid_request, is_ready_leader, is_valid_name, parse_definition, parse_id, require_enabled,
     require_present, templates,
 };
-use crate::acl::{AuthMethodError, Identity, Validator};
+use crate::acl::{AuthMethodError, Identity, KubernetesConfigError, Validator};
 use crate::call::filter::Filter;
 use crate::call::filter::shape::{Fields, KUBERNETES_LOGIN, LOGIN};
 use crate::call::{Call, Plan, Reply, Shown, Verification, WriteAnswer};
@@ -76,13 +76,19 @@ pub(crate) fn put(context: &Context<'_>, call: &Call, name: &str) -> Result<Plan
         let min = format_duration(TOKEN_TTL_MIN);
         return Err(invalid_request(format!("MaxTokenTTL {ttl} cannot be less than {min}")));
     }
+    let config = config.to_string();
     let source = match validator.map_err(|bad| invalid(bad.to_string()))? {
         Validator::Jwt(trust) => trust.source().cloned(),
-        Validator::Kubernetes(_) => None,
+        Validator::Kubernetes(cluster) => {
+            let is_new = context.view.store.acl().method(&name).is_none_or(|old| old.config != config);
+            if is_new && cluster.has_expired(context.unix_ms / 1000) {
+                return Err(invalid(KubernetesConfigError::Expired.to_string()));
+            }
+            None
+        }
     };
     let display_name = string("DisplayName")?;
     let description = string("Description")?;
-    let config = config.to_string();
     let method =
         AuthMethod { name, kind, display_name, description, max_token_ttl, locality, config, ..AuthMethod::default() };
     let command = Command::Acl(AclCommand::Create(AclRow::Method(Arc::new(method))));
