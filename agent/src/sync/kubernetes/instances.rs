@@ -1,7 +1,9 @@
 //! The instances of one Service, with the names of consul-k8s.
 
 use super::annotations::Annotations;
-use super::objects::{ANNOTATION, DecodeError, Decoded, Endpoint, Node, Port, Service, ServiceType, SliceContent};
+use super::objects::{
+    ANNOTATION, DecodeError, Decoded, Endpoint, Family, Node, Port, Service, ServiceType, SliceContent,
+};
 use super::{Settings, names};
 use lictor_client::rows::{Locality, Port as NamedPort, Weights, nullable};
 use lictor_cloud::k8s::Key;
@@ -35,6 +37,9 @@ pub(super) struct Registration {
     pub(super) id: String,
     pub(super) service: String,
     pub(super) address: String,
+    /// The address of the second family, if it has two.
+    #[serde(default, deserialize_with = "nullable", skip_serializing_if = "BTreeMap::is_empty")]
+    tagged_addresses: BTreeMap<String, TaggedAddress>,
     #[serde(default)]
     pub(super) port: u16,
     #[serde(default, deserialize_with = "nullable", skip_serializing_if = "Vec::is_empty")]
@@ -46,6 +51,13 @@ pub(super) struct Registration {
     weights: Weights,
     #[serde(skip_serializing_if = "Option::is_none")]
     locality: Option<Locality>,
+}
+
+#[derive(Clone, Debug, Hash, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct TaggedAddress {
+    address: String,
+    port: u16,
 }
 
 impl Registration {
@@ -98,6 +110,8 @@ pub(super) struct Skip {
 /// An address of a Service.
 struct Target<'a> {
     address: &'a str,
+    /// That of the same pod or node in the Service's second family.
+    second_address: Option<&'a str>,
     kind: TargetKind<'a>,
     passes: Option<bool>,
 }
@@ -108,7 +122,22 @@ enum TargetKind<'a> {
     Pod(&'a Endpoint, &'a [Port]),
 }
 
-impl Target<'_> {
+impl<'a> Target<'a> {
+    const fn new(address: &'a str, kind: TargetKind<'a>, passes: Option<bool>) -> Self {
+        Self { address, second_address: None, kind, passes }
+    }
+
+    /// The kind, namespace and name of the pod or node that has the address, if that is known.
+    fn owner(&self) -> Option<[&'a str; 3]> {
+        match self.kind {
+            TargetKind::Node(endpoint) => Some(["Node", "", &endpoint.node_name]),
+            TargetKind::Pod(Endpoint { target_ref: pod, .. }, _) if !pod.name.is_empty() => {
+                Some([&pod.kind, &pod.namespace, &pod.name])
+            }
+            TargetKind::Pod(..) | TargetKind::External => None,
+        }
+    }
+
     /// The number of a port of the Service at this address.
     fn number(&self, port: &Port) -> Option<u16> {
         let number = match self.kind {
@@ -132,7 +161,8 @@ pub(super) fn convert(
         return Ok(Vec::new());
     }
     let service = service.as_ref().map_err(|cause| unknown(ServiceError::Undecodable("it", cause.clone())))?;
-    let mut targets = targets(service, slices, nodes).map_err(unknown)?;
+    let targets = targets(service, slices, nodes).map_err(unknown)?;
+    let mut targets = merge_families(targets, service.spec.primary_family());
     let template = Template::new(settings, key, service, nodes);
     if template.registration.service == "consul" {
         return Err(Skip { error: ServiceError::Reserved, serving: Some(BTreeSet::new()) });
@@ -151,6 +181,24 @@ pub(super) fn convert(
         return Err(Skip { error: ServiceError::Port(port.name.clone()), serving });
     }
     Ok(instances)
+}
+
+/// A dual-stack Service has slices for each family. A pod or node that is in both is one instance.
+fn merge_families(targets: Vec<Target<'_>>, primary_family: Family) -> Vec<Target<'_>> {
+    let (mut primary, mut others): (Vec<_>, Vec<_>) =
+        targets.into_iter().partition(|target| Family::of(target.address) == Some(primary_family));
+
+    // Of two addresses, a later one replaces an earlier one. So the serving ones come last.
+    others.sort_by_key(|target| (target.passes, target.address));
+    let second_addresses =
+        BTreeMap::from_iter(others.iter().filter_map(|target| Some((target.owner()?, target.address))));
+    for target in &mut primary {
+        target.second_address = target.owner().and_then(|owner| second_addresses.get(&owner).copied());
+    }
+
+    let merged = BTreeSet::from_iter(primary.iter().filter_map(|target| target.second_address));
+    primary.extend(others.into_iter().filter(|target| !merged.contains(target.address)));
+    primary
 }
 
 pub(super) fn is_excluded(settings: &Settings, key: &Key, service: &Decoded<Service>) -> bool {
@@ -172,10 +220,12 @@ fn targets<'a>(
         // Only a Service without a selector has no slice of addresses. Its backends are unknown.
         let has_slice = slices.iter().copied().flatten().any(|slice| slice.address_type != "FQDN");
         let passes = has_slice.then_some(endpoints()?.any(|(endpoint, _)| endpoint.passes()));
-        Ok(addresses.into_iter().map(|address| Target { address, kind: TargetKind::External, passes }).collect())
+        Ok(addresses.into_iter().map(|address| Target::new(address, TargetKind::External, passes)).collect())
     };
+    let external_ips = Vec::from_iter(service.spec.external_ips.iter().filter(|ip| service.spec.is_served_at(ip)));
+
     Ok(match service.spec.r#type {
-        _ if !service.spec.external_ips.is_empty() => external(service.spec.external_ips.iter().collect())?,
+        _ if !external_ips.is_empty() => external(external_ips)?,
         ServiceType::ExternalName => Vec::new(),
         ServiceType::LoadBalancer => {
             let ingress = service.status.load_balancer.ingress.iter();
@@ -186,8 +236,9 @@ fn targets<'a>(
                 return Err(ServiceError::Nodes(cause.to_owned()));
             }
             let node = |(endpoint, _): (&'a Endpoint, _)| {
-                let address = nodes.of(endpoint)?.address.as_deref()?;
-                endpoint.passes().then_some(Target { address, kind: TargetKind::Node(endpoint), passes: None })
+                let address = nodes.of(endpoint)?.address(Family::of(endpoint.addresses.first()?)?)?;
+                let is_open = endpoint.passes() && service.spec.is_served_at(address);
+                is_open.then_some(Target::new(address, TargetKind::Node(endpoint), None))
             };
             endpoints()?.filter_map(node).collect()
         }
@@ -195,7 +246,7 @@ fn targets<'a>(
             let pod = |(endpoint, ports): (&'a Endpoint, _)| {
                 let passes = Some(endpoint.passes());
                 let addresses = endpoint.addresses.iter();
-                addresses.map(move |address| Target { address, kind: TargetKind::Pod(endpoint, ports), passes })
+                addresses.map(move |address| Target::new(address, TargetKind::Pod(endpoint, ports), passes))
             };
             endpoints()?.flat_map(pod).collect()
         }
@@ -237,6 +288,13 @@ impl<'a> Template<'a> {
         row.id = format!("{}-{:012x}", row.service, u64::from_be_bytes(*hash.as_ref().first_chunk()?) >> 16);
         row.port = self.port.map_or(Some(row.port), |port| target.number(port))?;
         row.ports = self.named_ports(target, row.port);
+        if let Some(address) = target.second_address
+            && let Some(family) = Family::of(address)
+        {
+            let tagged = TaggedAddress { address: address.to_owned(), port: row.port };
+            row.tagged_addresses.insert(family.tag().to_owned(), tagged);
+        }
+
         if let TargetKind::Pod(Endpoint { target_ref: pod, node_name, zone, .. }, _) = target.kind {
             let meta =
                 [("ref-kind", &pod.kind), ("ref-name", &pod.name), ("node-name", node_name), ("topology-zone", zone)];

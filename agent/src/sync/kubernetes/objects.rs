@@ -4,6 +4,7 @@ use lictor_client::rows::nullable;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer};
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 pub(super) const ANNOTATION: &str = "consul.hashicorp.com/service-";
 
@@ -48,6 +49,41 @@ pub(super) struct Spec {
     pub(super) ports: Vec<Port>,
     #[serde(rename = "externalIPs", deserialize_with = "nullable")]
     pub(super) external_ips: Vec<String>,
+    /// The primary one is first.
+    #[serde(rename = "ipFamilies", deserialize_with = "nullable")]
+    ip_families: Vec<Family>,
+}
+
+impl Spec {
+    /// Whether kube-proxy serves the Service at this address.
+    pub(super) fn is_served_at(&self, address: &str) -> bool {
+        self.ip_families.is_empty() || Family::of(address).is_some_and(|family| self.ip_families.contains(&family))
+    }
+
+    pub(super) fn primary_family(&self) -> Family {
+        self.ip_families.first().copied().unwrap_or(Family::IPv4)
+    }
+}
+
+#[derive(Clone, Copy, Deserialize, PartialEq)]
+pub(super) enum Family {
+    IPv4,
+    IPv6,
+}
+
+impl Family {
+    /// `None` for a host name.
+    pub(super) fn of(address: &str) -> Option<Self> {
+        Some(if address.parse::<IpAddr>().ok()?.is_ipv4() { Self::IPv4 } else { Self::IPv6 })
+    }
+
+    /// The key of a tagged address in the catalog.
+    pub(super) const fn tag(self) -> &'static str {
+        match self {
+            Self::IPv4 => "lan_ipv4",
+            Self::IPv6 => "lan_ipv6",
+        }
+    }
 }
 
 #[derive(Clone, Copy, Default, Deserialize, PartialEq)]
@@ -151,13 +187,14 @@ struct Conditions {
 #[serde(default)]
 pub(super) struct Reference {
     pub(super) kind: String,
+    pub(super) namespace: String,
     pub(super) name: String,
 }
 
 #[derive(PartialEq)]
 pub(super) struct Node {
-    /// The node's external address, or else its internal one.
-    pub(super) address: Option<String>,
+    /// The external addresses, and then the internal ones.
+    addresses: Vec<String>,
     pub(super) region: String,
 }
 
@@ -177,10 +214,14 @@ impl Node {
             address: String,
         }
         let addresses = decode::<Object>(json).map(|node| node.status.addresses).unwrap_or_default();
-        let of_type = |kind: &str| addresses.iter().find(|entry| entry.r#type == kind);
+        let of_type = |kind: &'static str| addresses.iter().filter(move |entry| entry.r#type == kind);
         Self {
-            address: of_type("ExternalIP").or_else(|| of_type("InternalIP")).map(|entry| entry.address.clone()),
+            addresses: of_type("ExternalIP").chain(of_type("InternalIP")).map(|entry| entry.address.clone()).collect(),
             region: label(json, "topology.kubernetes.io/region").unwrap_or_default(),
         }
+    }
+
+    pub(super) fn address(&self, family: Family) -> Option<&str> {
+        self.addresses.iter().map(String::as_str).find(|address| Family::of(address) == Some(family))
     }
 }

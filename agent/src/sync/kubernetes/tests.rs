@@ -176,6 +176,40 @@ fn the_type_of_a_service_decides_its_addresses() {
 }
 
 #[test]
+fn a_pod_or_node_is_one_instance_in_the_families_of_its_service() {
+    let mut sync = Fixture::with_web();
+    let mut six = slice("web", &[(1, true)]);
+    six["addressType"] = "IPv6".into();
+    six["endpoints"][0]["addresses"] = json!(["fd00::1"]);
+    sync.slice("web-6", &six);
+    let addresses =
+        json!([{"type": "ExternalIP", "address": "192.0.2.1"}, {"type": "InternalIP", "address": "fd01::1"}]);
+    let node = Node::decode(&json!({"status": {"addresses": addresses}}).to_string());
+    sync.source.apply_node(Event::Listed([((String::new(), "n1".to_owned()), node)].into()));
+
+    for (kind, families, external_ips, instances, second) in [
+        ("ClusterIP", "IPv4 IPv6", "", "10.0.0.1:8080 passing, 10.0.0.2:8080 passing", "lan_ipv6 fd00::1"),
+        ("ClusterIP", "IPv6 IPv4", "", "10.0.0.2:8080 passing, fd00::1:8080 passing", "lan_ipv4 10.0.0.1"),
+        ("NodePort", "IPv4 IPv6", "", "192.0.2.1:30080 unchecked", "lan_ipv6 fd01::1"),
+        ("NodePort", "IPv6", "", "fd01::1:30080 unchecked", ""),
+        ("NodePort", "IPv4", "", "192.0.2.1:30080 unchecked", ""),
+        ("ClusterIP", "IPv6", "192.0.2.7 fd02::7", "fd02::7:80 passing", ""),
+    ] {
+        let mut web = service(kind, &[]);
+        web["spec"]["ipFamilies"] = families.split_whitespace().collect();
+        web["spec"]["externalIPs"] = external_ips.split_whitespace().collect();
+        sync.service("web", &web);
+        assert_eq!(sync.instances().join(", "), instances, "{kind} {families}");
+
+        let tagged = sync.services.values().filter_map(|row| row["TaggedAddresses"].as_object()).flatten();
+        let tagged = Vec::from_iter(tagged.map(|(tag, value)| format!("{tag} {}", value["Address"].as_str().unwrap())));
+        assert_eq!(tagged.join(", "), second, "{kind} {families}");
+        sync.refresh();
+        assert!(sync.write().is_empty(), "{kind} {families}");
+    }
+}
+
+#[test]
 fn a_renamed_port_waits_for_its_slices() {
     let mut sync = Fixture::with_web();
     let mut renamed = service("ClusterIP", &[]);
