@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use http::header::RETRY_AFTER;
-use http::{Request, Response};
+use http::{HeaderMap, Request, Response};
 use lictor_base::backoff::Backoff;
 use lictor_base::rng::Rng;
 use lictor_pki::{PrivateKey, ServerTrust, TrustStore, certificates};
@@ -131,9 +131,8 @@ impl Client {
         let attempts = async {
             loop {
                 let response = self.send(request.clone(), limits).await?;
-                let retry_after =
-                    response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
-                let delay = backoff.delay(&mut rng).max(Duration::from_secs(retry_after.unwrap_or(0)));
+                let retry_after = retry_after(response.headers());
+                let delay = backoff.delay(&mut rng).max(retry_after.unwrap_or_default());
                 let is_throttled =
                     || response.status() == 429 || retry_after.is_some() || is_throttling(response.body());
                 if response.status().is_success() || !is_throttled() || delay > delays_left {
@@ -166,6 +165,10 @@ impl Client {
             error => error,
         })
     }
+}
+
+pub(crate) fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    headers.get(RETRY_AFTER)?.to_str().ok()?.parse().ok().map(Duration::from_secs)
 }
 
 async fn read(mut incoming: reqwest::Response, size_max: usize) -> Result<Response<Bytes>, ClientError> {

@@ -73,10 +73,14 @@ impl Connection {
 }
 
 pub(super) async fn find(kubeconfig: Option<&str>) -> Result<ClusterAccess, Error> {
-    let mut paths: Vec<PathBuf> = match (kubeconfig, variable("KUBECONFIG")) {
-        (Some(path), _) => vec![path.into()],
-        (None, Some(paths)) => std::env::split_paths(&paths).collect(),
-        (None, None) => system::in_home(".kube/config").into_iter().collect(),
+    // As in kubectl, a named file must exist: the pod's own cluster may be another one.
+    if let Some(path) = kubeconfig.filter(|path| !path.is_empty()) {
+        return configured(&Kubeconfig::load(&[path.into()]).await?).await;
+    }
+
+    let mut paths: Vec<PathBuf> = match variable("KUBECONFIG") {
+        Some(paths) => std::env::split_paths(&paths).collect(),
+        None => system::in_home(".kube/config").into_iter().collect(),
     };
     let absent = paths.first().map(|path| format!("{} does not exist", path.display()));
     paths.retain(|path| path.exists());

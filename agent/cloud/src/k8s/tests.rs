@@ -161,7 +161,7 @@ impl Setup {
         setup
     }
 
-    async fn discover(&mut self) -> Result<Vec<String>, String> {
+    fn write(&mut self) {
         self.cluster["certificate-authority-data"] = STANDARD.encode(&self.ca).into();
         let file = json!({
             "current-context": "c",
@@ -170,6 +170,10 @@ impl Setup {
             "users": [{"name": "u", "user": self.user}],
         });
         fs::write(&self.path, file.to_string()).unwrap();
+    }
+
+    async fn discover(&mut self) -> Result<Vec<String>, String> {
+        self.write();
         let result = crate::discover(&format!("provider=k8s kubeconfig={}", json!(*self.path))).await;
         let shown = format!("{result:?} {}", LOG.lock().unwrap());
         assert!(!shown.contains("swordfish"), "{shown}");
@@ -178,6 +182,11 @@ impl Setup {
 
     async fn works(&mut self) {
         assert_eq!(self.discover().await.unwrap(), ["127.0.0.7"]);
+        self.watch().await;
+    }
+
+    /// Returns at the first change.
+    async fn watch(&self) {
         let cluster = Cluster::find(Some(self.path.display().to_string())).await.unwrap();
         let changed = Notify::new();
         let report = |event| match event {
@@ -278,4 +287,33 @@ async fn a_plugin_runs_without_a_terminal_and_beside_a_missing_file() {
     setup.user["exec"] = json!({"command": "echo", "args": [output], "interactiveMode": "Always"});
     setup.works_and_warns("interactiveMode: Always").await;
     setup.works_and_warns("an unreadable credential beside its plugin").await;
+}
+
+#[tokio::test]
+async fn a_named_kubeconfig_must_exist() {
+    let error = Cluster::find(Some("lictor-absent-kubeconfig".to_owned())).await.err().unwrap();
+    assert!(matches!(error, crate::Error::File { .. }), "{error}");
+}
+
+#[tokio::test]
+async fn a_throttled_watch_goes_on_without_a_list() {
+    static HEADS: Mutex<Vec<String>> = Mutex::new(Vec::new());
+    async fn throttling_server(mut stream: Box<dyn Stream>) -> io::Result<()> {
+        let head = read_head(&mut stream).await?;
+        let (status, body) = match HEADS.lock().unwrap().len() {
+            0 => ("200 OK", json!({"metadata": {"resourceVersion": "7"}, "items": []})),
+            1 => ("429 Too Many Requests\r\nretry-after: 0", Value::Null),
+            2 => ("200 OK", json!({"type": "ERROR", "object": {"code": 429, "details": {"retryAfterSeconds": 0}}})),
+            _ => ("200 OK", json!({"type": "ADDED", "object": {}})),
+        };
+        HEADS.lock().unwrap().push(head);
+        stream.write_all(format!("HTTP/1.1 {status}\r\nconnection: close\r\n\r\n{body}\n").as_bytes()).await?;
+        stream.shutdown().await
+    }
+
+    let mut setup = Setup::new("localhost").await;
+    setup.cluster["server"] = format!("http://127.0.0.1:{}", listen(None, throttling_server).await).into();
+    setup.write();
+    setup.watch().await;
+    assert!(HEADS.lock().unwrap()[1..].iter().all(|head| head.contains("watch=true&resourceVersion=7&")));
 }

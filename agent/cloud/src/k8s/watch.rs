@@ -4,14 +4,14 @@ use super::access::{self, Connection};
 use super::error_code;
 use crate::Error;
 use crate::api::Api;
-use crate::client::ClientError;
+use crate::client::{ClientError, retry_after};
 use http::StatusCode;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 const API: Api = Api { name: "the Kubernetes API", permissions: "list and watch", error_code };
 /// Objects in a page, unless they are too large for one response.
@@ -62,6 +62,13 @@ struct WatchEvent<'a> {
 struct Object {
     metadata: Metadata,
     code: u16,
+    details: Details,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Details {
+    retry_after_seconds: u64,
 }
 
 #[derive(Default, Deserialize)]
@@ -184,7 +191,7 @@ impl Collection<'_> {
         Err(Error::TooMany(OBJECTS_MAX))
     }
 
-    /// `None` if the version has expired.
+    /// `None` if the version has expired. It waits for a while if the server asks for that, since a new list costs more.
     async fn open_watch(&self, version: &str) -> Result<Option<reqwest::Response>, Error> {
         let seconds = WATCH_TIME.as_secs().to_string();
         let query = [
@@ -194,13 +201,26 @@ impl Collection<'_> {
             ("timeoutSeconds", &seconds),
         ];
         let request = self.connection.request(&self.path, &query.map(|(name, value)| (name, Some(value))))?;
-        let response = self.connection.client.open(request, WATCH_TIMEOUT).await.map_err(failed)?;
-        match response.status() {
-            StatusCode::OK => Ok(Some(response)),
-            StatusCode::GONE => Ok(None),
-            status => Err(API.status_error(status, &[])),
+        let start = Instant::now();
+
+        loop {
+            let response = self.connection.client.open(request.clone(), WATCH_TIMEOUT).await.map_err(failed)?;
+            let requested_delay = retry_after(response.headers());
+            let is_throttled = response.status() == StatusCode::TOO_MANY_REQUESTS || requested_delay.is_some();
+            match response.status() {
+                StatusCode::OK => return Ok(Some(response)),
+                StatusCode::GONE => return Ok(None),
+                _ if is_throttled && start.elapsed() < WATCH_TIME => {
+                    sleep(retry_delay(requested_delay.unwrap_or(LIST_DELAY))).await;
+                }
+                status => return Err(API.status_error(status, &[])),
+            }
         }
     }
+}
+
+fn retry_delay(requested: Duration) -> Duration {
+    requested.clamp(WATCH_DELAY, WATCH_TIME)
 }
 
 fn failed(cause: impl Into<ClientError>) -> Error {
@@ -225,13 +245,17 @@ async fn read_events<T>(
                 continue;
             }
             let WatchEvent { r#type, object } = API.decode(&line)?;
-            let Object { metadata, code } = API.decode(object.get().as_bytes())?;
+            let Object { metadata, code, details } = API.decode(object.get().as_bytes())?;
             let key = (metadata.namespace, metadata.name);
             match (r#type.as_str(), StatusCode::from_u16(code)) {
                 ("ADDED" | "MODIFIED", _) => report(Event::Changed(key, Some(decode(object.get())))),
                 ("DELETED", _) => report(Event::Changed(key, None)),
                 ("BOOKMARK", _) => {}
                 ("ERROR", Ok(StatusCode::GONE)) => return Ok(None),
+                ("ERROR", Ok(StatusCode::TOO_MANY_REQUESTS)) => {
+                    sleep(retry_delay(Duration::from_secs(details.retry_after_seconds))).await;
+                    return Ok(Some(version));
+                }
                 ("ERROR", Ok(status)) => return Err(API.status_error(status, object.get().as_bytes())),
                 _ => return Err(Error::Response(API.name)),
             }
