@@ -9,6 +9,7 @@
 //! permission. `page` serves the web UI. `local` offers the same API to the agent's own process, without a listener.
 
 pub(crate) mod authorized;
+mod half_close;
 pub mod lenient;
 pub mod local;
 pub mod metrics;

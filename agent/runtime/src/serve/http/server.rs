@@ -2,6 +2,7 @@
 //! sockets, for HTTP/1.1 and HTTP/2. It does not interpret calls.
 
 use super::authorized::AuthorizedBody;
+use super::half_close::HalfClose;
 use super::lenient::LenientUrls;
 use super::metrics::MetricsStream;
 use super::{page, refusal, watch};
@@ -49,6 +50,8 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(120);
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum size of a request's head in bytes.
 const HEAD_MAX: usize = 64 << 10;
+/// Maximum number of concurrent requests on an HTTP/2 connection.
+const STREAMS_MAX: u32 = 1024;
 
 /// The response to a request without TLS where there must be TLS; clients match this text.
 const PLAIN_REFUSED: &str = "HTTP/1.1 400 Bad Request\r\nConnection: close\r\nContent-Length: 48\r\n\r\n\
@@ -165,7 +168,9 @@ fn new_builder() -> ConnectionBuilder {
         .http2()
         .timer(TokioTimer::new())
         .max_header_list_size(64 << 10)
-        .max_concurrent_streams(1024);
+        .max_concurrent_streams(STREAMS_MAX)
+        // A client may cancel all its requests while the agent is paused.
+        .max_pending_accept_reset_streams(STREAMS_MAX as usize);
     builder
 }
 
@@ -177,8 +182,16 @@ async fn serve_connection<S>(
 ) where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let connection =
-        Arc::new(Connection { dispatcher, transport, has_request: false.into(), should_close: false.into() });
+    let owes_response = Arc::new(AtomicBool::new(false));
+    let stream = LenientUrls::new(HalfClose::new(stream, Arc::clone(&owes_response)));
+    let connection = Arc::new(Connection {
+        dispatcher,
+        transport,
+        has_request: false.into(),
+        should_close: false.into(),
+        owes_response,
+    });
+
     let service = service_fn(|request: Request<Incoming>| {
         connection.has_request.store(true, Ordering::Relaxed);
         let connection = Arc::clone(&connection);
@@ -186,12 +199,13 @@ async fn serve_connection<S>(
         let omits_body = request.method() == hyper::Method::HEAD && request.version() == hyper::Version::HTTP_2;
         async move {
             let response = serve_request(request, &connection).await;
+            connection.owes_response.store(false, Ordering::Relaxed);
             Ok::<_, Infallible>(
                 response.map(|body| if omits_body { Either::Left(SlicedBody::default()) } else { body }),
             )
         }
     });
-    let mut serving = pin!(builder.serve_connection(TokioIo::new(LenientUrls::new(stream)), service));
+    let mut serving = pin!(builder.serve_connection(TokioIo::new(stream), service));
     let serving = pin!(poll_fn(|context| {
         if connection.should_close.load(Ordering::Relaxed) {
             serving.as_mut().graceful_shutdown();
@@ -224,6 +238,8 @@ struct Connection {
     has_request: AtomicBool,
     /// Takes the place of `Connection: close` in HTTP/2.
     should_close: AtomicBool,
+    /// See [`HalfClose`].
+    owes_response: Arc<AtomicBool>,
 }
 
 type StreamedBody = UnsyncBoxBody<Bytes, std::io::Error>;
@@ -272,6 +288,10 @@ async fn serve_request(request: Request<Incoming>, connection: &Connection) -> H
         // The connection ends with the unread rest of the body.
         Err(refused) => return closing(refuse(refused)),
     };
+    // A request that waits must end when its client has gone, which looks the same as a half-close.
+    if head.version < http::Version::HTTP_2 && !may_wait(&head) {
+        connection.owes_response.store(true, Ordering::Relaxed);
+    }
     let audit = dispatcher.begin_audit(&call).await;
     let mut reply = match connection.transport.permit().map(ConnectionPermit::port) {
         Some(Port::Shared) => dispatcher.serve_shared(call).await,
@@ -307,9 +327,13 @@ fn closing(mut response: HttpResponse) -> HttpResponse {
 
 /// Whether a request is a blocking query, or the first of a series: scrapers send `wait` before they have an index.
 fn is_watch(head: &Parts) -> bool {
+    head.method == http::Method::GET && may_wait(head)
+}
+
+fn may_wait(head: &Parts) -> bool {
     let mut names =
         head.uri.query().into_iter().flat_map(|query| query.split('&')).filter_map(|pair| pair.split_once('='));
-    head.method == http::Method::GET && names.any(|(name, _)| matches!(name, "index" | "wait" | "hash"))
+    names.any(|(name, _)| matches!(name, "index" | "wait" | "hash"))
 }
 
 /// Reads the body into the call, or returns it if its route streams it. The permit covers the request's memory.

@@ -1,0 +1,133 @@
+//! A client may close its sending side after a request, and still read the response (RFC 9112 §9.6). hyper either drops that
+//! response, or never notices a client that has abandoned a blocking query. So it learns of the end only once nothing is owed.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll, ready};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+/// A connection that withholds the end of its input while a response is computed or written.
+#[derive(Debug)]
+pub(super) struct HalfClose<S> {
+    stream: S,
+    /// Set while a response is computed. Its write then wakes the reader.
+    owes_response: Arc<AtomicBool>,
+    is_write_blocked: bool,
+    has_ended: bool,
+    /// Whether the connection has had a turn since the end, and has not written in it.
+    is_idle: bool,
+}
+
+impl<S> HalfClose<S> {
+    pub(super) const fn new(stream: S, owes_response: Arc<AtomicBool>) -> Self {
+        Self { stream, owes_response, is_write_blocked: false, has_ended: false, is_idle: false }
+    }
+
+    fn note_write(&mut self, cx: &Context<'_>, is_blocked: bool) {
+        self.is_write_blocked = is_blocked;
+        self.is_idle = false;
+        if self.has_ended && !is_blocked {
+            cx.waker().wake_by_ref();
+        }
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for HalfClose<S> {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        if !self.has_ended {
+            let space = buffer.remaining();
+            ready!(Pin::new(&mut self.stream).poll_read(cx, buffer))?;
+            if space == 0 || buffer.remaining() < space {
+                return Poll::Ready(Ok(()));
+            }
+            self.has_ended = true;
+        }
+
+        if self.is_write_blocked || self.owes_response.load(Ordering::Relaxed) {
+            return Poll::Pending;
+        }
+        // hyper reads before it polls a new request, or the rest of a response.
+        if !std::mem::replace(&mut self.is_idle, true) {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for HalfClose<S> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let written = Pin::new(&mut self.stream).poll_write(cx, bytes);
+        self.note_write(cx, written.is_pending());
+        written
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let flushed = Pin::new(&mut self.stream).poll_flush(cx);
+        // hyper also flushes when it has written nothing.
+        if self.is_write_blocked || flushed.is_pending() {
+            self.note_write(cx, flushed.is_pending());
+        }
+        flushed
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use bytes::Bytes;
+    use http_body_util::{BodyExt as _, Full};
+    use hyper::body::Incoming;
+    use hyper::server::conn::http1;
+    use hyper::service::service_fn;
+    use hyper_util::rt::TokioIo;
+    use std::time::Duration;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    /// Far more than the connection buffers.
+    const SIZE: usize = 1 << 20;
+
+    /// All that a client receives until the server closes, after it has sent these requests and closed its side.
+    async fn responses(requests: &str) -> String {
+        let (mut client, server) = tokio::io::duplex(1024);
+        let owes_response = Arc::new(AtomicBool::new(false));
+        let server = HalfClose::new(server, Arc::clone(&owes_response));
+        let respond = async |request: http::Request<Incoming>| {
+            if request.uri() == "/watch" {
+                std::future::pending::<()>().await;
+            }
+            request.into_body().collect().await?;
+            owes_response.store(true, Ordering::Relaxed);
+            tokio::time::sleep(Duration::from_millis(1)).await;
+            owes_response.store(false, Ordering::Relaxed);
+            Ok::<_, hyper::Error>(http::Response::new(Full::new(Bytes::from(vec![b'#'; SIZE]))))
+        };
+        client.write_all(requests.as_bytes()).await.unwrap();
+        client.shutdown().await.unwrap();
+
+        let mut received = String::new();
+        let serving =
+            async { http1::Builder::new().serve_connection(TokioIo::new(server), service_fn(&respond)).await };
+        let both = async { tokio::join!(serving, client.read_to_string(&mut received)) };
+        tokio::time::timeout(Duration::from_secs(30), both).await.expect("the connection ends").1.unwrap();
+        received
+    }
+
+    #[tokio::test]
+    async fn complete_requests_get_their_responses_unless_they_wait() {
+        let read = "GET / HTTP/1.1\r\n\r\n";
+        let write = "PUT / HTTP/1.1\r\ncontent-length: 2\r\n\r\nab";
+        let incomplete = write.trim_end_matches('b');
+        let watch = "GET /watch HTTP/1.1\r\n\r\n";
+
+        for (requests, count) in [(read, 1), (write, 1), (&[write, read].concat(), 2), (incomplete, 0), (watch, 0)] {
+            assert_eq!(responses(requests).await.matches('#').count(), count * SIZE, "{requests}");
+        }
+    }
+}
