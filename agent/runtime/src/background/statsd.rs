@@ -7,6 +7,7 @@ use crate::net::dial;
 use crate::net::lookup::lookup_address;
 use crate::os::clock;
 use crate::os::unix_socket::UnixDatagram;
+use crate::telemetry::meter::CONDITION_GAUGE;
 use lictor_base::metrics::{Report, Row, Sample, Telemetry};
 use lictor_config::dial::unix_path;
 use std::fmt::Write as _;
@@ -103,13 +104,16 @@ impl Socket {
 pub(crate) async fn run(handle: Arc<Handle>) {
     let mut sinks = Sink::all(&handle.telemetry.load());
     let mut last_warning = None;
+    let mut conditions = Vec::new();
     while !sinks.is_empty() {
         tokio::time::sleep(PERIOD).await;
         let measured = Arc::clone(&handle);
         let telemetry = handle.telemetry.load_full();
         let report = move || measured.survey(|context| measured.meter.unsent(context));
         // Gauges of a large catalog take a while.
-        let Ok(report) = tokio::task::spawn_blocking(report).await else { return };
+        let Ok(mut report) = tokio::task::spawn_blocking(report).await else { return };
+        reset_ended_conditions(&mut report, &mut conditions);
+
         for sink in &mut sinks {
             let sent = tokio::time::timeout(TIMEOUT, sink.send(&report, &telemetry)).await;
             if let Err(error) = sent.unwrap_or_else(|_late| Err(io::ErrorKind::TimedOut.into())) {
@@ -121,6 +125,15 @@ pub(crate) async fn run(handle: Arc<Handle>) {
             }
         }
     }
+}
+
+/// statsd repeats a gauge's last value, so a condition of the `previous` report that has ended gets 0. Other gauges end when
+/// they are unknown, where 0 would be wrong.
+fn reset_ended_conditions(report: &mut Report, previous: &mut Vec<Row<f64>>) {
+    let active = Vec::from_iter(report.gauges.iter().filter(|row| row.name == CONDITION_GAUGE).cloned());
+    let ended = previous.drain(..).filter(|row| !active.contains(row));
+    report.gauges.extend(ended.map(|row| Row { value: 0.0, ..row }));
+    *previous = active;
 }
 
 /// The metrics in statsd's format. With `tags`, labels are tags as DogStatsD reads them, else parts of the name.
@@ -211,6 +224,21 @@ mod tests {
             tagged[..2],
             ["consul.members.servers:3|g|#datacenter:dc1,env:test", "consul.raft.apply:7|c|#env:test"]
         );
+    }
+
+    #[test]
+    fn an_ended_condition_is_reset_once() {
+        let condition = |name, value| Row::new(CONDITION_GAUGE, value).with("condition", name);
+        let mut previous = Vec::new();
+        let mut sent = |gauges| {
+            let mut report = Report { gauges, ..Report::default() };
+            reset_ended_conditions(&mut report, &mut previous);
+            report.gauges
+        };
+
+        sent(vec![condition("a", 1.0), condition("b", 1.0), Row::new("autopilot.healthy", 1.0)]);
+        assert_eq!(sent(vec![condition("b", 1.0)]), [condition("b", 1.0), condition("a", 0.0)]);
+        assert_eq!(sent(vec![condition("b", 1.0)]), [condition("b", 1.0)]);
     }
 
     #[tokio::test]

@@ -25,6 +25,9 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
+/// The gauge that exists for each active condition.
+pub(crate) const CONDITION_GAUGE: &str = "lictor.condition";
+
 /// Events that the runtime counts or times; the agent's core has its own [`Counts`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Metric {
@@ -418,7 +421,7 @@ impl Meter {
         let active = self.conditions(*now);
         gauges.push(Row::new("lictor.conditions.active", active.len() as f64));
         gauges.extend(
-            active.iter().map(|condition| Row::new("lictor.condition", 1.0).with("condition", condition.kind.name())),
+            active.iter().map(|condition| Row::new(CONDITION_GAUGE, 1.0).with("condition", condition.kind.name())),
         );
         let busiest = self.clients.busiest().into_iter();
         gauges.extend(busiest.map(|(client, queries)| {
