@@ -124,7 +124,10 @@ impl Inspection {
             "" | "default" | "bridge" => matches!(name, "bridge" | "podman"),
             _ => name == mode || (mode.len() >= 12 && network.id.starts_with(mode)),
         };
-        let networks = self.network_settings.networks.iter().filter(|(_, network)| network.address().is_some());
+        // Swarm's tasks name no initial network, and `ingress` carries only published ports.
+        let is_usable =
+            |name: &str, network: &Network| network.address().is_some() && (name != "ingress" || name == mode);
+        let networks = self.network_settings.networks.iter().filter(|(name, network)| is_usable(name, network));
         networks.min_by_key(|(name, network)| !is_initial(name, network))?.1.address()
     }
 }

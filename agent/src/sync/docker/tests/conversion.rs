@@ -95,6 +95,14 @@ fn an_internal_address_is_of_the_named_or_the_initial_network() {
 }
 
 #[test]
+fn a_task_of_swarm_is_not_at_its_ingress_address() {
+    let networks = serde_json::json!({"ingress": {"IPAddress": "10.0.0.5"}, "shop": {"IPAddress": "10.0.1.5"}});
+    let mut task = inspection("docker", "healthy", "");
+    task.network_settings = serde_json::from_value(serde_json::json!({"Networks": networks})).unwrap();
+    assert_eq!(task.default_address(), Some([10, 0, 1, 5].into()));
+}
+
+#[test]
 fn states_and_stop_settings_are_read_from_both_engines() {
     for engine in ENGINES {
         let states = ["starting", "healthy", "unhealthy", "paused", "exited", "ports"];
