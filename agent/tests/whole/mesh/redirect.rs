@@ -22,6 +22,8 @@ fn only_numbers_and_networks_become_rules() {
         ("-exclude-inbound-port=22", "tcp dport 22 return\n    tcp flags & (syn | ack) == syn reject"),
         ("-exclude-outbound-cidr=10.1.2.3/8", "ip daddr 10.0.0.0/8 return"),
         ("-consul-dns-ip=10.0.0.1", "  ip protocol { tcp, udp } th dport 53 dnat ip to 10.0.0.1\n"),
+        ("-consul-dns-ip=10.0.0.1", "-101;\n    ip daddr 127.0.0.0/8 ip protocol { tcp, udp } th dport 53 return\n"),
+        ("-consul-dns-ip=127.0.0.2", "-101;\n    ip protocol { tcp, udp } th dport 53 dnat ip to 127.0.0.2\n"),
         ("-consul-dns-port=8600", "ip daddr 127.0.0.1 ip protocol { tcp, udp } th dport 53 dnat ip to 127.0.0.1:8600"),
     ] {
         assert!(with(flag).unwrap().contains(rule), "{flag}");

@@ -38,7 +38,7 @@ impl Rules {
     }
 
     fn outbound(&self) -> Vec<String> {
-        let mut rules = Vec::from_iter(self.dns());
+        let mut rules = self.dns();
         rules.push("ip daddr 127.0.0.1 return".to_owned());
         rules.extend(self.excluded_users.iter().map(|user| format!("meta skuid {user} return")));
         rules.extend(self.excluded_outbound.iter().map(exclusion));
@@ -50,11 +50,20 @@ impl Rules {
         rules
     }
 
-    fn dns(&self) -> Option<String> {
+    fn dns(&self) -> Vec<String> {
         const QUERIES: &str = "ip protocol { tcp, udp } th dport 53";
-        let Some(port) = self.dns_port else { return Some(format!("{QUERIES} dnat ip to {}", self.dns_ip?)) };
-        let ip = self.dns_ip.unwrap_or(Ipv4Addr::LOCALHOST);
-        Some(format!("ip daddr {ip} {QUERIES} dnat ip to {ip}:{port}"))
+        match (self.dns_ip, self.dns_port) {
+            (None, None) => Vec::new(),
+            (Some(ip), None) if ip.is_loopback() => vec![format!("{QUERIES} dnat ip to {ip}")],
+            // A query to a loopback address has a loopback source, which Linux routes nowhere else.
+            (Some(ip), None) => {
+                vec![format!("ip daddr 127.0.0.0/8 {QUERIES} return"), format!("{QUERIES} dnat ip to {ip}")]
+            }
+            (ip, Some(port)) => {
+                let ip = ip.unwrap_or(Ipv4Addr::LOCALHOST);
+                vec![format!("ip daddr {ip} {QUERIES} dnat ip to {ip}:{port}")]
+            }
+        }
     }
 
     /// Unlike `redirect`, this keeps the address, which may be an interface's second.
