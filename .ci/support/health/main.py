@@ -426,12 +426,14 @@ def mysql() -> None:
     def start_server() -> subprocess.Popen[bytes]:
         return spawn("mysql", programs / "mysqld", *options, f"--socket={folder}/socket", f"--bind-address={host}", "--mysqlx=OFF")
 
-    def all_are(status: str, reason: str = "") -> bool:
-        checks = api("health/checks/mysql")
-        return len(checks) == 3 and all(check["Status"] == status and reason in check["Output"] for check in checks)
+    def all_are(status: str, output: str = "") -> bool:
+        """Asks the agent and the monitors, since the catalog gets a new output only later."""
+        checks = [check for check in api("agent/checks").values() if check["ServiceName"] == "mysql"]
+        checks += [vote for target in api("health/votes?service=mysql") for vote in target["Votes"]]
+        return len(checks) == 5 and all(check["Status"] == status and re.search(output, check["Output"]) for check in checks)
 
     def delayed_logins() -> int:
-        return int(sql("SELECT COUNT(*) FROM performance_schema.processlist WHERE state LIKE '%connection_control%'"))
+        return int(sql("SELECT COUNT(*) FROM performance_schema.processlist WHERE command = 'Connect' AND time > 0"))
 
     server = start_server()
     within(60, "MySQL starts", lambda: "ready for connections" in Path("mysql.log").read_text())
@@ -461,9 +463,9 @@ def mysql() -> None:
     within(60, "it continues", lambda: all_are("passing"))
 
     sql("CREATE USER lictor")
-    within(90, "a user that is created later is used", lambda: all_are("passing") and "denied" not in str(api("health/checks/mysql")))
+    within(90, "a user that is created later is used", lambda: all_are("passing", "Success$"))
     sql("SET GLOBAL offline_mode = ON")
-    within(10, "offline mode", lambda: all_are("critical", "offline mode"))
+    within(15, "offline mode", lambda: all_are("critical", "offline mode") and not resolve("mysql"))
     throughout(15, "refused logins do not pile up", lambda: all_are("critical") and delayed_logins() <= 4)
     server.kill()
 
