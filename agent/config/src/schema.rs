@@ -239,7 +239,7 @@ const TABLE: &[Row] = rows! {
     "dns_config.client_rate" Number Works("0") "UDP responses per second per [client network](dns.md#size-and-rate); 0 is no limit. Not in Consul.";
     "dns_config.disable_compression" Boolean Works("false") "Sends names uncompressed.";
     "dns_config.enable_additional_node_meta_txt" Boolean Works("true") "Adds the node's metadata as TXT records.";
-    "dns_config.enable_truncate" Boolean Works("false") "Sets the TC flag when records are omitted.";
+    "dns_config.enable_truncate" Boolean Works("false") "Sets the TC flag also when addresses are omitted.";
     "dns_config.max_stale" Duration Works("87600h") "Maximum age of the data in a DNS response.";
     "dns_config.near" OneOf("_agent _zone") Works("") "Which [instances come first](../dns.md#prefer-nearby-instances). Not in Consul.";
     "dns_config.node_ttl" Duration Works("0s") "[TTL](../dns.md#allow-caching) of node records.";
@@ -252,7 +252,7 @@ const TABLE: &[Row] = rows! {
     "dns_config.soa.min_ttl" Number Works("0") "Field of the SOA record, in seconds; also how long NXDOMAIN may be cached.";
     "dns_config.soa.refresh" Number Works("3600") "Field of the SOA record, in seconds.";
     "dns_config.soa.retry" Number Works("600") "Field of the SOA record, in seconds.";
-    "dns_config.srv_default_port" Boolean Works("true") "Answers [`_PORT._tcp` names](dns.md#srv-records) for any port name, with the default port. Not in Consul.";
+    "dns_config.srv_default_port" Boolean Works("true") "Answers [`_PORT._tcp` names](dns.md#srv-records) with the default port, except for `_http` and `_https`. Not in Consul.";
     "dns_config.udp_answer_limit" Number Works("3") "Maximum number of records for UDP clients without EDNS.";
     "dns_config.unhealthy" TextMap Works("") "Response for services [without a healthy instance](../dns.md#understand-a-failed-lookup), by name or prefix: `nxdomain`, `nodata` or `all`. Not in Consul.";
     "dns_config.use_cache" Boolean Irrelevant("false") "Serves DNS from the cache, as client agents [always do](../dns.md#keep-resolving-without-servers).";
