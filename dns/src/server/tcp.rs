@@ -10,12 +10,13 @@ use crate::source::Source;
 use futures_util::future::poll_immediate;
 use std::convert::Infallible;
 use std::net::SocketAddr;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{sleep, timeout};
 
 /// How long a client may be silent, or not read.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -72,7 +73,7 @@ pub(super) async fn accept<S: Source, F: CurrentSettings>(
             Ok(_one_too_many) => {}
             Err(error) => {
                 tracing::debug!(%error, "a DNS client could not be accepted");
-                tokio::time::sleep(ACCEPT_BACKOFF).await;
+                sleep(ACCEPT_BACKOFF).await;
             }
         }
     }
@@ -90,7 +91,7 @@ async fn serve_connection<S: Source, F: CurrentSettings>(
     let mut received = Vec::new();
     let mut waiting = JoinSet::new();
     let mut is_reading = true;
-    let mut last_activity = Instant::now();
+    let mut idle = pin!(sleep(IDLE_TIMEOUT));
 
     loop {
         while waiting.len() < WAITING_MAX
@@ -102,7 +103,6 @@ async fn serve_connection<S: Source, F: CurrentSettings>(
             let mut handling = Box::pin(async move { handler.handle_message(&query, from, outbox).await });
             if poll_immediate(&mut handling).await.is_none() {
                 waiting.spawn(handling);
-                last_activity = Instant::now();
             }
         }
 
@@ -112,7 +112,7 @@ async fn serve_connection<S: Source, F: CurrentSettings>(
             if !send(&mut stream, &responses).await {
                 return;
             }
-            last_activity = Instant::now();
+            idle.set(sleep(IDLE_TIMEOUT));
             // Without any quorum every server does this, so a connection serves for a second at least.
             if received.is_empty() && source.should_reconnect() && source.now_unix().abs_diff(opened) > 1 {
                 is_reading = false;
@@ -125,10 +125,11 @@ async fn serve_connection<S: Source, F: CurrentSettings>(
         }
 
         received.reserve(READ_SIZE);
-        let read = timeout_at(last_activity + IDLE_TIMEOUT, stream.read_buf(&mut received));
+        let may_read = is_reading && waiting.len() < WAITING_MAX;
         tokio::select! {
-            read = read, if is_reading && waiting.len() < WAITING_MAX => is_reading = matches!(read, Ok(Ok(1..))),
+            read = stream.read_buf(&mut received), if may_read => is_reading = matches!(read, Ok(1..)),
             Some(_) = waiting.join_next() => {}
+            () = &mut idle, if waiting.is_empty() => is_reading = false,
         }
     }
 }

@@ -11,7 +11,7 @@ use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 const API: Api = Api { name: "the Kubernetes API", permissions: "list and watch", error_code };
 /// Objects in a page, unless they are too large for one response.
@@ -201,7 +201,7 @@ impl Collection<'_> {
             ("timeoutSeconds", &seconds),
         ];
         let request = self.connection.request(&self.path, &query.map(|(name, value)| (name, Some(value))))?;
-        let start = Instant::now();
+        let mut waited = Duration::ZERO;
 
         loop {
             let response = self.connection.client.open(request.clone(), WATCH_TIMEOUT).await.map_err(failed)?;
@@ -210,8 +210,10 @@ impl Collection<'_> {
             match response.status() {
                 StatusCode::OK => return Ok(Some(response)),
                 StatusCode::GONE => return Ok(None),
-                _ if is_throttled && start.elapsed() < WATCH_TIME => {
-                    sleep(retry_delay(requested_delay.unwrap_or(LIST_DELAY))).await;
+                _ if is_throttled && waited < WATCH_TIME => {
+                    let delay = retry_delay(requested_delay.unwrap_or(LIST_DELAY));
+                    sleep(delay).await;
+                    waited += delay;
                 }
                 status => return Err(API.status_error(status, &[])),
             }

@@ -24,12 +24,13 @@ fn first_expiry<'a>(methods: impl Iterator<Item = &'a AuthMethod>, unix_ms: u64)
     });
     let (expiry, name) = expiries.min()?;
 
-    let (status, verb) = match expiry.saturating_sub(unix_ms) {
-        0 => (Status::Critical, "expired"),
-        1..=CRITICAL_TIME => (Status::Critical, "expires"),
-        ..=WARNING_TIME => (Status::Warning, "expires"),
-        _ => return None,
-    };
+    let time_left = expiry.saturating_sub(unix_ms);
+    if time_left > WARNING_TIME {
+        return None;
+    }
+
+    let status = if time_left > CRITICAL_TIME { Status::Warning } else { Status::Critical };
+    let verb = if time_left > 0 { "expires" } else { "expired" };
     let detail = format!("the ServiceAccountJWT of the auth method {name:?} {verb} at {}", rfc3339(expiry));
     Some(Condition { status, ..Condition::new(ConditionKind::AuthMethodToken, detail) })
 }
