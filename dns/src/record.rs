@@ -3,6 +3,7 @@
 use crate::answer::Context;
 use hickory_proto::rr::rdata::{A, AAAA, TXT};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
+use lictor_catalog::wan_address::{WAN_FAMILIES, wan_tag};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
@@ -68,14 +69,13 @@ pub(crate) fn address_record(owner: Name, ttl: u32, address: IpAddr) -> Record {
 /// The address for a question of this kind, for a node or service that may have one of each family beside its own.
 /// Where either is possible, the IPv6 one is taken, as in Consul.
 pub(crate) fn of_family<'a>(ask: &Context<'_>, own: &'a str, tagged: impl Fn(&str) -> Option<&'a String>) -> &'a str {
-    let is_set = |address: &&String| !address.is_empty();
-    let of = |v4, v6| match ask.query_type {
-        RecordType::A => tagged(v4),
-        RecordType::AAAA => tagged(v6),
-        _ => tagged(v6).or_else(|| tagged(v4)),
+    let (wan_families, lan): (&[_], _) = match ask.query_type {
+        RecordType::A => (&["wan_ipv4"], tagged("lan_ipv4")),
+        RecordType::AAAA => (&["wan_ipv6"], tagged("lan_ipv6")),
+        _ => (&WAN_FAMILIES, tagged("lan_ipv6").or_else(|| tagged("lan_ipv4"))),
     };
-    let wan = || of("wan_ipv4", "wan_ipv6").filter(is_set).or_else(|| tagged("wan").filter(is_set));
-    let chosen = ask.translates().then(wan).flatten().or_else(|| of("lan_ipv4", "lan_ipv6").filter(is_set));
+    let wan = || wan_tag(own, wan_families, |tag| tagged(tag).map(String::as_str)).and_then(&tagged);
+    let chosen = ask.translates().then(wan).flatten().or_else(|| lan.filter(|address| !address.is_empty()));
     chosen.map_or(own, String::as_str)
 }
 

@@ -12,6 +12,7 @@ use hickory_proto::rr::{Name, RData, Record, RecordType};
 use lictor_catalog::model::is_below;
 use lictor_catalog::query::order::Ranked as _;
 use lictor_catalog::query::{Candidate, Origin};
+use lictor_catalog::wan_address::{WAN_FAMILIES, wan_port, wan_tag};
 use lictor_catalog::{Execution, Node, Service, Status};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -297,6 +298,11 @@ enum Endpoint<'a> {
     Nowhere,
 }
 
+fn translated_port(service: &Service) -> Option<u16> {
+    let tagged = |tag: &str| service.tagged_addresses.get(tag).map(|tagged| (tagged.address.as_str(), tagged.port));
+    wan_port(wan_tag(&service.address, &WAN_FAMILIES, |tag| Some(tagged(tag)?.0)), &service.address, tagged)
+}
+
 fn endpoint<'a>(context: &Context<'_>, instance: Instance<'a>) -> Endpoint<'a> {
     let Instance { node, service, .. } = instance;
     // An SRV target has one address, which a second family must not replace.
@@ -392,11 +398,8 @@ fn srv_records<'a>(context: &Context<'_>, mut instances: impl Iterator<Item = In
         }
         let Some((target, additionals)) = target(context, instance, ttl, &mut added) else { continue };
         // The WAN address stands for the default port only.
-        let wan = service
-            .tagged_addresses
-            .get("wan")
-            .filter(|wan| context.translates() && wan.port != 0 && port == service.port);
-        let data = SRV::new(1, instance.weight, wan.map_or(port, |wan| wan.port), target);
+        let wan_port = if context.translates() && port == service.port { translated_port(service) } else { None };
+        let data = SRV::new(1, instance.weight, wan_port.unwrap_or(port), target);
         answer.answers.push(Record::from_rdata(context.owner.clone(), ttl, RData::SRV(data)));
         answer.additionals.extend(additionals);
         if context.settings.enable_additional_node_meta_txt
