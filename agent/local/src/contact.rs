@@ -62,6 +62,12 @@ fn test_key(prefix: &str, service: &str) -> Key {
 }
 
 impl LocalCheck {
+    fn tests_role(&self) -> bool {
+        self.spec
+            .as_ref()
+            .is_some_and(|spec| matches!(&spec.kind, Kind::Tcp(check) if check.address.contains("?role=")))
+    }
+
     fn is_failing(&self) -> bool {
         self.row.status != Status::Passing && self.spec.is_some()
     }
@@ -127,8 +133,10 @@ impl Local {
             let found = self.find_contact(now, service, instance.as_deref(), effects);
             let changed = self.checks_of(service).filter_map(|key| {
                 let check = self.checks.get(key)?;
-                let contact =
-                    found.or_else(|| self.contact_of(key)).filter(|_| instance.is_some() && check.is_failing());
+                let own = self.contact_of(key);
+                // A pooler's port responds whatever the role of the database behind it.
+                let contact = if own == Some(Contact::Closed) && check.tests_role() { own } else { found.or(own) };
+                let contact = contact.filter(|_| instance.is_some() && check.is_failing());
                 (contact != check.row.typed_contact()).then(|| (Arc::clone(key), contact))
             });
             for (key, contact) in Vec::from_iter(changed) {

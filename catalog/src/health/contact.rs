@@ -15,7 +15,7 @@ const NO_EXTRA: &str = "{}";
 /// What is found at the address of an instance. The most promising is last.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Contact {
-    /// The connection is refused.
+    /// The connection is refused, or a database has another role than its callers need.
     Closed,
     /// No response arrives.
     Silent,

@@ -5,7 +5,7 @@ use crate::os::clock;
 use crate::tls::Stream;
 use lictor_base::time::Instant;
 use lictor_catalog::health::Contact;
-use lictor_local::checks::database::{Database, Login};
+use lictor_local::checks::database::{Database, DatabaseError, Login};
 use lictor_local::checks::protocol::{RESPONSE_MAX, quote};
 use lictor_local::checks::{Outcome, TlsOptions};
 use std::io;
@@ -114,6 +114,7 @@ pub(super) async fn converse(
     query_time: Duration,
 ) -> (DialogueResult, Login) {
     let mut sent = 0;
+    let mut has_other_role = false;
     let (result, login) = loop {
         let exchange = database.exchange(&response.bytes);
         response.send(exchange.requests.get(sent..).unwrap_or_default()).await;
@@ -121,6 +122,7 @@ pub(super) async fn converse(
 
         let success = database.success(&exchange);
         if let Some(result) = exchange.result {
+            has_other_role = matches!(result, Err(DatabaseError::OtherRole { .. }));
             break (result.map(|()| success).map_err(|error| error.to_string()), exchange.login);
         }
         if exchange.login == Login::Accepted {
@@ -133,7 +135,8 @@ pub(super) async fn converse(
         }
     };
 
-    let contact = response.contact();
+    // A replica serves none of a primary's callers, so no minimum may retain it.
+    let contact = if has_other_role { Contact::Closed } else { response.contact() };
     response.close().await;
     (result.map_err(|cause| (cause, contact)), login)
 }
