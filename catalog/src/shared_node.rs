@@ -54,7 +54,7 @@ pub enum InstanceChange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CheckReplacement {
     None,
-    /// Those of the earlier definition, unless the new one has no checks.
+    /// The checks of the earlier definition, unless the new one has no checks.
     Embedded,
     /// Also those that were registered separately.
     All,

@@ -104,7 +104,7 @@ fn write(matches: &ArgMatches, environment: &Environment) -> Result<Output, Comm
     if id.kind == KIND {
         client = at_primary(client);
         let stored = client.find::<Value>(&id.path(), &[]);
-        // Whoever may not read the entry may not write it, and the write has the better error.
+        // A token that may not read the entry may not write it, and the write has the better error.
         let stored = stored.or_else(|error| if error.is_denied() { Ok(None) } else { Err(error) });
         let stored = stored.map_err(CommandError::context(format!("Error writing config entry {id}")))?;
         notes = keep_settings(&mut json, &stored.unwrap_or_default());

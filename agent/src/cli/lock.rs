@@ -21,7 +21,7 @@ use std::time::Duration;
 /// Time between SIGTERM and SIGKILL. It is shorter than the lock's delay (15 s), which starts when the session ends,
 /// and so not before the program gets SIGTERM.
 const GRACE: Duration = Duration::from_secs(5);
-/// These outlast a restart of the agent. With [`GRACE`], they are still shorter than the lock's delay.
+/// The default retries outlast a restart of the agent. With [`GRACE`], they are still shorter than the lock's delay.
 const LOCK_RETRIES: u32 = 8;
 /// A semaphore has no such delay.
 const SEMAPHORE_RETRIES: u32 = 3;

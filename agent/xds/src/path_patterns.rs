@@ -34,7 +34,7 @@ pub(crate) fn spellings_of_regex(regex: &str) -> String {
     }
 }
 
-/// Of the paths that match, those that still do however they are read.
+/// The paths that match however they are read.
 pub(crate) fn unambiguous(regex: &str) -> String {
     match parse(regex, false) {
         Some(hir) => print(&hir, true, &unambiguous_class),

@@ -21,7 +21,7 @@ pub(super) type SharedDefinitions = OrdMap<Arc<str>, Arc<SharedDefinition>>;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct SharedDefinition {
-    /// Of the instance as it was registered.
+    /// The digest of the instance as it was registered.
     digest: u64,
     /// By folded ID.
     checks: BTreeMap<Arc<str>, DefinedCheck>,

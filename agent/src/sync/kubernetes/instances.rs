@@ -110,7 +110,7 @@ pub(super) struct Skip {
 /// An address of a Service.
 struct Target<'a> {
     address: &'a str,
-    /// That of the same pod or node in the Service's second family.
+    /// The address of the same pod or node in the Service's second family.
     second_address: Option<&'a str>,
     kind: TargetKind<'a>,
     passes: Option<bool>,

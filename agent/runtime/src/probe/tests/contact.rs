@@ -21,3 +21,21 @@ async fn a_failure_says_what_is_at_the_address() {
         assert_eq!(outcome.contact(), contact, "{outcome:?}");
     }
 }
+
+#[tokio::test]
+async fn a_database_of_another_role_is_closed_to_its_callers() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = format!("redis://{}?role=replica", listener.local_addr().unwrap());
+    let serve = async {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        stream.write_all(b"+PONG\r\n$11\r\nrole:master\r\n$17\r\ncluster_enabled:0\r\n").await.unwrap();
+        stream.read_to_end(&mut Vec::new()).await.unwrap();
+    };
+    let monitor = Arc::new(MonitorConfig::new(&["127.0.0.1"], String::new().into()));
+    let prober = Prober::new(None, None);
+    let (outcome, ()) = tokio::join!(prober.monitor(Probe::Tcp { address, tls: None, timeout: LIMIT }, monitor), serve);
+    assert!(
+        matches!(&outcome, Outcome::Failure { contact: Contact::Closed, cause } if cause.contains("not a replica")),
+        "{outcome:?}"
+    );
+}
