@@ -18,6 +18,7 @@ use lictor_local::checks::protocol::RESPONSE_MAX;
 use socket2::SockRef;
 use std::collections::HashMap;
 use std::io;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use tokio::sync::OwnedMutexGuard;
@@ -36,7 +37,8 @@ const KEEP_ALIVE_PROBES: u32 = 3;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct AccountKey {
-    address: String,
+    /// Resolved, since checks may spell one server in several ways.
+    address: Option<SocketAddr>,
     user: Vec<u8>,
     /// A monitor must not see the results for an address that it may not connect to.
     is_monitored: bool,
@@ -47,8 +49,8 @@ struct AccountKey {
 pub(super) struct Accounts(Mutex<HashMap<AccountKey, (Arc<Account>, Instant)>>);
 
 impl Accounts {
-    fn get(&self, database: &Database, is_monitored: bool) -> Arc<Account> {
-        let key = AccountKey { address: database.address().to_ascii_lowercase(), user: database.user(), is_monitored };
+    fn get(&self, database: &Database, peers: &[SocketAddr], is_monitored: bool) -> Arc<Account> {
+        let key = AccountKey { address: peers.iter().min().copied(), user: database.user(), is_monitored };
         let now = clock::now();
         let mut accounts = lock(&self.0);
 
@@ -97,7 +99,10 @@ impl History {
         match login {
             Login::Unsent => {}
             // The delay may be longer than expected, and abandoned logins must not pile up.
-            Login::Unanswered if duration >= self.wait => self.wait = (self.wait * 2).min(WAIT_MAX),
+            Login::Unanswered if duration >= self.wait => {
+                self.interim.clone_from(&result);
+                self.wait = (self.wait * 2).min(WAIT_MAX);
+            }
             // A server that refuses everyone may delay that too.
             Login::Unanswered => {
                 self.interim.clone_from(&result);
@@ -154,12 +159,22 @@ impl Execution<'_> {
         limit: Duration,
         deadline: Instant,
     ) -> Result<DialogueResult, Outcome> {
+        let address = database.address().to_owned();
+        let not_connected = |error: io::Error| match failed(&format!("dial tcp {address}"), ": connect", &error) {
+            Outcome::Failure { cause, contact } => Ok(Err((cause, contact))),
+            other => Err(other),
+        };
+        let peers = match self.resolve(&address, limit / 2).await {
+            Ok(peers) => peers,
+            Err(error) => return not_connected(error),
+        };
+
         let accounts = &self.shared.mysql_accounts;
-        let mut account = accounts.get(&database, self.monitor.is_some());
+        let mut account = accounts.get(&database, &peers, self.monitor.is_some());
         let mut logins = lock(&account.history).logins;
         if lock(&account.history).was_denied {
             database.use_own_user();
-            account = accounts.get(&database, self.monitor.is_some());
+            account = accounts.get(&database, &peers, self.monitor.is_some());
             logins = lock(&account.history).logins;
         }
 
@@ -170,9 +185,9 @@ impl Execution<'_> {
             return Ok(result);
         }
 
-        let mut response = match self.dial_mysql(database.address(), limit, deadline).await {
-            Err(Outcome::Failure { cause, contact }) => return Ok(Err((cause, contact))),
-            result => result?,
+        let mut response = match dial_mysql(&peers, deadline).await {
+            Ok(response) => response,
+            Err(error) => return not_connected(error),
         };
         // Only a server that has sent its greeting gets more time.
         while database.exchange(&response.bytes) == database.exchange(&[]) {
@@ -187,13 +202,10 @@ impl Execution<'_> {
             Err(_) => Ok(account.interim()),
         }
     }
+}
 
-    async fn dial_mysql(&self, address: &str, limit: Duration, deadline: Instant) -> Result<Response, Outcome> {
-        let connect = async {
-            let stream = dial::any(&self.resolve(address, limit / 2).await?).await?;
-            keep_alive(&SockRef::from(&stream), KEEP_ALIVE_INTERVAL, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_PROBES)?;
-            Ok(Response::new(Box::new(stream), RESPONSE_MAX, deadline))
-        };
-        connect.await.map_err(|error: io::Error| failed(&format!("dial tcp {address}"), ": connect", &error))
-    }
+async fn dial_mysql(peers: &[SocketAddr], deadline: Instant) -> io::Result<Response> {
+    let stream = dial::any(peers).await?;
+    keep_alive(&SockRef::from(&stream), KEEP_ALIVE_INTERVAL, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_PROBES)?;
+    Ok(Response::new(Box::new(stream), RESPONSE_MAX, deadline))
 }

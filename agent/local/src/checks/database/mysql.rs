@@ -13,11 +13,12 @@ const QUIT: u8 = 1;
 const QUERY: &[u8] = b"\x03DO 1";
 const ED25519_SIGNATURE: [u8; 64] = [0; 64];
 /// The errors that reject only this client. Any other may concern all clients.
-const DENIALS: [u16; 18] = [
+const DENIALS: [u16; 19] = [
     1044, // ER_DBACCESS_DENIED_ERROR
     1045, // ER_ACCESS_DENIED_ERROR
     1129, // ER_HOST_IS_BLOCKED
     1130, // ER_HOST_NOT_PRIVILEGED
+    1184, // ER_NEW_ABORTING_CONNECTION, when init_connect needs a privilege
     1203, // ER_TOO_MANY_USER_CONNECTIONS
     1226, // ER_USER_LIMIT_REACHED
     1227, // ER_SPECIFIC_ACCESS_DENIED_ERROR

@@ -65,6 +65,10 @@ pub(super) fn judge(
         Reply::Error(error) if error.starts_with(b"NOAUTH") => {
             return Some(database.judge_role(Err("it asks for a password")));
         }
+        // Only a replica says that.
+        Reply::Error(error) if error.starts_with(b"MASTERDOWN") && database.role == Some(Role::Primary) => {
+            return Some(database.judge_role(Ok(Role::Replica)));
+        }
         Reply::Error(error) => return Some(Err(DatabaseError::PingRefused(quote(error)))),
         _ => return Some(Err(DatabaseError::OtherProtocol("Redis"))),
     }
@@ -73,6 +77,9 @@ pub(super) fn judge(
     let replication = call(&[b"INFO", b"replication"])?;
     if let Some(error) = replication.failure("INFO") {
         return Some(Err(error));
+    }
+    if database.role == Some(Role::Primary) && replication.has("role:slave") {
+        return Some(database.judge_role(Ok(Role::Replica)));
     }
     // A replica that has had a link still serves its copy, unless it has refused the `PING`.
     let needs_link = database.role.is_some() || replication.has("master_link_down_since_seconds:-1");

@@ -90,6 +90,8 @@ fn redis_fails_without_its_master_or_its_cluster() {
     check(url, &[pong, &orphan(-1)], "without a link");
     check(url, &[pong, &orphan(10), &alone], "");
     check("redis://cache?role=replica", &[pong, &orphan(10)], "without a link");
+    check("redis://cache?role=primary", &[pong, &orphan(10)], "not a primary");
+    check("redis://cache?role=primary", &[b"-MASTERDOWN no link\r\n"], "not a primary");
     let guarded = |replicas| text(&format!("role:master\r\nmin_slaves_good_slaves:{replicas}\r\n"));
     check(url, &[pong, &guarded(0), &alone], "");
     check("redis://cache?role=primary", &[pong, &guarded(1), &alone], "");
