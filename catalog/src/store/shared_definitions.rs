@@ -77,7 +77,10 @@ impl Store {
         let defined = digest(&instance);
         if let Some(row) = self.service(SHARED_NODE, &id).filter(|row| row.address == instance.address)
             && instance.enable_tag_override
-            && old.as_ref().is_none_or(|old| old.is_repeated_by(&instance, checks, &replaced))
+            && old.as_ref().map_or_else(
+                || (row.port, &row.meta) == (instance.port, &instance.meta),
+                |old| old.is_repeated_by(&instance, checks, &replaced),
+            )
         {
             instance.tags.clone_from(&row.tags);
         }
@@ -201,19 +204,24 @@ impl Store {
 
     /// When an instance that had passed has failed, if it still fails or has only just recovered.
     fn last_failure_ms(&self, id: &str) -> Option<u64> {
+        let checks = self.shared_checks(id).iter().filter(|check| check.has_private_definition());
+        // A heartbeat shows that the application itself runs, whereas any program at its address passes a test.
+        let has_heartbeats = checks.clone().any(|check| check.ttl().is_some());
+
         let now_ms = self.clock().saturating_add(self.time_ms);
         let failure_ms = |check: &Arc<Check>| {
             let history = self.history.of(SHARED_NODE, &folded(&check.id));
             let at = history.iter().rposition(|change| change.status == Status::Critical)?;
-            // A heartbeat shows that the application itself runs, whereas any program at its address passes a test.
+            // A program that has responded with an error was there all the time.
+            let may_be_successor = !has_heartbeats && !history[at].output.starts_with("HTTP ");
             let is_current = history
                 .get(at + 1)
-                .is_none_or(|recovery| check.ttl().is_none() && now_ms.saturating_sub(recovery.unix_ms) < START_MS_MAX);
+                .is_none_or(|recovery| may_be_successor && now_ms.abs_diff(recovery.unix_ms) < START_MS_MAX);
             // An initial status is no result of a test.
             let mut results = history[..at].iter().skip(usize::from(check.ttl().is_none()));
             let has_passed = results.any(|change| change.status != Status::Critical);
             (is_current && has_passed).then_some(history[at].unix_ms)
         };
-        self.shared_checks(id).iter().filter(|check| check.has_private_definition()).filter_map(failure_ms).max()
+        checks.filter_map(failure_ms).max()
     }
 }

@@ -105,7 +105,7 @@ impl Store {
     /// As [`Self::without_staging`], with the lowest feature level that its content needs. Each release derives that level by
     /// its own rules, so only a backup that states it has the same effect in all of them.
     pub fn to_backup(&self) -> Self {
-        // A restore uses neither table of level 17, so they would only rule out a cluster below that.
+        // A restore needs no table of level 17, so they would only rule out a cluster below that.
         let store = Self {
             journal: self.journal.without_check_results(),
             configured_tokens: ConfiguredTokens::new(),

@@ -62,9 +62,7 @@ pub(crate) fn create(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan
         ttl: ttl(context, request.ttl)?,
         ..Session::default()
     };
-    if node.is_empty() {
-        super::shared::place_session(&context.view.store, call, &mut session);
-    }
+    super::shared::place_session(&context.view.store, call, &node, &mut session);
     Ok(Plan::Write(Command::Session(SessionCommand::Create(Box::new(session))), WriteAnswer::Id))
 }
 

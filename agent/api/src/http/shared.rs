@@ -17,7 +17,7 @@ use lictor_catalog::{Check, Command, Index, Node, Service, Status, Store};
 use lictor_config::MonitorConfig;
 use lictor_core::view::LocalView;
 use lictor_local::checks::monitored::{self, Unsupported};
-use lictor_local::checks::{CheckSpec, head};
+use lictor_local::checks::{CheckSpec, Kind, head};
 use lictor_local::{Change, Refused, maintenance_check};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -99,8 +99,10 @@ fn with_param(call: &Call, name: &str, value: &str) -> Call {
 }
 
 /// Puts a session that names an instance's check on the shared node. It then depends on no server, whose `serfHealth` it drops.
-pub(super) fn place_session(store: &Store, call: &Call, session: &mut Session) {
-    if call.params.has(AT_SHARED_PORT) && session.checks().any(|id| store.check(SHARED_NODE, id).is_some()) {
+pub(super) fn place_session(store: &Store, call: &Call, given_node: &str, session: &mut Session) {
+    // Some clients name the node that `agent/self` has shown them.
+    let is_shared = |id: &str| store.check(SHARED_NODE, id).is_some() && store.check(given_node, id).is_none();
+    if call.params.has(AT_SHARED_PORT) && session.checks().any(|id| is_shared(id)) {
         session.node = SHARED_NODE.into();
         session.node_checks.retain(|id| !id.eq_ignore_ascii_case(SERF_HEALTH));
         session.service_checks.retain(|check| !check.id.eq_ignore_ascii_case(SERF_HEALTH));
@@ -176,7 +178,7 @@ fn instance_change(context: &Context<'_>, change: Change) -> Result<Option<(Serv
         Change::RegisterService { spec, replace_checks: replacement } => {
             let service = permitted(&spec.service.name)?;
             validate_instance(&spec.service)?;
-            let checks = spec.checks.iter().map(check_row).collect::<Result<_, _>>()?;
+            let checks = spec.checks.into_iter().map(|check| check_row(store, check)).collect::<Result<_, _>>()?;
             let instance = Box::new(spec.service);
             if store.feature_level() >= SHARED_DEFINITIONS_LEVEL {
                 (service, InstanceChange::Define { instance, checks, replacement })
@@ -195,7 +197,7 @@ fn instance_change(context: &Context<'_>, change: Change) -> Result<Option<(Serv
         Change::RegisterCheck(spec) if spec.service_id.is_empty() => return Err(SharedPortError::NoInstance.into()),
         Change::RegisterCheck(spec) => {
             let service = service_of(&spec.service_id, Refused::NoSuchServiceForCheck)?;
-            (service, InstanceChange::RegisterCheck(Box::new(check_row(&spec)?)))
+            (service, InstanceChange::RegisterCheck(Box::new(check_row(store, spec)?)))
         }
         Change::DeregisterCheck(id) => {
             (permitted(&find_check(&id)?.service_name)?, InstanceChange::DeregisterCheck(id))
@@ -231,7 +233,18 @@ fn validate_instance(instance: &Service) -> Result<(), SharedPortError> {
     if instance.address.is_empty() { Err(SharedPortError::NoAddress) } else { Ok(()) }
 }
 
-fn check_row(spec: &CheckSpec) -> Result<Check, SharedPortError> {
+fn check_row(store: &Store, mut spec: CheckSpec) -> Result<Check, SharedPortError> {
+    // A leader of the previous release would take the check for a changed one, or let it pass without a monitor.
+    if store.feature_level() < SHARED_DEFINITIONS_LEVEL && !matches!(spec.kind, Kind::Ttl(_)) {
+        spec = CheckSpec {
+            status: None,
+            success_before_passing: 0,
+            failures_before_warning: 0,
+            failures_before_critical: 0,
+            ..spec
+        };
+    }
+
     spec.id.ensure_unreserved(&spec.service_id)?;
     if spec.id.eq_ignore_ascii_case(SERF_HEALTH)
         || spec.id.is_maintenance()
@@ -239,7 +252,7 @@ fn check_row(spec: &CheckSpec) -> Result<Check, SharedPortError> {
     {
         return Err(SharedPortError::SpecialId(spec.id.to_string()));
     }
-    let definition = monitored::definition(spec).map_err(|cause| SharedPortError::Kind(spec.id.to_string(), cause))?;
+    let definition = monitored::definition(&spec).map_err(|cause| SharedPortError::Kind(spec.id.to_string(), cause))?;
     Ok(Check {
         node: SHARED_NODE.into(),
         id: spec.id.clone(),

@@ -231,9 +231,10 @@ async fn a_session_follows_its_instances_check_and_outlives_any_server() {
     let mut registry = Registry::new(3).await;
     let locker = registry.secure.token("locks", r#"session "lictor-shared" { policy = "write" }"#).await;
     registry.put("agent/service/register", registry.web(1, json!({"TTL": "1h", "Status": "passing"}))).await;
-    for checks in
-        [json!({"Checks": ["serfHealth", "service:web-1"]}), json!({"ServiceChecks": [{"ID": "service:web-1"}]})]
-    {
+    for checks in [
+        json!({"Checks": ["serfHealth", "service:web-1"]}),
+        json!({"Node": "server1", "ServiceChecks": [{"ID": "service:web-1"}]}),
+    ] {
         let (status, text) = registry.send(&locker, "PUT", "session/create", checks).await;
         assert_eq!(status, 200, "{text}");
     }

@@ -124,11 +124,13 @@ impl Tally {
         let mut size = 0;
         let requested = report.requested.iter().take(BATCH_MAX).filter(|target| monitor.targets.contains(target));
         let assignments = requested.filter_map(|id| self.polls.get(id)).map_while(|poll @ Poll { target, .. }| {
+            // As at an agent, a check's first success counts without a threshold.
+            let is_new = is_shared_node(&target.check().node) && target.check().output.is_empty();
             let assignment = (size < ASSIGNMENTS_SIZE).then(|| Assignment {
                 target: target.id(),
                 name: poll.name(),
                 test: target.test().clone(),
-                status: target.status(),
+                status: if is_new { None } else { target.status() },
                 service: folded(or(&target.check().service_name, &target.check().node)).into(),
             })?;
             size += lictor_api::rpc::encode(&assignment).len();
