@@ -84,10 +84,12 @@ struct Credentials {
     has_gossip_key: bool,
 }
 
-/// A certificate for a client agent in DER, signed by the cluster's own CA.
-pub fn certificate<H: Host>(host: &H, request: &AskedCertificate) -> Result<Vec<u8>, EnrolmentError> {
-    let (authority, identity) = issuer(host, request)?;
-
+/// A certificate for a client agent in DER, signed by the result of [`issuer`].
+pub fn certificate<H: Host>(
+    host: &H,
+    request: &AskedCertificate,
+    (authority, identity): (Arc<Authority>, AgentIdentity),
+) -> Result<Vec<u8>, EnrolmentError> {
     let authority = intermediate::limited(&authority, &host.view().store, host.unix_ms() / 1000);
     certify_agent(
         &authority,

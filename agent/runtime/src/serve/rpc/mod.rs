@@ -324,12 +324,12 @@ async fn route(request: Request<Incoming>, connection: &Arc<Connection>) -> Resu
     Ok(match endpoint {
         Endpoint::Certificate => {
             let request = connection.message(body, ENROLMENT_MAX).await?;
-            let certificate = enrol::certificate(&**dispatcher, &request);
+            let issuer = enrol::issuer(&**dispatcher, &request);
             // An agent enrols again only when it is told that its token is deleted.
-            if certificate.is_ok() {
+            if issuer.is_ok() {
                 caller.check_enrolment(&**dispatcher, &request)?;
             }
-            enrolment_response(certificate)
+            enrolment_response(issuer.and_then(|issuer| enrol::certificate(&**dispatcher, &request, issuer)))
         }
         Endpoint::Settings => {
             let request = connection.message(body, ENROLMENT_MAX).await?;
