@@ -356,7 +356,9 @@ async fn a_name_that_does_not_resolve_is_explained() {
 
     secure.configure(&client, "db.json", json!({"service": {"name": "db", "token": web}})).await;
     named(&client, &args("db"), "not-synced").await;
-    assert!(named(&client, &args("db"), "registration-refused").await.contains("service:write"));
+    // The refused write or the examination of tokens after the reload reports it first, each in its own words.
+    let cause = named(&client, &args("db"), "registration-refused").await;
+    assert!(cause.contains("service:write") || cause.contains(r#"service "db" { policy = "write" }"#), "{cause}");
 
     let other =
         secure.token("other", r#"service "other" { policy = "read" } node_prefix "" { policy = "read" }"#).await;
