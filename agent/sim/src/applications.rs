@@ -79,6 +79,10 @@ impl Applications {
         self.running.iter().map(|application| application.port)
     }
 
+    pub(super) fn runs(&self, id: &str) -> bool {
+        self.running.iter().any(|application| application.id == id)
+    }
+
     /// The IDs of the instances whose status in the catalog is not the true one.
     pub(super) fn differences(&self, store: &Store) -> Vec<String> {
         let served = in_catalog(store).filter(|(_, status)| *status != Status::Critical);

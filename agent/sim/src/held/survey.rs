@@ -163,13 +163,16 @@ fn instances(world: &World) -> Vec<Instance> {
 /// The instances of the applications without an agent: those that run, and those that have died without a
 /// deregistration.
 fn applications(world: &World) -> impl Iterator<Item = Instance> {
-    let live = BTreeSet::from_iter(world.discovery.applications.iter().flat_map(Applications::ports));
-    let registered = in_catalog(world, applications::SERVICE).map(|row| row.service.port);
-    BTreeSet::from_iter(registered.chain(live.iter().copied())).into_iter().map(move |port| Instance {
+    let applications = world.discovery.applications.iter();
+    let live = applications.clone().flat_map(Applications::ports).map(|port| (port, Status::Passing));
+    let is_dead =
+        move |row: &query::Instance| !applications.clone().any(|applications| applications.runs(&row.service.id));
+    let dead = in_catalog(world, applications::SERVICE).filter(is_dead).map(|row| (row.service.port, Status::Critical));
+    live.chain(dead).map(|(port, status)| Instance {
         service: applications::SERVICE.to_owned(),
         node: SHARED_NODE.to_owned(),
         port,
-        status: if live.contains(&port) { Status::Passing } else { Status::Critical },
+        status,
         is_exempt: false,
     })
 }
