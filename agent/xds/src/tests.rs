@@ -29,7 +29,8 @@ fn matches(matcher: &StringMatcher, text: &str) -> bool {
     match matcher {
         StringMatcher { prefix: Some(prefix), .. } => text.starts_with(prefix),
         StringMatcher { safe_regex: Some(one), .. } => {
-            Regex::new(&format!("^(?:{})$", one.regex)).unwrap().is_match(text)
+            // Only RE2 has a class of all bytes.
+            Regex::new(&format!("^(?:{})$", one.regex.replace(r"\C", "."))).unwrap().is_match(text)
         }
         other => panic!("{other:?}"),
     }
@@ -48,6 +49,7 @@ fn is_principal(principal: &Principal, uri: &str) -> bool {
 fn is_permitted(permission: &Permission, path: &str) -> bool {
     match permission {
         Permission { and_rules: Some(set), .. } => set.rules.iter().all(|one| is_permitted(one, path)),
+        Permission { or_rules: Some(set), .. } => set.rules.iter().any(|rule| is_permitted(rule, path)),
         Permission { not_rule: Some(other), .. } => !is_permitted(other, path),
         Permission { url_path: Some(matcher), .. } => matches(matcher.path.as_ref().unwrap(), path),
         Permission { any, .. } => any.unwrap(),
