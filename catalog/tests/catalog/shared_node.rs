@@ -283,3 +283,17 @@ fn maintenance_moves_with_its_id_and_a_changed_check_keeps_its_status() {
     let checks = Vec::from_iter(log.0.shared_checks("a").iter().map(|check| check.id.as_str()));
     assert_eq!(checks, ["_service_maintenance:a"]);
 }
+
+#[test]
+fn the_definitions_have_a_pinned_format_and_stay_out_of_backups() {
+    let mut log = Log::current();
+    log.start("web", "a", 80, &[Status::Passing, Status::Critical]);
+    log.start("web", "a", 80, &[]);
+
+    let snapshot = |store: &Store| Vec::from_iter(store.chunks().flatten());
+    let bytes = snapshot(&log.0);
+    let hex = String::from_iter(bytes.iter().map(|byte| format!("{byte:02x}")));
+    assert_eq!(hex, include_str!("../stored/shared-definitions.16.hex").trim());
+    assert!(lictor_catalog::Restore::whole(&bytes).expect("sound") == log.0);
+    assert!(snapshot(&log.0.to_backup())[8] < 16);
+}
