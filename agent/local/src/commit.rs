@@ -126,6 +126,8 @@ impl Local {
         origin: Origin,
         effects: &mut Vec<Effect>,
     ) {
+        let stored = self.checks_of(&spec.service.id.folded());
+        let replaced = self.replaced_among(stored, Self::is_embedded_now, &spec, replace_checks);
         let ServiceSpec { mut service, checks, token, warnings } = spec;
         if origin == Origin::Api {
             effects.extend(warnings.into_iter().map(Effect::Warn));
@@ -138,7 +140,10 @@ impl Local {
         let is_unchanged = old.as_ref().is_some_and(|old| **old == service);
         // The id may be spelled in another case now, and readers have it under its exact spelling.
         let ids = [old.as_ref().map(|old| old.id.clone()), Some(service.id.clone())];
-        let row = old.filter(|_| is_unchanged).unwrap_or_else(|| Arc::new(service));
+        let row = match old {
+            Some(old) if is_unchanged => old,
+            _ => Arc::new(service),
+        };
         self.exposure.define(&key, Some(&row));
         let repeated_at = is_unchanged.then_some(now);
         let old_credential = self.credential_of(&key);
@@ -155,15 +160,7 @@ impl Local {
             }
             self.relabel_checks(&key);
         }
-        let defined: Vec<Key> = checks.iter().map(|check| check.id.folded()).collect();
-        let is_replaced = |check: &&Key| {
-            let is_embedded = self.checks.get(*check).is_some_and(|entry| Placement::of(&entry.row).is_embedded());
-            // Maintenance is an operator's decision about the service, not part of its definition.
-            !defined.contains(check)
-                && !self.is_maintenance(check)
-                && replace_checks.removes(is_embedded, !checks.is_empty())
-        };
-        for check in Vec::from_iter(self.checks_of(&key).filter(is_replaced).cloned()) {
+        for check in replaced {
             self.remove_check(&check, effects);
         }
         for check in checks {

@@ -5,6 +5,7 @@
 
 use super::effect::Effect;
 use super::state::{Key, Local, LocalCheck};
+use crate::checks::database::Database;
 use crate::checks::{CheckSpec, Kind, UdpCheck, host_and_port, is_host_at, monitored};
 use lictor_base::time::Instant;
 use lictor_catalog::health::{Contact, Test};
@@ -63,9 +64,8 @@ fn test_key(prefix: &str, service: &str) -> Key {
 
 impl LocalCheck {
     fn tests_role(&self) -> bool {
-        self.spec
-            .as_ref()
-            .is_some_and(|spec| matches!(&spec.kind, Kind::Tcp(check) if check.address.contains("?role=")))
+        let Some(Kind::Tcp(check)) = self.spec.as_ref().map(|spec| &spec.kind) else { return false };
+        matches!(Database::parse(&check.address), Ok(Some(database)) if database.tests_role())
     }
 
     fn is_failing(&self) -> bool {
@@ -136,7 +136,7 @@ impl Local {
                 let own = self.contact_of(key);
                 // A pooler's port responds whatever the role of the database behind it.
                 let contact = if own == Some(Contact::Closed) && check.tests_role() { own } else { found.or(own) };
-                let contact = contact.filter(|_| instance.is_some() && check.is_failing());
+                let contact = if instance.is_some() && check.is_failing() { contact } else { None };
                 (contact != check.row.typed_contact()).then(|| (Arc::clone(key), contact))
             });
             for (key, contact) in Vec::from_iter(changed) {

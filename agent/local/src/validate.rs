@@ -120,17 +120,27 @@ impl Local {
 
     /// The checks that a registration removes, including those whose writes are pending.
     pub(super) fn replaced_checks(&self, spec: &ServiceSpec, replacement: CheckReplacement) -> Vec<Key> {
-        let defined: BTreeSet<Key> = spec.checks.iter().map(|check| check.id.folded()).collect();
-        let is_replaced = |check: &Key| {
+        let expected = self.checks_expected_of(&spec.service.id.folded());
+        self.replaced_among(expected.iter(), Self::is_embedded, spec, replacement)
+    }
+
+    /// Those of a service's checks that its registration removes.
+    pub(super) fn replaced_among<'a>(
+        &self,
+        checks: impl Iterator<Item = &'a Key>,
+        is_embedded: fn(&Self, &Key) -> bool,
+        spec: &ServiceSpec,
+        replacement: CheckReplacement,
+    ) -> Vec<Key> {
+        let defined = BTreeSet::from_iter(spec.checks.iter().map(|check| check.id.folded()));
+        let is_replaced = |check: &&Key| {
             // Maintenance is an operator's decision about the service, not part of its definition.
-            let is_maintenance = *check == maintenance::key(&spec.service.id) || self.is_maintenance(check);
-            !is_maintenance && replacement.removes(self.is_embedded(check), !defined.is_empty())
+            let is_maintenance = **check == maintenance::key(&spec.service.id) || self.is_maintenance(check);
+            !defined.contains(*check)
+                && !is_maintenance
+                && replacement.removes(is_embedded(self, check), !defined.is_empty())
         };
-        self.checks_expected_of(&spec.service.id.folded())
-            .difference(&defined)
-            .filter(|check| is_replaced(check))
-            .cloned()
-            .collect()
+        checks.filter(is_replaced).cloned().collect()
     }
 
     /// Whether a check will be part of its service's definition once all pending writes are on disk.
@@ -139,7 +149,11 @@ impl Local {
             Change::RegisterCheck(spec) => (spec.id.folded() == *key).then_some(false),
             other => other.service_spec()?.checks.iter().any(|check| check.id.folded() == *key).then_some(true),
         });
-        staged.unwrap_or_else(|| self.checks.get(key).is_some_and(|entry| Placement::of(&entry.row).is_embedded()))
+        staged.unwrap_or_else(|| self.is_embedded_now(key))
+    }
+
+    pub(super) fn is_embedded_now(&self, key: &Key) -> bool {
+        self.checks.get(key).is_some_and(|entry| Placement::of(&entry.row).is_embedded())
     }
 
     fn validate_check(&self, spec: &CheckSpec) -> Result<ChangePlan, Refused> {

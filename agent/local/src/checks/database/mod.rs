@@ -141,6 +141,10 @@ impl Database {
         }))
     }
 
+    pub(crate) const fn tests_role(&self) -> bool {
+        self.role.is_some()
+    }
+
     /// `host:port`
     pub fn address(&self) -> &str {
         &self.address
