@@ -4,7 +4,6 @@ use super::client::{Client, Options};
 use super::maint;
 use super::verb::{Environment, Output};
 use clap::ArgMatches;
-use lictor_client::authorize;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The commands whose results ACLs filter, and what a token must read for them.
@@ -44,7 +43,8 @@ pub(super) fn explain_empty(mut output: Output, root: &ArgMatches, environment: 
             return None;
         }
         let options = Options::read(matches, &environment.env).ok().filter(Options::lacks_token)?;
-        may_read(&Client::new(options).ok()?, &[(resource, prefix)]).map(|is_allowed| !is_allowed)
+        let client = Client::new(options).ok()?;
+        client.block_on(client.may_read(&[(resource, prefix)])).ok().map(|is_allowed| !is_allowed)
     };
     if environment.saw_filtered.load(Relaxed) {
         output.stderr += "ACLs have hidden results that the token may not read.\n";
@@ -52,9 +52,4 @@ pub(super) fn explain_empty(mut output: Output, root: &ArgMatches, environment: 
         output.stderr += "ACLs may have hidden results: give a token in -token, -token-file or CONSUL_HTTP_TOKEN.\n";
     }
     output
-}
-
-/// Whether the token may read all these resources, each with a name. `None` if the agent does not say.
-pub(super) fn may_read(client: &Client, resources: &[(&str, &str)]) -> Option<bool> {
-    client.block_on(authorize(client, "read", resources)).ok().map(|allowed| !allowed.contains(&false))
 }

@@ -3,7 +3,7 @@
 
 use super::child::{self, Exit, Program};
 use super::client;
-use super::client::{Client, ClientError, escape};
+use super::client::{Client, ClientError, HiddenRows, escape};
 use super::os::process::describe_exit;
 use super::terminal;
 use super::verb::{CommandError, Environment, Output};
@@ -157,14 +157,11 @@ impl WatchQuery {
         let resources = [(*kind, name.as_str()), ("node", "")];
         let reason = match *kind {
             _ if !is_empty => return Ok(()),
-            "service" if client.is_hidden(response.is_filtered(), &resources).await => {
+            "service" if client.hidden_rows(response.is_filtered(), &resources).await != HiddenRows::None => {
                 format!("the service {name:?}, or its nodes")
             }
             // A token that is denied only some of the keys has seen the deletion of the others.
-            "key"
-                if client.is_hidden(response.is_filtered(), &resources[..1]).await
-                    && client.lacks_any(&resources[..1]).await =>
-            {
+            "key" if client.hidden_rows(response.is_filtered(), &resources[..1]).await == HiddenRows::All => {
                 format!("the keys under {name:?}")
             }
             _ => return Ok(()),

@@ -82,6 +82,15 @@ pub(crate) struct Client {
     pub(crate) saw_filtered: Arc<AtomicBool>,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HiddenRows {
+    None,
+    /// Those of a narrower denial.
+    Some,
+    /// The token lacks a rule for the resource, or the agent cannot tell at present.
+    All,
+}
+
 impl Client {
     pub(crate) fn new(mut options: Options) -> Result<Self, ClientError> {
         lictor_pki::install_provider();
@@ -278,16 +287,21 @@ impl Client {
         }
     }
 
-    /// Whether ACLs may have hidden rows of a response about these resources. Responses do not tell an anonymous caller.
-    pub(crate) async fn is_hidden(&self, is_filtered: bool, resources: &[(&str, &str)]) -> bool {
-        is_filtered || (self.token.secret().is_empty() && self.lacks_any(resources).await)
+    /// Whether the token may read all these resources, each with a name.
+    pub(crate) async fn may_read(&self, resources: &[(&str, &str)]) -> Result<bool, ClientError> {
+        Ok(!authorize(self, "read", resources).await?.contains(&false))
     }
 
-    /// Whether the token may not read one of these resources, or the agent cannot tell at present.
-    pub(crate) async fn lacks_any(&self, resources: &[(&str, &str)]) -> bool {
-        match authorize(self, "read", resources).await {
-            Ok(allowed) => allowed.contains(&false),
-            Err(error) => error.kind() == ErrorKind::Unavailable,
+    /// What ACLs may have hidden of a response about these resources. Responses do not tell an anonymous caller.
+    pub(crate) async fn hidden_rows(&self, is_filtered: bool, resources: &[(&str, &str)]) -> HiddenRows {
+        if !is_filtered && !self.token.secret().is_empty() {
+            return HiddenRows::None;
+        }
+        match self.may_read(resources).await {
+            Ok(false) => HiddenRows::All,
+            Err(error) if error.kind() == ErrorKind::Unavailable => HiddenRows::All,
+            _ if is_filtered => HiddenRows::Some,
+            _ => HiddenRows::None,
         }
     }
 

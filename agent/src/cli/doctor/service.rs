@@ -8,7 +8,6 @@ use super::resolution::resolve;
 use super::target::Location;
 use super::{datacenters, duplicates, ports, related};
 use crate::cli::client::{self, Client, ClientError};
-use crate::cli::visibility::may_read;
 use crate::cli::votes::{self, MonitoredCheck};
 use lictor_api::http::wire::WireTrouble;
 use lictor_base::nearest::nearest;
@@ -156,7 +155,8 @@ fn look_up(client: &Client, lookup: &Lookup, dns: &Listener, access: Access) -> 
     let catalog = catalog.filter(|catalog| {
         let is_hidden = access.may_have_acls
             && catalog.instances.is_empty()
-            && (catalog.is_filtered || may_read(client, &[("service", name), ("node", "")]) != Some(true));
+            && (catalog.is_filtered
+                || !client.block_on(client.may_read(&[("service", name), ("node", "")])).unwrap_or(false));
         if is_hidden {
             report.unexamined(format!(
                 "The instances: the token needs service:read on {name:?}, and node:read on their nodes."

@@ -2,7 +2,7 @@
 
 use super::Entry;
 use crate::cli::args::{is_on, text};
-use crate::cli::client::{self, BODY_MAX, Client, ClientError};
+use crate::cli::client::{self, BODY_MAX, Client, ClientError, HiddenRows};
 use crate::cli::progress::Progress;
 use crate::cli::snapshot;
 use crate::cli::verb::{CommandError, Environment, Output};
@@ -63,14 +63,17 @@ fn from_agent(client: &Client, prefix: &str, allows_partial: bool) -> Result<Vec
     };
 
     let prefix = prefix.strip_prefix('/').unwrap_or(prefix);
-    if !allows_partial && client.block_on(client.is_hidden(client.saw_filtered.load(Relaxed), &[("key", prefix)])) {
+    if !allows_partial {
         let reason = format!("the token may not read all keys under {prefix:?}; add -partial to export the others");
-        // A narrower denial may be the cause, which no further rule overrides.
-        if !client.block_on(client.lacks_any(&[("key", prefix)])) {
-            return Err(CommandError::Refused(reason));
+        match client.block_on(client.hidden_rows(client.saw_filtered.load(Relaxed), &[("key", prefix)])) {
+            HiddenRows::None => {}
+            // No further rule overrides a denial.
+            HiddenRows::Some => return Err(CommandError::Refused(reason)),
+            HiddenRows::All => {
+                let missing_rule = Rule { prefix: true, ..Rule::exact(Resource::Key, prefix, Level::Read) }.to_string();
+                return Err(ClientError::Filtered { reason, missing_rule }.into());
+            }
         }
-        let missing_rule = Rule { prefix: true, ..Rule::exact(Resource::Key, prefix, Level::Read) }.to_string();
-        return Err(ClientError::Filtered { reason, missing_rule }.into());
     }
 
     let entries =
