@@ -4,7 +4,7 @@
 //! covers one name only; the rows of each further name come from the [`Source`].
 
 use crate::answer::{Answer, Context};
-use crate::message::Question;
+use crate::message::{Question, Transport};
 use crate::rows::{Key, Loaded, RowOrigin};
 use crate::settings::Settings;
 use crate::source::{Source, Unavailable};
@@ -45,6 +45,10 @@ pub(crate) struct PartialAnswer<'a> {
     pub(crate) answer: Answer,
     /// Whether any of its rows may be out of date.
     pub(crate) stale: bool,
+    /// Whether aliases with large answers stay unresolved, so that the calling thread is not held up.
+    defers_large: bool,
+    /// Whether one has.
+    pub(crate) has_large_alias: bool,
 }
 
 impl<'a> PartialAnswer<'a> {
@@ -54,17 +58,38 @@ impl<'a> PartialAnswer<'a> {
         row_origin: RowOrigin<'_>,
         settings: &'a Settings,
         now_unix: u32,
+        defers_large: bool,
         rng: &mut impl FnMut(u64) -> u64,
     ) -> Self {
         let aliases = RefCell::default();
-        let pool = question.slot.as_ref().map(|slot| &slot.pool);
-        let context = Context { row_origin, pool, ..question.context(rows, settings, now_unix, &aliases) };
-        let mut answer = context.answer(&question.asked, rng);
+        let slot = question.slot.as_deref();
+        // An answer over TCP has most of the instances, which is too many to draw.
+        let pool = if question.client.transport == Transport::Udp { slot.map(|slot| &slot.pool) } else { None };
+        let context =
+            Context { row_origin, pool, defers_large, ..question.context(rows, settings, now_unix, &aliases) };
+
+        let cached = slot.and_then(|slot| slot.negative.get()).cloned();
+        let mut answer = cached.unwrap_or_else(|| context.answer(&question.asked, rng));
         if row_origin.is_incomplete {
             answer.forbid_caching();
         }
+        if let Some(slot) = slot
+            && answer.answers.is_empty()
+        {
+            slot.negative.get_or_init(|| answer.clone());
+        }
+
         let aliases = locate(aliases.into_inner(), &answer);
-        Self { question, settings, now_unix, aliases, answer, stale: question.stale }
+        Self {
+            question,
+            settings,
+            now_unix,
+            aliases,
+            answer,
+            stale: question.stale,
+            defers_large,
+            has_large_alias: false,
+        }
     }
 
     pub(crate) const fn is_complete(&self) -> bool {
@@ -77,6 +102,12 @@ impl<'a> PartialAnswer<'a> {
         while !self.is_complete() {
             for (alias, section) in std::mem::take(&mut self.aliases) {
                 match alias.key.load(source, self.settings) {
+                    Ok(Loaded::Rows(rows))
+                        if self.defers_large && alias.key.visible(source, &rows).is_large(&alias.key.scope) =>
+                    {
+                        self.has_large_alias = true;
+                        missing.push((alias, section));
+                    }
                     Ok(Loaded::Rows(rows)) => self.resolve(&alias, section, source, Some(rows)),
                     Ok(Loaded::UnknownDatacenter) => {}
                     Ok(Loaded::Missing) | Err(Unavailable) => missing.push((alias, section)),
@@ -134,7 +165,8 @@ impl<'a> PartialAnswer<'a> {
         self.stale = self.stale || source.is_stale(rows);
         let nested = RefCell::default();
         let context = self.question.context(alias.key.visible(source, rows), self.settings, self.now_unix, &nested);
-        let context = Context { depth: alias.depth, row_origin: alias.key.row_origin(source, rows), ..context };
+        let row_origin = alias.key.row_origin(source, rows);
+        let context = Context { depth: alias.depth, row_origin, defers_large: self.defers_large, ..context };
         let records = context.follow(&alias.target, if source.is_incomplete(rows) { 0 } else { alias.ttl });
         let is_used = |alias: &Alias| records.iter().any(|record| points_to(&record.data) == Some(&alias.target));
         self.aliases.extend(nested.take().into_iter().filter(is_used).map(|alias| (alias, section)));

@@ -89,6 +89,8 @@ pub(crate) struct Context<'a> {
     pub(crate) port_form: Option<service::PortForm<'a>>,
     /// Where the instances for this question are kept, if they are.
     pub(crate) pool: Option<&'a OnceLock<Option<Pool>>>,
+    /// Whether a name with a large answer is added to `aliases` although `rows` covers it.
+    pub(crate) defers_large: bool,
     /// The address of the client.
     pub(crate) client_address: Option<IpAddr>,
     pub(crate) limits: AnswerLimits,
@@ -142,6 +144,7 @@ impl<'a> Context<'a> {
             port: None,
             port_form: None,
             pool: None,
+            defers_large: false,
             client_address: None,
             limits,
             now_unix,
@@ -271,8 +274,11 @@ impl<'a> Context<'a> {
         if matches!(asked.subject, Subject::Outside | Subject::Reverse(_)) {
             return Vec::new();
         }
-        let is_missing =
-            |key: &Key| key.datacenter.as_deref() != self.row_origin.requested || !self.rows.covers(&key.scope);
+        let is_missing = |key: &Key| {
+            key.datacenter.as_deref() != self.row_origin.requested
+                || !self.rows.covers(&key.scope)
+                || (self.defers_large && self.rows.is_large(&key.scope))
+        };
         if let Some(key) = asked.key(RecordType::ANY).filter(is_missing) {
             self.aliases.borrow_mut().push(Alias { target: target.clone(), key, ttl, depth: self.depth });
             return Vec::new();

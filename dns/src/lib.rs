@@ -11,6 +11,7 @@ pub mod answer;
 mod authority;
 #[doc(hidden)]
 pub mod fixture;
+mod lookup;
 pub mod message;
 pub mod name;
 mod node;
@@ -24,6 +25,7 @@ mod selection;
 pub mod server;
 mod service;
 pub mod settings;
+mod slot;
 pub mod source;
 mod target;
 mod trim;

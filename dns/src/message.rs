@@ -3,11 +3,12 @@
 
 use crate::alias::{Alias, PartialAnswer};
 use crate::answer::{Answer, Context};
+use crate::lookup::{Basis, Lookup};
 use crate::name::{Asked, Subject};
-use crate::pool::{self, Pools, Slot};
 use crate::recursion::{HostLookup, Recursion};
-use crate::rows::{Key, Loaded, RowOrigin};
+use crate::rows::RowOrigin;
 use crate::settings::Settings;
+use crate::slot::{Slot, Slots};
 use crate::source::{Source, Unavailable};
 use crate::trim::SizeLimits;
 use crate::visible::VisibleRows;
@@ -16,8 +17,8 @@ use hickory_proto::op::{Edns, Header, HeaderCounts, Message, MessageType, Metada
 use hickory_proto::rr::Name;
 use hickory_proto::rr::rdata::opt::{EdnsCode, EdnsOption, NSIDPayload};
 use hickory_proto::serialize::binary::BinDecodable as _;
+use lictor_catalog::Store;
 use lictor_catalog::store::Scope;
-use lictor_catalog::{Status, Store};
 use std::cell::RefCell;
 use std::hash::BuildHasher as _;
 use std::net::IpAddr;
@@ -103,13 +104,15 @@ pub struct Question {
     edns: Option<Edns>,
     /// The query's DNSSEC OK bit.
     dnssec_ok: bool,
-    client: Client,
+    pub(crate) client: Client,
     /// Whether the rows for its answer may be out of date.
     pub(crate) stale: bool,
-    /// Whether it is answered by a task, since the answer visits very many rows.
+    /// Whether it is answered by a blocking thread, since the answer visits very many rows.
     pub(crate) is_large: bool,
     /// Set for a repeated question about a large service.
     pub(crate) slot: Option<Arc<Slot>>,
+    /// The [moment](Source::moment) at which it got its slot.
+    pub(crate) arrival: u64,
 }
 
 /// The result of [`respond`].
@@ -132,6 +135,12 @@ pub enum Needs {
     Recursion(Recursion),
 }
 
+impl From<Recursion> for Needs {
+    fn from(recursion: Recursion) -> Self {
+        Self::Recursion(recursion)
+    }
+}
+
 /// Answers `message` into `out`, without waiting.
 pub fn respond<S: Source>(
     message: &[u8],
@@ -142,94 +151,40 @@ pub fn respond<S: Source>(
     out: &mut Vec<u8>,
 ) -> Outcome {
     let decoded = read(message, client, settings);
-    let (outcome, _) = respond_with_dependencies(decoded, None, settings, source, rng, out);
+    let (outcome, _) = respond_with_basis(decoded, None, settings, source, rng, out);
     outcome
 }
 
-/// Which rows a response depends on.
-#[derive(Clone, Copy, PartialEq)]
-pub(crate) enum Dependencies {
-    /// At most those of [`Question::scope`].
-    OwnScope,
-    /// Also those of other names or datacenters.
-    Aliases,
-}
-
-/// As [`respond`] for a decoded message. Also returns what the response depends on. With `pools`, a query for a very
-/// large service that has no pool waits, so that it leaves the calling thread.
-pub(crate) fn respond_with_dependencies<S: Source>(
+/// As [`respond`] for a decoded message. With `slots`, a question with a large answer waits too.
+pub(crate) fn respond_with_basis<S: Source>(
     message: Read,
-    pools: Option<&mut Pools>,
+    slots: Option<&Slots>,
     settings: &Settings,
     source: &S,
     rng: &mut impl FnMut(u64) -> u64,
     out: &mut Vec<u8>,
-) -> (Outcome, Dependencies) {
-    let mut dependencies = Dependencies::OwnScope;
+) -> (Outcome, Basis) {
+    let mut basis = Basis::default();
     let mut question = match message {
-        Read::Drop => return (Outcome::Dropped, dependencies),
+        Read::Drop => return (Outcome::Dropped, basis),
         Read::Reply(reply) => {
             wire::write(&reply, true, out);
-            return (Outcome::Replied, dependencies);
+            return (Outcome::Replied, basis);
         }
         Read::Ask(question) => question,
     };
-    let now_unix = source.now_unix();
-    let key = question.asked.key(question.query.query_type());
-    if key.as_ref().is_some_and(|key| key.datacenter.is_some()) {
-        dependencies = Dependencies::Aliases;
-    }
-    let finished = match key {
+
+    let written = match &question.asked.key(question.query.query_type()) {
         // The answer needs no rows.
-        None => finish(&question, Ok(&Store::default()), settings, now_unix, rng, out),
-        Some(key) => match key.load(source, settings) {
-            // An empty store yields the negative answer.
-            Ok(Loaded::UnknownDatacenter) => finish(&question, Ok(&Store::default()), settings, now_unix, rng, out),
-            Ok(Loaded::Rows(store)) => {
-                if let Some(pools) = pools {
-                    let rows = key.visible(source, &store);
-                    if let Key { datacenter: None, scope: Scope::Service(name) } = &key
-                        && rows.instance_count(name) >= pool::INSTANCES_MIN
-                        && let Some(version) = source.version(&store)
-                    {
-                        let answers_max = question.size_limits(settings).answer_limits.answers_max;
-                        question.slot = pools.slot(&question.query, answers_max, version);
-                    }
-                    let has_pool = question.slot.as_ref().is_some_and(|slot| matches!(slot.pool.get(), Some(Some(_))));
-                    question.is_large = !has_pool && rows.is_large(&key.scope);
-                }
-                if question.is_large {
-                    return (Outcome::Waits(question, Needs::Part(key.scope)), dependencies);
-                }
-                question.record_lookup(source, &key, &store);
-                let mut partial = PartialAnswer::new(
-                    &question,
-                    key.visible(source, &store),
-                    key.row_origin(source, &store),
-                    settings,
-                    now_unix,
-                    rng,
-                );
-                if !partial.is_complete() {
-                    dependencies = Dependencies::Aliases;
-                    partial.load(source);
-                }
-                let complete = partial.is_complete();
-                let PartialAnswer { answer, stale, .. } = partial;
-                question.stale = stale;
-                // The partial answer is discarded: `resolve` builds it again, and waits for its aliases.
-                if !complete {
-                    return (Outcome::Waits(question, Needs::Part(key.scope)), dependencies);
-                }
-                question.write_or_recurse(answer, settings, out)
-            }
-            Ok(Loaded::Missing) => return (Outcome::Waits(question, Needs::Part(key.scope)), dependencies),
-            Err(unavailable) => finish(&question, Err(unavailable), settings, now_unix, rng, out),
-        },
+        None => finish(&question, Ok(&Store::default()), settings, source.now_unix(), rng, out).map_err(Needs::from),
+        Some(key) => {
+            basis.has_aliases = key.datacenter.is_some();
+            Lookup { key, settings, source }.respond(&mut question, slots, &mut basis, rng, out)
+        }
     };
-    match finished {
-        Ok(()) => (Outcome::Replied, dependencies),
-        Err(recursion) => (Outcome::Waits(question, Needs::Recursion(recursion)), dependencies),
+    match written {
+        Ok(()) => (Outcome::Replied, basis),
+        Err(needs) => (Outcome::Waits(question, needs), basis),
     }
 }
 
@@ -247,30 +202,8 @@ pub async fn resolve<S: Source>(
     rng: &mut impl FnMut(u64) -> u64,
     out: &mut Vec<u8>,
 ) -> Result<(), Recursion> {
-    let datacenter = question.asked.key(question.query.query_type()).and_then(|key| key.datacenter);
-    let key = Key { datacenter, scope };
-    let rows = key.fetch(source, settings).await;
-    let now_unix = source.now_unix();
-    if let Ok(rows) = rows {
-        let Some(rows) = rows else { return finish(question, Ok(&Store::default()), settings, now_unix, rng, out) };
-        question.record_lookup(source, &key, &rows);
-        // The rows may have changed while the question waited.
-        question.slot.take_if(|slot| source.version(&rows) != Some(slot.version));
-        let mut partial = PartialAnswer::new(
-            question,
-            key.visible(source, &rows),
-            key.row_origin(source, &rows),
-            settings,
-            now_unix,
-            rng,
-        );
-        if partial.fetch(source, additionals_timeout).await.is_ok() {
-            let PartialAnswer { answer, stale, .. } = partial;
-            question.stale = stale;
-            return question.write_or_recurse(answer, settings, out);
-        }
-    }
-    finish(question, Err(Unavailable), settings, now_unix, rng, out)
+    let lookup = Lookup { key: &question.key(scope), settings, source };
+    lookup.resolve(question, lookup.fetch().await, additionals_timeout, rng, out).await
 }
 
 /// Writes the reply to a question once its rows have been fetched, or the fetch has failed.
@@ -371,6 +304,7 @@ pub(crate) fn read_decoded(
         stale: false,
         is_large: false,
         slot: None,
+        arrival: 0,
     }))
 }
 
@@ -438,29 +372,7 @@ fn scope_to_subnet(edns: &mut Edns) {
     }
 }
 
-/// Bounds the work of a lookup. A service with more instances than this is not about to have none.
-const EXAMINED_MAX: usize = 32;
-
-/// If `key` is that of a service, tells the source whether the client finds a healthy instance in these rows.
-pub(crate) fn report_lookup<S: Source>(source: &S, client: IpAddr, key: &Key, rows: &S::Held) {
-    let (Scope::Service(name) | Scope::Connect(name)) = &key.scope else { return };
-    let mut instances = key.visible(source, rows).instances(name).enumerate();
-    if instances.any(|(position, instance)| instance.status() != Status::Critical || position == EXAMINED_MAX) {
-        source.looked_up(client, name);
-    } else if key.datacenter.is_none() && matches!(key.scope, Scope::Service(_)) {
-        source.missed(client, name);
-    }
-}
-
 impl Question {
-    /// Records whether the rows are stale, and reports the lookup to the source.
-    fn record_lookup<S: Source>(&mut self, source: &S, key: &Key, store: &S::Held) {
-        self.stale = self.stale || source.is_stale(store);
-        if let Some(address) = self.client.address {
-            report_lookup(source, address, key, store);
-        }
-    }
-
     /// Whether the answer may have to wait for another datacenter.
     pub(crate) const fn may_be_remote(&self) -> bool {
         self.asked.elsewhere.is_some() || matches!(self.asked.subject, Subject::Prepared(_))
@@ -480,7 +392,8 @@ impl Question {
         rng: &mut impl FnMut(u64) -> u64,
         out: &mut Vec<u8>,
     ) -> Result<(), Recursion> {
-        let partial = PartialAnswer::new(self, VisibleRows::all(store), RowOrigin::default(), settings, now_unix, rng);
+        let rows = VisibleRows::all(store);
+        let partial = PartialAnswer::new(self, rows, RowOrigin::default(), settings, now_unix, false, rng);
         self.write_or_recurse(partial.answer, settings, out)
     }
 
@@ -498,10 +411,19 @@ impl Question {
     }
 
     /// Writes an answer, unless recursors must be asked first.
-    fn write_or_recurse(&self, answer: Answer, settings: &Settings, out: &mut Vec<u8>) -> Result<(), Recursion> {
+    pub(crate) fn write_or_recurse(
+        &self,
+        answer: Answer,
+        settings: &Settings,
+        out: &mut Vec<u8>,
+    ) -> Result<(), Recursion> {
         let answer = Recursion::check_complete(answer, self.query.name(), &self.asked, settings)?;
         self.write(answer, settings, out);
         Ok(())
+    }
+
+    pub(crate) fn answers_max(&self, settings: &Settings) -> usize {
+        self.size_limits(settings).answer_limits.answers_max
     }
 
     fn size_limits(&self, settings: &Settings) -> SizeLimits {

@@ -1,52 +1,16 @@
-//! Keeps the instances that a question selects from a large service, so that further answers cost only what they contain.
-//!
-//! The first answer from one version of the rows reserves a slot, and the second fills it. So no pool is built for rows
-//! that change more often than they are queried.
+//! The instances that a question selects from a large service, so that further answers cost only what they contain.
 
 use crate::message::ExtendedError;
-use hickory_proto::op::Query;
 use lictor_catalog::Service;
 use lictor_catalog::query::Candidate;
 use lictor_catalog::query::order::Ranked as _;
-use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
-/// Minimum number of instances of a service that gets pools.
-pub(crate) const INSTANCES_MIN: usize = 64;
 /// No pool is kept if an answer has visited more instances: each draw passes over the earlier ones.
 pub(crate) const DRAWS_MAX: usize = 512;
-/// Maximum number of slots for one thread.
-const SLOTS_MAX: usize = 64;
 /// Tickets for each unit of weight. A weight of 0 gets one ticket, so that it nearly always comes last.
 const TICKETS_PER_WEIGHT: u64 = 1 << 24;
-
-/// The slots by question and maximum number of answers. They must be dropped when the settings change.
-#[derive(Debug, Default)]
-pub(crate) struct Pools(HashMap<(Query, usize), Arc<Slot>>);
-
-/// Shared with the task that answers for a very large service.
-#[derive(Debug)]
-pub(crate) struct Slot {
-    /// See [`Source::version`](crate::Source::version).
-    pub(crate) version: u64,
-    /// `None` if an answer needs more than [`DRAWS_MAX`] draws.
-    pub(crate) pool: OnceLock<Option<Pool>>,
-}
-
-impl Pools {
-    /// The slot of a question, if it has been asked of this version before.
-    pub(crate) fn slot(&mut self, query: &Query, answers_max: usize, version: u64) -> Option<Arc<Slot>> {
-        let key = (query.clone(), answers_max);
-        match self.0.get(&key) {
-            Some(slot) if slot.version == version => return Some(Arc::clone(slot)),
-            None if self.0.len() >= SLOTS_MAX => return None,
-            _ => {}
-        }
-        self.0.insert(key, Arc::new(Slot { version, pool: OnceLock::new() }));
-        None
-    }
-}
 
 /// Instances from which answers are drawn by lot.
 #[derive(Debug)]

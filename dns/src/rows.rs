@@ -4,8 +4,9 @@
 use crate::settings::Settings;
 use crate::source::{NoDatacenter, Provenance, Source, Unavailable};
 use crate::visible::VisibleRows;
-use lictor_catalog::Execution;
 use lictor_catalog::store::Scope;
+use lictor_catalog::{Execution, Status};
+use std::net::IpAddr;
 
 /// Identifies the rows that an answer needs.
 #[derive(Clone, Debug)]
@@ -56,57 +57,111 @@ impl Key {
         VisibleRows::of(source, rows, &self.scope)
     }
 
-    fn fails_over<S: Source>(&self, source: &S, rows: &S::Held) -> bool {
-        self.execution().is_some_and(|execution| self.visible(source, rows).fails_over(&execution))
+    /// Whether the answer may come from another datacenter, although the name has none.
+    pub(crate) const fn may_fail_over(&self) -> bool {
+        self.datacenter.is_none() && matches!(self.scope, Scope::Prepared(_))
     }
 
-    /// Whether a prepared query that fails over still has local instances, which are retained ones.
-    fn finds_retained<S: Source>(&self, source: &S, rows: &S::Held) -> bool {
-        self.execution()
-            .and_then(|execution| self.visible(source, rows).execute(&execution))
-            .is_some_and(|(_, instances)| !instances.is_empty())
+    /// Whether the service has no healthy instance, whatever its tags, or the prepared query fails over.
+    pub(crate) fn is_down<S: Source>(&self, source: &S, rows: &S::Held) -> bool {
+        let rows = self.visible(source, rows);
+        match self.service() {
+            Some(name) => rows.instances(name).all(|instance| instance.status() == Status::Critical),
+            None => self.execution().is_some_and(|execution| rows.fails_over(&execution)),
+        }
+    }
+
+    fn service(&self) -> Option<&str> {
+        if let Scope::Service(name) | Scope::Connect(name) = &self.scope { Some(name) } else { None }
+    }
+
+    /// If it is the key of a service, tells the source whether the client has found a healthy instance.
+    pub(crate) fn report_lookup<S: Source>(&self, source: &S, client: IpAddr, is_down: bool) {
+        let Some(name) = self.service() else { return };
+        if !is_down {
+            source.looked_up(client, name);
+        } else if self.datacenter.is_none() && matches!(self.scope, Scope::Service(_)) {
+            source.missed(client, name);
+        }
     }
 
     /// Returns the rows if they are available without waiting.
     pub(crate) fn load<S: Source>(&self, source: &S, settings: &Settings) -> Result<Loaded<S::Held>, Unavailable> {
-        let (datacenter, local) = match &self.datacenter {
-            Some(remote_name) => (remote_name, None),
-            None => match source.load(&self.scope)? {
-                // The source takes the name of the local datacenter as a request to fail over.
-                Some(local) if self.fails_over(source, &local) => (&settings.datacenter, Some(local)),
-                Some(local) => return Ok(Loaded::Rows(local)),
-                None => return Ok(Loaded::Missing),
-            },
-        };
-        Ok(match source.load_remote(datacenter, &self.scope) {
-            Ok(remote) => remote.map_or(Loaded::Missing, Loaded::Rows),
-            Err(NoDatacenter) => local.map_or(Loaded::UnknownDatacenter, Loaded::Rows),
+        Ok(match self.load_named(source)? {
+            Loaded::Rows(local) if self.may_fail_over() && self.is_down(source, &local) => {
+                match self.load_failover(source, settings) {
+                    Loaded::UnknownDatacenter => Loaded::Rows(local),
+                    remote => remote,
+                }
+            }
+            loaded => loaded,
         })
     }
+
+    /// As [`Self::load`], without failover.
+    pub(crate) fn load_named<S: Source>(&self, source: &S) -> Result<Loaded<S::Held>, Unavailable> {
+        match &self.datacenter {
+            Some(datacenter) => Ok(self.load_remote(source, datacenter)),
+            None => Ok(source.load(&self.scope)?.map_or(Loaded::Missing, Loaded::Rows)),
+        }
+    }
+
+    /// The source takes the name of the local datacenter as a request to fail over.
+    pub(crate) fn load_failover<S: Source>(&self, source: &S, settings: &Settings) -> Loaded<S::Held> {
+        self.load_remote(source, &settings.datacenter)
+    }
+
+    fn load_remote<S: Source>(&self, source: &S, datacenter: &str) -> Loaded<S::Held> {
+        match source.load_remote(datacenter, &self.scope) {
+            Ok(remote) => remote.map_or(Loaded::Missing, Loaded::Rows),
+            Err(NoDatacenter) => Loaded::UnknownDatacenter,
+        }
+    }
+
     /// Waits for the rows. `None` if the datacenter does not exist.
     pub(crate) async fn fetch<S: Source>(
         &self,
         source: &S,
         settings: &Settings,
     ) -> Result<Option<S::Held>, Unavailable> {
-        match self.load(source, settings)? {
-            Loaded::Rows(rows) => return Ok(Some(rows)),
-            Loaded::UnknownDatacenter => return Ok(None),
-            Loaded::Missing => {}
+        match self.fetch_named(source).await? {
+            Some(local) if self.may_fail_over() && self.is_down(source, &local) => {
+                match self.fetch_failover(source, settings).await {
+                    Err(Unavailable) if self.finds_retained(source, &local) => Ok(Some(local)),
+                    remote => Ok(remote?.or(Some(local))),
+                }
+            }
+            rows => Ok(rows),
         }
-        if let Some(remote_name) = &self.datacenter {
-            return source.fetch_remote(remote_name, &self.scope).await;
+    }
+
+    /// As [`Self::fetch`], without failover.
+    pub(crate) async fn fetch_named<S: Source>(&self, source: &S) -> Result<Option<S::Held>, Unavailable> {
+        match (self.load_named(source)?, &self.datacenter) {
+            (Loaded::Rows(rows), _) => Ok(Some(rows)),
+            (Loaded::UnknownDatacenter, _) => Ok(None),
+            (Loaded::Missing, Some(datacenter)) => source.fetch_remote(datacenter, &self.scope).await,
+            (Loaded::Missing, None) => source.fetch(self.scope.clone()).await.map(Some),
         }
-        let local = match source.load(&self.scope)? {
-            Some(local) => local,
-            None => source.fetch(self.scope.clone()).await?,
-        };
-        if !self.fails_over(source, &local) || source.load_remote(&settings.datacenter, &self.scope).is_err() {
-            return Ok(Some(local));
+    }
+
+    /// The rows of the datacenter that a prepared query fails over to. `None` if there is none.
+    pub(crate) async fn fetch_failover<S: Source>(
+        &self,
+        source: &S,
+        settings: &Settings,
+    ) -> Result<Option<S::Held>, Unavailable> {
+        match self.load_failover(source, settings) {
+            Loaded::Rows(remote) => Ok(Some(remote)),
+            Loaded::UnknownDatacenter => Ok(None),
+            Loaded::Missing => source.fetch_remote(&settings.datacenter, &self.scope).await,
         }
-        match source.fetch_remote(&settings.datacenter, &self.scope).await {
-            Err(Unavailable) if self.finds_retained(source, &local) => Ok(Some(local)),
-            remote => Ok(remote?.or(Some(local))),
-        }
+    }
+
+    /// Whether a prepared query that fails over still has local instances, which are retained ones.
+    pub(crate) fn finds_retained<S: Source>(&self, source: &S, rows: &S::Held) -> bool {
+        self.execution()
+            .and_then(|execution| self.visible(source, rows).execute(&execution))
+            .is_some_and(|(_, instances)| !instances.is_empty())
     }
 }

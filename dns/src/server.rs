@@ -5,7 +5,7 @@
 //!
 //! A UDP query that needs no waiting is answered by the thread that received it (`udp.rs`), which applies the rate
 //! limit (`limiter.rs`) and reuses recent replies (`reply_cache.rs`). A query that must wait for rows or for a recursor
-//! is answered by a task. This file limits the number of waiting queries and the time to fetch rows. `resolver.rs`
+//! is answered by a task, and one with a large answer by a blocking thread. This file limits the number of waiting queries and the time to fetch rows. `resolver.rs`
 //! forwards queries to recursors, and caches their replies.
 //!
 //! Over TCP and TLS, each connection is a task (`tcp.rs`). hickory-server decodes each query into its `Request`, and
@@ -25,11 +25,15 @@ pub use resolver::exchange::relayed;
 pub(crate) use tcp::TCP_MAX;
 pub use tcp::{Admit, Stream};
 
+use crate::lookup::{Fetched, Lookup};
 use crate::message::{self, Needs, Question};
 use crate::os;
 use crate::recursion::Recursion;
+use crate::rows::Key;
 use crate::settings::Settings;
+use crate::slot::Slots;
 use crate::source::{Source, Unavailable};
+use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use lictor_catalog::SplitMix64;
 use limiter::Limiter;
@@ -102,6 +106,10 @@ struct Shared<S, F> {
     remote_fetches: Arc<Semaphore>,
     /// The same for very large services.
     large_answers: Arc<Semaphore>,
+    /// Limits the threads that compute those.
+    large_threads: Arc<Semaphore>,
+    /// The slots of all connections. Each UDP socket has its own.
+    slots: Slots,
     recursions: Arc<Semaphore>,
     resolver: Resolver,
     limiter: Limiter,
@@ -126,6 +134,9 @@ impl<S: Source, F: CurrentSettings> Server<S, F> {
         let fetches = Arc::new(Semaphore::new(FETCHES_MAX));
         let remote_fetches = Arc::new(Semaphore::new(FETCHES_MAX));
         let large_answers = Arc::new(Semaphore::new(FETCHES_MAX));
+        // Half of the cores stay free for consensus and other requests.
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let large_threads = Arc::new(Semaphore::new(cores.div_ceil(2)));
         let recursions = Arc::new(Semaphore::new(RECURSIONS_MAX));
         Self(Arc::new(Shared {
             source,
@@ -133,6 +144,8 @@ impl<S: Source, F: CurrentSettings> Server<S, F> {
             fetches,
             remote_fetches,
             large_answers,
+            large_threads,
+            slots: Slots::default(),
             recursions,
             resolver,
             limiter,
@@ -187,6 +200,23 @@ fn rng() -> SplitMix64 {
     SplitMix64::new(RandomState::new().hash_one(0))
 }
 
+/// Writes the reply from the rows, which are fetched first if they are `None`.
+async fn resolve<S: Source>(
+    lookup: &Lookup<'_, S>,
+    question: &mut Question,
+    fetched: Option<Fetched<S::Held>>,
+    out: &mut Vec<u8>,
+) -> Result<(), Recursion> {
+    let fetched = match fetched {
+        Some(fetched) => fetched,
+        None => lookup.fetch().await,
+    };
+    let mut rng = rng();
+    // In an async block, so that the timer starts at the first poll.
+    let timeout = async { tokio::time::sleep(ADDITIONALS_TIMEOUT).await };
+    lookup.resolve(question, fetched, timeout, &mut |bound| rng.below(bound), out).await
+}
+
 impl<S: Source, F: CurrentSettings> Shared<S, F> {
     /// A permit to wait for `needs`; `None` if too many queries already do.
     fn try_permit(&self, question: &Question, needs: &Needs) -> Option<OwnedSemaphorePermit> {
@@ -201,32 +231,70 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
 
     /// Waits for what an answer needs, and writes the reply.
     async fn wait_and_respond(
-        &self,
+        self: &Arc<Self>,
         mut question: Box<Question>,
         needs: Needs,
         permit: OwnedSemaphorePermit,
-        settings: &Settings,
+        settings: &Arc<Settings>,
         out: &mut Vec<u8>,
     ) {
-        let scope = match needs {
+        let key = match needs {
             Needs::Recursion(recursion) => return self.recurse(&question, recursion, settings, out).await,
-            Needs::Part(scope) => scope,
+            Needs::Part(scope) => question.key(scope),
         };
-        let mut rng = rng();
-        let random = &mut |bound| rng.below(bound);
-        // In an async block, so that the timer starts at the first poll.
-        let timeout = async { tokio::time::sleep(ADDITIONALS_TIMEOUT).await };
-        let resolving = message::resolve(&mut question, scope, settings, &*self.source, timeout, random, out);
-        let resolved = tokio::time::timeout(FETCH_TIMEOUT, resolving).await;
-        let finished = resolved.unwrap_or_else(|_| {
-            message::finish(&question, Err(Unavailable), settings, self.source.now_unix(), random, out)
+        let resolved = tokio::time::timeout(FETCH_TIMEOUT, self.resolve(&mut question, key, settings, out)).await;
+        let finished = resolved.ok().flatten().unwrap_or_else(|| {
+            message::finish(&question, Err(Unavailable), settings, self.source.now_unix(), &mut |_| 0, out)
         });
+
         let Err(recursion) = finished else { return };
         // Slow recursors must not use up the permits for fetching from the catalog.
         drop(permit);
         match self.recursions.try_acquire() {
             Ok(_permit) => self.recurse(&question, recursion, settings, out).await,
             Err(_) => question.give_up(Needs::Recursion(recursion), settings, out),
+        }
+    }
+
+    /// Waits for the rows, and writes the reply. `None` if the runtime is shutting down.
+    async fn resolve(
+        self: &Arc<Self>,
+        question: &mut Question,
+        key: Key,
+        settings: &Arc<Settings>,
+        out: &mut Vec<u8>,
+    ) -> Option<Result<(), Recursion>> {
+        let lookup = Lookup { key: &key, settings, source: &*self.source };
+        // Rows that are loaded when its turn comes also answer the questions that wait behind it.
+        let fetched = if question.is_large { None } else { Some(lookup.fetch().await) };
+        if fetched.as_ref().is_some_and(|fetched| !lookup.has_large_answer(fetched)) {
+            return Some(resolve(&lookup, question, fetched, out).await);
+        }
+
+        let (source, settings, mut moved) = (Arc::clone(&self.source), Arc::clone(settings), question.clone());
+        let resolving = async move {
+            let mut reply = Vec::new();
+            let lookup = Lookup { key: &key, settings: &settings, source: &*source };
+            let resolved = resolve(&lookup, &mut moved, fetched, &mut reply).await;
+            (moved, reply, resolved)
+        };
+        let resolved;
+        (*question, *out, resolved) = self.start_on_thread(resolving).await?;
+        Some(resolved)
+    }
+
+    /// Runs a future on a blocking thread until it first waits, and then in this task.
+    async fn start_on_thread<T: Send + 'static>(&self, future: impl Future<Output = T> + Send + 'static) -> Option<T> {
+        let permit = Arc::clone(&self.large_threads).acquire_owned().await.ok()?;
+        let mut future = Box::pin(future);
+        let first_poll = tokio::task::spawn_blocking(move || {
+            let output = future.as_mut().now_or_never();
+            drop(permit);
+            (output, future)
+        });
+        match first_poll.await.ok()? {
+            (Some(output), _) => Some(output),
+            (None, future) => Some(future.await),
         }
     }
 

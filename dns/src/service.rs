@@ -16,7 +16,6 @@ use lictor_catalog::wan_address::{WAN_FAMILIES, wan_port, wan_tag};
 use lictor_catalog::{Execution, Node, Service, Status};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::sync::OnceLock;
 
 /// Port names that never get the default port. Clients such as apt prefer their SRV records to the port in a URL.
 const URL_SCHEMES: [&str; 2] = ["http", "https"];
@@ -28,13 +27,8 @@ pub(crate) fn service(
     prefix: Option<&str>,
     rng: &mut impl FnMut(u64) -> u64,
 ) -> Answer {
-    if let Some(Some(pool)) = context.pool.and_then(OnceLock::get) {
-        let port_form = if pool.has_port_form { prefix.and_then(PortForm::of) } else { None };
-        let drawn = pool.draw(rng).filter_map(|member| Instance::of_member(context, member));
-        return Answer {
-            remark: pool.remark,
-            ..records(&Context { port_form, ..*context }, drawn, ttl(context, name))
-        };
+    if let Some(answer) = draw(context, name, prefix, rng) {
+        return answer;
     }
     let has_port = |instance: &Candidate<'_>| port(instance.service(), context.port, None).is_some();
     let instances = || context.rows.instances(name).filter(has_port);
@@ -66,6 +60,14 @@ pub(crate) fn service(
     if is_above { context.no_data() } else { answer }
 }
 
+/// The answer from the question's pool, if it has one.
+fn draw(context: &Context<'_>, name: &str, prefix: Option<&str>, rng: &mut impl FnMut(u64) -> u64) -> Option<Answer> {
+    let pool = context.pool?.get()?.as_ref()?;
+    let port_form = if pool.has_port_form { prefix.and_then(PortForm::of) } else { None };
+    let drawn = pool.draw(rng).filter_map(|member| Instance::of_member(context, member));
+    Some(Answer { remark: pool.remark, ..records(&Context { port_form, ..*context }, drawn, ttl(context, name)) })
+}
+
 /// A name of the form `_<port>._tcp.<service>`.
 #[derive(Clone, Copy)]
 pub(crate) struct PortForm<'a> {
@@ -82,7 +84,8 @@ impl<'a> PortForm<'a> {
 
 /// The instances through which a service is reached in the mesh, or from outside it.
 pub(crate) fn endpoints(context: &Context<'_>, name: &str, origin: Origin, rng: &mut impl FnMut(u64) -> u64) -> Answer {
-    answer_with_healthy(context, name, context.rows.endpoints(name, origin), rng)
+    draw(context, name, None, rng)
+        .unwrap_or_else(|| answer_with_healthy(context, name, context.rows.endpoints(name, origin), rng))
 }
 
 fn is_included(settings: &Settings, instance: &Candidate<'_>) -> bool {
@@ -136,12 +139,7 @@ fn answer_with_healthy<'a>(
     let mut draws = 0;
     let answer = records(context, shuffled(context, &mut chosen, rng).inspect(|_| draws += 1), ttl(context, name));
     if let Some((slot, pool)) = pool {
-        if answer.answers.is_empty() {
-            // No instance has a record of this type, as with AAAA in most networks.
-            slot.get_or_init(|| Some(Pool::new(&[], None, has_port_form, remark)));
-        } else {
-            slot.get_or_init(|| (draws <= pool::DRAWS_MAX).then_some(pool));
-        }
+        slot.get_or_init(|| (draws <= pool::DRAWS_MAX && !answer.answers.is_empty()).then_some(pool));
     }
     Answer { remark, ..answer }
 }

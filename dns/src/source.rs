@@ -78,6 +78,11 @@ pub trait Source: Send + Sync + 'static {
         None
     }
 
+    /// As [`Source::version`], for the rows of `scope` alone. It may stay the same while other rows change.
+    fn scope_version(&self, held: &Self::Held, _scope: &Scope) -> Option<u64> {
+        self.version(held)
+    }
+
     /// Unix time, the serial of the SOA record.
     fn now_unix(&self) -> u32;
 

@@ -38,9 +38,9 @@ impl<'a> VisibleRows<'a> {
         scope.visits_many_rows(self.store, self.permissions)
     }
 
-    /// Includes those that may not be read.
-    pub(crate) fn instance_count(self, service: &str) -> usize {
-        query::instance_count(self.store, service)
+    /// Whether it selects from at least so many instances, including those that may not be read.
+    pub(crate) fn has_instances(self, scope: &Scope, count: usize) -> bool {
+        scope.count_instances(self.store, count) >= count
     }
 
     pub(crate) fn node(self, name: &str) -> Option<&'a Arc<Node>> {

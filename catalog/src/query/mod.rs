@@ -459,7 +459,6 @@ pub use mesh::{MeshQuery, MeshRows, bare_name, qualified_name};
 pub use prepared::{Executed, Execution, execute, failover, finds_healthy, resolve, select};
 pub use scan::{NodeKey, RowFilter};
 pub(crate) use secrets::redacted_check;
-pub use size::instance_count;
 pub use standing::{Standing, Standings};
 pub use summary::{Summary, SummaryQuery};
 pub use troubles::{Cause, Trouble};

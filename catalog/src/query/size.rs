@@ -1,10 +1,11 @@
 //! What a read will cost, known before it runs.
 
-use super::{AclQuery, MeshQuery, Query, bare_name, may_read_instance, resolve};
+use super::prepared::execution_index;
+use super::{AclQuery, MeshQuery, Query, bare_name, may_read_instance, resolve, service_index};
 use crate::acl::Authorizer;
 use crate::cost::{Budget, READ_MAX};
 use crate::mesh::{ChainRequest, ConfigEntries, Detail, Kind, Side, WILDCARD};
-use crate::model::{KvRow, Node, Status, folded};
+use crate::model::{Index, KvRow, Node, Status, folded};
 use crate::store::{Scope, Store};
 use crate::txn::TxnLook;
 use std::sync::Arc;
@@ -19,6 +20,8 @@ const COUNTED_KEYS_MAX: usize = 16_384;
 const MEASURED_CHAIN_MAX: usize = 256 << 10;
 /// So many instances take about 0.1 ms to visit.
 const MANY_INSTANCES: usize = 4096;
+/// A failing instance takes this many times as long, since its checks are looked up.
+const FAILING_FACTOR: usize = 10;
 /// Each of these costs a look-up in the token's rules.
 const MANY_HIDDEN_ROWS: usize = 256;
 
@@ -67,13 +70,6 @@ impl Query {
 impl Scope {
     /// Whether a DNS answer must choose from many instances, or skip many rows that its token may not read.
     pub fn visits_many_rows(&self, store: &Store, permissions: &dyn Authorizer) -> bool {
-        let has_many = |name: &str, in_mesh: bool| {
-            if in_mesh {
-                store.services.in_mesh(&folded(name)).nth(MANY_INSTANCES - 1).is_some()
-            } else {
-                instance_count(store, name) >= MANY_INSTANCES
-            }
-        };
         let reads_node = |node: &Arc<Node>| permissions.node_read(&node.name);
         match self {
             Self::Node(name) => hides_many(store.nodes.below(name).map(reads_node)),
@@ -81,14 +77,41 @@ impl Scope {
                 hides_many(store.nodes.at_address(*address).map(reads_node))
                     || hides_many(store.services.at_address(*address).map(|row| may_read_instance(permissions, row)))
             }
-            _ if store.sizes().instances < MANY_INSTANCES => false,
-            Self::Service(name) => has_many(name, false),
-            Self::Connect(name) => has_many(name, true),
-            Self::Prepared(name) => {
-                resolve(store, name).is_some_and(|query| has_many(&query.service.service, query.service.connect))
+            _ if store.sizes().instances < MANY_INSTANCES / FAILING_FACTOR => false,
+            _ => {
+                let instances = self.count_instances(store, MANY_INSTANCES);
+                instances + FAILING_FACTOR * instances.min(store.checks.failing_len()) >= MANY_INSTANCES
             }
-            Self::Servers | Self::Ingress(_) | Self::Virtual(_) => false,
         }
+    }
+
+    /// The number of instances from which a DNS answer chooses. Counting may stop at `limit`.
+    pub fn count_instances(&self, store: &Store, limit: usize) -> usize {
+        let count = |name: &str, in_mesh: bool| {
+            if in_mesh {
+                store.services.in_mesh(&folded(name)).take(limit).count()
+            } else {
+                instance_count(store, name)
+            }
+        };
+        match self {
+            Self::Service(name) => count(name, false),
+            Self::Connect(name) => count(name, true),
+            Self::Prepared(name) => {
+                resolve(store, name).map_or(0, |query| count(&query.service.service, query.service.connect))
+            }
+            Self::Node(_) | Self::Address(_) | Self::Servers | Self::Ingress(_) | Self::Virtual(_) => 0,
+        }
+    }
+
+    /// An index that rises whenever the instances of this scope change in a whole store, if that is cheap to know.
+    pub fn instances_index(&self, store: &Store) -> Option<Index> {
+        let index = match self {
+            Self::Service(name) => service_index(store, name),
+            Self::Prepared(name) if !store.selects_endpoints(name) => execution_index(store, name),
+            _ => return None,
+        };
+        Some(index.max(store.restore_index()))
     }
 
     /// As [`Query::estimate_size`], for the part that a reader gets.
@@ -155,7 +178,7 @@ fn service(store: &Store, name: &str) -> usize {
     instance_count(store, name) * rows * ROW
 }
 
-pub fn instance_count(store: &Store, name: &str) -> usize {
+fn instance_count(store: &Store, name: &str) -> usize {
     store.services.name(&folded(name)).map_or(0, |row| row.instances as usize)
 }
 

@@ -283,7 +283,7 @@ impl Store {
     }
 
     /// Whether the prepared query with this name is for the mesh.
-    pub(super) fn selects_endpoints(&self, query: &str) -> bool {
+    pub(crate) fn selects_endpoints(&self, query: &str) -> bool {
         self.prepared.resolve(query).is_some_and(|query| query.service.connect)
     }
 

@@ -56,7 +56,7 @@ impl<S: Source, F: CurrentSettings> Handler<S, F> {
 
     /// Returns the encoded response, trimmed to the size that the client accepts.
     async fn answer(&self, request: &Request, query: &Query) -> Vec<u8> {
-        let shared = &*self.0;
+        let shared = &self.0;
         let address = request.src().ip();
         let start = shared.source.moment();
         let settings = (shared.settings)();
@@ -67,8 +67,9 @@ impl<S: Source, F: CurrentSettings> Handler<S, F> {
         let mut rng = rng();
         let mut response = Vec::new();
         let random = &mut |bound| rng.below(bound);
+        shared.slots.expire(&settings, shared.source.now_unix());
         let (outcome, _) =
-            message::respond_with_dependencies(read, None, &settings, &*shared.source, random, &mut response);
+            message::respond_with_basis(read, Some(&shared.slots), &settings, &*shared.source, random, &mut response);
         if let Outcome::Waits(question, needs) = outcome {
             match shared.try_permit(&question, &needs) {
                 // Boxed, so that the future that is allocated for every request stays small.

@@ -3,10 +3,10 @@
 //! The first random number of an answer selects its first instance. The cache gives that number each value in turn, so
 //! that *n* cached replies put each of *n* instances first once.
 
-use crate::message::{self, Client, Dependencies, Outcome, Read};
-use crate::pool::Pools;
+use crate::message::{self, Client, Outcome, Read};
 use crate::rows::Key;
 use crate::settings::Settings;
+use crate::slot::Slots;
 use crate::source::Source;
 use lictor_catalog::store::Scope;
 use std::collections::HashMap;
@@ -20,7 +20,7 @@ const REPLIES_MAX: u64 = 16;
 /// Maximum size of a cached reply, in bytes.
 const REPLY_MAX: usize = 1232;
 /// Maximum number of clients that are reported for one question in a second.
-const CLIENTS_MAX: usize = 4;
+const CLIENTS_MAX: usize = 64;
 /// Length of a message's id, which is not part of the cache key.
 const ID_LEN: usize = 2;
 /// Length of a message's header.
@@ -29,11 +29,9 @@ const HEADER_LEN: usize = 12;
 /// The UDP replies of the current second, by the bytes of their query.
 #[derive(Debug, Default)]
 pub(crate) struct ReplyCache {
-    settings: Option<Arc<Settings>>,
-    second: u32,
     replies: HashMap<Box<[u8]>, Replies>,
     /// For questions with too many possible replies.
-    pools: Pools,
+    slots: Slots,
 }
 
 /// The replies to one question: in each, another instance comes first.
@@ -50,6 +48,8 @@ struct Replies {
     next: usize,
     /// The clients that were reported to [`Source::looked_up`].
     clients: Vec<IpAddr>,
+    /// See [`Key::is_down`].
+    is_down: bool,
 }
 
 impl ReplyCache {
@@ -63,11 +63,13 @@ impl ReplyCache {
         rng: &mut impl FnMut(u64) -> u64,
         out: &mut Vec<u8>,
     ) -> Outcome {
-        self.expire(settings, source.now_unix());
+        if self.slots.expire(settings, source.now_unix()) {
+            self.replies.clear();
+        }
         // A cached reply might exceed the size that the rate limiter allows this client.
         if client.answer_max.is_some() || !is_cacheable(message) {
             let read = message::read(message, client, settings);
-            return message::respond_with_dependencies(read, Some(&mut self.pools), settings, source, rng, out).0;
+            return message::respond_with_basis(read, Some(&self.slots), settings, source, rng, out).0;
         }
         let (id, key) = message.split_at(ID_LEN);
         let cached =
@@ -77,10 +79,9 @@ impl ReplyCache {
                 if let (Some(address), Some(scope)) = (client.address, &cached.scope)
                     && cached.clients.len() < CLIENTS_MAX
                     && !cached.clients.contains(&address)
-                    && let Ok(Some(rows)) = source.load(scope)
                 {
                     cached.clients.push(address);
-                    message::report_lookup(source, address, &Key { datacenter: None, scope: scope.clone() }, &rows);
+                    Key { datacenter: None, scope: scope.clone() }.report_lookup(source, address, cached.is_down);
                 }
                 out.clear();
                 out.extend_from_slice(id);
@@ -107,9 +108,8 @@ impl ReplyCache {
             (Some(_), _) => rng(bound),
         };
         let read = message::read(message, client, settings);
-        let (outcome, dependencies) =
-            message::respond_with_dependencies(read, Some(&mut self.pools), settings, source, &mut random, out);
-        if dependencies == Dependencies::Aliases {
+        let (outcome, basis) = message::respond_with_basis(read, Some(&self.slots), settings, source, &mut random, out);
+        if basis.has_aliases {
             // The version of the question's own scope would not show a change of the other names.
             self.replies.remove(key);
             return outcome;
@@ -118,7 +118,10 @@ impl ReplyCache {
         let (bound, first_choice) = first_random.unwrap_or((1, 0));
         if matches!(outcome, Outcome::Replied) && bound <= REPLIES_MAX && out.len() <= REPLY_MAX {
             if next_choice.is_some() {
-                self.replies.entry(key.into()).and_modify(|cached| cached.encoded.push(out.clone()));
+                self.replies.entry(key.into()).and_modify(|cached| {
+                    cached.encoded.push(out.clone());
+                    cached.is_down = basis.is_down;
+                });
             } else if (self.replies.len() < QUERIES_MAX || self.replies.contains_key(key))
                 && let Read::Ask(question) = message::read(message, client, settings)
             {
@@ -126,17 +129,6 @@ impl ReplyCache {
             }
         }
         outcome
-    }
-
-    /// Clears the cache if the second or the settings have changed.
-    fn expire(&mut self, settings: &Arc<Settings>, second: u32) {
-        let same = self.settings.as_ref().is_some_and(|cached| Arc::ptr_eq(cached, settings));
-        if !same || self.second != second {
-            self.replies.clear();
-            self.pools = Pools::default();
-            self.settings = Some(Arc::clone(settings));
-            self.second = second;
-        }
     }
 
     /// Starts collecting the replies to a query. The reply just written is not cached: its rows may be older than the
@@ -151,8 +143,16 @@ impl ReplyCache {
     ) {
         let Some(version) = version(source, scope.as_ref()) else { return };
         let variants = usize::try_from(bound).unwrap_or(1);
-        let replies =
-            Replies { scope, version, encoded: Vec::new(), variants, first_choice, next: 0, clients: Vec::new() };
+        let replies = Replies {
+            scope,
+            version,
+            encoded: Vec::new(),
+            variants,
+            first_choice,
+            next: 0,
+            clients: Vec::new(),
+            is_down: false,
+        };
         self.replies.insert(key.into(), replies);
     }
 }

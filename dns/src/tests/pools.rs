@@ -1,18 +1,26 @@
 //! Answers from a pool, against those that visit every instance.
 
 use super::fixture::{catalog, question, written};
-use crate::message::{self, Needs, Outcome, Transport};
-use crate::pool::Pools;
+use crate::message::{self, Client, Needs, Outcome, Transport};
+use crate::slot::Slots;
 use crate::{Near, Settings, Source, Unavailable, Unhealthy};
 use futures_util::FutureExt as _;
-use hickory_proto::op::Message;
+use hickory_proto::op::{Message, ResponseCode};
 use lictor_catalog::model::Locality;
 use lictor_catalog::{Scope, SplitMix64, Store};
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 /// Rows with their version.
 struct Rows(Arc<Store>, Option<u64>);
+
+thread_local! {
+    /// Whether the last reported look-up was a miss.
+    static WAS_MISS: Cell<Option<bool>> = const { Cell::new(None) };
+    static CLOCK: Cell<u64> = const { Cell::new(0) };
+}
 
 impl Source for Rows {
     type Held = Arc<Store>;
@@ -32,17 +40,31 @@ impl Source for Rows {
     fn now_unix(&self) -> u32 {
         1000
     }
+
+    fn moment(&self) -> u64 {
+        CLOCK.replace(CLOCK.get() + 1)
+    }
+
+    fn looked_up(&self, _: IpAddr, _: &str) {
+        WAS_MISS.set(Some(false));
+    }
+
+    fn missed(&self, _: IpAddr, _: &str) {
+        WAS_MISS.set(Some(true));
+    }
 }
 
 /// The service `web`, with one instance on each node.
 fn web(count: usize, options: impl Fn(usize) -> &'static str) -> Arc<Store> {
     let line = |n| format!("node n{n:04} 10.0.{}.{}\nservice n{n:04} web web 80 {}\n", n / 256, n % 256, options(n));
-    Arc::new(catalog(&(0..count).map(line).collect::<String>()))
+    let others = "query nearest web\nnode other 10.1.0.1\nservice other alias alias 80 addr=web.service.consul";
+    Arc::new(catalog(&((0..count).map(line).collect::<String>() + others)))
 }
 
 struct Listener {
     settings: Settings,
-    pools: Pools,
+    slots: Slots,
+    transport: Transport,
     rng: SplitMix64,
     /// The number of questions that have left the receiving thread.
     deferred: usize,
@@ -50,22 +72,33 @@ struct Listener {
 
 impl Listener {
     fn new(settings: Settings) -> Self {
-        Self { settings, pools: Pools::default(), rng: SplitMix64::new(7), deferred: 0 }
+        Self { settings, slots: Slots::default(), transport: Transport::Udp, rng: SplitMix64::new(7), deferred: 0 }
     }
 
     fn ask(&mut self, rows: &Rows, text: &str) -> Message {
-        let Self { settings, pools, rng, deferred } = self;
-        let read = message::read(&question(text).to_vec().unwrap(), Transport::Udp, settings);
-        let rng = &mut |bound| rng.below(bound);
+        self.receive(rows, text).unwrap_or_else(|waiting| self.resolve(rows, waiting))
+    }
+
+    /// The reply, or the question if it has to leave the receiving thread.
+    fn receive(&mut self, rows: &Rows, text: &str) -> Result<Message, Outcome> {
+        let Self { settings, slots, transport, rng, .. } = self;
+        let client = Client { address: Some(Ipv4Addr::LOCALHOST.into()), ..(*transport).into() };
+        let read = message::read(&question(text).to_vec().unwrap(), client, settings);
         let mut out = Vec::new();
-        let (outcome, _) = message::respond_with_dependencies(read, Some(pools), settings, rows, rng, &mut out);
-        if let Outcome::Waits(mut question, Needs::Part(scope)) = outcome {
-            *deferred += 1;
-            message::resolve(&mut question, scope, settings, rows, async {}, rng, &mut out)
-                .now_or_never()
-                .unwrap()
-                .unwrap();
+        match message::respond_with_basis(read, Some(slots), settings, rows, &mut |bound| rng.below(bound), &mut out) {
+            (Outcome::Replied, _) => Ok(Message::from_vec(&out).unwrap()),
+            (waiting, _) => Err(waiting),
         }
+    }
+
+    fn resolve(&mut self, rows: &Rows, waiting: Outcome) -> Message {
+        let Outcome::Waits(mut question, Needs::Part(scope)) = waiting else { panic!("{waiting:?}") };
+        assert!(question.is_large);
+        self.deferred += 1;
+        let rng = &mut |bound| self.rng.below(bound);
+        let mut out = Vec::new();
+        let resolving = message::resolve(&mut question, scope, &self.settings, rows, async {}, rng, &mut out);
+        resolving.now_or_never().unwrap().unwrap();
         Message::from_vec(&out).unwrap()
     }
 }
@@ -135,7 +168,7 @@ fn records_truncation_and_remarks_are_the_same() {
 }
 
 #[test]
-fn a_very_large_service_is_visited_twice_for_each_version() {
+fn a_very_large_service_is_visited_once_for_each_version() {
     let mut listener = Listener::new(Settings::default());
     for (version, options, answers) in [(1, "", [3, 0]), (2, "addr=2001:db8::1", [0, 1])] {
         let rows = Rows(web(4096, |_| options), Some(version));
@@ -145,7 +178,58 @@ fn a_very_large_service_is_visited_twice_for_each_version() {
                 assert_eq!(listener.ask(&rows, &format!("web.service.consul. {kind}")).answers.len(), answers);
             }
             // If all instances share an address, each answer visits them all.
-            assert_eq!(listener.deferred, if answers == 1 { 4 } else { 2 }, "{kind} of version {version}");
+            assert_eq!(listener.deferred, if answers == 1 { 4 } else { 1 }, "{kind} of version {version}");
         }
     }
+}
+
+#[test]
+fn negative_answers_about_a_failed_service_visit_it_once() {
+    let rows = Rows(web(500, |_| "check=critical connect=native"), Some(1));
+    for transport in [Transport::Udp, Transport::Tcp] {
+        for name in ["web.service", "v2.web.service", "_web._tcp", "web.connect", "nearest.query"] {
+            for kind in ["A", "AAAA", "SRV"] {
+                let mut listener = Listener { transport, ..Listener::new(Settings::default()) };
+                let replies = [(); 3].map(|()| listener.ask(&rows, &format!("{name}.consul. {kind}")));
+                assert_eq!(replies[0].metadata.response_code, ResponseCode::NXDomain, "{name} {kind}");
+                assert_eq!((listener.deferred, written(&replies[2])), (1, written(&replies[0])), "{name} {kind}");
+            }
+        }
+    }
+}
+
+#[test]
+fn an_alias_of_a_large_service_leaves_the_receiving_thread() {
+    let mut listener = Listener::new(Settings::default());
+    let rows = Rows(web(500, |n| if n == 499 { "" } else { "check=critical" }), Some(1));
+    assert_eq!(listener.ask(&rows, "alias.service.consul. A").answers.len(), 2);
+    assert_eq!(listener.deferred, 1);
+}
+
+#[test]
+fn a_miss_concerns_the_whole_service_at_every_size() {
+    for count in [10, 40, 100, 500] {
+        for last in ["check=critical", "check=warning"] {
+            let rows = Rows(web(count, |n| if n + 1 == count { last } else { "check=critical tags=old" }), Some(1));
+            let mut listener = Listener::new(Settings::default());
+            for name in ["web", "old.web"].repeat(3) {
+                listener.ask(&rows, &format!("{name}.service.consul. A"));
+                assert_eq!(WAS_MISS.take(), Some(last == "check=critical"), "{name} with {count}, {last}");
+            }
+        }
+    }
+}
+
+#[test]
+fn questions_that_wait_together_share_rows_that_are_newer_than_all_of_them() {
+    let (down, up) = (web(500, |_| "check=critical"), web(500, |n| if n == 0 { "" } else { "check=critical" }));
+    let mut listener = Listener::new(Settings::default());
+    let rows = |store: &Arc<Store>, version| Rows(Arc::clone(store), Some(version));
+    let text = "web.service.consul. A";
+    let [first, second] = [1, 2].map(|version| listener.receive(&rows(&down, version), text).unwrap_err());
+    assert!(listener.resolve(&rows(&down, 3), first).answers.is_empty());
+
+    let later = listener.receive(&rows(&up, 4), text).unwrap_err();
+    assert!(listener.resolve(&rows(&up, 4), second).answers.is_empty(), "it has not visited the instances");
+    assert_eq!(listener.resolve(&rows(&up, 4), later).answers.len(), 1);
 }

@@ -3,7 +3,7 @@
 use super::fixture::{Whole, catalog, question, written};
 use crate::Settings;
 use crate::message::{self, Needs, Outcome, Transport};
-use crate::pool::Pools;
+use crate::slot::Slots;
 use crate::source::{Source, Unavailable};
 use futures_util::FutureExt as _;
 use hickory_proto::op::Message;
@@ -108,8 +108,7 @@ fn only_a_very_large_service_leaves_the_receiving_thread() {
     let mut out = Vec::new();
     let mut respond = |text| {
         let read = message::read(&question(text).to_vec().unwrap(), Transport::Udp, &settings);
-        message::respond_with_dependencies(read, Some(&mut Pools::default()), &settings, &source, &mut |_| 0, &mut out)
-            .0
+        message::respond_with_basis(read, Some(&Slots::default()), &settings, &source, &mut |_| 0, &mut out).0
     };
     assert!(matches!(respond("web.service.consul. A"), Outcome::Replied));
     let Outcome::Waits(mut question, Needs::Part(scope)) = respond("large.service.consul. A") else {

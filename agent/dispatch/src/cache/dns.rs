@@ -18,7 +18,7 @@ use lictor_api::rpc::wan::WanError;
 use lictor_catalog::{Authorizer, Scope, Store};
 use lictor_core::view::View;
 use lictor_dns::{NoDatacenter, Provenance, Unavailable};
-use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::ops::Deref;
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
@@ -47,6 +47,8 @@ pub struct DnsRows {
 struct Restriction {
     scope: Scope,
     permissions: Permissions,
+    /// Another token sees other rows.
+    token_hash: u64,
     /// A copy of those rows, for a reader that does not apply the permissions itself.
     part: OnceLock<Box<Store>>,
 }
@@ -75,7 +77,19 @@ impl DnsRows {
 
     /// Differs whenever the rows do. `None` unless they are the catalog's current ones.
     pub fn fresh_version(&self) -> Option<u64> {
-        if self.is_stale() { None } else { self.version }
+        if self.is_stale() { None } else { Some(self.version? ^ self.token_hash()) }
+    }
+
+    /// See [`lictor_dns::Source::scope_version`].
+    pub fn scope_version(&self, scope: &Scope) -> Option<u64> {
+        let version = self.fresh_version()?;
+        let Origin::Replica(view) = &self.origin else { return Some(version) };
+        let Some(index) = scope.instances_index(&view.store) else { return Some(version) };
+        Some(hash((index, view.store.acl().index(), self.token_hash())))
+    }
+
+    fn token_hash(&self) -> u64 {
+        self.restriction.as_ref().map_or(0, |restriction| restriction.token_hash)
     }
 
     pub fn is_stale(&self) -> bool {
@@ -88,12 +102,16 @@ impl DnsRows {
     }
 }
 
+fn hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::new().hash_one(value)
+}
+
 impl Deref for DnsRows {
     type Target = Store;
 
     fn deref(&self) -> &Store {
         let store = self.origin.store();
-        let Some(Restriction { scope, permissions, part }) = &self.restriction else { return store };
+        let Some(Restriction { scope, permissions, part, .. }) = &self.restriction else { return store };
         part.get_or_init(|| Box::new(store.part_for(scope, permissions).seen_by(permissions)))
     }
 }
@@ -238,13 +256,16 @@ impl<'a, H: Host> DnsLookup<'a, H> {
     fn replica_rows(&self, view: Arc<View>, scope: &Scope, age: Duration) -> Result<DnsRows, Unavailable> {
         let host = self.host;
         let mut restriction = None;
-        let mut version = view.applied.0;
+        let version = view.applied.0;
         if host.resolver().enabled() {
             let token = host.resolver().secret_for_dns();
-            // Another token sees other rows.
-            version ^= BuildHasherDefault::<DefaultHasher>::new().hash_one(&token);
             let permissions = permissions_for_scope(host, &view, scope, &token).or(Err(Unavailable))?;
-            restriction = Some(Restriction { scope: scope.clone(), permissions, part: OnceLock::new() });
+            restriction = Some(Restriction {
+                scope: scope.clone(),
+                permissions,
+                token_hash: hash(&token),
+                part: OnceLock::new(),
+            });
         }
         let rows =
             DnsRows { origin: Origin::Replica(view), restriction, age, version: Some(version), is_incomplete: false };

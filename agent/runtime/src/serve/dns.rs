@@ -106,6 +106,10 @@ impl Source for DnsSource {
         rows.fresh_version()
     }
 
+    fn scope_version(&self, rows: &DnsRows, scope: &Scope) -> Option<u64> {
+        rows.scope_version(scope)
+    }
+
     fn unfiltered<'a>(&self, rows: &'a DnsRows) -> Option<(&'a Store, &'a dyn Authorizer)> {
         rows.unfiltered()
     }

@@ -1,0 +1,105 @@
+//! Caches what a question finds among the many instances of a service, for up to a second.
+//!
+//! The first answer from one version of the rows reserves a slot, and the second fills it. So no pool is built for rows
+//! that change more often than they are queried. Large answers wait for a thread, and those that wait together share a slot
+//! even if the rows keep changing.
+
+use crate::answer::Answer;
+use crate::lock;
+use crate::pool::Pool;
+use crate::settings::Settings;
+use hickory_proto::op::Query;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, OnceLock};
+
+/// Minimum number of instances of a service that gets slots.
+pub(crate) const INSTANCES_MIN: usize = 64;
+/// Maximum number of slots of one listener.
+const SLOTS_MAX: usize = 256;
+
+/// The slots of one listener.
+#[derive(Debug, Default)]
+pub(crate) struct Slots(Mutex<Table>);
+
+#[derive(Debug, Default)]
+struct Table {
+    settings: Option<Arc<Settings>>,
+    second: u32,
+    /// By question and maximum number of answers.
+    slots: HashMap<(Query, usize), Arc<Slot>>,
+}
+
+/// Shared with the threads that compute large answers.
+#[derive(Debug, Default)]
+pub(crate) struct Slot {
+    /// The rows from which it is filled.
+    rows: OnceLock<RowVersion>,
+    /// Whether the service has no healthy instance, or the prepared query fails over.
+    pub(crate) is_down: OnceLock<bool>,
+    /// `None` if an answer needs too many draws.
+    pub(crate) pool: OnceLock<Option<Pool>>,
+    /// The answer, if it has no records.
+    pub(crate) negative: OnceLock<Answer>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RowVersion {
+    /// See [`Source::scope_version`](crate::Source::scope_version).
+    pub(crate) version: Option<u64>,
+    /// A [moment](crate::Source::moment) before the rows were loaded.
+    pub(crate) loaded: u64,
+}
+
+impl Slots {
+    /// Drops the slots if the second or the settings have changed, and returns whether it did.
+    pub(crate) fn expire(&self, settings: &Arc<Settings>, second: u32) -> bool {
+        let mut table = lock(&self.0);
+        if table.second == second && table.settings.as_ref().is_some_and(|cached| Arc::ptr_eq(cached, settings)) {
+            return false;
+        }
+
+        let empty = Table { settings: Some(Arc::clone(settings)), second, slots: HashMap::new() };
+        let expired = std::mem::replace(&mut *table, empty);
+        // Freeing large pools must not hold up other connections.
+        drop(table);
+        drop(expired);
+        true
+    }
+
+    /// The slot of a question, if its answer is large or it has been asked of this version before.
+    pub(crate) fn get(&self, key: (Query, usize), version: Option<u64>, is_large: bool) -> Option<Arc<Slot>> {
+        let slots = &mut lock(&self.0).slots;
+        match slots.get(&key) {
+            Some(slot) if slot.rows.get().map_or(is_large, |rows| rows.is(version)) => return Some(Arc::clone(slot)),
+            None if slots.len() >= SLOTS_MAX => return None,
+            _ => {}
+        }
+
+        let rows = if is_large { OnceLock::new() } else { OnceLock::from(RowVersion { version, loaded: 0 }) };
+        let slot = Arc::new(Slot { rows, ..Slot::default() });
+        slots.insert(key, Arc::clone(&slot));
+        is_large.then_some(slot)
+    }
+}
+
+impl Slot {
+    /// Whether an answer needs no visit of the instances.
+    pub(crate) fn has_answer(&self) -> bool {
+        self.is_down.get().is_some() && (self.negative.get().is_some() || matches!(self.pool.get(), Some(Some(_))))
+    }
+
+    /// Whether a question that has waited since `arrival`, and now has these rows, may use the slot.
+    pub(crate) fn accepts(&self, rows: RowVersion, arrival: u64) -> bool {
+        if self.rows.set(rows).is_ok() {
+            return true;
+        }
+        // Rows that were loaded after its arrival are recent enough. Other rows must not add to the slot.
+        self.rows.get().is_some_and(|own| own.is(rows.version) || (own.loaded > arrival && self.has_answer()))
+    }
+}
+
+impl RowVersion {
+    fn is(self, version: Option<u64>) -> bool {
+        version.is_some() && self.version == version
+    }
+}
