@@ -4,7 +4,8 @@
 //! that it has failed. Until then, the catalog stays as it is. So an election, a restore or a pause of the leader neither
 //! fails nor revives a node. An agent that reports the loss of its address has failed too.
 //!
-//! A leader continues the counts of its predecessor's [`Suspects`], so that repeated elections keep no dead node alive.
+//! A leader continues its counts after a pause, and those of its predecessor's [`Suspects`], so that neither repeated pauses
+//! nor elections keep a dead node alive.
 //! While servers turn connections away, a live agent may be silent, and the counts advance slowly.
 //!
 //! `agent/dispatch/src/tasks/contacts.rs` collects the contacts, and passes the suspects to the other servers.
@@ -45,7 +46,7 @@ impl SilenceDetector {
     /// Returns the agents whose verdict has changed.
     pub(super) fn update(&mut self, report: &SilenceReport, store: &Store) -> Vec<Uuid> {
         let now = report.collected_at;
-        if now.since(self.collected_at) > REPORT_GAP_MAX || self.last_restore != store.last_restore() {
+        if self.last_restore != store.last_restore() {
             self.nodes.clear();
         }
         let is_first = self.nodes.is_empty();
@@ -53,12 +54,8 @@ impl SilenceDetector {
         let elapsed = if gap > REPORT_GAP_MAX { Duration::ZERO } else { gap };
         let slowed = if report.is_overloaded { elapsed / OVERLOAD_FACTOR } else { elapsed };
         let counted = if report.limit.is_some() { slowed } else { Duration::ZERO };
-        self.observed += slowed;
-        let mut inherited = BTreeMap::new();
-        if is_first {
-            self.observed = Duration::ZERO;
-            inherited.extend(report.suspects.iter().copied());
-        }
+        self.observed = if is_first || gap > REPORT_GAP_MAX { Duration::ZERO } else { self.observed + slowed };
+        let inherited = if is_first { BTreeMap::from_iter(report.suspects.iter().copied()) } else { BTreeMap::new() };
         self.collected_at = now;
         self.last_restore = store.last_restore();
 
@@ -147,8 +144,8 @@ mod tests {
     #[test]
     fn only_observed_silence_fails_an_agent() {
         let detector = &mut SilenceDetector::default();
-        assert_eq!(observe(detector, 100..=129, Some(80), LIMIT), Verdict::Undecided);
-        assert_eq!(observe(detector, 140..=159, None, LIMIT), Verdict::Undecided, "the leader was paused");
+        assert_eq!(observe(detector, 100..=110, Some(80), LIMIT), Verdict::Undecided);
+        assert_eq!(observe(detector, 150..=159, None, LIMIT), Verdict::Undecided, "the leader was paused");
         assert_eq!(observe(detector, 160..=200, None, None), Verdict::Undecided, "a server's contacts are missing");
         assert_eq!(observe(detector, 201..=210, None, LIMIT), Verdict::Undecided);
         assert_eq!(observe(detector, 211..=211, None, LIMIT), Verdict::Failed);

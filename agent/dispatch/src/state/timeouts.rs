@@ -1,7 +1,7 @@
 //! The leader's timers for the checks of the shared node: when a TTL expires, and when a critical instance is removed.
 //!
 //! Nothing here is replicated, so a heartbeat that changes no status writes nothing. Only silence that this leader has
-//! observed counts: a new term, a restore, a pause and the loss of the quorum restart every TTL, and change no status.
+//! observed counts. A new term and a restore restart every TTL. During a pause, or without a quorum, the timers stand still.
 
 use crate::monitors::state::{OUTPUT_INTERVAL, RECOVERY};
 use lictor_base::time::Instant;
@@ -32,8 +32,10 @@ pub(crate) struct Timeouts {
     term: (u64, Option<u64>),
     version: SharedNodeVersion,
     observed: Instant,
-    /// The end of the last gap in the observations.
+    /// The end of the last pause.
     resumed: Instant,
+    /// The length of all pauses. The following times are earlier than the clock's by this much.
+    paused: Duration,
     /// When the last heartbeat of any instance has arrived.
     heard: Option<Instant>,
     /// By folded check ID, as the following.
@@ -78,15 +80,20 @@ impl Timeouts {
     pub(crate) fn observe(&mut self, view: &View, now: Instant) {
         let term = (view.epoch, view.store.last_restore());
         if self.term != term || !view.leading {
-            *self = Self { term, ..Self::default() };
+            *self = Self { term, observed: now, resumed: now, ..Self::default() };
         }
         if !view.leading {
             return;
         }
-        if now.since(self.observed) > GAP_MAX || view.is_outdated(now) {
+
+        let gap = now.since(std::mem::replace(&mut self.observed, now));
+        if gap > GAP_MAX || view.is_outdated(now) {
+            let unconfirmed = if view.is_outdated(now) { view.age(now) } else { Duration::ZERO };
+            self.paused += gap.max(unconfirmed).min(now.since(self.resumed));
             self.resumed = now;
         }
-        self.observed = now;
+
+        let now = now - self.paused;
         let version = view.store.shared_node_version();
         let old = std::mem::replace(&mut self.version, version.clone());
         for (key, check) in version.changed_checks(&old) {
@@ -104,7 +111,7 @@ impl Timeouts {
             ttl.written = now;
             // The catalog's own routes can make an expired check pass, too.
             if ttl.deadline.is_none() && check.status != Status::Critical {
-                self.restart(&check.id, now);
+                self.start_again(&check.id, now);
             }
             return;
         }
@@ -140,6 +147,10 @@ impl Timeouts {
 
     /// For a check that is registered again: its application runs.
     pub(crate) fn restart(&mut self, id: &CheckId, now: Instant) {
+        self.start_again(id, now - self.paused);
+    }
+
+    fn start_again(&mut self, id: &CheckId, now: Instant) {
         let key = id.folded();
         self.schedule(&key, self.ttls.get(&key).map(|ttl| now + ttl.span));
         if let Some(failure) = self.failures.get_mut(&key) {
@@ -149,6 +160,7 @@ impl Timeouts {
 
     /// Restarts a TTL. Returns whether the heartbeat must be written.
     pub(crate) fn heartbeat(&mut self, id: &CheckId, status: Status, output: &str, now: Instant) -> bool {
+        let now = now - self.paused;
         let key = id.folded();
         let Some(ttl) = self.ttls.get_mut(&key) else { return true };
         ttl.heard = Some(now);
@@ -172,16 +184,14 @@ impl Timeouts {
 
     /// The checks whose TTL is over, unless the catalog says so already.
     pub(crate) fn due_expiries(&mut self, now: Instant) -> Vec<Decision> {
+        let now = now - self.paused;
         let mut decisions = Vec::new();
         while decisions.len() < BATCH_MAX
             && let Some((_, key)) = self.queue.first().filter(|(deadline, _)| *deadline <= now).cloned()
             && let Some(ttl) = self.ttls.get_mut(&key)
         {
-            let restarted = self.resumed + ttl.span;
             let output = ttl_expired(&ttl.check.output);
-            let deadline = if now < restarted {
-                Some(restarted)
-            } else if ttl.check.status == Status::Critical && ttl.check.output == output {
+            let deadline = if ttl.check.status == Status::Critical && ttl.check.output == output {
                 None
             } else {
                 self.proposed.insert(Arc::clone(&key));
@@ -201,6 +211,7 @@ impl Timeouts {
         default_limit: Option<Duration>,
         now: Instant,
     ) -> Vec<Decision> {
+        let now = now - self.paused;
         let mut failures = std::mem::take(&mut self.failures);
         let mut successes = BTreeMap::new();
         let mut decisions = Vec::new();
@@ -217,7 +228,7 @@ impl Timeouts {
                 .or_insert_with_key(|(service, by_heartbeat)| self.last_success(store, service, *by_heartbeat, now));
             let is_protected = store.protects_subject_of(&check);
             let is_confirmed = success >= Some(failure.since) && !is_protected;
-            failure.confirmed = is_confirmed.then(|| failure.confirmed.unwrap_or(now).max(self.resumed));
+            failure.confirmed = is_confirmed.then(|| failure.confirmed.unwrap_or(now));
             let recovery = RECOVERY.max(self.ttls.get(key).map_or(check.interval, |ttl| ttl.span));
             let has_had_time = failure.confirmed.is_some_and(|since| now.since(since) >= recovery);
             let age = now.since(failure.since);

@@ -46,6 +46,11 @@ impl Leader {
         }
     }
 
+    fn pause(&mut self, length: Duration) {
+        self.now = self.now + length;
+        self.timeouts.observe(&self.view, self.now);
+    }
+
     /// Lets time pass, with heartbeats of these instances. Returns the statuses.
     fn run(&mut self, seconds: u64, alive: &[&str]) -> Vec<Status> {
         for _ in 0..seconds {
@@ -79,23 +84,47 @@ fn only_changes_are_written() {
 }
 
 #[test]
-fn only_observed_silence_counts() {
-    let interruptions: [fn(&mut Leader); 3] = [
-        |leader| leader.view.epoch += 1,
-        |leader| leader.now = leader.now + Duration::from_secs(100),
+fn a_new_term_restarts_the_timers() {
+    let mut leader = Leader::new();
+    leader.run(TTL - 1, &[]);
+    leader.view.epoch += 1;
+    assert_eq!(leader.run(TTL - 1, &[]), [Status::Passing; 2]);
+    assert_eq!(leader.run(2, &[]), [Status::Critical; 2]);
+}
+
+#[test]
+fn a_pause_delays_the_timers_by_its_length() {
+    let pauses: [fn(&mut Leader); 3] = [
+        |leader| leader.pause(Duration::from_millis(1500)),
+        |leader| leader.pause(Duration::from_secs(100)),
         |leader| {
             let lease = leader.view.lease_until.take();
+            leader.view.heard = leader.now;
             leader.run(100, &[]);
             leader.view.lease_until = lease;
         },
     ];
-    for interrupt in interruptions {
+    for pause in pauses {
         let mut leader = Leader::new();
-        leader.run(TTL - 1, &[]);
-        interrupt(&mut leader);
-        assert_eq!(leader.run(TTL - 1, &[]), [Status::Passing; 2]);
-        assert_eq!(leader.run(2, &[]), [Status::Critical; 2]);
+        leader.run(2, &[]);
+        pause(&mut leader);
+        assert_eq!(leader.run(TTL - 3, &["a"]), [Status::Passing; 2]);
+        assert_eq!(leader.run(1, &["a"]), [Status::Passing, Status::Critical]);
     }
+}
+
+#[test]
+fn repeated_pauses_cancel_neither_an_expiry_nor_a_removal() {
+    let mut leader = Leader::new();
+    let mut run = |rounds| {
+        for _ in 0..rounds {
+            leader.run(5, &["a"]);
+            leader.pause(Duration::from_secs(20));
+        }
+        leader.run(0, &[])
+    };
+    assert_eq!(run(2), [Status::Passing, Status::Critical]);
+    assert_eq!(run(14), [Status::Passing]);
 }
 
 #[test]
