@@ -7,7 +7,7 @@ use super::verb::{CommandError, Environment, Output};
 use crate::cli::args::text;
 use clap::{ArgMatches, Command};
 use lictor_api::http::wire::{ServiceHealth, WireTrouble};
-use lictor_base::list::examples;
+use lictor_base::list::counted_examples;
 use lictor_catalog::model::CheckId;
 use lictor_client::{Agent as _, Request};
 use lictor_dispatch::dispatch::troubles::PATH;
@@ -54,9 +54,9 @@ fn row(trouble: &WireTrouble) -> Vec<String> {
 /// How many instances have the trouble and how their service is, or the services on a node.
 fn effect(trouble: &WireTrouble) -> String {
     if trouble.kind != WireTrouble::SERVICE {
-        return match trouble.touches.len() {
+        return match trouble.touches.len() + trouble.omitted {
             0..=3 => trouble.touches.join(", "),
-            count => format!("{count} services: {}", examples(trouble.touches.iter())),
+            count => format!("{count} services: {}", counted_examples(trouble.touches.iter(), count)),
         };
     }
     let share = (!trouble.instances.is_empty()).then(|| format!("{} of {}", trouble.instances.len(), trouble.of));

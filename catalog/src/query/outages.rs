@@ -72,7 +72,7 @@ pub(super) fn of_empty_services(
         let cause =
             Cause::NoInstances { service: ServiceName::from(&**name), has_minimum, has_callers: !lookups.is_empty() };
         Trouble {
-            asked_by: attribute(store, lookups.iter(), &Uncounted(permissions)).remove(name).unwrap_or_default(),
+            asked_by: attribute(store, lookups.iter(), &Uncounted(permissions)).remove(name).unwrap_or_default().into(),
             ..Trouble::new(cause, status, removal_times.get(name).copied())
         }
     };

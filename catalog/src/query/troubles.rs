@@ -23,15 +23,15 @@ pub struct Trouble {
     pub status: Status,
     /// Since when, in ms since 1970; `None`: that is not known.
     pub since_ms: Option<u64>,
-    /// For a problem of a node, the services on it.
-    pub touches: BTreeSet<ServiceName>,
-    /// For a problem of a service, its consumers.
-    pub asked_by: BTreeSet<ServiceConsumer>,
+    /// For a problem of a node, the services on it. The troubles of one node share them.
+    pub touches: Arc<BTreeSet<ServiceName>>,
+    /// For a problem of a service, its consumers. The troubles of one service share them.
+    pub asked_by: Arc<BTreeSet<ServiceConsumer>>,
 }
 
 impl Trouble {
-    pub(super) const fn new(cause: Cause, status: Status, since_ms: Option<u64>) -> Self {
-        Self { cause, status, since_ms, touches: BTreeSet::new(), asked_by: BTreeSet::new() }
+    pub(super) fn new(cause: Cause, status: Status, since_ms: Option<u64>) -> Self {
+        Self { cause, status, since_ms, touches: Arc::default(), asked_by: Arc::default() }
     }
 }
 
@@ -172,7 +172,8 @@ pub(super) fn all(store: &Store, permissions: &dyn Authorizer) -> (Index, Vec<Tr
             trouble.since_ms.into_iter().chain(outage_ms.map(|ms| store.clock().saturating_add(ms))).min();
         troubles.push((is_down, trouble));
     }
-    let others = of_nodes.iter().map(|check| of_node(store, check, &Uncounted(permissions)));
+    let by_node = of_nodes.chunk_by(|a, b| folded(&a.node) == folded(&b.node));
+    let others = by_node.flat_map(|checks| of_node(store, checks, &Uncounted(permissions)));
     let others =
         others.chain(of_servers(store, &failed_nodes, permissions)).chain(of_agents(store, &failed_nodes, permissions));
     troubles.extend(others.map(|trouble| (false, trouble)));
@@ -196,6 +197,7 @@ fn add_consumers(
     let names: BTreeSet<_> = troubles.iter().map(|trouble| folded(trouble.cause.name())).collect();
     let lookups = store.dependencies.iter(store.time_ms()).chain(misses.values().flat_map(|misses| &misses.lookups));
     let consumers = attribute(store, lookups.filter(|[.., name]| names.contains(&**name)), &Uncounted(permissions));
+    let consumers = BTreeMap::from_iter(consumers.into_iter().map(|(name, consumers)| (name, Arc::new(consumers))));
     for trouble in troubles {
         trouble.asked_by = consumers.get(&*folded(trouble.cause.name())).cloned().unwrap_or_default();
     }
@@ -209,15 +211,21 @@ fn visible_size(store: &Store, name: &str, permissions: &dyn Authorizer) -> usiz
     store.services.of_name(name).filter(|instance| Uncounted(permissions).node_read(&instance.node)).count()
 }
 
-fn of_node(store: &Store, check: &Arc<Check>, permissions: &dyn Authorizer) -> Trouble {
-    let services = store.services_of(&check.node).filter(|service| permissions.service_read(&service.name));
-    // What the loss does to a service is a trouble of that service.
-    let is_expected = check.is_serf_health() && store.node(&check.node).is_some_and(|node| node.is_of_group());
-    let status = if is_expected { Status::Warning } else { check.status };
-    Trouble {
-        touches: services.map(|service| service.name.clone()).filter(|name| **name != *"consul").collect(),
-        ..Trouble::new(Cause::Node(Arc::clone(check)), status, since_ms(store, check))
-    }
+/// One trouble for each of these checks of one node.
+fn of_node(store: &Store, checks: &[&Arc<Check>], permissions: &dyn Authorizer) -> Vec<Trouble> {
+    let node = &checks[0].node;
+    let services = store.services_of(node).filter(|service| permissions.service_read(&service.name));
+    let names = services.map(|service| service.name.clone()).filter(|name| **name != *"consul");
+    let touches = Arc::new(BTreeSet::from_iter(names));
+    let is_of_group = store.node(node).is_some_and(|node| node.is_of_group());
+
+    let trouble = |check: &&Arc<Check>| {
+        // What the loss does to a service is a trouble of that service.
+        let status = if check.is_serf_health() && is_of_group { Status::Warning } else { check.status };
+        let cause = Cause::Node(Arc::clone(check));
+        Trouble { touches: Arc::clone(&touches), ..Trouble::new(cause, status, since_ms(store, check)) }
+    };
+    checks.iter().map(trouble).collect()
 }
 
 /// One trouble for the checks of each name in each service.

@@ -7,7 +7,12 @@ use lictor_api::http::wire::WireTrouble;
 use lictor_catalog::Status;
 use lictor_catalog::model::Condition;
 use serde::Serialize;
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
+
+/// Maximum number of findings of one kind in the text, and of lines in the cause of each.
+const FINDINGS_MAX: usize = 10;
+const LINES_MAX: usize = 20;
 
 /// One cause with its remedy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -57,6 +62,23 @@ impl Finding {
 
     pub(super) fn is_critical(&self) -> bool {
         self.status == Status::Critical.as_str()
+    }
+
+    fn text(&self) -> String {
+        let Self { status, title, node, cause, remedy, .. } = self;
+        let place = if node.is_empty() { String::new() } else { format!(" ({node})") };
+        let mut text = printable(&format!("{status}: {title}{place}")) + "\n";
+
+        for (label, value) in [("Cause: ", cause), ("Remedy:", remedy)] {
+            let mut lines = value.lines();
+            for (number, line) in lines.by_ref().take(LINES_MAX).enumerate() {
+                let _ = writeln!(text, "  {:7} {}", if number == 0 { label } else { "" }, printable(line));
+            }
+            if let others @ 1.. = lines.count() {
+                let _ = writeln!(text, "  {:7} Further lines: {others}. -format=json has them.", "");
+            }
+        }
+        text + "\n"
     }
 }
 
@@ -118,16 +140,19 @@ impl Report {
 
     fn text(&self) -> String {
         let mut text = String::new();
-        for Finding { status, title, node, cause, remedy, .. } in &self.findings {
-            let place = if node.is_empty() { String::new() } else { format!(" ({node})") };
-            let _ = writeln!(text, "{}", printable(&format!("{status}: {title}{place}")));
-            for (label, value) in [("Cause: ", cause), ("Remedy:", remedy)] {
-                for (number, line) in value.lines().enumerate() {
-                    let _ = writeln!(text, "  {:7} {}", if number == 0 { label } else { "" }, printable(line));
-                }
+        let mut counts = BTreeMap::<&str, usize>::new();
+        for finding in &self.findings {
+            let count = counts.entry(&finding.name).or_default();
+            *count += 1;
+            if *count <= FINDINGS_MAX {
+                text += &finding.text();
             }
-            text.push('\n');
         }
+        for (name, count) in counts.into_iter().filter(|(_, count)| *count > FINDINGS_MAX) {
+            let (name, others) = (printable(name), count - FINDINGS_MAX);
+            let _ = writeln!(text, "Further findings of the kind {name}: {others}. -format=json lists them.");
+        }
+
         let lines = self.unexamined.iter().map(|what| format!("Not examined: {what}")).chain(self.notes.clone());
         text.extend(lines.map(|line| printable(&line) + "\n"));
         text + &match (self.findings.len(), self.unexamined.is_empty()) {
@@ -161,6 +186,20 @@ mod tests {
         let (code, text) = printed(report);
         assert!(code == 2 && text.starts_with("critical: Major (n1)\n") && !text.contains('\x1b'), "{text}");
         assert!(text.ends_with("warning: Minor\n  Cause:  one\n          two\n  Remedy: Wait.\n\n2 problems found.\n"));
+    }
+
+    #[test]
+    fn a_large_outage_takes_few_lines() {
+        let mut report = Report::default();
+        report.add(Finding::critical("service-down", "web is down", "refused\n".repeat(5000), "Wait."));
+        for node in 0..10_000 {
+            report.add(Finding::critical("agent-failed", "Agent failed", "silent", "Start it.").on(node.to_string()));
+        }
+        report.add(Finding::warning("rare", "Rare", "cause", "Wait."));
+        let (_, text) = printed(report);
+        assert!(text.lines().count() < 80 && text.contains("warning: Rare"), "{text}");
+        assert!(text.contains("Further lines: 4980.") && text.contains("agent-failed: 9990. -format=json"), "{text}");
+        assert!(text.ends_with("10002 problems found.\n"));
     }
 
     #[test]

@@ -15,6 +15,8 @@ use std::sync::Arc;
 const OUTPUT_MAX: usize = 2048;
 /// Maximum length of one check's output within another text, in bytes.
 const EXCERPT_MAX: usize = 200;
+/// Maximum number of services and callers in a trouble, if an earlier one of its node or service lists them all.
+const REPEATED_MAX: usize = 20;
 
 /// A problem, with its cause and what it affects.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema, Serialize, Deserialize)]
@@ -47,6 +49,9 @@ pub struct WireTrouble {
     pub probably_asked_by: Vec<String>,
     /// The nodes from which unidentified callers look up this service.
     pub asked_from: Vec<String>,
+    /// How many names `Touches`, `AskedBy` and `AskedFrom` leave out. The first trouble of the node or service has them all.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub omitted: usize,
     /// The stable name of a condition, such as `disk-full`; empty for checks.
     #[serde(default)]
     pub condition: String,
@@ -102,14 +107,23 @@ impl WireTrouble {
 
     /// The catalog's troubles, each with the health of its service.
     pub fn list(troubles: &[Trouble]) -> Vec<Self> {
-        let mut list = Vec::from_iter(troubles.iter().map(Self::of_trouble));
+        let is_listed = |trouble: &Trouble| !matches!(trouble.cause, Cause::Down { is_explained: true, .. });
+        let mut subjects = BTreeSet::new();
+        let mut list = Vec::new();
+        for trouble in troubles {
+            let mut shown = Self::of_trouble(trouble);
+            let subject = [&shown.kind, &shown.node, &shown.service].map(|name| folded(name).into_owned());
+            let is_first = is_listed(trouble) && subjects.insert(subject);
+            shown.add_affected(trouble, if is_first { usize::MAX } else { REPEATED_MAX });
+            list.push(shown);
+        }
+
         let services = ServiceHealth::of_services(list.iter().filter(|trouble| trouble.kind == Self::SERVICE));
         for trouble in list.iter_mut().filter(|trouble| trouble.kind == Self::SERVICE) {
             if let Some(health) = services.get(&*folded(&trouble.service)) {
                 health.as_str().clone_into(&mut trouble.health);
             }
         }
-        let is_listed = |trouble: &Trouble| !matches!(trouble.cause, Cause::Down { is_explained: true, .. });
         list.into_iter().zip(troubles).filter(|(_, trouble)| is_listed(trouble)).map(|(listed, _)| listed).collect()
     }
 
@@ -210,7 +224,7 @@ impl WireTrouble {
                 kind: Self::SERVICE.to_owned(),
                 service: service.to_string(),
                 check: "No instance left".to_owned(),
-                output: describe_loss(*status, *has_minimum, has_callers.then_some(asked_by)),
+                output: describe_loss(*status, *has_minimum, has_callers.then_some(&**asked_by)),
                 condition: Self::NO_INSTANCES.to_owned(),
                 remedy: remedy_of_loss(service, *status),
                 ..Self::default()
@@ -259,26 +273,34 @@ impl WireTrouble {
         }
     }
 
-    fn of_trouble(trouble @ Trouble { cause, status, since_ms, touches, asked_by }: &Trouble) -> Self {
-        let mut shown = Self {
+    fn of_trouble(trouble @ Trouble { cause, status, since_ms, .. }: &Trouble) -> Self {
+        Self {
             status: status.as_str().to_owned(),
             since: since_ms.map(rfc3339).unwrap_or_default(),
-            touches: touches.iter().map(|name| name.as_str().to_owned()).collect(),
             health: ServiceHealth::of_cause(cause, *status).map_or("", ServiceHealth::as_str).to_owned(),
             ..Self::of_cause(trouble)
-        };
-        for consumer in asked_by {
+        }
+    }
+
+    /// Lists up to `limit` of the services on its node, or of its service's callers.
+    fn add_affected(&mut self, Trouble { touches, asked_by, .. }: &Trouble, limit: usize) {
+        self.omitted = touches.len().saturating_sub(limit) + asked_by.len().saturating_sub(limit);
+        self.touches = touches.iter().take(limit).map(|name| name.as_str().to_owned()).collect();
+        for consumer in asked_by.iter().take(limit) {
             match consumer {
-                ServiceConsumer::Service(name) => shown.asked_by.push(name.to_string()),
+                ServiceConsumer::Service(name) => self.asked_by.push(name.to_string()),
                 ServiceConsumer::ProbableService(name) => {
-                    shown.asked_by.push(name.to_string());
-                    shown.probably_asked_by.push(name.to_string());
+                    self.asked_by.push(name.to_string());
+                    self.probably_asked_by.push(name.to_string());
                 }
-                ServiceConsumer::Node(name) => shown.asked_from.push(name.to_string()),
+                ServiceConsumer::Node(name) => self.asked_from.push(name.to_string()),
             }
         }
-        shown
     }
+}
+
+const fn is_zero(count: &usize) -> bool {
+    *count == 0
 }
 
 fn instances(rows: &[(Arc<Node>, Arc<Service>)]) -> Vec<FailingInstance> {
@@ -368,5 +390,32 @@ fn describe(state: ServerState) -> String {
         ServerState::Follows => "follows its leader".to_owned(),
         ServerState::Trails { entries } => format!("trails its leader by {entries} entries of the log"),
         ServerState::Silent => "is not heard by its leader".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_first_trouble_of_a_subject_lists_all_that_it_affects() {
+        let names = || (0..50).map(|number| format!("s{number}").into());
+        let (touches, asked_by) = (names().collect(), names().map(ServiceConsumer::Service).collect());
+        let (touches, asked_by) = (Arc::new(touches), Arc::new(asked_by));
+        let check = |name: &str| Arc::new(Check { node: name.into(), service_name: name.into(), ..Check::default() });
+        let trouble =
+            |cause, touches, asked_by| Trouble { cause, status: Status::Critical, since_ms: None, touches, asked_by };
+        let of_node = |name| trouble(Cause::Node(check(name)), Arc::clone(&touches), Arc::default());
+        let of_service = |name| {
+            trouble(
+                Cause::Service { check: check(name), failing: Vec::new(), of: 1 },
+                Arc::default(),
+                Arc::clone(&asked_by),
+            )
+        };
+
+        let list = WireTrouble::list(&[of_service("a"), of_node("a"), of_service("A"), of_node("a"), of_service("b")]);
+        let counts = list.iter().map(|trouble| (trouble.asked_by.len() + trouble.touches.len(), trouble.omitted));
+        assert_eq!(Vec::from_iter(counts), [(50, 0), (50, 0), (20, 30), (20, 30), (50, 0)]);
     }
 }
