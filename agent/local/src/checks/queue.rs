@@ -1,7 +1,7 @@
 //! The checks that share a limit on concurrent runs, in the order in which they are due.
 //!
 //! A run cannot be interrupted, so places must be free before they are needed. No [`Holder`] takes the last ones: its
-//! further checks wait for its own runs to end.
+//! further checks wait for its own runs to end. Within a holder, new checks come first and slow ones last.
 
 use lictor_base::time::Instant;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,13 +19,26 @@ pub(super) enum Holder {
     Slow,
 }
 
+/// What is known of a check's runs, in the order in which waiting checks are served.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Pace {
+    /// None has ended. It may be the check of an instance that replaces those which hang.
+    New,
+    Quick,
+    Slow,
+}
+
 impl Holder {
     /// How many places it may hold for each that is free. A service without any place gets one the longest.
-    const fn ratio(&self, is_first_of_service: bool) -> usize {
-        match self {
-            Self::Service(_) => 7,
-            Self::Slow if is_first_of_service => 31,
-            Self::Slow => 15,
+    const fn ratio(&self, pace: Pace, is_first_of_service: bool) -> usize {
+        match (self, pace) {
+            (Self::Service(_), Pace::New) => 11,
+            (Self::Service(_), Pace::Quick) => 7,
+            (Self::Service(_), Pace::Slow) => 5,
+            (Self::Slow, Pace::New) if is_first_of_service => 31,
+            (Self::Slow, Pace::New) => 15,
+            (Self::Slow, _) if is_first_of_service => 23,
+            (Self::Slow, _) => 11,
         }
     }
 }
@@ -33,8 +46,8 @@ impl Holder {
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     due: BTreeSet<Entry>,
-    /// Checks that are due, by the holder whose runs they wait for.
-    waiting: BTreeMap<Holder, BTreeSet<Entry>>,
+    /// Checks that are due, by the holder whose runs they wait for, and by their [`Pace`].
+    waiting: BTreeMap<Holder, [BTreeSet<Entry>; 3]>,
     held: BTreeMap<Holder, usize>,
     pub(super) running: usize,
 }
@@ -48,7 +61,7 @@ impl Queue {
     pub(super) fn remove(&mut self, entry: &Entry, holders: &[Holder]) {
         self.due.remove(entry);
         for holder in holders {
-            if let Some(waiting) = self.waiting.get_mut(holder) {
+            for waiting in self.waiting.get_mut(holder).into_iter().flatten() {
                 waiting.remove(entry);
             }
             // It may have been about to use the holder's turn.
@@ -63,18 +76,18 @@ impl Queue {
 
     /// The check that has waited longest for a holder.
     pub(super) fn first_waiting(&self) -> Option<&Entry> {
-        self.waiting.values().filter_map(BTreeSet::first).min()
+        self.waiting.values().flatten().filter_map(BTreeSet::first).min()
     }
 
     /// Gives [`Self::first`] one of `limit` places, or has it wait for one of its holders. Returns whether it may run.
-    pub(super) fn start_first(&mut self, holders: &[Holder], limit: usize) -> bool {
+    pub(super) fn start_first(&mut self, holders: &[Holder], pace: Pace, limit: usize) -> bool {
         let Some(entry) = self.due.pop_first() else { return false };
         let free = limit - self.running;
         let held = |holder: &Holder| self.held.get(holder).copied().unwrap_or_default();
         let is_first = holders.iter().all(|holder| *holder == Holder::Slow || held(holder) == 0);
-        let is_full = |holder: &&Holder| held(holder) >= holder.ratio(is_first) * free;
+        let is_full = |holder: &&Holder| held(holder) >= holder.ratio(pace, is_first) * free;
         if let Some(full) = holders.iter().find(is_full) {
-            self.waiting.entry(full.clone()).or_default().insert(entry);
+            self.waiting.entry(full.clone()).or_default()[pace as usize].insert(entry);
             return false;
         }
         for holder in holders {
@@ -98,13 +111,13 @@ impl Queue {
                 }
                 _ => {
                     self.held.remove(holder);
-                    self.due.extend(self.waiting.remove(holder).into_iter().flatten());
+                    self.due.extend(self.waiting.remove(holder).into_iter().flatten().flatten());
                 }
             }
         }
     }
 
     fn resume(&mut self, holder: &Holder) {
-        self.due.extend(self.waiting.get_mut(holder).and_then(BTreeSet::pop_first));
+        self.due.extend(self.waiting.get_mut(holder).into_iter().flatten().find_map(BTreeSet::pop_first));
     }
 }

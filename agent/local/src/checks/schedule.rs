@@ -7,7 +7,7 @@
 
 use super::kind::Kind;
 use super::probe::{Outcome, Probe};
-use super::queue::{Holder, Queue};
+use super::queue::{Holder, Pace, Queue};
 use super::spec::CheckSpec;
 use super::threshold::Thresholds;
 use lictor_base::time::Instant;
@@ -88,6 +88,14 @@ struct ScheduledCheck {
 impl ScheduledCheck {
     fn holders(&self) -> [Holder; 2] {
         [Holder::Service(Arc::clone(&self.service)), Holder::Slow]
+    }
+
+    fn pace(&self, now: Instant) -> Pace {
+        match self.slow_until {
+            None => Pace::New,
+            Some(until) if now < until => Pace::Slow,
+            Some(_) => Pace::Quick,
+        }
     }
 }
 
@@ -320,10 +328,10 @@ impl Checks {
             };
             let (_, key) = self.pools[pool].first().cloned().expect("its first entry was looked at just above");
             let check = self.scheduled.get_mut(&key).expect("only known checks are due");
-            let is_slow = check.slow_until.is_none_or(|until| now < until);
-            let holders =
-                Vec::from_iter(check.holders().into_iter().filter(|holder| is_slow || *holder != Holder::Slow));
-            if !self.pools[pool].start_first(&holders, POOL_LIMITS[pool]) {
+            let pace = check.pace(now);
+            let mut holders = Vec::from(check.holders());
+            holders.retain(|holder| pace != Pace::Quick || *holder != Holder::Slow);
+            if !self.pools[pool].start_first(&holders, pace, POOL_LIMITS[pool]) {
                 continue;
             }
             let Some(probe) = check.spec.probe(check.spec.output_max.min(output_max)) else {
@@ -506,7 +514,7 @@ mod tests {
             now = at;
             begun.extend(checks.start_due(now, 4096));
         }
-        assert_eq!(begun.len(), SCRIPTS_MAX / 8 * 7);
+        assert_eq!(begun.len(), (SCRIPTS_MAX * 11).div_ceil(12));
         checks.begin_own(now, &key("t"), tcp());
         assert_eq!(checks.start_due(checks.deadline().unwrap(), 4096).len(), 1);
         checks.outcome(now, begun[0].run, &Outcome::Exited { code: Some(0), output: CapturedOutput::default() });
@@ -545,6 +553,33 @@ mod tests {
             }
             assert!(was_reported && starts["quick"] >= 190, "{subjects}: {}", starts["quick"]);
             assert_eq!(starts.len(), 2002, "{subjects}");
+        }
+    }
+
+    #[test]
+    fn a_replacement_is_checked_at_once_while_the_other_instances_hang() {
+        let mut checks = Checks::default();
+        let web = spec(&json!({"Name": "a", "TCP": "x:1", "Interval": "5s", "ServiceID": "web"}));
+        for number in 0..5000 {
+            checks.begin_own(Instant(0), &number.to_string().into(), Arc::clone(&web));
+        }
+        let mut ends = BTreeSet::new();
+        for tick in 0..2000 {
+            let now = Instant(0) + START_WINDOW * tick;
+            for (_, run) in ends.extract_if(.., |(end, _)| *end <= now) {
+                checks.outcome(now, run, &Outcome::Connected);
+            }
+            let mut replacement = (tick > 100 && tick % 37 == 0).then(|| key(&format!("new{tick}")));
+            if let Some(key) = &replacement {
+                checks.begin_own(now, key, Arc::clone(&web));
+            }
+            for Start { run, key, .. } in checks.start_due(now, 0) {
+                let hangs = tick > 100 && key.parse().is_ok_and(|number: u32| number.is_multiple_of(2));
+                ends.insert((if hangs { now + SECOND * 10 } else { now }, run));
+                replacement.take_if(|new| *new == key);
+            }
+            // It may have to wait for the next window.
+            assert!(replacement.is_none() || checks.window_starts == STARTS_MAX, "at {tick}");
         }
     }
 
