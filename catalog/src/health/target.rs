@@ -5,7 +5,7 @@ use crate::acl::{Access, Authorizer, Resource};
 use crate::command::{FLEET_LEVEL, LIVENESS_LEVEL};
 use crate::model::{Check, CheckDefinition, CheckId, Node, NodeName, SERF_HEALTH, Service, ServiceId, Status};
 use crate::shared_node::is_shared_node;
-use crate::store::{PoolKey, Store, mix};
+use crate::store::{PoolKey, Store, mix, mix_encoded};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -273,10 +273,8 @@ impl Store {
             }
             Subject::Node | Subject::Check(_) => return None,
         };
-        let identity =
-            postcard::to_extend(&(&node.name, &subject, &check.service_id, &check.service_name, &test), Vec::new())
-                .ok()?;
-        let id = identity.into_iter().map(u64::from).fold(mix(0, created.0), mix);
+        let identity = (&node.name, &subject, &check.service_id, &check.service_name, &test);
+        let id = mix_encoded(mix(0, created.0), &identity);
         Some(Target { id, subject, test, check, contact, is_recorded: status.is_some(), takes_verdicts })
     }
 }

@@ -3,7 +3,7 @@
 use super::document::or;
 use super::{
     ConfigEntry, IngressGateway, Kind, MeshSettings, ProxyDefaults, ServiceDefaults, ServiceIntentions,
-    ServiceResolver, ServiceRouter, ServiceSplitter,
+    ServiceResolver, ServiceRouter, ServiceSplitter, Source,
 };
 use crate::model::{Index, folded};
 use imbl::{OrdMap, OrdSet};
@@ -36,6 +36,8 @@ pub struct ConfigEntries {
     references: OrdSet<(Arc<str>, RowKey)>,
     /// The destinations of the intentions that have an ID, by that ID.
     intention_ids: OrdMap<String, Arc<str>>,
+    /// The `service-intentions` entries that pass validation. Imports and earlier releases may have stored others.
+    valid_intentions: OrdSet<Arc<str>>,
     /// The [weight](ConfigEntry::weight) of each entry.
     weights: OrdMap<RowKey, usize>,
     /// The sum of the weights for each kind, in the order of [`Kind::ALL`].
@@ -88,6 +90,11 @@ impl ConfigEntries {
         or(or(own, self.proxy_defaults().map_or("", ProxyDefaults::protocol)), "tcp").to_lowercase()
     }
 
+    /// The last change of any entry.
+    pub const fn index(&self) -> Index {
+        self.index
+    }
+
     /// One entry.
     pub fn get(&self, kind: Kind, name: &str) -> Option<&ConfigRow> {
         self.rows.get(&row_key(kind, name))
@@ -129,13 +136,41 @@ impl ConfigEntries {
         self.total_weight(&[Kind::ProxyDefaults]) + self.weight(Kind::ServiceDefaults, service)
     }
 
+    /// The `service-intentions` entry with this name, if it passes validation.
+    pub(super) fn valid_intentions(&self, name: &str) -> Option<&ServiceIntentions> {
+        if self.valid_intentions.contains(&*folded(name)) { self.service_intentions(name) } else { None }
+    }
+
     /// Adds or replaces an entry without any check.
     pub(crate) fn insert(&mut self, row: ConfigRow) {
         let key = row_key(row.entry.kind(), row.entry.name());
-        self.remove(key.0, &key.1);
+        let old = self.rows.get(&key).map(|old| Arc::clone(&old.entry));
+        let intentions = row.entry.as_intentions();
+        let is_valid = intentions.is_some_and(|entry| entry.validate_after(self.valid_intentions(&key.1)).is_ok());
+
+        // The work for one of many intentions does not grow with the others.
+        let versions = intentions.zip(old.as_deref().and_then(ConfigEntry::as_intentions));
+        let changes = versions.and_then(|(new, old)| Some((new, new.changes_since(old)?)));
+        let (weight, added) = match changes {
+            Some((entry, [removed, added])) => {
+                let old_weight = self.weight(key.0, &key.1);
+                self.totals[key.0 as usize] -= old_weight as u64;
+                self.remove_ids(removed);
+                (old_weight + entry.weight_of(added) - entry.weight_of(removed), added)
+            }
+            None => {
+                self.remove(key.0, &key.1);
+                (row.entry.weight(), sources(&row.entry))
+            }
+        };
+
         self.references.extend(references(&row.entry, &key));
-        self.intention_ids.extend(intention_ids(&row.entry).map(|id| (id.to_owned(), Arc::clone(&key.1))));
-        let weight = row.entry.weight();
+        self.intention_ids.extend(ids(added).map(|id| (id.to_owned(), Arc::clone(&key.1))));
+        if is_valid {
+            self.valid_intentions.insert(Arc::clone(&key.1));
+        } else if intentions.is_some() {
+            self.valid_intentions.remove(&key.1);
+        }
         self.totals[key.0 as usize] += weight as u64;
         self.weights.insert(key.clone(), weight);
         self.rows.insert(key, row);
@@ -157,7 +192,14 @@ impl ConfigEntries {
         for reference in references(&row.entry, &key) {
             self.references.remove(&reference);
         }
-        for id in intention_ids(&row.entry) {
+        if kind == Kind::ServiceIntentions {
+            self.valid_intentions.remove(&key.1);
+        }
+        self.remove_ids(sources(&row.entry));
+    }
+
+    fn remove_ids(&mut self, sources: &[Arc<Source>]) {
+        for id in ids(sources) {
             self.intention_ids.remove(id);
         }
     }
@@ -167,10 +209,10 @@ fn references<'a>(entry: &'a ConfigEntry, key: &'a RowKey) -> impl Iterator<Item
     entry.destinations().into_iter().map(|name| (folded(name).into(), key.clone()))
 }
 
-fn intention_ids(entry: &ConfigEntry) -> impl Iterator<Item = &str> {
-    let sources = match entry {
-        ConfigEntry::ServiceIntentions(entry) => &*entry.sources,
-        _ => &[],
-    };
+fn sources(entry: &ConfigEntry) -> &[Arc<Source>] {
+    entry.as_intentions().map_or(&[], |entry| &entry.sources)
+}
+
+fn ids(sources: &[Arc<Source>]) -> impl Iterator<Item = &str> {
     sources.iter().map(|source| &*source.legacy_id).filter(|id| !id.is_empty())
 }

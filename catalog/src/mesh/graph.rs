@@ -16,11 +16,16 @@ const CHAIN_KINDS: [Kind; 4] =
 
 /// The cost of following one reference between entries, apart from the name.
 const REFERENCE_COST: usize = 128;
+/// The [work](crate::Applied::work) for one node or target of a chain, and the number of sources that take one unit.
+const CHAIN_STEP_WORK: usize = 8;
+const SOURCES_PER_WORK: usize = 16;
 
 impl ConfigEntries {
-    /// Checks these entries, which differ from `before` in the one with this kind and name.
-    pub(crate) fn check_change(&self, before: &Self, kind: Kind, name: &str) -> Result<(), Invalid> {
-        Checker::new(self, Budget::UNLIMITED).check_change(before, kind, name)
+    /// Checks these entries, which differ from `before` in the one with this kind and name. Also returns the
+    /// [work](crate::Applied::work) of that.
+    pub(crate) fn check_change(&self, before: &Self, kind: Kind, name: &str) -> (Result<(), Invalid>, usize) {
+        let mut checker = Checker::new(self, Budget::UNLIMITED);
+        (checker.check_change(before, kind, name), checker.work)
     }
 
     /// Checks only the cost of writing or deleting an entry, and of reading the result.
@@ -77,6 +82,7 @@ type Listeners<'a> = BTreeMap<Cow<'a, str>, Vec<&'a str>>;
 struct Checker<'a> {
     entries: &'a ConfigEntries,
     budget: Budget,
+    work: usize,
     /// Whether a chain has exceeded its own limit.
     has_large_chain: bool,
     /// By name, so that a gateway is not searched again for each of its services.
@@ -85,10 +91,11 @@ struct Checker<'a> {
 
 impl<'a> Checker<'a> {
     const fn new(entries: &'a ConfigEntries, budget: Budget) -> Self {
-        Self { entries, budget, has_large_chain: false, gateways: BTreeMap::new() }
+        Self { entries, budget, work: 0, has_large_chain: false, gateways: BTreeMap::new() }
     }
 
     fn charge(&mut self, cost: usize) -> Result<(), Invalid> {
+        self.work += 1;
         let text = "the discovery chains that depend on this entry are too large together; \
                     first remove routes, splits, redirects or failover targets from them";
         self.budget.charge(|| cost).map_err(|Overrun| Invalid(text.to_owned()))
@@ -160,6 +167,7 @@ impl<'a> Checker<'a> {
         let chain = self.entries.compile_within(&request, "", Detail::Outline, &mut budget);
         self.has_large_chain |= budget.is_overrun();
         let chain = chain?;
+        self.work += CHAIN_STEP_WORK * (chain.nodes.len() + chain.targets.len());
         self.charge(budget.spent())?;
         Ok(chain)
     }
@@ -198,6 +206,7 @@ impl<'a> Checker<'a> {
     fn check_permissions(&mut self, chain: &Chain) -> Result<(), Invalid> {
         let Chain { service_name, protocol, .. } = chain;
         let Some(intentions) = self.entries.service_intentions(service_name) else { return Ok(()) };
+        self.work += intentions.sources.len() / SOURCES_PER_WORK;
         self.charge(intentions.sources.len())?;
         ensure!(
             is_http(protocol) || !intentions.has_permissions(),

@@ -169,8 +169,10 @@ impl<'a> IntentionRef<'a> {
 }
 
 fn intentions_of(row: &ConfigRow) -> impl DoubleEndedIterator<Item = IntentionRef<'_>> {
-    let entry = if let ConfigEntry::ServiceIntentions(entry) = &*row.entry { Some(entry) } else { None };
-    entry.into_iter().flat_map(move |entry| entry.sources.iter().map(move |source| IntentionRef { row, entry, source }))
+    row.entry
+        .as_intentions()
+        .into_iter()
+        .flat_map(move |entry| entry.sources.iter().map(move |source| IntentionRef { row, entry, source }))
 }
 
 fn sorted<'a>(intentions: impl Iterator<Item = IntentionRef<'a>>) -> impl Iterator<Item = Intention> {
@@ -261,19 +263,19 @@ impl IntentionChange {
                     "Meta must not be specified, or should be unchanged during an update."
                 );
                 match old {
-                    Some(old) => *old = intention.source(),
-                    None => entry.sources.push(intention.source()),
+                    Some(old) => *old = intention.source().into(),
+                    None => entry.sources.push(intention.source().into()),
                 }
                 entry.forget_ids();
             }
-            Self::Create(intention) => entry.sources.push(intention.source()),
+            Self::Create(intention) => entry.sources.push(intention.source().into()),
             Self::Update(intention) => {
                 ensure!(
                     intention.destination_name == entry.name,
                     "Cannot modify Destination partition/namespace/name for an intention once it exists."
                 );
                 for old in entry.sources.iter_mut().filter(|source| source.legacy_id == intention.id) {
-                    *old = Source { legacy_create_time: old.legacy_create_time.clone(), ..intention.source() };
+                    *old = Source { legacy_create_time: old.legacy_create_time.clone(), ..intention.source() }.into();
                 }
             }
             Self::Delete { source: name, .. } => {
@@ -290,7 +292,7 @@ impl IntentionChange {
             return Ok((entry.name, None));
         }
         ensure!(!entry.name.is_empty(), "Name is required");
-        entry.validate()?;
+        entry.validate_after(entries.valid_intentions(name))?;
         Ok((entry.name.clone(), Some(Arc::new(ConfigEntry::ServiceIntentions(Box::new(entry))))))
     }
 }

@@ -25,11 +25,14 @@ pub(super) struct Change {
     pub(super) instances: Vec<Key<2>>,
     pub(super) pools: BTreeSet<PoolKey>,
     pub(super) sessions: Vec<Arc<Session>>,
+    /// See [`Applied::work`]. Each touched watch adds to it.
+    pub(super) work: usize,
 }
 
 impl Change {
     pub(super) fn touch(&mut self, watch: Watch) {
         self.watches.push(watch);
+        self.work += 1;
     }
 
     /// The whole store was replaced.
@@ -39,7 +42,7 @@ impl Change {
 
     /// The changes so far are undone.
     pub(super) fn forget(&mut self) {
-        *self = Self { index: self.index, ..Self::default() };
+        *self = Self { index: self.index, work: self.work, ..Self::default() };
     }
 
     fn touched(mut self) -> Touched {
@@ -123,7 +126,7 @@ impl Store {
         self.kv.reap(self.time_ms);
         self.delays.reap(self.time_ms);
         self.reap_staging();
-        Applied { outcome, touched: change.touched() }
+        Applied { outcome, work: change.work, touched: change.touched() }
     }
 
     /// A write that would leave the settings equal is skipped. No read waits for them.

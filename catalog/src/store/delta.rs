@@ -142,6 +142,11 @@ pub(crate) const fn mix(sum: u64, value: u64) -> u64 {
     SplitMix64::new(sum ^ value).below(u64::MAX)
 }
 
+/// Mixes in each byte of a value's encoding.
+pub(crate) fn mix_encoded(sum: u64, value: &impl serde::Serialize) -> u64 {
+    postcard::to_extend(value, Vec::new()).into_iter().flatten().map(u64::from).fold(sum, mix)
+}
+
 impl Store {
     /// Replaces everything on `nodes` in this partial store by `rows`: the fields of a [`Delta`] from its version.
     pub fn apply_delta(&mut self, nodes: &[Arc<str>], rows: &Self) {

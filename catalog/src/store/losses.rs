@@ -10,7 +10,7 @@ use super::retention::State;
 use crate::command::ENROLMENT_LEVEL;
 use crate::health::Settings;
 use crate::mesh::Kind;
-use crate::model::{Attribution, Dependency, Event, EventKind, SERVERS_SERVICE, Service, Status, Turn, folded};
+use crate::model::{Attribution, Dependency, Event, EventKind, Index, SERVERS_SERVICE, Service, Status, Turn, folded};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::hash::{BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use std::sync::Arc;
 const MISS_VALID_FOR_MS: u64 = 90_000;
 
 /// Why every instance of a service is critical.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outage {
     Failure,
     /// All instances are in maintenance.
@@ -45,6 +45,33 @@ impl Misses {
     }
 }
 
+/// The [outages](Store::outage) of large services, so that only a change of one causes a visit of its instances.
+#[derive(Debug, Default)]
+pub struct OutageCache(BTreeMap<Arc<str>, (Index, Option<Outage>)>);
+
+impl OutageCache {
+    const INSTANCES_MIN: u32 = 16;
+    const SERVICES_MAX: usize = 4096;
+
+    fn outage(&mut self, store: &Store, name: &Arc<str>) -> Option<Outage> {
+        let Some(row) = store.services.name(name).filter(|row| row.instances >= Self::INSTANCES_MIN) else {
+            self.0.remove(name);
+            return store.outage(name);
+        };
+        let index = row.index.max(store.restore_index);
+        if let Some((_, outage)) = self.0.get(name).filter(|(examined, _)| *examined == index) {
+            return *outage;
+        }
+
+        if self.0.len() >= Self::SERVICES_MAX {
+            self.0.clear();
+        }
+        let outage = store.outage(name);
+        self.0.insert(Arc::clone(name), (index, outage));
+        outage
+    }
+}
+
 /// The services whose outage or recovery the leader may have to record, each with whether its outage is recorded.
 pub struct OutageWatch(Vec<(Arc<str>, bool)>);
 
@@ -64,9 +91,9 @@ impl OutageWatch {
     }
 
     /// The rows that a later state of the store calls for.
-    pub fn due_records(&self, store: &Store) -> Vec<Dependency> {
+    pub fn due_records(&self, store: &Store, cache: &mut OutageCache) -> Vec<Dependency> {
         let record = |(name, is_recorded): &(Arc<str>, bool)| {
-            let by = match store.outage(name) {
+            let by = match cache.outage(store, name) {
                 Some(Outage::Failure) if !is_recorded => Attribution::Outage,
                 None if !store.lacks_instances(name) => Attribution::Recovery,
                 _ => return None,
@@ -80,13 +107,13 @@ impl OutageWatch {
 impl Store {
     /// Removes the misses that would change no trouble, so that they cause no writes. All agents may report a mistyped
     /// name, so only the dependencies of this node are searched for evidence that it existed.
-    pub fn discard_unfounded_misses(&self, node: &str, report: &mut Vec<Dependency>) {
+    pub fn discard_unfounded_misses(&self, node: &str, report: &mut Vec<Dependency>, cache: &mut OutageCache) {
         let is_miss = |row: &Dependency| matches!(Attribution::decode(&row.by), Attribution::Miss(_));
         let node = folded(node);
         let looked_up = self.dependencies.of_node(&node, self.time_ms).map(|[.., service]| &**service);
         let lost = self.lost_among(report.iter().filter(|row| is_miss(row)).map(|row| row.service.folded()), looked_up);
-        let is_founded = |name: Arc<str>| {
-            (lost.contains(&name) || self.outage(&name) == Some(Outage::Failure)) && !self.is_optional(&name)
+        let mut is_founded = |name: Arc<str>| {
+            (lost.contains(&name) || cache.outage(self, &name) == Some(Outage::Failure)) && !self.is_optional(&name)
         };
         report.retain(|row| !is_miss(row) || is_founded(row.service.folded()));
     }

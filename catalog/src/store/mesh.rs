@@ -200,7 +200,9 @@ impl Store {
         }
         let mut entries = self.mesh.entries.clone();
         entries.set(kind, name, entry, change.index);
-        entries.check_change(&self.mesh.entries, kind, name)?;
+        let (checked, work) = entries.check_change(&self.mesh.entries, kind, name);
+        change.work += work;
+        checked?;
         self.mesh.entries = entries;
         self.entry_changed(kind, name, change);
         Ok(())

@@ -51,11 +51,11 @@ mod tables;
 mod txn;
 
 pub use acl::{Acl, AclRefusal, written};
-pub(crate) use delta::mix;
 pub use delta::{Delta, PartHistory};
+pub(crate) use delta::{mix, mix_encoded};
 pub use import::{Import, ImportRow};
 pub(crate) use losses::Misses;
-pub use losses::OutageWatch;
+pub use losses::{OutageCache, OutageWatch};
 pub use part::Scope;
 pub use range::{NodeRange, NodeVersions};
 pub use restore::{Census, Damaged, Restore};
@@ -328,6 +328,8 @@ pub struct Applied {
     pub outcome: Outcome,
     /// What may wake waiting reads.
     pub touched: Touched,
+    /// An estimate of the time that the entry took, in microseconds. It is the same at every server.
+    pub work: usize,
 }
 
 /// The answer to the proposer of a command.

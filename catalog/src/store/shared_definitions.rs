@@ -3,9 +3,8 @@
 //! The catalog's rows change after a registration, so a table has what the application has last defined.
 
 use super::apply::Change;
-use super::{Refusal, Store, Watch, mix};
+use super::{Refusal, Store, Watch, mix_encoded};
 use crate::command::Register;
-
 use crate::model::{Check, CheckId, Node, Service, Status, folded};
 use crate::shared_node::{CheckReplacement, SHARED_NODE, SharedNodeRefusal, is_shared_node};
 use imbl::OrdMap;
@@ -37,7 +36,7 @@ struct DefinedCheck {
 }
 
 fn digest(definition: &impl Serialize) -> u64 {
-    postcard::to_extend(definition, Vec::new()).into_iter().flatten().map(u64::from).fold(0, mix)
+    mix_encoded(0, definition)
 }
 
 impl SharedDefinition {
@@ -72,12 +71,11 @@ impl Store {
         predecessors.extend(self.predecessors_at_address(&instance));
 
         let id = instance.id.folded();
-        let old = self.definition_of(&id);
         let replaced = self.replaced_checks(&instance, checks, replacement);
         let defined = digest(&instance);
         if let Some(row) = self.service(SHARED_NODE, &id).filter(|row| row.address == instance.address)
             && instance.enable_tag_override
-            && old.as_ref().map_or_else(
+            && self.definition_of(&id).map_or_else(
                 || (row.port, &row.meta) == (instance.port, &instance.meta),
                 |old| old.is_repeated_by(&instance, checks, &replaced),
             )

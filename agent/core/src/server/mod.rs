@@ -15,6 +15,7 @@ mod log_time;
 mod notices;
 mod reads;
 pub mod reconcile;
+mod replay;
 pub mod replica;
 pub mod reports;
 pub mod role;

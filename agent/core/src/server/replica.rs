@@ -16,6 +16,7 @@ use super::lateness::LatenessMonitor;
 use super::log_time::LogClock;
 use super::notices::Notices;
 use super::reads::{CatchUp, Reads};
+use super::replay::ReplayCost;
 use super::sampler::Sampler;
 use crate::effect::{Answer, Effect, Job, Ticket};
 use crate::unserved::Unserved;
@@ -95,6 +96,7 @@ pub struct Replica {
     received_states: BTreeMap<Index, Store>,
     /// The state at the index to which the engine is compacting.
     compacting: Option<(Index, Store)>,
+    replay_cost: ReplayCost,
     /// The state of the last compaction or installation, sent to peers that lag.
     snapshot_state: Option<(Index, Store)>,
     /// Proposed writes by their index, each with the id of its entry.
@@ -158,6 +160,7 @@ impl Replica {
             is_level_blocked: false,
             received_states: BTreeMap::new(),
             compacting: None,
+            replay_cost: ReplayCost::default(),
             writes: BTreeMap::new(),
             next_entry_id: rng.number(),
             admission: Admission::default(),
@@ -505,9 +508,11 @@ impl Replica {
     /// Returns `true` when the engine has more to do.
     fn begin_compaction(&mut self) -> bool {
         let applied = self.status.applied;
-        if !self.engine.needs_compaction() || self.compacting.as_ref().is_some_and(|(index, _)| *index == applied) {
+        let is_due = self.engine.needs_compaction() || self.replay_cost.needs_snapshot(&self.store);
+        if !is_due || self.compacting.as_ref().is_some_and(|(index, _)| *index == applied) {
             return false;
         }
+        self.replay_cost = ReplayCost::default();
         self.compacting = Some((applied, self.store.clone()));
         self.engine.compact(applied);
         true
@@ -615,6 +620,7 @@ impl Replica {
                 let entry = Entry::decode(&command).map_err(|cause| DivergenceError::Unreadable { index, cause })?;
                 self.sampler.before_entry(entry.time_ms, &self.store);
                 let applied = self.store.apply(index, &entry);
+                self.replay_cost.add(applied.work);
                 self.note_changed_nodes(&applied.touched);
                 self.store_replaced |= applied.touched.all;
                 self.touched.extend(applied.touched.watches);

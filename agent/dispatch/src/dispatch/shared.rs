@@ -104,7 +104,7 @@ fn renew_timers<H: Host>(host: &H, command: &Command) -> Step {
     if let Err(refusal) = store.check_cost(command) {
         return Step::Respond(Outcome::Refused(refusal));
     }
-    let Applied { outcome, touched } = store.dry_run(command.clone());
+    let Applied { outcome, touched, .. } = store.dry_run(command.clone());
     if outcome == Outcome::Done {
         change.checks().iter().for_each(|check| timeouts.restart(&check.id, host.now()));
     }

@@ -1,9 +1,12 @@
 //! `service-intentions`.
 
+use super::ROW_WEIGHT;
+use crate::cost::weight;
 use crate::mesh::document::{META_VALUE_MAX, count_set, meta_problems, validate_methods, validate_path};
 use crate::mesh::{HeaderMatch, Invalid, Meta, WILDCARD};
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 /// Maximum number of sources of one destination. Single writes would otherwise let an entry grow without limit.
 const SOURCES_MAX: usize = 10_000;
@@ -15,8 +18,8 @@ document! {
     /// Which services may connect to the one that it is named after, or to any (`*`).
     ServiceIntentions {
         name: String = "Name",
-        /// By precedence, the highest first.
-        sources: Vec<Source> = "Sources",
+        /// By precedence, the highest first. Versions of an entry share the sources that have not changed.
+        sources: Vec<Arc<Source>> = "Sources",
         jwt: Option<JwtRequirement> = "JWT" omitempty,
         meta: Meta = "Meta" omitempty,
     }
@@ -79,7 +82,7 @@ impl ServiceIntentions {
 
     /// Drops the IDs and times of sources, as each write that does not go by ID does.
     pub fn forget_ids(&mut self) {
-        for source in &mut self.sources {
+        for source in self.sources.iter_mut().filter(|source| source.has_legacy_fields()).map(Arc::make_mut) {
             (source.legacy_id, source.legacy_create_time, source.legacy_update_time) = Default::default();
             source.legacy_meta.clear();
         }
@@ -87,15 +90,13 @@ impl ServiceIntentions {
 
     /// The names of the JWT providers that it requires anywhere.
     pub(in crate::mesh) fn providers(&self) -> impl Iterator<Item = &str> {
-        let permissions = self.sources.iter().flat_map(|source| &source.permissions);
-        let requirements = permissions.filter_map(|permission| permission.jwt.as_ref()).chain(&self.jwt);
-        requirements.flat_map(|jwt| &jwt.providers).map(|provider| &*provider.name)
+        self.sources.iter().flat_map(|source| source.providers()).chain(self.jwt.iter().flat_map(JwtRequirement::names))
     }
 
     pub(in crate::mesh) fn normalize(&mut self) {
         let highest = if self.name == WILDCARD { 6 } else { 9 };
-        for source in &mut self.sources {
-            source.precedence = highest - i64::from(source.name == WILDCARD);
+        for source in self.sources.iter_mut().filter(|source| !source.is_normal(highest)).map(Arc::make_mut) {
+            source.precedence = source.precedence_below(highest);
             if source.source_type.is_empty() {
                 SOURCE_TYPE.clone_into(&mut source.source_type);
             }
@@ -103,6 +104,47 @@ impl ServiceIntentions {
             rules.flat_map(|http| &mut http.methods).for_each(|method| method.make_ascii_uppercase());
         }
         self.sources.sort_by_key(|source| Reverse(source.precedence));
+    }
+
+    /// The weight of what it has beside its sources.
+    pub(super) fn head_weight(&self) -> usize {
+        weight(&(&self.name, &self.meta, &self.jwt))
+    }
+
+    /// What these sources add to its [weight](super::ConfigEntry::weight). A read repeats the head for each.
+    pub(in crate::mesh) fn weight_of(&self, sources: &[Arc<Source>]) -> usize {
+        let repeated = sources.len().saturating_mul(ROW_WEIGHT + self.head_weight());
+        sources.iter().map(weight).fold(repeated, usize::saturating_add)
+    }
+
+    /// The sources that it has removed from an earlier version, and those that it has added. Only shared ones count as
+    /// unchanged. `None` if anything else has changed.
+    pub(in crate::mesh) fn changes_since<'a>(&'a self, old: &'a Self) -> Option<[&'a [Arc<Source>]; 2]> {
+        if (&self.name, &self.jwt, &self.meta) != (&old.name, &old.jwt, &old.meta) {
+            return None;
+        }
+
+        let is_shared = |(old, new): &(&Arc<Source>, &Arc<Source>)| Arc::ptr_eq(old, new);
+        let start = old.sources.iter().zip(&self.sources).take_while(is_shared).count();
+        let rests = [&old.sources[start..], &self.sources[start..]];
+        let shared_end = rests[0].iter().rev().zip(rests[1].iter().rev()).take_while(is_shared).count();
+        Some(rests.map(|rest| &rest[..rest.len() - shared_end]))
+    }
+
+    /// As [`Self::validate`], and much quicker if it has at most one source that a `valid` version lacks.
+    pub(in crate::mesh) fn validate_after(&self, valid: Option<&Self>) -> Result<(), Invalid> {
+        let is_valid = |added: &Arc<Source>| {
+            let twins = self.sources.iter().filter(|source| source.name == added.name && source.peer == added.peer);
+            added.validate(&self.name).is_ok() && !added.providers().any(str::is_empty) && twins.count() == 1
+        };
+        match valid.and_then(|valid| self.changes_since(valid)) {
+            Some([_, added @ ([] | [_])])
+                if (1..=SOURCES_MAX).contains(&self.sources.len()) && added.iter().all(is_valid) =>
+            {
+                Ok(())
+            }
+            _ => self.validate(),
+        }
     }
 
     pub(in crate::mesh) fn validate(&self) -> Result<(), Invalid> {
@@ -113,7 +155,7 @@ impl ServiceIntentions {
         let mut seen = BTreeSet::new();
         for (at, source) in self.sources.iter().enumerate() {
             source.validate(&self.name).map_err(|e| e.after(format!("Sources[{at}].")))?;
-            let Source { name, peer, .. } = source;
+            let Source { name, peer, .. } = &**source;
             if !seen.insert((peer, name)) {
                 let peer = if peer.is_empty() { String::new() } else { format!("peer({peer:?}) ") };
                 return Err(Invalid(format!("Sources[{at}] defines {peer}{name:?} more than once")));
@@ -123,7 +165,35 @@ impl ServiceIntentions {
     }
 }
 
+impl JwtRequirement {
+    fn names(&self) -> impl Iterator<Item = &str> {
+        self.providers.iter().map(|provider| &*provider.name)
+    }
+}
+
 impl Source {
+    fn providers(&self) -> impl Iterator<Item = &str> {
+        self.permissions.iter().flat_map(|permission| &permission.jwt).flat_map(JwtRequirement::names)
+    }
+
+    fn has_legacy_fields(&self) -> bool {
+        let texts = [&self.legacy_id, &self.legacy_create_time, &self.legacy_update_time];
+        count_set(&texts) > 0 || !self.legacy_meta.is_empty()
+    }
+
+    fn precedence_below(&self, highest: i64) -> i64 {
+        highest - i64::from(self.name == WILDCARD)
+    }
+
+    /// Whether [`ServiceIntentions::normalize`] leaves it as it is.
+    fn is_normal(&self, highest: i64) -> bool {
+        let mut methods =
+            self.permissions.iter().flat_map(|permission| &permission.http).flat_map(|http| &http.methods);
+        self.precedence == self.precedence_below(highest)
+            && !self.source_type.is_empty()
+            && !methods.any(|method| method.bytes().any(|byte| byte.is_ascii_lowercase()))
+    }
+
     fn validate(&self, destination: &str) -> Result<(), Invalid> {
         ensure!(!self.name.is_empty(), "Name is required");
         validate_wildcard("Name", &self.name)?;

@@ -289,12 +289,16 @@ impl ConfigEntry {
     /// The cost of reading it. Intentions and the services of gateways are read as rows that repeat parts of their entry.
     pub(super) fn weight(&self) -> usize {
         let (rows, repeated) = match self {
-            Self::ServiceIntentions(entry) => (entry.sources.len(), weight(&(&entry.name, &entry.meta, &entry.jwt))),
+            Self::ServiceIntentions(entry) => return entry.head_weight() + entry.weight_of(&entry.sources),
             Self::IngressGateway(entry) => (entry.services().count(), weight(&entry.name)),
             Self::TerminatingGateway(entry) => (entry.services.len(), weight(&entry.name)),
             _ => (0, 0),
         };
         json_weight(&self.stored_json()).saturating_add(rows.saturating_mul(ROW_WEIGHT + repeated))
+    }
+
+    pub(super) fn as_intentions(&self) -> Option<&ServiceIntentions> {
+        if let Self::ServiceIntentions(entry) = self { Some(entry) } else { None }
     }
 
     /// The other services that it sends traffic to. For a gateway, they may include the wildcard.

@@ -3,6 +3,7 @@
 mod bridge;
 mod cost;
 mod health;
+mod intentions;
 mod provider;
 
 use lictor_catalog::acl::{Access, Authorizer, Resource};
