@@ -152,7 +152,7 @@ fn worth_writing<H: Host>(host: &H, mut command: Command, permissions: &Permissi
         && !on.is_empty()
         && permissions.allows(Access::Write, Resource::Node, node)
     {
-        host.view().store.discard_unfounded_misses(node, on);
+        host.view().store.discard_unfounded_misses(node, on, &mut host.state().monitoring().outages());
         if on.is_empty() {
             return None;
         }

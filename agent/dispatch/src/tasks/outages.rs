@@ -41,7 +41,7 @@ async fn next_records<H: Host>(host: &H, deadline: Instant) -> Vec<Dependency> {
     let watch = OutageWatch::new(&host.view().store);
     while !watch.is_empty() && host.now() < deadline {
         let examined = host.view().applied;
-        let records = watch.due_records(&host.view().store);
+        let records = watch.due_records(&host.view().store, &mut host.state().monitoring().outages());
         if !records.is_empty() {
             return records;
         }

@@ -23,6 +23,7 @@ pub(crate) use worker::Worker;
 
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
+use lictor_catalog::store::OutageCache;
 use lictor_config::MonitorConfig;
 use std::sync::{Arc, Mutex, MutexGuard};
 use tokio::sync::Notify;
@@ -38,6 +39,7 @@ pub struct Monitoring {
     config_change: Notify,
     worker: Mutex<Worker>,
     tally: Mutex<Tally>,
+    outages: Mutex<OutageCache>,
 }
 
 impl Monitoring {
@@ -61,6 +63,10 @@ impl Monitoring {
 
     pub(crate) fn tally(&self) -> MutexGuard<'_, Tally> {
         lock(&self.tally)
+    }
+
+    pub(crate) fn outages(&self) -> MutexGuard<'_, OutageCache> {
+        lock(&self.outages)
     }
 
     /// At the leader, the number of targets by monitor and vote.

@@ -16,6 +16,10 @@ pub(super) const ABSENCE_MAX: Duration = Duration::from_secs(30);
 pub(crate) const OUTPUT_INTERVAL: Duration = Duration::from_secs(300);
 /// How long instances stay registered after their service has reached its minimum again, beside their interval.
 pub(crate) const RECOVERY: Duration = Duration::from_secs(60);
+/// How often a poll is reviewed whose decision depends on the health of other instances, or of its node.
+const REVIEW_INTERVAL: Duration = Duration::from_secs(2);
+/// The end of a state that lasted at the last review.
+const ONGOING: Instant = Instant(u64::MAX);
 
 #[derive(Debug)]
 pub(super) struct ReceivedVote {
@@ -37,6 +41,10 @@ pub(super) struct Ballot {
 }
 
 impl Ballot {
+    pub(super) fn has_failed(&self) -> bool {
+        self.vote.as_ref().is_some_and(|vote| vote.finding.status > Some(Status::Passing))
+    }
+
     pub(super) fn refusal(&self) -> Option<&str> {
         self.vote.as_ref().filter(|vote| vote.finding.status.is_none()).map(|vote| &*vote.finding.text)
     }
@@ -85,9 +93,11 @@ pub(super) struct Poll {
     pub(super) target: Target,
     pub(super) ballots: Vec<Ballot>,
     pub(super) needs_monitors: bool,
-    /// When a majority last agreed on a status, or the poll began.
+    /// Its key in the queue of reviews.
+    pub(super) due: Option<Instant>,
+    /// Until when a majority agreed on a status, or when the poll began.
     decided: Instant,
-    /// When it last had more than one monitor with a vote.
+    /// Until when it had more than one monitor with a vote.
     shared: Option<Instant>,
     written: Option<Instant>,
     protected: Option<Instant>,
@@ -97,11 +107,25 @@ impl Poll {
     pub(super) fn new(target: Target, store: &Store, now: Instant) -> Self {
         // The last leader may have seen its service below the minimum.
         let protected = store.has_minimum_for(target.check()).then_some(now);
-        Self { target, ballots: Vec::new(), needs_monitors: true, decided: now, shared: None, written: None, protected }
+        Self {
+            target,
+            ballots: Vec::new(),
+            needs_monitors: true,
+            due: None,
+            decided: now,
+            shared: None,
+            written: None,
+            protected,
+        }
     }
 
     pub(super) fn name(&self) -> String {
         format!("{}/{}", self.target.check().node, self.target.check().id)
+    }
+
+    /// The folded name of its service.
+    pub(super) fn service(&self) -> Arc<str> {
+        self.target.check().service_name.folded()
     }
 
     pub(super) const fn is_reachability(&self) -> bool {
@@ -143,7 +167,8 @@ impl Poll {
     pub(super) fn decide(&mut self, store: &Store, awaits_monitors: bool, now: Instant) -> Option<Decision> {
         let within = |time: Option<Instant>, span| time.is_some_and(|time| now.since(time) < span);
         let voters = self.ballots.iter().filter(|ballot| ballot.vote.is_some() && ballot.refusal().is_none()).count();
-        self.shared = if voters > 1 { Some(now) } else { self.shared };
+        self.shared = if voters > 1 { Some(ONGOING) } else { self.shared.min(Some(now)) };
+        self.decided = self.decided.min(now);
         let check = self.target.check();
         let recorded = self.target.status();
         let limit = self.target.deregister_after().filter(|_| recorded == Some(Status::Critical));
@@ -183,9 +208,27 @@ impl Poll {
                 return recorded.filter(|status| has_expired && !is_confirmed(status)).map(|_| Decision::Unknown);
             }
         };
-        self.decided = now;
+        self.decided = ONGOING;
         self.written = decision.as_ref().map_or(self.written, |_| Some(now));
         decision
+    }
+
+    /// The next time at which its decision or its problem may change, although its votes and its target do not.
+    pub(super) fn next_review(&self, now: Instant) -> Option<Instant> {
+        let test = self.target.test();
+        let expiries =
+            self.ballots.iter().flat_map(|ballot| &ballot.vote).map(|vote| (Some(vote.ended), vote_ttl(test)));
+        let delays = [
+            (Some(self.decided), ABSENCE_MAX.saturating_add(test.timing().1)),
+            (self.shared, ABSENCE_MAX),
+            (self.written, OUTPUT_INTERVAL),
+        ];
+        let ends =
+            expiries.chain(delays).filter_map(|(start, span)| Some(start.filter(|start| *start != ONGOING)? + span));
+
+        let is_critical = self.target.status() == Some(Status::Critical);
+        let reads_others = is_critical && (self.target.deregister_after().is_some() || self.decided != ONGOING);
+        ends.filter(|end| *end >= now).chain(reads_others.then(|| now + REVIEW_INTERVAL)).min()
     }
 
     /// The decision that records the votes of a majority, unless the catalog has them.

@@ -1,5 +1,5 @@
 //! The leader's list of monitors and targets. It assigns each target by rendezvous hashing, and collects the votes.
-//! Those of callers need no assignment.
+//! Those of callers need no assignment. A poll is reviewed only when it has changed, or one of its timers has ended.
 
 use super::callers::Callers;
 use super::poll::{ABSENCE_MAX, Ballot, Choice, Poll, ReceivedVote};
@@ -11,7 +11,8 @@ use lictor_catalog::health::{Decision, Target, TargetGroup, TargetVersion, Verdi
 use lictor_catalog::mesh::or;
 use lictor_catalog::model::{Check, Condition, ConditionKind, folded};
 use lictor_catalog::shared_node::is_shared_node;
-use lictor_catalog::{SplitMix64, Status, Store};
+use lictor_catalog::{Index, SplitMix64, Status, Store};
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,6 +52,16 @@ pub(crate) struct Tally {
     monitors: BTreeMap<Arc<str>, Monitor>,
     polls: BTreeMap<u64, Poll>,
     by_group: BTreeMap<TargetGroup, Vec<u64>>,
+    /// The polls on addresses, by the folded name of their service.
+    by_service: BTreeMap<Arc<str>, BTreeSet<u64>>,
+    /// The polls to review at the next opportunity.
+    changed: BTreeSet<u64>,
+    /// The others that have a timer.
+    reviews: BTreeSet<(Instant, u64)>,
+    /// The polls that have a problem, by whether it is a refusal.
+    problems: [BTreeSet<u64>; 2],
+    /// What all polls depend on: whether monitors are awaited, and the index of the config entries.
+    basis: (bool, Index),
     /// The verdicts of `Decision::Unknown` that end earlier ones on addresses that monitors no longer test.
     withdrawals: BTreeMap<TargetGroup, Vec<Verdict>>,
     /// The state that the targets are from.
@@ -76,6 +87,10 @@ impl Tally {
     pub(crate) fn forget_targets(&mut self) {
         self.polls.clear();
         self.by_group.clear();
+        self.by_service.clear();
+        self.changed.clear();
+        self.reviews.clear();
+        self.problems = Default::default();
         self.withdrawals.clear();
         self.source = None;
     }
@@ -119,6 +134,7 @@ impl Tally {
             if let Some(ballot) = poll.ballots.iter_mut().find(|ballot| ballot.monitor == *node) {
                 poll.needs_monitors |= ballot.refusal().is_some() != finding.status.is_none();
                 ballot.vote = Some(ReceivedVote { finding, is_allowed, ended: now - age, duration, contact });
+                self.changed.insert(target);
             }
         }
         let mut size = 0;
@@ -139,7 +155,9 @@ impl Tally {
         Response::Accepted(Acceptance {
             session: monitor.first_heard.0 ^ self.epoch,
             has_peers,
-            is_denied: !self.polls.is_empty() && !self.polls.values().any(|poll| monitor.may_vote_on(&poll.target)),
+            is_denied: monitor.targets.is_empty()
+                && !self.polls.is_empty()
+                && !self.polls.values().any(|poll| monitor.may_vote_on(&poll.target)),
             targets: (digest(&monitor.targets) != report.digest).then(|| monitor.targets.iter().copied().collect()),
             assignments: assignments.collect(),
         })
@@ -154,6 +172,7 @@ impl Tally {
                 poll.ballots.retain(|ballot| ballot.monitor != node);
                 poll.needs_monitors = true;
             }
+            self.changed.extend(self.polls.keys());
         }
     }
 
@@ -178,16 +197,37 @@ impl Tally {
                 let id = target.id();
                 let mut poll = old.remove(&id).unwrap_or_else(|| Poll::new(target.clone(), store, now));
                 poll.target = target;
+                if poll.is_reachability() {
+                    self.by_service.entry(poll.service()).or_default().insert(id);
+                }
                 self.polls.insert(id, poll);
+                self.changed.insert(id);
                 self.by_group.entry(group.clone()).or_default().push(id);
             }
-            for id in old.keys() {
-                for monitor in self.monitors.values_mut() {
-                    monitor.targets.remove(id);
-                }
-            }
+            old.into_iter().for_each(|(id, poll)| self.forget(id, &poll));
         }
         self.source = Some(store.target_version());
+    }
+
+    /// Removes what refers to a poll that has ended.
+    fn forget(&mut self, id: u64, poll: &Poll) {
+        let targets = self.monitors.values_mut().map(|monitor| &mut monitor.targets);
+        for ids in targets.chain(&mut self.problems).chain([&mut self.changed]) {
+            ids.remove(&id);
+        }
+        if let Some(due) = poll.due {
+            self.reviews.remove(&(due, id));
+        }
+
+        if let Entry::Occupied(mut others) = self.by_service.entry(poll.service())
+            && others.get_mut().remove(&id)
+        {
+            // Its votes may have been the evidence for theirs.
+            match others.get().first() {
+                Some(other) => drop(self.changed.insert(*other)),
+                None => drop(others.remove()),
+            }
+        }
     }
 
     fn awaits_monitors(&self, now: Instant) -> bool {
@@ -201,58 +241,100 @@ impl Tally {
         {
             return Vec::new();
         }
-        let has_changed = self.monitors.values().any(|monitor| !monitor.is_assigned);
-        self.monitors.values_mut().for_each(|monitor| monitor.is_assigned = true);
-        for poll in self.polls.values_mut().filter(|poll| has_changed || poll.needs_monitors) {
-            assign(poll, &mut self.monitors);
-        }
-        self.compare_instances(now);
+
         let awaits_monitors = self.awaits_monitors(now);
-        let polls = self.polls.values_mut().filter(|poll| poll.target.takes_verdicts());
-        let verdicts = polls.filter_map(|poll| {
-            let decision = poll.decide(store, awaits_monitors, now)?;
-            if decision == Decision::Deregister {
-                tracing::info!(target: super::LOG, check = ?poll.name(), "deregistering the subject of a check that was critical for too long");
+        let basis = (awaits_monitors, store.config_entries().index());
+        let has_new_monitor = self.monitors.values().any(|monitor| !monitor.is_assigned);
+        self.monitors.values_mut().for_each(|monitor| monitor.is_assigned = true);
+        if std::mem::replace(&mut self.basis, basis) != basis || has_new_monitor {
+            self.changed.extend(self.polls.keys());
+        }
+        self.changed.extend(self.reviews.iter().take_while(|(due, _)| *due <= now).map(|(_, id)| id));
+
+        let mut services = BTreeSet::new();
+        for id in &self.changed {
+            let Some(poll) = self.polls.get_mut(id) else { continue };
+            if has_new_monitor || poll.needs_monitors {
+                assign(poll, &mut self.monitors);
             }
-            Some(poll.target.verdict(decision))
-        });
-        verdicts.chain(self.withdrawals.values().flatten().cloned()).take(VERDICTS_MAX).collect()
+            services.extend(poll.is_reachability().then(|| poll.service()));
+        }
+        services.iter().for_each(|service| self.compare_instances(service, now));
+
+        let mut verdicts = Vec::new();
+        while verdicts.len() < VERDICTS_MAX
+            && let Some(id) = self.changed.pop_first()
+        {
+            verdicts.extend(self.review(id, store, awaits_monitors, now));
+        }
+        verdicts.into_iter().chain(self.withdrawals.values().flatten().cloned()).take(VERDICTS_MAX).collect()
     }
 
-    /// Updates [`Ballot::reached`].
-    fn compare_instances(&mut self, now: Instant) {
+    /// The verdict of one poll, if the catalog lacks it. Schedules the next review.
+    fn review(&mut self, id: u64, store: &Store, awaits_monitors: bool, now: Instant) -> Option<Verdict> {
+        let poll = self.polls.get_mut(&id)?;
+        let decision = if poll.target.takes_verdicts() { poll.decide(store, awaits_monitors, now) } else { None };
+        if decision == Some(Decision::Deregister) {
+            tracing::info!(target: super::LOG, check = ?poll.name(), "deregistering the subject of a check that was critical for too long");
+        }
+
+        // A verdict may be lost.
+        let due = if decision.is_some() { Some(now) } else { poll.next_review(now) };
+        if let Some(old) = std::mem::replace(&mut poll.due, due) {
+            self.reviews.remove(&(old, id));
+        }
+        self.reviews.extend(due.map(|due| (due, id)));
+
+        for problems in &mut self.problems {
+            problems.remove(&id);
+        }
+        if let Some((_, is_refused)) = poll.problem(now) {
+            self.problems[usize::from(is_refused)].insert(id);
+        }
+        Some(poll.target.verdict(decision?))
+    }
+
+    /// Updates [`Ballot::reached`] in the polls on the addresses of a service.
+    fn compare_instances(&mut self, service: &str, now: Instant) {
+        let Some(ids) = self.by_service.get(service) else { return };
         let mut reached = BTreeMap::new();
-        let key = |check: &Check, ballot: &Ballot| (check.service_name.folded(), Arc::clone(&ballot.monitor));
-        for poll in self.polls.values().filter(|poll| poll.is_reachability()) {
+        for poll in ids.iter().filter_map(|id| self.polls.get(id)) {
             for ballot in
                 poll.ballots.iter().filter(|ballot| poll.choice(ballot, now) == Choice::Status(Status::Passing))
             {
-                let check = poll.target.check();
                 // A monitor does not test the instances on its own node, but its network works if others reach them.
-                for key in [key(check, ballot), (check.service_name.folded(), check.node.folded())] {
-                    let latest = reached.entry(key).or_default();
+                for node in [Arc::clone(&ballot.monitor), poll.target.check().node.folded()] {
+                    let latest = reached.entry(node).or_default();
                     *latest = ballot.vote.as_ref().map(|vote| vote.ended).max(*latest);
                 }
             }
         }
-        for poll in self.polls.values_mut().filter(|poll| poll.is_reachability()) {
-            for ballot in &mut poll.ballots {
-                ballot.reached = reached.get(&key(poll.target.check(), ballot)).copied().flatten();
+
+        for id in ids {
+            for ballot in self.polls.get_mut(id).into_iter().flat_map(|poll| &mut poll.ballots) {
+                let latest = reached.get(&ballot.monitor).copied().flatten();
+                if std::mem::replace(&mut ballot.reached, latest) != latest && ballot.has_failed() {
+                    self.changed.insert(*id);
+                }
             }
         }
     }
 
     pub(crate) fn conditions(&self, now: Instant) -> Vec<Condition> {
-        let condition = |kind, is_refused| {
-            let problems = self.polls.values().filter_map(|poll| Some((poll, poll.problem(now)?)));
-            let mut problems = problems.filter(|(_, problem)| problem.1 == is_refused);
-            let (poll, (text, _)) = problems.next()?;
-            let others = Some(problems.count()).filter(|count| *count > 0).map(|count| format!(" (and {count} more)"));
-            Some(Condition::new(kind, format!("check {:?}: {text}{}", poll.name(), others.unwrap_or_default())))
+        let condition = |(kind, ids): (ConditionKind, &BTreeSet<u64>)| {
+            let mut polls = ids.iter().filter_map(|id| self.polls.get(id));
+            let (poll, (text, _)) = polls.find_map(|poll| Some((poll, poll.problem(now)?)))?;
+            let others = if ids.len() > 1 { format!(" (and {} more)", ids.len() - 1) } else { String::new() };
+            Some(Condition::new(kind, format!("check {:?}: {text}{others}", poll.name())))
         };
-        let undecided = condition(ConditionKind::MonitorVotes, false);
-        let refused = condition(ConditionKind::MonitorRefused, true);
-        undecided.into_iter().chain(refused).collect()
+        let kinds = [ConditionKind::MonitorVotes, ConditionKind::MonitorRefused];
+        kinds.into_iter().zip(&self.problems).filter_map(condition).collect()
+    }
+
+    /// How many polls the next call of [`Self::decide`] would review.
+    #[cfg(test)]
+    pub(super) fn due_count(&self, now: Instant) -> usize {
+        self.changed.len() + self.reviews.iter().filter(|(due, _)| *due <= now).count()
     }
 
     pub(super) fn vote_counts(&self, now: Instant) -> BTreeMap<(Arc<str>, &'static str), usize> {
@@ -290,7 +372,7 @@ fn assign(poll: &mut Poll, monitors: &mut BTreeMap<Arc<str>, Monitor>) {
     let id = poll.target.id();
     let check = poll.target.check();
     // The instances of a service have the same monitors, which can then compare them.
-    let seed = if poll.is_reachability() { hash(0, &check.service_name.folded()) } else { id };
+    let seed = if poll.is_reachability() { hash(0, &poll.service()) } else { id };
     let own_node = check.node.folded();
     let mut ranked: Vec<_> = monitors.iter_mut().collect();
     ranked.retain_mut(|(node, monitor)| {

@@ -139,3 +139,11 @@ fn elections_do_not_postpone_a_deregistration_and_a_silence_causes_none() {
         assert_eq!(cluster.run(40, monitors), end);
     }
 }
+
+#[test]
+fn a_poll_is_reviewed_only_after_a_vote_or_when_one_expires() {
+    let mut cluster = Cluster::new(50);
+    cluster.run(40, "ppp");
+    let later = |seconds| cluster.now + Duration::from_secs(seconds);
+    assert_eq!((cluster.tally.due_count(later(2)), cluster.tally.due_count(later(20))), (0, 50));
+}
