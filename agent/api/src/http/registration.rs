@@ -1,7 +1,7 @@
 //! The bodies of `catalog/register` and `catalog/deregister`: parsed leniently, completed with defaults, and validated
 //! with Consul's error texts. A body that does not decode is answered with 400, one that is invalid with 500.
 
-use super::{Context, decode_error, options};
+use super::{Context, decode_error, id_limit, options};
 use crate::call::{Call, Reply};
 use lictor_base::json::{BadField, Object};
 use lictor_catalog::model::{
@@ -75,6 +75,10 @@ pub(super) fn register(context: &Context<'_>, call: &Call, body: &Value) -> Resu
     let object = Object::of(body).map_err(decode_error)?;
     options::here_by(context, call, &object)?;
     let mut register = read_register(&object)?;
+    id_limit::node(&register.node.name)?;
+    register.service.iter().try_for_each(id_limit::service)?;
+    register.checks.iter().try_for_each(|check| id_limit::check(&check.id, &check.service_id))?;
+
     let store = &context.view.store;
     for (check, given) in register.checks.iter_mut().zip(checks_in(&object).map_err(decode_error)?) {
         keep_verdict(store, &given, check);

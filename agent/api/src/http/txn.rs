@@ -4,6 +4,7 @@
 //! those that the state refuses; the response lists all of them.
 
 use super::handler::checked_json;
+use super::id_limit::{self, LongId};
 use super::openapi::body as b;
 use super::registration::{self, Bad};
 use super::session::{self, SessionIdError};
@@ -250,9 +251,16 @@ fn node_operation(context: &Context<'_>, op: &Object<'_>) -> Result<TxnOp, Opera
     }
     Ok(match verb {
         Verb::Get => TxnOp::Look(TxnLook::Node(node.id, node.name)),
-        Verb::Put(index) => TxnOp::Put(TxnPut::Node(Box::new(node)), index),
+        Verb::Put(index) => {
+            id_limit::node(&node.name).map_err(too_long)?;
+            TxnOp::Put(TxnPut::Node(Box::new(node)), index)
+        }
         Verb::Remove(index) => TxnOp::Remove(Deregister::Node(node.name), index),
     })
+}
+
+fn too_long(error: LongId) -> OperationError {
+    OperationError::Body(error.into())
 }
 
 fn service_operation(op: &Object<'_>) -> Result<TxnOp, OperationError> {
@@ -267,7 +275,9 @@ fn service_operation(op: &Object<'_>) -> Result<TxnOp, OperationError> {
     Ok(match verb {
         Verb::Get => TxnOp::Look(TxnLook::Service(node.into(), id.into())),
         Verb::Put(index) => {
-            TxnOp::Put(TxnPut::Service(Box::new(registration::complete_service(service, &node.into())?)), index)
+            let service = registration::complete_service(service, &node.into())?;
+            id_limit::service(&service).map_err(too_long)?;
+            TxnOp::Put(TxnPut::Service(Box::new(service)), index)
         }
         Verb::Remove(index) => TxnOp::Remove(Deregister::Service(node.into(), id.into()), index),
     })
@@ -285,6 +295,7 @@ fn check_operation(context: &Context<'_>, op: &Object<'_>) -> Result<TxnOp, Oper
         Verb::Get => TxnOp::Look(TxnLook::Check(node.into(), id.into())),
         Verb::Put(index) => {
             let mut check = registration::complete_check(check, &node.into())?;
+            id_limit::check(&check.id, &check.service_id).map_err(too_long)?;
             registration::keep_verdict(&context.view.store, &row, &mut check);
             TxnOp::Put(TxnPut::Check(Box::new(check)), index)
         }

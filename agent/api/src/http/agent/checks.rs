@@ -4,7 +4,7 @@ use crate::call::filter::shape;
 use crate::call::{AgentAction, Call, Plan, Reply};
 use crate::http::openapi::body::{CheckDefinition, CheckUpdate};
 use crate::http::wire::{self, WireCheck};
-use crate::http::{Context, decode_error, options, parse_body};
+use crate::http::{Context, decode_error, id_limit, options, parse_body};
 use lictor_base::json::Object;
 use lictor_catalog::acl::RecordingAuthorizer;
 use lictor_catalog::{Authorizer as _, Check, Query, Status};
@@ -31,6 +31,7 @@ pub(crate) fn list(context: &Context<'_>, call: &Call, _: &str) -> Result<Plan, 
 pub(crate) fn register(_: &Context<'_>, call: &Call, _: &str) -> Result<Plan, Reply> {
     let spec =
         CheckSpec::parse(&parse_body::<CheckDefinition>(call)?).map_err(|bad| Reply::text(400, bad.to_string()))?;
+    id_limit::check(&spec.id, &spec.service_id)?;
     // Its token is that of the request, whatever the body says.
     Ok(Plan::local(Change::RegisterCheck(CheckSpec { token: call.secret().to_owned(), ..spec })))
 }

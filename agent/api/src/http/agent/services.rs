@@ -5,7 +5,7 @@ use crate::call::filter::shape;
 use crate::call::{AgentAction, Blocking, Call, Composite, Consistency, Encoding, Plan, Read, Reply, Subject};
 use crate::http::openapi::body::ServiceDefinition;
 use crate::http::wire::{self, AgentService};
-use crate::http::{Context, options, parse_body};
+use crate::http::{Context, id_limit, options, parse_body};
 use lictor_catalog::acl::{Access, RecordingAuthorizer, Resource};
 use lictor_catalog::model::ServiceKind;
 use lictor_catalog::shared_node::{CheckReplacement, is_shared_node};
@@ -71,8 +71,10 @@ pub(crate) fn register(context: &Context<'_>, call: &Call, _: &str) -> Result<Pl
             }
         }
     }
-    // The token of the request counts for all of it, whatever the body says.
     for spec in [&mut spec].into_iter().chain(&mut sidecar) {
+        id_limit::service(&spec.service)?;
+        spec.checks.iter().try_for_each(|check| id_limit::check(&check.id, &check.service_id))?;
+        // The token of the request counts for all of it, whatever the body says.
         call.secret().clone_into(&mut spec.token);
         spec.checks.iter_mut().for_each(|check| call.secret().clone_into(&mut check.token));
     }
