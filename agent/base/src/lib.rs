@@ -9,6 +9,7 @@ pub mod boolean;
 pub mod cause;
 pub mod cursor;
 pub mod escape;
+pub mod input;
 pub mod json;
 pub mod list;
 pub mod malformed;

@@ -1,9 +1,10 @@
 //! The data of an argument: its own text, a file's content (`@file`), or standard input (`-`).
 
 use lictor_base::cause::cause;
+use lictor_base::input::{self, DOCUMENT_MIB_MAX};
 use lictor_config::encoding::{EncodingError, decode};
-use std::io::{self, Read as _};
-use std::path::Path;
+use std::fs::File;
+use std::io;
 
 /// Why there is no data.
 #[derive(Debug)]
@@ -24,35 +25,32 @@ impl std::fmt::Display for ReadError {
     }
 }
 
-pub(crate) fn given(word: &str) -> Result<Vec<u8>, ReadError> {
+/// Reads at most `mib_max` MiB.
+pub(crate) fn given(word: &str, mib_max: u64) -> Result<Vec<u8>, ReadError> {
     match word.strip_prefix('@') {
-        Some(path) => file(path),
-        None if word == "-" => stdin(),
+        Some(path) => file(path, mib_max),
+        None if word == "-" => stdin(mib_max),
         None => Ok(word.as_bytes().to_vec()),
     }
 }
 
 /// As [`given`], decoded as text in any supported encoding.
 pub(crate) fn text_given(word: &str) -> Result<String, ReadError> {
-    decode(&given(word)?).map_err(ReadError::Text)
+    decode(&given(word, DOCUMENT_MIB_MAX)?).map_err(ReadError::Text)
 }
 
-/// As [`in_file`], decoded as text in any supported encoding.
+/// The text of a file, or of standard input (`-`), in any supported encoding.
 pub(crate) fn text_in_file(path: &str) -> Result<String, ReadError> {
-    decode(&in_file(path)?).map_err(ReadError::Text)
+    let bytes = if path == "-" { stdin(DOCUMENT_MIB_MAX) } else { file(path, DOCUMENT_MIB_MAX) };
+    decode(&bytes?).map_err(ReadError::Text)
 }
 
-/// A file's content, or standard input (`-`).
-pub(crate) fn in_file(path: &str) -> Result<Vec<u8>, ReadError> {
-    if path == "-" { stdin() } else { file(path) }
+fn file(path: &str, mib_max: u64) -> Result<Vec<u8>, ReadError> {
+    File::open(path)
+        .and_then(|file| input::read(file, mib_max))
+        .map_err(|error| ReadError::File(path.to_owned(), error))
 }
 
-fn file(path: &str) -> Result<Vec<u8>, ReadError> {
-    std::fs::read(Path::new(path)).map_err(|error| ReadError::File(path.to_owned(), error))
-}
-
-fn stdin() -> Result<Vec<u8>, ReadError> {
-    let mut data = Vec::new();
-    io::stdin().read_to_end(&mut data).map_err(ReadError::Stdin)?;
-    Ok(data)
+fn stdin(mib_max: u64) -> Result<Vec<u8>, ReadError> {
+    input::read(io::stdin(), mib_max).map_err(ReadError::Stdin)
 }

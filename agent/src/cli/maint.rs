@@ -59,7 +59,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     // Also sent if there is maintenance: it may be a drain, which this replaces.
     let output = set_maintenance(&client, enable, text("service"), text("reason"))?;
     Ok(match before {
-        Some(before) if current()?.as_ref() == Some(&before) => Output::line(before),
+        Some(before) if current()?.as_ref() == Some(&before) => Output::line(printable(&before)),
         _ => output,
     })
 }

@@ -1,7 +1,9 @@
 //! The standard streams of all commands. A terminal gets control characters escaped; a pipe or file gets the exact bytes.
 
 use lictor_base::escape;
+use std::borrow::Cow;
 use std::io::{self, IsTerminal, Write};
+use std::sync::LazyLock;
 
 pub(super) fn stdout() -> impl Write {
     Escaping(io::stdout())
@@ -9,6 +11,12 @@ pub(super) fn stdout() -> impl Write {
 
 pub(super) fn stderr() -> impl Write {
     Escaping(io::stderr())
+}
+
+/// A user's text as part of one line of a list on standard output. Only a terminal gets its line breaks escaped.
+pub(super) fn within_line(text: &[u8]) -> Cow<'_, [u8]> {
+    static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
+    if *IS_TERMINAL { escape::line(&String::from_utf8_lossy(text)).into_bytes().into() } else { text.into() }
 }
 
 struct Escaping<W>(W);

@@ -122,7 +122,7 @@ pub(crate) fn cert(matches: &ArgMatches, _: &Environment) -> Result<Output, Comm
     let read = |what: &str, path: &str| {
         let failed =
             |error: io::Error| CommandError::Refused(format!("Error reading {what}: open {path}: {}", cause(&error)));
-        std::fs::read_to_string(path).map_err(failed)
+        lictor_base::input::read_utf8(path).map_err(failed)
     };
     let signer = PemPair { certificate: read("CA", &authority)?, key: read("CA key", &key)? };
     // `certify` does not say what is wrong with a key.

@@ -1,6 +1,7 @@
 //! The ACL objects of the HTTP API. Fields are in the order in which Consul's command line prints them.
 
 use super::show::{Lines, Printable, printable};
+use crate::cli::table;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -104,7 +105,7 @@ pub(super) struct Grants {
 
 /// Formats the datacenters in which a grant applies.
 fn format_datacenters(datacenters: &[String]) -> String {
-    if datacenters.is_empty() { "all".to_owned() } else { datacenters.join(", ") }
+    if datacenters.is_empty() { "all".to_owned() } else { table::printable(&datacenters.join(", ")) }
 }
 
 impl Grants {
@@ -113,10 +114,12 @@ impl Grants {
         let service = |of: &ServiceIdentity| {
             format!("{} (Datacenters: {})", of.service_name, format_datacenters(&of.datacenters))
         };
-        let node = |of: &NodeIdentity| format!("{} (Datacenter: {})", of.node_name, of.datacenter);
+        let node = |of: &NodeIdentity| format!("{} (Datacenter: {})", of.node_name, table::printable(&of.datacenter));
         let template = |of: &TemplatedPolicy| {
-            let name =
-                of.template_variables.as_ref().map(|variables| format!("\n{indent}      Name: {}", variables.name));
+            let name = of
+                .template_variables
+                .as_ref()
+                .map(|variables| format!("\n{indent}      Name: {}", table::printable(&variables.name)));
             let name = name.unwrap_or_default();
             let datacenters = format_datacenters(&of.datacenters);
             format!("{}{name}\n{indent}      Datacenters: {datacenters}", of.template_name)

@@ -2,6 +2,7 @@
 
 use crate::cli::client;
 use crate::cli::format::{self, Format};
+use crate::cli::table;
 use crate::cli::verb::{CommandError, Environment, Output};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -95,14 +96,14 @@ impl Lines {
 
     /// Adds a heading.
     pub(super) fn heading(mut self, name: &str) -> Self {
-        self.text += &format!("{}:\n", printable(name));
+        self.text += &format!("{}:\n", table::printable(name));
         self
     }
 
     pub(super) fn line(mut self, name: &str, value: impl std::fmt::Display) -> Self {
         let indent = self.indent;
         let width = self.column;
-        self.text += &format!("{indent}{:<width$}{}\n", format!("{name}:"), printable(&value.to_string()));
+        self.text += &format!("{indent}{:<width$}{}\n", format!("{name}:"), table::printable(&value.to_string()));
         self
     }
 
@@ -133,5 +134,5 @@ impl Lines {
 
 /// Text that may have several lines, without characters that would control the terminal.
 pub(super) fn printable(text: &str) -> String {
-    text.replace(|c: char| c.is_control() && !matches!(c, '\n' | '\t'), " ")
+    text.replace(|c| lictor_base::escape::is_control(c) && !matches!(c, '\n' | '\t'), " ")
 }

@@ -281,7 +281,7 @@ pub(crate) fn read_token(option: &'static str, path: &Path) -> Result<String, Cl
 }
 
 fn read_file(option: &'static str, path: &Path) -> Result<Vec<u8>, ClientError> {
-    std::fs::read(path).map_err(|error| unreadable(option, path, &error))
+    lictor_base::input::read_file(path).map_err(|error| unreadable(option, path, &error))
 }
 
 fn unreadable(option: &'static str, path: &Path, error: &std::io::Error) -> ClientError {

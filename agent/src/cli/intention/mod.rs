@@ -5,6 +5,7 @@ mod suggest;
 mod write;
 
 use super::Verb;
+use super::table::printable;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
@@ -46,7 +47,7 @@ struct Intention {
 
 impl fmt::Display for Intention {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} => {} ", self.source_name, self.destination_name)?;
+        write!(f, "{} => {} ", printable(&self.source_name), printable(&self.destination_name))?;
         match self.permissions.as_ref().map_or(0, Vec::len) {
             0 => write!(f, "({})", self.action),
             1 => write!(f, "(1 permission)"),

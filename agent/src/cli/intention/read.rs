@@ -130,8 +130,7 @@ pub(super) fn matching(matches: &ArgMatches, environment: &Environment) -> Resul
     let context = CommandError::context("Error matching the connection");
     let found: BTreeMap<String, Option<Vec<Intention>>> =
         environment.client(matches)?.get(&format!("{PATH}/match"), &query).map_err(context)?;
-    let lines =
-        found.into_values().flatten().flatten().map(|intention| table::printable(&intention.to_string()) + "\n");
+    let lines = found.into_values().flatten().flatten().map(|intention| format!("{intention}\n"));
     Ok(Output::text(lines.collect::<String>()))
 }
 

@@ -104,7 +104,8 @@ fn from_flags(matches: &ArgMatches, source: &str, destination: &str) -> Result<V
 }
 
 fn from_file(path: &str) -> Result<Value, CommandError> {
-    let content = std::fs::read(path).map_err(|error| usage(format!("open {path}: {}", cause(&error))))?;
+    let content =
+        lictor_base::input::read_file(path).map_err(|error| usage(format!("open {path}: {}", cause(&error))))?;
     let body: Value = serde_json::from_slice(&content).map_err(|error| usage(format!("{path}: {error}")))?;
     if body.is_array() {
         return Err(usage("json: cannot unmarshal array into Go value of type api.Intention"));

@@ -3,6 +3,7 @@
 use crate::cli::args::text;
 use crate::cli::client;
 use crate::cli::format::{self, Format};
+use crate::cli::terminal::within_line;
 use crate::cli::verb::{CommandError, Environment, Output};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -51,7 +52,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             if json {
                 return Ok(format::json(&keys));
             }
-            Ok(Output::text(keys.into_iter().fold(String::new(), |all, key| all + &key + "\n")))
+            Ok(Output { stdout: super::key_lines("", keys.iter().map(String::as_str)), ..Output::default() })
         }
         200 => {
             let pairs: Vec<Pair> = response.json().map_err(context())?;
@@ -86,10 +87,12 @@ fn plain(pairs: &[Pair], base64: bool, keys: bool) -> Vec<u8> {
     let mut out = Vec::new();
     for pair in pairs {
         if keys {
-            out.extend_from_slice(pair.key.as_bytes());
+            out.extend_from_slice(&within_line(pair.key.as_bytes()));
             out.push(b':');
+            out.extend_from_slice(&within_line(&value(pair, base64)));
+        } else {
+            out.extend(value(pair, base64));
         }
-        out.extend(value(pair, base64));
         out.push(b'\n');
     }
     out
@@ -114,7 +117,7 @@ fn detailed(pairs: &[Pair], base64: bool) -> Vec<u8> {
         ];
         for (label, text) in lines {
             out.extend_from_slice(format!("{label:17}").as_bytes());
-            out.extend(text);
+            out.extend_from_slice(&within_line(&text));
             out.push(b'\n');
         }
     }

@@ -37,7 +37,7 @@ pub(crate) fn arguments(command: Command) -> Command {
 pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Output, CommandError> {
     let words = super::positional_args(matches, 1)?;
     let argument = words.first().map_or("-", String::as_str);
-    let data = super::argument(argument)?;
+    let data = super::argument(argument, u64::MAX)?;
     let prefix = matches.get_one::<String>("prefix").map_or("", String::as_str);
     let entries = entries(&data, prefix).map_err(|error| {
         if Path::new(argument).is_file() {
@@ -48,7 +48,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     })?;
     let client = environment.client(matches)?;
     let progress = Progress::of("importing", entries.iter().map(size).sum::<usize>() as u64);
-    let mut report = String::new();
+    let mut stdout = Vec::new();
     let mut failed = None;
     for batch in batches(&entries) {
         if let Err(failure) = write(&client, batch) {
@@ -56,12 +56,12 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             break;
         }
         progress.inc(batch.iter().map(size).sum::<usize>() as u64);
-        report.extend(batch.iter().map(|entry| format!("Imported: {}\n", entry.key)));
+        stdout.extend(super::key_lines("Imported: ", batch.iter().map(|entry| &*entry.key)));
     }
     progress.finish();
     Ok(match failed {
-        None => Output::text(report),
-        Some(failure) => Output { stdout: report.into_bytes(), ..failure.output() },
+        None => Output { stdout, ..Output::default() },
+        Some(failure) => Output { stdout, ..failure.output() },
     })
 }
 

@@ -52,7 +52,18 @@ fn fence(matches: &clap::ArgMatches) -> Option<(&'static str, String)> {
     matches.get_one::<String>("sequencer").map(|sequencer| ("sequencer", sequencer.clone()))
 }
 
-/// The data that an argument gives.
-fn argument(word: &str) -> Result<Vec<u8>, CommandError> {
-    data::given(word).map_err(|error| CommandError::Usage(format!("Error! {error}")))
+/// One line for each key.
+fn key_lines<'a>(label: &str, keys: impl Iterator<Item = &'a str>) -> Vec<u8> {
+    let mut lines = Vec::new();
+    for key in keys {
+        lines.extend_from_slice(label.as_bytes());
+        lines.extend_from_slice(&super::terminal::within_line(key.as_bytes()));
+        lines.push(b'\n');
+    }
+    lines
+}
+
+/// The data that an argument gives, up to `mib_max` MiB.
+fn argument(word: &str, mib_max: u64) -> Result<Vec<u8>, CommandError> {
+    data::given(word, mib_max).map_err(|error| CommandError::Usage(format!("Error! {error}")))
 }

@@ -8,6 +8,9 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 use lictor_client::Request;
 use lictor_config::flags::switch;
 
+/// Above the largest value that an agent can be configured to take, also in base64.
+const VALUE_MIB_MAX: u64 = 96;
+
 pub(crate) fn arguments(command: Command) -> Command {
     let number = |name: &'static str, help: &'static str| {
         Arg::new(name).long(name).value_name("N").help(help).value_parser(value_parser!(u64))
@@ -82,7 +85,7 @@ fn outcome(key: &str, done: bool, acquire: bool, release: bool, cas: Option<u64>
 }
 
 fn read_value(word: &str, base64: bool) -> Result<Vec<u8>, CommandError> {
-    let data = super::argument(word)?;
+    let data = super::argument(word, VALUE_MIB_MAX)?;
     if !base64 {
         return Ok(data);
     }

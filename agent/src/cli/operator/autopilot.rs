@@ -177,7 +177,7 @@ fn show_state(state: &State) -> String {
         text += &format!("   {id}\n");
         for (name, value) in rows {
             // Writing to memory never fails.
-            let _ = writeln!(text, "      {:<14} {value}", format!("{name}:"));
+            let _ = writeln!(text, "      {:<14} {}", format!("{name}:"), crate::cli::table::printable(&value));
         }
         text += "      Meta\n";
         for (key, value) in &server.meta {

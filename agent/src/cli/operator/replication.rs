@@ -2,8 +2,10 @@
 
 use crate::cli::client;
 use crate::cli::format::{self, Format};
+use crate::cli::table::printable;
 use crate::cli::verb::{CommandError, Environment, Output};
 use clap::{ArgMatches, Command};
+use lictor_catalog::mesh::or;
 use lictor_client::Request;
 use serde::Deserialize;
 use serde_json::Value;
@@ -56,10 +58,7 @@ pub(crate) fn status(matches: &ArgMatches, environment: &Environment) -> Result<
 fn show(status: &Status) -> String {
     if !status.enabled {
         let secondaries = status.secondaries.iter().map(|Secondary { datacenter, replicated_index, problem }| {
-            format!(
-                "Secondary {datacenter}, index {replicated_index}: {}\n",
-                if problem.is_empty() { "up to date" } else { problem }
-            )
+            format!("Secondary {datacenter}, index {replicated_index}: {}\n", printable(or(problem, "up to date")))
         });
         return format!("This datacenter copies no other.\n{}", secondaries.collect::<String>());
     }
@@ -76,11 +75,11 @@ fn show(status: &Status) -> String {
         lines.push(format!("Last success: {}", status.last_success));
     }
     if !status.last_error_message.is_empty() {
-        lines.push(format!("Last error:   {} {}", status.last_error, status.last_error_message));
+        lines.push(format!("Last error:   {} {}", status.last_error, printable(&status.last_error_message)));
     }
     if !status.conflicts.is_empty() {
         lines.push("\n`lictor operator replication start` would delete or replace:".to_owned());
-        lines.extend(status.conflicts.iter().map(|row| format!("  {row}")));
+        lines.extend(status.conflicts.iter().map(|row| format!("  {}", printable(row))));
     }
     lines.join("\n") + "\n"
 }

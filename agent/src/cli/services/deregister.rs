@@ -53,7 +53,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
             let hint = if may_be_typo { maint::nearest_service(&client, &id) } else { None };
             return Err(failed()(response.into()).hint(hint));
         }
-        lines.push_str(&format!("Deregistered service: {id}\n"));
+        lines.push_str(&format!("Deregistered service: {}\n", crate::cli::table::printable(&id)));
     }
     if let Some(node) = node.filter(|node| matches!(nodes::agent_status(&client, node), Ok(Some(Status::Critical)))) {
         stderr.push_str(&format!(

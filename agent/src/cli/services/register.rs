@@ -58,7 +58,7 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
                 .send_ok(Request::put("/v1/agent/service/register").json(&definition))
                 .map_err(CommandError::context(format!("Error registering service {name:?} of {file}")))?;
         }
-        lines.push_str(&format!("Registered service: {name}\n"));
+        lines.push_str(&format!("Registered service: {}\n", crate::cli::table::printable(&name)));
     }
     Ok(Output { stderr, ..Output::text(lines) })
 }

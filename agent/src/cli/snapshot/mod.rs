@@ -304,7 +304,7 @@ fn pretty(backup: &Snapshot, kv: Option<&BTreeMap<String, (u64, u64)>>) -> Strin
         text.push('\n');
         text += &rows(
             ["Key Name", "Count", "Size"],
-            &mut kv.iter().map(|(name, (count, bytes))| (name.clone(), *count, *bytes)),
+            &mut kv.iter().map(|(name, (count, bytes))| (super::table::printable(name), *count, *bytes)),
         );
     }
     let datacenter = backup.source.datacenter.as_ref().map(|name| format!(" Datacenter   {}\n", name.escape_default()));

@@ -51,6 +51,69 @@ async fn control_characters_reach_pipes_but_no_log_or_terminal() {
 }
 
 #[tokio::test]
+async fn no_text_forges_a_line_of_a_list() {
+    const TEXT: &str = "x\nforged";
+    let cluster = Cluster::new();
+    let agent = dev(&cluster, &[r#"-hcl=acl { enabled = true tokens { initial_management = "root" } }"#]).await;
+    let run = |args: &[&str]| on_terminal(&agent, args);
+    until("ACLs", async || run(&["acl", "token", "list", "-token=root"]).contains("AccessorID").then_some(())).await;
+
+    let description = format!("-description={TEXT}");
+    let import = json!([{"key": TEXT, "value": "eApmb3JnZWQ="}]).to_string();
+    for args in [
+        &["kv", "import", &import][..],
+        &["kv", "get", "-keys"],
+        &["kv", "get", "-recurse"],
+        &["kv", "get", "-recurse", "-detailed"],
+        &["acl", "token", "create", "-token=root", "-service-identity=web", &description],
+        &["acl", "token", "list", "-token=root"],
+        &["acl", "policy", "create", "-token=root", "-name=p", "-rules=", &description],
+        &["intention", "create", "-token=root", TEXT, "db"],
+        &["intention", "list", "-token=root"],
+        &["services", "register", &format!("-name={TEXT}")],
+        &["catalog", "services"],
+        &["changes"],
+    ] {
+        let shown = run(args);
+        assert!(shown.contains("forged") && !shown.contains("\nforged"), "{args:?}: {shown:?}");
+    }
+    assert_eq!(lictor(Some(&agent), &["kv", "get", "-recurse"]).1, format!("{TEXT}:{TEXT}\n"));
+}
+
+#[tokio::test]
+async fn long_ids_and_endless_files_are_refused() {
+    let cluster = Cluster::new();
+    let agent = dev(&cluster, &[]).await;
+    for (length, is_accepted) in [(2048, true), (2049, false)] {
+        let id = "i".repeat(length);
+        for (path, body) in [
+            ("agent/service/register", json!({"Name": "web", "ID": id, "Check": {"TTL": "1m"}})),
+            ("agent/service/register", json!({"Name": id})),
+            ("agent/check/register", json!({"Name": id, "TTL": "1m"})),
+            ("catalog/register", json!({"Node": id, "Address": "192.0.2.1"})),
+            ("catalog/register", json!({"Node": "n", "Address": "192.0.2.1", "Service": {"Service": "web", "ID": id}})),
+            ("catalog/register", json!({"Node": "n", "Address": "192.0.2.1", "Check": {"Name": id}})),
+            ("txn", json!([{"Service": {"Verb": "set", "Node": "n", "Service": {"Service": id}}}])),
+        ] {
+            let result = cluster.put(&agent, &format!("/v1/{path}"), body.to_string()).await;
+            let is_refused = format!("{result:?}").contains("the limit is 2048");
+            assert!(result.is_ok() == is_accepted && is_refused != is_accepted, "{path}, {length}: {result:?}");
+        }
+    }
+
+    for args in [
+        &["config", "write", "/dev/zero"][..],
+        &["kv", "put", "a", "@/dev/zero"],
+        &["acl", "policy", "create", "-name=p", "-rules=@/dev/zero"],
+        &["intention", "create", "-file", "/dev/zero"],
+        &["members", "-token-file=/dev/zero"],
+    ] {
+        let shown = on_terminal(&agent, args);
+        assert!(shown.contains("it is larger than"), "{args:?}: {shown}");
+    }
+}
+
+#[tokio::test]
 async fn credentials_in_urls_and_join_entries_are_not_shown() {
     let cluster = Cluster::new();
     let url = |port| format!("http://user:swordfish@{}:{port}/v1/status/leader", cluster.ip(1));

@@ -96,7 +96,7 @@ fn tls(authorities: &[PathBuf], options: &Options) -> Result<Value, Error> {
     }
     // Inline, since Envoy may run where these files are not.
     let read = |path: &PathBuf| {
-        std::fs::read_to_string(path).map_err(|source| Error::File { path: path.display().to_string(), source })
+        lictor_base::input::read_utf8(path).map_err(|source| Error::File { path: path.display().to_string(), source })
     };
     let trusted = authorities.iter().map(read).collect::<Result<Vec<_>, _>>()?.join("\n");
     let mut context = json!({
