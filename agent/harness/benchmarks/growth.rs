@@ -1,5 +1,6 @@
 //! Measures what one change costs in a large catalog, with one durable server and one client agent. Each node has ten
-//! instances with a check each: one of the service `everywhere`, the others of small services.
+//! instances with a check each: one of the service `everywhere`, the others of small services. At the end, all instances
+//! of `everywhere` fail while callers ask for it.
 //!
 //! `cargo build --release && cargo run --release --example growth [NODES] [CHANGES]`; by default 10,000 and 100.
 #![expect(clippy::print_stdout, reason = "a program to watch")]
@@ -55,7 +56,8 @@ async fn main() -> Result<()> {
     ] {
         bench.watched(path, gzip).await?;
     }
-    bench.subscribed().await
+    bench.subscribed().await?;
+    bench.outage(nodes).await
 }
 
 fn check(node: usize, instance: usize, status: &str) -> Value {
@@ -64,6 +66,13 @@ fn check(node: usize, instance: usize, status: &str) -> Value {
     let check =
         json!({"Node": format!("m{node}"), "CheckID": id, "Name": "alive", "ServiceID": service, "Status": status});
     json!({"Check": {"Verb": "set", "Check": check}})
+}
+
+/// With a name of its own, which makes it a trouble of its own.
+fn failed_check(node: usize) -> Value {
+    let mut operation = check(node, 0, "critical");
+    operation["Check"]["Check"]["Name"] = format!("alive on m{node}").into();
+    operation
 }
 
 fn node(node: usize) -> Vec<Value> {
@@ -179,7 +188,7 @@ impl Bench {
     async fn subscribed(&self) -> Result<()> {
         let mut passing = true;
         let shows = async |passing| {
-            let is_shown = async || (resolves(self.client.ip).await.ok()? == passing).then_some(());
+            let is_shown = async || (resolves(self.client.ip, "first.everywhere").await.ok()? == passing).then_some(());
             until("the change in DNS", is_shown).await
         };
         shows(passing).await?;
@@ -190,12 +199,65 @@ impl Bench {
         })
         .await
     }
+
+    /// Measures while every instance of `everywhere` is critical, and one service for each twenty nodes looks it up.
+    async fn outage(&self, nodes: usize) -> Result<()> {
+        let http = &self.cluster.http;
+        for caller in 0..nodes.div_ceil(20) {
+            let name = format!("caller{caller}");
+            self.cluster.put(&self.client, "/v1/agent/service/register", json!({"Name": name}).to_string()).await?;
+            read(
+                http.clone(),
+                self.client.url(&format!("/v1/health/service/everywhere?tag=first&caller={name}")),
+                0,
+                false,
+            )
+            .await?;
+        }
+        for first in (0..nodes).step_by(100) {
+            self.transact((first..nodes.min(first + 100)).map(failed_check).collect()).await?;
+        }
+
+        let troubles = self.server.url("/v1/health/troubles");
+        let has_callers = async || {
+            resolves(self.client.ip, "everywhere").await.ok()?;
+            http.get(&troubles).send().await.ok()?.text().await.ok()?.contains("caller0").then_some(())
+        };
+        until("the callers in the troubles", has_callers).await?;
+
+        println!("{:<50} {:>12}", "everywhere is down", "CPU for one");
+        for agent in [&self.server, &self.client] {
+            let ask = async |_| resolves(agent.ip, "everywhere").await.map(drop);
+            self.repeat(&format!("DNS question at {}", agent.name), 20 * self.changes, ask).await?;
+        }
+        let write =
+            async |number: u32| self.cluster.put(&self.server, "/v1/kv/lock", number.to_string()).await.map(drop);
+        self.repeat("unrelated write, and a DNS question", 5 * self.changes, async |number| {
+            write(number).await?;
+            resolves(self.server.ip, "everywhere").await.map(drop)
+        })
+        .await?;
+        self.repeat("troubles", self.changes / 2, async |_| {
+            read(http.clone(), troubles.clone(), 0, false).await.map(drop)
+        })
+        .await
+    }
+
+    /// Prints the CPU time of both agents for one of `count` steps.
+    async fn repeat(&self, what: &str, count: u32, step: impl AsyncFn(u32) -> Result<()>) -> Result<()> {
+        let before = self.cpu()?;
+        for number in 0..count {
+            step(number).await?;
+        }
+        println!("{what:<50} {:>12.1?}", self.cpu()?.saturating_sub(before) / count);
+        Ok(())
+    }
 }
 
-/// Whether DNS has the instance that changes.
-async fn resolves(agent: Ipv4Addr) -> Result<bool> {
+/// Whether DNS has an instance of this service, or of its tag.
+async fn resolves(agent: Ipv4Addr, service: &str) -> Result<bool> {
     let mut query = Message::query();
-    query.add_query(Query::query(Name::from_ascii("first.everywhere.service.consul.")?, RecordType::A));
+    query.add_query(Query::query(Name::from_ascii(format!("{service}.service.consul."))?, RecordType::A));
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).await?;
     socket.send_to(&query.to_vec()?, (agent, 8600)).await?;
     let mut response = [0; 512];

@@ -26,7 +26,10 @@ async fn watchers_are_woken_by_what_they_watch_alone() {
 #[tokio::test]
 async fn growth_prints_a_line_for_each_watcher() {
     let text = output(example("growth", None, &["200", "2"]), 2).await;
-    check(&text, &["200 nodes", "full reads", "no watcher", "everywhere?passing, gzip", "asked by DNS"]);
+    check(
+        &text,
+        &["200 nodes", "full reads", "no watcher", "everywhere?passing, gzip", "asked by DNS", "is down", "troubles"],
+    );
 }
 
 #[tokio::test]
