@@ -4,7 +4,7 @@
 //! covers one name only; the rows of each further name come from the [`Source`].
 
 use crate::answer::{Answer, Context};
-use crate::message::{Question, Transport};
+use crate::message::Question;
 use crate::rows::{Key, Loaded, RowOrigin};
 use crate::settings::Settings;
 use crate::source::{Source, Unavailable};
@@ -63,8 +63,7 @@ impl<'a> PartialAnswer<'a> {
     ) -> Self {
         let aliases = RefCell::default();
         let slot = question.slot.as_deref();
-        // An answer over TCP has most of the instances, which is too many to draw.
-        let pool = if question.client.transport == Transport::Udp { slot.map(|slot| &slot.pool) } else { None };
+        let pool = slot.map(|slot| &slot.pool);
         let context =
             Context { row_origin, pool, defers_large, ..question.context(rows, settings, now_unix, &aliases) };
 
@@ -101,20 +100,27 @@ impl<'a> PartialAnswer<'a> {
         let mut missing = Vec::new();
         while !self.is_complete() {
             for (alias, section) in std::mem::take(&mut self.aliases) {
-                match alias.key.load(source, self.settings) {
-                    Ok(Loaded::Rows(rows))
-                        if self.defers_large && alias.key.visible(source, &rows).is_large(&alias.key.scope) =>
-                    {
-                        self.has_large_alias = true;
-                        missing.push((alias, section));
-                    }
-                    Ok(Loaded::Rows(rows)) => self.resolve(&alias, section, source, Some(rows)),
-                    Ok(Loaded::UnknownDatacenter) => {}
-                    Ok(Loaded::Missing) | Err(Unavailable) => missing.push((alias, section)),
+                let named = alias.key.load_named(source).unwrap_or(Loaded::Missing);
+                // Whether a query fails over is a large question itself.
+                let named = self.defer_large(&alias.key, source, named);
+                match self.defer_large(&alias.key, source, alias.key.fail_over(source, self.settings, named)) {
+                    Loaded::Rows(rows) => self.resolve(&alias, section, source, Some(rows)),
+                    Loaded::UnknownDatacenter => {}
+                    Loaded::Missing => missing.push((alias, section)),
                 }
             }
         }
         self.aliases = missing;
+    }
+
+    /// Treats rows with a large answer as missing, if such answers are deferred.
+    fn defer_large<S: Source>(&mut self, key: &Key, source: &S, loaded: Loaded<S::Held>) -> Loaded<S::Held> {
+        let is_large = |rows| key.visible(source, rows).is_large(&key.scope);
+        if self.defers_large && matches!(&loaded, Loaded::Rows(rows) if is_large(rows)) {
+            self.has_large_alias = true;
+            return Loaded::Missing;
+        }
+        loaded
     }
 
     /// Resolves all aliases. Fails if the answer section would end in a bare CNAME, which clients take for "no address".

@@ -104,8 +104,14 @@ impl<S: Source> Lookup<'_, S> {
         Fetched { rows: self.key.fetch_named(self.source).await, began }
     }
 
-    pub(crate) fn has_large_answer(&self, fetched: &Fetched<S::Held>) -> bool {
-        matches!(&fetched.rows, Ok(Some(rows)) if self.is_large(rows))
+    /// Finds out whether the answer from these rows is large, and gives it a slot then.
+    pub(crate) fn classify(&self, question: &mut Question, slots: &Slots, fetched: &Fetched<S::Held>) {
+        if let Ok(Some(rows)) = &fetched.rows
+            && self.is_large(rows)
+        {
+            question.is_large = true;
+            self.assign_slot(question, slots, rows, true);
+        }
     }
 
     /// Fetches the rows of a failover and of the names that the rows point to, and writes the reply. Additional records are
@@ -119,6 +125,7 @@ impl<S: Source> Lookup<'_, S> {
         out: &mut Vec<u8>,
     ) -> Result<(), Recursion> {
         let Self { key, settings, source } = *self;
+        let slot = question.slot.take();
         let mut rows = match fetched.rows {
             Ok(Some(rows)) => rows,
             Ok(None) => return self.finish(question, Ok(()), rng, out),
@@ -127,8 +134,7 @@ impl<S: Source> Lookup<'_, S> {
 
         // The rows may have changed while the question waited.
         let version = RowVersion { version: self.version(&rows), loaded: fetched.began };
-        let arrival = question.arrival;
-        question.slot.take_if(|slot| !slot.accepts(version, arrival));
+        question.slot = slot.filter(|slot| slot.accepts(version, question.arrival));
 
         let is_down = self.is_down(question, &rows);
         if is_down && key.may_fail_over() {

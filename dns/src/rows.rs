@@ -4,6 +4,7 @@
 use crate::settings::Settings;
 use crate::source::{NoDatacenter, Provenance, Source, Unavailable};
 use crate::visible::VisibleRows;
+use lictor_catalog::query::{Candidate, Origin};
 use lictor_catalog::store::Scope;
 use lictor_catalog::{Execution, Status};
 use std::net::IpAddr;
@@ -65,19 +66,17 @@ impl Key {
     /// Whether the service has no healthy instance, whatever its tags, or the prepared query fails over.
     pub(crate) fn is_down<S: Source>(&self, source: &S, rows: &S::Held) -> bool {
         let rows = self.visible(source, rows);
-        match self.service() {
-            Some(name) => rows.instances(name).all(|instance| instance.status() == Status::Critical),
-            None => self.execution().is_some_and(|execution| rows.fails_over(&execution)),
+        let is_critical = |instance: Candidate<'_>| instance.status() == Status::Critical;
+        match &self.scope {
+            Scope::Service(name) => rows.instances(name).all(is_critical),
+            Scope::Connect(name) => rows.endpoints(name, Origin::Mesh).all(is_critical),
+            _ => self.execution().is_some_and(|execution| rows.fails_over(&execution)),
         }
-    }
-
-    fn service(&self) -> Option<&str> {
-        if let Scope::Service(name) | Scope::Connect(name) = &self.scope { Some(name) } else { None }
     }
 
     /// If it is the key of a service, tells the source whether the client has found a healthy instance.
     pub(crate) fn report_lookup<S: Source>(&self, source: &S, client: IpAddr, is_down: bool) {
-        let Some(name) = self.service() else { return };
+        let (Scope::Service(name) | Scope::Connect(name)) = &self.scope else { return };
         if !is_down {
             source.looked_up(client, name);
         } else if self.datacenter.is_none() && matches!(self.scope, Scope::Service(_)) {
@@ -85,20 +84,23 @@ impl Key {
         }
     }
 
-    /// Returns the rows if they are available without waiting.
-    pub(crate) fn load<S: Source>(&self, source: &S, settings: &Settings) -> Result<Loaded<S::Held>, Unavailable> {
-        Ok(match self.load_named(source)? {
-            Loaded::Rows(local) if self.may_fail_over() && self.is_down(source, &local) => {
-                match self.load_failover(source, settings) {
-                    Loaded::UnknownDatacenter => Loaded::Rows(local),
-                    remote => remote,
-                }
-            }
-            loaded => loaded,
-        })
+    /// Replaces the local rows of a prepared query by those that it fails over to, if it does.
+    pub(crate) fn fail_over<S: Source>(
+        &self,
+        source: &S,
+        settings: &Settings,
+        named: Loaded<S::Held>,
+    ) -> Loaded<S::Held> {
+        if !matches!(&named, Loaded::Rows(local) if self.may_fail_over() && self.is_down(source, local)) {
+            return named;
+        }
+        match self.load_failover(source, settings) {
+            Loaded::UnknownDatacenter => named,
+            remote => remote,
+        }
     }
 
-    /// As [`Self::load`], without failover.
+    /// Returns the rows in the datacenter of the name, if they are available without waiting.
     pub(crate) fn load_named<S: Source>(&self, source: &S) -> Result<Loaded<S::Held>, Unavailable> {
         match &self.datacenter {
             Some(datacenter) => Ok(self.load_remote(source, datacenter)),

@@ -5,13 +5,14 @@
 //!
 //! A UDP query that needs no waiting is answered by the thread that received it (`udp.rs`), which applies the rate
 //! limit (`limiter.rs`) and reuses recent replies (`reply_cache.rs`). A query that must wait for rows or for a recursor
-//! is answered by a task, and one with a large answer by a blocking thread. This file limits the number of waiting queries and the time to fetch rows. `resolver.rs`
+//! is answered by a task, and one with a large answer by a blocking thread (`large.rs`). This file limits the number of waiting queries and the time to fetch rows. `resolver.rs`
 //! forwards queries to recursors, and caches their replies.
 //!
 //! Over TCP and TLS, each connection is a task (`tcp.rs`). hickory-server decodes each query into its `Request`, and
 //! `Handler` answers it. `outbox.rs` collects the responses to pipelined queries into one write.
 
 mod handler;
+mod large;
 mod limiter;
 mod outbox;
 mod reply_cache;
@@ -33,8 +34,8 @@ use crate::rows::Key;
 use crate::settings::Settings;
 use crate::slot::Slots;
 use crate::source::{Source, Unavailable};
-use futures_util::FutureExt as _;
 use futures_util::future::join_all;
+use large::LargeAnswers;
 use lictor_catalog::SplitMix64;
 use limiter::Limiter;
 use resolver::Resolver;
@@ -104,11 +105,8 @@ struct Shared<S, F> {
     fetches: Arc<Semaphore>,
     /// A separate limit, so that an unresponsive datacenter cannot starve local queries.
     remote_fetches: Arc<Semaphore>,
-    /// The same for very large services.
-    large_answers: Arc<Semaphore>,
-    /// Limits the threads that compute those.
-    large_threads: Arc<Semaphore>,
-    /// The slots of all connections. Each UDP socket has its own.
+    large_answers: LargeAnswers,
+    /// The slots of connections, and of questions that have waited for their rows. Each UDP socket has its own.
     slots: Slots,
     recursions: Arc<Semaphore>,
     resolver: Resolver,
@@ -133,18 +131,13 @@ impl<S: Source, F: CurrentSettings> Server<S, F> {
         let limiter = Limiter::default();
         let fetches = Arc::new(Semaphore::new(FETCHES_MAX));
         let remote_fetches = Arc::new(Semaphore::new(FETCHES_MAX));
-        let large_answers = Arc::new(Semaphore::new(FETCHES_MAX));
-        // Half of the cores stay free for consensus and other requests.
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let large_threads = Arc::new(Semaphore::new(cores.div_ceil(2)));
         let recursions = Arc::new(Semaphore::new(RECURSIONS_MAX));
         Self(Arc::new(Shared {
             source,
             settings,
             fetches,
             remote_fetches,
-            large_answers,
-            large_threads,
+            large_answers: LargeAnswers::default(),
             slots: Slots::default(),
             recursions,
             resolver,
@@ -221,7 +214,7 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
     /// A permit to wait for `needs`; `None` if too many queries already do.
     fn try_permit(&self, question: &Question, needs: &Needs) -> Option<OwnedSemaphorePermit> {
         let permits = match needs {
-            Needs::Part(_) if question.is_large => &self.large_answers,
+            Needs::Part(scope) if question.is_large => self.large_answers.places(scope),
             Needs::Part(_) if question.may_be_remote() => &self.remote_fetches,
             Needs::Part(_) => &self.fetches,
             Needs::Recursion(_) => &self.recursions,
@@ -267,10 +260,15 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
         let lookup = Lookup { key: &key, settings, source: &*self.source };
         // Rows that are loaded when its turn comes also answer the questions that wait behind it.
         let fetched = if question.is_large { None } else { Some(lookup.fetch().await) };
-        if fetched.as_ref().is_some_and(|fetched| !lookup.has_large_answer(fetched)) {
+        if let Some(fetched) = &fetched {
+            self.slots.expire(settings, self.source.now_unix());
+            lookup.classify(question, &self.slots, fetched);
+        }
+        if !question.is_large {
             return Some(resolve(&lookup, question, fetched, out).await);
         }
 
+        let scope = key.scope.clone();
         let (source, settings, mut moved) = (Arc::clone(&self.source), Arc::clone(settings), question.clone());
         let resolving = async move {
             let mut reply = Vec::new();
@@ -279,23 +277,8 @@ impl<S: Source, F: CurrentSettings> Shared<S, F> {
             (moved, reply, resolved)
         };
         let resolved;
-        (*question, *out, resolved) = self.start_on_thread(resolving).await?;
+        (*question, *out, resolved) = self.large_answers.run(&scope, resolving).await?;
         Some(resolved)
-    }
-
-    /// Runs a future on a blocking thread until it first waits, and then in this task.
-    async fn start_on_thread<T: Send + 'static>(&self, future: impl Future<Output = T> + Send + 'static) -> Option<T> {
-        let permit = Arc::clone(&self.large_threads).acquire_owned().await.ok()?;
-        let mut future = Box::pin(future);
-        let first_poll = tokio::task::spawn_blocking(move || {
-            let output = future.as_mut().now_or_never();
-            drop(permit);
-            (output, future)
-        });
-        match first_poll.await.ok()? {
-            (Some(output), _) => Some(output),
-            (None, future) => Some(future.await),
-        }
     }
 
     /// Asks recursors, and writes the reply.
