@@ -1,7 +1,7 @@
 //! The checks that share a limit on concurrent runs, in the order in which they are due.
 //!
 //! A run cannot be interrupted, so places must be free before they are needed. No [`Holder`] takes the last ones: its
-//! further checks wait for its own runs to end. Within a holder, new checks come first and slow ones last.
+//! further checks wait for its own runs to end. Within a holder, new checks come first.
 
 use lictor_base::time::Instant;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,26 +19,15 @@ pub(super) enum Holder {
     Slow,
 }
 
-/// What is known of a check's runs, in the order in which waiting checks are served.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Pace {
-    /// None has ended. It may be the check of an instance that replaces those which hang.
-    New,
-    Quick,
-    Slow,
-}
-
 impl Holder {
-    /// How many places it may hold for each that is free. A service without any place gets one the longest.
-    const fn ratio(&self, pace: Pace, is_first_of_service: bool) -> usize {
-        match (self, pace) {
-            (Self::Service(_), Pace::New) => 11,
-            (Self::Service(_), Pace::Quick) => 7,
-            (Self::Service(_), Pace::Slow) => 5,
-            (Self::Slow, Pace::New) if is_first_of_service => 31,
-            (Self::Slow, Pace::New) => 15,
-            (Self::Slow, _) if is_first_of_service => 23,
-            (Self::Slow, _) => 11,
+    /// How many places it may hold for each that is free. A service without any place gets one the longest. A new check
+    /// gets one longer than the others of its service, since its instance may replace those that hang.
+    const fn ratio(&self, is_new: bool, is_first_of_service: bool) -> usize {
+        match self {
+            Self::Service(_) if is_new => 11,
+            Self::Service(_) => 7,
+            Self::Slow if is_first_of_service => 31,
+            Self::Slow => 15,
         }
     }
 }
@@ -46,8 +35,8 @@ impl Holder {
 #[derive(Debug, Default)]
 pub(super) struct Queue {
     due: BTreeSet<Entry>,
-    /// Checks that are due, by the holder whose runs they wait for, and by their [`Pace`].
-    waiting: BTreeMap<Holder, [BTreeSet<Entry>; 3]>,
+    /// Checks that are due, by the holder whose runs they wait for: the new ones, and the others.
+    waiting: BTreeMap<Holder, [BTreeSet<Entry>; 2]>,
     held: BTreeMap<Holder, usize>,
     pub(super) running: usize,
 }
@@ -80,14 +69,14 @@ impl Queue {
     }
 
     /// Gives [`Self::first`] one of `limit` places, or has it wait for one of its holders. Returns whether it may run.
-    pub(super) fn start_first(&mut self, holders: &[Holder], pace: Pace, limit: usize) -> bool {
+    pub(super) fn start_first(&mut self, holders: &[Holder], is_new: bool, limit: usize) -> bool {
         let Some(entry) = self.due.pop_first() else { return false };
         let free = limit - self.running;
         let held = |holder: &Holder| self.held.get(holder).copied().unwrap_or_default();
         let is_first = holders.iter().all(|holder| *holder == Holder::Slow || held(holder) == 0);
-        let is_full = |holder: &&Holder| held(holder) >= holder.ratio(pace, is_first) * free;
+        let is_full = |holder: &&Holder| held(holder) >= holder.ratio(is_new, is_first) * free;
         if let Some(full) = holders.iter().find(is_full) {
-            self.waiting.entry(full.clone()).or_default()[pace as usize].insert(entry);
+            self.waiting.entry(full.clone()).or_default()[usize::from(!is_new)].insert(entry);
             return false;
         }
         for holder in holders {

@@ -7,7 +7,7 @@
 
 use super::kind::Kind;
 use super::probe::{Outcome, Probe};
-use super::queue::{Holder, Pace, Queue};
+use super::queue::{Holder, Queue};
 use super::spec::CheckSpec;
 use super::threshold::Thresholds;
 use lictor_base::time::Instant;
@@ -88,14 +88,6 @@ struct ScheduledCheck {
 impl ScheduledCheck {
     fn holders(&self) -> [Holder; 2] {
         [Holder::Service(Arc::clone(&self.service)), Holder::Slow]
-    }
-
-    fn pace(&self, now: Instant) -> Pace {
-        match self.slow_until {
-            None => Pace::New,
-            Some(until) if now < until => Pace::Slow,
-            Some(_) => Pace::Quick,
-        }
     }
 }
 
@@ -328,10 +320,10 @@ impl Checks {
             };
             let (_, key) = self.pools[pool].first().cloned().expect("its first entry was looked at just above");
             let check = self.scheduled.get_mut(&key).expect("only known checks are due");
-            let pace = check.pace(now);
+            let is_slow = check.slow_until.is_none_or(|until| now < until);
             let mut holders = Vec::from(check.holders());
-            holders.retain(|holder| pace != Pace::Quick || *holder != Holder::Slow);
-            if !self.pools[pool].start_first(&holders, pace, POOL_LIMITS[pool]) {
+            holders.retain(|holder| is_slow || *holder != Holder::Slow);
+            if !self.pools[pool].start_first(&holders, check.slow_until.is_none(), POOL_LIMITS[pool]) {
                 continue;
             }
             let Some(probe) = check.spec.probe(check.spec.output_max.min(output_max)) else {
