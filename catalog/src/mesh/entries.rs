@@ -148,7 +148,7 @@ impl ConfigEntries {
         let intentions = row.entry.as_intentions();
         let is_valid = intentions.is_some_and(|entry| entry.validate_after(self.valid_intentions(&key.1)).is_ok());
 
-        // The work for one of many intentions does not grow with the others.
+        // Only the intentions that have changed are weighed and indexed.
         let versions = intentions.zip(old.as_deref().and_then(ConfigEntry::as_intentions));
         let changes = versions.and_then(|(new, old)| Some((new, new.changes_since(old)?)));
         let (weight, added) = match changes {
