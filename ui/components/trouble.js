@@ -159,7 +159,7 @@ function impact(trouble) {
         copyButton(formatAddress(instance)),
       ),
     ),
-    examples('affects', touched, serviceLink),
+    examples('affects', touched, serviceLink, trouble.Omitted),
   ];
 }
 
@@ -167,10 +167,14 @@ function impact(trouble) {
 function callers(trouble) {
   const probable = trouble.ProbablyAskedBy ?? [];
   const certain = (trouble.AskedBy ?? []).filter((name) => !probable.includes(name));
+  const nodes = trouble.AskedFrom ?? [];
+  // A shortened list lacks its end.
+  const last = [nodes, probable, certain].find((names) => names.length > 0);
+  const omitted = (/** @type {string[]} */ names) => (names === last ? trouble.Omitted : 0);
   return [
-    examples('used by', certain, serviceLink),
-    examples('probably used by', probable, serviceLink),
-    examples('used from', trouble.AskedFrom, (name) => resourceLink('nodes', name)),
+    examples('used by', certain, serviceLink, omitted(certain)),
+    examples('probably used by', probable, serviceLink, omitted(probable)),
+    examples('used from', nodes, (name) => resourceLink('nodes', name), omitted(nodes)),
   ];
 }
 
@@ -190,16 +194,18 @@ function serviceLink(service) {
  * @param {string} label
  * @param {T[] | undefined} items
  * @param {(item: T) => Content} show
+ * @param {number} [omitted] The number of further items.
  */
-function examples(label, items, show) {
+function examples(label, items, show, omitted = 0) {
   if (!items?.length) {
     return null;
   }
   const others = items.slice(MAX_EXAMPLES).map((item) => (typeof item === 'string' ? item : item.Node));
+  const count = others.length + omitted;
   return mutedText(
     label,
     items.slice(0, MAX_EXAMPLES).map((item, index) => [index > 0 ? ', ' : ' ', show(item)]),
-    others.length > 0 && [' ', html('span.example', { title: others.join(', ') }, `and ${others.length} more`)],
+    count > 0 && [' ', html('span.example', { title: others.join(', ') }, `and ${count} more`)],
   );
 }
 

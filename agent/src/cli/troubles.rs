@@ -16,6 +16,8 @@ use std::collections::BTreeSet;
 
 /// Maximum number of characters in a cell that pads other rows.
 const CELL_MAX: usize = 60;
+/// Maximum number of troubles in the table.
+const ROWS_MAX: usize = 200;
 
 pub(crate) fn arguments(command: Command) -> Command {
     let command = command.after_help("The exit code is 2 if there is a trouble, or if the list may be incomplete.");
@@ -92,12 +94,15 @@ pub(crate) fn run(matches: &ArgMatches, environment: &Environment) -> Result<Out
     if troubles.is_empty() {
         return Ok(Output::line("All is well"));
     }
-    let rows: Vec<Vec<String>> = troubles.iter().map(row).collect();
+
+    let (listed, others) = troubles.split_at(troubles.len().min(ROWS_MAX));
+    let rows = Vec::from_iter(listed.iter().map(row));
     let heads = ["Status", "Since", "Name", "Effect", "Check", "Output"];
-    Ok(Output {
-        code,
-        ..Output::table(table::render_toned(&heads, &rows, environment.bold, tone) + &remedies(&troubles))
-    })
+    let mut text = table::render_toned(&heads, &rows, environment.bold, tone);
+    if !others.is_empty() {
+        text += &format!("Further troubles: {}. -format=json lists them.\n", others.len());
+    }
+    Ok(Output { code, ..Output::table(text + &remedies(listed)) })
 }
 
 fn tone(row: &[String]) -> Tone {

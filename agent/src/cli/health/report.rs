@@ -18,6 +18,8 @@ use std::collections::BTreeMap;
 const OUTPUT_MAX: usize = 200;
 /// Characters of the tags in the table.
 const TAGS_MAX: usize = 50;
+/// Maximum number of different failures below the instances.
+const REASONS_MAX: usize = 20;
 const INCOMPLETE: &str = "ACLs may hide instances: use a token with service:read and node:read for them\n";
 
 pub(super) struct Report<'a> {
@@ -182,7 +184,9 @@ impl Report<'_> {
             [_] | [_, _] => format!("{}: {reason}", examples(places.iter())),
             _ => format!("{} instances: {reason}", places.len()),
         });
-        lines.collect()
+        let others = failures.len().saturating_sub(REASONS_MAX);
+        let note = (others > 0).then(|| format!("Further failures: {others}. -format=json lists them."));
+        lines.take(REASONS_MAX).chain(note).collect()
     }
 }
 

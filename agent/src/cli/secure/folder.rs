@@ -330,7 +330,7 @@ impl Folder {
             }
         }
         request.addresses.push([127, 0, 0, 1].into());
-        request.add_names_of(&std::fs::read(dir.join(CERTIFICATE)).unwrap_or_default());
+        request.add_names_of(&lictor_base::input::read_file(dir.join(CERTIFICATE)).unwrap_or_default());
         let mut issued = agents::certify(&request, &self.ca()?, now()).map_err(refused)?;
         issued.certificate += &self.cross_signed()?;
         Ok(issued)
