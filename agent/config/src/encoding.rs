@@ -1,9 +1,7 @@
-//! Text as saved by editors and shells: UTF-8, or UTF-16 as Windows writes it, with or without a byte-order mark;
-//! and base64 as Go reads it.
+//! Text as saved by editors and shells: UTF-8, or UTF-16 with a byte-order mark; and base64 as Go reads it.
 
 use base64::engine::{GeneralPurpose, GeneralPurposeConfig};
 use base64::{DecodeError, Engine as _, alphabet};
-use std::char::decode_utf16;
 use std::io;
 use std::path::Path;
 
@@ -14,20 +12,17 @@ pub struct EncodingError {
     pub(crate) line: usize,
 }
 
-/// The text without its byte-order mark. Configuration and JSON begin with an ASCII character, so UTF-16 without a mark
-/// is recognised by the zero byte next to it.
+/// The text without its byte-order mark.
 ///
 /// # Errors
 /// [`EncodingError`] with the first line that is neither UTF-8 nor UTF-16.
 pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
-    match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [1..=255, 0, ..] => utf16(bytes, u16::from_le_bytes),
-        [0, 1..=255, ..] => utf16(bytes, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest),
-        _ => utf8(bytes),
+    let (text, _, has_errors) = encoding_rs::UTF_8.decode(bytes);
+    if has_errors {
+        let valid = text.split(char::REPLACEMENT_CHARACTER).next().unwrap_or_default();
+        return Err(EncodingError { line: valid.matches('\n').count() + 1 });
     }
+    Ok(text.into_owned())
 }
 
 /// A file's text, as [`decode`] gives it.
@@ -47,27 +42,6 @@ pub fn base64(text: &str) -> Result<Vec<u8>, DecodeError> {
         GeneralPurpose::new(&alphabet::STANDARD, GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true));
     // Values may be large, so they are copied only if they must be.
     LENIENT.decode(text).or_else(|_strict| LENIENT.decode(text.replace(['\r', '\n'], "")))
-}
-
-fn utf8(bytes: &[u8]) -> Result<String, EncodingError> {
-    let text = str::from_utf8(bytes);
-    text.map(str::to_owned).map_err(|error| EncodingError {
-        line: bytes[..error.valid_up_to()].iter().filter(|byte| **byte == b'\n').count() + 1,
-    })
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingError> {
-    let (pairs, odd) = bytes.as_chunks();
-    let mut text = String::with_capacity(pairs.len());
-    // An odd byte at the end is half a character. A lone surrogate in its place makes the decoder fail there.
-    let half = odd.first().map(|_| 0xd800);
-    for c in decode_utf16(pairs.iter().map(|pair| unit(*pair)).chain(half)) {
-        match c {
-            Ok(c) => text.push(c),
-            Err(_unpaired) => return Err(EncodingError { line: text.matches('\n').count() + 1 }),
-        }
-    }
-    Ok(text)
 }
 
 #[cfg(test)]
@@ -93,8 +67,6 @@ mod tests {
             (b"\xef\xbb\xbf", text.as_bytes()),
             (b"\xff\xfe", &little),
             (b"\xfe\xff", &big),
-            (b"", &little),
-            (b"", &big),
         ] {
             assert_eq!(decode(&[mark, bytes].concat()).as_deref(), Ok(text), "{mark:?}");
         }
