@@ -1,7 +1,6 @@
 //! Certificates and keys as text (RFC 7468).
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use pem_rfc7468::LineEnding;
 
 /// A certificate in DER as text.
 pub fn certificate(der: &[u8]) -> String {
@@ -20,11 +19,6 @@ pub fn key(sec1: &[u8]) -> String {
 
 /// Base64 in lines of 64.
 pub(crate) fn wrapped(label: &str, der: &[u8]) -> String {
-    let mut text = format!("-----BEGIN {label}-----\n");
-    // 48 bytes are 64 characters.
-    for line in der.chunks(48) {
-        STANDARD.encode_string(line, &mut text);
-        text.push('\n');
-    }
-    text + &format!("-----END {label}-----\n")
+    pem_rfc7468::encode_string(label, LineEnding::LF, der)
+        .expect("the label is a constant, and the bytes fit in memory")
 }
