@@ -4,6 +4,7 @@
 //! undamaged is refused with the reason. This module works on readers and writers, and opens no files.
 
 use crate::view::View;
+use data_encoding::HEXLOWER;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
@@ -131,7 +132,8 @@ pub fn write(view: &View, source: Source, out: impl Write) -> io::Result<()> {
     let mut tar = tar::Builder::new(GzEncoder::new(out, Compression::fast()));
     let meta_sum = append(&mut tar, META, meta.len() as u64, meta.as_slice())?;
     let state_sum = append(&mut tar, STATE, size, ChunkReader { chunks: store.chunks(), chunk: Vec::new(), read: 0 })?;
-    let sums = format!("{}  {META}\n{}  {STATE}\n", hex(&meta_sum), hex(&state_sum));
+    let sums =
+        format!("{}  {META}\n{}  {STATE}\n", HEXLOWER.encode(meta_sum.as_ref()), HEXLOWER.encode(state_sum.as_ref()));
     append(&mut tar, SUMS, sums.len() as u64, sums.as_bytes())?;
     tar.into_inner()?.finish()?.flush()
 }
@@ -201,7 +203,7 @@ pub fn read<T>(
     let sums: BTreeMap<&str, &str> =
         sums.lines().filter_map(|line| line.split_once("  ")).map(|(sum, name)| (name, sum)).collect();
     for (name, sum) in [(META, meta_sum), (STATE, state_sum)] {
-        if sums.get(name).copied() != Some(hex(&sum).as_str()) {
+        if sums.get(name).copied() != Some(HEXLOWER.encode(sum.as_ref()).as_str()) {
             return Err(ArchiveError::Checksum(name));
         }
     }
@@ -279,10 +281,6 @@ impl<I: Iterator<Item = Vec<u8>>> Read for ChunkReader<I> {
         self.read += len;
         Ok(len)
     }
-}
-
-fn hex(digest: &Digest) -> String {
-    digest.as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 #[cfg(test)]

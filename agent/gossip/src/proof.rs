@@ -40,7 +40,7 @@ impl Key {
 
     /// A short public name.
     pub fn fingerprint(&self) -> String {
-        self.derive(&[FINGERPRINT]).iter().take(6).map(|byte| format!("{byte:02x}")).collect()
+        data_encoding::HEXLOWER.encode(&self.derive(&[FINGERPRINT])[..6])
     }
 
     /// Each pair of random IDs has a cipher of its own, so the nonce can be constant.
