@@ -7,7 +7,7 @@
 use super::backups::{BackupFile, Directory, DirectoryError, unverified_path};
 use crate::os::fs::DiskSpace;
 use lictor_base::cause::cause;
-use lictor_base::os::{self, TemporaryFile};
+use lictor_base::os;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -109,11 +109,11 @@ impl ServerBackups {
         let path = directory.next_path(now_ms)?;
         let write_file = || {
             reserve.check(dir, 0)?;
-            let (partial, file) = TemporaryFile::create(unverified_path(&path))?;
+            let (partial, file) = os::create_temporary(&unverified_path(&path))?;
             let mut writer = BufWriter::with_capacity(PIECE_BYTES, BackupWriter { file, dir, reserve });
             write(&mut writer)?;
             drop(writer.into_inner()?);
-            partial.rename(&path)?;
+            partial.persist(&path)?;
             os::sync_directory_if_readable(dir)
         };
         let result = write_file().or_else(|error| {
