@@ -1,10 +1,8 @@
 //! The resolved configuration as JSON, under the names of Consul's `DebugConfig`. Secrets are never included.
 
-use super::grpc::GrpcConfig;
 use super::raw::{Raw, parse_definition};
 use super::resolved::Resolved;
 use super::tls::ListenerTls;
-use super::wan::WanConfig;
 use lictor_base::redact;
 use lictor_base::time::{format_duration, parse_duration};
 use serde::Serialize;
@@ -39,19 +37,16 @@ pub(crate) fn definitions<'a>(texts: impl Iterator<Item = &'a str>) -> Definitio
     texts.map(shown).collect()
 }
 
-pub(crate) fn render(
-    resolved: &Resolved,
-    raw: &Raw,
-    services: Definitions,
-    checks: Definitions,
-    recursors: Vec<String>,
-    grpc: &GrpcConfig,
-    wan: &WanConfig,
-) -> String {
-    let mut all = Map::from_iter([("DNSRecursors".to_owned(), recursors.into())]);
-    for part in
-        [identity(resolved), addresses(resolved, wan), behaviour(resolved), dns(resolved), tls(resolved), json!(grpc)]
-    {
+pub(crate) fn render(resolved: &Resolved, raw: &Raw, services: Definitions, checks: Definitions) -> String {
+    let mut all = Map::from_iter([("DNSRecursors".to_owned(), json!(resolved.dns_config.recursor_entries))]);
+    for part in [
+        identity(resolved),
+        addresses(resolved),
+        behaviour(resolved),
+        dns(resolved),
+        tls(resolved),
+        json!(resolved.grpc),
+    ] {
         if let Value::Object(part) = part {
             all.extend(part);
         }
@@ -72,8 +67,7 @@ pub(crate) fn render(
         _ => 0,
     };
     insert(&mut all, "RequestLimitsMode", limits_mode.into());
-    let verify = raw.get("http_config.verify_browser_host").and_then(|leaf| leaf.value.as_bool());
-    insert(&mut all, "HTTPVerifyBrowserHost", verify.unwrap_or(true).into());
+    insert(&mut all, "HTTPVerifyBrowserHost", resolved.http_config.verify_browser_host.unwrap_or(true).into());
     let segment = raw.value("raft_logstore.wal.segment_size_mb").as_u64().unwrap_or_default();
     insert(&mut all, "RaftLogStoreConfig.WAL.SegmentSize", segment.saturating_mul(1 << 20).into());
     let retention =
@@ -193,7 +187,7 @@ fn identity(r: &Resolved) -> Value {
         "DataDir": r.data_dir.as_ref().map(|path| path.display().to_string()).unwrap_or_default(),
         "DevMode": r.dev, "ServerMode": r.server, "Bootstrap": r.bootstraps(),
         "BootstrapExpect": if r.bootstrap { 0 } else { r.bootstrap_expect },
-        "NodeMeta": r.node_meta, "EncryptKey": if r.encrypt.is_some() { HIDDEN } else { "" },
+        "NodeMeta": r.marked_node_meta(), "EncryptKey": if r.encrypt.is_some() { HIDDEN } else { "" },
         "DisableKeyringFile": r.disable_keyring_file, "EnableDebug": r.enable_debug, "EnableUI": r.ui.enabled,
         // The node id is always random.
         "DisableHostNodeID": true,
@@ -215,7 +209,7 @@ fn identity(r: &Resolved) -> Value {
     })
 }
 
-fn addresses(r: &Resolved, wan: &WanConfig) -> Value {
+fn addresses(r: &Resolved) -> Value {
     let tcp = |address: SocketAddr| format!("tcp://{address}");
     let port = |port: Option<u16>| port.map_or(-1, i32::from);
     let advertised = |port: u16| SocketAddr::new(r.addresses.advertise, port);
@@ -231,10 +225,10 @@ fn addresses(r: &Resolved, wan: &WanConfig) -> Value {
         "ClientAddrs": r.addresses.client.iter().map(ToString::to_string).collect::<Vec<_>>(),
         "TaggedAddresses": tagged,
         "BindAddr": r.addresses.bind.to_string(), "AdvertiseAddrLAN": r.addresses.advertise.to_string(),
-        "AdvertiseAddrWAN": wan.advertise.to_string(),
+        "AdvertiseAddrWAN": r.wan.advertise.to_string(),
         "SerfAdvertiseAddrLAN": tcp(advertised(r.addresses.serf_lan.port())),
         "SerfBindAddrLAN": tcp(r.addresses.serf_lan),
-        "SerfAdvertiseAddrWAN": r.addresses.serf_wan.map(|address| tcp(SocketAddr::new(wan.advertise, address.port()))),
+        "SerfAdvertiseAddrWAN": r.addresses.serf_wan.map(|address| tcp(SocketAddr::new(r.wan.advertise, address.port()))),
         "SerfBindAddrWAN": r.addresses.serf_wan.map(tcp),
         "RPCBindAddr": tcp(r.addresses.server_rpc), "RPCAdvertiseAddr": tcp(advertised(r.addresses.server_rpc.port())),
         "HTTPAddrs": http.collect::<Vec<_>>(),
@@ -274,7 +268,7 @@ fn behaviour(r: &Resolved) -> Value {
         "TxnMaxReqLen": r.limits.txn_max_req_len, "HTTPMaxConnsPerClient": r.limits.http_max_conns_per_client,
         "HTTPResponseHeaders": r.http_config.response_headers.iter().cloned().collect::<std::collections::BTreeMap<_, _>>(),
         "HTTPBlockEndpoints": r.http_config.block_endpoints, "DisableCoordinates": r.disable_coordinates,
-        "DisableGossip": !r.gossips(),
+        "DisableGossip": r.disable_gossip,
         "AllowWriteHTTPFrom": r.http_config.write_from.iter().map(ToString::to_string).collect::<Vec<_>>(),
         "Telemetry": {"MetricsPrefix": r.telemetry.prefix, "DisableHostname": r.telemetry.hostname.is_empty(),
                       "AllowedPrefixes": prefixes(true), "BlockedPrefixes": blocked,

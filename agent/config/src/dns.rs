@@ -36,6 +36,8 @@ pub struct DnsConfig {
     pub soa: Soa,
     /// Name servers for names outside the domain.
     pub recursors: Vec<SocketAddr>,
+    /// All entries of `recursors` with their templates expanded. Host names among them are resolved later.
+    pub(crate) recursor_entries: Vec<String>,
     pub recursor_timeout: Duration,
     pub recursors_shuffled: bool,
     /// Which instances of a service come first.
@@ -46,6 +48,8 @@ pub struct DnsConfig {
     pub unhealthy: BTreeMap<String, Unhealthy>,
     /// Maximum UDP responses per second for each client network; 0 for no limit.
     pub client_rate: u32,
+    /// Whether `_PORT._tcp` names are answered with the default port.
+    pub srv_default_port: bool,
 }
 
 /// The fields of the SOA record, in seconds.
@@ -94,12 +98,14 @@ pub(super) fn read(settings: &Settings<'_>) -> Result<DnsConfig, ConfigError> {
             min_ttl: settings.number32("dns_config.soa.min_ttl", 0, 0)?,
         },
         recursors: Vec::new(),
+        recursor_entries: Vec::new(),
         recursor_timeout: settings.duration("dns_config.recursor_timeout", Duration::from_secs(2)),
         recursors_shuffled: settings.text("dns_config.recursor_strategy") == Some("random"),
         near,
         adaptive_ttl: settings.on("dns_config.adaptive_ttl"),
         unhealthy,
         client_rate: settings.number32("dns_config.client_rate", 0, 0)?,
+        srv_default_port: settings.flag("dns_config.srv_default_port").unwrap_or(true),
     })
 }
 
@@ -151,7 +157,7 @@ impl Recursor {
 }
 
 /// `recursors` with their templates expanded, each once.
-pub(crate) fn recursor_entries(settings: &Settings<'_>, host: &Host, warnings: &mut Vec<String>) -> Vec<String> {
+fn recursor_entries(settings: &Settings<'_>, host: &Host, warnings: &mut Vec<String>) -> Vec<String> {
     let mut entries: Vec<String> = Vec::new();
     for text in settings.texts("recursors") {
         let expanded = match host.expand_templates(&text) {
@@ -179,18 +185,19 @@ fn is_own(address: SocketAddr, own: &[SocketAddr]) -> bool {
     own.iter().any(|own| own.port() == address.port() && (own.ip() == address.ip() || everywhere(own)))
 }
 
-/// The settings, with the recursors that are given as addresses, and all entries of `recursors`, whose host names are
-/// resolved later. `own` are this agent's DNS addresses.
+/// The settings, with the recursors. `own` are this agent's DNS addresses.
 pub(super) fn resolve(
     settings: &Settings<'_>,
     host: &Host,
     own: &[SocketAddr],
     warnings: &mut Vec<String>,
-) -> Result<(DnsConfig, Vec<String>), ConfigError> {
+) -> Result<DnsConfig, ConfigError> {
     let mut config = read(settings)?;
-    let entries = recursor_entries(settings, host, warnings);
-    for text in &entries {
-        match Recursor::parse(text).filter(|_| unix_path(text).is_none()) {
+    config.recursor_entries = recursor_entries(settings, host, warnings);
+
+    for text in &config.recursor_entries {
+        let recursor = if unix_path(text).is_some() { None } else { Recursor::parse(text) };
+        match recursor {
             Some(Recursor::Address(address)) if address.ip().is_unspecified() => {
                 return settings.refuse("recursors", format!("{text} is no address that can be asked"));
             }
@@ -202,7 +209,7 @@ pub(super) fn resolve(
             None => warnings.push(format!("recursors: {text:?} is ignored; write host or host:port")),
         }
     }
-    Ok((config, entries))
+    Ok(config)
 }
 
 impl Resolved {
@@ -210,13 +217,12 @@ impl Resolved {
     /// resolves.
     pub fn recursors(
         &self,
-        options: &crate::Options,
         look_up: impl Fn(&str, u16) -> io::Result<Vec<SocketAddr>>,
         mut warn: impl FnMut(String),
     ) -> Vec<SocketAddr> {
         let mut servers = self.dns_config.recursors.clone();
         let mut position = 0;
-        for recursor in options.recursors.iter().filter_map(|entry| Recursor::parse(entry)) {
+        for recursor in self.dns_config.recursor_entries.iter().filter_map(|entry| Recursor::parse(entry)) {
             let (host, port) = match recursor {
                 Recursor::Name(host, port) => (host, port),
                 Recursor::Address(address) => {

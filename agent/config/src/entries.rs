@@ -16,8 +16,7 @@ pub enum EntryError {
     Decode(#[from] DecodeError),
 }
 
-/// What the first leader of a cluster writes. It may hold private keys, and is therefore not part of
-/// [`Resolved`](super::Resolved), which is shown.
+/// What the first leader of a cluster writes. It may hold private keys, so `DebugConfig` omits it.
 #[derive(Clone, Debug, Default)]
 pub struct MeshBootstrap {
     /// The valid entries of `config_entries.bootstrap`.

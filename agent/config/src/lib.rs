@@ -26,7 +26,6 @@ mod hcl;
 pub mod malformed;
 mod monitor;
 mod no_gossip;
-mod options;
 mod os;
 mod position;
 mod raw;
@@ -60,10 +59,10 @@ pub use file::{BOOTSTRAP_ONCE, Format};
 pub use flags::AgentArgs;
 pub use grpc::GrpcConfig;
 pub use monitor::MonitorConfig;
-pub use options::Options;
 pub use resolved::{
-    AclConfig, Addresses, AgentToken, AgentTokens, CheckConfig, DownPolicy, Enforcement, HttpConfig, JoinConfig,
-    LeaveConfig, Limits, LogConfig, LogLevel, Ports, RaftConfig, Rate, RateLimits, Resolved, Rotation, Syslog,
+    AclConfig, Addresses, AgentToken, AgentTokens, BackupConfig, CheckConfig, DownPolicy, Enforcement, HttpConfig,
+    JoinConfig, LeaveConfig, Limits, LogConfig, LogLevel, Ports, RaftConfig, Rate, RateLimits, Resolved, Rotation,
+    Syslog,
 };
 #[doc(hidden)]
 pub use shared::SharedListener;

@@ -1,24 +1,23 @@
-//! `disable_gossip`. The setting is the metadata that marks the agent's node.
+//! `disable_gossip`, and the metadata that marks the node of such an agent.
 
 use super::Resolved;
 use super::dial::split;
 use super::settings::Settings;
 use lictor_catalog::model::NO_GOSSIP_META;
+use std::collections::BTreeMap;
 
 /// Returns a warning if the setting cannot work as it is given.
 pub(crate) fn apply(settings: &Settings<'_>, resolved: &mut Resolved) -> Option<String> {
-    let (key, _) = NO_GOSSIP_META;
-    let is_marked = !resolved.gossips();
-    let is_set = settings.on("disable_gossip");
-    if is_set && !resolved.server {
-        resolved.disable_gossip();
+    if resolved.disable_gossip {
         return address_warning(resolved);
     }
-    if is_marked {
+
+    let (key, value) = NO_GOSSIP_META;
+    if resolved.node_meta.get(key).is_some_and(|own| own == value) {
         resolved.node_meta.remove(key);
         return Some(format!("node_meta.{key} is ignored: only disable_gossip on a client agent sets it"));
     }
-    is_set.then(|| "disable_gossip is ignored: servers always gossip".to_owned())
+    settings.on("disable_gossip").then(|| "disable_gossip is ignored: servers always gossip".to_owned())
 }
 
 fn address_warning(resolved: &Resolved) -> Option<String> {
@@ -33,9 +32,8 @@ fn address_warning(resolved: &Resolved) -> Option<String> {
 
 impl Resolved {
     /// Whether the agent is a member of gossip.
-    pub fn gossips(&self) -> bool {
-        let (key, value) = NO_GOSSIP_META;
-        self.node_meta.get(key).is_none_or(|own| own != value)
+    pub const fn gossips(&self) -> bool {
+        !self.disable_gossip
     }
 
     /// Whether gossip refuses those who lack its key.
@@ -49,9 +47,14 @@ impl Resolved {
         self.acl.enabled && !self.acl.open && !self.requires_gossip_key()
     }
 
-    pub fn disable_gossip(&mut self) {
-        let (key, value) = NO_GOSSIP_META;
-        self.node_meta.insert(key.to_owned(), value.to_owned());
+    /// `node_meta`, with the mark by which servers recognize an agent without gossip.
+    pub fn marked_node_meta(&self) -> BTreeMap<String, String> {
+        let mut meta = self.node_meta.clone();
+        if self.disable_gossip {
+            let (key, value) = NO_GOSSIP_META;
+            meta.insert(key.to_owned(), value.to_owned());
+        }
+        meta
     }
 
     /// Where an agent without gossip finds the server port.

@@ -5,12 +5,14 @@ use super::definition::{self, DefinitionKind, Spec};
 use super::entries::MeshBootstrap;
 use super::error::{ConfigError, Errors};
 use super::grpc::GrpcConfig;
+use super::monitor::MonitorConfig;
 use super::raw::{Raw, parse_definition};
 use super::resolved::{
-    AclConfig, Addresses, AgentTokens, CheckConfig, DownPolicy, Enforcement, HttpConfig, JoinConfig, LeaveConfig,
-    Limits, LogConfig, LogLevel, Ports, RaftConfig, Rate, RateLimits, Resolved, Rotation, Syslog,
+    AclConfig, Addresses, AgentTokens, BackupConfig, CheckConfig, DownPolicy, Enforcement, HttpConfig, JoinConfig,
+    LeaveConfig, Limits, LogConfig, LogLevel, Ports, RaftConfig, Rate, RateLimits, Resolved, Rotation, Syslog,
 };
 use super::settings::Settings;
+use super::shared::SharedListener;
 use super::tls::{self, TlsConfig};
 use super::unix_sockets::UnixSockets;
 use super::wan::WanConfig;
@@ -23,6 +25,7 @@ use lictor_base::origin::Origins;
 use lictor_catalog::Autopilot;
 use lictor_catalog::model::{Locality, Secret, Signing, folded};
 use lictor_consensus::{Algorithm, COMMAND_BYTES_MAX};
+use lictor_local::PortRanges;
 use serde_json::Value;
 use std::collections::{BTreeMap, HashMap};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -32,6 +35,9 @@ use uuid::Uuid;
 
 /// Maximum size of a value or a transaction in bytes. With its metadata it must fit into one command.
 const REPLICATED_MAX: usize = COMMAND_BYTES_MAX - (1 << 20);
+
+/// The number of scheduled backups that are kept, and of daily ones, unless another is set.
+const BACKUPS_RETAINED: usize = 30;
 
 /// The datacenter, unless another is set.
 const DATACENTER: &str = "dc1";
@@ -106,6 +112,30 @@ impl Settings<'_> {
         })
     }
 
+    fn proxy_ports(&self) -> PortRanges {
+        let PortRanges { sidecars, checks } = PortRanges::default();
+        let port = |path, default: &u16| self.integer(path).map_or(*default, |port| port.try_into().unwrap_or(0));
+        PortRanges {
+            sidecars: port("ports.sidecar_min_port", sidecars.start())..=port("ports.sidecar_max_port", sidecars.end()),
+            checks: port("ports.expose_min_port", checks.start())..=port("ports.expose_max_port", checks.end()),
+        }
+    }
+
+    fn backups(&self) -> BackupConfig {
+        let default_interval = if self.0.get("backups.retain").is_some() { HOUR } else { Duration::ZERO };
+        BackupConfig {
+            interval: Some(self.duration("backups.interval", default_interval)).filter(|span| !span.is_zero()),
+            retain: match self.integer("backups.retain").map(usize::try_from) {
+                None => BACKUPS_RETAINED,
+                Some(Ok(count @ 1..)) => count,
+                Some(_) => usize::MAX,
+            },
+            retain_daily: self
+                .integer("backups.retain_daily")
+                .map_or(BACKUPS_RETAINED, |count| usize::try_from(count).unwrap_or_default()),
+        }
+    }
+
     fn log(&self) -> Result<LogConfig, ConfigError> {
         let name = self.text("log_level").unwrap_or("INFO");
         let Some(level) = LogLevel::named(name) else {
@@ -118,7 +148,7 @@ impl Settings<'_> {
             rotation: Rotation {
                 bytes: self.number("log_rotate_bytes", 0, 0, 1 << 50)?,
                 span: self.duration("log_rotate_duration", HOUR * 24),
-                old_files: match self.0.get("log_rotate_max_files").and_then(|leaf| leaf.value.as_i64()) {
+                old_files: match self.integer("log_rotate_max_files") {
                     Some(-1) => Some(0),
                     _ => Some(self.size("log_rotate_max_files", 0, 0)?).filter(|files| *files > 0),
                 },
@@ -166,6 +196,7 @@ impl Settings<'_> {
             kv_max_value_size,
             txn_max_req_len: replicated("limits.txn_max_req_len")?.max(kv_max_value_size),
             http_max_conns_per_client: self.limit("limits.http_max_conns_per_client", 200)? as usize,
+            has_connection_limit: self.0.get("limits.http_max_conns_per_client").is_some(),
             https_handshake: self.duration("limits.https_handshake_timeout", SECOND * 5),
             rates: self.rate_limits()?,
         })
@@ -238,6 +269,7 @@ impl Settings<'_> {
     }
 
     fn check_config(&self) -> Result<CheckConfig, ConfigError> {
+        let deregister_after = self.duration("default_deregister_critical_service_after", Duration::ZERO);
         Ok(CheckConfig {
             enable_script_checks: self.on("enable_script_checks"),
             enable_local_script_checks: self.on("enable_local_script_checks"),
@@ -246,6 +278,7 @@ impl Settings<'_> {
             check_output_max_size: self.size("check_output_max_size", 4096, 1)?,
             check_flap_half_life: self.duration("check_flap_half_life", Duration::ZERO),
             discard_check_output: self.on("discard_check_output"),
+            default_deregister_after: Some(deregister_after).filter(|span| !span.is_zero()),
         })
     }
 
@@ -327,6 +360,9 @@ impl Settings<'_> {
             write_from: rules::write_from(self)?,
             origins,
             unprintable_paths: self.on("disable_http_unprintable_char_filter"),
+            verify_browser_host: self.flag("http_config.verify_browser_host"),
+            use_cache: self.flag("http_config.use_cache").unwrap_or(true),
+            discovery_max_stale: self.duration("discovery_max_stale", Duration::ZERO),
         })
     }
 
@@ -432,6 +468,7 @@ const HOUR: Duration = Duration::from_secs(3600);
 pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<String>) -> Result<Resolved, ConfigError> {
     let settings = Settings(raw);
     let server = settings.on("server");
+
     let mut errors = Errors::default();
     let services = settings.runnable(DefinitionKind::Service, &mut errors, &mut warnings);
     let checks = settings.runnable(DefinitionKind::Check, &mut errors, &mut warnings);
@@ -439,14 +476,18 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
     let debug_checks = debug::definitions(checks.iter().map(|check| check.text));
     settings.check_all(server, dev, &mut errors);
     errors.into_result(())?;
+
     let (datacenter, primary_datacenter) = settings.datacenters()?;
     let (bootstrap, bootstrap_expect) = rules::bootstrap(&settings, server, dev, &mut warnings)?;
     let (trust_domain, signing) = settings.authority()?;
     let ports = settings.ports(server)?;
     let addresses = addresses(&settings, host, &ports, server, &mut warnings)?;
-    let (dns_config, recursors) = dns::resolve(&settings, host, &addresses.dns, &mut warnings)?;
+    let dns_config = dns::resolve(&settings, host, &addresses.dns, &mut warnings)?;
     let locality = settings.locality();
     let node_name = rules::node_name(&settings, host, &mut warnings)?;
+
+    // The warnings about gRPC and other datacenters are logged last.
+    let mut port_warnings = Vec::new();
     let resolved = Resolved {
         primary_datacenter,
         datacenter,
@@ -463,6 +504,10 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
         http_config: settings.http_config(rules::origins(&settings, &node_name, &dns_config))?,
         node_name,
         ports,
+        proxy_ports: settings.proxy_ports(),
+        grpc: GrpcConfig::read(&settings, host, &ports, &mut port_warnings),
+        wan: WanConfig::read(&settings, host, &addresses, dev, &mut port_warnings),
+        backups: settings.backups(),
         join: settings.join(host, &mut warnings)?,
         leave: settings.leave(server),
         reconnect_timeout: settings.reconnect_timeout(),
@@ -476,6 +521,8 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
         },
         disable_keyring_file: settings.on("disable_keyring_file"),
         disable_coordinates: settings.on("disable_coordinates"),
+        disable_gossip: settings.on("disable_gossip") && !server,
+        mass_failure_brake: settings.on("mass_failure_brake"),
         acl: settings.acl(),
         tls: settings.tls(server, &mut warnings)?,
         audit: audit::read(&settings)?,
@@ -493,7 +540,12 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
         connect: settings.flag("connect.enabled").unwrap_or(true),
         trust_domain,
         signing,
+        mesh_bootstrap: MeshBootstrap::read(raw),
+        central_defaults: settings.flag("enable_central_service_config").unwrap_or(true),
+        intentions_allow: settings.text("default_intention_policy").map(|word| word == "allow"),
         autopilot: settings.autopilot()?,
+        monitor: MonitorConfig::read(&settings)?,
+        shared_listeners: SharedListener::read(&settings, host)?,
         services: services
             .into_iter()
             .flat_map(|definition| definition.spec.services())
@@ -504,33 +556,37 @@ pub(crate) fn resolve(raw: &Raw, dev: bool, host: &Host, mut warnings: Vec<Strin
         debug: Arc::from(""),
         warnings: Vec::new(),
     };
-    finish(resolved, &settings, host, debug_services, debug_checks, recursors, warnings)
+    finish(resolved, &settings, debug_services, debug_checks, warnings, port_warnings)
 }
 
 /// Checks the settings together, and adds the warnings and the rendering.
 fn finish(
     mut resolved: Resolved,
     settings: &Settings<'_>,
-    host: &Host,
     debug_services: debug::Definitions,
     debug_checks: debug::Definitions,
-    recursors: Vec<String>,
     mut warnings: Vec<String>,
+    port_warnings: Vec<String>,
 ) -> Result<Resolved, ConfigError> {
     let raw = settings.0;
-    rules::check(settings, host, &resolved)?;
-    warnings.extend(crate::no_gossip::apply(settings, &mut resolved));
-    let problems = MeshBootstrap::read(raw).problems;
-    warnings.extend(problems.iter().map(|problem| format!("{}; the entry is ignored", problem.trim_end())));
+    rules::check(settings, &resolved)?;
     unsupported::check(settings)?;
+
+    warnings.extend(crate::no_gossip::apply(settings, &mut resolved));
+    let problems = &resolved.mesh_bootstrap.problems;
+    warnings.extend(problems.iter().map(|problem| format!("{}; the entry is ignored", problem.trim_end())));
     warnings.extend(unsupported::warnings(raw));
     warnings.extend(rules::ineffective(settings, &resolved));
-    let grpc = GrpcConfig::read(settings, host, &resolved.ports, &mut warnings);
-    let wan = WanConfig::read(settings, host, &resolved, &mut warnings);
-    for (tag, address) in &wan.tagged_addresses {
+    warnings.extend(port_warnings);
+
+    if resolved.dev && !resolved.shared_listeners.is_empty() {
+        resolved.monitor.allow_all_by_default();
+    }
+    for (tag, address) in &resolved.wan.tagged_addresses {
         resolved.tagged_addresses.entry((*tag).to_owned()).or_insert_with(|| address.to_string());
     }
-    let debug = debug::render(&resolved, raw, debug_services, debug_checks, recursors, &grpc, &wan);
+
+    let debug = debug::render(&resolved, raw, debug_services, debug_checks);
     Ok(Resolved { debug: debug.into(), warnings, ..resolved })
 }
 

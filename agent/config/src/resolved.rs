@@ -4,9 +4,14 @@ use super::address::HttpAddr;
 use super::audit::AuditFile;
 use super::auto_config::AutoConfig;
 use super::dns::DnsConfig;
+use super::entries::MeshBootstrap;
+use super::grpc::GrpcConfig;
+use super::monitor::MonitorConfig;
+use super::shared::SharedListener;
 use super::tls::TlsConfig;
 use super::ui::UiConfig;
 use super::unix_sockets::UnixSockets;
+use super::wan::WanConfig;
 use crate::cluster_listeners::ClusterListeners;
 use ipnet::IpNet;
 use lictor_base::metrics::Telemetry;
@@ -15,8 +20,8 @@ use lictor_catalog::Autopilot;
 use lictor_catalog::model::{Locality, Secret, Signing};
 use lictor_consensus::Algorithm;
 use lictor_gossip::{Key, Plaintext};
-use lictor_local::ServiceSpec;
 use lictor_local::checks::CheckSpec;
+use lictor_local::{PortRanges, ServiceSpec};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -54,6 +59,13 @@ pub struct Resolved {
     pub http_config: HttpConfig,
     pub raft: RaftConfig,
     pub ports: Ports,
+    /// `ports.sidecar_min_port`, `ports.expose_min_port`, and their maximums.
+    pub proxy_ports: PortRanges,
+    pub grpc: GrpcConfig,
+    pub shared_listeners: Vec<SharedListener>,
+    pub wan: WanConfig,
+    pub monitor: MonitorConfig,
+    pub backups: BackupConfig,
 
     pub reconnect_timeout: Duration,
     pub rpc_hold_timeout: Duration,
@@ -67,6 +79,10 @@ pub struct Resolved {
     pub gossip_plaintext: Plaintext,
     pub disable_keyring_file: bool,
     pub disable_coordinates: bool,
+    /// Never set on a server.
+    pub disable_gossip: bool,
+    /// Whether a leader looks for other evidence when many agents fail in gossip at once.
+    pub mass_failure_brake: bool,
 
     pub acl: AclConfig,
     pub tls: TlsConfig,
@@ -87,6 +103,11 @@ pub struct Resolved {
     /// the parameters of signing until they are changed for all servers through the API.
     pub trust_domain: Option<Uuid>,
     pub signing: Signing,
+    pub mesh_bootstrap: MeshBootstrap,
+    /// `enable_central_service_config`
+    pub central_defaults: bool,
+    /// `default_intention_policy`, if it is set. Any word but `allow` denies.
+    pub intentions_allow: Option<bool>,
     /// The settings of Autopilot until they are changed for all servers through the API.
     pub autopilot: Autopilot,
 
@@ -276,6 +297,8 @@ pub struct CheckConfig {
     pub check_output_max_size: usize,
     pub check_flap_half_life: Duration,
     pub discard_check_output: bool,
+    /// `default_deregister_critical_service_after`
+    pub default_deregister_after: Option<Duration>,
 }
 
 /// What the HTTP API allows.
@@ -295,6 +318,21 @@ pub struct HttpConfig {
     pub origins: Origins,
     /// Whether paths of HTTP requests may contain unprintable characters.
     pub unprintable_paths: bool,
+    /// If it is not set, only requests without TLS are verified. Over HTTPS, the browser itself verifies the host.
+    pub verify_browser_host: Option<bool>,
+    /// Whether `?cached` has an effect.
+    pub use_cache: bool,
+    /// Zero if default reads go to the leader.
+    pub discovery_max_stale: Duration,
+}
+
+/// The `backups` block: the backups that a server writes by itself.
+#[derive(Clone, Copy, Debug)]
+pub struct BackupConfig {
+    /// `None` if there is no schedule.
+    pub interval: Option<Duration>,
+    pub retain: usize,
+    pub retain_daily: usize,
 }
 
 /// Timing and log of consensus.
@@ -408,6 +446,8 @@ pub struct Limits {
     pub txn_max_req_len: usize,
     /// 0 for no limit.
     pub http_max_conns_per_client: usize,
+    /// Whether `http_max_conns_per_client` is set.
+    pub has_connection_limit: bool,
     /// Maximum time for a TLS handshake.
     pub https_handshake: Duration,
     pub rates: RateLimits,

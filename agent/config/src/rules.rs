@@ -220,8 +220,7 @@ pub(crate) fn ineffective(settings: &Settings<'_>, resolved: &Resolved) -> Vec<S
 }
 
 /// Rules that need the resolved configuration.
-pub(crate) fn check(settings: &Settings<'_>, host: &Host, resolved: &Resolved) -> Result<(), ConfigError> {
-    crate::MonitorConfig::read(settings)?;
+pub(crate) fn check(settings: &Settings<'_>, resolved: &Resolved) -> Result<(), ConfigError> {
     node_meta(settings, resolved)?;
     if resolved.auto_config.introduction.is_some() && !resolved.tls.verify_outgoing {
         let problem = "needs tls.internal_rpc.verify_outgoing: what the servers give is secret, and counts";
@@ -242,7 +241,7 @@ pub(crate) fn check(settings: &Settings<'_>, host: &Host, resolved: &Resolved) -
             return settings.refuse("http_config.block_endpoints", format!("{endpoint:?} must begin with /"));
         }
     }
-    ports(resolved, &SharedListener::read(settings, host)?)
+    ports(resolved, &resolved.shared_listeners)
 }
 
 fn node_meta(settings: &Settings<'_>, resolved: &Resolved) -> Result<(), ConfigError> {

@@ -635,9 +635,13 @@ mod tests {
             format!("{:?}", config::load(&AgentArgs { fragments, ..AgentArgs::default() }, &host).expect("valid"))
         };
         let bare = loaded(String::new());
+        // The reference says what it means to set these two at all.
+        let exceptions = ["backups.retain", "limits.http_max_conns_per_client"];
+
         for &(path, kind, effect, _) in TABLE {
             if let Works(default) = effect
                 && !default.is_empty()
+                && !exceptions.contains(&path)
             {
                 assert_eq!(loaded(written(path, kind, default)), bare, "{path} = {default}");
             }

@@ -39,6 +39,10 @@ impl Settings<'_> {
         self.flag(path).unwrap_or_default()
     }
 
+    pub(super) fn integer(&self, path: &str) -> Option<i64> {
+        self.0.get(path).and_then(|leaf| leaf.value.as_i64())
+    }
+
     pub(super) fn number(&self, path: &str, default: u64, min: u64, max: u64) -> Result<u64, ConfigError> {
         match self.0.get(path) {
             None => Ok(default),
@@ -61,7 +65,7 @@ impl Settings<'_> {
 
     /// A limit for which 0 means none. So does a negative number.
     pub(super) fn limit(&self, path: &str, default: u32) -> Result<u32, ConfigError> {
-        match self.0.get(path).and_then(|leaf| leaf.value.as_i64()) {
+        match self.integer(path) {
             Some(number) => Ok(u32::try_from(number.max(0)).unwrap_or(u32::MAX)),
             None => self.number32(path, default, 0),
         }

@@ -6,7 +6,7 @@ use super::flags::AgentArgs;
 use super::raw::{Fingerprints, Packed, Raw};
 use super::resolved::Resolved;
 use super::settings::Settings;
-use super::{Options, file, merge, resolved, schema};
+use super::{file, merge, resolved, schema};
 use std::collections::BTreeMap;
 
 /// The sources of a configuration, with the last good content of each file.
@@ -17,7 +17,6 @@ pub struct Sources {
     /// The settings as they were at the start.
     started: Fingerprints,
     detects_address: bool,
-    options: Options,
 }
 
 /// The result of reading the configuration again.
@@ -31,7 +30,6 @@ pub struct Reread {
     pub restart: Vec<String>,
     files: BTreeMap<String, Packed>,
     merged: Fingerprints,
-    options: Options,
 }
 
 fn packed(files: impl IntoIterator<Item = (String, Raw)>) -> BTreeMap<String, Packed> {
@@ -45,7 +43,6 @@ impl Sources {
     /// As [`super::load`].
     pub fn load(args: AgentArgs, host: &Host) -> Result<(Self, Resolved), ConfigError> {
         let (files, merged, config) = super::read(&args, host).map_err(ConfigError::with_position)?;
-        let options = Options::read(&Settings(&merged), host, &config);
         let is_given =
             |path| Settings(&merged).address(host, path).is_ok_and(|ip| ip == Some(config.addresses.advertise));
         let detects_address =
@@ -53,7 +50,7 @@ impl Sources {
         let merged = merged.fingerprints();
         // A reload must not fail because the machine has gained an address, such as that of Docker's bridge.
         let args = args.prefer_address(config.addresses.advertise);
-        Ok((Self { args, files: packed(files), started: merged.clone(), merged, options, detects_address }, config))
+        Ok((Self { args, files: packed(files), started: merged.clone(), merged, detects_address }, config))
     }
 
     /// Whether the advertised address is the machine's only one, rather than a setting.
@@ -64,11 +61,6 @@ impl Sources {
     /// The arguments with which [`Self::load`] can be repeated.
     pub const fn args(&self) -> &AgentArgs {
         &self.args
-    }
-
-    /// The settings that [`Resolved`] has no field for, as they were last accepted.
-    pub const fn options(&self) -> &Options {
-        &self.options
     }
 
     /// Adds the settings that servers have sent, in JSON. Files take precedence.
@@ -107,12 +99,11 @@ impl Sources {
             let merged = merge(&self.args, &files, Errors::default(), &mut all_warnings)?;
             let error = match resolved(&self.args, &merged, host, all_warnings) {
                 Ok(config) => {
-                    let options = Options::read(&Settings(&merged), host, &config);
                     let merged = merged.fingerprints();
                     let applied = self.merged.changed(&merged).filter(|path| schema::is_live(path)).collect();
                     let restart = self.started.changed(&merged).filter(|path| !schema::is_live(path)).collect();
                     let files = packed(files);
-                    return Ok(Reread { config, refused, applied, restart, files, merged, options });
+                    return Ok(Reread { config, refused, applied, restart, files, merged });
                 }
                 Err(error) => error,
             };
@@ -147,7 +138,6 @@ impl Sources {
     /// Makes this the current configuration, which later reloads are compared with.
     pub fn accept(&mut self, read: &mut Reread) {
         self.files = std::mem::take(&mut read.files);
-        self.options.clone_from(&read.options);
         self.merged = std::mem::take(&mut read.merged);
     }
 }

@@ -589,14 +589,13 @@ fn an_agent_is_not_its_own_recursor() {
 
 #[test]
 fn recursors_given_by_name_keep_their_place() {
-    let (read, options) =
-        load_with_options(&[r#"data_dir = "/d" recursors = ["a", ":5300", "gone", "b:54 ::1", "a", "b:8600"]"#]);
+    let read = loaded(fragments(&[r#"data_dir = "/d" recursors = ["a", ":5300", "gone", "b:54 ::1", "a", "b:8600"]"#]));
     let look_up = |host: &str, port| match host {
         "gone" => Err(std::io::Error::other("no such host")),
         _ => Ok(vec![([0; 16], port).into(), ([127, 0, 0, 1], port).into()]),
     };
     let mut warnings = Vec::new();
-    let servers = read.recursors(&options, look_up, |warning| warnings.push(warning));
+    let servers = read.recursors(look_up, |warning| warnings.push(warning));
     assert_eq!(format!("{servers:?}"), "[127.0.0.1:53, 127.0.0.1:5300, 127.0.0.1:54, [::1]:53]");
     assert!(warnings[0].contains("no such host") && warnings[1].contains("this agent itself"), "{warnings:?}");
 }
@@ -612,27 +611,20 @@ fn json_is_read_as_hcl_and_a_negative_limit_is_none() {
 fn grpc_has_its_own_addresses_and_certificates_and_a_mistake_only_closes_it() {
     let text = r#"data_dir = "/d" ports { grpc = 8502 grpc_tls = 8503 } addresses { grpc = "unix:///g 127.0.0.2" }
         tls { defaults { ca_file = "/ca" } grpc { cert_file = "/c" key_file = "/k" } }"#;
-    let grpc = load_with_options(&[text]).1.grpc;
+    let grpc = loaded(fragments(&[text])).grpc;
     let texts = |addresses: Vec<HttpAddr>| addresses.iter().map(ToString::to_string).collect::<Vec<_>>();
     assert_eq!(texts(grpc.plain_addresses()), ["127.0.0.2:8502", "unix:///g"]);
     assert_eq!(texts(grpc.tls_addresses()), ["127.0.0.1:8503"]);
     assert_eq!((grpc.tls.ca_file, grpc.tls.own), (Some("/ca".into()), Some(("/c".into(), "/k".into()))));
-    let (mistaken, options) = load_with_options(&[text, r#"addresses { grpc = "nowhere" }"#]);
-    assert!(options.grpc().plain_addresses().is_empty());
+    let mistaken = loaded(fragments(&[text, r#"addresses { grpc = "nowhere" }"#]));
+    assert!(mistaken.grpc.plain_addresses().is_empty());
     assert!(mistaken.warnings.iter().any(|warning| warning.contains("addresses.grpc")), "{:?}", mistaken.warnings);
 }
 
-fn load_with_options(texts: &[&str]) -> (Resolved, Options) {
-    let args = AgentArgs { fragments: texts.iter().map(|text| (*text).to_owned()).collect(), ..AgentArgs::default() };
-    let (sources, config) = Sources::load(args, &Host::any()).unwrap();
-    (config, sources.options().clone())
-}
-
 #[test]
-fn options_are_read_beside_the_resolved_settings() {
-    let (_, options) =
-        load_with_options(&[r#"data_dir = "/d" discovery_max_stale = "5m" default_intention_policy = "deny""#]);
-    assert_eq!((options.discovery_max_stale().as_secs(), options.intentions_allow()), (300, Some(false)));
+fn the_defaults_for_stale_reads_and_intentions_are_read() {
+    let read = loaded(fragments(&[r#"data_dir = "/d" discovery_max_stale = "5m" default_intention_policy = "deny""#]));
+    assert_eq!((read.http_config.discovery_max_stale.as_secs(), read.intentions_allow), (300, Some(false)));
 }
 
 #[test]

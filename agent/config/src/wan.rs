@@ -2,7 +2,7 @@
 
 use super::address::Host;
 use super::error::ConfigError;
-use super::resolved::Resolved;
+use super::resolved::Addresses;
 use super::rules;
 use super::settings::Settings;
 use ipnet::IpNet;
@@ -17,7 +17,7 @@ const RECONNECT_TIMEOUT: Duration = Duration::from_secs(72 * 3600);
 /// Shorter intervals would keep a server busy with gossip alone.
 const INTERVAL_MIN: Duration = Duration::from_millis(50);
 
-/// Not part of [`Resolved`], whose rendering lacks the credentials in `join`.
+/// The WAN pool, and the addresses for other datacenters. A reload does not apply them.
 #[derive(Clone, Debug)]
 pub struct WanConfig {
     /// The address at which other datacenters reach this agent.
@@ -64,10 +64,9 @@ fn lenient<T>(value: Result<T, ConfigError>, warnings: &mut Vec<String>) -> Opti
 }
 
 impl WanConfig {
-    /// The settings of an agent that has none for other datacenters.
-    pub const fn defaults(config: &Resolved) -> Self {
+    const fn defaults(advertise: IpAddr, dev: bool) -> Self {
         Self {
-            advertise: config.addresses.advertise,
+            advertise,
             join: Vec::new(),
             retry_interval: RETRY_INTERVAL,
             retry_max: 0,
@@ -76,23 +75,31 @@ impl WanConfig {
             tagged_addresses: Vec::new(),
             allowed: Vec::new(),
             reconnect_timeout: RECONNECT_TIMEOUT,
-            probes: Probes::defaults(config.dev),
+            probes: Probes::defaults(dev),
         }
     }
 
-    pub(crate) fn read(settings: &Settings<'_>, host: &Host, config: &Resolved, warnings: &mut Vec<String>) -> Self {
-        let mut wan = Self::defaults(config);
+    pub(crate) fn read(
+        settings: &Settings<'_>,
+        host: &Host,
+        addresses: &Addresses,
+        dev: bool,
+        warnings: &mut Vec<String>,
+    ) -> Self {
+        let mut wan = Self::defaults(addresses.advertise, dev);
         wan.read_addresses(settings, host, warnings);
+
         for path in ["retry_join_wan", "start_join_wan"] {
             let entries = rules::join(settings, path, host, warnings);
             wan.join.extend(lenient(entries, warnings).unwrap_or_default());
         }
-        if !wan.join.is_empty() && config.addresses.serf_wan.is_none() {
+        if !wan.join.is_empty() && addresses.serf_wan.is_none() {
             wan.join.clear();
             warnings.push(
                 "retry_join_wan has no effect: only servers with ports.serf_wan join other datacenters".to_owned(),
             );
         }
+
         let interval = |path, default| settings.duration(path, default).max(INTERVAL_MIN);
         let defaults = wan.probes;
         wan.probes = Probes {
@@ -105,6 +112,7 @@ impl WanConfig {
             )
             .unwrap_or(defaults.suspicion_mult),
         };
+
         wan.retry_interval = interval("retry_interval_wan", RETRY_INTERVAL);
         wan.retry_max = lenient(settings.limit("retry_max_wan", 0), warnings).unwrap_or(0);
         wan.names_primary = ["primary_datacenter", "acl_datacenter"]

@@ -64,12 +64,11 @@ impl ManagedAgent {
             let settings = enrol::settings(&config, introduction).await?;
             config = sources.complete(settings).map_err(StartError::Config)?;
         }
-        let options = sources.options();
 
         // Before the TLS files are loaded, so that a change during the start is noticed.
         let mut reloader = Reloader::new(&config, sources);
         preflight::check(&config)?;
-        let running = assemble::start(&config, &options, log).await?;
+        let running = assemble::start(&config, log).await?;
         reloader.started(&config, LocalApi::new(Arc::clone(&running.live.dispatcher)));
         let pid_file = PidFile::create(config.pid_file.as_deref());
         Ok(Self { config: config.without_definitions(), running, reloader, pid_file })

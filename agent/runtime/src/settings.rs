@@ -48,7 +48,7 @@ fn own_node(config: &Resolved, id: Uuid) -> Node {
         tagged_addresses.insert(format!("{network}_{family}"), address.clone());
     }
     tagged_addresses.extend(config.tagged_addresses.clone());
-    let mut meta = config.node_meta.clone();
+    let mut meta = config.marked_node_meta();
     meta.insert("consul-network-segment".to_owned(), String::new());
     meta.insert(VERSION_META.to_owned(), CONSUL_LEVEL.to_owned());
     // A member has it in its tags.

@@ -11,8 +11,8 @@ use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_catalog::Store;
 use lictor_catalog::model::Secret;
+use lictor_config::Resolved;
 use lictor_config::facts::Facts;
-use lictor_config::{Resolved, WanConfig};
 use lictor_core::effect::WanEffect;
 use lictor_core::wan::WanPool;
 use lictor_dispatch::port::restore;
@@ -55,7 +55,7 @@ impl Node {
             return None;
         }
         let me = Identity { id: self.id, counter: self.starts, address: SocketAddr::new(self.ip, WAN_PORT) };
-        let config = WanConfig::defaults(&facts.config).gossip([0; 12]);
+        let config = facts.config.wan.gossip([0; 12]);
         let mut pool = WanPool::new(Arc::clone(facts), config, me, rng.split(), now).ok()?;
         pool.remember(self.wan_peers.clone(), now);
         Some(pool)
@@ -165,7 +165,7 @@ impl World {
     pub(super) fn start_wan_tasks(&mut self, node: usize) {
         let Some(process) = self.process(node).filter(|_| self.nodes[node].server) else { return };
         let Some(datacenter) = self.nodes[node].datacenter else { return };
-        let mut config = WanConfig::defaults(&process.facts.config);
+        let mut config = process.facts.config.wan.clone();
         let primary = self.nodes[node].primary;
         let primary = self
             .nodes

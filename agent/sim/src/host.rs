@@ -19,7 +19,6 @@ use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_catalog::{Authority, Command, Index};
-use lictor_config::Options;
 use lictor_config::facts::Facts;
 use lictor_core::effect::Answer;
 use lictor_core::event::Event;
@@ -107,7 +106,7 @@ struct PollState {
 }
 
 impl SimHost {
-    pub(super) fn new(facts: Arc<Facts>, options: Options, thresholds: Thresholds, rng: Rng) -> Self {
+    pub(super) fn new(facts: Arc<Facts>, thresholds: Thresholds, rng: Rng) -> Self {
         let poll_state = PollState {
             now: Instant::default(),
             unix_ms: 0,
@@ -123,7 +122,7 @@ impl SimHost {
             last_id: 0,
         };
         let token_resolver = TokenResolver::of_agent(&facts);
-        let state = State::new(options, thresholds, None);
+        let state = State::new(&facts.config, thresholds, None);
         #[cfg(test)]
         let state = state.with_bridge(crate::scenarios::bridge::Link);
 

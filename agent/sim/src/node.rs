@@ -16,7 +16,7 @@ use lictor_catalog::model::VERSION_META;
 use lictor_catalog::store::Restore;
 use lictor_catalog::{Autopilot, Node as CatalogNode, Store};
 use lictor_config::facts::Facts;
-use lictor_config::{self as config, Options, Resolved};
+use lictor_config::{self as config, Resolved};
 use lictor_consensus::store::{Identity as StoreIdentity, LogStore, Recovered, Storage, open_log, open_or_read_log};
 use lictor_consensus::{self as consensus, Algorithm, EngineId};
 use lictor_core::agent::{self, Agent, AgentComponents};
@@ -233,7 +233,6 @@ impl Node {
     pub(super) fn start(
         &mut self,
         facts: Facts,
-        options: Options,
         global: u64,
         mut rng: Rng,
         logs: &mut Logs,
@@ -278,7 +277,7 @@ impl Node {
         }
         let view = Arc::new(View::default());
         let thresholds = hub::thresholds(seed[0]);
-        let host = Arc::new(SimHost::new(Arc::clone(&facts), options, thresholds, rng));
+        let host = Arc::new(SimHost::new(Arc::clone(&facts), thresholds, rng));
         host.state.gossip_keys.send_replace(self.gossip_keys.clone());
         host.state.set_denied_services(agent.denied_services());
         let mut process = Process {
@@ -340,12 +339,11 @@ impl Node {
             config.encrypt = Some(key.clone());
             config.tls.server_name = Some("server.dc1.consul".to_owned());
         }
-        if !self.gossips {
-            config.disable_gossip();
-        }
+        config.disable_gossip = !self.gossips;
         config.reconnect_timeout = self.reconnect_timeout;
         config.services.extend(self.services.iter().cloned());
         config.addresses.advertise = self.ip;
+        config.wan.advertise = self.ip;
         config.http_config.session_ttl_exact = self.session_ttl_exact;
         self.federate(&mut config);
         Facts::new(self.id, config)
@@ -381,7 +379,7 @@ impl Node {
 
     pub(super) fn owned_settings(&self, config: &Resolved, unix_ms_at_zero: u64) -> Settings {
         let mut node = self.catalog_node();
-        node.meta.extend(config.node_meta.clone());
+        node.meta.extend(config.marked_node_meta());
         let local = LocalOptions { persist: true, unix_ms_at_zero, boot: "one".to_owned(), ..LocalOptions::default() };
         Settings { node, local, sync: SyncOptions::default(), services: config.services.clone(), checks: Vec::new() }
     }

@@ -22,7 +22,6 @@ use lictor_api::call::Method;
 use lictor_api::rpc::transport::{RpcError, RpcResponse};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
-use lictor_config::Options;
 use lictor_consensus as consensus;
 use lictor_consensus::Algorithm;
 use lictor_core::agent::TURN_INTERVAL_MAX;
@@ -430,9 +429,8 @@ impl World {
         let mut facts = self.nodes[node].facts(node, self.production);
         facts.config.join.retry_join =
             self.nodes[node].retry_join.clone().unwrap_or_else(|| self.default_retry_join(node));
-        let mut options = Options::defaults(&facts.config);
-        options.set_mass_failure_brake(self.mass_failure_brake);
-        if let Err(problem) = self.nodes[node].start(facts, options, now, rng, &mut self.logs, node) {
+        facts.config.mass_failure_brake = self.mass_failure_brake;
+        if let Err(problem) = self.nodes[node].start(facts, now, rng, &mut self.logs, node) {
             self.trace.text(&problem);
             self.observe(node, Observation::Dead(problem));
             if self.supervised {

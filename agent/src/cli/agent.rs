@@ -190,10 +190,6 @@ impl ConfigSource for AgentSources {
         })
     }
 
-    fn options(&self) -> lictor_config::Options {
-        self.sources.options().clone()
-    }
-
     fn started(&mut self, config: &Resolved, api: LocalApi) {
         if let Err(failure) = self.watches.insert(Watches::new(api)).update(config) {
             tracing::error!("{failure}");

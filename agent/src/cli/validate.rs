@@ -7,7 +7,7 @@ use crate::cli::args::text;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use lictor_base::cause::cause;
 use lictor_config::flags::switch;
-use lictor_config::{self as config, AgentArgs, Format, Host, Sources};
+use lictor_config::{self as config, AgentArgs, Format, Host};
 use lictor_runtime::preflight;
 use std::path::PathBuf;
 
@@ -93,9 +93,8 @@ fn arguments_of(pid: u32) -> Result<AgentArgs, CommandError> {
 fn check(args: &AgentArgs, here: &Host, quiet: bool) -> Result<Output, CommandError> {
     let stderr = warnings(args, here)?.iter().map(|warning| format!("Warning: {warning}\n")).collect();
     // An agent starts without such an entry, which is not what the author of the file wants.
-    let sources = [&Host::any(), here].into_iter().find_map(|host| Sources::load(args.clone(), host).ok());
-    if let Some(problem) = sources.as_ref().and_then(|(sources, _)| sources.options().mesh_bootstrap().problems.first())
-    {
+    let loaded = [&Host::any(), here].into_iter().find_map(|host| config::load(args, host).ok());
+    if let Some(problem) = loaded.as_ref().and_then(|loaded| loaded.mesh_bootstrap.problems.first()) {
         return Err(invalid(problem));
     }
     Ok(Output { stderr, ..valid(quiet) })

@@ -17,7 +17,7 @@ use lictor_base::json::Object;
 use lictor_catalog::acl::{Access, Resource};
 use lictor_catalog::mesh::Intention;
 use lictor_catalog::{Command, Index, MeshCommand, MeshQuery, Query};
-use lictor_config::Options;
+use lictor_config::Resolved;
 use lictor_config::signing::{self as settings, CaConfigError, CaSettings};
 use lictor_config::vault::VaultSettings;
 use percent_encoding::percent_decode_str;
@@ -198,9 +198,9 @@ pub(crate) fn authorize(context: &Context<'_>, call: &Call, _: &str) -> Result<P
 }
 
 /// The response to `authorize`, given the intention that decides.
-pub fn verdict(intention: Option<&Intention>, allows_by_default: bool, options: &Options) -> Verdict {
+pub fn verdict(intention: Option<&Intention>, allows_by_default: bool, config: &Resolved) -> Verdict {
     let Some(intention) = intention else {
-        let is_set = options.intentions_allow().is_some();
+        let is_set = config.intentions_allow.is_some();
         let reason = if is_set { "Default intention policy" } else { "Default behavior configured by ACLs" };
         return Verdict { authorized: allows_by_default, reason: reason.to_owned() };
     };

@@ -60,11 +60,11 @@ pub(super) async fn respond<H: Host>(
 pub(super) fn with_options<H: Host>(host: &H, mut plan: Plan) -> Plan {
     match &mut plan {
         Plan::Read(Read { subject: Subject::Catalog(Query::Mesh(MeshQuery::Summary(query))), .. }) => {
-            query.allows_by_default = host.state().options().intentions_allow().unwrap_or(query.allows_by_default);
+            query.allows_by_default = host.facts().config.intentions_allow.unwrap_or(query.allows_by_default);
         }
         Plan::Composite(composite) => {
             if let Composite::Proxy { read, .. } = &**composite
-                && !host.state().options().central_defaults()
+                && !host.facts().config.central_defaults
             {
                 return Plan::Read(Read::clone(read));
             }
@@ -82,7 +82,7 @@ pub(super) fn with_default_policy<H: Host>(host: &H, request: &RequestContext<'_
     }
     let config = &host.facts().config;
     let by_acl = || reply.header(DEFAULT_POLICY).is_none().then(|| config.acl.allows_by_default());
-    let Some(allows) = host.state().options().intentions_allow().or_else(by_acl) else { return reply };
+    let Some(allows) = host.facts().config.intentions_allow.or_else(by_acl) else { return reply };
     reply.without(&[DEFAULT_POLICY]).with(DEFAULT_POLICY, if allows { "allow" } else { "deny" })
 }
 
@@ -146,7 +146,7 @@ async fn authorization<H: Host>(
     let matches: BTreeMap<String, Vec<Intention>> =
         serde_json::from_slice(&reply.body).map_err(|_text| failure("failed getting intention match", &reply))?;
     let deciding = matches.values().flatten().find(|intention| intention.matches_source(source));
-    let verdict = verdict(deciding, reply.header(DEFAULT_POLICY) == Some("allow"), host.state().options());
+    let verdict = verdict(deciding, reply.header(DEFAULT_POLICY) == Some("allow"), &host.facts().config);
     Ok(Reply::json(wire::shown(&verdict, http::pretty(host.facts(), request.call))).with("x-cache", "MISS"))
 }
 

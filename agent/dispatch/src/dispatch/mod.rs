@@ -137,7 +137,7 @@ async fn serve_route<H: Host>(host: &H, call: &Call) -> (Reply, Option<&'static 
 
 /// The request without `?cached`, if it has that and `http_config.use_cache` is off.
 fn without_disabled_cache<H: Host>(host: &H, call: &Call) -> Option<Box<Call>> {
-    if host.state().options().use_cache() || !call.params.has("cached") {
+    if host.facts().config.http_config.use_cache || !call.params.has("cached") {
         return None;
     }
     Some(Box::new(Call { params: call.params.without("cached"), ..call.clone() }))
@@ -145,7 +145,7 @@ fn without_disabled_cache<H: Host>(host: &H, call: &Call) -> Option<Box<Call>> {
 
 /// The request with `?max_stale` added, if `discovery_max_stale` applies to it.
 fn with_discovery_max_stale<H: Host>(host: &H, route: &Route, call: &Call) -> Option<Box<Call>> {
-    let max = host.state().options().discovery_max_stale();
+    let max = host.facts().config.http_config.discovery_max_stale;
     let is_discovery = call.method == Method::Get && route.has(Property::Discovery) && call.path != troubles::PATH;
     let has_mode = || ["stale", "max_stale", "cached", "leader", "consistent"].iter().any(|name| call.params.has(name));
     if max.is_zero() || !is_discovery || has_mode() {

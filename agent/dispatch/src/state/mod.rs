@@ -23,7 +23,7 @@ use lictor_api::hub::Thresholds;
 use lictor_base::sync::lock;
 use lictor_base::time::Instant;
 use lictor_catalog::Index;
-use lictor_config::Options;
+use lictor_config::Resolved;
 use lictor_gossip::Key;
 use lictor_local::{DeniedServices, WithdrawnServices};
 use std::net::SocketAddr;
@@ -63,7 +63,6 @@ pub struct State {
     /// Spares DNS queries that lock.
     has_withdrawn_services: AtomicBool,
     started: OnceLock<Instant>,
-    options: Options,
     admission: Admission,
     servers: Servers,
     federation: Federation,
@@ -75,11 +74,12 @@ pub struct State {
 
 impl State {
     /// Without `issuers`, logins work only by keys that their auth method lists.
-    pub fn new(options: Options, thresholds: Thresholds, issuers: Option<Issuers>) -> Self {
+    pub fn new(config: &Resolved, thresholds: Thresholds, issuers: Option<Issuers>) -> Self {
         let federation = Federation::default();
-        federation.configure(options.wan());
+        federation.configure(&config.wan);
         let monitoring = Monitoring::default();
-        monitoring.configure(options.monitor().clone());
+        monitoring.configure(config.monitor.clone());
+
         Self {
             monitoring,
             thresholds,
@@ -102,7 +102,6 @@ impl State {
             withdrawn_services: Mutex::default(),
             has_withdrawn_services: AtomicBool::new(false),
             started: OnceLock::new(),
-            options,
             admission: Admission::default(),
             servers: Servers::default(),
             federation,
@@ -172,10 +171,6 @@ impl State {
 
     pub const fn bridge(&self) -> Option<&BridgeState> {
         self.bridge.as_ref()
-    }
-
-    pub const fn options(&self) -> &Options {
-        &self.options
     }
 
     pub const fn admission(&self) -> &Admission {

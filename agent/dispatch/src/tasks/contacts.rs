@@ -32,11 +32,11 @@ const WARN_EVERY: u64 = 30;
 const BATCH_MAX: usize = CONTACTS_MAX / (2 * size_of::<Uuid>());
 
 pub async fn run<H: Host>(host: &H, state: &State) {
-    join(report_doubted(host, state), report_silence(host, state)).await;
+    join(report_doubted(host), report_silence(host, state)).await;
 }
 
-async fn report_doubted<H: Host>(host: &H, state: &State) {
-    if !state.options().mass_failure_brake() {
+async fn report_doubted<H: Host>(host: &H) {
+    if !host.facts().config.mass_failure_brake {
         return;
     }
     let mut doubted = Vec::new();

@@ -15,7 +15,7 @@ const FOLLOWER_INTERVAL: Duration = Duration::from_secs(60);
 const REMOVAL_INTERVAL: Duration = Duration::from_secs(5);
 
 pub async fn run<H: Host>(host: &H) {
-    let default_limit = host.state().options().default_deregister_after();
+    let default_limit = host.facts().config.check_config.default_deregister_after;
     let mut next_removal = host.now();
     loop {
         let leadership = host.leadership();

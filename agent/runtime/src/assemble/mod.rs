@@ -39,7 +39,7 @@ use lictor_api::ca::vault::Vault;
 use lictor_api::hub::Thresholds;
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
-use lictor_config::{Options, Resolved};
+use lictor_config::Resolved;
 use lictor_core::effect::ExitReason;
 use lictor_core::order::Reloaded;
 use lictor_dispatch::state::State;
@@ -57,7 +57,7 @@ const RELOADS_MAX: usize = 16;
 pub(crate) const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Starts an agent. After an error, nothing of it serves.
-pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) -> Result<RunningAgent, StartError> {
+pub(crate) async fn start(config: &Resolved, log: LogHandle) -> Result<RunningAgent, StartError> {
     let original_limits = OpenFiles::raise();
     let seed = datadir::random().map_err(StartError::Random)?;
     let mut rng = Rng::new(u64::from_le_bytes(seed));
@@ -66,7 +66,7 @@ pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) 
     let identity = NodeIdentity::load(config)?;
 
     // Ports are bound before the log is read, which may take long, so that a port in use is reported at once.
-    let Network { facts, tls, client, sockets, shared, grpc } = Network::open(config, options, &identity).await?;
+    let Network { facts, tls, client, sockets, shared, grpc } = Network::open(config, &identity).await?;
 
     service_manager::loading();
     let Storage { recovered, peers, log: server_log, local } = Storage::open(config, &identity, rng.split())?;
@@ -76,8 +76,7 @@ pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) 
         client.sign(role.tags().engine);
     }
 
-    let builder =
-        StateMachineBuilder { config, options, identity: &identity, facts: &facts, peers: &peers, rng: rng.split() };
+    let builder = StateMachineBuilder { config, identity: &identity, facts: &facts, peers: &peers, rng: rng.split() };
     let StateMachine { mut agent, wan } = builder.build(recovered)?;
 
     // The request path starts from the state machine's view, so that the first responses have the persisted registrations.
@@ -86,7 +85,7 @@ pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) 
     let hub = Hub::start(config.datacenter.clone(), Arc::clone(&handle)).map_err(StartError::Thread)?;
     let (reload_sender, reloads) = mpsc::channel(RELOADS_MAX);
     let dispatcher = Arc::new(Dispatcher::new(DispatcherParts {
-        state: request_state(options.clone()),
+        state: request_state(config),
         handle: Arc::clone(&handle),
         hub: Arc::clone(&hub),
         client: Arc::clone(&client),
@@ -97,7 +96,7 @@ pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) 
         audit: Audit::create(&config.audit)?,
     }));
     dispatcher.state.set_denied_services(agent.denied_services());
-    let reloadable = Reloadable::new(&dispatcher, config, options, log.set_level, Arc::clone(&tls))?;
+    let reloadable = Reloadable::new(&dispatcher, config, log.set_level, Arc::clone(&tls))?;
 
     // The effect runner, with the threads and channels that it sends work to.
     let (exit_sender, exit_receiver) = mpsc::unbounded_channel();
@@ -141,9 +140,9 @@ pub(crate) async fn start(config: &Resolved, options: &Options, log: LogHandle) 
 }
 
 /// The state of the request path, with real clients for the services outside the cluster.
-pub(crate) fn request_state(options: Options) -> Arc<State> {
+pub(crate) fn request_state(config: &Resolved) -> Arc<State> {
     let issuers = Issuers::new(HttpTransport::default());
-    let state = State::new(options, Thresholds::DEFAULT, Some(issuers));
+    let state = State::new(config, Thresholds::DEFAULT, Some(issuers));
     Arc::new(state.with_vault(Vault::new(vault::Process)).with_bridge(ConsulTransport::default()))
 }
 

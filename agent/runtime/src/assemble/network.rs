@@ -8,7 +8,7 @@ use crate::rpc::client::Client;
 use crate::serve::grpc;
 use crate::tls::Tls;
 use lictor_config::facts::Facts;
-use lictor_config::{Options, Resolved, SharedListener};
+use lictor_config::{Resolved, SharedListener};
 use std::net::TcpListener;
 use std::sync::Arc;
 
@@ -26,11 +26,7 @@ pub(super) struct Network {
 
 impl Network {
     /// An agent that gets its certificate from the servers waits for it here, before it opens any port.
-    pub(super) async fn open(
-        config: &Resolved,
-        options: &Options,
-        identity: &NodeIdentity,
-    ) -> Result<Self, StartError> {
+    pub(super) async fn open(config: &Resolved, identity: &NodeIdentity) -> Result<Self, StartError> {
         // A key that was installed with `lictor keyring` takes the place of the configured one.
         let encrypt = identity.gossip_keys.first().cloned();
         let facts =
@@ -49,8 +45,8 @@ impl Network {
         }
 
         let sockets = Sockets::bind(config)?;
-        let shared = options.shared_listeners().iter().copied().map(sockets::shared).collect::<Result<_, _>>()?;
-        let grpc = grpc::Listeners::bind(config, options.grpc().clone());
+        let shared = config.shared_listeners.iter().copied().map(sockets::shared).collect::<Result<_, _>>()?;
+        let grpc = grpc::Listeners::bind(config, config.grpc.clone());
         let mut facts = Arc::unwrap_or_clone(facts);
         grpc.remove_closed_ports(&mut facts.config.ports);
         Ok(Self { facts: Arc::new(facts), tls, client, sockets, shared, grpc })

@@ -10,8 +10,8 @@ use crate::storage::peers::Peers;
 use crate::storage::{datadir, wan_peers};
 use lictor_base::rng::Rng;
 use lictor_base::time::Instant;
+use lictor_config::Resolved;
 use lictor_config::facts::Facts;
-use lictor_config::{Options, Resolved};
 use lictor_core::agent::{self, Agent, AgentComponents};
 use lictor_core::owned::LocalRegistry;
 use lictor_core::server::role::Role;
@@ -28,7 +28,6 @@ pub(super) struct StateMachine {
 
 pub(super) struct StateMachineBuilder<'a> {
     pub(super) config: &'a Resolved,
-    pub(super) options: &'a Options,
     pub(super) identity: &'a NodeIdentity,
     pub(super) facts: &'a Arc<Facts>,
     pub(super) peers: &'a Peers,
@@ -40,9 +39,9 @@ impl StateMachineBuilder<'_> {
         let RecoveredState { role, registrations } = recovered;
         let now = clock::now();
         let settings = registry_settings(self.config, self.identity.node_id);
-        let proxy_ports = Some(self.options.proxy_ports().clone());
+        let proxy_ports = Some(self.config.proxy_ports.clone());
         let mut owned = LocalRegistry::start(settings, proxy_ports, registrations, self.rng.split(), now);
-        owned.set_default_deregister_after(now, self.options.default_deregister_after());
+        owned.set_default_deregister_after(now, self.config.check_config.default_deregister_after);
         let gossip = self.lan_pool(role.as_ref(), now)?;
         let mut agent = Agent::new(AgentComponents { facts: Arc::clone(self.facts), gossip, role, owned });
         let wan = self.add_wan_pool(&mut agent, now)?;
@@ -80,9 +79,8 @@ impl StateMachineBuilder<'_> {
         };
 
         let nonce_seed = datadir::random().map_err(StartError::Random)?;
-        let settings =
-            GossipConfig { keys: self.identity.gossip_keys.clone(), ..self.options.wan().gossip(nonce_seed) };
-        let member = self.member_at(SocketAddr::new(self.options.wan().advertise, address.port()));
+        let settings = GossipConfig { keys: self.identity.gossip_keys.clone(), ..self.config.wan.gossip(nonce_seed) };
+        let member = self.member_at(SocketAddr::new(self.config.wan.advertise, address.port()));
         let mut pool = WanPool::new(Arc::clone(self.facts), settings, member, self.rng.split(), now)?;
         pool.allow_plaintext(self.config.gossip_plaintext);
 

@@ -38,7 +38,7 @@ pub(super) fn spawn(
     tasks.spawn(backups::run(Arc::clone(dispatcher)));
     tasks.spawn(service_manager::ready_without_join());
     dispatcher.state.servers().history().clone_from(&peers.history);
-    let mesh = dispatcher.state.options().mesh_bootstrap().clone();
+    let mesh = config.mesh_bootstrap.clone();
     for task in Task::all(config) {
         let host = Arc::clone(dispatcher);
         let tls = Arc::clone(tls);

@@ -30,7 +30,7 @@ struct NewestBackup {
 }
 
 pub(crate) async fn run(dispatcher: Arc<Dispatcher>) {
-    let Some(interval) = dispatcher.state.options().backup_interval() else { return };
+    let Some(interval) = dispatcher.handle.facts.config.backups.interval else { return };
     let newest = Arc::new(Mutex::new(None));
     loop {
         // Random, so that a majority of the servers is rarely busy at the same time.
@@ -79,8 +79,8 @@ fn save_if_due(host: &Dispatcher, interval: Duration, newest: &mut Option<Newest
     if is_saved && view.is_outdated(host.now()) {
         return Ok(());
     }
-    let options = host.state.options();
-    let retention = Retention { scheduled: options.backups_retained(), daily: options.daily_backups_retained() };
+    let config = host.facts().config.backups;
+    let retention = Retention { scheduled: config.retain, daily: config.retain_daily };
     if !is_saved {
         backups.save_scheduled(retention, now_ms, |file| archive::write(&view, host.backup_source(), file))?;
         newest.index = Some(view.applied);

@@ -18,8 +18,8 @@ use lictor_api::call::{AgentAction, Call, Method, Params};
 use lictor_base::rng::Rng;
 use lictor_base::sync::lock;
 use lictor_catalog::Scope;
+use lictor_config::Resolved;
 use lictor_config::facts::Facts;
-use lictor_config::{Options, Resolved};
 use lictor_core::agent::{self, Agent, AgentComponents};
 use lictor_core::effect::Effect;
 use lictor_core::event::Event;
@@ -43,7 +43,6 @@ use uuid::Uuid;
 
 /// The parts that all agents share. A client agent does not use its hub without clients that wait.
 pub(super) struct Shared {
-    options: Options,
     hub: Arc<Hub>,
     monitor: Arc<Monitor>,
 }
@@ -52,7 +51,7 @@ impl Shared {
     pub(super) fn new(config: &Resolved) -> Result<Self, Error> {
         let handle = Handle::new(Arc::new(Facts::new(Uuid::nil(), config.clone())), Arc::default());
         let hub = Hub::start(config.datacenter.clone(), Arc::new(handle))?;
-        Ok(Self { options: Options::defaults(config), hub, monitor: Monitor::new(Box::new(|_| {})) })
+        Ok(Self { hub, monitor: Monitor::new(Box::new(|_| {})) })
     }
 }
 
@@ -78,7 +77,7 @@ impl LightAgent {
         let gossip = Gossip::new(settings, identity, facts.node_name.clone(), BTreeMap::new(), rng.split(), now)?;
         let mut agent = Agent::new(AgentComponents { facts: Arc::clone(&facts), gossip, role: None, owned });
         let dispatcher = Dispatcher::new(DispatcherParts {
-            state: request_state(shared.options.clone()),
+            state: request_state(&facts.config),
             handle: Arc::new(Handle::new(facts, Arc::new(agent.local_view()))),
             hub: Arc::clone(&shared.hub),
             client,

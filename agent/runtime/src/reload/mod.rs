@@ -17,7 +17,7 @@ use arc_swap::ArcSwap;
 use lictor_api::conditions::Source;
 use lictor_base::metrics::Telemetry;
 use lictor_catalog::model::{Condition, ConditionKind};
-use lictor_config::{Options, Resolved};
+use lictor_config::Resolved;
 use lictor_core::effect::Answer;
 use lictor_core::event::Event;
 use lictor_core::order::Reloaded;
@@ -52,9 +52,6 @@ pub trait ConfigSource: Send {
         None
     }
 
-    /// The settings of the last configuration read that [`Resolved`] has no field for.
-    fn options(&self) -> Options;
-
     /// Called once, when the agent begins to serve requests.
     fn started(&mut self, _config: &Resolved, _api: LocalApi) {}
 }
@@ -84,17 +81,16 @@ impl Reloadable {
     pub(crate) fn new(
         dispatcher: &Arc<Dispatcher>,
         config: &Resolved,
-        options: &Options,
         log_level: SetLevel,
         tls: Arc<Tls>,
     ) -> Result<Self, ApplyError> {
         claims::configure(&dispatcher.handle, &config.tls, &tls)?;
         dispatcher.followed.lock().configure(&config.dns_config);
         let connections = Arc::new(ConnectionLimiter::new(config.limits.http_max_conns_per_client));
-        connections.separate_watchers(!options.has_connection_limit());
+        connections.separate_watchers(!config.limits.has_connection_limit);
         Ok(Self {
             dispatcher: Arc::clone(dispatcher),
-            dns: Arc::new(ArcSwap::from_pointee(dns_settings(config, options)?)),
+            dns: Arc::new(ArcSwap::from_pointee(dns_settings(config)?)),
             staleness: Arc::new(ArcSwap::from_pointee(Staleness::of(&config.dns_config))),
             connections,
             tls,
@@ -107,7 +103,7 @@ impl Reloadable {
         service_manager::reloading();
         // Files are read on this thread, and clients of watches end on it.
         let reloaded = match tokio::task::block_in_place(|| sources.read_again()) {
-            Ok((config, reloaded)) => match self.apply(&config, &sources.options()).await {
+            Ok((config, reloaded)) => match self.apply(&config).await {
                 Ok(()) => {
                     for warning in &config.warnings {
                         tracing::warn!("{warning}");
@@ -131,24 +127,24 @@ impl Reloadable {
         reloaded
     }
 
-    async fn apply(&self, config: &Resolved, options: &Options) -> Result<(), ApplyError> {
+    async fn apply(&self, config: &Resolved) -> Result<(), ApplyError> {
         let handle = &self.dispatcher.handle;
         let facts = &handle.facts;
         let registry = settings::registry_settings(config, facts.node_id);
         self.tls.reload(&config.tls)?;
-        grpc::configure_tls(&facts.config, options.grpc(), &self.tls);
+        grpc::configure_tls(&facts.config, &config.grpc, &self.tls);
         claims::configure(handle, &config.tls, &self.tls)?;
         let sent = handle.mailbox.push(Lane::Consensus, Event::VerifyIncoming(config.tls.rpc.verify_incoming));
         sent.map_err(|_full| ApplyError::Busy("the TLS settings"))?;
         let voters =
             Event::VoterSettings { expect: config.bootstrap_expect, autopilot: Box::new(config.autopilot.clone()) };
         handle.mailbox.push(Lane::Consensus, voters).map_err(|_full| ApplyError::Busy("the settings of autopilot"))?;
-        self.apply_dns(config, options)?;
+        self.apply_dns(config)?;
         self.staleness.store(Arc::new(Staleness::of(&config.dns_config)));
         self.dispatcher.followed.lock().configure(&config.dns_config);
         self.connections.limit(config.limits.http_max_conns_per_client);
-        self.connections.separate_watchers(!options.has_connection_limit());
-        self.dispatcher.state.monitoring().configure(options.monitor().clone());
+        self.connections.separate_watchers(!config.limits.has_connection_limit);
+        self.dispatcher.state.monitoring().configure(config.monitor.clone());
         self.dispatcher.rates.set(config.limits.rates);
         self.apply_metric_filters(&config.telemetry);
         (self.log_level)(config.log.level);
@@ -160,11 +156,11 @@ impl Reloadable {
     }
 
     /// The domains are part of every name in use, so like the node's name they stay until the next start.
-    fn apply_dns(&self, config: &Resolved, options: &Options) -> Result<(), DomainError> {
+    fn apply_dns(&self, config: &Resolved) -> Result<(), DomainError> {
         let old = self.dns.load_full();
-        let new = tokio::task::block_in_place(|| dns_settings(config, options))?;
+        let new = tokio::task::block_in_place(|| dns_settings(config))?;
         // First, since the new settings empty the caches of replies.
-        self.dispatcher.srv_default_port.store(options.srv_default_port(), Relaxed);
+        self.dispatcher.srv_default_port.store(config.dns_config.srv_default_port, Relaxed);
         self.dns.store(Arc::new(lictor_dns::Settings {
             domain: old.domain.clone(),
             alt_domain: old.alt_domain.clone(),
@@ -189,10 +185,10 @@ impl Reloadable {
 }
 
 /// Blocks while the host names of recursors are resolved.
-fn dns_settings(config: &Resolved, options: &Options) -> Result<lictor_dns::Settings, DomainError> {
+fn dns_settings(config: &Resolved) -> Result<lictor_dns::Settings, DomainError> {
     let mut settings = dns::settings(&config.dns_config, config)?;
     let resolve = |host: &str, port| (host, port).to_socket_addrs().map(Iterator::collect);
-    settings.recursors.servers = config.recursors(options, resolve, |warning| tracing::warn!("{warning}"));
+    settings.recursors.servers = config.recursors(resolve, |warning| tracing::warn!("{warning}"));
     Ok(settings)
 }
 

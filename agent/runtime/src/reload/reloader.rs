@@ -5,7 +5,7 @@ use crate::os::clock;
 use crate::serve::http::local::LocalApi;
 use crate::tls::files_below;
 use lictor_base::time::Instant;
-use lictor_config::{Options, Resolved, TlsConfig};
+use lictor_config::{Resolved, TlsConfig};
 use lictor_core::order::Reloaded;
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -84,10 +84,6 @@ impl ConfigSource for Reloader {
 
     fn complete(&mut self, settings: String) -> Result<Resolved, String> {
         self.sources.complete(settings)
-    }
-
-    fn options(&self) -> Options {
-        self.sources.options()
     }
 
     fn started(&mut self, config: &Resolved, api: LocalApi) {

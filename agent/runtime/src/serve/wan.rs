@@ -43,9 +43,9 @@ impl WanListener {
         let tcp = Listeners::from_std(self.tcp)?;
         tasks.spawn(gossip::receive_in(Pool::Wan, udp, Arc::clone(handle)));
         tasks.spawn(gossip::serve_in(Pool::Wan, tcp, Arc::clone(handle), Arc::clone(responses)));
-        if !dispatcher.state.options().wan().join.is_empty() {
+        if !dispatcher.handle.facts.config.wan.join.is_empty() {
             let host = Arc::clone(dispatcher);
-            tasks.spawn(async move { join::run_wan(&*host, host.state.options().wan()).await });
+            tasks.spawn(async move { join::run_wan(&*host, &host.handle.facts.config.wan).await });
         }
         Ok(())
     }

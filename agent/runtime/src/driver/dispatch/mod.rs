@@ -121,7 +121,7 @@ impl Dispatcher {
             quota: AnonymousQuota::new(&config.acl),
             rates: RateLimiter::new(config.limits.rates, config.server),
             hold: config.rpc_hold_timeout,
-            srv_default_port: AtomicBool::new(state.options().srv_default_port()),
+            srv_default_port: AtomicBool::new(config.dns_config.srv_default_port),
             followed: state.cache().clone(),
             tokens: tokens.map(Mutex::new),
             rng: Mutex::new(rng),

@@ -461,8 +461,8 @@ fn wants_gzip(accepted: &str) -> bool {
 /// Refuses a request that a page of another site makes through a browser.
 fn refuse_cross_site(head: &Parts, Connection { dispatcher, transport, .. }: &Connection) -> Option<Reply> {
     let is_encrypted = matches!(transport, Transport::Tls(_));
-    let verifies_host =
-        dispatcher.state.options().verify_browser_host(is_encrypted) && origin::is_browser(&head.headers);
+    let verifies_host = dispatcher.handle.facts.config.http_config.verify_browser_host.unwrap_or(!is_encrypted)
+        && origin::is_browser(&head.headers);
     if !verifies_host && !head.headers.contains_key(header::ORIGIN) {
         return None;
     }
